@@ -22,8 +22,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::lease::Challenge;
 use crate::plan::is_within;
-use crate::records;
-use crate::{Authority, DAY, Order, OrderError};
+use crate::{Authority, DAY, HOUR, InfoError, Order, OrderError, RenewalInfo, records, renewal};
 
 /// The [`Authority`] that the settings name.
 pub struct Client {
@@ -101,6 +100,12 @@ impl Client {
             self.directory.save(&Scope::Cluster, stored).await.map_err(failed)?;
         }
         let identifiers = [Identifier::Dns(order.name.to_owned())];
+        if let Some(replaced) = order.replaces.filter(|_| !is_new).and_then(renewal::identifier) {
+            match account.new_order(&NewOrder::new(&identifiers).replaces(replaced)).await {
+                Err(error) if may_concern_replaces(&error) && http.retry_after.load(Ordering::Relaxed) == 0 => {}
+                placed => return placed,
+            }
+        }
         account.new_order(&NewOrder::new(&identifiers)).await
     }
 
@@ -195,6 +200,7 @@ impl Authority for Client {
         let http = Http {
             client: self.https.clone(),
             retry_after: Arc::default(),
+            began: order.began,
         };
         let issued = async {
             if order.plan.uses_dns {
@@ -207,8 +213,24 @@ impl Authority for Client {
         };
         issued.await.map_err(|error| OrderError {
             reason: describe(error),
-            retry_after: Duration::from_secs(http.retry_after.load(Ordering::Relaxed)),
+            retry_after: Duration::from_millis(http.retry_after.load(Ordering::Relaxed)),
         })
+    }
+
+    async fn renewal_info(&self, url: &str, chain: &str, now: u64) -> Result<RenewalInfo, InfoError> {
+        let fetched = timeout(INFO_TIMEOUT, renewal::fetch(&self.https, url, chain, now)).await;
+        fetched.map_err(|_| InfoError::Temporary("the authority did not answer in time".to_owned()))?
+    }
+}
+
+/// RFC 9773 5: a server refuses `replaces` with any error if the certificate is another account's, and with
+/// `alreadyReplaced` if an interrupted order has named it.
+fn may_concern_replaces(error: &Error) -> bool {
+    match error {
+        Error::Unsupported(_) => true,
+        Error::Api(problem) => problem.r#type.as_deref() != Some(NO_ACCOUNT),
+        // The server has not reflected the field.
+        other => other.to_string().contains("replaces"),
     }
 }
 
@@ -251,8 +273,10 @@ fn describe(error: Error) -> String {
 #[derive(Clone)]
 struct Http {
     client: https::Client,
-    /// The seconds that the server asked for when it refused a request (RFC 8555 6.6).
+    /// The milliseconds that the server asked for when it refused a request (RFC 8555 6.6).
     retry_after: Arc<AtomicU64>,
+    /// When the order began.
+    began: u64,
 }
 
 impl HttpClient for Http {
@@ -269,10 +293,10 @@ impl HttpClient for Http {
             let response = response.map_err(|error| failed(format!("cannot reach {host}: {error}")))?;
             let (parts, body) = response.into_parts();
             if matches!(parts.status.as_u16(), 429 | 503) {
-                let value = parts.headers.get("retry-after").and_then(|value| value.to_str().ok());
-                let seconds = value.and_then(|value| value.trim().parse().ok());
+                let value = parts.headers.get("retry-after");
+                let pause = value.and_then(|value| renewal::parse_retry_after(value.as_bytes(), this.began));
                 this.retry_after
-                    .store(seconds.unwrap_or(RETRY_SECONDS), Ordering::Relaxed);
+                    .store(pause.unwrap_or(RETRY_DEFAULT), Ordering::Relaxed);
             }
             let body = Box::new(body);
             Ok(BytesResponse { parts, body })
@@ -288,5 +312,7 @@ const DNS_TIMEOUT: Duration = Duration::from_secs(120);
 const DNS_PAUSE: Duration = Duration::from_secs(5);
 const POLL_PAUSE_MIN: Duration = Duration::from_millis(500);
 const POLL_PAUSE_MAX: Duration = Duration::from_secs(8);
-/// The pause after a refusal whose `Retry-After` is missing or a date.
-const RETRY_SECONDS: u64 = 3600;
+/// The pause after a refusal whose `Retry-After` is missing or invalid.
+const RETRY_DEFAULT: u64 = HOUR;
+/// The time for renewal information. The node loads no new certificates meanwhile.
+const INFO_TIMEOUT: Duration = Duration::from_secs(10);

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use state::records::{MergePolicy, Scope};
 
 use crate::HOUR;
-use crate::records::{Certificate, put};
+use crate::records::{Certificate, CertificateId, put};
 
 /// The cluster's one lease.
 #[derive(Default, Serialize, Deserialize)]
@@ -36,6 +36,13 @@ pub(crate) struct Holder {
     pub(crate) name: String,
     pub(crate) heartbeats: u64,
     pub(crate) challenge: Option<Challenge>,
+    pub(crate) is_rsa: bool,
+}
+
+impl Holder {
+    pub(crate) fn certificate(&self) -> CertificateId {
+        CertificateId::new(&self.name, self.is_rsa)
+    }
 }
 
 /// What the authority looks for (RFC 8555 8).
@@ -132,9 +139,10 @@ impl Lease {
         let mut holder = holder.ok_or(LeaseError::Lost)?;
         let mut changes = Vec::new();
         if let Some(update) = update {
-            let mut certificate = self.directory.load(&Scope::Cluster, &holder.name).await?;
+            let id = holder.certificate();
+            let mut certificate = id.load(&self.directory).await?;
             update(&mut certificate.value);
-            changes.push(put(&certificate)?);
+            changes.push(id.address(put(&certificate)?));
         } else {
             holder.heartbeats += 1;
             holder.challenge = challenge.cloned().or(holder.challenge);

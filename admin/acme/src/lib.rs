@@ -1,4 +1,5 @@
-//! Certificates by ACME (RFC 8555): one per host name, so that a name that cannot be validated affects no other.
+//! Certificates by ACME (RFC 8555): one per host name, so that a name that cannot be validated affects no other. Mail
+//! hosts have a second one, with an RSA key.
 //!
 //! Every node runs a [`Manager`]. It serves the certificates of the local directory replica, and orders one that is due
 //! if it gets the cluster's lease. A renewal keeps its key, so TLSA records stay valid.
@@ -11,12 +12,14 @@ mod manager;
 mod plan;
 mod publish;
 mod records;
+mod renewal;
 mod status;
 
 pub use client::Client;
-pub use manager::{Dependencies, Front, Manager};
+pub use manager::{Dependencies, Front, Manager, RsaKeys};
 pub use plan::parse_names;
 pub use publish::{Records, http_response};
+pub use renewal::{InfoError, RenewalInfo};
 pub use status::{Health, RenewError, list, request_renewal};
 
 use std::time::Duration;
@@ -38,6 +41,12 @@ pub trait Authority: Send + Sync {
     /// # Errors
     /// [`OrderError`].
     async fn issue(&self, order: &Order<'_>) -> Result<String, OrderError>;
+
+    /// Asks the authority with this directory URL when to renew a chain in PEM (RFC 9773).
+    ///
+    /// # Errors
+    /// [`InfoError`].
+    async fn renewal_info(&self, url: &str, chain: &str, now: u64) -> Result<RenewalInfo, InfoError>;
 }
 
 /// What to ask an [`Authority`] for.
@@ -46,6 +55,8 @@ pub struct Order<'a> {
     key: &'a records::Key,
     /// The key replaces another.
     is_new_key: bool,
+    /// The chain that is renewed, if the same authority issued it.
+    replaces: Option<&'a str>,
     plan: &'a plan::Plan,
     lease: &'a lease::Lease,
     began: u64,

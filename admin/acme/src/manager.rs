@@ -7,6 +7,7 @@ use std::time::Duration;
 use core_types::{BoxFuture, Clock, Entropy, NodeId};
 use directory::{Directory, RecordError, RecordType, Typed};
 use listener::{ServerCertificate, ServerTls};
+use rcgen::{KeyPair, PKCS_ECDSA_P256_SHA256};
 use state::Refusal;
 use state::records::{Scope, Version};
 use tokio::time::Instant;
@@ -14,8 +15,12 @@ use worker::Worker;
 
 use crate::lease::{Holder, LEASE_TIME, Lease, LeaseError, LeaseRecord};
 use crate::plan::Plan;
-use crate::records::{self, Certificate, Failure, Key, RETRY_MAX, Report, backoff, is_conflict};
-use crate::{Authority, Health, MINUTE, Order, OrderError};
+use crate::records::{self, Certificate, CertificateId, Failure, Key, RETRY_MAX, Report, backoff, is_conflict};
+use crate::renewal::Schedule;
+use crate::{Authority, HOUR, Health, InfoError, MINUTE, Order, OrderError};
+
+/// Generates an RSA key, without blocking the runtime.
+pub type RsaKeys = Box<dyn Fn() -> BoxFuture<'static, Option<KeyPair>> + Send + Sync>;
 
 /// What a [`Manager`] is made of.
 pub struct Dependencies {
@@ -25,7 +30,9 @@ pub struct Dependencies {
     pub authority: Arc<dyn Authority>,
     /// The wall clock.
     pub clock: Arc<dyn Clock>,
-    /// For the ids of leases.
+    /// For RSA certificates.
+    pub rsa_keys: RsaKeys,
+    /// For the ids of leases and the times of renewal.
     pub entropy: Arc<dyn Entropy>,
     /// This node.
     pub node: NodeId,
@@ -52,7 +59,7 @@ pub struct Manager {
     parts: Dependencies,
     /// The version of the cluster's records at which `stored` was read.
     version: Option<Version>,
-    stored: BTreeMap<String, Stored>,
+    stored: BTreeMap<CertificateId, Stored>,
     /// The version of the lease, and since when this node has seen it.
     lease_seen: (Option<Version>, Instant),
 }
@@ -125,9 +132,7 @@ impl Manager {
         let lease = LeaseRecord::load(&directory).await?;
         let report = self.serve(Some(&plan)).await?;
         let now = self.parts.clock.now().0;
-        let wanted = plan.names.iter();
-        let wanted = wanted.filter_map(|name| Some((name.as_str(), &self.stored.get(name)?.record.value)));
-        self.parts.health.assess(wanted, now);
+        self.parts.health.assess(self.wanted(&plan), now);
         let mut reported = directory.load(&Scope::Cluster, &self.parts.node.0.to_string()).await?;
         if reported.version().is_none() || report != reported.value {
             reported.value = report;
@@ -144,15 +149,55 @@ impl Manager {
             return Ok(false);
         }
         match self.most_urgent(&plan, now).filter(|_| lease.value.may_order(now)) {
-            Some(name) => self.order(name, &plan, lease).await.map(|()| true),
+            Some(id) => self.order(id, &plan, lease).await.map(|()| true),
             None if is_held => {
                 let mut lease = lease;
                 lease.value.holder = None;
                 directory.save(&Scope::Cluster, lease).await?;
                 Ok(false)
             }
-            None => Ok(false),
+            None => Ok(self.check_renewal(&plan, now).await.map(|()| false)?),
         }
+    }
+
+    fn get(&self, id: &CertificateId) -> Option<&Certificate> {
+        Some(&self.stored.get(id)?.record.value)
+    }
+
+    /// The wanted certificates that have a record.
+    fn wanted<'a>(&'a self, plan: &'a Plan) -> impl Iterator<Item = (&'a CertificateId, &'a Certificate)> {
+        plan.wanted.iter().filter_map(|id| Some((id, self.get(id)?)))
+    }
+
+    /// Fetches the renewal information that is most overdue.
+    async fn check_renewal(&self, plan: &Plan, now: u64) -> Result<(), RecordError> {
+        let due = self
+            .wanted(plan)
+            .filter(|(_, it)| it.needs_check(plan, now))
+            .min_by_key(|(_, it)| it.schedule().map(|schedule| schedule.check_at));
+        let Some((id, Stored { record: seen, .. })) = due.and_then(|(id, _)| self.stored.get_key_value(id)) else {
+            return Ok(());
+        };
+        let (directory, chain) = (&self.parts.directory, &seen.value.chain);
+        let schedule = seen.value.schedule().cloned();
+        let mut schedule = schedule.unwrap_or_else(|| Schedule::new(seen.value.not_after, 0));
+        // Only the node that wins this write asks. If it dies, another asks a minute later.
+        schedule.check_at = now + MINUTE;
+        let mut claim = seen.clone();
+        claim.value.schedule = Some(schedule.clone());
+        id.save(directory, &claim).await?;
+        let answer = self.parts.authority.renewal_info(&plan.url, chain, now).await;
+        if let Err(InfoError::Temporary(reason) | InfoError::LongTerm(reason)) = &answer {
+            tracing::info!(name = id.name, rsa = id.is_rsa, reason, "no renewal information");
+        }
+        schedule.update(answer, now, self.parts.entropy.as_ref());
+        directory.confirm().await?;
+        let mut record = id.load(directory).await?;
+        if record.value.chain != *chain {
+            return Ok(());
+        }
+        record.value.schedule = Some(schedule);
+        id.save(directory, &record).await
     }
 
     /// Reads the certificates if any record has changed.
@@ -165,13 +210,13 @@ impl Manager {
         }
         let records = records::certificates(directory).await?;
         let mut old = std::mem::take(&mut self.stored);
-        for (name, record) in records {
+        for (id, record) in records {
             let Certificate { chain, key, .. } = &record.value;
-            let loaded = match old.remove(&name) {
+            let loaded = match old.remove(&id) {
                 Some(old) if old.record.value.chain == *chain => old.loaded,
                 _ => ServerCertificate::from_pem(chain.as_bytes(), key.pem.as_bytes()).ok(),
             };
-            self.stored.insert(name, Stored { record, loaded });
+            self.stored.insert(id, Stored { record, loaded });
         }
         self.version = version;
         Ok(())
@@ -186,17 +231,23 @@ impl Manager {
         let now = self.parts.clock.now();
         let files = front.has_files.then(|| front.tls.info());
         let files_for = |name: &str| files.as_ref().filter(|files| files.covers(name));
-        let wanted: BTreeSet<&String> = plan.iter().flat_map(|plan| &plan.names).collect();
-        let (mut by_name, mut keys) = (BTreeMap::new(), BTreeMap::new());
-        for (name, stored) in &self.stored {
-            let Some(loaded) = &stored.loaded else { continue };
+        let wanted: BTreeSet<&CertificateId> = plan.iter().flat_map(|plan| &plan.wanted).collect();
+        let usable = |id: &CertificateId| {
+            let loaded = self.stored.get(id)?.loaded.as_ref()?;
             // An expired one still satisfies DANE (RFC 7672 3.1.1).
-            let is_usable = now < loaded.info().not_after || wanted.contains(name);
-            if is_usable && files_for(name).is_none_or(|files| files.not_after <= now) {
-                by_name.insert(name.clone(), loaded.clone());
+            (now < loaded.info().not_after || wanted.contains(id)).then(|| loaded.clone())
+        };
+        let (mut by_name, mut keys, mut rsa_keys) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
+        for (id, stored) in &self.stored {
+            let (name, Some(loaded)) = (&id.name, usable(id)) else {
+                continue;
+            };
+            if !id.is_rsa && files_for(name).is_none_or(|files| files.not_after <= now) {
+                by_name.insert(name.clone(), loaded.with_rsa(usable(&CertificateId::new(name, true))));
             }
             // Files, even expired ones, can get another key at any time.
             if plan.is_some_and(|plan| plan.mx.contains(name)) && files_for(name).is_none() {
+                let keys = if id.is_rsa { &mut rsa_keys } else { &mut keys };
                 keys.insert(name.clone(), stored.record.value.key.sha256.clone());
             }
         }
@@ -212,19 +263,20 @@ impl Manager {
             has_http: front.has_http,
             has_https: front.has_https,
             keys,
+            rsa_keys,
         })
     }
 
     /// Deletes the records of names that are no longer wanted, once their certificates have expired.
     async fn prune(&self, plan: &Plan, now: u64) -> Result<(), RecordError> {
-        let wanted: BTreeSet<&String> = plan.names.iter().collect();
+        let wanted: BTreeSet<&CertificateId> = plan.wanted.iter().collect();
         let unused = self
             .stored
             .iter()
-            .filter(|(name, stored)| stored.record.value.not_after <= now && !wanted.contains(name));
+            .filter(|(id, stored)| stored.record.value.not_after <= now && !wanted.contains(id));
         let changes: Vec<_> = unused
             .take(DELETIONS_MAX)
-            .map(|(_, stored)| records::delete(&stored.record))
+            .map(|(id, stored)| id.address(records::delete(&stored.record)))
             .collect();
         if !changes.is_empty() {
             self.parts.directory.change_records(changes).await?;
@@ -232,11 +284,16 @@ impl Manager {
         Ok(())
     }
 
-    /// The name to order now. Renewals come first, and names that keep failing last.
-    fn most_urgent<'a>(&self, plan: &'a Plan, now: u64) -> Option<&'a str> {
-        let urgency = |name: &'a String| {
-            let Some(certificate) = self.stored.get(name).map(|stored| &stored.record.value) else {
-                return Some(((true, 0), name));
+    /// The certificate to order now. Renewals come first, and names that keep failing last.
+    fn most_urgent<'a>(&self, plan: &'a Plan, now: u64) -> Option<&'a CertificateId> {
+        let urgency = |id: &'a CertificateId| {
+            // A name that cannot be validated would fail twice as often as the authority allows.
+            let is_valid = |it: &Certificate| it.is_issued() && (it.failure.is_none() || it.changes_key(now));
+            if id.is_rsa && !self.get(&CertificateId::new(&id.name, false)).is_some_and(is_valid) {
+                return None;
+            }
+            let Some(certificate) = self.get(id) else {
+                return Some(((true, 0), id));
             };
             let failure = certificate.failure.as_ref();
             // The cause may be this node's own connection, so the others go first.
@@ -244,30 +301,33 @@ impl Manager {
                 failure.node == self.parts.node.0 && now.checked_sub(failure.retry_at).is_some_and(|late| late < MINUTE)
             });
             let rank = (!certificate.is_issued(), failure.map_or(0, |failure| failure.count));
-            (certificate.next_order(plan, now) <= now && !yields).then_some((rank, name))
+            (certificate.next_order(plan, now) <= now && !yields).then_some((rank, id))
         };
-        let most = plan.names.iter().filter_map(urgency).min_by_key(|(rank, _)| *rank);
-        most.map(|(_, name)| name.as_str())
+        let most = plan.wanted.iter().filter_map(urgency).min_by_key(|(rank, _)| *rank);
+        most.map(|(_, id)| id)
     }
 
-    async fn order(&self, name: &str, plan: &Plan, seen: Typed<LeaseRecord>) -> Result<(), LeaseError> {
+    async fn order(&self, id: &CertificateId, plan: &Plan, seen: Typed<LeaseRecord>) -> Result<(), LeaseError> {
         let Dependencies { clock, node, .. } = &self.parts;
+        let (name, rsa) = (id.name.as_str(), id.is_rsa);
         let holder = Holder {
             id: u64::from_be_bytes(self.parts.entropy.bytes()),
             node: node.0,
             name: name.to_owned(),
+            is_rsa: rsa,
             ..Holder::default()
         };
         let lease = Lease::acquire(&self.parts.directory, seen, holder, clock.now().0).await?;
-        tracing::info!(name, "ordering a certificate");
+        let explanation = self.get(id).and_then(|it| it.schedule()?.explanation_url.as_deref());
+        tracing::info!(name, rsa, explanation, "ordering a certificate");
         let result = tokio::select! {
             biased;
-            result = self.issue(name, plan, &lease) => result,
+            result = self.issue(id, plan, &lease) => result,
             () = lease.hold() => return Err(LeaseError::Lost),
         };
         let now = clock.now().0;
         let update = |certificate: &mut Certificate| match &result {
-            Ok(issued) => issued.store(certificate, plan),
+            Ok(issued) => issued.store(certificate, plan, now),
             Err(error) => {
                 let count = certificate.failure.as_ref().map_or(0, |failure| failure.count) + 1;
                 let asked = u64::try_from(error.retry_after.as_millis()).unwrap_or(u64::MAX);
@@ -284,28 +344,40 @@ impl Manager {
         };
         lease.release(&update).await?;
         match &result {
-            Ok(_) => tracing::info!(name, "certificate issued"),
-            Err(error) => tracing::warn!(name, reason = error.reason, "certificate order failed"),
+            Ok(_) => tracing::info!(name, rsa, "certificate issued"),
+            Err(error) => tracing::warn!(name, rsa, reason = error.reason, "certificate order failed"),
         }
         Ok(())
     }
 
-    async fn issue(&self, name: &str, plan: &Plan, lease: &Lease) -> Result<Issued, OrderError> {
-        let generate = || Key::generate(self.parts.clock.now().0).map_err(OrderError::new);
-        let current = self.stored.get(name).map(|stored| &stored.record.value);
-        let (key, is_new_key) = match current.filter(|current| current.is_issued()) {
-            Some(current) if current.changes_key(self.parts.clock.now().0) => (current.next_key.clone(), true),
-            Some(current) => (current.key.clone(), false),
-            None => (generate()?, false),
+    async fn generate_key(&self, id: &CertificateId) -> Result<Key, OrderError> {
+        let pair = match id.is_rsa {
+            true => (self.parts.rsa_keys)().await,
+            false => KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).ok(),
         };
-        let spare = generate()?;
+        let pair = pair.ok_or_else(|| OrderError::new("cannot generate a key"))?;
+        Ok(Key::new(&pair, self.parts.clock.now().0))
+    }
+
+    async fn issue(&self, id: &CertificateId, plan: &Plan, lease: &Lease) -> Result<Issued, OrderError> {
+        let (name, began) = (id.name.as_str(), self.parts.clock.now().0);
+        let current = self.get(id).filter(|current| current.is_issued());
+        let is_new_key = current.is_some_and(|current| current.changes_key(began));
+        let (key, spare) = match current {
+            Some(current) if is_new_key => (current.next_key.clone(), self.generate_key(id).await?),
+            Some(current) => (current.key.clone(), current.next_key.clone()),
+            None => (self.generate_key(id).await?, self.generate_key(id).await?),
+        };
         let order = Order {
             name,
             key: &key,
             is_new_key,
             plan,
             lease,
-            began: spare.created,
+            began,
+            replaces: current
+                .filter(|it| it.authority == plan.url)
+                .map(|it| it.chain.as_str()),
         };
         let chain = tokio::time::timeout(ORDER_TIMEOUT, self.parts.authority.issue(&order)).await;
         let chain = chain.map_err(|_| OrderError::new("the authority did not finish the order in time"))??;
@@ -330,7 +402,15 @@ impl Manager {
 }
 
 impl Issued {
-    fn store(&self, certificate: &mut Certificate, plan: &Plan) {
+    fn store(&self, certificate: &mut Certificate, plan: &Plan, now: u64) {
+        // An authority whose windows are always in the past must not cause one order after the other.
+        let was_suggested = certificate
+            .schedule()
+            .and_then(|it| it.renew_at)
+            .is_some_and(|time| time <= now);
+        let pause = if was_suggested { SUGGESTED_RENEWAL_GAP } else { 0 };
+        let earliest = records::last_part(self.not_before, self.not_after, 3).min(now + pause);
+        certificate.schedule = Some(Schedule::new(self.not_after, earliest));
         if certificate.key.sha256 != self.key.sha256 {
             certificate.key = self.key.clone();
             certificate.next_key = self.spare.clone();
@@ -349,6 +429,8 @@ impl Issued {
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// The time for one order, including the wait for DNS.
 const ORDER_TIMEOUT: Duration = Duration::from_secs(10 * 60);
+/// The least time between two renewals that the authority suggests.
+const SUGGESTED_RENEWAL_GAP: u64 = 6 * HOUR;
 /// The records that one pass deletes.
 const DELETIONS_MAX: usize = 100;
 /// The length of a stored error.

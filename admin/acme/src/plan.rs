@@ -2,11 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use admin_types::certificates::{ACME_CHALLENGE, ACME_CONTACT, ACME_DIRECTORY, ACME_EXTRA_NAMES, ACME_SKIP_NAMES};
-use core_types::Domain;
+use admin_types::certificates::{
+    ACME_CHALLENGE, ACME_CONTACT, ACME_DIRECTORY, ACME_EXTRA_NAMES, ACME_RSA, ACME_SKIP_NAMES,
+};
+use admin_types::settings::OFF;
+use core_types::{Domain, feature_level};
 use directory::{Directory, RecordError};
 
-use crate::records::{self, Report};
+use crate::records::{self, CertificateId, Report};
 
 /// The settings of ACME while it is on.
 pub(crate) struct Plan {
@@ -18,8 +21,8 @@ pub(crate) struct Plan {
     /// Whether a node serves clients and cannot answer HTTP-01.
     pub(crate) lacks_http: bool,
     /// The most important first.
-    pub(crate) names: Vec<String>,
-    /// Those of them that MX records may point to.
+    pub(crate) wanted: Vec<CertificateId>,
+    /// Those of their names that MX records may point to.
     pub(crate) mx: Vec<String>,
 }
 
@@ -42,6 +45,17 @@ impl Plan {
         let hosts = hosts.into_iter().flat_map(|hosts| hosts.mx);
         let mx: Vec<String> = hosts.map(|host| host.to_string()).filter(is_wanted).collect();
         let mut names = [mx.clone(), layers, list(setting(ACME_EXTRA_NAMES.name).await?)].concat();
+        let has_rsa = setting(ACME_RSA.name).await?.as_deref() != Some(OFF)
+            && directory
+                .query(|reader| reader.has_level(feature_level::ACME_RSA))
+                .await?;
+        // Not the three web names of each domain, which would double the orders of a large site.
+        let rsa = Vec::from_iter(
+            names
+                .iter()
+                .filter(|_| has_rsa)
+                .map(|name| CertificateId::new(name, true)),
+        );
         let reports = records::reports(directory).await?;
         let may_serve_https = |report: &Option<Report>| report.as_ref().is_none_or(|report| report.has_https);
         let has_https = reports.iter().any(may_serve_https);
@@ -50,7 +64,8 @@ impl Plan {
             names.extend(labels.map(|label| format!("{label}.{}", row.domain)));
         }
         let mut seen = BTreeSet::new();
-        names.retain(|name| is_wanted(name) && Domain::parse(name).is_ok() && seen.insert(name.clone()));
+        let mut wanted = Vec::from_iter(names.iter().map(|name| CertificateId::new(name, false)).chain(rsa));
+        wanted.retain(|id| is_wanted(&id.name) && Domain::parse(&id.name).is_ok() && seen.insert(id.clone()));
         let uses_dns = match setting(ACME_CHALLENGE.name).await? {
             Some(challenge) => challenge == "dns-01",
             None => !reports.iter().flatten().any(|report| report.has_http),
@@ -63,7 +78,7 @@ impl Plan {
             contact,
             uses_dns,
             lacks_http,
-            names,
+            wanted,
             mx,
         }))
     }

@@ -6,11 +6,10 @@ use async_trait::async_trait;
 use core_types::Domain;
 use directory::{Directory, RecordError};
 use dns::{RecordSource, RecordType, ZoneRecord};
-use state::records::Scope;
 
 use crate::lease::{Challenge, LeaseRecord};
 use crate::plan::{Plan, is_within};
-use crate::records::{self, Certificate, Report};
+use crate::records::{self, Certificate, CertificateId, Report};
 
 /// The response to the HTTP-01 challenge with this token (RFC 8555 8.3), whichever node is ordering.
 ///
@@ -63,11 +62,15 @@ impl Records {
             if !is_within(host, domain.as_str()) {
                 continue;
             }
-            let certificate = directory.load(&Scope::Cluster, host).await?.value;
-            for hash in tlsa_keys(host, &certificate, &records::reports(directory).await?) {
-                let purpose = match hash == certificate.next_key.sha256 {
-                    true => "DANE: the next key, published ahead so that it can replace the current one at any time.",
-                    false => "DANE: lets senders verify this host's key. It takes effect only with DNSSEC.",
+            let certificate = CertificateId::new(host, false).load(directory).await?.value;
+            let rsa = CertificateId::new(host, true).load(directory).await?.value;
+            for hash in tlsa_keys(host, &certificate, &rsa, &records::reports(directory).await?) {
+                let purpose = if hash == certificate.next_key.sha256 || hash == rsa.next_key.sha256 {
+                    "DANE: the next key, published ahead so that it can replace the current one at any time."
+                } else if hash == rsa.key.sha256 {
+                    "DANE: this host's RSA key, for senders that cannot use ECDSA. Publish it only with the others."
+                } else {
+                    "DANE: lets senders verify this host's key. It takes effect only with DNSSEC."
                 };
                 found.push(ZoneRecord {
                     name: format!("_25._tcp.{host}"),
@@ -90,13 +93,21 @@ impl RecordSource for Records {
 }
 
 /// The keys that nodes serve or will serve for a host. None if any node may serve another, as senders would refuse it.
-fn tlsa_keys(host: &str, certificate: &Certificate, reports: &[Option<Report>]) -> BTreeSet<String> {
+fn tlsa_keys(host: &str, certificate: &Certificate, rsa: &Certificate, reports: &[Option<Report>]) -> BTreeSet<String> {
     let is_front = |report: &&Option<Report>| report.as_ref().is_none_or(|report| report.is_front);
     let served = reports.iter().filter(is_front);
     let served = served.map(|report| report.as_ref()?.keys.get(host).cloned());
     match served.collect::<Option<BTreeSet<String>>>() {
         Some(mut keys) if !keys.is_empty() && certificate.is_issued() => {
-            keys.extend([certificate.key.sha256.clone(), certificate.next_key.sha256.clone()]);
+            for issued in [certificate, rsa].into_iter().filter(|it| it.is_issued()) {
+                keys.extend([issued.key.sha256.clone(), issued.next_key.sha256.clone()]);
+            }
+            keys.extend(
+                reports
+                    .iter()
+                    .flatten()
+                    .filter_map(|report| report.rsa_keys.get(host).cloned()),
+            );
             keys
         }
         _ => BTreeSet::new(),
@@ -119,6 +130,7 @@ mod tests {
                 is_front: true,
                 has_http: false,
                 has_https: false,
+                rsa_keys: [].into(),
                 keys: key.map(|key| ("mx".to_owned(), key.to_owned())).into_iter().collect(),
             })
         };
@@ -129,7 +141,12 @@ mod tests {
             (front(None), ""),
             (None, ""),
         ] {
-            let keys = tlsa_keys("mx", &certificate, &[front(Some("b")), other.clone()]);
+            let keys = tlsa_keys(
+                "mx",
+                &certificate,
+                &Certificate::default(),
+                &[front(Some("b")), other.clone()],
+            );
             assert_eq!(String::from_iter(keys), expected, "{other:?}");
         }
     }

@@ -5,15 +5,74 @@ use std::collections::BTreeMap;
 use core_types::hex;
 use core_types::limits::RECORDS_PER_PAGE_MAX;
 use directory::{Directory, RecordError, RecordType, Typed};
-use rcgen::{KeyPair, PKCS_ECDSA_P256_SHA256, PublicKeyData};
+use rcgen::{KeyPair, PublicKeyData};
 use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
-use state::records::{DirectoryChange, MergePolicy, Scope, Value};
+use state::records::{DirectoryChange, MergePolicy, Record, RecordKey, Scope, Value};
 
 use crate::plan::Plan;
+use crate::renewal::Schedule;
 use crate::{DAY, HOUR, MINUTE};
 
-/// The certificate of the host that names the record.
+/// Which certificate of which host.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct CertificateId {
+    pub(crate) name: String,
+    pub(crate) is_rsa: bool,
+}
+
+impl CertificateId {
+    pub(crate) fn new(name: &str, is_rsa: bool) -> Self {
+        Self {
+            name: name.to_owned(),
+            is_rsa,
+        }
+    }
+
+    pub(crate) fn label(&self) -> String {
+        match self.is_rsa {
+            true => admin_types::certificates::rsa_label(&self.name),
+            false => self.name.clone(),
+        }
+    }
+
+    pub(crate) async fn load(&self, directory: &Directory) -> Result<Typed<Certificate>, RecordError> {
+        let key = RecordKey::new(kind(self.is_rsa), &self.name);
+        decode(&self.name, directory.record(&Scope::Cluster, &key).await?.as_ref())
+    }
+
+    /// Stores the record, unless it was written since it was loaded.
+    pub(crate) async fn save(&self, directory: &Directory, record: &Typed<Certificate>) -> Result<(), RecordError> {
+        directory
+            .change_records(vec![self.address(put(record)?)])
+            .await
+            .map(drop)
+    }
+
+    /// Directs a change to this certificate's kind of record.
+    pub(crate) fn address(&self, change: DirectoryChange) -> DirectoryChange {
+        let key = RecordKey::new(kind(self.is_rsa), &self.name);
+        DirectoryChange { key, ..change }
+    }
+}
+
+fn kind(is_rsa: bool) -> &'static str {
+    if is_rsa {
+        "acme-rsa-certificate"
+    } else {
+        Certificate::KIND
+    }
+}
+
+fn decode(name: &str, record: Option<&Record>) -> Result<Typed<Certificate>, RecordError> {
+    let bytes = record.and_then(|record| match &record.value {
+        Value::Bytes(bytes) => Some((record.version, bytes.as_slice())),
+        Value::Blob { .. } => None,
+    });
+    Ok(Typed::decode(name, bytes)?)
+}
+
+/// The certificate of the host that names the record. Two kinds have this type, so `CertificateId` loads and saves it.
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub struct Certificate {
     /// PEM; empty until the first is issued.
@@ -30,6 +89,7 @@ pub struct Certificate {
     /// The administrator wants `next_key` used.
     pub(crate) wants_new_key: bool,
     pub(crate) failure: Option<Failure>,
+    pub(crate) schedule: Option<Schedule>,
 }
 
 impl RecordType for Certificate {
@@ -80,6 +140,8 @@ pub struct Report {
     pub(crate) has_https: bool,
     /// The hash of its key for each MX name for which it serves an ACME certificate.
     pub(crate) keys: BTreeMap<String, String>,
+    /// The same for its RSA keys.
+    pub(crate) rsa_keys: BTreeMap<String, String>,
 }
 
 impl RecordType for Report {
@@ -92,19 +154,35 @@ impl Certificate {
         !self.chain.is_empty()
     }
 
+    /// The renewal information for the current chain.
+    pub(crate) fn schedule(&self) -> Option<&Schedule> {
+        self.schedule.as_ref().filter(|it| it.not_after == self.not_after)
+    }
+
+    /// As the authority suggests, but with time left for retries; otherwise when a third of the lifetime is left.
+    pub(crate) fn renewal_time(&self) -> u64 {
+        match self.schedule().and_then(|schedule| schedule.renew_at) {
+            Some(suggested) => suggested.min(last_part(self.not_before, self.not_after, 10)),
+            None => last_part(self.not_before, self.not_after, 3),
+        }
+    }
+
+    /// Whether to ask for renewal information. RFC 9773 4.3: at once after issuance, and never after expiry.
+    pub(crate) fn needs_check(&self, plan: &Plan, now: u64) -> bool {
+        // A later time was written by a node with a wrong clock.
+        let waits = |schedule: &Schedule| (now + 1..now + RETRY_MAX).contains(&schedule.check_at);
+        now < self.not_after && self.authority == plan.url && !self.schedule().is_some_and(waits)
+    }
+
     /// Whether the next order uses the next key. A change that fails must not hold up a renewal that is due.
     pub(crate) fn changes_key(&self, now: u64) -> bool {
-        self.wants_new_key && (self.failure.is_none() || now < last_part(self.not_before, self.not_after, 3))
+        self.wants_new_key && (self.failure.is_none() || now < self.renewal_time())
     }
 
     /// When it is to be ordered; `now` if that is overdue.
     pub(crate) fn next_order(&self, plan: &Plan, now: u64) -> u64 {
         let is_current = self.is_issued() && !self.is_requested && self.authority == plan.url;
-        let due = if is_current {
-            last_part(self.not_before, self.not_after, 3)
-        } else {
-            now
-        };
+        let due = if is_current { self.renewal_time() } else { now };
         // A later time was written by a node with a wrong clock.
         let holds = |failure: &&Failure| failure.method == plan.method() && failure.retry_at <= now + RETRY_MAX;
         let retry_at = self.failure.as_ref().filter(holds).map(|failure| failure.retry_at);
@@ -131,36 +209,43 @@ pub(crate) fn backoff(failures: u32) -> u64 {
 pub(crate) const RETRY_MAX: u64 = 7 * DAY;
 
 impl Key {
-    /// ECDSA P-256, which every TLS 1.2 client supports.
-    pub(crate) fn generate(now: u64) -> Result<Self, rcgen::Error> {
-        let pair = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
-        Ok(Self {
+    pub(crate) fn new(pair: &KeyPair, now: u64) -> Self {
+        Self {
             pem: pair.serialize_pem(),
             sha256: hex::encode(digest(&SHA256, &pair.subject_public_key_info()).as_ref()),
             created: now,
-        })
+        }
     }
 }
 
-/// All certificates, by name.
-pub(crate) async fn certificates(directory: &Directory) -> Result<BTreeMap<String, Typed<Certificate>>, RecordError> {
-    let mut all = BTreeMap::<String, _>::new();
-    loop {
-        let after = all.keys().next_back().map(String::as_str);
-        let page = directory.records(&Scope::Cluster, Certificate::KIND, "", after, RECORDS_PER_PAGE_MAX);
-        let page = page.await?;
-        for record in page.records {
-            let bytes = match &record.value {
-                Value::Bytes(bytes) => Some((record.version, bytes.as_slice())),
-                Value::Blob { .. } => None,
-            };
-            let certificate = Typed::decode(&record.name, bytes)?;
-            all.insert(record.name, certificate);
-        }
-        if !page.more {
-            return Ok(all);
+/// All certificates.
+pub(crate) async fn certificates(
+    directory: &Directory,
+) -> Result<BTreeMap<CertificateId, Typed<Certificate>>, RecordError> {
+    let mut all = BTreeMap::new();
+    for is_rsa in [false, true] {
+        let (mut after, mut more) = (None::<String>, true);
+        while more {
+            let page = directory
+                .records(
+                    &Scope::Cluster,
+                    kind(is_rsa),
+                    "",
+                    after.as_deref(),
+                    RECORDS_PER_PAGE_MAX,
+                )
+                .await?;
+            for record in page.records {
+                all.insert(
+                    CertificateId::new(&record.name, is_rsa),
+                    decode(&record.name, Some(&record))?,
+                );
+                after = Some(record.name);
+            }
+            more = page.more;
         }
     }
+    Ok(all)
 }
 
 /// The report of every member; `None` for one that has made none.

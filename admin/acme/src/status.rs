@@ -9,11 +9,10 @@ use admin_types::{Check, HealthCode};
 use core_types::{BoxFuture, Domain, UnixMillis};
 use directory::{Directory, RecordError};
 use parking_lot::{Mutex, MutexGuard};
-use state::records::Scope;
 
 use crate::lease::LeaseRecord;
 use crate::plan::Plan;
-use crate::records::{self, Certificate, is_conflict, last_part};
+use crate::records::{self, Certificate, CertificateId, is_conflict, last_part};
 
 /// The health checks of a node's [`crate::Manager`], as of its last pass.
 #[derive(Debug, Default)]
@@ -34,19 +33,19 @@ impl Health {
         *self.lock() = vec![HealthCode::AcmeFailing.check(format!("no certificate can be ordered: {cause}."))];
     }
 
-    pub(crate) fn assess<'a>(&self, wanted: impl Iterator<Item = (&'a str, &'a Certificate)>, now: u64) {
+    pub(crate) fn assess<'a>(&self, wanted: impl Iterator<Item = (&'a CertificateId, &'a Certificate)>, now: u64) {
         let (mut checks, mut missing) = (
             Vec::new(),
-            std::collections::BTreeMap::<String, (&str, Vec<&str>)>::new(),
+            std::collections::BTreeMap::<String, (&str, Vec<String>)>::new(),
         );
-        for (name, certificate) in wanted {
+        for (id, certificate) in wanted {
             match certificate.failure.as_ref().filter(|_| !certificate.is_issued()) {
                 Some(failure) => missing
-                    .entry(brief(&failure.reason, name))
+                    .entry(brief(&failure.reason, &id.name))
                     .or_insert((&failure.reason, Vec::new()))
                     .1
-                    .push(name),
-                None => checks.extend(check(name, certificate, now)),
+                    .push(id.label()),
+                None => checks.extend(check(id, certificate, now)),
             }
         }
         for (shared, (whole, names)) in missing {
@@ -96,17 +95,19 @@ fn brief(reason: &str, name: &str) -> String {
     known.unwrap_or_else(|| reason.to_owned())
 }
 
-fn check(name: &str, certificate: &Certificate, now: u64) -> Option<Check> {
+fn check(id: &CertificateId, certificate: &Certificate, now: u64) -> Option<Check> {
     let Certificate {
         not_before, not_after, ..
     } = *certificate;
-    let is_late = certificate.is_issued() && now >= last_part(not_before, not_after, 4);
+    // The authority may suggest a time in the last quarter.
+    let overdue = certificate.renewal_time() + not_after.saturating_sub(not_before) / 30;
+    let is_late = certificate.is_issued() && now >= last_part(not_before, not_after, 4).max(overdue);
     let reason = match &certificate.failure {
-        Some(failure) => brief(&failure.reason, name),
+        Some(failure) => brief(&failure.reason, &id.name),
         None if is_late => "no node has completed an order; see `everpost worker list`".to_owned(),
         None => return None,
     };
-    let time = format_time(not_after);
+    let (name, time) = (id.label(), format_time(not_after));
     Some(if now < not_after {
         let message = format!("the certificate for {name} expires at {time} and was not renewed: {reason}.");
         HealthCode::AcmeFailing.check(message)
@@ -130,14 +131,14 @@ pub fn list(
         let plan = Plan::read(directory).await?;
         let holder = LeaseRecord::load(directory).await?.value.holder;
         let stored = records::certificates(directory).await?;
-        let wanted: BTreeSet<&String> = plan.iter().flat_map(|plan| &plan.names).collect();
+        let wanted: BTreeSet<&CertificateId> = plan.iter().flat_map(|plan| &plan.wanted).collect();
         let issued = stored.iter().filter(|(_, record)| record.value.is_issued());
-        let names: BTreeSet<&String> = issued.map(|(name, _)| name).chain(wanted.iter().copied()).collect();
+        let ids: BTreeSet<&CertificateId> = issued.map(|(id, _)| id).chain(wanted.iter().copied()).collect();
         let missing = Certificate::default();
-        let describe = |name: &String| {
-            let certificate = stored.get(name).map_or(&missing, |record| &record.value);
-            let (is_issued, plan) = (certificate.is_issued(), plan.as_ref().filter(|_| wanted.contains(name)));
-            let holder = holder.as_ref().filter(|holder| holder.name == *name);
+        let describe = |id: &CertificateId| {
+            let certificate = stored.get(id).map_or(&missing, |record| &record.value);
+            let (is_issued, plan) = (certificate.is_issued(), plan.as_ref().filter(|_| wanted.contains(id)));
+            let holder = holder.as_ref().filter(|holder| holder.certificate() == *id);
             let state = match plan {
                 None => "unused",
                 Some(_) if holder.is_some() => "ordering",
@@ -147,18 +148,20 @@ pub fn list(
                 Some(_) => "pending",
             };
             api::Certificate {
-                name: name.clone(),
+                name: id.name.clone(),
                 state: state.to_owned(),
                 expires: is_issued.then_some(certificate.not_after),
                 next_order: plan.map(|plan| certificate.next_order(plan, now)),
                 key_sha256: is_issued.then(|| certificate.key.sha256.clone()),
                 ordering_node: holder.map(|holder| holder.node),
                 error: certificate.failure.as_ref().map(|failure| failure.reason.clone()),
+                explanation_url: certificate.schedule().and_then(|it| it.explanation_url.clone()),
             }
         };
         Ok(api::Certificates {
             directory: plan.as_ref().map(|plan| plan.url.clone()),
-            certificates: names.into_iter().map(describe).collect(),
+            certificates: ids.iter().copied().filter(|id| !id.is_rsa).map(describe).collect(),
+            rsa_certificates: ids.iter().copied().filter(|id| id.is_rsa).map(describe).collect(),
         })
     })
 }
@@ -177,7 +180,7 @@ pub enum RenewError {
     Record(#[from] RecordError),
 }
 
-/// Makes one certificate, or all, due at once, and returns their names. It replaces any earlier request.
+/// Makes the certificates of one name, or all, due at once, and returns the names. It replaces any earlier request.
 ///
 /// # Errors
 /// [`RenewError`].
@@ -188,32 +191,32 @@ pub fn request_renewal<'a>(
 ) -> BoxFuture<'a, Result<Vec<String>, RenewError>> {
     Box::pin(async move {
         directory.confirm().await.map_err(RecordError::from)?;
-        let mut names = Plan::read(directory).await?.ok_or(RenewError::Off)?.names;
+        let mut wanted = Plan::read(directory).await?.ok_or(RenewError::Off)?.wanted;
         if let Some(name) = name {
-            names.retain(|wanted| wanted == name.as_str());
-            if names.is_empty() {
+            wanted.retain(|id| id.name == name.as_str());
+            if wanted.is_empty() {
                 return Err(RenewError::NoSuchName(name.clone()));
             }
         }
-        for name in &names {
-            while let Err(error) = request(directory, name, new_key).await {
+        for id in &wanted {
+            while let Err(error) = request(directory, id, new_key).await {
                 if !is_conflict(&error) {
                     return Err(error.into());
                 }
                 directory.confirm().await.map_err(RecordError::from)?;
             }
         }
-        Ok(names)
+        Ok(wanted.into_iter().filter(|id| !id.is_rsa).map(|id| id.name).collect())
     })
 }
 
-async fn request(directory: &Directory, name: &str, new_key: bool) -> Result<(), RecordError> {
-    let mut record = directory.load::<Certificate>(&Scope::Cluster, name).await?;
+async fn request(directory: &Directory, id: &CertificateId, new_key: bool) -> Result<(), RecordError> {
+    let mut record = id.load(directory).await?;
     (record.value.is_requested, record.value.wants_new_key) = (true, new_key);
     if let Some(failure) = &mut record.value.failure {
         failure.retry_at = 0;
     }
-    directory.save(&Scope::Cluster, record).await
+    id.save(directory, &record).await
 }
 
 /// The certificates that get a health check of their own.

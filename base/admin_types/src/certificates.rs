@@ -1,5 +1,7 @@
 //! ACME certificates and the MTA-STS policy that the cluster serves: requests, responses and settings.
 
+use std::collections::BTreeMap;
+
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -12,6 +14,9 @@ pub struct Certificates {
     pub directory: Option<String>,
     /// By name.
     pub certificates: Vec<Certificate>,
+    /// The additional certificates for clients that cannot use ECDSA, by name.
+    #[serde(default)]
+    pub rsa_certificates: Vec<Certificate>,
 }
 
 /// The certificate for one host name. Times are milliseconds since 1970.
@@ -31,6 +36,28 @@ pub struct Certificate {
     pub ordering_node: Option<u64>,
     /// Why the last order failed.
     pub error: Option<String>,
+    /// The page on which the authority explains the time of renewal that it suggests.
+    #[serde(default)]
+    pub explanation_url: Option<String>,
+}
+
+impl Certificates {
+    /// All certificates by name, each with the name to show for it.
+    #[must_use]
+    pub fn labelled(&self) -> BTreeMap<String, &Certificate> {
+        let rsa = self.rsa_certificates.iter().map(|it| (rsa_label(&it.name), it));
+        self.certificates
+            .iter()
+            .map(|it| (it.name.clone(), it))
+            .chain(rsa)
+            .collect()
+    }
+}
+
+/// How lists and messages name the RSA certificate of a host.
+#[must_use]
+pub fn rsa_label(name: &str) -> String {
+    format!("{name} (RSA)")
 }
 
 /// For `endpoints::RENEW_CERTIFICATES`
@@ -88,6 +115,17 @@ pub const ACME_EXTRA_NAMES: Definition = Definition {
     secret: false,
     help: "Further host names to order certificates for.",
     guide: "guides/https-and-certificates.md#names",
+};
+
+/// The switch for RSA certificates.
+pub const ACME_RSA: Definition = Definition {
+    name: "acme.rsa",
+    scope: Scope::Cluster,
+    value: ValueType::Switch,
+    default: Unset::Means("on"),
+    secret: false,
+    help: "Whether mail hosts also get an RSA certificate, for clients that cannot use ECDSA.",
+    guide: "guides/https-and-certificates.md#rsa-certificates",
 };
 
 /// Fewer names.

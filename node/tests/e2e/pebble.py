@@ -123,7 +123,7 @@ class AcmeCluster(Cluster):
         wait_for("the new records", lambda: self.dns.log.read_text().count("zone test/IN: loaded") > loads, 20)
 
     def live(self):
-        return [number for number in NODES if not self.is_dead(number)]
+        return [number for number in self.children if not self.is_dead(number)]
 
     def listed(self):
         return {each["name"]: each for each in self.json("cert", "list", node=self.live()[0])["certificates"]}
@@ -218,6 +218,8 @@ def kill_the_ordering_node(cluster, expires):
 
 def issued_and_renewed_while_the_ordering_node_is_killed(cluster):
     cluster.everpost("setting", "set", "acme.skip_names", ",".join([AUTOCONFIG, *OTHERS]))
+    # These steps follow one order at a time. The served zone below has both certificates.
+    cluster.everpost("setting", "set", "acme.rsa", "off")
     # Each request is a connection. After six, the order is placed and its certificate is not fetched.
     cluster.gate.stall_after(6)
     url = f"https://ca.test:{cluster.base + 55}/dir"
@@ -301,6 +303,7 @@ def a_served_zone_needs_no_port_80(cluster):
     cluster.wait_state(MAIL, "valid")
     record = f"3 1 1 {key_hash(cluster.wait_served(MAIL))}"
     wait_for("the TLSA record", lambda: record in cluster.dig(f"_25._tcp.{MAIL}", "TLSA"), 30, 0.5)
+    wait_for("those of RSA", lambda: cluster.dig(f"_25._tcp.{MAIL}", "TLSA").count("3 1 1") == 4, 90, 0.5)
     wait_for("the challenge to go", lambda: not cluster.dig(f"_acme-challenge.{MAIL}", "TXT"), 30, 0.5)
     assert list(cluster.listed()) == [MAIL], "without HTTPS, the web names need no certificate"
     assert not cluster.wanted("CNAME") and f"_mta-sts.{DOMAIN}" not in dict(cluster.wanted("TXT"))

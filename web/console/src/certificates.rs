@@ -1,6 +1,6 @@
 //! The certificate that clients get, and those that are ordered by ACME.
 
-use admin_api::certificates::{self, Certificate, LETS_ENCRYPT, Renew};
+use admin_api::certificates::{self, Certificate, Certificates, LETS_ENCRYPT, Renew};
 use admin_api::objects::ObjectKind;
 use admin_api::{Setting, endpoints};
 use axum::Router;
@@ -37,7 +37,7 @@ async fn list(cx: Cx) -> Reply {
     }
     let mut card = Card::new(cx.t("certificates.acme"));
     if acme.directory.is_some() || !acme.certificates.is_empty() {
-        let table = table(&cx, &acme.certificates, acme.directory.is_some());
+        let table = table(&cx, &acme, acme.directory.is_some());
         card = card.with(ui::poll(&cx, "certificates", 10, table));
     }
     let switch = match acme.directory {
@@ -55,7 +55,7 @@ async fn list(cx: Cx) -> Reply {
         .reply()
 }
 
-fn table(cx: &Cx, certificates: &[Certificate], is_on: bool) -> Table {
+fn table(cx: &Cx, certificates: &Certificates, is_on: bool) -> Table {
     let headings = [
         "common.name",
         "common.state",
@@ -64,7 +64,7 @@ fn table(cx: &Cx, certificates: &[Certificate], is_on: bool) -> Table {
         "common.actions",
     ];
     let mut table = Table::new(cx, &headings.map(|key| cx.t(key))).paged();
-    for certificate in certificates {
+    for (label, certificate) in certificates.labelled() {
         let Certificate { name, state, .. } = certificate;
         let tone = match state.as_str() {
             "valid" => Tone::Good,
@@ -75,9 +75,13 @@ fn table(cx: &Cx, certificates: &[Certificate], is_on: bool) -> Table {
             .hidden("name", name)
             .when(is_on && state != "unused" && may(cx, &endpoints::RENEW_CERTIFICATES));
         let badge = ui::badge(tone, cx.t_or(&format!("certificate_state.{state}"), state));
-        let state = ui::lines(row![badge, certificate.error.as_ref().map(Html::from)]);
+        let state = ui::lines(row![
+            badge,
+            certificate.error.as_ref().map(Html::from),
+            certificate.explanation_url.as_ref().map(ui::muted)
+        ]);
         table.push(row![
-            name,
+            &label,
             state,
             certificate.expires.map(ui::time),
             certificate.next_order.map(ui::time),

@@ -14,7 +14,7 @@ use tokio::time::sleep;
 
 use super::*;
 use crate::lease::{Challenge, ORDERS_PER_HOUR_MAX};
-use crate::{DAY, HOUR, Records, http_response, list, request_renewal};
+use crate::{DAY, HOUR, Records, RenewalInfo, http_response, list, request_renewal};
 
 const MAIL: &str = "mail.example.test";
 const AUTOCONFIG: &str = "autoconfig.example.test";
@@ -31,6 +31,9 @@ struct FakeAuthority {
     clock: Arc<ManualClock>,
     orders: Mutex<Vec<String>>,
     faults: Mutex<BTreeMap<&'static str, Fault>>,
+    /// The suggested window of all certificates.
+    window: Mutex<Option<std::ops::Range<u64>>>,
+    checks: Mutex<u32>,
 }
 
 /// Valid for 90 days from `now`.
@@ -66,6 +69,15 @@ impl Authority for FakeAuthority {
         let key = KeyPair::from_pem(&order.key.pem).unwrap();
         Ok(sign(order.name, &key, self.clock.now()))
     }
+
+    async fn renewal_info(&self, _: &str, _: &str, _: u64) -> Result<RenewalInfo, InfoError> {
+        *self.checks.lock() += 1;
+        Ok(RenewalInfo {
+            window: self.window.lock().clone().ok_or(InfoError::Unsupported)?,
+            explanation_url: Some("https://ca.test/why".to_owned()),
+            retry_after: Some(HOUR),
+        })
+    }
 }
 
 struct Site {
@@ -94,9 +106,18 @@ impl Site {
             clock: Arc::clone(&test.clock),
             orders: Mutex::default(),
             faults: Mutex::default(),
+            window: Mutex::default(),
+            checks: Mutex::default(),
         });
         let site = Self { test, authority };
         site.set("acme.directory", Some("https://ca.test/")).await;
+        site
+    }
+
+    async fn with_one_name() -> Self {
+        let site = Self::new().await;
+        let others = format!("{AUTOCONFIG} mta-sts.{DOMAIN} autodiscover.{DOMAIN}");
+        site.set("acme.skip_names", Some(&others)).await;
         site
     }
 
@@ -120,6 +141,8 @@ impl Site {
             authority: Arc::<FakeAuthority>::clone(&self.authority),
             clock: Arc::<ManualClock>::clone(&self.test.clock),
             entropy: Arc::new(SeededEntropy::new(node)),
+            // The manager does not look at the type, and RSA keys are slow to generate.
+            rsa_keys: Box::new(|| Box::pin(async { KeyPair::generate().ok() })),
             node: NodeId(node),
             front: Some(Front {
                 tls: Arc::clone(&tls),
@@ -205,6 +228,80 @@ async fn each_name_is_ordered_once_and_renewed_with_its_key() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_mail_host_gets_an_rsa_certificate_without_losing_a_tlsa_record() {
+    let site = Site::new().await;
+    let node = site.start(1, None);
+    site.after(0).await;
+    let (first, before) = (site.entry(MAIL).await, site.published(RecordType::TLSA).await);
+    let has_rsa = || node.tls.certificate_for(None).rsa().is_some();
+    assert!(!has_rsa(), "the cluster may have older nodes");
+    let upgrade = state::GroupOp::FeatureLevel {
+        level: core_types::feature_level::ACME_RSA,
+    };
+    site.test
+        .store
+        .propose_group_op(core_types::GroupId::DIRECTORY, upgrade)
+        .await
+        .unwrap();
+    assert_eq!(site.after(0).await, [MAIL]);
+    assert!(has_rsa() && site.entry(MAIL).await == first);
+    let both = site.published(RecordType::TLSA).await;
+    assert!(both.len() == 4 && both.is_superset(&before), "{both:?}");
+
+    site.fault(MAIL, Some(Fault::Refuse(Duration::ZERO)));
+    site.renew(MAIL, false).await;
+    assert_eq!(site.after(0).await, [MAIL], "one failed validation, not two");
+    site.fault(MAIL, None);
+    assert_eq!(site.after(HOUR).await, [MAIL, MAIL]);
+    assert_eq!(site.published(RecordType::TLSA).await, both);
+
+    site.set("acme.rsa", Some("off")).await;
+    assert!(site.after(89 * DAY).await.len() == 4 && has_rsa());
+    assert!(site.after(DAY).await.is_empty() && !has_rsa());
+    assert_eq!(site.published(RecordType::TLSA).await, before);
+}
+
+#[tokio::test(start_paused = true)]
+async fn renewal_follows_the_suggested_window_but_never_loops_or_comes_too_late() {
+    let site = Site::with_one_name().await;
+    let start = site.test.clock.now().0;
+    let suggest = |day: u64| *site.authority.window.lock() = Some(start + day * DAY..start + (day + 1) * DAY);
+    suggest(75);
+    let nodes = [1, 2, 3].map(|node| site.start(node, None));
+    assert_eq!(site.after(0).await, [MAIL]);
+    site.after(HOUR - 1).await;
+    assert_eq!(*site.authority.checks.lock(), 1);
+    let entry = site.entry(MAIL).await;
+    assert_eq!((entry.next_order.unwrap() - start) / DAY, 75);
+    assert_eq!(entry.explanation_url.unwrap(), "https://ca.test/why");
+    assert!(site.after(74 * DAY).await.is_empty() && nodes[0].severities().is_empty());
+    // As ahead of a revocation. The new certificate gets the same window.
+    suggest(1);
+    assert_eq!(site.after(HOUR).await, [MAIL]);
+    assert!(site.after(HOUR).await.is_empty());
+    suggest(1000);
+    site.after(HOUR).await;
+    let entry = site.entry(MAIL).await;
+    assert_eq!(entry.next_order.unwrap(), entry.expires.unwrap() - 9 * DAY);
+    site.fault(MAIL, Some(Fault::Refuse(Duration::ZERO)));
+    *site.authority.checks.lock() = 0;
+    site.after(90 * DAY).await;
+    assert_eq!(*site.authority.checks.lock(), 0, "it has expired");
+}
+
+#[test]
+fn a_schedule_that_an_older_node_left_behind_is_ignored() {
+    let mut certificate = Certificate {
+        not_after: 90,
+        ..Certificate::default()
+    };
+    certificate.schedule.insert(Schedule::new(90, 0)).renew_at = Some(10);
+    assert_eq!(certificate.renewal_time(), 10);
+    (certificate.not_before, certificate.not_after) = (60, 150);
+    assert_eq!(certificate.renewal_time(), 120);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_live_holder_keeps_the_lease_and_a_dead_one_loses_it() {
     let site = Site::new().await;
     site.fault(MAIL, Some(Fault::Delay(20 * LEASE_TIME)));
@@ -247,10 +344,10 @@ fn names_with_one_problem_share_one_line_without_urls() {
         let mut certificate = Certificate::default();
         certificate.failure.get_or_insert_default().reason =
             format!("the authority reports: http://{name}/token (urn:ietf:params:acme:error:dns)");
-        (name, certificate)
+        (CertificateId::new(name, false), certificate)
     });
     let health = Health::default();
-    health.assess(failed.iter().map(|(name, it)| (*name, it)), 0);
+    health.assess(failed.iter().map(|(id, it)| (id, it)), 0);
     assert_eq!(
         Vec::from_iter(health.checks().into_iter().map(|check| check.message)),
         ["there is no certificate for a.test, b.test: the authority cannot find the name in DNS."]

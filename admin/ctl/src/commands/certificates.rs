@@ -62,18 +62,26 @@ impl Session {
             return output::json(&list);
         }
         let time = |millis: Option<u64>| millis.map_or_else(|| "-".to_owned(), format_time);
-        let row = |certificate: &Certificate| {
+        let row = |(label, certificate): (String, &Certificate)| {
             vec![
-                certificate.name.clone(),
+                label,
                 certificate.state.clone(),
                 time(certificate.expires),
                 time(certificate.next_order),
                 certificate.error.clone().unwrap_or_default(),
             ]
         };
-        let rows: Vec<_> = list.certificates.iter().map(row).collect();
+        let rows: Vec<_> = list.labelled().into_iter().map(row).collect();
         let headings = ["NAME", "STATE", "EXPIRES", "NEXT ORDER", "LAST ERROR"];
         output::table(&headings, &rows, "no certificates");
+        for (label, certificate) in list.labelled() {
+            if let Some(url) = &certificate.explanation_url {
+                output::note(&format!(
+                    "the authority explains the renewal time of {label} at {}",
+                    output::visible(url)
+                ));
+            }
+        }
         if list.directory.is_none() {
             output::note("ACME is off: `everpost cert enable` switches it on");
         }
