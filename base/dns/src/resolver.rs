@@ -4,9 +4,8 @@
 //! a hickory resolver of its own, because hickory's pool stops at REFUSED and lets a silent server use up the whole
 //! timeout.
 //!
-//! An answer that there is nothing counts only when it is one: a chain of CNAME records that does not end is a failure to try
-//! again after, and so are addresses of which only an empty answer without its zone's SOA record (RFC 2308 2.2) says that there are none. Such
-//! answers come from servers that do not look further, and the mail of everybody would bounce. Names are asked for as they are, without search domains.
+//! An empty answer means that there is no such record, with or without an SOA record (RFC 2308 2.2). A referral and a
+//! chain of CNAME records that does not end are temporary failures. Names are asked for without search domains.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -90,16 +89,18 @@ impl Resolver {
 
     async fn records(&self, name: &str, kind: RecordType) -> Result<Vec<RData>, DnsError> {
         let name = Name::from_ascii(name).map_err(|_| DnsError::NoSuchName)?;
-        Ok(self.answer(name, kind).await?.records)
+        // A lame server would bounce all mail for want of an address, and fail all uplinks for want of a name.
+        let skips_lame = matches!(kind, RecordType::A | RecordType::PTR);
+        Ok(self.answer(name, kind, skips_lame).await?.records)
     }
 
-    async fn answer(&self, name: Name, kind: RecordType) -> Result<Answer, DnsError> {
+    async fn answer(&self, name: Name, kind: RecordType, skips_lame: bool) -> Result<Answer, DnsError> {
         let servers = self.servers.lock().clone();
-        let found = servers.records(name.clone(), kind).await;
+        let found = servers.records(name.clone(), kind, skips_lame).await;
         if matches!(found, Err(DnsError::Unavailable(_)))
             && let Some(others) = self.others_than(&servers).await
         {
-            return others.records(name, kind).await;
+            return others.records(name, kind, skips_lame).await;
         }
         found
     }
@@ -166,12 +167,15 @@ impl Servers {
         }
     }
 
-    async fn records(&self, name: Name, kind: RecordType) -> Result<Answer, DnsError> {
+    async fn records(&self, name: Name, kind: RecordType, skips_lame: bool) -> Result<Answer, DnsError> {
         let mut failure = DnsError::Unavailable("no name server is configured".to_owned());
         for _ in 0..self.rounds {
             for server in self.in_order.iter() {
                 match server.records(name.clone(), kind).await {
                     Err(error @ DnsError::Unavailable(_)) => failure = error,
+                    Ok(answer) if skips_lame && answer == Answer::default() && server.is_lame().await => {
+                        failure = DnsError::Unavailable("the name server gives only empty answers".to_owned());
+                    }
                     answer => return answer,
                 }
             }
@@ -228,6 +232,15 @@ impl Server {
         })
     }
 
+    /// Whether the server resolves nothing: its answer is empty even for the root's name servers.
+    async fn is_lame(&self) -> bool {
+        matches!(
+            self.ask(Name::root(), RecordType::NS).await,
+            Err(NetError::Dns(ResponseError::NoRecordsFound(nothing)))
+                if nothing.response_code == ResponseCode::NoError && nothing.soa.is_none() && nothing.ns.is_none()
+        )
+    }
+
     /// Whether there is nothing because the name has nothing.
     async fn nothing(&self, answer: &NoRecords, kind: RecordType) -> Result<Answer, DnsError> {
         let empty = Answer {
@@ -237,19 +250,18 @@ impl Server {
         match answer.response_code {
             ResponseCode::NXDomain => Err(DnsError::NoSuchName),
             ResponseCode::NoError if answer.soa.is_some() => Ok(empty),
+            // For NS and SOA, a referral only shows that the name is at or below a delegation.
+            ResponseCode::NoError if answer.ns.is_some() && !matches!(kind, RecordType::NS | RecordType::SOA) => Err(
+                DnsError::Unavailable("the name server gives a referral: use a recursive resolver".to_owned()),
+            ),
             ResponseCode::NoError => {
                 // hickory gives up after 8 CNAME records, and says so in no other way: the last name has one, too.
                 let last = self.ask(answer.query.name().clone(), RecordType::CNAME).await;
                 if last.is_ok_and(|aliases| !aliases.records.is_empty()) {
                     return Err(DnsError::Unavailable("its CNAME records do not end".to_owned()));
                 }
-                match kind {
-                    RecordType::A | RecordType::AAAA | RecordType::PTR => {
-                        Err(DnsError::Unavailable("an empty answer that proves nothing".to_owned()))
-                    }
-                    // Small routers drop the SOA record, and no mail bounces for want of these types.
-                    _ => Ok(empty),
-                }
+                // NODATA type 3, as small routers give it. It has no TTL, and so is not cached (RFC 2308 5).
+                Ok(empty)
             }
             code => Err(DnsError::Unavailable(code.to_string())),
         }
@@ -311,7 +323,8 @@ impl Dns for Resolver {
     }
 
     async fn lookup(&self, name: &str, kind: RecordType) -> Result<Answer, DnsError> {
-        self.answer(literal_name(name).ok_or(DnsError::NoSuchName)?, kind).await
+        self.answer(literal_name(name).ok_or(DnsError::NoSuchName)?, kind, false)
+            .await
     }
 
     async fn validated(&self, name: &str, kind: RecordType) -> Result<Validated, DnsError> {
@@ -366,7 +379,7 @@ mod tests {
 
     use hickory_resolver::proto::op::{Message, OpCode, Query};
     use hickory_resolver::proto::rr::Record;
-    use hickory_resolver::proto::rr::rdata::{A, CNAME, MX, NULL, SOA};
+    use hickory_resolver::proto::rr::rdata::{A, CNAME, MX, NS, NULL, SOA};
     use tokio::net::UdpSocket;
     use tokio::time::Instant;
 
@@ -402,7 +415,7 @@ mod tests {
             ("old.example.", RecordType::A) => ok(vec![RData::A(A::new(192, 0, 2, 2))]),
             ("old.example.", _) | ("ill.example.", _) => Some((ResponseCode::ServFail, Vec::new())),
             ("mx.example." | "bare.example.", _) => ok(Vec::new()),
-            ("proven.example.", _) => ok(Vec::new()),
+            ("proven.example." | "referred.example.", _) => ok(Vec::new()),
             ("silent.example.", _) => None,
             ("forged.example.", RecordType::MX) => ok(vec![mx(10, "mx.example.")]),
             _ => Some((ResponseCode::NXDomain, Vec::new())),
@@ -437,6 +450,13 @@ mod tests {
         if question.name().to_ascii() == "proven.example." {
             let soa = SOA::new(name("ns.example."), name("admin.example."), 1, 60, 60, 60, 60);
             return vec![Record::from_rdata(name("example."), 60, RData::SOA(soa))];
+        }
+        if question.name().to_ascii() == "referred.example." {
+            return vec![Record::from_rdata(
+                name("example."),
+                60,
+                RData::NS(NS(name("ns.example."))),
+            )];
         }
         if question.name().to_ascii() != "denied.example." {
             return Vec::new();
@@ -506,9 +526,37 @@ mod tests {
         assert_eq!(half.known, [IpAddr::from([192, 0, 2, 2])]);
         assert!(half.missing.is_some());
         assert_eq!(resolver.addresses("gone.example").await, Err(DnsError::NoSuchName));
-        let unproven = resolver.addresses("bare.example").await;
-        assert!(matches!(unproven, Err(DnsError::Unavailable(_))), "{unproven:?}");
         assert_eq!(resolver.addresses("proven.example").await, Ok(Addresses::default()));
+    }
+
+    #[tokio::test]
+    async fn an_empty_answer_needs_no_soa_record_unless_it_is_a_referral() {
+        let resolver = resolver().await;
+        for kind in [
+            RecordType::A,
+            RecordType::AAAA,
+            RecordType::PTR,
+            RecordType::MX,
+            RecordType::TXT,
+        ] {
+            assert_eq!(resolver.lookup("bare.example", kind).await, Ok(Answer::default()));
+            let referral = resolver.lookup("referred.example", kind).await;
+            assert!(
+                matches!(referral, Err(DnsError::Unavailable(_))),
+                "{kind}: {referral:?}"
+            );
+        }
+        assert_eq!(resolver.addresses("bare.example").await, Ok(Addresses::default()));
+        assert_eq!(resolver.addresses("mx.example").await.unwrap().missing, None);
+    }
+
+    #[tokio::test]
+    async fn a_server_with_only_empty_answers_bounces_no_mail() {
+        let (lame, _) = uniform_server(Some(ResponseCode::NoError)).await;
+        let unproven = Resolver::new(&[lame]).unwrap().addresses("mx.example").await;
+        assert!(matches!(unproven, Err(DnsError::Unavailable(_))), "{unproven:?}");
+        let resolver = Resolver::new(&[lame, server().await]).unwrap();
+        assert_eq!(resolver.addresses("mx.example").await.unwrap().known.len(), 1);
     }
 
     #[tokio::test(start_paused = true)]
@@ -585,7 +633,7 @@ mod tests {
             options.timeout = Duration::from_secs(1);
             let config = ResolverConfig::from_parts(None, Vec::new(), servers);
             let servers = Servers::new(config, options, Dnssec::default()).unwrap();
-            let found = servers.records(name("x.example."), RecordType::MX).await;
+            let found = servers.records(name("x.example."), RecordType::MX, false).await;
             assert_eq!(found.map(|answer| answer.records.len()), Ok(2), "{code:?}");
             assert!(questions.load(Ordering::Relaxed) > 0);
         }
