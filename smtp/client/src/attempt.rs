@@ -26,7 +26,7 @@ use self::progress::Speaker;
 use crate::client::RelayClient;
 use crate::idle::Key;
 use crate::outgoing::Outgoing;
-use crate::servers::Server;
+use crate::servers::{Resolved, Server};
 use crate::session::{Session, Times, Withheld};
 use crate::{Envelope, Outcome, Recipient, Status, Task};
 
@@ -70,8 +70,11 @@ impl Attempt<'_> {
             if progress.open().is_empty() || is_overdue(delivered) {
                 return;
             }
-            let addresses = match finder.addresses(domain, &server).await {
-                Ok(addresses) => addresses,
+            let Resolved {
+                addresses,
+                ipv4_failure,
+            } = match finder.addresses(domain, &server).await {
+                Ok(resolved) => resolved,
                 Err(outcome) => {
                     progress.fail_all(&outcome);
                     continue;
@@ -80,6 +83,10 @@ impl Attempt<'_> {
             if let Err(outcome) = self.apply_policy(&mut server, rules).await {
                 progress.fail_all(&outcome);
                 continue;
+            }
+            if let Some(outcome) = ipv4_failure {
+                progress.next_address(Family::Ipv4);
+                progress.fail_all(&outcome);
             }
             for (addresses_behind, address) in (0..addresses.len()).rev().zip(addresses) {
                 progress.next_address(Family::of(address.ip()));
@@ -114,7 +121,7 @@ impl Attempt<'_> {
             security: server.security,
             pin: server.pin,
             check: server.check.clone(),
-            user: server.login.as_ref().map(|login| login.user.clone()),
+            login: server.login.clone(),
         };
         let mut kept = self.client.idle.take(&key);
         let mut open = progress.open();

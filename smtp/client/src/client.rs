@@ -161,9 +161,9 @@ impl RelayClient {
             let servers = finder.servers(domain, route, false).await;
             let (mut failure, mut left) = (format!("{domain} has no mail server"), RELAY_ADDRESSES_MAX);
             for server in servers.map_err(|outcome| outcome.reply)?.iter().take(left) {
-                let addresses = finder.addresses(domain, server).await;
-                let addresses = addresses.map_err(|outcome| failure = outcome.reply).unwrap_or_default();
-                for address in addresses.into_iter().take(left) {
+                let resolved = finder.addresses(domain, server).await;
+                let resolved = resolved.map_err(|outcome| failure = outcome.reply).unwrap_or_default();
+                for address in resolved.addresses.into_iter().take(left) {
                     let remote = format!("{} [{}]:{}", server.host, address.ip(), address.port());
                     failure = match tokio::time::timeout(RELAY_CONNECT_TIMEOUT, self.outbound.connect(address)).await {
                         Ok(Ok(_)) => return Ok(remote),

@@ -38,6 +38,15 @@ pub(crate) enum Security {
     Opportunistic,
 }
 
+/// Where a server is reached.
+#[derive(Default)]
+pub(crate) struct Resolved {
+    /// In the order in which they are tried.
+    pub(crate) addresses: Vec<SocketAddr>,
+    /// The deferral for IPv4, if only the A lookup failed.
+    pub(crate) ipv4_failure: Option<Outcome>,
+}
+
 /// Finds servers.
 pub(crate) struct Finder<'a> {
     pub(crate) settings: &'a Settings,
@@ -89,7 +98,7 @@ impl Finder<'_> {
     }
 
     /// Where a server is reached.
-    pub(crate) async fn addresses(&self, domain: &Domain, server: &Server) -> Result<Vec<SocketAddr>, Outcome> {
+    pub(crate) async fn addresses(&self, domain: &Domain, server: &Server) -> Result<Resolved, Outcome> {
         let host = server.host.as_str();
         let Addresses { known, missing } = match host.parse::<IpAddr>() {
             Ok(address) => vec![address].into(),
@@ -136,10 +145,12 @@ impl Finder<'_> {
             );
             return Err(Outcome::never(Status(5, 4, 4), text));
         }
-        Ok(order(allowed, self.entropy)
-            .into_iter()
-            .map(|address| SocketAddr::new(address, server.port))
-            .collect())
+        let lacks_ipv4 = self.settings.ipv4 && known.iter().all(IpAddr::is_ipv6);
+        let ordered = order(allowed, self.entropy).into_iter();
+        Ok(Resolved {
+            addresses: ordered.map(|address| SocketAddr::new(address, server.port)).collect(),
+            ipv4_failure: missing.filter(|_| lacks_ipv4).map(|why| no_answer(host, &why)),
+        })
     }
 }
 

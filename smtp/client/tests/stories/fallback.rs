@@ -74,6 +74,24 @@ async fn a_refused_family_is_not_used_again_and_the_other_decides() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_refusal_over_ipv6_is_deferred_while_an_a_lookup_fails() {
+    for (version, reply, fate) in [
+        (6, NO_PTR, Fate::Later),
+        (6, "550 5.1.1 unknown user", Fate::Never),
+        (6, "250 ok", SENT),
+        // Some name servers never answer for AAAA.
+        (4, NO_PTR, Fate::Never),
+    ] {
+        for host in ["mx1.x.example", "mx2.x.example"] {
+            let world = world([1, 2].map(|preference| (preference, version, says("RCPT", reply))));
+            world.is_half_known(host);
+            let outcome = send_one(&world).await;
+            assert_eq!((outcome.fate, outcome.is_unreached), (fate, false), "{outcome:?}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn temporary_refusals_cost_two_sessions_a_host_and_four_in_all() {
     let broken = [6, 4, 6, 4].map(|version| (1, version, says("RCPT", LATER)));
     let two = world(broken.into_iter().chain([(2, 4, Server::default())]));
