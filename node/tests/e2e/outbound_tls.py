@@ -210,6 +210,34 @@ def defers(site, postfix, name, reason, user="anna", mail=()):
     assert not has(postfix, name, user)
 
 
+def held(site, name, node):
+    """What a node's `status` says of the mail that a policy holds for a domain."""
+    checks = [check for check in site.status(node)["checks"] if check["code"] == "TLS_POLICY_HOLDS_MAIL"]
+    return "".join(f"{it['message']} {it['advice']}" for it in checks if f" for {name}.test: " in it["message"])
+
+
+def status_names_cause_and_cure(site, postfix):
+    nodes = range(1, site.count + 1)
+    site.everpost("setting", "set", "tls.required.*", "on")
+    try:
+        for name, cause, cure in (
+            ("bogus", "DANE failed", "tls.exempt.bogus.test on"),
+            ("forged", "certificate-host-mismatch", "tls.exempt.forged.test on"),
+            ("plain", "does not offer TLS", "tls.required.plain.test off"),
+        ):
+            defers(site, postfix, name, cause, "bert")
+            wait_for("the warning on each node", lambda name=name: all(held(site, name, node) for node in nodes), 20)
+            said = held(site, name, 2)
+            assert cause in said and cure in said, said
+            for command in re.findall(r"`everpost ([^`]+)`", said):
+                site.everpost(*command.split())
+            wait_for("the mail", lambda name=name: has(postfix, name, "bert"), 30)
+            wait_for("no warning", lambda name=name: not any(held(site, name, node) for node in nodes), 20)
+            site.everpost("setting", "clear", cure.split()[0])
+    finally:
+        site.everpost("setting", "clear", "tls.required.*")
+
+
 def traced(site, name, text):
     wait_for(f"{text} in the trace", lambda: text in site.everpost("trace", "--to", f"anna@{name}.test"), 10, 0.2)
 
@@ -366,6 +394,7 @@ def main():
         if postfix:
             for test in (
                 dane_delivers_to_the_right_certificate,
+                status_names_cause_and_cure,
                 dane_defers,
                 dane_follows_aliases_and_wildcards,
                 a_sender_cannot_pose_as_a_tls_report,

@@ -8,6 +8,9 @@
 mod chain;
 mod dane;
 mod discovery;
+#[doc(hidden)]
+pub mod fuzzing;
+pub(crate) mod hold;
 mod sts;
 
 use std::fmt;
@@ -24,6 +27,7 @@ use serde::{Deserialize, Serialize};
 pub use self::dane::{Dane, Tlsa};
 pub(crate) use self::discovery::Direct;
 pub use self::discovery::Discovery;
+pub use self::hold::{Hold, Holds};
 use self::sts::{Mode, Sts};
 use crate::{ClientTls, Route, Task};
 
@@ -289,7 +293,7 @@ impl Policies {
         let now = UnixTime::since_unix_epoch(Duration::from_millis(self.clock.now().0));
         match &check.policy {
             Policy::Dane(dane) => dane.verify(chain, now),
-            Policy::Sts(_) => chain::verify_chain(chain, self.tls.roots(), &[host], now),
+            Policy::Sts(_) => chain::verify_chain(chain, self.tls.roots(host), &[host], now),
             Policy::None | Policy::DaneUnknown(_) | Policy::StsUnknown(_) => Ok(()),
         }
     }

@@ -15,7 +15,7 @@ use std::time::Duration;
 use consensus::{Consensus, QueryError};
 use core_types::limits::QUEUE_DELAY_REPORT;
 use core_types::{AccountId, BoxFuture, Domain, GroupId, QueueId, UnixMillis};
-use relay::Route;
+use relay::policy::Holds;
 use serde::{Deserialize, Serialize};
 use state::ReadError;
 use state::mailbox::Reader;
@@ -173,6 +173,8 @@ pub struct QueueSummary {
     pub late_domains: BTreeSet<Domain>,
     /// What does not get through by a smart host, by the setting's domain.
     pub stuck_routes: BTreeMap<String, StuckRoute>,
+    /// Entries that a TLS policy deferred at their last attempt.
+    pub tls_holds: Holds,
 }
 
 /// Mail that a smart host does not take.
@@ -205,6 +207,7 @@ impl QueueSummary {
         self.for_accounts.extend(other.for_accounts);
         self.deferred_elsewhere += other.deferred_elsewhere;
         self.late_domains.extend(other.late_domains);
+        self.tls_holds.merge(other.tls_holds);
         for (domain, stuck) in other.stuck_routes {
             let known = self.stuck_routes.entry(domain);
             known
@@ -225,7 +228,8 @@ impl QueueSummary {
         *self.counts.entry(standing).or_default() += 1;
         self.oldest = Some(self.oldest.map_or(entry.created, |oldest| oldest.min(entry.created)));
         let waiting = entry.recipients.iter().filter(|recipient| recipient.is_waiting());
-        for account in waiting.filter_map(|recipient| recipient.account) {
+        let local = waiting.filter(|_| entry.destination == Destination::Local);
+        for account in local.filter_map(|recipient| recipient.account) {
             *self.for_accounts.entry((group, account)).or_default() += 1;
         }
         if standing == Standing::Held {
@@ -240,14 +244,14 @@ impl QueueSummary {
             Destination::Remote(domain) => domain,
         };
         self.deferred_elsewhere += u64::from(standing == Standing::Deferred);
+        if let Some(reason) = last_reply(entry) {
+            self.tls_holds.count(domain, reason);
+        }
         if waits_since(QUEUE_DELAY_REPORT) && self.late_domains.len() < MANY_DOMAINS {
             self.late_domains.insert(domain.clone());
         }
         if entry.attempts >= STUCK_ATTEMPTS_MIN
-            && let Some(SavedRoute {
-                domain,
-                route: Ok(Route::SmartHost(_)),
-            }) = routes.of(domain)
+            && let Some(SavedRoute { domain, .. }) = routes.of(domain, entry).filter(|it| it.smart_host().is_some())
         {
             let stuck = self.stuck_routes.entry(domain.clone()).or_default();
             stuck.entries += 1;

@@ -50,7 +50,21 @@ pub(crate) fn all(survey: &QueueSummary, routes: &Routes, hostname: &str) -> Vec
             ..HealthCode::RouteUnusable.check(message)
         });
     }
+    checks.extend(tls_holds(survey));
     checks
+}
+
+fn tls_holds(survey: &QueueSummary) -> impl Iterator<Item = Check> {
+    let check = |count: u64, destination: String| {
+        let plural = if count == 1 { "" } else { "s" };
+        HealthCode::TlsPolicyHoldsMail.check(format!("a TLS policy holds {count} message{plural} for {destination}."))
+    };
+    let holds = &survey.tls_holds;
+    let named = holds.domains.iter().map(move |(domain, hold)| Check {
+        advice: hold.cure(domain),
+        ..check(hold.messages, format!("{domain}: {}", hold.cause)).about(format!("domain/{domain}"))
+    });
+    named.chain((holds.others > 0).then(|| check(holds.others, "further domains".to_owned())))
 }
 
 /// How a node calls itself that was not told its name.
@@ -101,6 +115,25 @@ mod tests {
             ..QueueSummary::default()
         };
         assert_eq!(codes(&here, &routes), ["MAIL_WAITS_HERE"]);
+    }
+
+    #[test]
+    fn mail_that_a_tls_policy_holds_is_reported_by_domain() {
+        let (mut survey, mut remote) = (QueueSummary::default(), QueueSummary::default());
+        for letter in 'a'..='l' {
+            let domain = Domain::parse(&format!("{letter}.example")).unwrap();
+            remote.tls_holds.count(&domain, "DANE failed for mx: why");
+        }
+        survey.merge(remote);
+        let found = all(&survey, &Routes::default(), "mx.example");
+        assert_eq!(found[0].key(), "TLS_POLICY_HOLDS_MAIL:domain/a.example");
+        assert!(
+            found[0]
+                .message
+                .ends_with("1 message for a.example: DANE failed for mx: why.")
+        );
+        assert!(found[0].advice.contains("tls.exempt.a.example on"));
+        assert!(found[10].message.ends_with("2 messages for further domains."));
     }
 
     #[test]

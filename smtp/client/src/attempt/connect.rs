@@ -10,7 +10,7 @@ use smtp_proto::client::{self, Config, End, Stage, Tls};
 
 use super::Attempt;
 use crate::outcome::NO_CONNECTION;
-use crate::policy::{Check, FailureKind};
+use crate::policy::{Check, FailureKind, hold};
 use crate::servers::{Security, Server};
 use crate::session::{Broken, Closed, Handshake, Session};
 use crate::{Fate, Outcome, Status, mx};
@@ -83,6 +83,7 @@ impl Attempt<'_> {
             login: server.login.as_ref().map(|login| client::Login {
                 user: login.user.clone(),
                 password: login.password.clone().into(),
+                is_token: login.oauth.is_some(),
             }),
         };
         // REQUIRETLS checks the certificate against this name, so the TLSA base domain must not replace it.
@@ -120,14 +121,20 @@ impl Attempt<'_> {
         let require_tls = self.task.envelope.demands_tls();
         match closed {
             Closed::Said(End::NoTls) if require_tls => Outcome::without_require_tls("the server does not offer TLS"),
-            Closed::Said(End::NoTls) if server.security == Security::Encrypted => Outcome::later(
-                Status(4, 7, 10),
-                "the server does not offer TLS, and the setting tls.required forbids clear text",
-            ),
-            Closed::Broken(Broken::Handshake(error)) if server.security == Security::Encrypted => Outcome::later(
-                Status(4, 7, 5),
-                format!("TLS failed ({error}), and the setting tls.required forbids clear text"),
-            ),
+            Closed::Said(End::NoTls) if server.security == Security::Encrypted => {
+                Outcome::later(Status(4, 7, 10), hold::required("the server does not offer TLS"))
+            }
+            Closed::Said(End::Refused(Stage::StartTls, reply)) if server.security == Security::Encrypted => {
+                let refusal = Outcome::not_now(&reply);
+                let cause = format!("the server refused STARTTLS ({:.150})", refusal.reply);
+                Outcome {
+                    reply: hold::required(&cause),
+                    ..refusal
+                }
+            }
+            Closed::Broken(Broken::Handshake(error)) if server.security == Security::Encrypted => {
+                Outcome::later(Status(4, 7, 5), hold::required(&format!("TLS failed ({error})")))
+            }
             // A smart host that never takes mail (521) is a mistake of its route, as a wrong password is.
             Closed::Said(End::Refused(Stage::Connection, reply)) if server.is_chosen => Outcome::not_now(&reply),
             Closed::Said(end) => Outcome::ended(&end),
@@ -147,7 +154,7 @@ impl Attempt<'_> {
             }
             Closed::Broken(Broken::Handshake(error)) => {
                 let text = format!(
-                    "TLS with {} does not come about: {error}; see its certificate, and the authorities in [relay] ca",
+                    "TLS with {} does not come about: {error}; see its certificate, and the authorities in relay.extra_ca or relay.ca",
                     server.host
                 );
                 Outcome::later(Status(4, 7, 5), text)

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use smtp_proto::client::{End, Stage};
 
 use super::Attempt;
-use crate::policy::{Failure, FailureKind, Rules};
+use crate::policy::{Failure, FailureKind, Rules, hold};
 use crate::servers::{Security, Server};
 use crate::session::{Broken, Closed, Session};
 use crate::{Outcome, Status};
@@ -107,10 +107,7 @@ impl Attempt<'_> {
             FailureKind::StartTlsNotSupported => 10,
             _ => 5,
         };
-        let text = format!(
-            "{policy} failed for {host}: {failure}; ask the postmaster of {domain} to correct it, or set \
-             tls.exempt.{domain} to on"
-        );
+        let text = hold::violated(policy, host, &failure, domain);
         Err(Outcome::later(Status(4, 7, detail), text))
     }
 }

@@ -18,6 +18,8 @@ pub(super) fn verify_chain(
         rustls::Error::InvalidCertificate(CertificateError::Expired | CertificateError::ExpiredContext { .. }) => {
             FailureKind::CertificateExpired.because("the certificate has expired")
         }
+        rustls::Error::InvalidCertificate(CertificateError::UnknownIssuer) => FailureKind::CertificateNotTrusted
+            .because("the certificate does not chain to a trusted authority: UnknownIssuer"),
         error => FailureKind::CertificateNotTrusted.because(error.to_string()),
     };
     let (leaf, issuers) = chain

@@ -15,7 +15,7 @@ use listener::{BoxStream, ServerTls};
 use parking_lot::{Mutex, MutexGuard};
 use platform::{ManualClock, SeededEntropy};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair, PublicKeyData};
-use relay::policy::{CachedPolicy, Host, Policies, Rules, SessionResult, TLS_REPORT_ENVID};
+use relay::policy::{CachedPolicy, Holds, Host, Policies, Rules, SessionResult, TLS_REPORT_ENVID};
 use relay::{Addresses, ClientTls, Dns, DnsError, Fate, MailExchanger, Outbound, Outcome, RelayClient, Route, Status};
 use ring::digest::{SHA256, SHA512, digest};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -264,6 +264,29 @@ async fn dane_ee_needs_the_published_key_whatever_its_name_and_dates() {
         assert_eq!(scene.reported(), ("tlsa", "tlsa-invalid"));
     }
     assert_eq!(scene.world.was_told("MAIL"), 5);
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_deferral_for_required_tls_counts_as_held() {
+    let (scene, domain) = (Scene::new(), Domain::parse("x.example").unwrap());
+    scene.state().rules.requires_tls = true;
+    let offering = || Server::default().offers("STARTTLS");
+    for (server, is_held) in [
+        (Server::default(), true),
+        (offering().says("STARTTLS", "220 go ahead"), true),
+        (offering().says("STARTTLS", "454 4.7.0 no key"), true),
+        (offering().says("STARTTLS", "554 never"), true),
+        (offering().says("connect", "421 busy"), false),
+    ] {
+        scene.serve(server);
+        let (outcome, mut holds) = (scene.send().await, Holds::default());
+        holds.count(&domain, &outcome.reply);
+        assert_eq!(
+            (outcome.fate, holds.domains.contains_key(&domain)),
+            (Fate::Later, is_held),
+            "{outcome:?}"
+        );
+    }
 }
 
 #[tokio::test(start_paused = true)]

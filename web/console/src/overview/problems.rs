@@ -110,7 +110,7 @@ const TOPICS: &[(&str, &str, &[&str])] = &[
     ("ldap", "ldap", &["LDAP_"]),
     ("list", "lists", &["LIST_"]),
     ("postmaster", "aliases", &["POSTMASTER_"]),
-    ("queue", "queue", &["MAIL_WAITS", "ROUTE_"]),
+    ("queue", "queue", &["MAIL_WAITS", "ROUTE_", "TLS_POLICY_"]),
     ("mirror", "mirrors", &["MIRROR_", "SITE_FAILED_OVER", "WITNESS_"]),
     ("uplink", "sites", &["UPLINK_", "INBOUND_", "PTR_", "SEND_NO_", "SITE_"]),
 ];
