@@ -14,7 +14,7 @@ use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, Layer};
 
-use crate::{allocator, commands, quickstart};
+use crate::{allocator, commands, quickstart, trust};
 
 /// Runs the command line of this process.
 #[must_use]
@@ -54,6 +54,9 @@ async fn carry_out(mut cli: Cli) -> Result<(), Failure> {
     } else if let Some(dir) = install::installed_data_dir(&cli) {
         cli.dir = dir;
     }
+    if !matches!(cli.command, ctl::cli::Command::Run) {
+        trust::install_for_command(cli.config.clone());
+    }
     let Some(local) = ctl::run(cli).await? else {
         return Ok(());
     };
@@ -64,7 +67,8 @@ async fn carry_out(mut cli: Cli) -> Result<(), Failure> {
             let mut config = commands::load_config(&path)?;
             start_log(&config, &path)?;
             crate::memory_limit::fit_caches(&mut config);
-            for finding in check::findings(&config) {
+            let skipped_roots = trust::install_for_node(&config.relay);
+            for finding in check::findings(&config).into_iter().chain(skipped_roots) {
                 tracing::warn!(file = %path.display(), key = finding.key, "configuration: {}", finding.message);
             }
             if let Some(Finding { key, message, .. }) = check::unusable_certificate(&config) {

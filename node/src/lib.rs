@@ -20,5 +20,6 @@ mod setup;
 mod start;
 pub mod system;
 mod tls;
+mod trust;
 
 pub use start::Node;

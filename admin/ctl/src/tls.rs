@@ -8,16 +8,16 @@ use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme};
+use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, SignatureScheme};
 use tokio_rustls::TlsConnector;
 
-/// Trusts the public authorities, those in `ca_file`, and a server whose own certificate is in that file.
+/// Trusts the process's authorities, those in `ca_file`, and a server whose own certificate is in that file.
 /// With a `fingerprint`, it trusts only that certificate.
 ///
 /// # Errors
 /// Why the file cannot be used.
 pub fn connector(ca_file: Option<&Path>, fingerprint: Option<Fingerprint>) -> Result<TlsConnector, String> {
-    let mut roots: RootCertStore = webpki_roots::TLS_SERVER_ROOTS.iter().cloned().collect();
+    let mut roots = Arc::unwrap_or_clone(outbound::tls::trusted_roots());
     let mut pinned = Vec::new();
     if let Some(path) = ca_file {
         let read = CertificateDer::pem_file_iter(path).and_then(Iterator::collect::<Result<Vec<_>, _>>);

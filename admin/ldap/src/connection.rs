@@ -225,24 +225,23 @@ impl Entry {
     }
 }
 
-/// Trusts the source's authorities, or else the public ones.
+/// Trusts the source's authorities, or else the node's.
 pub(crate) fn tls(source: &LdapSource) -> Result<Arc<ClientConfig>, Error> {
-    let mut roots = RootCertStore::empty();
-    match &source.ca_certificate {
-        Some(pem) => {
+    let roots = source
+        .ca_certificate
+        .as_ref()
+        .map_or_else(outbound::tls::trusted_roots, |pem| {
+            let mut roots = RootCertStore::empty();
             roots.add_parsable_certificates(CertificateDer::pem_slice_iter(pem.as_bytes()).map_while(Result::ok));
-        }
-        None => roots.extend(webpki_roots::TLS_SERVER_ROOTS.iter().cloned()),
-    }
+            Arc::new(roots)
+        });
     if roots.is_empty() {
         return Err(Error::Invalid(
             "the CA certificate is not in PEM: it must begin with -----BEGIN CERTIFICATE-----".to_owned(),
         ));
     }
-    let builder = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
-        .with_safe_default_protocol_versions()
-        .map_err(|error| Error::Invalid(error.to_string()))?;
-    Ok(Arc::new(builder.with_root_certificates(roots).with_no_client_auth()))
+    let config = outbound::tls::verifying_config(roots).map_err(|error| Error::Invalid(error.to_string()))?;
+    Ok(Arc::new(config))
 }
 
 /// Runs an operation of ldap3, which panics on some malformed responses.

@@ -2,6 +2,8 @@
 //!
 //! Not here: who needs which (`RelayClient`).
 
+mod roots;
+
 use std::io;
 use std::sync::Arc;
 
@@ -10,17 +12,28 @@ use listener::{BoxStream, Fingerprint, TlsError, pem};
 use rustls::client::Resumption;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls13_signature_with_raw_key};
-use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+pub use rustls::pki_types::CertificateDer;
+use rustls::pki_types::{ServerName, UnixTime};
 use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme};
 use tokio_rustls::TlsConnector;
 use x509_parser::prelude::{SubjectPublicKeyInfo, parse_x509_certificate};
 
+pub use self::roots::{set_local_roots, trusted_roots};
+
 /// Shakes hands with other servers. Clones share what they know of earlier sessions.
 #[derive(Clone)]
 pub struct ClientTls {
-    good: TlsConnector,
+    good: Verifying,
+    /// For the hosts that need a root which browsers have dropped.
+    legacy: Verifying,
     any: TlsConnector,
     key_holder: TlsConnector,
+}
+
+/// A connector that verifies certificates, and its roots.
+#[derive(Clone)]
+struct Verifying {
+    connector: TlsConnector,
     roots: Arc<RootCertStore>,
 }
 
@@ -46,42 +59,36 @@ pub enum Certificate {
 }
 
 impl ClientTls {
-    /// Trusts the authorities of a PEM file; without one those that browsers trust.
+    /// Trusts only the authorities of a PEM file, or without one the [`trusted_roots`].
     ///
     /// # Errors
     /// [`TlsError::Certificate`] where the text holds no certificate, or one that cannot be read.
     pub fn new(authorities: Option<&[u8]>) -> Result<Self, TlsError> {
-        Self::trusting(authorities.is_none(), authorities)
+        match authorities {
+            Some(_) => Self::trusting(with_file(Arc::new(RootCertStore::empty()), authorities)?, None),
+            None => Self::with_extra_authorities(None),
+        }
     }
 
-    /// Trusts the authorities that browsers trust, and those of a PEM file.
+    /// Trusts the [`trusted_roots`] and the authorities of a PEM file.
     ///
     /// # Errors
     /// As [`Self::new`].
     pub fn with_extra_authorities(authorities: Option<&[u8]>) -> Result<Self, TlsError> {
-        Self::trusting(true, authorities)
+        Self::trusting(with_file(trusted_roots(), authorities)?, Some(roots::LEGACY_ROOT))
     }
 
-    fn trusting(public: bool, authorities: Option<&[u8]>) -> Result<Self, TlsError> {
-        let wrong = |error: &dyn std::fmt::Display| TlsError::Certificate(error.to_string());
-        let mut roots = RootCertStore::empty();
-        if public {
-            roots.extend(webpki_roots::TLS_SERVER_ROOTS.iter().cloned());
-        }
-        if let Some(file) = authorities {
-            for (number, certificate) in (1..).zip(pem::certificates(file).map_err(TlsError::Certificate)?) {
-                let added = roots.add(certificate);
-                added.map_err(|_| wrong(&format!("certificate {number} is corrupt: copy or remove it")))?;
-            }
-        }
+    fn trusting(roots: Arc<RootCertStore>, legacy_root: Option<&[u8]>) -> Result<Self, TlsError> {
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let builder = || {
             ClientConfig::builder_with_provider(Arc::clone(&provider))
                 .with_safe_default_protocol_versions()
-                .map_err(|error| wrong(&error))
+                .map_err(|error| TlsError::Certificate(error.to_string()))
         };
-        let roots = Arc::new(roots);
-        let good = builder()?.with_root_certificates(Arc::clone(&roots));
+        let verifying = |roots: Arc<RootCertStore>| {
+            let connector = TlsConnector::from(Arc::new(verifying_config(Arc::clone(&roots))?));
+            Ok::<_, TlsError>(Verifying { connector, roots })
+        };
         let accepting = |checks_key: bool| {
             let algorithms = provider.signature_verification_algorithms;
             let verifier = Arc::new(AnyCertificate { algorithms, checks_key });
@@ -96,16 +103,24 @@ impl ClientTls {
         // A resumed session would not show that the server's certificate has changed.
         key_holder.resumption = Resumption::disabled();
         Ok(Self {
-            good: TlsConnector::from(Arc::new(good.with_no_client_auth())),
+            good: verifying(Arc::clone(&roots))?,
+            legacy: verifying(with_file(roots, legacy_root)?)?,
             any: TlsConnector::from(Arc::new(accepting(false)?)),
             key_holder: TlsConnector::from(Arc::new(key_holder)),
-            roots,
         })
     }
 
-    /// The trusted authorities.
-    pub fn roots(&self) -> &RootCertStore {
-        &self.roots
+    /// The authorities that are trusted for a host.
+    pub fn roots(&self, host: &str) -> &RootCertStore {
+        &self.verifying(host).roots
+    }
+
+    fn verifying(&self, host: &str) -> &Verifying {
+        if roots::needs_legacy_root(host) {
+            &self.legacy
+        } else {
+            &self.good
+        }
     }
 
     /// Shakes hands with the server of this name.
@@ -117,7 +132,7 @@ impl ClientTls {
         })?;
         let connector = match certificate {
             Certificate::Any => &self.any,
-            Certificate::Good => &self.good,
+            Certificate::Good => &self.verifying(host).connector,
             Certificate::KeyHolder | Certificate::Pinned(_) => &self.key_holder,
         };
         let connecting = tokio::time::timeout(TLS_HANDSHAKE_TIMEOUT, connector.connect(name, stream));
@@ -141,6 +156,27 @@ impl std::fmt::Debug for ClientTls {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("ClientTls")
     }
+}
+
+/// The configuration of a client that trusts `roots`, also for libraries that make their own connections.
+///
+/// # Errors
+/// [`TlsError::Certificate`] if rustls refuses the protocol versions.
+pub fn verifying_config(roots: Arc<RootCertStore>) -> Result<ClientConfig, TlsError> {
+    let builder = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
+        .with_safe_default_protocol_versions()
+        .map_err(|error| TlsError::Certificate(error.to_string()))?;
+    Ok(builder.with_root_certificates(roots).with_no_client_auth())
+}
+
+/// Adds the authorities of a PEM file.
+fn with_file(mut roots: Arc<RootCertStore>, file: Option<&[u8]>) -> Result<Arc<RootCertStore>, TlsError> {
+    let Some(file) = file else { return Ok(roots) };
+    for (number, certificate) in (1..).zip(pem::certificates(file).map_err(TlsError::Certificate)?) {
+        let added = Arc::make_mut(&mut roots).add(certificate);
+        added.map_err(|_| TlsError::Certificate(format!("certificate {number} is corrupt: copy or remove it")))?;
+    }
+    Ok(roots)
 }
 
 /// The key is read without webpki, which refuses the X.509 v1 certificates that appliances make for themselves.
@@ -217,6 +253,29 @@ mod tests {
     use rustls::version::{TLS12, TLS13};
 
     use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_legacy_root_counts_only_for_the_providers_mx_hosts() {
+        for (host, is_accepted) in [
+            ("hotmail-com.olc.protection.outlook.com", true),
+            ("Firm-example.MAIL.protection.outlook.com", true),
+            ("mta-sts.outlook.com", false),
+            ("xmail.protection.outlook.com", false),
+            ("a.mail.protection.outlook.com.example", false),
+            ("mx.example", false),
+        ] {
+            let made = rcgen::generate_simple_self_signed([host.to_owned()]).unwrap();
+            let (root, key) = (made.cert.pem(), made.signing_key.serialize_pem());
+            let server = listener::ServerTls::from_pem(root.as_bytes(), key.as_bytes()).unwrap();
+            let client = ClientTls::trusting(trusted_roots(), Some(root.as_bytes())).unwrap();
+            let (near, far) = tokio::io::duplex(1 << 16);
+            let (connected, _server) = tokio::join!(
+                client.connect(Box::new(near), host, Certificate::Good),
+                server.accept(Box::new(far))
+            );
+            assert_eq!(connected.is_ok(), is_accepted, "{host}");
+        }
+    }
 
     #[tokio::test(start_paused = true)]
     async fn a_copy_of_the_pinned_certificate_is_useless_without_its_key() {

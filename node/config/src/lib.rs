@@ -121,7 +121,9 @@ pub struct Relay {
     pub ipv4: bool,
     /// Whether IPv6 is used.
     pub ipv6: bool,
-    /// The authorities whose certificates are good, PEM, in place of those that browsers trust.
+    /// A PEM file with further authorities for all TLS clients.
+    pub extra_ca: Option<PathBuf>,
+    /// The same, but smart hosts and REQUIRETLS trust only these.
     pub ca: Option<PathBuf>,
     /// The root zone's DNSKEY records, in place of IANA's.
     pub trust_anchor: Option<PathBuf>,
@@ -139,6 +141,7 @@ impl Default for Relay {
             allow_private: false,
             ipv4: true,
             ipv6: true,
+            extra_ca: None,
             ca: None,
             trust_anchor: None,
             require_dnssec: false,
@@ -183,6 +186,12 @@ pub struct TlsFiles {
     pub certificate: PathBuf,
     /// The key.
     pub key: PathBuf,
+    /// A second chain, for clients that cannot use the first key.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rsa_certificate: Option<PathBuf>,
+    /// Its RSA key.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rsa_key: Option<PathBuf>,
 }
 
 /// Where logging in without TLS is offered.

@@ -31,7 +31,9 @@ impl Finding {
         }
     }
 
-    pub(crate) fn warning(key: &str, message: impl Into<String>) -> Self {
+    /// A value that may be a mistake.
+    #[must_use]
+    pub fn warning(key: &str, message: impl Into<String>) -> Self {
         Self {
             severity: Health::Warning,
             ..Self::error(key, message)

@@ -4,7 +4,6 @@ use std::path::Path;
 use std::sync::Arc;
 
 use core_types::Entropy;
-use listener::TlsError;
 use relay::{ClientTls, Dnssec, RelayClient, Settings};
 
 use cluster::StartError;
@@ -21,7 +20,12 @@ pub fn relay_client(
     entropy: Arc<dyn Entropy>,
 ) -> Result<RelayClient, StartError> {
     let relay = &config.relay;
-    let tls = client_tls(config, ClientTls::new)?;
+    let tls = match &relay.ca {
+        Some(path) => load("ca", path, |bytes| {
+            ClientTls::new(Some(bytes)).map_err(|error| error.to_string())
+        })?,
+        None => default_tls()?,
+    };
     let mut dnssec = match &relay.trust_anchor {
         Some(path) => load("trust_anchor", path, |bytes| {
             Dnssec::with_trust_anchor(&String::from_utf8_lossy(bytes))
@@ -41,16 +45,9 @@ pub fn relay_client(
     Ok(RelayClient::new(settings, tls, dns, network.outbound(), entropy))
 }
 
-/// The authorities for MTA-STS. `relay.ca` adds to the public ones here, since other domains choose their own.
-pub(super) fn policy_tls(config: &Config) -> Result<ClientTls, StartError> {
-    client_tls(config, ClientTls::with_extra_authorities)
-}
-
-fn client_tls(config: &Config, new: fn(Option<&[u8]>) -> Result<ClientTls, TlsError>) -> Result<ClientTls, StartError> {
-    match &config.relay.ca {
-        Some(path) => load("ca", path, |bytes| new(Some(bytes)).map_err(|error| error.to_string())),
-        None => new(None).map_err(|error| StartError::Configuration(format!("relay.ca: {error}"))),
-    }
+/// Trusts all of the node's authorities. `relay.ca` does not restrict MTA-STS, since other domains choose their own.
+pub(super) fn default_tls() -> Result<ClientTls, StartError> {
+    ClientTls::new(None).map_err(|error| StartError::Configuration(error.to_string()))
 }
 
 /// Reads and parses the file that a key of `[relay]` names.

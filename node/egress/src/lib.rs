@@ -9,6 +9,7 @@
 mod client;
 mod inbound;
 mod names;
+mod oauth;
 mod policy;
 mod selection;
 mod tunnel;
@@ -57,6 +58,7 @@ pub struct Egress {
     /// Attempts through other nodes.
     turns: Semaphore,
     policies: Arc<Policies>,
+    tokens: queue::AccessTokens,
     /// What this node has to report. Outbound sessions are counted in it.
     pub counters: Arc<reports::Counters>,
 }
@@ -81,7 +83,7 @@ impl Egress {
             clock: Arc::clone(&cluster.clock),
             counters: Arc::clone(&counters),
         });
-        let (tls, clock) = (client::policy_tls(config)?, Arc::clone(&cluster.clock));
+        let (tls, clock) = (client::default_tls()?, Arc::clone(&cluster.clock));
         let policies = Arc::new(Policies::new(host, tls, config.relay.mta_sts_port, clock));
         let plain = relay_client(config, network, Arc::clone(&cluster.entropy))?.with_policies(Arc::clone(&policies));
         let own = config.uplinks.iter().filter_map(|uplink| {
@@ -108,6 +110,7 @@ impl Egress {
             plain,
             troubles: Mutex::default(),
             blocked: Blocked::default(),
+            tokens: queue::AccessTokens::new(cluster.store.directory().clone()),
             turns: Semaphore::new(EXIT_ATTEMPTS_MAX),
             policies,
             counters,
@@ -148,8 +151,8 @@ impl Egress {
 #[async_trait]
 impl Relay for Egress {
     async fn hand_over(&self, task: Task<'_>) -> Vec<Outcome> {
-        if *task.route != Route::Mx {
-            return to_smart_host(self, task).await;
+        if let Route::SmartHost(host) = task.route {
+            return oauth::hand_over(self, host, task).await;
         }
         let all = match candidates(self).await {
             Ok(all) if all.is_empty() => return self.plain.hand_over(task).await,

@@ -6,11 +6,11 @@ use admin_api::Health;
 use cluster::environment::Network as _;
 use config::{Config, Finding, Role};
 use ctl::{Exit, Failure, output};
-use relay::ClientTls;
 
 use crate::commands;
 use crate::system::SystemNetwork;
 use crate::tls::{self, CertificateError};
+use crate::trust::LocalRoots;
 
 /// Checks a configuration file and the files that it names. Nothing is created or bound.
 pub(super) fn run(path: &Path, json: bool) -> Result<(), Failure> {
@@ -19,7 +19,7 @@ pub(super) fn run(path: &Path, json: bool) -> Result<(), Failure> {
     let mut found = findings(&config);
     found.extend(config.review_advertised(&SystemNetwork.local_addresses()));
     found.extend(unusable_certificate(&config));
-    found.extend(config.relay.ca.as_deref().and_then(unusable_authorities));
+    found.extend(LocalRoots::read(&config.relay).findings);
     found.extend(config.relay.trust_anchor.as_deref().and_then(unusable_trust_anchor));
     if config.data_dir.exists() && !config.data_dir.is_dir() {
         let message = format!("{} is not a directory: choose another path", config.data_dir.display());
@@ -60,7 +60,9 @@ pub(super) fn unusable_certificate(config: &Config) -> Option<Finding> {
     let error = tls::load(files).err()?;
     let key = match &error {
         CertificateError::File(path, _) if *path == files.certificate => "tls.certificate",
-        CertificateError::File(..) => "tls.key",
+        CertificateError::File(path, _) if *path == files.key => "tls.key",
+        CertificateError::File(path, _) if Some(path) == files.rsa_certificate.as_ref() => "tls.rsa_certificate",
+        CertificateError::File(..) => "tls.rsa_key",
         _ => "tls",
     };
     Some(Finding::error(key, error.to_string()))
@@ -76,15 +78,6 @@ fn unusable_trust_anchor(path: &Path) -> Option<Finding> {
         Err(error) => error.to_string(),
     };
     Some(Finding::error("relay.trust_anchor", error))
-}
-
-/// Why the file of `relay.ca` cannot be used.
-fn unusable_authorities(path: &Path) -> Option<Finding> {
-    let error = match tls::read_file(path) {
-        Ok(bytes) => CertificateError::File(path.to_owned(), ClientTls::new(Some(&bytes)).err()?.to_string()),
-        Err(error) => error,
-    };
-    Some(Finding::error("relay.ca", error.to_string()))
 }
 
 #[cfg(test)]
@@ -115,8 +108,8 @@ mod tests {
             unusable_certificate(&config).map(|finding| line(&finding))
         };
         assert_eq!(check("chain", "key"), None);
-        let empty = unusable_authorities(Path::new("")).unwrap();
-        assert!(empty.message.contains("the path is empty"), "{}", empty.message);
+        let empty = crate::trust::authorities(Path::new("")).unwrap_err().to_string();
+        assert!(empty.contains("the path is empty"), "{empty}");
         for (certificate, key, expected) in [
             (
                 "key",

@@ -10,15 +10,15 @@ use relay::ClientTls;
 use tokio::task::JoinSet;
 
 use crate::certificate::Certificate;
-use crate::tls::read_file;
 
 /// Returns when `tls` has the certificates of the local replica. A node that serves no clients has no `tls`.
 pub(super) async fn start(
-    cluster: &Cluster,
+    backend: &management::Backend,
     tls: Option<&Arc<ServerTls>>,
     certificate: &Certificate,
     tasks: &mut JoinSet<()>,
 ) -> Result<(), StartError> {
+    let (cluster, keyring) = (&backend.cluster, Arc::clone(&backend.keyring));
     let config = &cluster.config;
     let directory = cluster.store.directory().clone();
     let front = tls.map(|tls| acme::Front {
@@ -34,6 +34,7 @@ pub(super) async fn start(
         entropy: Arc::clone(&cluster.entropy),
         node: cluster.identity.node(),
         front,
+        rsa_keys: Box::new(move || Box::pin(crate::tls::rsa_key(Arc::clone(&keyring)))),
         health: Arc::clone(&certificate.acme),
     });
     manager.load().await;
@@ -45,10 +46,8 @@ pub(super) async fn start(
 pub(super) fn https_client(cluster: &Cluster) -> Result<https::Client, StartError> {
     let relay = &cluster.config.relay;
     let wrong = |key: &str, error: &dyn std::fmt::Display| StartError::Configuration(format!("relay.{key}: {error}"));
-    let authorities = relay.ca.as_deref().map(read_file).transpose();
-    let authorities = authorities.map_err(|error| wrong("ca", &error))?;
     Ok(https::Client {
-        tls: ClientTls::with_extra_authorities(authorities.as_deref()).map_err(|error| wrong("ca", &error))?,
+        tls: ClientTls::new(None).map_err(|error| wrong("ca", &error))?,
         dns: cluster.network.dns(&relay.dns).map_err(|error| wrong("dns", &error))?,
         outbound: cluster.network.outbound(),
         timeout: REQUEST_TIMEOUT,

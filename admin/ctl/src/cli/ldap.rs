@@ -71,7 +71,7 @@ pub struct LdapOptions {
     /// Its password.
     #[command(flatten)]
     pub password: Password,
-    /// A PEM file with the authority of the servers' certificates (default: the public authorities).
+    /// A PEM file with the authority of the servers' certificates (default: those that the nodes trust).
     #[arg(long, value_name = "FILE")]
     pub server_ca: Option<PathBuf>,
     /// Selects the users (default: by the preset).
