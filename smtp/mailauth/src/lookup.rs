@@ -12,6 +12,8 @@ use crate::Verdict;
 
 /// Names of one address that are looked up (RFC 7208 4.6.4).
 const PTR_NAMES_MAX: usize = 10;
+/// How long one lookup may take, however much time its check has left.
+const LOOKUP_TIME: Duration = Duration::from_secs(10);
 /// RFC 1035 2.3.4.
 pub(crate) const NAME_BYTES_MAX: usize = 253;
 
@@ -59,7 +61,8 @@ impl<'a> Lookups<'a> {
         if !(self.is_valid)(name) {
             return Ok(None);
         }
-        match tokio::time::timeout_at(self.deadline, self.dns.lookup(name, kind)).await {
+        let deadline = self.deadline.min(Instant::now() + LOOKUP_TIME);
+        match tokio::time::timeout_at(deadline, self.dns.lookup(name, kind)).await {
             Ok(Ok(answer)) => Ok(Some(answer)),
             Ok(Err(DnsError::NoSuchName)) => Ok(None),
             _ => Err(NoAnswer),

@@ -21,8 +21,8 @@ const VOID_LOOKUPS_MAX: u32 = 2;
 const MX_HOSTS_MAX: usize = 10;
 /// Bytes of a record. It bounds what macros expand to.
 const RECORD_BYTES_MAX: usize = 8 * 1024;
-/// How long [`spf_allows`] waits for DNS (RFC 7208 4.6.4).
-const AUDIT_TIME: Duration = Duration::from_secs(20);
+/// How long an evaluation may take. RFC 7208 4.6.4 asks for at least this.
+pub(crate) const EVALUATION_TIME: Duration = Duration::from_secs(20);
 
 /// Why an SPF record has no result.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
@@ -44,7 +44,7 @@ impl From<NoAnswer> for SpfError {
 /// Whether the SPF record of `domain` gives `pass` for an address. Terms that depend on a message never match.
 pub fn spf_allows<'a>(dns: &'a dyn Dns, domain: &'a str, client: IpAddr) -> BoxFuture<'a, Result<bool, SpfError>> {
     Box::pin(async move {
-        let mut evaluation = Evaluation::new(Lookups::within(dns, AUDIT_TIME), client, domain);
+        let mut evaluation = Evaluation::new(Lookups::within(dns, EVALUATION_TIME), client, domain);
         Ok(evaluation.follow(domain).await? == Verdict::Pass)
     })
 }

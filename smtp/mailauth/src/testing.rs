@@ -13,6 +13,7 @@ use hickory_proto::rr::rdata::{MX, PTR, TXT};
 use parking_lot::Mutex;
 
 /// Answers from a list of records. It never answers for a name with the label `silent`, and fails for one with `broken`.
+/// A name with the label `slow` takes 3 s.
 #[derive(Default)]
 pub struct FakeDns {
     records: Mutex<Vec<(String, RData)>>,
@@ -74,6 +75,9 @@ impl Dns for FakeDns {
         }
         if name.split('.').any(|label| label == "broken") {
             return Err(DnsError::Unavailable("SERVFAIL".to_owned()));
+        }
+        if name.split('.').any(|label| label == "slow") {
+            tokio::time::sleep(std::time::Duration::from_secs(3)).await;
         }
         let records = self.records.lock();
         let mut named = records.iter().filter(|(owner, _)| owner == name).peekable();

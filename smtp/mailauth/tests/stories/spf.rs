@@ -15,6 +15,14 @@ async fn spf(terms: &str, others: &[&str]) -> Verdict {
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_evaluation_may_take_twenty_seconds() {
+    for (lookups, expected) in [(6, Verdict::Pass), (7, Verdict::TempError)] {
+        let terms = "a:slow.test ".repeat(lookups) + "+all";
+        assert_eq!(spf(&terms, &["slow.test A 192.0.2.9"]).await, expected);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn each_mechanism_matches_as_the_rfc_says() {
     let zone = [
         "a.test TXT v=spf10 +all",
