@@ -4,6 +4,7 @@ use mail_auth::dkim::Canonicalization;
 use ring::digest::{Context, Digest, SHA256};
 
 /// Takes a body whose line ends are CRLF. Memory: one piece of input.
+#[derive(Clone)]
 pub(crate) struct BodyHash {
     digest: Context,
     is_relaxed: bool,

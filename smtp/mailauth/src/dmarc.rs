@@ -58,6 +58,7 @@ pub(crate) async fn evaluate(
         is_dkim_aligned: false,
         requested: Policy::None,
         applied: Policy::None,
+        overridden: None,
     };
     // Mail clients differ in which author they show, so no signature can vouch for the message.
     if authors.is_ambiguous {

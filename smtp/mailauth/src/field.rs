@@ -1,17 +1,19 @@
 //! The Authentication-Results header field (RFC 8601 2.2).
 
+use std::net::IpAddr;
+
 use crate::lookup::is_name;
 use crate::{Results, Verdict};
+
+/// What follows the server's name in our field.
+const FIRST_RESULT: &str = ";\r\n\tiprev=";
 
 impl Results {
     /// The header field with its CRLF. `hostname` is the name of the server that checked.
     #[must_use]
     pub fn to_field(&self, hostname: &str) -> String {
         let Self { spf, dmarc, client, .. } = self;
-        let client = match client.is_ipv4() {
-            true => client.to_string(),
-            false => format!("\"{client}\""),
-        };
+        let client = address(*client);
         let client_name = self.client_name.as_deref().filter(|name| is_name(name));
         let client_name = client_name.map(|name| format!(" ({name})")).unwrap_or_default();
         let identity = if spf.is_helo { "smtp.helo" } else { "smtp.mailfrom" };
@@ -31,13 +33,24 @@ impl Results {
         if self.dkim.is_empty() {
             lines.push("dkim=none".to_owned());
         }
-        lines.push(format!("arc={}", self.arc));
+        // RFC 8617 6.
+        lines.push(match self.arc {
+            Verdict::None => "arc=none".to_owned(),
+            Verdict::Pass => {
+                let changed_count = self.arc_sets.iter().filter(|set| !set.is_unchanged).count();
+                let oldest = if changed_count == 0 { 0 } else { changed_count + 1 };
+                format!("arc=pass header.oldest-pass={oldest} smtp.remote-ip={client}")
+            }
+            verdict => format!("arc={verdict} smtp.remote-ip={client}"),
+        });
         let policy = match dmarc.verdict {
             Verdict::Fail => format!(" (policy {}, applied {})", dmarc.requested, dmarc.applied),
             _ => String::new(),
         };
         let author = property("header.from", &dmarc.header_from);
-        lines.push(format!("dmarc={}{policy}{author}", dmarc.verdict));
+        let reason = dmarc.overridden.as_ref().map(|it| format!(" reason=\"{it}\""));
+        let reason = reason.unwrap_or_default();
+        lines.push(format!("dmarc={}{policy}{reason}{author}", dmarc.verdict));
         lines.join(";\r\n\t") + "\r\n"
     }
 }
@@ -48,14 +61,27 @@ impl Results {
 /// below that, whatever name it claims.
 #[must_use]
 pub fn own_results(header: &[u8]) -> Option<&str> {
+    Some(own_value(header)?.split_once(FIRST_RESULT)?.1)
+}
+
+/// The whole value of that field.
+pub(crate) fn own_value(header: &[u8]) -> Option<&str> {
     let mut pairs = mime::fields(header).zip(mime::fields(header).skip(1));
     let (results, received) = pairs.find(|(above, below)| above.is("Received") || below.is("Received"))?;
     let text = str::from_utf8(results.value)
         .ok()
         .filter(|_| results.is("Authentication-Results"))?;
-    let (host, rest) = text.split_once(";\r\n\tiprev=")?;
+    let (host, _) = text.split_once(FIRST_RESULT)?;
     let by = format!("\r\n\tby {} with ", host.trim());
-    String::from_utf8_lossy(received.value).contains(&by).then_some(rest)
+    String::from_utf8_lossy(received.value).contains(&by).then_some(text)
+}
+
+/// An address as the value of a property, in which a colon needs quotes.
+pub(crate) fn address(address: IpAddr) -> String {
+    match address.is_ipv4() {
+        true => address.to_string(),
+        false => format!("\"{address}\""),
+    }
 }
 
 /// Nothing, unless the value is a DNS name: other text of the sender could pose as a result.

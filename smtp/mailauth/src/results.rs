@@ -1,9 +1,10 @@
 //! The results of the checks of an incoming message, as plain values.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::net::IpAddr;
 
-use core_types::UnixMillis;
+use core_types::{AccountId, UnixMillis};
 
 /// What the checks found out about one message.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -22,6 +23,8 @@ pub struct Results {
     pub dkim: Vec<Dkim>,
     /// The ARC chain (RFC 8617 5.2): `None`, `Pass` or `Fail`.
     pub arc: Verdict,
+    /// The sets of a chain that passed, from the oldest on.
+    pub arc_sets: Vec<ArcSet>,
     /// DMARC.
     pub dmarc: Dmarc,
 }
@@ -77,6 +80,21 @@ pub struct Dkim {
     pub reason: Option<&'static str>,
 }
 
+/// One sealer's part of a valid ARC chain.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ArcSet {
+    /// `d=` of the seal.
+    pub domain: String,
+    /// `s=` of the seal.
+    pub selector: String,
+    /// The address from which the sealer got the message, if it tells.
+    pub client: Option<IpAddr>,
+    /// The sealer says that the message was authenticated for the domain in From.
+    pub authenticates_author: bool,
+    /// The message signatures of this set and of all later ones still hold.
+    pub is_unchanged: bool,
+}
+
 /// The result of DMARC (RFC 9989).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Dmarc {
@@ -93,8 +111,75 @@ pub struct Dmarc {
     /// What the domain asks for this message: `None` unless DMARC failed, or may have failed for all that
     /// the domain's DNS tells now (`TempError`).
     pub requested: Policy,
-    /// What is done with it. This is less than `requested` if enforcement is off.
+    /// What is done with it. This is less than `requested` if enforcement is off, or by an override.
     pub applied: Policy,
+    /// Why the failure counts for less, or not at all.
+    pub overridden: Option<Override>,
+}
+
+/// A reason to treat a message better than its DMARC result asks. Its display is safe to show to the sender.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Override {
+    /// The recipients allow the client, or a sender that is authenticated.
+    Allowed,
+    /// This trusted ARC sealer authenticated the author.
+    TrustedSealer(String),
+    /// A list returns the recipient's own post.
+    OwnPost,
+    /// Only some recipients have one of the reasons above. These are their accounts.
+    SomeRecipients(BTreeSet<AccountId>),
+    /// It comes from an authenticated mailing list.
+    MailingList,
+    /// An ARC sealer that is not trusted says that it authenticated the author.
+    UntrustedSealer,
+    /// It is for `postmaster` or `abuse`.
+    Postmaster,
+}
+
+impl Dmarc {
+    /// Whether an override makes up for the failure, for all recipients.
+    #[must_use]
+    pub fn is_waived(&self) -> bool {
+        self.overridden
+            .as_ref()
+            .is_some_and(|it| it.policy_max() == Policy::None)
+    }
+
+    /// The accounts to which `applied` does not apply, if the recipients differ.
+    #[must_use]
+    pub fn exempt_accounts(&self) -> Option<&BTreeSet<AccountId>> {
+        match &self.overridden {
+            Some(Override::SomeRecipients(accounts)) => Some(accounts),
+            _ => None,
+        }
+    }
+}
+
+impl Override {
+    /// The strictest policy that is still applied. What any sender can arrange never leads to the inbox.
+    #[must_use]
+    pub fn policy_max(&self) -> Policy {
+        match self {
+            Self::Allowed | Self::TrustedSealer(_) | Self::OwnPost => Policy::None,
+            Self::SomeRecipients(_) | Self::MailingList | Self::UntrustedSealer | Self::Postmaster => {
+                Policy::Quarantine
+            }
+        }
+    }
+}
+
+impl fmt::Display for Override {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(match self {
+            Self::Allowed => "allowed sender",
+            Self::TrustedSealer(domain) => return write!(formatter, "trusted ARC sealer {domain}"),
+            Self::OwnPost => "own post",
+            Self::SomeRecipients(_) => "waived for some recipients",
+            Self::MailingList => "mailing list",
+            Self::UntrustedSealer => "untrusted ARC sealer",
+            Self::Postmaster => "mail to postmaster or abuse",
+        })
+    }
 }
 
 /// A published DMARC record.

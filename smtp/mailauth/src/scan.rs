@@ -16,7 +16,7 @@ pub(crate) type Field<'a> = (&'a [u8], &'a [u8]);
 ///
 /// A message can be verified before it has ended. Its body is then assumed to match the signatures, and
 /// [`Scan::bodies_match`] tells afterwards whether it did.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub struct Scan {
     header: Vec<u8>,
     phase: Phase,
@@ -74,6 +74,17 @@ impl Scan {
         }
     }
 
+    /// Puts fields in front of the header, so that a seal covers the signatures that were just made.
+    pub fn prepend(&mut self, fields: &[u8]) {
+        self.header = [fields, &self.header].concat();
+    }
+
+    /// The header so far; empty if it is too large.
+    #[must_use]
+    pub fn header_bytes(&self) -> &[u8] {
+        &self.header
+    }
+
     /// Whether the whole header was seen and kept.
     #[must_use]
     pub fn has_header(&self) -> bool {
@@ -107,7 +118,7 @@ impl Scan {
             if field.is("dkim-signature") {
                 stated.extend(mail_auth::dkim::Signature::parse(field.value).map(|it| (it.cb, it.bh)));
             } else if field.is("arc-message-signature") {
-                stated.extend(mail_auth::arc::Signature::parse(field.value).map(|it| (it.cb, it.bh)));
+                stated.extend(crate::arc::parse_message_signature(field.value).map(|it| (it.cb, it.bh)));
             }
         }
         stated.iter().for_each(|(form, _)| self.hash_as(*form));

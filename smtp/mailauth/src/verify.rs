@@ -13,7 +13,7 @@ use futures_util::future::join5;
 use crate::outage::WatchedDns;
 use crate::{Policy, Results, Scan, Verdict, arc, dkim, dmarc, spf};
 
-/// How long SPF, DKIM, ARC and the lookup of the DMARC policy may each wait for DNS.
+/// How long DKIM, ARC and the lookup of the DMARC policy may each wait for DNS.
 const CHECK_TIME: Duration = Duration::from_secs(10);
 /// The same for iprev. Reverse zones are often lame, and no policy depends on the result.
 const IPREV_TIME: Duration = Duration::from_secs(3);
@@ -84,9 +84,9 @@ impl DnsVerifier {
         } else {
             IPREV_TIME
         };
-        let (names, spf, dkim, arc, policies) = join5(
+        let (names, spf, dkim, (arc, arc_sets), policies) = join5(
             within(iprev_time).confirmed_names(client),
-            spf::check(within(CHECK_TIME), client, request.hello, request.sender),
+            spf::check(within(spf::EVALUATION_TIME), client, request.hello, request.sender),
             dkim::check(within(CHECK_TIME), &request, header.as_ref()),
             arc::check(within(CHECK_TIME), &request, header.as_ref()),
             dmarc::discover(within(CHECK_TIME), request.authors),
@@ -108,6 +108,7 @@ impl DnsVerifier {
             spf,
             dkim,
             arc,
+            arc_sets,
             dmarc,
         }
     }

@@ -1,17 +1,14 @@
-//! DKIM and ARC.
+//! DKIM.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use mail_auth::arc::{ArcSealer, Set};
-use mail_auth::common::headers::{Header, HeaderWriter};
 use mail_auth::dkim::Canonicalization;
-use mail_auth::{ArcOutput, AuthenticatedMessage, AuthenticationResults, DkimResult};
 use mailauth::testing::FakeDns;
 use mailauth::{Results, Verdict};
 
-use crate::support::{MAIL, MESSAGE, Mail, key, key_record, signature};
+use crate::support::{MAIL, MESSAGE, Mail, key_record, signature};
 
-async fn check(text: &str, record: &str) -> Results {
+pub(crate) async fn check(text: &str, record: &str) -> Results {
     Mail { text, ..MAIL }.check(&FakeDns::with(&[record])).await
 }
 
@@ -159,54 +156,4 @@ async fn a_header_that_is_too_large_is_not_verified() {
     let field = signature("a.test", |_| {}) + &"X: y\r\n".repeat(30_000);
     let expected = (Verdict::PermError, "header too large");
     assert_eq!(outcome(&field, &key_record("a.test")).await, expected);
-}
-
-/// [`MESSAGE`] with so many ARC sets, made by the library's own sealer.
-fn sealed(sets: usize) -> String {
-    fn borrowed<'a, T>(field: &'a Header<'a, T>) -> Header<'a, &'a T> {
-        let (name, value, header) = (field.name, field.value, &field.header);
-        Header { name, value, header }
-    }
-    let sealer = ArcSealer::from_key(key()).domain("a.test").selector("s");
-    let sealer = sealer.headers(["From", "Subject"]);
-    (0..sets).fold(MESSAGE.to_owned(), |text, _| {
-        let message = AuthenticatedMessage::parse(text.as_bytes()).unwrap();
-        let mut chain = ArcOutput::default().with_result(DkimResult::Pass);
-        for index in 0..message.as_headers.len() {
-            chain = chain.with_set(Set {
-                signature: borrowed(&message.ams_headers[index]),
-                seal: borrowed(&message.as_headers[index]),
-                results: borrowed(&message.aar_headers[index]),
-            });
-        }
-        let results = AuthenticationResults::new("mx.a.test");
-        sealer.seal(&message, &results, &chain).unwrap().to_header() + &text
-    })
-}
-
-#[tokio::test]
-async fn an_arc_chain_passes_until_something_in_it_changes() {
-    let (text, record) = (sealed(3), key_record("a.test"));
-    assert_eq!(check(MESSAGE, &record).await.arc, Verdict::None);
-    assert_eq!(check(&text, &record).await.arc, Verdict::Pass);
-    assert_eq!(check(&text, &key_record("b.test")).await.arc, Verdict::Fail);
-    for (old, new) in [("some", "other"), ("two", "three"), ("i=1; mx.a", "i=1; mx.b")] {
-        assert_eq!(
-            check(&text.replace(old, new), &record).await.arc,
-            Verdict::Fail,
-            "{old}"
-        );
-    }
-}
-
-#[tokio::test]
-async fn dnsauth_arc_51_sets() {
-    let (longest, record) = (sealed(50), key_record("a.test"));
-    assert_eq!(check(&longest, &record).await.arc, Verdict::Pass);
-    let one_more = sealed(1).replace(MESSAGE, "").replace("i=1;", "i=51;") + &longest;
-    for text in [one_more, sealed(2).replace("i=2;", "i=3;")] {
-        let dns = FakeDns::with(&[&record]);
-        assert_eq!(Mail { text: &text, ..MAIL }.check(&dns).await.arc, Verdict::Fail);
-        assert!(!dns.asked().iter().any(|name| name.contains("_domainkey")));
-    }
 }
