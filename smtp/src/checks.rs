@@ -5,18 +5,20 @@
 //! larger one is checked when [`HELD_BYTES_MAX`] have come, on the assumption that its body will match its signatures.
 //! Only if that proves wrong is it checked again and copied behind a corrected field.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
 use admin_types::settings::{DMARC_ENFORCE, EXEMPT_NETWORKS, ON};
-use core_types::{Address, UnixMillis};
+use core_types::{AccountId, Address, UnixMillis};
 use directory::{Networks, TRUSTED_NETWORKS_SETTING};
-use mailauth::{Dmarc, Observer, Policy, Request, Results, Scan, Verdict, Verifier, is_within};
-use mailstore::{Ingest, MailStore, StoreError};
+use mailauth::{Observer, Policy, Request, Results, Scan, Verdict, Verifier};
+use mailstore::{Decision, DeliveryPlan, Ingest, MailStore, StoreError};
 use smtp_proto::{Enhanced, Reply, ReversePath, Role, Transaction};
 
+use crate::Context;
+use crate::filtering::Filtering;
 use crate::from::FromFields;
-use crate::{Context, policy};
 
 /// Bytes of a message that are held back. Cost: this much memory, before the blob writer needs any.
 const HELD_BYTES_MAX: usize = 128 * 1024;
@@ -138,26 +140,29 @@ impl Checking {
     }
 
     /// The message has ended. Returns it with the final results in its header, or the reply that refuses it.
-    /// `is_forwarded` says that it would go on to another server.
     pub(crate) async fn finish(
         mut self,
         store: &MailStore,
         mut ingest: Ingest,
-        is_forwarded: bool,
+        filtering: Option<&Filtering>,
     ) -> Result<(Results, Result<Ingest, StoreError>), Reply> {
         self.scan.finish();
         let mut results = match &self.stored {
             Some((results, true)) if self.scan.bodies_match() => results.clone(),
             _ => self.verify(store.clock().now()).await,
         };
-        // Were it accepted, a forger could escape the policy by naming any lame zone below the author's domain.
-        let dmarc = &mut results.dmarc;
-        if self.enforces_dmarc && dmarc.verdict == Verdict::TempError && dmarc.requested != Policy::None {
-            return Err(UNDECIDED);
+        let dmarc = &results.dmarc;
+        let is_undecided =
+            self.enforces_dmarc && dmarc.verdict == Verdict::TempError && dmarc.requested != Policy::None;
+        if let Some(filtering) = filtering.filter(|_| is_undecided || dmarc.verdict == Verdict::Fail)
+            && let Some(reason) = filtering.dmarc_override(&results, self.scan.header_bytes()).await?
+        {
+            results.dmarc.applied = results.dmarc.applied.min(reason.policy_max());
+            results.dmarc.overridden = Some(reason);
         }
-        // From our address, a forgery of our own domain would pass SPF and thus DMARC.
-        if is_forwarded && dmarc.applied == Policy::Quarantine && is_ours(store, dmarc).await? {
-            dmarc.applied = Policy::Reject;
+        // Were it accepted, a forger could escape the policy by naming any lame zone below the author's domain.
+        if is_undecided && !results.dmarc.is_waived() {
+            return Err(UNDECIDED);
         }
         if let Some(observer) = &self.checks.observer {
             observer.observe(&results);
@@ -197,14 +202,25 @@ impl Checking {
     }
 }
 
-/// Whether the author's domain may be aligned with a local one.
-async fn is_ours(store: &MailStore, dmarc: &Dmarc) -> Result<bool, Reply> {
-    let domains = store.directory().domains().await;
-    let domains = domains.map_err(|error| policy::lookup_refusal(&error))?;
-    let policy_domain = dmarc.record.as_ref().map_or(&dmarc.header_from, |it| &it.domain);
-    Ok(domains
-        .iter()
-        .any(|row| is_within(&dmarc.header_from, row.domain.as_str()) || is_within(row.domain.as_str(), policy_domain)))
+/// Whether every local recipient gets the message in Junk.
+pub(crate) fn quarantines_all(results: &Results) -> bool {
+    results.dmarc.applied == Policy::Quarantine && results.dmarc.exempt_accounts().is_none()
+}
+
+/// Where some accounts are exempt from a quarantine, puts Junk in place of INBOX for the others.
+pub(crate) fn quarantine_some(
+    results: Option<&Results>,
+    mut decisions: BTreeMap<AccountId, Decision>,
+) -> BTreeMap<AccountId, Decision> {
+    let quarantined = results.filter(|it| it.dmarc.applied == Policy::Quarantine);
+    if let Some(exempt) = quarantined.and_then(|it| it.dmarc.exempt_accounts()) {
+        for (account, Decision { plan, .. }) in &mut decisions {
+            if !exempt.contains(account) && plan.copies == DeliveryPlan::default().copies {
+                plan.copies = DeliveryPlan::junk().copies;
+            }
+        }
+    }
+    decisions
 }
 
 /// The reply to a message that is rejected by its author's DMARC policy.

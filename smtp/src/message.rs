@@ -150,22 +150,15 @@ impl Message {
     pub(crate) async fn authenticate(mut self) -> Result<(Self, Option<Results>), Reply> {
         self.end_header().await;
         let mut results = None;
-        let is_forwarded = self.checking.is_some() && self.is_forwarded();
         self.ingest = match (self.ingest, self.checking.take()) {
             (Ok(ingest), Some(checking)) => {
-                let (found, ingest) = checking.finish(&self.store, ingest, is_forwarded).await?;
+                let (found, ingest) = checking.finish(&self.store, ingest, self.filtering.as_ref()).await?;
                 results = Some(found);
                 ingest
             }
             (ingest, _) => ingest,
         };
         Ok((self, results))
-    }
-
-    /// Whether a recipient, or a member of a list, is at another server.
-    fn is_forwarded(&self) -> bool {
-        let envelopes = self.envelopes(&self.envelope_from());
-        envelopes.iter().flat_map(|it| &it.to).any(|to| !to.foreign.is_empty())
     }
 
     /// The message is complete and [authenticated](Self::authenticate).

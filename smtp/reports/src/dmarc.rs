@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use admin_types::reports::{Report, ReportKind};
-use mailauth::{Observer, Policy, Results, Verdict};
+use mailauth::{ArcSet, Observer, Override, Policy, Results, Verdict};
 use quick_xml::Reader;
 use quick_xml::escape::{escape, resolve_xml_entity};
 use quick_xml::events::Event;
@@ -15,7 +15,7 @@ use crate::destinations::DESTINATIONS_MAX;
 use crate::message::Heading;
 use crate::summary::{Summary, cut};
 
-/// DKIM results that are reported for one message.
+/// DKIM results, and ARC sets, that are reported for one message.
 const SIGNATURES_MAX: usize = 8;
 /// The nesting of elements in a received report. The schema needs five levels.
 const DEPTH_MAX: usize = 16;
@@ -82,6 +82,7 @@ fn row(
         client,
         spf,
         dkim,
+        arc_sets,
         dmarc,
         ..
     }: &Results,
@@ -93,7 +94,7 @@ fn row(
         leaf("spf", verdict(dmarc.is_spf_aligned)),
     ];
     if dmarc.applied != dmarc.requested && dmarc.requested != Policy::None {
-        evaluated.push(element("reason", &[leaf("type", "local_policy")]));
+        evaluated.push(reason(dmarc.overridden.as_ref(), arc_sets));
     }
     let signatures = dkim
         .iter()
@@ -117,6 +118,34 @@ fn row(
         evaluated: element("policy_evaluated", &evaluated),
         results: [identifiers, element("auth_results", &checks)].concat(),
     }
+}
+
+/// Why a policy was not applied. Without an override, enforcement is off.
+pub(crate) fn reason(overridden: Option<&Override>, sets: &[ArcSet]) -> String {
+    let (kind, comment) = match overridden {
+        Some(Override::Allowed) => ("trusted_forwarder", None),
+        Some(Override::MailingList | Override::OwnPost) => ("mailing_list", None),
+        Some(Override::TrustedSealer(_) | Override::UntrustedSealer) => ("local_policy", Some(arc_comment(sets))),
+        other => ("local_policy", other.map(ToString::to_string)),
+    };
+    let comment = comment.map(|text| format!("<comment>{}</comment>\n", escape(text)));
+    element("reason", &[leaf("type", kind), comment.unwrap_or_default()])
+}
+
+/// RFC 8617 7.2.2.
+fn arc_comment(sets: &[ArcSet]) -> String {
+    let mut words = vec!["arc=pass".to_owned()];
+    for (index, set) in sets.iter().enumerate().rev().take(SIGNATURES_MAX) {
+        words.push(format!(
+            "as[{0}].d={1} as[{0}].s={2}",
+            index + 1,
+            set.domain,
+            set.selector
+        ));
+    }
+    let client = sets.first().and_then(|set| set.client);
+    words.extend(client.map(|client| format!("remote-ip[1]={client}")));
+    words.join(" ")
 }
 
 pub(crate) fn write(heading: &Heading, published: &Published, rows: &Rows) -> String {

@@ -142,6 +142,7 @@ fn count_message(reports: &Reports, is_aligned: bool) {
             reason: None,
         }],
         arc: Verdict::None,
+        arc_sets: Vec::new(),
         dmarc: Dmarc {
             verdict: if is_aligned { Verdict::Pass } else { Verdict::Fail },
             header_from: "a.example".to_owned(),
@@ -150,8 +151,34 @@ fn count_message(reports: &Reports, is_aligned: bool) {
             is_dkim_aligned: is_aligned,
             requested: if is_aligned { Policy::None } else { Policy::Reject },
             applied: Policy::None,
+            overridden: None,
         },
     });
+}
+
+#[test]
+fn an_override_is_reported_with_its_reason() {
+    use mailauth::{ArcSet, Override};
+    let sets = [1, 2].map(|number| ArcSet {
+        domain: format!("hop{number}.example"),
+        selector: format!("key{number}"),
+        client: Some([192, 0, 2, number].into()),
+        authenticates_author: true,
+        is_unchanged: true,
+    });
+    for (overridden, expected) in [
+        (None, "<type>local_policy</type>"),
+        (Some(Override::Allowed), "<type>trusted_forwarder</type>"),
+        (Some(Override::MailingList), "<type>mailing_list</type>"),
+        (
+            Some(Override::TrustedSealer("hop2.example".to_owned())),
+            "<type>local_policy</type>\n<comment>arc=pass as[2].d=hop2.example as[2].s=key2 \
+             as[1].d=hop1.example as[1].s=key1 remote-ip[1]=192.0.2.1</comment>",
+        ),
+    ] {
+        let reason = dmarc::reason(overridden.as_ref(), &sets);
+        assert_eq!(reason, format!("<reason>\n{expected}\n</reason>\n"));
+    }
 }
 
 async fn list(reports: &Reports) -> ReceivedReports {

@@ -230,22 +230,6 @@ async fn a_lame_zone_below_the_author_defers_and_does_not_evade_the_policy() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_quarantined_forgery_of_our_own_domain_is_not_forwarded() {
-    let rig = Rig::new().await;
-    rig.dns.add("_dmarc.example.test TXT v=DMARC1; p=quarantine");
-    for (author, recipient, code) in [
-        ("boss@example.test", "away@example.test", "550"),
-        ("boss@sub.example.test", "away@example.test", "550"),
-        ("boss@example.test", USER[0], "250"),
-        ("boss@shop.test", "away@example.test", "250"),
-    ] {
-        let text = format!("From: {author}\r\n\r\nx");
-        let reply = rig.client().await.message("ann@good.test", &[recipient], &text).await;
-        assert!(reply.starts_with(code), "{author} to {recipient}: {reply}");
-    }
-}
-
-#[tokio::test(start_paused = true)]
 async fn only_an_outage_of_the_resolver_shortens_the_wait_for_it() {
     let rig = Rig::new().await;
     let mut client = rig.client().await;

@@ -29,6 +29,16 @@ impl Screening {
         }
     }
 
+    /// Whether an account has sent a message with this Message-ID field, and has written to one of the addresses.
+    pub(super) fn has_sent(&self, account: AccountId, message_id: &[u8], to: &[Address]) -> bool {
+        let has = |kind, text: &str| self.state.contains(kind, key(account, text));
+        let id = mime::message_ids(message_id).next();
+        id.is_some_and(|id| has(Kind::Passed, &String::from_utf8_lossy(id)))
+            && to
+                .iter()
+                .any(|address| has(Kind::Correspondent, &address.folded().to_string()))
+    }
+
     /// What [`Self::record_sent`] has noted about a message's author and parents.
     #[must_use]
     pub fn correspondence(&self, account: AccountId, analysis: &Analysis) -> Correspondence {

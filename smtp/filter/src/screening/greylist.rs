@@ -14,7 +14,7 @@ use dns::Dns;
 use mailauth::{Authors, DnsVerifier, Request, Results, Scan, Verdict, Verifier as _};
 use smtp_proto::{Enhanced, Reply};
 
-use super::identity::{is_large, is_proven, network, proven_domains};
+use super::identity::{is_among, is_proven, network, proven_domains};
 use super::memo::Memo;
 use super::reputation::Reputation;
 use super::soft_state::{Kind, SoftState, id_of};
@@ -112,11 +112,11 @@ impl Greylist {
         let server = results.client_name.as_deref();
         proven_domains(results).any(|domain| self.is_known(domain, large))
             || (self.is_correspondent(client) && sender.is_some_and(|it| is_proven(results, it.domain.as_str())))
-            || (results.spf.verdict == Verdict::Pass && server.is_some_and(|name| is_large(name, large)))
+            || (results.spf.verdict == Verdict::Pass && server.is_some_and(|name| is_among(name, large)))
     }
 
     fn is_known(&self, domain: &str, large: &str) -> bool {
-        is_large(domain, large) || Reputation::of_domain(&self.state, domain).is_good()
+        is_among(domain, large) || Reputation::of_domain(&self.state, domain).is_good()
     }
 
     fn is_correspondent(&self, client: &Client) -> bool {

@@ -35,9 +35,9 @@ pub(crate) fn is_plausible(results: &Results, domain: &str) -> bool {
     spf.domain == domain && !matches!(spf.verdict, Verdict::Fail | Verdict::SoftFail) && !fails_dmarc
 }
 
-/// Whether a name is within one of the domains of `filter.large_senders`.
-pub(super) fn is_large(name: &str, large: &str) -> bool {
-    let mut domains = large.split([',', ' ']).filter(|domain| !domain.is_empty());
+/// Whether a name is within one of the domains that a setting lists.
+pub(super) fn is_among(name: &str, setting: &str) -> bool {
+    let mut domains = setting.split([',', ' ']).filter(|domain| !domain.is_empty());
     domains.any(|domain| is_within(name, domain))
 }
 

@@ -15,12 +15,13 @@ use ipnet::IpNet;
 use mailauth::Results;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use spam::{Suffixes, registered_domain};
 use state::directory::Reader;
 use state::records::{DirectoryChange, Expected, MergePolicy, Record, RecordKey, Scope, Value};
 use state::{ReadError, Refusal};
 
 use super::Client;
-use super::identity::{ancestors, is_plausible, is_proven};
+use super::identity::{ancestors, is_plausible, is_proven, proven_domains};
 
 /// Entries of one scope. They are listed in one response.
 const ENTRIES_MAX: usize = 10_000;
@@ -352,31 +353,59 @@ impl Names {
         let mut addresses: Vec<Address> = client.sender.iter().map(Address::folded).collect();
         addresses.extend(author.and_then(|text| Some(Address::parse(text).ok()?.folded())));
         addresses.dedup();
-        let mut candidates = Vec::new();
+        let mut names = Self::of_client(client);
         for address in &addresses {
             let domain = address.domain.as_str();
             let is_proven = results.is_none_or(|results| is_proven(results, domain));
             let is_credible = is_proven || results.is_some_and(|results| is_plausible(results, domain));
-            let mut add = |name: String, precision, is_credible| {
-                candidates.push(Candidate {
-                    name,
-                    precision,
-                    is_credible,
-                });
-            };
-            add(address.to_string(), Precision::Address, is_credible);
-            if let Some((user, _)) = address.local_part.as_str().split_once('+') {
-                let precision = Precision::AddressWithoutSubaddress;
-                add(format!("{user}@{domain}"), precision, is_credible);
-            }
+            names.add_address(address, is_credible);
             for name in ancestors(domain) {
                 // Anybody can make up a subdomain that has no SPF record, so a parent's entry needs proof.
-                let is_credible = if name == domain { is_credible } else { is_proven };
-                let dots = name.matches('.').count();
-                add(name.to_owned(), Precision::Domain { dots }, is_credible);
+                names.add_domain(name, if name == domain { is_credible } else { is_proven });
             }
         }
-        let client = client.address.to_canonical();
-        Self { client, candidates }
+        names
+    }
+
+    /// The names that can override DMARC: the `proven` addresses, and the domains for which SPF or DKIM passed.
+    pub(super) fn authenticated(client: &Client, proven: &[Address], results: &Results) -> Self {
+        let mut names = Self::of_client(client);
+        proven.iter().for_each(|address| names.add_address(address, true));
+        for domain in proven_domains(results).chain(proven.iter().map(|address| address.domain.as_str())) {
+            for name in ancestors(domain) {
+                // Anybody can get a domain below a public suffix.
+                let is_registered = registered_domain(&format!("a.{name}"), Suffixes::All).len() <= name.len();
+                names.add_domain(name, is_registered);
+            }
+        }
+        names
+    }
+
+    fn of_client(client: &Client) -> Self {
+        Self {
+            client: client.address.to_canonical(),
+            candidates: Vec::new(),
+        }
+    }
+
+    fn add_address(&mut self, address: &Address, is_credible: bool) {
+        self.add(address.to_string(), Precision::Address, is_credible);
+        if let Some((user, _)) = address.local_part.as_str().split_once('+') {
+            let name = format!("{user}@{}", address.domain.as_str());
+            self.add(name, Precision::AddressWithoutSubaddress, is_credible);
+        }
+    }
+
+    fn add_domain(&mut self, name: &str, is_credible: bool) {
+        let dots = name.matches('.').count();
+        self.add(name.to_owned(), Precision::Domain { dots }, is_credible);
+    }
+
+    fn add(&mut self, name: String, precision: Precision, is_credible: bool) {
+        self.candidates.push(Candidate {
+            name,
+            precision,
+            is_credible,
+        });
     }
 }

@@ -124,6 +124,7 @@ pub(crate) fn results(client: &Client, spf: Verdict, signer: &str) -> Results {
         },
         dkim: (!signer.is_empty()).then_some(signature).into_iter().collect(),
         arc: Verdict::None,
+        arc_sets: Vec::new(),
         dmarc: Dmarc {
             verdict: Verdict::None,
             header_from: domain.unwrap_or_default(),
@@ -132,6 +133,7 @@ pub(crate) fn results(client: &Client, spf: Verdict, signer: &str) -> Results {
             is_dkim_aligned: false,
             requested: Policy::None,
             applied: Policy::None,
+            overridden: None,
         },
     }
 }
@@ -553,6 +555,14 @@ async fn nodes_merge_their_state_and_a_restarted_one_catches_up() {
     world.node = restarted.0.clone();
     assert_eq!((world.rcpt(&sender, 0).await, rules(&restarted)), ("ok", 1));
     assert!(restarted.0.state.contains(Kind::Correspondent, 0));
+    // A reset also overrules a count that has not reached the resetting node yet.
+    let key = ReputationKey::Client(spammer.address);
+    assert_eq!(two.0.reputation(&key).spam, 5);
+    one.0.record(&spammer, None, true);
+    two.0.reset_reputation(&key);
+    fetch(&two, &one, Cursor::default()).await;
+    fetch(&one, &two, Cursor::default()).await;
+    assert_eq!([&one, &two].map(|it| it.0.reputation(&key).spam), [0, 0]);
 }
 
 #[tokio::test(start_paused = true)]
