@@ -35,6 +35,15 @@ enum Line<'a> {
     Text,
 }
 
+/// How a Bcc field ends so far.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum BccEnd {
+    Comma,
+    /// A word without `@`, such as a display name.
+    Name,
+    Address,
+}
+
 /// See the module.
 #[derive(Debug)]
 pub(crate) struct HeaderRepair {
@@ -48,6 +57,7 @@ pub(crate) struct HeaderRepair {
     has_field: bool,
     /// The current field is passed on.
     keeps: bool,
+    bcc_end: BccEnd,
     /// The header is known to go on to an empty line, so text before that is a damaged field.
     is_damaged: bool,
 }
@@ -81,6 +91,7 @@ impl HeaderRepair {
             unseen: HEADER_ONLY_FIELDS.to_vec(),
             has_field: false,
             keeps: true,
+            bcc_end: BccEnd::Name,
             is_damaged: false,
         }
     }
@@ -122,7 +133,11 @@ impl HeaderRepair {
             self.held.drain(..BYTE_ORDER_MARK.len());
         }
         let held = std::mem::take(&mut self.held);
-        match classify(&held) {
+        let line = match classify(&held) {
+            Some(Line::Text) if !self.keeps => self.classify_after_bcc(&held),
+            line => line,
+        };
+        match line {
             Some(Line::Empty) => {
                 self.add_missing(out);
                 out.extend_from_slice(&held);
@@ -146,9 +161,28 @@ impl HeaderRepair {
         self.pass(&held, out);
     }
 
+    /// Tells more recipients, folded without indentation, from text. `None` if more of the line must be seen.
+    fn classify_after_bcc(&self, start: &[u8]) -> Option<Line<'static>> {
+        let line = start
+            .get(..LINE_BYTES_MAX)
+            .or_else(|| start.ends_with(b"\n").then_some(start))?;
+        let mut items = line.split(|byte| matches!(byte, b',' | b';')).map(<[u8]>::trim_ascii);
+        let is_word = |item: &[u8]| !item.contains(&b' ');
+        let has_mailbox = items
+            .clone()
+            .any(|item| item.contains(&b'@') && (is_word(item) || item.ends_with(b">")));
+        let goes_on = match self.bcc_end {
+            BccEnd::Comma => has_mailbox || self.is_damaged,
+            BccEnd::Name => has_mailbox,
+            BccEnd::Address => has_mailbox && (self.is_damaged || items.next().is_some_and(is_word)),
+        };
+        Some(if goes_on { Line::Continuation } else { Line::Text })
+    }
+
     fn begin_field(&mut self, name: &[u8]) {
         let is = |other: &str| name.eq_ignore_ascii_case(other.as_bytes());
         self.has_field = true;
+        self.bcc_end = BccEnd::Name;
         self.keeps = !(self.is_submitted && (is("bcc") || is("resent-bcc")));
         self.missing.retain(|(missing, _)| !is(missing));
         self.unseen.retain(|unseen| !is(unseen));
@@ -157,6 +191,13 @@ impl HeaderRepair {
     fn pass(&mut self, piece: &[u8], out: &mut Vec<u8>) {
         if self.keeps {
             out.extend_from_slice(piece);
+        } else {
+            self.bcc_end = piece.iter().fold(self.bcc_end, |end, byte| match byte {
+                b',' | b';' => BccEnd::Comma,
+                b'@' => BccEnd::Address,
+                _ if end == BccEnd::Comma && !byte.is_ascii_whitespace() => BccEnd::Name,
+                _ => end,
+            });
         }
         self.at = if piece.ends_with(b"\n") {
             At::LineStart
@@ -278,7 +319,7 @@ mod tests {
                 "From: F|Date: D|Message-ID: M||disk full|Date: a||",
             ),
             ("From: a|disk full|", "From: a|Date: D|Message-ID: M||disk full|"),
-            ("From: a|b|Bcc: c,|d e||x", "From: a|b|d e|Date: D|Message-ID: M||x"),
+            ("From: a|b|Bcc: c,|d e||x", "From: a|b|Date: D|Message-ID: M||x"),
         ] {
             check(true, text, expected);
         }
@@ -323,7 +364,45 @@ mod tests {
     }
 
     #[test]
+    fn a_bcc_that_is_folded_without_indentation_is_removed_whole() {
+        for bcc in [
+            "Bcc: b@x,|c@x,|d@x|",
+            "Bcc:|b@x| , c@x|",
+            "Bcc: b@x|c@x|, Dee <d@x>|",
+            "Bcc: b@x, Cy|Doe <c@x>;|\"Doe, Dee\" <d@x>|",
+            "Resent-Bcc: b@x,|c@x|",
+            &format!("Bcc: b@x,|{}d@x|", "c@x, ".repeat(14_000)),
+        ] {
+            for (rest, kept) in [
+                ("|x|", ""),
+                ("To: t||x|", "To: t|"),
+                ("Cc: t||x|", "Cc: t|"),
+                ("x|", ""),
+            ] {
+                let expected = format!("From: a|{kept}Date: D|Message-ID: M||x|");
+                check(true, &format!("From: a|{bcc}{rest}"), &expected);
+            }
+        }
+        check(
+            true,
+            "Bcc: b@x,|Cy|<c@x>|From: a||x",
+            "From: a|Date: D|Message-ID: M||x",
+        );
+    }
+
+    #[test]
     fn text_behind_bcc_is_kept() {
+        for (bcc, text) in [
+            ("b@x,", "mail to c@x failed|"),
+            ("b@x", "Call from <c@x>|"),
+            ("", "disk full|"),
+        ] {
+            check(
+                true,
+                &format!("Bcc: {bcc}|{text}"),
+                &format!("From: F|Date: D|Message-ID: M||{text}"),
+            );
+        }
         check(
             true,
             "From: a|Bcc: b,| c|text| more|To: d||x",
