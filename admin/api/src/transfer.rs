@@ -78,8 +78,11 @@ pub struct MessageInfo {
     pub email_id: String,
     /// The BLAKE3 hash of its bytes.
     pub blob: String,
-    /// The number of its bytes.
+    /// The number of its bytes, with the field of `delivered_to`.
     pub size: u64,
+    /// The address of a Delivered-To field that clients see below Return-Path, and that the blob lacks.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub delivered_to: Option<String>,
     /// INTERNALDATE.
     pub internal_date: u64,
     /// SAVEDATE (RFC 8514).
@@ -211,6 +214,9 @@ pub struct LoadMessage {
     pub flags: Vec<String>,
     /// The POP3 unique id to keep.
     pub uidl: Option<String>,
+    /// The address of a Delivered-To field to add below Return-Path.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub delivered_to: Option<String>,
 }
 
 /// What became of one [`LoadMessage`].

@@ -170,6 +170,13 @@ impl Recovery {
             let Some(folder) = mailboxes.get(&(account, kept.mailbox)) else {
                 continue;
             };
+            // The manifest lacks the Delivered-To field of a shared blob, and the file's name must have its real size.
+            let size = self.blobs.open_blob(kept.blob).await.ok().map(|reader| reader.len());
+            let size = size.filter(|size| state::delivered_to::is_size_of(kept.size, *size));
+            let kept = &Kept {
+                size: size.unwrap_or(kept.size),
+                ..kept.clone()
+            };
             let message = folder.message(guid, kept);
             let mut file = message.create().map_err(|error| failed(&error))?;
             match copy(&self.blobs, kept, &mut file).await? {

@@ -159,6 +159,10 @@ async fn export_mailbox(
                     report.skip(item, "no node can read it: run `everpost check`".to_owned());
                     continue;
                 };
+                let bytes = match &message.delivered_to {
+                    Some(address) => state::delivered_to::insert(&bytes, &state::delivered_to::field(address)).into(),
+                    None => bytes,
+                };
                 writer.add(message, &bytes, report).map_err(failed)?;
                 count.copied += 1;
                 count.copied_bytes += message.size;

@@ -146,9 +146,17 @@ impl GroupRequest for ExportHeld {
         let guids: Vec<MailboxGuid> = deleted.iter().map(|row| row.mailbox.guid).collect();
         let read = store.groups().query(group, |view| {
             let found = retention::page(view, self.account, &guids, self.after, PAGE_MESSAGES)?;
-            Ok((found, state::mailbox::Reader::new(view).mailboxes(self.account)?))
+            let addresses = found
+                .iter()
+                .map(|it| state::delivered_to::address(view, self.account, it.message.email_id));
+            let addresses = addresses.collect::<Result<Vec<_>, _>>()?;
+            Ok((
+                found,
+                addresses,
+                state::mailbox::Reader::new(view).mailboxes(self.account)?,
+            ))
         });
-        let (found, live) = read.await.map_err(StoreError::from)?;
+        let (found, addresses, live) = read.await.map_err(StoreError::from)?;
         let rows = live.iter().chain(deleted.iter().map(|row| &row.mailbox));
         let mailboxes: BTreeMap<_, _> = rows.map(|row| (row.guid, mailbox_info(row))).collect();
         let removal = removal_time(&deleted).filter(|_| self.is_removed);
@@ -159,7 +167,7 @@ impl GroupRequest for ExportHeld {
             next: next.transpose().map_err(invalid)?,
             ..HeldPage::default()
         };
-        for found in found {
+        for (found, address) in found.into_iter().zip(addresses) {
             let info = mailboxes.get(&found.mailbox);
             let with_account = removal.is_some() && found.deleted == removal;
             let mailbox = HeldMailbox {
@@ -167,7 +175,7 @@ impl GroupRequest for ExportHeld {
                 special_use: info.filter(|_| with_account).and_then(|info| info.special_use.clone()),
                 with_account,
             };
-            let mut message = message_info(&found.message, &BTreeMap::new());
+            let mut message = message_info(&found.message, &BTreeMap::new(), address);
             message.deleted = found.deleted.map(|time| time.0);
             page.messages.push((mailbox, message));
         }

@@ -23,9 +23,9 @@ use core_types::{
 use futures_util::{StreamExt, stream};
 use mailstore::load::{SourceMessage, UIDL_KIND};
 use mailstore::{AccountMail, StoreError};
-use state::Refusal;
 use state::load::Numbers;
 use state::rows::{MailboxRow, MessageRow, SpecialUse};
+use state::{Refusal, delivered_to};
 
 use crate::backup::collections;
 use crate::backup::failure::failed;
@@ -84,7 +84,12 @@ pub(crate) async fn list(
     };
     let more = rows.len() > PAGE_MESSAGES;
     rows.truncate(PAGE_MESSAGES);
-    let messages = rows.iter().map(|row| message_info(row, &uidls)).collect();
+    let ids = rows.iter().map(|row| row.email_id).collect();
+    let addresses = mail.delivered_to(ids).await.map_err(failed)?;
+    let messages = rows
+        .iter()
+        .map(|row| message_info(row, &uidls, addresses.get(&row.email_id).cloned()))
+        .collect();
     Ok(Json(MessagePage { messages, more }))
 }
 
@@ -110,9 +115,12 @@ async fn read(
     Ok(body)
 }
 
-async fn read_blob(mail: AccountMail, blob: BlobId, size: u64) -> Result<Option<Vec<u8>>, AdminError> {
+async fn read_blob(mail: AccountMail, blob: BlobId, mut size: u64) -> Result<Option<Vec<u8>>, AdminError> {
     let read = match mail.open_value_blob(blob).await {
-        Ok(bytes) if bytes.size() == size && size <= BLOB_BYTES_MAX => bytes.read_all(0..size).await,
+        Ok(bytes) if delivered_to::is_size_of(size, bytes.size()) && size <= BLOB_BYTES_MAX => {
+            size = bytes.size();
+            bytes.read_all(0..size).await
+        }
         Ok(_) => return Ok(None),
         Err(error) => Err(error),
     };
@@ -241,7 +249,11 @@ pub(super) fn source_of(message: LoadMessage, bytes: Bytes, target: &LoadTarget)
     let guid = parse_id(&message.guid, MessageGuid::parse_hex)?;
     // Another server's EMAILID may have any form.
     let email_id = message.email_id.as_deref().and_then(EmailId::parse_hex);
+    if !message.delivered_to.as_deref().is_none_or(delivered_to::is_valid) {
+        return Err(invalid("delivered_to must fit one line of a header"));
+    }
     Ok(SourceMessage {
+        delivered_to: message.delivered_to,
         uid: message.uid.filter(|_| target.keeps_uids).map(Uid),
         guid,
         email_id: email_id.unwrap_or(EmailId(guid.0)),
@@ -291,7 +303,11 @@ pub(super) fn mailbox_info(row: &MailboxRow) -> MailboxInfo {
     }
 }
 
-pub(super) fn message_info(row: &MessageRow, uidls: &BTreeMap<MessageGuid, String>) -> MessageInfo {
+pub(super) fn message_info(
+    row: &MessageRow,
+    uidls: &BTreeMap<MessageGuid, String>,
+    delivered_to: Option<String>,
+) -> MessageInfo {
     let system = SYSTEM_FLAGS.iter().filter(|(bit, _)| row.flags.has(*bit));
     let flags = system
         .map(|(_, word)| *word)
@@ -304,6 +320,7 @@ pub(super) fn message_info(row: &MessageRow, uidls: &BTreeMap<MessageGuid, Strin
         email_id: row.email_id.to_string(),
         blob: row.blob.to_string(),
         size: row.size,
+        delivered_to,
         internal_date: row.internal_date.0,
         save_date: row.save_date.0,
         modseq: row.modseq.0,

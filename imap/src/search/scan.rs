@@ -35,8 +35,8 @@ pub(super) async fn search_page<'a>(
             open.push((at, facts));
         }
     }
-    let blobs: Vec<_> = open.iter().map(|(_, facts)| facts.entry().blob).collect();
-    let indexed = query.lookup(&client.search).page_of(mail, &blobs).await;
+    let entries: Vec<_> = open.iter().map(|(_, facts)| facts.entry()).collect();
+    let indexed = query.lookup(&client.search).page_of(mail, &entries).await;
     let (mut position, mut rows) = (0, Vec::new());
     open.retain_mut(|(at, facts)| {
         indexed.missing_keys(position).for_each(|key| facts.rule_out(key));

@@ -97,7 +97,8 @@ def each_script_sees_its_recipient_in_one_stored_message(site, sink):
     message = "From: ann@world.test\r\nSubject: blind\r\n\r\nHello.\r\n"
     with contextlib.closing(site.smtp(2)) as client:
         client.sendmail("ann@world.test", list(recipients.values()), message)
-        assert last(1) == last(2) and b"+tag" not in last(1)
+        (shared,) = {last(user).replace(f"Delivered-To: {to}\r\n".encode(), b"") for user, to in recipients.items()}
+        assert shared != last(1) and b"+tag" not in shared
         client.sendmail("ann@world.test", [recipients[1]], message)
         assert f"\r\nDelivered-To: {recipients[1]}\r\n".encode() in last(1)
 

@@ -10,6 +10,7 @@
 pub mod apply;
 pub mod change_count;
 pub mod command;
+pub mod delivered_to;
 pub mod digest;
 pub mod directory;
 #[cfg(test)]

@@ -107,7 +107,7 @@ pub struct MessageRow {
     pub email_id: EmailId,
     /// Its bytes' name.
     pub blob: BlobId,
-    /// Their number.
+    /// Their number, with its [`crate::delivered_to`] field.
     pub size: u64,
     /// RFC 9051 2.3.3
     pub internal_date: UnixMillis,

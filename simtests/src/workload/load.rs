@@ -111,6 +111,7 @@ fn source(token: Token, bytes: &[u8]) -> SourceMessage {
         save_date: None,
         flags: Flags::default(),
         uidl: None,
+        delivered_to: None,
         bytes: bytes.to_vec().into(),
     }
 }

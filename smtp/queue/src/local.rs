@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use core_types::{AccountId, GroupId, MessageGuid};
+use core_types::{AccountId, GroupId, MessageGuid, QueueId};
 use directory::{Account, LookupError, Recipient};
 use futures_util::future::join_all;
 use mailstore::{Ingested, PlanProgress, StoreError};
@@ -35,17 +35,25 @@ pub(crate) async fn deliver(
         Some(_) => recipient.guid,
         None => moved.unwrap_or(recipient.guid),
     };
+    let mut addresses = Vec::new();
     let mut places = Vec::with_capacity(waiting.len());
     for (_, recipient) in waiting {
         let found = find(worker, recipient).await;
         for (group, account) in found.iter().flatten() {
             groups.entry(*group).or_default().insert((*account, guid(recipient)));
+            addresses.push((*account, &recipient.address));
         }
         places.push(found);
     }
     let mut outcomes = take_those_away(worker, &mut groups).await;
     if !groups.is_empty() {
         let message = worker.store.take_again(entry.blob).await;
+        // A merge sends a survivor's messages after an account that has moved, under their GUIDs and with their sizes.
+        let was_stored = moved.is_some_and(|guid| entry.id == QueueId::of_message(guid.0, 0));
+        let message = message.map(|message| match was_stored && entry.size == message.size() {
+            true => message,
+            false => message.addressed(&addresses),
+        });
         let each = groups
             .into_iter()
             .map(|(group, targets)| deliver_to_group(worker, entry, &message, group, targets));

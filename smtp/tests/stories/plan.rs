@@ -352,6 +352,7 @@ async fn header_edits_change_only_the_header_of_that_account() {
     let plain = inbox(&rig.test, rig.user(2)).await.remove(0);
     assert!(without_trace(&plain) == format!("{text}\r\n"));
     let expected = plain
+        .replace(&format!("Delivered-To: {USER2}"), &format!("Delivered-To: {USER1}"))
         .replace("\r\nReceived:", "\r\nX-Spam: yes\r\n\tBcc: x\r\nReceived:")
         .replace("Subject: x\r\n", "")
         .replace("x-tag: two", "Subject: [spam] x");

@@ -1,20 +1,24 @@
 //! A message on its way in: hashed, compressed and scanned as its bytes come, never whole in memory.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use blobstore::{BlobWriter, Sealed};
 use core_types::limits::{
     BLOB_RESERVE_BYTES, MESSAGE_BYTES_MAX, MESSAGE_MEMORY_BYTES_MAX, MESSAGE_TRACE_BYTES_MAX, PROPOSE_RESERVE_BYTES,
 };
-use core_types::{BlobId, BoxFuture, NodeId, UnixMillis};
+use core_types::{AccountId, BlobId, BoxFuture, NodeId, UnixMillis};
 use transport::NodeCondition;
 
+use crate::delivered_to::{TRACE_BYTES_MAX, Trace};
 use crate::{MailStore, MessageBytes, StoreError};
 
 /// Takes a message's bytes. Dropped before [`MailStore::finish_ingest`], it leaves nothing behind.
 pub struct Ingest {
     writer: BlobWriter,
     scanner: mime::Scanner,
+    /// The first [`TRACE_BYTES_MAX`] octets.
+    start: Vec<u8>,
     transport: TransportNeeds,
     size: u64,
 }
@@ -35,6 +39,9 @@ pub struct Ingested {
     pub(crate) structure: Vec<u8>,
     /// Whether it may be queued only with three copies, and not spooled.
     pub(crate) is_strict: bool,
+    pub(crate) trace: Arc<Trace>,
+    /// The accounts whose copies get a Delivered-To field that the blob lacks, and its address.
+    pub(crate) addresses: Arc<BTreeMap<AccountId, String>>,
     transport: TransportNeeds,
     size: u64,
     received_at: UnixMillis,
@@ -88,6 +95,7 @@ impl MailStore {
         Ingest {
             writer: self.inner.blobs.writer(),
             scanner: mime::Scanner::new(),
+            start: Vec::new(),
             transport: TransportNeeds::default(),
             size: 0,
         }
@@ -98,12 +106,18 @@ impl MailStore {
     /// # Errors
     /// [`StoreError::Full`], [`StoreError::Internal`].
     pub async fn finish_ingest(&self, ingest: Ingest) -> Result<Ingested, StoreError> {
-        let structure = ingest.scanner.finish().to_bytes();
+        let structure = ingest.scanner.finish();
+        let header = structure
+            .root()
+            .and_then(|root| ingest.start.get(..usize::try_from(root.body_start).ok()?));
+        let trace = Arc::new(Trace::of(header.unwrap_or(&ingest.start)));
         let sealed = ingest.writer.finish().await?;
         Ok(Ingested {
             sealed: Arc::new(sealed),
-            structure,
+            structure: structure.to_bytes(),
             is_strict: false,
+            trace,
+            addresses: Arc::default(),
             transport: ingest.transport,
             size: ingest.size,
             received_at: self.inner.clock.now(),
@@ -129,6 +143,8 @@ impl Ingest {
         if self.size > MESSAGE_BYTES_MAX.saturating_add(MESSAGE_TRACE_BYTES_MAX) {
             return Err(StoreError::TooLarge("message"));
         }
+        let room = TRACE_BYTES_MAX.saturating_sub(self.start.len());
+        self.start.extend_from_slice(bytes.get(..room).unwrap_or(bytes));
         self.scanner.feed(bytes);
         self.transport.feed(bytes);
         Ok(self.writer.write(bytes).await?)

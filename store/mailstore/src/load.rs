@@ -3,7 +3,7 @@
 //! Every call can be repeated. After [`StoreError::Unavailable`] or [`StoreError::Unknown`] the caller does so, and
 //! blobs that have no message yet are stored again.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use core_types::limits::{ENTRY_BYTES_MAX, RECORD_INLINE_BYTES_MAX, RECORDS_PER_PAGE_MAX};
@@ -16,7 +16,7 @@ use state::command::{AppendedMessage, NewMessage, Receipts};
 use state::load::{Load, LoadedMessage, Numbers, Step};
 use state::records::{Expected, MergePolicy, RecordChange, RecordKey, Value};
 use state::rows::{MailboxRow, SpecialUse};
-use state::{MailboxOp, Outcome, Refusal};
+use state::{MailboxOp, Outcome, Refusal, delivered_to};
 
 use crate::remote::Redirects;
 use crate::{AccountMail, GROUP_TIMEOUT, StoreError};
@@ -41,6 +41,8 @@ pub struct SourceMessage {
     pub flags: Flags,
     /// The POP3 unique id to keep. One that RFC 1939 7 does not allow is ignored.
     pub uidl: Option<String>,
+    /// The address of a Delivered-To field that `bytes` lack, which [`delivered_to::is_valid`].
+    pub delivered_to: Option<String>,
     /// Its bytes, which are stored as they are.
     pub bytes: Bytes,
 }
@@ -194,6 +196,7 @@ impl AccountMail {
         let size = window.iter().map(|message| message.bytes.len() as u64).sum();
         self.store().check_room(size).await?;
         self.keep_uidls(window).await?;
+        self.record_addresses(window).await?;
         let mut redirects = Redirects::default();
         loop {
             match self.propose_window(mailbox, uid_validity, window).await {
@@ -243,7 +246,16 @@ impl AccountMail {
     ) -> Result<(LoadedMessage, Receipts), StoreError> {
         let store = self.store();
         let mut ingest = store.ingest();
-        for piece in source.bytes.chunks(PIECE_BYTES) {
+        let (mut bytes, mut address) = (source.bytes.clone(), source.delivered_to.as_deref());
+        let mut email_id = source.email_id;
+        if let Some(text) = address
+            && !store.has_level(group, feature_level::DELIVERED_TO).await?
+        {
+            (bytes, address) = (delivered_to::insert(&bytes, &delivered_to::field(text)).into(), None);
+            // Its id must not name a field any more.
+            email_id = EmailId(MessageGuid(email_id.0).derive(&[0; 16]).0);
+        }
+        for piece in bytes.chunks(PIECE_BYTES) {
             ingest.write(piece).await?;
         }
         let ingested = store.finish_ingest(ingest).await?;
@@ -251,13 +263,16 @@ impl AccountMail {
             true => store.store_blob(group, &ingested).await?,
             false => store.forward_blob(group, &ingested, GROUP_TIMEOUT).await?,
         };
-        let message = NewMessage {
+        let mut message = NewMessage {
             blob: ingested.blob(),
             size: ingested.size(),
-            email_id: source.email_id,
+            email_id,
             internal_date: source.internal_date,
             structure: ingested.structure,
         };
+        if let Some(address) = address {
+            message = message.with_delivered_to(address);
+        }
         let loaded = LoadedMessage {
             uid: source.uid,
             save_date: source.save_date,
@@ -287,6 +302,16 @@ impl AccountMail {
             )
         };
         self.change_records(vec![change]).await.map(drop)
+    }
+
+    /// Stores the addresses of Delivered-To fields before their messages.
+    async fn record_addresses(&self, window: &[&SourceMessage]) -> Result<(), StoreError> {
+        let addresses: BTreeSet<&str> = window.iter().filter_map(|it| it.delivered_to.as_deref()).collect();
+        if addresses.is_empty() {
+            return Ok(());
+        }
+        let changes = addresses.into_iter().map(delivered_to::record_change).collect();
+        self.change_records(changes).await.map(drop)
     }
 
     fn load_op(&self, mailbox: MailboxGuid, step: Step) -> MailboxOp {

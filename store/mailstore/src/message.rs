@@ -8,8 +8,10 @@ use bytes::Bytes;
 use core_types::{BlobId, BoxFuture, GroupId, NodeId};
 use mime::Structure;
 use parking_lot::{Mutex, MutexGuard};
+use state::delivered_to;
 use state::rows::MessageRow;
 
+use crate::delivered_to::complete_structure;
 use crate::{AccountMail, MailStore, StoreError};
 
 /// The largest message that is scanned again because an older scanner may have misread it. The result is not stored,
@@ -23,6 +25,8 @@ enum Source {
     /// A small message, verified already.
     Memory(Bytes),
     Blob(Box<OpenBlob>),
+    /// A blob, and the Delivered-To field that it lacks.
+    WithField(Box<MessageBytes>, String),
 }
 
 struct OpenBlob {
@@ -51,16 +55,24 @@ impl MessageBytes {
         Self(Source::Memory(bytes))
     }
 
+    pub(crate) fn with_field(self, field: String) -> Self {
+        Self(match self.0 {
+            Source::Memory(bytes) => Source::Memory(delivered_to::insert(&bytes, &field).into()),
+            source => Source::WithField(Box::new(Self(source)), field),
+        })
+    }
+
     /// Octets of the whole message.
     #[must_use]
     pub fn size(&self) -> u64 {
         match &self.0 {
             Source::Memory(bytes) => bytes.len() as u64,
             Source::Blob(blob) => blob.size,
+            Source::WithField(blob, field) => blob.size() + field.len() as u64,
         }
     }
 
-    /// The bytes of a range, at most one frame (1 MiB) of them: what follows is asked for with a later start. Empty at or
+    /// The bytes of a range, about one frame (1 MiB) at most: what follows is asked for with a later start. Empty at or
     /// beyond the end.
     ///
     /// # Errors
@@ -74,6 +86,16 @@ impl MessageBytes {
                     Ok(bytes.slice(within(range.start.min(range.end))..within(range.end)))
                 }
                 Source::Blob(blob) => blob.read(range).await,
+                Source::WithField(blob, field) => {
+                    let (length, offset_max) = (field.len() as u64, delivered_to::START_BYTES as u64);
+                    if range.start >= offset_max + length {
+                        return blob
+                            .read(range.start - length..range.end.max(range.start) - length)
+                            .await;
+                    }
+                    let start = blob.read(0..range.end.max(offset_max)).await?;
+                    Self::in_memory(start).with_field(field.clone()).read(range).await
+                }
             }
         })
     }
@@ -211,10 +233,11 @@ impl AccountMail {
     /// # Errors
     /// As [`MailStore::open_blob`].
     pub async fn open(&self, message: &MessageRow) -> Result<MessageBytes, StoreError> {
-        if self.is_local() {
-            return self.store().open_blob_in(self.group(), message.blob).await;
-        }
-        self.open_remote(message).await
+        let blob = match self.is_local() {
+            true => self.store().open_blob_in(self.group(), message.blob).await?,
+            false => self.open_remote(message).await?,
+        };
+        self.complete(message, blob).await
     }
 
     /// A message's part tree and envelope: from the index, or made from its bytes where the index does not keep it or
@@ -242,7 +265,8 @@ impl AccountMail {
         message: &MessageRow,
         kept: Option<Vec<u8>>,
     ) -> Result<Structure, StoreError> {
-        match kept.and_then(|bytes| Structure::from_index(&bytes).ok()) {
+        let kept = kept.and_then(|bytes| Structure::from_index(&bytes).ok());
+        match kept.map(|(kept, is_doubtful)| (complete_structure(message, kept), is_doubtful)) {
             Some((kept, true)) if message.size <= RESCAN_BYTES_MAX => Ok(self.scan(message).await.unwrap_or(kept)),
             Some((kept, _)) => Ok(kept),
             None => self.scan(message).await,

@@ -33,7 +33,7 @@ impl AccountMail {
             let row = self.read(|reader| reader.message_by_guid(self.account().id, guid));
             let (_, row) = row.await.ok()?.filter(|(_, row)| row.size <= UNASKED_BYTES_MAX)?;
             let mut blobs = self.store().blobs().read_small(vec![row.blob]).await;
-            blobs.pop()?.map(MessageBytes::in_memory)
+            self.complete(&row, MessageBytes::in_memory(blobs.pop()??)).await.ok()
         })
     }
 }
@@ -97,7 +97,7 @@ impl<'a> ReadAhead<'a> {
                 self.read_blobs(index).await;
             }
             match self.blobs.remove(&index).flatten() {
-                Some(bytes) => Ok(MessageBytes::in_memory(bytes)),
+                Some(bytes) => self.mail.complete(row, MessageBytes::in_memory(bytes)).await,
                 None => self.mail.open(row).await,
             }
         })

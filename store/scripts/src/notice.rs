@@ -2,7 +2,6 @@
 
 use core_types::UnixMillis;
 use mailstore::{PlanRequest, Reply, TrackedId};
-use mime::compose::{Body, Composer};
 use sieve::Failure;
 
 /// The time between two notices about one line of an unchanged script.
@@ -33,19 +32,6 @@ pub(crate) fn compose(request: &PlanRequest<'_>, failure: &Failure, once: Tracke
          Until then, you get this notice at most once a day.\r\n",
         mime::format_date(arrived),
     );
-    let message = Composer::new()
-        .from("", &format!("postmaster@{}", address.domain))
-        .to(&address.to_string())
-        .subject("Your mail filter has an error")
-        .date(arrived)
-        .message_id(&format!("sieve-{}@{}", request.guid, address.domain))
-        .field("Auto-Submitted", "auto-generated")
-        .finish(Body::text(&text));
-    Reply {
-        kind: "error".to_owned(),
-        sender: None,
-        recipients: Vec::new(),
-        message: String::from_utf8_lossy(&message).into_owned(),
-        once: Some(once),
-    }
+    let subject = "Your mail filter has an error";
+    Reply::notice("error".to_owned(), address, request.guid, arrived, subject, &text, once)
 }

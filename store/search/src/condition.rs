@@ -115,8 +115,8 @@ impl TextCondition {
         page: &[Message<'_>],
         budget: &Budget,
     ) -> Result<Vec<bool>, StoreError> {
-        let blobs = Vec::from_iter(page.iter().map(|message| message.entry.blob));
-        let indexed = self.lookup.page_of(mail, &blobs).await;
+        let all = Vec::from_iter(page.iter().map(|message| message.entry));
+        let indexed = self.lookup.page_of(mail, &all).await;
         let mut matches = Vec::from_iter((0..page.len()).map(|at| indexed.missing_keys(at).next().is_none()));
         let candidates = Vec::from_iter(page.iter().zip(&mut matches).filter(|(_, may_match)| **may_match));
         let entries = || candidates.iter().map(|(message, _)| message.entry);

@@ -1,16 +1,18 @@
 //! One search's use of the index. A segment is read when the search first meets one of its messages.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use core_types::{BlobId, BoxFuture};
+use mailstore::view::Entry;
 use mailstore::{AccountMail, TextQuery};
 use parking_lot::{Mutex, MutexGuard};
 use tantivy::BitSet;
 
 use crate::catalog::{Place, key_of};
 use crate::files::Files;
+use crate::fold::fold;
 use crate::grams::Required;
 use crate::{Attachments, Budget, Search, segment};
 
@@ -38,6 +40,8 @@ pub struct Page<'a> {
     candidates: Candidates,
     /// Another node's answer: for each message, a bit for each missing key.
     remote: Vec<u64>,
+    /// By message, the keys in a Delivered-To field that its blob, and so the index, lacks.
+    outside_blob: BTreeSet<(usize, usize)>,
 }
 
 impl Lookup {
@@ -58,28 +62,51 @@ impl Lookup {
     }
 
     /// Looks up the next messages of an account, on another node if this one has no replica of it.
-    pub fn page_of<'a>(&'a self, mail: &'a AccountMail, blobs: &'a [BlobId]) -> BoxFuture<'a, Page<'a>> {
+    pub fn page_of<'a>(&'a self, mail: &'a AccountMail, entries: &'a [&'a Entry]) -> BoxFuture<'a, Page<'a>> {
         Box::pin(async move {
-            let may_ask = !self.keys.is_empty() && !blobs.is_empty() && !self.has_remote_failed.load(Ordering::Relaxed);
-            if !may_ask || !mail.is_indexed_remotely().await {
-                return self.page(blobs).await;
+            if self.keys.is_empty() {
+                return Page::default();
             }
-            let query = TextQuery {
-                search: *self
-                    .id
-                    .get_or_init(|| u128::from_le_bytes(mail.store().entropy().bytes())),
-                format: segment::version(),
-                keys: self.needles.clone(),
-                blobs: blobs.to_vec(),
+            let (blobs, ids): (Vec<_>, Vec<_>) = entries.iter().map(|entry| (entry.blob, entry.email_id)).unzip();
+            let Ok(addresses) = mail.delivered_to(ids).await else {
+                return Page::default();
             };
-            let remote = mail.missing_keys(query).await;
-            self.has_remote_failed.store(remote.is_empty(), Ordering::Relaxed);
-            Page {
-                keys: &self.keys,
-                remote,
-                ..Page::default()
+            let mut page = self.page_of_blobs(mail, &blobs).await;
+            for (at, entry) in entries.iter().enumerate() {
+                let Some(address) = addresses.get(&entry.email_id) else {
+                    continue;
+                };
+                let field = fold(&state::delivered_to::field(address));
+                for (key, needle) in self.keys.iter().zip(&self.needles) {
+                    if memchr::memmem::find(&field, needle).is_some() {
+                        page.outside_blob.insert((at, *key));
+                    }
+                }
             }
+            page
         })
+    }
+
+    async fn page_of_blobs(&self, mail: &AccountMail, blobs: &[BlobId]) -> Page<'_> {
+        let may_ask = !blobs.is_empty() && !self.has_remote_failed.load(Ordering::Relaxed);
+        if !may_ask || !mail.is_indexed_remotely().await {
+            return self.page(blobs).await;
+        }
+        let query = TextQuery {
+            search: *self
+                .id
+                .get_or_init(|| u128::from_le_bytes(mail.store().entropy().bytes())),
+            format: segment::version(),
+            keys: self.needles.clone(),
+            blobs: blobs.to_vec(),
+        };
+        let remote = mail.missing_keys(query).await;
+        self.has_remote_failed.store(remote.is_empty(), Ordering::Relaxed);
+        Page {
+            keys: &self.keys,
+            remote,
+            ..Page::default()
+        }
     }
 
     /// Looks them up in this node's index. After a start it waits until that is loaded.
@@ -144,7 +171,8 @@ impl Page<'_> {
             .iter()
             .enumerate()
             .filter(move |(bit, _)| bits & (1 << bit) != 0);
-        lacking.map(|(key, _)| *key).chain(remote.map(|(_, key)| *key))
+        let missing = lacking.map(|(key, _)| *key).chain(remote.map(|(_, key)| *key));
+        missing.filter(move |key| !self.outside_blob.contains(&(at, *key)))
     }
 }
 

@@ -292,6 +292,7 @@ const LEFT_OUT: &[&str] = &[
     "parent-servers",
     // The load of their messages writes these again.
     "pop3-uidl",
+    state::delivered_to::KIND,
     "purge",
     "purge-progress",
     "removed-account",

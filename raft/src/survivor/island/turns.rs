@@ -46,7 +46,9 @@ impl Turns {
             | MailboxOp::DropKeywords { account, .. } => vec![*account],
             MailboxOp::Append(append) => vec![append.account],
             MailboxOp::ChangeRecords(batch) => vec![batch.account],
-            MailboxOp::Deliver(delivery) => delivery.targets.iter().map(|target| target.account).collect(),
+            MailboxOp::Deliver(delivery) | MailboxOp::DeliverAddressed { delivery, .. } => {
+                delivery.targets.iter().map(|target| target.account).collect()
+            }
             MailboxOp::Show { mailboxes } => {
                 let rows = mailboxes
                     .iter()

@@ -1,18 +1,24 @@
 //! `Deliver`: a new message for mailboxes of one or several accounts, once for each GUID.
 
-use core_types::limits::{BLOB_BYTES_MAX, SMTP_RECIPIENTS_MAX, STRUCTURE_BYTES_MAX};
+use core_types::limits::{BLOB_BYTES_MAX, RECORDS_MAX, SMTP_RECIPIENTS_MAX, STRUCTURE_BYTES_MAX};
 use core_types::{AccountId, Flags, MailboxGuid, MessageGuid};
 
 use crate::apply::tx::{Halt, Tx, refuse};
-use crate::apply::{blobs, messages};
+use crate::apply::{blobs, messages, records};
 use crate::command::{Delivery, DeliveryTarget, NewMessage, Receipts};
+use crate::delivered_to;
 use crate::keys;
 use crate::outcome::{Outcome, Placed, Refusal};
+use crate::records::{Reader, RecordBatch};
 use crate::relocation;
 use crate::rows::{DeletedMailboxRow, GuidRow};
 use crate::store;
 
-pub(crate) fn apply(tx: &mut Tx<'_>, delivery: &Delivery) -> Result<Outcome, Halt> {
+/// An account's recorded addresses whose keys begin with the same hexadecimal digit. The records are never deleted, and
+/// any sender can make up subaddresses.
+const ADDRESSES_PER_DIGIT_MAX: usize = 32;
+
+pub(crate) fn apply(tx: &mut Tx<'_>, delivery: &Delivery, addresses: &[Option<String>]) -> Result<Outcome, Halt> {
     if delivery.targets.is_empty() {
         return refuse(Refusal::Invalid("a delivery to nobody".to_owned()));
     }
@@ -21,8 +27,9 @@ pub(crate) fn apply(tx: &mut Tx<'_>, delivery: &Delivery) -> Result<Outcome, Hal
     }
     check_sizes(&delivery.message)?;
     let mut results = Vec::with_capacity(delivery.targets.len());
-    for target in &delivery.targets {
-        results.push(match deliver_to(tx, delivery, target) {
+    for (index, target) in delivery.targets.iter().enumerate() {
+        let address = addresses.get(index).and_then(Option::as_deref);
+        results.push(match deliver_to(tx, delivery, target, address) {
             Ok(placed) => Ok(placed),
             Err(Halt::Refused(refusal)) => Err(refusal),
             Err(failed) => return Err(failed),
@@ -32,7 +39,12 @@ pub(crate) fn apply(tx: &mut Tx<'_>, delivery: &Delivery) -> Result<Outcome, Hal
 }
 
 /// Delivers to one target. When it refuses, nothing has changed, so that the other targets are not touched.
-fn deliver_to(tx: &mut Tx<'_>, delivery: &Delivery, target: &DeliveryTarget) -> Result<Placed, Halt> {
+fn deliver_to(
+    tx: &mut Tx<'_>,
+    delivery: &Delivery,
+    target: &DeliveryTarget,
+    address: Option<&str>,
+) -> Result<Placed, Halt> {
     let DeliveryTarget {
         account,
         guid,
@@ -48,7 +60,8 @@ fn deliver_to(tx: &mut Tx<'_>, delivery: &Delivery, target: &DeliveryTarget) -> 
     if let Some(remembered) = tx.load(&keys::guid(*account, *guid))? {
         return repeated(tx, *account, remembered);
     }
-    let message = &delivery.message;
+    let addressed = address.map(|address| delivery.message.clone().with_delivered_to(address));
+    let message = addressed.as_ref().unwrap_or(&delivery.message);
     let owner = tx.account(*account)?;
     let mailbox = mailbox.unwrap_or(owner.inbox);
     let is_full = owner
@@ -58,7 +71,41 @@ fn deliver_to(tx: &mut Tx<'_>, delivery: &Delivery, target: &DeliveryTarget) -> 
     if delivery.enforce_quota && is_full {
         return refuse(Refusal::OverQuota);
     }
-    add(tx, (*account, mailbox), *guid, flags, message, &delivery.receipts)
+    let record = address
+        .map(|address| missing_record(tx, *account, address))
+        .transpose()?;
+    let placed = add(tx, (*account, mailbox), *guid, flags, message, &delivery.receipts)?;
+    if let Some(batch) = record.flatten() {
+        records::apply(tx, &batch)?;
+    }
+    Ok(placed)
+}
+
+/// The write that records an address, unless the account has it. That write cannot be refused.
+fn missing_record(tx: &Tx<'_>, account: AccountId, address: &str) -> Result<Option<RecordBatch>, Halt> {
+    if !delivered_to::is_valid(address) {
+        return refuse(Refusal::Invalid(
+            "the address does not fit a Delivered-To field".to_owned(),
+        ));
+    }
+    let (reader, change) = (Reader::new(tx.view(), account), delivered_to::record_change(address));
+    let known = reader.get(&change.key)?.map(|record| record.value);
+    if known == change.value {
+        return Ok(None);
+    }
+    let digit = change.key.name.get(..1).unwrap_or_default();
+    let page = reader.list(delivered_to::KIND, digit, None, ADDRESSES_PER_DIGIT_MAX)?;
+    if known.is_some()
+        || page.records.len() >= ADDRESSES_PER_DIGIT_MAX
+        || crate::records::head(tx.view(), account)?.count >= RECORDS_MAX
+    {
+        return refuse(Refusal::RecordConflict(0));
+    }
+    Ok(Some(RecordBatch {
+        account,
+        changes: vec![change],
+        blob: None,
+    }))
 }
 
 pub(super) fn check_sizes(message: &NewMessage) -> Result<(), Halt> {

@@ -251,8 +251,12 @@ pub(crate) fn send_on(tx: &mut Tx<'_>, part: &IslandAccount, leaving: &LeavingRo
         if message.fork != Place::Never || !matches!(message.place, Place::In(..)) {
             continue;
         }
+        let id = message.row.email_id;
+        let address = part.records.as_ref().and_then(|records| records.delivered_to(id));
+        let address = address.or(crate::delivered_to::address(tx.view(), part.account, id)?);
+        let address = address.and_then(|text| Address::parse(&text).ok());
         let recipient = QueuedRecipient {
-            address: leaving.address.clone(),
+            address: address.unwrap_or_else(|| leaving.address.clone()),
             guid: message.guid,
             account: Some(part.account),
             notify: 0,

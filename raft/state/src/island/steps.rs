@@ -167,7 +167,7 @@ pub struct Plan {
 }
 
 enum Task {
-    /// Lifts MODSEQs, and creates and renames mailboxes.
+    /// Lifts MODSEQs, creates and renames mailboxes, and merges the records that messages refer to.
     Begin,
     /// Notes which of the trunk's messages and changes precede the merge.
     Survey,
@@ -280,6 +280,11 @@ impl Plan {
                 mailbox.name = aside;
             }
         }
+        part.records = self
+            .outline
+            .records
+            .as_ref()
+            .and_then(super::IslandRecords::of_messages);
         self.submit(sides, &part, 0)
     }
 

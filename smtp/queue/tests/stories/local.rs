@@ -85,6 +85,29 @@ async fn an_attempt_whose_end_was_not_written_down_delivers_nothing_twice() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_survivors_message_that_follows_its_account_keeps_its_bytes() {
+    for field in ["", "Delivered-To: user1@example.test\r\n"] {
+        let test = TestStore::new(1).await;
+        let account = &test.accounts[0];
+        queued(&test, account, from(None), 0).await;
+        test.set_available(account.group, true);
+        let (group, mut entry) = entries(&test).await.remove(0);
+        let message = test.ingest(b"Return-Path: <>\r\nReceived: by mx\r\n\r\n").await;
+        let stored = format!("Return-Path: <>\r\n{field}Received: by mx\r\n\r\n");
+        entry.recipients[0].guid = test.store.new_message_guid();
+        entry.id = core_types::QueueId::of_message(entry.recipients[0].guid.0, 0);
+        (entry.blob, entry.size) = (message.blob(), stored.len() as u64);
+        test.store
+            .enqueue_prepared(group, &message, vec![entry], false)
+            .await
+            .unwrap();
+        start(worker(&test, 1));
+        pass(&test, Duration::from_secs(60)).await;
+        assert!(inbox(&test, account).await.contains(&stored));
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_new_leader_waits_for_the_deadline_of_the_old_ones_attempt() {
     let test = TestStore::new(1).await;
     let account = &test.accounts[0];

@@ -259,6 +259,7 @@ fn source(world: &World, number: u32) -> SourceMessage {
         save_date: None,
         flags: Flags::default(),
         uidl: None,
+        delivered_to: None,
         bytes: format!("References: <{}@example.org>\r\n\r\n{number}", number / 2).into(),
     }
 }

@@ -1,6 +1,7 @@
 //! The optional parts of a delivery plan, and the refusal of a message in the SMTP session.
 
-use core_types::{Address, UnixMillis};
+use core_types::{Address, MessageGuid, UnixMillis};
+use mime::compose::{Body, Composer};
 use serde::{Deserialize, Serialize};
 
 use super::{Plans, Verdict};
@@ -50,6 +51,34 @@ pub struct TrackedId {
 }
 
 impl Reply {
+    /// A notice from the postmaster for the account with the address `to`. `guid` makes its Message-ID.
+    #[must_use]
+    pub fn notice(
+        kind: String,
+        to: &Address,
+        guid: MessageGuid,
+        date: UnixMillis,
+        subject: &str,
+        text: &str,
+        once: TrackedId,
+    ) -> Self {
+        let message = Composer::new()
+            .from("", &format!("postmaster@{}", to.domain))
+            .to(&to.to_string())
+            .subject(subject)
+            .date(date)
+            .message_id(&format!("sieve-{guid}@{}", to.domain))
+            .field("Auto-Submitted", "auto-generated")
+            .finish(Body::text(text));
+        Self {
+            kind,
+            sender: None,
+            recipients: Vec::new(),
+            message: String::from_utf8_lossy(&message).into_owned(),
+            once: Some(once),
+        }
+    }
+
     pub(super) fn is_notice(&self) -> bool {
         self.recipients.is_empty()
     }

@@ -72,7 +72,7 @@ impl MailStore {
                     // Not before: the client's retry of a failed delivery must not look like a duplicate.
                     if stored.is_ok() {
                         self.record_duplicates(account, &plan.extras.duplicates, guid).await;
-                        self.store_notices(account, guid, message, plan).await;
+                        self.store_notices(account, guid, message, &plan.extras.replies).await;
                     }
                     (account.id, stored)
                 });
@@ -107,9 +107,12 @@ impl MailStore {
         let (mut served, mut inbox) = (BTreeSet::new(), None);
         // Copies with the same bytes are one email, as after COPY (RFC 8474 5.1).
         let mut emails = BTreeMap::new();
+        let mut notices = Vec::new();
         for (index, filing) in plan.copies.iter().enumerate() {
             let edit_count = plan.extras.copy_edit_counts.get(index).copied();
-            let message = &self.version(versions, plan, edit_count).await?;
+            let mut message = self.version(versions, plan, edit_count).await?;
+            message.addresses.clone_from(&versions.original.addresses);
+            let message = &message;
             if index == 1 {
                 inbox = mail.mailbox_by_name(&MailboxName::inbox()).await?.map(|row| row.guid);
             }
@@ -125,7 +128,7 @@ impl MailStore {
                     filing,
                     stage,
                 };
-                if Box::pin(copy.store(&mail, &mut served)).await? {
+                if Box::pin(copy.store(&mail, &mut served, &mut notices)).await? {
                     continue;
                 }
             }
@@ -168,6 +171,7 @@ impl MailStore {
                 return Err(refusal.into());
             }
         }
+        self.store_notices(account, guid, versions.original, &notices).await;
         Ok(())
     }
 

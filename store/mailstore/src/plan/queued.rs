@@ -83,6 +83,7 @@ impl MailStore {
                 self.try_group(account.group, PROBE_TIMEOUT).await?;
             }
             let message = self.take_again(entry.blob).await?.with_received_at(entry.created);
+            let message = message.addressed(&[(account.id, &recipient.address)]);
             match &stored.verdict {
                 Verdict::Deferred { notes } => {
                     let decision = stored.decision.clone().unwrap_or_default();
@@ -147,7 +148,7 @@ impl MailStore {
             log::discarded(message, &planned.from, &planned.recipient.address, account);
         }
         self.record_duplicates(account, &plan.extras.duplicates, guid).await;
-        self.store_notices(account, guid, message, plan).await;
+        self.store_notices(account, guid, message, &plan.extras.replies).await;
         for reply in plan.extras.replies.iter().filter(|reply| !reply.is_notice()) {
             let sent = self.send_reply(planned, message, reply).await;
             let age = Duration::from_millis(self.clock().now().0.saturating_sub(planned.entry.created.0));

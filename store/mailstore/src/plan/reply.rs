@@ -10,7 +10,7 @@ use directory::{Account, Recipient};
 use state::rows::{QueueEntry, QueuedRecipient, RecipientState};
 
 use super::queued::PlannedEntry;
-use super::{DeliveryPlan, Reply, derive};
+use super::{Reply, derive};
 use crate::deliver::{DeliveryOptions, target};
 use crate::{EnvelopeFrom, Ingested, MailStore, StoreError, log};
 
@@ -21,15 +21,15 @@ const UNCOUNTED_PERIOD_MILLIS: u64 = 12 * 3_600_000;
 const NOTICE_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl MailStore {
-    /// Stores a plan's notices. The message is delivered, so a failure is only logged.
+    /// Stores the notices among the replies. The message is delivered, so a failure is only logged.
     pub(super) async fn store_notices(
         &self,
         account: &Account,
         guid: MessageGuid,
         original: &Ingested,
-        plan: &DeliveryPlan,
+        replies: &[Reply],
     ) {
-        for notice in plan.extras.replies.iter().filter(|reply| reply.is_notice()) {
+        for notice in replies.iter().filter(|reply| reply.is_notice()) {
             match tokio::time::timeout(NOTICE_TIMEOUT, Box::pin(self.store_notice(account, guid, notice))).await {
                 Ok(Ok(())) => {}
                 Ok(Err(error)) => log_dropped(original, account, notice, &error.to_string()),

@@ -1,5 +1,7 @@
 //! Undeletes messages without a quorum, as new deliveries. The deleted rows stay until they expire.
 
+use std::sync::Arc;
+
 use core_types::{BoxFuture, Flags, MailboxGuid};
 use state::Refusal;
 use state::command::DeliveryTarget;
@@ -16,7 +18,9 @@ impl AccountMail {
         mailbox: MailboxGuid,
     ) -> BoxFuture<'a, Result<bool, StoreError>> {
         Box::pin(async move {
-            let message = self.ingest_value(row.blob).await?;
+            let mut message = self.ingest_value(row.blob).await?;
+            let addresses = self.delivered_to(vec![row.email_id]).await?.into_values();
+            message.addresses = Arc::new(addresses.map(|address| (self.account().id, address)).collect());
             let mut target = DeliveryTarget {
                 account: self.account().id,
                 guid: row.guid.derive(SEED),

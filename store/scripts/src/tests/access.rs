@@ -201,7 +201,7 @@ async fn fileinto_a_shared_mailbox_needs_the_right_and_room() {
         (Rights::ALL, None, 0, &["Archive", "New"][..]),
         (Rights::LOOKUP | Rights::INSERT, None, 2, &["Archive"]),
         (Rights::LOOKUP | Rights::READ, None, 2, &[]),
-        (Rights::ALL, Some(1), 1, &[]),
+        (Rights::ALL, Some(1), 2, &[]),
     ] {
         let rig = Rig::new(2).await;
         let (owner, grantee) = (rig.test.store.account(rig.user(2)), Grantee::User(rig.user(1).clone()));
@@ -236,6 +236,7 @@ async fn a_shared_copy_waits_an_hour_for_its_owner() {
         rig.work().await;
         rig.test.set_available(rig.user(2).group, true);
         let counts = (rig.filed(1).await.len(), rig.filed(2).await.len());
-        assert_eq!(counts, if returns { (1, 1) } else { (2, 0) });
+        // Without the owner, INBOX gets the copy and a notice.
+        assert_eq!(counts, if returns { (1, 1) } else { (3, 0) });
     }
 }

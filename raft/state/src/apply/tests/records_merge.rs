@@ -54,6 +54,15 @@ impl Island {
         assert!(matches!(outcome, Outcome::RecordsChanged(_)), "{outcome:?}");
     }
 
+    fn sides<'a>(&'a self, trunk: &'a Group) -> island::Sides<'a> {
+        island::Sides {
+            fork: &self.fork.engine,
+            island: &self.now.engine,
+            merged: None,
+            trunk: &trunk.engine,
+        }
+    }
+
     fn id(&self) -> IslandId {
         IslandId {
             replica: NodeId(self.slot.into()),
@@ -311,6 +320,61 @@ fn the_tail_of_a_recovered_log_is_not_merged_again() {
     lost.write(op(vec![set("b", Some("lost"), KeepBoth)]));
     hand_in(&mut new, &lost);
     assert_eq!(new.records(), ["a=new", "b=lost"]);
+}
+
+fn addressed(number: u8, address: &str) -> MailboxOp {
+    let MailboxOp::Deliver(delivery) = delivery(number, INBOX) else {
+        panic!()
+    };
+    let addresses = vec![Some(address.to_owned())];
+    MailboxOp::DeliverAddressed { delivery, addresses }
+}
+
+/// The Delivered-To addresses in INBOX. Every message must have one.
+fn addresses(group: &Group) -> Vec<String> {
+    let rows = group.reader().messages(INBOX, Uid(0), 9).unwrap();
+    let mut all = Vec::new();
+    for row in rows {
+        assert_eq!(row.size, 100 + "Delivered-To: a@x\r\n".len() as u64);
+        all.push(
+            crate::delivered_to::address(&group.engine, ANN, row.email_id)
+                .unwrap()
+                .unwrap(),
+        );
+    }
+    all.sort();
+    all
+}
+
+#[test]
+fn a_message_never_arrives_before_its_delivered_to_address() {
+    let mut first = Group::with_ann();
+    first.ask(addressed(1, "a@x"));
+    first.ask(addressed(1, "repeated@x"));
+    first.ask(addressed(9, "a@x\r\nBcc: refused"));
+    assert_eq!(first.reader().records(ANN).all().unwrap().len(), 1);
+    let mut trunk = Group::new(MachineKind::Mailbox);
+    relocation::move_ann(&mut first, &mut trunk);
+
+    let mut island = Island::of(&trunk, 3);
+    island.set(Some("other"), KeepBoth);
+    island.ask(addressed(2, "b@x"));
+    island.ask(addressed(3, "c@x"));
+    trunk.ask(addressed(4, "c@x"));
+    let mut plan = island::Plan::new(&island.sides(&trunk), (island.id(), island.ops), ANN, 1).unwrap();
+    while let Some(ops) = plan.next_step(&island.sides(&trunk)).unwrap() {
+        for op in ops {
+            trunk.ask(op);
+            assert!(addresses(&trunk).len() >= 2);
+        }
+    }
+    assert_eq!(trunk.reader().records(ANN).all().unwrap().len(), 4);
+
+    let mut new = recovered(&trunk, 3, None);
+    let late = command_of(1, &mut trunk, addressed(5, "d@x"));
+    trunk.run(&late);
+    hand_in(&mut new, &trunk);
+    assert_eq!(addresses(&new), ["a@x", "b@x", "c@x", "c@x", "d@x"]);
 }
 
 #[test]
