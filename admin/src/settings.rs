@@ -80,6 +80,7 @@ pub(crate) async fn set(
         value: value.clone(),
     };
     let Json(()) = change(&context, op).await?;
+    routes::follow_setting(&context, &name, value.is_some()).await;
     scram::follow_setting(&context, &name, value.as_deref()).await
 }
 
@@ -128,8 +129,7 @@ pub(crate) fn without_secret(name: &str, value: String) -> String {
 /// Checks that the setting exists and takes this value; `None` clears it.
 fn validate(name: &str, value: Option<&str>) -> Result<(), AdminError> {
     let found = settings::find(name);
-    let Some((setting, _)) =
-        found.filter(|(setting, suffix)| suffix.is_none_or(|text| is_canonical(setting.scope, text)))
+    let Some((setting, _)) = found.filter(|(setting, suffix)| suffix.is_none_or(|text| is_canonical(setting, text)))
     else {
         return Err(AdminError::new(Kind::NoSuchObject, unknown(name)));
     };
@@ -186,8 +186,11 @@ fn unknown(name: &str) -> String {
 }
 
 /// Whether the address or domain in a setting's name is spelled as its reader looks it up.
-fn is_canonical(scope: Scope, suffix: &str) -> bool {
-    match scope {
+fn is_canonical(setting: &Definition, suffix: &str) -> bool {
+    let sender = suffix.strip_prefix(api::route_url::SENDER_PREFIX);
+    let sender = sender.filter(|domain| setting.value == ValueType::Route && *domain != ALL_DOMAINS);
+    let suffix = sender.unwrap_or(suffix);
+    match setting.scope {
         Scope::Cluster => false,
         Scope::Account => Address::parse(suffix).is_ok_and(|address| address.folded().to_string() == suffix),
         Scope::Domain => {

@@ -94,6 +94,10 @@ impl Node for OnlyRelay {
     async fn agreement(&self) -> Result<api::Agreement, AdminError> {
         unsupported()
     }
+    fn hostname(&self) -> String {
+        "mx.example.test".to_owned()
+    }
+
     fn relay(&self) -> Arc<dyn Relay> {
         Arc::clone(&self.0) as Arc<dyn Relay>
     }

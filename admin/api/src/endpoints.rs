@@ -148,6 +148,9 @@ endpoints! {
     /// Make pending keys, or activate them if DNS shows them (`dkim rotate`).
     ROTATE_DKIM_KEYS = Post "/v1/domains/{domain}/dkim/rotate", str, () => Vec<dkim::DkimKey>,
         policy: (OWNER, Domain), audit: act("dkim.rotate").hosted();
+    /// Sign with an existing private key and its selector (`dkim import`).
+    IMPORT_DKIM_KEY = Post "/v1/domains/{domain}/dkim/import", str, dkim::ImportDkimKey => Vec<dkim::DkimKey>,
+        policy: (OWNER, Domain), audit: act("dkim.import").hosted();
 
     /// Show the filter's policy for the cluster, a domain or an account (`filter show`).
     SHOW_FILTER = Post "/v1/filter/show", (), filter::FilterScope => filter::FilterPolicy,
@@ -251,6 +254,15 @@ endpoints! {
     /// Change them, or the switches of a domain or account (`sender allow`, `block`, `remove`, `set`).
     CHANGE_SENDERS = Put "/v1/senders", (), senders::SenderChange => senders::Senders,
         policy: (MAIL | SELF, Body), audit: act("sender.set").named(SCOPE).edits(ObjectKind::Senders);
+    /// Show a sender's reputation at this node's site (`sender reputation`).
+    REPUTATION = Post "/v1/reputation/show", (), senders::ReputationQuery => senders::SenderReputation,
+        policy: (ANY, Cluster), audit: READ;
+    /// Reset a sender's reputation at this node's site; returns the old one (`sender reputation --reset`).
+    RESET_REPUTATION = Post "/v1/reputation/reset", (), senders::ReputationQuery => senders::SenderReputation,
+        policy: (MAIL, Cluster), audit: act("reputation.reset").named(&["/sender"]);
+    /// Test the configured DNS and URI lists from this node (`sender test-lists`).
+    TEST_DNS_LISTS = Post "/v1/dns-lists/test", (), () => Vec<senders::DnsListTested>,
+        policy: (MAIL, Cluster), audit: READ;
 
     /// List the accounts without a SCRAM verifier (`setting set login.scram`).
     WITHOUT_VERIFIER = Get "/v1/scram/missing", (), () => Vec<String>,

@@ -113,6 +113,7 @@ impl From<KeyError> for AdminError {
     fn from(error: KeyError) -> Self {
         match error {
             KeyError::Record(error) => error.into(),
+            KeyError::NotImported(_) => Self::new(Kind::Usage, error.to_string()),
             KeyError::Unusable(..) => Self::new(Kind::Failed, error.to_string()),
         }
     }

@@ -6,24 +6,32 @@
 use std::time::Duration;
 
 use admin_api as api;
+use admin_api::route_url::SENDER_PREFIX;
 use admin_error::{AdminError, Kind};
 use axum::Json;
 use axum::extract::{Path, State};
-use core_types::{GroupId, feature_level};
+use core_types::{Address, Domain, GroupId, feature_level};
+use directory::Recipient;
 use mailstore::StoreError;
-use queue::{ALL_DOMAINS, Probe, ROUTE_PREFIX, Routes, SavedRoute, format_route, parse_route};
-use relay::{Route, SmartHost};
+use queue::{ALL_DOMAINS, ROUTE_PREFIX, Routes, SavedRoute, format_route, parse_route};
 use state::DirectoryOp;
 use tokio::time::Instant;
 
 use crate::request::context::Context;
 use crate::request::json::{Answer, Body, HIDDEN};
 use crate::request::names::{parse_address, parse_domain};
+use crate::request::notes;
 use crate::request::proposal::change;
 
 pub(crate) async fn list(State(context): State<Context>) -> Answer<Vec<api::Route>> {
     let routes = Routes::read(context.store.directory()).await?;
-    Ok(Json(routes.0.iter().map(shown).collect()))
+    let mut listed = Vec::from_iter(routes.0.iter().map(shown));
+    for route in &mut listed {
+        route.problem = why_unused(&context, &route.domain)
+            .await
+            .or_else(|| route.problem.take());
+    }
+    Ok(Json(listed))
 }
 
 pub(crate) async fn set(State(context): State<Context>, Body(request): Body<api::Route>) -> Answer<()> {
@@ -31,20 +39,53 @@ pub(crate) async fn set(State(context): State<Context>, Body(request): Body<api:
     parse_route(&request.route).map_err(|error| AdminError::new(Kind::Usage, error.to_string()))?;
     let value = Some(request.route);
     check_level(&context, &name, value.as_deref()).await?;
-    change(&context, DirectoryOp::SetSetting { name, value }).await
+    save(&context, name, value).await
 }
 
-/// Refuses a pinned route while the cluster may have nodes that cannot read it, and would defer its mail.
+async fn save(context: &Context, name: String, value: Option<String>) -> Answer<()> {
+    let is_set = value.is_some();
+    let done = change(
+        context,
+        DirectoryOp::SetSetting {
+            name: name.clone(),
+            value,
+        },
+    )
+    .await?;
+    follow_setting(context, &name, is_set).await;
+    Ok(done)
+}
+
+/// After a route has changed, warns if it has no effect, and deletes the secrets of its predecessor.
+pub(crate) async fn follow_setting(context: &Context, name: &str, is_set: bool) {
+    let Some(domain) = name.strip_prefix(ROUTE_PREFIX) else {
+        return;
+    };
+    notes::set_warning(why_unused(context, domain).await.filter(|_| is_set));
+    if let Err(error) = queue::prune_refresh_tokens(context.store.directory()).await {
+        tracing::warn!(%error, "cannot delete unused OAuth refresh tokens; the next change of a route will");
+    }
+}
+
+async fn why_unused(context: &Context, domain: &str) -> Option<String> {
+    let domain = Domain::parse(domain).ok()?;
+    let is_local = context.store.directory().is_local(&domain).await.ok()?;
+    is_local.then(|| format!(
+        "the route has no effect while {domain} is a local domain; for its outgoing mail, set {SENDER_PREFIX}{domain}"
+    ))
+}
+
+/// Refuses a route while the cluster may have nodes that would ignore it, or defer its mail.
 pub(crate) async fn check_level(context: &Context, name: &str, value: Option<&str>) -> Result<(), AdminError> {
-    let route = value.filter(|_| name.starts_with(ROUTE_PREFIX)).map(parse_route);
-    let Some(Ok(Route::SmartHost(SmartHost { pin: Some(_), .. }))) = route else {
+    let level = match name.strip_prefix(ROUTE_PREFIX).zip(value) {
+        Some((domain, _)) if domain.starts_with(SENDER_PREFIX) => Some(feature_level::ROUTE_OPTIONS),
+        Some((_, value)) => parse_route(value).ok().and_then(|route| route.feature_level()),
+        None => None,
+    };
+    let Some(level) = level else {
         return Ok(());
     };
-    let refusal = context
-        .store
-        .groups()
-        .check_level(GroupId::DIRECTORY, feature_level::PINNED_CERTIFICATES)
-        .await;
+    let refusal = context.store.groups().check_level(GroupId::DIRECTORY, level).await;
     refusal
         .map_err(StoreError::from)?
         .map_or(Ok(()), |refusal| Err(refusal.into()))
@@ -58,7 +99,7 @@ pub(crate) async fn remove(State(context): State<Context>, Path(domain): Path<St
         let message = format!("there is no route for {domain}");
         return Err(AdminError::new(Kind::NoSuchObject, message));
     }
-    change(&context, DirectoryOp::SetSetting { name, value: None }).await
+    save(&context, name, None).await
 }
 
 /// Goes the way of a message to an address, and sends none.
@@ -70,21 +111,66 @@ pub(crate) async fn test(
     let from = request.from.as_deref().map(parse_address).transpose()?;
     let directory = context.store.directory();
     directory.confirm().await?;
-    let routes = Routes::read(directory).await?;
-    let route = routes.of(&to.domain).map(shown);
-    let relay = context.node.relay();
-    let tried = queue::probe(directory, relay.as_ref(), (from, to), Instant::now() + TEST_TIME).await;
-    let outcome = match tried {
-        Probe::Taken => None,
-        Probe::NotTaken(outcome) => Some(outcome),
-    };
+    let Routes(routes) = Routes::read(directory).await?;
+    if let Some(mut tested) = test_local(directory.recipient(&to).await?, &to) {
+        if routes.iter().any(|saved| saved.domain == to.domain.as_str()) {
+            tested.notes.extend(why_unused(&context, to.domain.as_str()).await);
+        }
+        return Ok(Json(tested));
+    }
+    let (relay, hostname, deadline) = (
+        context.node.relay(),
+        context.node.hostname(),
+        Instant::now() + TEST_TIME,
+    );
+    let probe = queue::probe(
+        &context.store,
+        relay.as_ref(),
+        &hostname,
+        (from.as_ref(), &to),
+        deadline,
+    )
+    .await?;
+    let route = probe.route.as_ref().map(shown);
+    let sender_matters = probe.failure.is_some() || routes.iter().any(|saved| saved.domain.starts_with(SENDER_PREFIX));
+    let note = "this tested a bounce, which has the null sender; give a sender to test a user's mail";
     Ok(Json(api::RouteTested {
         route_of: route.as_ref().map(|route| route.domain.clone()),
         route: route.map_or_else(|| "mx:".to_owned(), |route| route.route),
-        taken: outcome.is_none(),
-        reply: outcome.as_ref().map(|outcome| outcome.reply.clone()),
-        remote: outcome.and_then(|outcome| outcome.remote),
+        taken: probe.failure.is_none(),
+        reply: probe.failure.as_ref().map(|outcome| outcome.reply.clone()),
+        remote: probe.failure.and_then(|outcome| outcome.remote),
+        dkim_keys: probe.dkim_keys,
+        notes: Vec::from_iter((from.is_none() && sender_matters).then(|| note.to_owned())),
     }))
+}
+
+/// The result for an address of a local domain, which no route applies to.
+fn test_local(recipient: Recipient, to: &Address) -> Option<api::RouteTested> {
+    let mut tested = api::RouteTested {
+        route: api::RouteTested::LOCAL.to_owned(),
+        ..api::RouteTested::default()
+    };
+    match recipient {
+        Recipient::NotLocal => return None,
+        Recipient::Unknown | Recipient::Unattended => tested.reply = Some(format!("there is no recipient {to}")),
+        Recipient::TooMany => {
+            tested.reply = Some(format!("{to} leads through too many aliases or to too many recipients"))
+        }
+        Recipient::Known { foreign, lists, .. } => {
+            tested.taken = true;
+            let forwards = foreign
+                .iter()
+                .map(|target| format!("it is forwarded to {target}; test that address too"));
+            tested.notes.extend(forwards);
+            if !lists.is_empty() {
+                tested
+                    .notes
+                    .push("it goes to a list, whose members and posting rules were not tested".to_owned());
+            }
+        }
+    }
+    Some(tested)
 }
 
 fn shown(saved: &SavedRoute) -> api::Route {
@@ -100,6 +186,9 @@ pub(crate) fn setting_of(domain: &str) -> Result<String, AdminError> {
     if domain == ALL_DOMAINS {
         return Ok(format!("{ROUTE_PREFIX}{ALL_DOMAINS}"));
     }
+    if let Some(sender) = domain.strip_prefix(SENDER_PREFIX) {
+        return Ok(format!("{ROUTE_PREFIX}{SENDER_PREFIX}{}", parse_domain(sender)?));
+    }
     Ok(format!("{ROUTE_PREFIX}{}", parse_domain(domain)?))
 }
 
@@ -110,6 +199,26 @@ const TEST_TIME: Duration = Duration::from_secs(50);
 mod tests {
     use super::*;
     use crate::testing::site;
+
+    #[tokio::test(start_paused = true)]
+    async fn senders_and_options_need_the_upgraded_cluster() {
+        let (test, context, _) = site().await;
+        for (name, route) in [
+            ("route.from:a.example", "smtp://h"),
+            ("route.*", "mx:?dkim=rsa"),
+            ("route.*", "smtps://u:s@h?client_id=c&token_url=https://t/"),
+        ] {
+            for level in [6, 7] {
+                test.groups.set_level(level);
+                let setting = api::Setting {
+                    name: name.to_owned(),
+                    value: Some(route.to_owned()),
+                };
+                let result = crate::settings::set(State(context.clone()), Body(setting)).await;
+                assert_eq!(result.is_ok(), level == 7, "{name} {route}");
+            }
+        }
+    }
 
     #[tokio::test(start_paused = true)]
     async fn a_pinned_route_needs_the_upgraded_cluster() {

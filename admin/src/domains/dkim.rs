@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use admin_api::dkim::DkimKey;
+use admin_api::dkim::{DkimKey, ImportDkimKey};
 use admin_error::{AdminError, Kind};
 use axum::Json;
 use axum::extract::{Path, State};
@@ -10,9 +10,9 @@ use core_types::Domain;
 use mailauth::Keyring;
 
 use crate::request::context::Context;
-use crate::request::json::Answer;
+use crate::request::json::{Answer, Body};
 use crate::request::names::parse_domain;
-use crate::request::replica;
+use crate::request::{notes, replica};
 
 pub(crate) async fn list_all(State(context): State<Context>) -> Answer<Vec<DkimKey>> {
     let (directory, keyring) = (context.store.directory(), keyring(&context)?);
@@ -39,6 +39,18 @@ pub(crate) async fn rotate(State(context): State<Context>, Path(domain): Path<St
         .rotate(&find_domain(&context, &domain).await?)
         .await?;
     list(State(context), Path(domain)).await
+}
+
+pub(crate) async fn import(
+    State(context): State<Context>,
+    Path(name): Path<String>,
+    Body(request): Body<ImportDkimKey>,
+) -> Answer<Vec<DkimKey>> {
+    context.store.directory().confirm().await?;
+    let domain = find_domain(&context, &name).await?;
+    let warnings = keyring(&context)?.import(&domain, &request).await?;
+    notes::set_warning((!warnings.is_empty()).then(|| warnings.join("; ")));
+    list(State(context), Path(name)).await
 }
 
 /// Gives a new domain its keys. The domain exists whatever happens here, and the `dkim` worker makes up for a failure.

@@ -22,6 +22,19 @@ pub struct DkimKey {
     pub value: String,
 }
 
+/// The body of `endpoints::IMPORT_DKIM_KEY`.
+#[derive(Clone, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ImportDkimKey {
+    /// The selector under which the key is published.
+    pub selector: String,
+    /// The private key: PEM, or base64.
+    pub key: String,
+    /// Import it whatever DNS shows.
+    #[serde(default)]
+    pub force: bool,
+}
+
 /// The state of a [`DkimKey`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]

@@ -26,6 +26,7 @@ mod queue;
 pub mod reports;
 pub mod restart;
 pub mod retention;
+pub mod route_url;
 mod routes;
 pub mod scanners;
 pub mod senders;

@@ -7,11 +7,11 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Route {
-    /// The domain; `*` for all without a route of their own.
+    /// The recipients' domain, `from:` and the senders' domain, or `*` for all other mail.
     pub domain: String,
     /// `smtps://user:password@host:465`, `smtp+starttls://...`, `smtp://host` or `mx:`. An answer has `***` for the password.
     pub route: String,
-    /// Why it cannot be used, and the domain's mail waits. Nobody looks at it in a request.
+    /// Why it is not used. It is ignored in a request.
     #[serde(default)]
     pub problem: Option<String>,
 }
@@ -32,14 +32,25 @@ pub struct RouteTest {
 pub struct RouteTested {
     /// The domain whose route counts; `*`, or nothing where no route is set.
     pub route_of: Option<String>,
-    /// The route, with `***` for a password.
+    /// The route, with `***` for a password; `local` for an address of a local domain.
     pub route: String,
-    /// Whether the other side would have taken a message.
+    /// Whether the sender and the recipient were accepted. A message's content may still be refused.
     pub taken: bool,
     /// What it said, or what went wrong on the way, when it would not.
     pub reply: Option<String>,
     /// The server that said it.
     pub remote: Option<String>,
+    /// The DNS names of the DKIM keys that sign this mail.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub dkim_keys: Vec<String>,
+    /// What the test does not cover.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub notes: Vec<String>,
+}
+
+impl RouteTested {
+    /// The `route` of an address in a local domain.
+    pub const LOCAL: &str = "local";
 }
 
 /// For `endpoints::TEST_UPLINKS`: one for each uplink that has a host name.

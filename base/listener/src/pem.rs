@@ -33,7 +33,10 @@ pub fn certificates(file: &[u8]) -> Result<Vec<CertificateDer<'static>>, String>
 }
 
 /// The first private key in a file.
-pub(crate) fn private_key(file: &[u8]) -> Result<PrivateKeyDer<'static>, String> {
+///
+/// # Errors
+/// Why there is none.
+pub fn private_key(file: &[u8]) -> Result<PrivateKeyDer<'static>, String> {
     let text = normalize(file);
     if text.contains("BEGIN ENCRYPTED PRIVATE KEY") || text.contains("4,ENCRYPTED") {
         return Err("it is encrypted: decrypt it with `openssl pkey -in OLD -out NEW`".to_owned());

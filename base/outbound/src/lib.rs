@@ -4,6 +4,7 @@
 
 pub mod https;
 mod network;
+pub mod oauth;
 mod reach;
 pub mod tls;
 

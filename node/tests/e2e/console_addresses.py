@@ -35,10 +35,7 @@ def administrator(site, name, *options):
 
 def upload(web, content, **fields):
     fields = {**dict(web.get("/accounts/import").forms)["/accounts/import"], "domain": DOMAIN, **fields}
-    part = '--boundary\r\nContent-Disposition: form-data; name="{}"{}\r\n\r\n'
-    body = "".join(f"{part.format(name, '')}{value}\r\n" for name, value in fields.items() if name != "file")
-    body = (body + part.format("file", '; filename="a"')).encode() + content + b"\r\n--boundary--\r\n"
-    return web.request("POST", "/accounts/import", body, {"Content-Type": "multipart/form-data; boundary=boundary"})
+    return web.upload("/accounts/import", fields, "file", content)
 
 
 def workbook_with(rows):

@@ -94,6 +94,13 @@ class WebClient:
         headers = {"Content-Type": "application/x-www-form-urlencoded", "Origin": f"https://{self.host}:{self.port}"}
         return self.request("POST", path, urlencode(fields, doseq=True), headers)
 
+    def upload(self, path, fields, field, content):
+        """Posts a form with a file in `field`."""
+        part = '--boundary\r\nContent-Disposition: form-data; name="{}"{}\r\n\r\n'
+        body = "".join(f"{part.format(name, '')}{value}\r\n" for name, value in fields.items() if name != field)
+        body = (body + part.format(field, '; filename="a"')).encode() + content + b"\r\n--boundary--\r\n"
+        return self.request("POST", path, body, {"Content-Type": "multipart/form-data; boundary=boundary"})
+
     def submit(self, action, /, **fields):
         """Sends the page's form with this action; of several, the one most like `fields`. `[]` omits a field."""
         forms = [form for target, form in self.page.forms if target == action]

@@ -159,7 +159,7 @@ impl Records {
 
     fn policies(&mut self, domain: &Domain, snapshot: &Snapshot, spf: &str) {
         let mut text = |role, name: &str, value: &str, purpose| self.add(role, name, RecordType::TXT, value, purpose);
-        let purpose = match snapshot.has_smart_host {
+        let purpose = match snapshot.relayed.contains(domain) {
             true => "SPF: lists who may send the domain's mail. Add the include: that your smart host asks for.",
             false => "SPF: lists who may send the domain's mail. Without it, many servers refuse that mail.",
         };

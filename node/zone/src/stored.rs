@@ -102,7 +102,8 @@ pub(crate) struct Snapshot {
     /// Who has probed which address for `everpost uplink list`, with a result that counted.
     pub(crate) inlets: BTreeSet<(NodeId, IpAddr)>,
     pub(crate) reports_address: Option<String>,
-    pub(crate) has_smart_host: bool,
+    /// The local domains whose mail leaves through a smart host.
+    pub(crate) relayed: BTreeSet<Domain>,
     /// The setting that names the servers that uplinks are probed against.
     pub(crate) probe_targets: Vec<SocketAddr>,
     /// Its default.
@@ -122,17 +123,29 @@ impl Snapshot {
             });
             let inlets = reader.inlets()?.into_iter().flat_map(|row| row.inlets);
             let targets = reader.setting(DNS_PROBE.name)?.unwrap_or_default();
+            let (domains, default_route, mut relayed) =
+                (reader.domains()?, reader.setting("route.*")?, BTreeSet::new());
+            for row in &domains {
+                let own = reader.setting(&format!("route.{}{}", admin_api::route_url::SENDER_PREFIX, row.domain))?;
+                if own
+                    .as_ref()
+                    .or(default_route.as_ref())
+                    .is_some_and(|route| !route.starts_with("mx:"))
+                {
+                    relayed.insert(row.domain.clone());
+                }
+            }
             let snapshot = Self {
                 uplinks: uplinks.collect(),
                 inlets: inlets.map(|inlet| (inlet.seen_by, inlet.address)).collect(),
                 reports_address: reader.setting("reports.address")?,
-                has_smart_host: reader.setting("route.*")?.is_some_and(|route| route != "mx:"),
+                relayed,
                 probe_targets: admin_api::dns::parse_servers(&targets).unwrap_or_default(),
                 is_check_off: reader.setting(DNS_CHECK.name)?.as_deref() != Some(ON),
                 is_dav_off: reader.setting(DAV.name)?.as_deref() == Some("off"),
                 ..Self::default()
             };
-            Ok((snapshot, reader.nodes()?, reader.domains()?))
+            Ok((snapshot, reader.nodes()?, domains))
         });
         let (mut snapshot, nodes, domains) = read.await?;
         snapshot.names = directory.host_names().await?;

@@ -306,7 +306,7 @@ pub(crate) async fn check(
         dns: zones.dns.as_ref(),
         names,
         view,
-        has_smart_host: snapshot.has_smart_host,
+        has_smart_host: snapshot.relayed.contains(domain),
         wanted,
     };
     let findings = checker.run().await;

@@ -10,10 +10,10 @@ use std::sync::Arc;
 use core_types::limits::{RELAY_IDLE, RELAY_IDLE_CONNECTIONS_MAX, RELAY_MESSAGES_PER_CONNECTION_MAX};
 use parking_lot::Mutex;
 
-use crate::Fingerprint;
 use crate::policy::Check;
 use crate::servers::Security;
 use crate::session::Session;
+use crate::{Fingerprint, Login};
 
 /// For what a connection is good.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -25,8 +25,8 @@ pub(crate) struct Key {
     pub(crate) pin: Option<Fingerprint>,
     /// The policy that it was checked against.
     pub(crate) check: Option<Check>,
-    /// Who has logged in.
-    pub(crate) user: Option<String>,
+    /// With the secret, so that a changed password is tested and an expired token's session is left.
+    pub(crate) login: Option<Login>,
 }
 
 /// See the module.

@@ -148,14 +148,14 @@ impl Outcome {
             ),
             End::NoLogin => Self::later(
                 Status(4, 7, 4),
-                "the server offers neither AUTH PLAIN nor AUTH LOGIN: take the name and password out of the route, or use another port",
+                "the server lacks the route's AUTH mechanism (PLAIN or LOGIN; XOAUTH2 for OAuth): change the login or the port",
             ),
             End::LoginRefused(reply) => {
                 let text = format!(
                     "the server refuses the login: see the name and password of the route ({} {})",
                     reply.code, reply.text
                 );
-                Self::later(Status(4, 7, 8), text)
+                Self::later(Status::LOGIN_FAILED, text)
             }
             End::NotSmtp(error) => {
                 let what = match error {

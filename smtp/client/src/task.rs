@@ -139,12 +139,14 @@ pub enum RouteTls {
 }
 
 /// A name and password at a smart host. Its `Debug` shows no password.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Login {
     /// The name.
     pub user: String,
-    /// The password.
+    /// The password. With `oauth`, the caller of the relay client puts an access token here.
     pub password: String,
+    /// Where access tokens for XOAUTH2 come from.
+    pub oauth: Option<Box<outbound::oauth::Grant>>,
 }
 
 impl std::fmt::Debug for Login {
@@ -195,3 +197,8 @@ pub enum Fate {
 /// A status code `class.subject.detail` (RFC 3463).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Status(pub u8, pub u16, pub u16);
+
+impl Status {
+    /// The login at a smart host failed.
+    pub const LOGIN_FAILED: Self = Self(4, 7, 8);
+}

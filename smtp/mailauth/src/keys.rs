@@ -4,7 +4,9 @@
 //! they replace are *retired*: they no longer sign, and stay published for mail that is still on its way.
 
 mod cache;
+mod import;
 mod pair;
+mod private;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,14 +17,13 @@ use async_trait::async_trait;
 use core_types::{BlockingPool, BoxFuture, Domain, GroupId, feature_level};
 use directory::{Directory, LookupError, RecordError, RecordType, Typed};
 use dns::{Dns, RecordSource, RecordType as DnsType, ZoneRecord};
-use mail_auth::common::crypto::DkimKey;
 use mailstore::MailStore;
 use serde::{Deserialize, Serialize};
 use state::Refusal;
 use state::records::{MergePolicy, Scope};
 
 use self::pair::Pair;
-use crate::lookup::Lookups;
+pub(crate) use self::private::PrivateKey;
 use crate::{sign, srs};
 
 /// How long DNS must have shown new keys before they are used without a command. Secondary servers may lag.
@@ -35,7 +36,7 @@ const RETIRED_MAX: usize = 8;
 const LOOKUP_TIME: Duration = Duration::from_secs(5);
 
 /// Private keys with their selectors.
-pub(crate) type SigningKeys = Arc<[(String, DkimKey)]>;
+pub(crate) type SigningKeys = Arc<[(String, PrivateKey)]>;
 
 /// Makes, rotates and lists keys.
 pub struct Keyring {
@@ -56,6 +57,9 @@ pub enum KeyError {
     /// They cannot be generated or decoded.
     #[error("the DKIM keys of {0} are unusable: {1}")]
     Unusable(Domain, String),
+    /// The key or its selector is wrong.
+    #[error("cannot import the DKIM key: {0}")]
+    NotImported(String),
 }
 
 impl From<LookupError> for KeyError {
@@ -83,7 +87,7 @@ impl Keyring {
     /// withdraws old keys. It does nothing while the cluster's feature level has no records.
     pub fn maintain<'a>(&'a self, domain: &'a Domain) -> BoxFuture<'a, Result<(), KeyError>> {
         Box::pin(async move {
-            if domain.is_literal() || self.level_refusal().await?.is_some() {
+            if domain.is_literal() || self.level_refusal(feature_level::RECORDS).await?.is_some() {
                 return Ok(());
             }
             let directory = self.store.directory();
@@ -119,7 +123,7 @@ impl Keyring {
     /// Takes the next step of a rotation now: makes pending keys, or activates them if DNS shows them.
     pub fn rotate<'a>(&'a self, domain: &'a Domain) -> BoxFuture<'a, Result<(), KeyError>> {
         Box::pin(async move {
-            if let Some(refusal) = self.level_refusal().await? {
+            if let Some(refusal) = self.level_refusal(feature_level::RECORDS).await? {
                 return Err(RecordError::from(refusal).into());
             }
             let mut record = load(self.store.directory(), domain).await?;
@@ -140,7 +144,7 @@ impl Keyring {
         let pairs = pairs.chain(keys.pending.iter().map(|pair| (pair, DkimState::Pending)));
         let pairs = pairs.chain(keys.retired.iter().map(|pair| (pair, DkimState::Retired)));
         let listed = pairs.flat_map(|(pair, state)| {
-            pair.public_keys().map(|key| ListedKey {
+            pair.public_keys().into_iter().map(move |key| ListedKey {
                 domain: domain.to_string(),
                 algorithm: key.algorithm.to_owned(),
                 state,
@@ -163,12 +167,9 @@ impl Keyring {
     }
 
     async fn is_shown(&self, domain: &Domain, pair: &Pair) -> bool {
-        let dns = Lookups::within(self.dns.as_ref(), LOOKUP_TIME);
         for key in pair.public_keys() {
-            // RFC 6376 3.6.2.2: with several records, the result is undefined.
-            match dns.texts(&record_name(&key.selector, domain)).await.as_deref() {
-                Ok([record]) if key.is_in(record) => {}
-                _ => return false,
+            if self.published(domain, &key).await != import::Published::ThisKey {
+                return false;
             }
         }
         true
@@ -194,12 +195,8 @@ impl Keyring {
         pair.map_err(|error| KeyError::Unusable(domain.clone(), error.to_string()))
     }
 
-    async fn level_refusal(&self) -> Result<Option<Refusal>, LookupError> {
-        let refusal = self
-            .store
-            .groups()
-            .check_level(GroupId::DIRECTORY, feature_level::RECORDS)
-            .await;
+    async fn level_refusal(&self, level: u32) -> Result<Option<Refusal>, LookupError> {
+        let refusal = self.store.groups().check_level(GroupId::DIRECTORY, level).await;
         refusal.map_err(|error| LookupError(error.to_string()))
     }
 
@@ -241,6 +238,10 @@ impl Keys {
             pair
         });
         let previous = std::mem::replace(&mut self.active, next);
+        self.retire(previous, now);
+    }
+
+    fn retire(&mut self, previous: Option<Pair>, now: u64) {
         self.retired.extend(previous.map(|pair| pair.retired(now)));
         self.retired.drain(..self.retired.len().saturating_sub(RETIRED_MAX));
     }
@@ -261,7 +262,7 @@ async fn load(directory: &Directory, domain: &Domain) -> Result<Typed<Keys>, Rec
     directory.load(&Scope::Domain(domain.clone()), "").await
 }
 
-fn record_name(selector: &str, domain: &Domain) -> String {
+pub(crate) fn record_name(selector: &str, domain: &Domain) -> String {
     format!("{selector}._domainkey.{domain}")
 }
 

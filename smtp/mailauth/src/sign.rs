@@ -3,7 +3,7 @@
 use admin_types::settings::{DKIM_SIGN, OFF};
 use core_types::{Domain, UnixMillis};
 use directory::Directory;
-use mail_auth::common::crypto::SigningKey;
+use mail_auth::common::crypto::{Algorithm, SigningKey};
 use mail_auth::dkim::{Canonicalization, Signature};
 
 use crate::scan::{HEADER_BYTES_MAX, Header};
@@ -12,7 +12,7 @@ use crate::{KeyError, Origin, Scan, keys};
 /// Fields that are signed even where they are missing, so that nobody can add them (RFC 6376 8.15).
 const ALWAYS_SIGNED: [&str; 5] = ["from", "to", "cc", "subject", "reply-to"];
 /// Fields that are signed where the message has them.
-const SIGNED: [&str; 11] = [
+const SIGNED: [&str; 14] = [
     "date",
     "message-id",
     "sender",
@@ -22,16 +22,31 @@ const SIGNED: [&str; 11] = [
     "content-type",
     "content-transfer-encoding",
     "list-id",
+    "list-help",
+    "list-owner",
+    "list-post",
     "list-unsubscribe",
     "list-unsubscribe-post",
 ];
 /// Fields of one name that are signed. RFC 5322 allows one.
 const REPEATS_MAX: usize = 8;
 
+/// Which signatures a message gets.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Signatures {
+    /// One for each active key.
+    Both,
+    /// One with the RSA key, unless the message has a signature already.
+    Rsa,
+    /// None.
+    None,
+}
+
 /// The keys that sign one message.
 pub struct Signer {
     domain: Domain,
     keys: keys::SigningKeys,
+    signatures: Signatures,
 }
 
 impl Signer {
@@ -46,7 +61,7 @@ impl Signer {
         beginning: &[u8],
         size: u64,
     ) -> Result<Option<Self>, KeyError> {
-        if origin == Origin::Elsewhere || !is_enabled(directory).await? {
+        if origin == Origin::Elsewhere {
             return Ok(None);
         }
         // A From field beyond what is seen here would be signed without having been checked.
@@ -57,8 +72,44 @@ impl Signer {
         let Some(domain) = origin.signing_domain(directory, beginning).await? else {
             return Ok(None);
         };
+        Self::for_domain(directory, domain).await
+    }
+
+    /// The signer of a local domain; `None` if signing is off, or the domain has no keys yet.
+    ///
+    /// # Errors
+    /// [`KeyError`], if the keys cannot be read.
+    pub async fn for_domain(directory: &Directory, domain: Domain) -> Result<Option<Self>, KeyError> {
+        if !is_enabled(directory).await? {
+            return Ok(None);
+        }
         let keys = keys::signing_keys(directory, &domain).await?;
-        Ok(keys.map(|keys| Self { domain, keys }))
+        Ok(keys.map(|keys| Self {
+            domain,
+            keys,
+            signatures: Signatures::Both,
+        }))
+    }
+
+    /// Makes only these signatures; `None` if that leaves nothing to do.
+    #[must_use]
+    pub fn restricted(self, signatures: Signatures) -> Option<Self> {
+        (signatures != Signatures::None).then_some(Self { signatures, ..self })
+    }
+
+    /// The DNS names of the keys that sign.
+    #[must_use]
+    pub fn key_names(&self) -> Vec<String> {
+        self.used_keys()
+            .map(|(selector, _)| keys::record_name(selector, &self.domain))
+            .collect()
+    }
+
+    fn used_keys(&self) -> impl Iterator<Item = &(String, keys::PrivateKey)> {
+        let is_both = self.signatures == Signatures::Both;
+        self.keys
+            .iter()
+            .filter(move |(_, key)| is_both || key.algorithm() == Algorithm::RsaSha256)
     }
 
     /// The domain that signs.
@@ -80,11 +131,14 @@ impl Signer {
     pub fn sign(&self, mut message: Scan, now: UnixMillis) -> Result<Vec<u8>, String> {
         message.finish();
         let header = message.header().ok_or("its header is too large")?;
+        if self.signatures == Signatures::Rsa && !header.named("dkim-signature").is_empty() {
+            return Ok(Vec::new());
+        }
         let names = signed_names(&header);
         let mut signed = Vec::new();
         Canonicalization::Relaxed.canonicalize_headers(header.select(&names).into_iter(), &mut signed);
         let mut fields = Vec::new();
-        for (selector, key) in self.keys.iter() {
+        for (selector, key) in self.used_keys() {
             let mut signature = Signature {
                 v: 1,
                 a: key.algorithm(),
@@ -112,7 +166,7 @@ pub(crate) async fn is_enabled(directory: &Directory) -> Result<bool, KeyError> 
 }
 
 /// Each name once more than the header has it, so that a second field breaks the signature.
-fn signed_names(header: &Header<'_>) -> Vec<String> {
+pub(crate) fn signed_names(header: &Header<'_>) -> Vec<String> {
     let present = SIGNED.into_iter().filter(|name| !header.named(name).is_empty());
     let repeated = |name: &str| vec![name.to_owned(); header.named(name).len().min(REPEATS_MAX) + 1];
     ALWAYS_SIGNED.into_iter().chain(present).flat_map(repeated).collect()

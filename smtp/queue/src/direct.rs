@@ -8,12 +8,15 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use core_types::limits::RELAY_ATTEMPT_TIME;
 use core_types::{Address, BoxFuture};
+use directory::Directory;
 use mailstore::MailStore;
-use relay::{Body, Envelope, Fate, Permission, Recipient, Relay, Task};
+use relay::{Body, Envelope, Fate, Outcome, Permission, Recipient, Relay, Status, Task};
 use tokio::time::Instant;
 
 use crate::identity::Signing;
-use crate::route::route_to;
+use crate::remote::later;
+use crate::routes::RouteNames;
+use crate::signatures;
 
 /// Makes one attempt, with the null reverse-path.
 ///
@@ -26,38 +29,16 @@ pub fn send_direct<'a>(
     bytes: Bytes,
 ) -> BoxFuture<'a, Result<(), String>> {
     Box::pin(async move {
-        let route = route_to(store.directory(), &to.domain).await?;
-        let envelope = Envelope {
-            queue_id: "direct".to_owned(),
-            reverse_path: None,
-            smtputf8: !to.is_ascii(),
-            eight_bit: !bytes.is_ascii(),
-            long_lines: false,
-            require_tls: false,
-            return_full: false,
-            return_headers: false,
-            envelope_id: None,
-            recipients: vec![Recipient {
-                address: to.clone(),
-                notify: 0,
-                original: None,
-            }],
-        };
         let signing = Signing::of_own_message(store, &bytes, to).await;
-        let message = Message { bytes, signing };
-        let task = Task {
-            destination: &to.domain,
-            route: &route,
-            envelope: &envelope,
-            body: &message,
-            permission: &message,
-            deadline: Instant::now() + RELAY_ATTEMPT_TIME,
+        let mut message = Message {
+            queue_id: "direct",
+            from: None,
+            to,
+            bytes,
+            signing,
         };
-        let outcome = relay
-            .hand_over(task)
-            .await
-            .pop()
-            .ok_or("the relay client did not answer")?;
+        let deadline = Instant::now() + RELAY_ATTEMPT_TIME;
+        let outcome = message.send(store.directory(), relay, &Unshared, deadline).await;
         match outcome.fate {
             Fate::Sent { .. } => Ok(()),
             Fate::Later | Fate::Never => Err(outcome.reply),
@@ -65,13 +46,65 @@ pub fn send_direct<'a>(
     })
 }
 
-struct Message {
-    bytes: Bytes,
-    signing: Option<Signing>,
+/// A message in memory, for one recipient.
+pub(crate) struct Message<'a> {
+    pub(crate) queue_id: &'static str,
+    pub(crate) from: Option<&'a Address>,
+    pub(crate) to: &'a Address,
+    pub(crate) bytes: Bytes,
+    pub(crate) signing: Option<Signing>,
+}
+
+impl Message<'_> {
+    pub(crate) fn route_names(&self) -> RouteNames {
+        RouteNames::of_message(&self.to.domain, self.from, &self.bytes)
+    }
+
+    /// Makes one attempt, with the signatures that its route wants.
+    pub(crate) async fn send(
+        &mut self,
+        directory: &Directory,
+        relay: &dyn Relay,
+        permission: &dyn Permission,
+        deadline: Instant,
+    ) -> Outcome {
+        let route = match self.route_names().resolve(directory).await {
+            Ok(route) => route,
+            Err(reason) => return later(Status(4, 3, 5), reason),
+        };
+        self.bytes = signatures::apply(route.signatures(), self.signing.as_mut(), self.bytes.clone());
+        let envelope = Envelope {
+            queue_id: self.queue_id.to_owned(),
+            reverse_path: self.from.cloned(),
+            smtputf8: !self.to.is_ascii() || self.from.is_some_and(|from| !from.is_ascii()),
+            eight_bit: !self.bytes.is_ascii(),
+            long_lines: false,
+            require_tls: false,
+            return_full: false,
+            return_headers: false,
+            envelope_id: None,
+            recipients: vec![Recipient {
+                address: self.to.clone(),
+                notify: 0,
+                original: None,
+            }],
+        };
+        let task = Task {
+            destination: &self.to.domain,
+            route: &route.next_hop,
+            envelope: &envelope,
+            body: &*self,
+            permission,
+            deadline,
+        };
+        let outcomes = tokio::time::timeout_at(deadline, relay.hand_over(task)).await;
+        let outcome = outcomes.unwrap_or_default().pop();
+        outcome.unwrap_or_else(|| later(Status(4, 4, 2), "no answer in time".to_owned()))
+    }
 }
 
 #[async_trait]
-impl Body for Message {
+impl Body for Message<'_> {
     fn size(&self) -> u64 {
         self.bytes.len() as u64
     }
@@ -82,13 +115,15 @@ impl Body for Message {
     }
 
     fn signer(&self) -> Option<Box<dyn relay::Signer + '_>> {
-        self.signing.as_ref().map(Signing::begin)
+        self.signing.as_ref().and_then(Signing::begin)
     }
 }
 
 /// No other node has the message.
+struct Unshared;
+
 #[async_trait]
-impl Permission for Message {
+impl Permission for Unshared {
     async fn may_finish(&self) -> bool {
         true
     }

@@ -216,7 +216,7 @@ fn due((group, site): (GroupId, Option<SiteId>), routes: &Routes, entry: &QueueE
         entry: EntryRef { group, id: entry.id },
         lane: match &entry.destination {
             Destination::Local => site.map_or(DestinationKey::Here(group), DestinationKey::Site),
-            Destination::Remote(domain) => routes.lane(domain),
+            Destination::Remote(domain) => routes.lane(domain, entry),
         },
         wanted: entry
             .urgent

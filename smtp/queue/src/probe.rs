@@ -1,79 +1,80 @@
-//! Trying out how mail for an address leaves, without sending any.
+//! Tests how mail for an address in another domain leaves, without sending any.
 //!
-//! It goes the way that a message goes: the domain's route, MX records, TLS, logging in, MAIL, RCPT, up to the last octets of a
-//! few, which are withheld. So the other side hears of it, and delivers nothing.
+//! A short message is routed, signed and relayed like any other, but its end is withheld. So the other server judges
+//! the connection, the login, the sender and the recipient, but not the content.
 
-use std::ops::Range;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use async_trait::async_trait;
-use bytes::Bytes;
 use core_types::{Address, BoxFuture};
-use directory::Directory;
-use relay::{Body, Envelope, Outcome, Permission, Recipient, Relay, Status, Task};
+use mailauth::{KeyError, Origin, Signer};
+use mailstore::MailStore;
+use mime::compose::{Body, Composer};
+use relay::{Outcome, Permission, Relay};
 use tokio::time::Instant;
 
-use crate::remote::later;
-use crate::route::route_to;
+use crate::direct::Message;
+use crate::identity::Signing;
+use crate::routes::SavedRoute;
 
-/// What became of a trial.
+/// The result of a test.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Probe {
-    /// The other side would have taken a message for this address.
-    Taken,
-    /// It would not; or there is no way to it.
-    NotTaken(Outcome),
+pub struct Probe {
+    /// `None` is MX delivery.
+    pub route: Option<SavedRoute>,
+    /// The DNS names of the keys that sign.
+    pub dkim_keys: Vec<String>,
+    /// `None` if a server accepted the sender and the recipient.
+    pub failure: Option<Outcome>,
 }
 
-/// Tries the way to an address from another one; `None` is the null reverse-path.
+/// Tests the way from one address to another. Without a sender, it is the way of a bounce from `hostname`.
+///
+/// # Errors
+/// If the routes or keys cannot be read, which defers mail too.
 pub fn probe<'a>(
-    directory: &'a Directory,
+    store: &'a MailStore,
     relay: &'a dyn Relay,
-    (from, to): (Option<Address>, Address),
+    hostname: &'a str,
+    (from, to): (Option<&'a Address>, &'a Address),
     deadline: Instant,
-) -> BoxFuture<'a, Probe> {
+) -> BoxFuture<'a, Result<Probe, KeyError>> {
     Box::pin(async move {
-        let route = match route_to(directory, &to.domain).await {
-            Ok(route) => route,
-            Err(reason) => return Probe::NotTaken(later(Status(4, 3, 5), reason)),
+        let directory = store.directory();
+        let (author, origin) = match from {
+            Some(from) => (from.to_string(), Origin::TrustedClient),
+            None => (format!("MAILER-DAEMON@{hostname}"), Origin::Server),
         };
-        let envelope = Envelope {
-            queue_id: "route-test".to_owned(),
-            smtputf8: !to.to_string().is_ascii() || from.as_ref().is_some_and(|from| !from.to_string().is_ascii()),
-            reverse_path: from,
-            eight_bit: false,
-            long_lines: false,
-            require_tls: false,
-            return_full: false,
-            return_headers: false,
-            envelope_id: None,
-            recipients: vec![Recipient {
-                address: to.clone(),
-                notify: 0,
-                original: None,
-            }],
+        let bytes = Composer::new()
+            .from("", &author)
+            .to(&to.to_string())
+            .subject("Route test")
+            .date(store.clock().now())
+            .finish(Body::text("This message is never completed.\r\n"));
+        let signing = match Signer::for_message(directory, origin, &bytes, bytes.len() as u64).await? {
+            Some(_) => Signing::of_own_message(store, &bytes, to).await,
+            None => None,
         };
-        let last_octets = Withheld::default();
-        let task = Task {
-            destination: &to.domain,
-            route: &route,
-            envelope: &envelope,
-            body: &Nothing,
-            permission: &last_octets,
-            deadline,
+        let mut message = Message {
+            queue_id: "route-test",
+            from,
+            to,
+            bytes: bytes.into(),
+            signing,
         };
-        let outcome = match tokio::time::timeout_at(deadline, relay.hand_over(task)).await {
-            Ok(outcomes) => outcomes.into_iter().next(),
-            Err(_) => None,
-        };
-        if last_octets.0.into_inner() {
-            return Probe::Taken;
-        }
-        Probe::NotTaken(outcome.unwrap_or_else(|| later(Status(4, 4, 2), "no answer in time".to_owned())))
+        let route = message.route_names().find(directory).await?;
+        let end = Withheld::default();
+        let outcome = message.send(directory, relay, &end, deadline).await;
+        let signer = message.signing.and_then(|signing| signing.signer);
+        Ok(Probe {
+            route,
+            dkim_keys: signer.map(|signer| signer.key_names()).unwrap_or_default(),
+            failure: (!end.0.into_inner()).then_some(outcome),
+        })
     })
 }
 
-/// Never gives the last octets; whether they were asked for.
+/// Never permits the end of data, and notes whether it was asked.
 #[derive(Default)]
 struct Withheld(AtomicBool);
 
@@ -82,25 +83,5 @@ impl Permission for Withheld {
     async fn may_finish(&self) -> bool {
         self.0.store(true, Ordering::Relaxed);
         false
-    }
-}
-
-/// A message that is never sent to its end.
-struct Nothing;
-
-const MESSAGE: &[u8] = b"Subject: a test of the way here, which ends before the message does\r\n\r\n";
-
-#[async_trait]
-impl Body for Nothing {
-    fn size(&self) -> u64 {
-        MESSAGE.len() as u64
-    }
-
-    async fn read(&self, range: Range<u64>) -> Result<Bytes, String> {
-        let at = |place: u64| usize::try_from(place).unwrap_or(usize::MAX);
-        let piece = MESSAGE.get(at(range.start)..at(range.end).min(MESSAGE.len()));
-        piece
-            .map(Bytes::from_static)
-            .ok_or_else(|| "there is no more of it".to_owned())
     }
 }

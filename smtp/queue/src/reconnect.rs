@@ -17,8 +17,7 @@ use state::rows::{Destination, QueueEntry};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
-use crate::route::route_to;
-use crate::routes::Routes;
+use crate::routes::{RouteNames, Routes};
 use crate::scan::{Seen, Standing, for_each_scheduled, last_reply};
 use crate::scheduler::{DestinationKey, EntryRef};
 use crate::times::Times;
@@ -29,7 +28,7 @@ use crate::worker::Worker;
 enum Target {
     Group(GroupId),
     /// For a smart host, any one of its domains.
-    Domain(Domain),
+    Domain(Domain, RouteNames),
 }
 
 /// A destination with deferred mail.
@@ -88,7 +87,7 @@ impl Links {
             let pause = match link.target {
                 _ if is_reached && link.retries_left == 0 => PROBE_PAUSE_MAX,
                 Target::Group(_) => Duration::ZERO,
-                Target::Domain(_) => (link.first_seen.elapsed() / 20).min(PROBE_PAUSE_MAX),
+                Target::Domain(..) => (link.first_seen.elapsed() / 20).min(PROBE_PAUSE_MAX),
             };
             link.next_probe = Some(Instant::now() + pause);
             if !is_reached {
@@ -134,7 +133,8 @@ impl Links {
                     _ if entry.next_attempt <= now => {}
                     (Destination::Local, Some(account)) => accounts.entry(account).or_default().push(found),
                     (Destination::Remote(domain), _) if last_reply(entry).is_some_and(relay::is_connection_failure) => {
-                        self.add(routes.lane(domain), Target::Domain(domain.clone()), &[found]);
+                        let target = Target::Domain(domain.clone(), RouteNames::of_entry(domain, entry));
+                        self.add(routes.lane(domain, entry), target, &[found]);
                     }
                     _ => {}
                 }
@@ -196,8 +196,8 @@ async fn make_due(worker: &Worker, times: &Times, EntryRef { group, id }: EntryR
 async fn probe(worker: &Worker, target: Target) -> bool {
     match target {
         Target::Group(group) => worker.store.try_group(group, TICK / 2).await.is_ok(),
-        Target::Domain(domain) => match route_to(worker.store.directory(), &domain).await {
-            Ok(route) => worker.relay.can_connect(&domain, &route).await,
+        Target::Domain(domain, names) => match names.resolve(worker.store.directory()).await {
+            Ok(route) => worker.relay.can_connect(&domain, &route.next_hop).await,
             Err(_) => false,
         },
     }

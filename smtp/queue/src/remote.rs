@@ -12,7 +12,8 @@ use state::mailbox::Reader;
 use state::rows::{QueueEntry, QueuedRecipient};
 use tokio::time::Instant;
 
-use crate::route::route_to;
+use crate::routes::RouteNames;
+use crate::signatures::{self, Edited};
 use crate::worker::Worker;
 use crate::{claim, identity};
 
@@ -41,13 +42,24 @@ pub(crate) async fn hand_over(
         message_id: None,
         is_interrupted: false,
     };
-    let route = match route_to(worker.store.directory(), domain).await {
+    let (mut body, reverse_path) = match identity::open(worker, entry, waiting).await {
+        Ok(opened) => opened,
+        Err(error) => return not_tried(Status(4, 3, 0), error.to_string()),
+    };
+    let beginning = match signatures::read_beginning(&body).await {
+        Ok(beginning) => beginning,
+        Err(reason) => return not_tried(Status(4, 3, 0), reason),
+    };
+    let (directory, expected) = (worker.store.directory(), RouteNames::of_entry(domain, entry));
+    let names = RouteNames::of_message(domain, reverse_path.as_ref(), &beginning);
+    let route = match names.resolve(directory).await {
         Ok(route) => route,
         Err(reason) => return not_tried(Status(4, 3, 5), reason),
     };
-    let (body, reverse_path) = match identity::open(worker, entry, waiting).await {
-        Ok(opened) => opened,
-        Err(error) => return not_tried(Status(4, 3, 0), error.to_string()),
+    let is_as_scheduled = names == expected || expected.resolve(directory).await.as_ref() == Ok(&route);
+    let edited = Edited {
+        beginning: signatures::apply(route.signatures(), body.signing.as_mut(), beginning),
+        body: &body,
     };
     let mut envelope = envelope(entry, reverse_path, waiting);
     // RFC 6531 3.4: the sender's program may have said it for nothing.
@@ -62,13 +74,13 @@ pub(crate) async fn hand_over(
     };
     let task = Task {
         destination: domain,
-        route: &route,
+        route: &route.next_hop,
         envelope: &envelope,
-        body: &body,
+        body: &edited,
         permission: &permission,
         deadline,
     };
-    let outcomes = match tokio::time::timeout_at(deadline, worker.relay.hand_over(task)).await {
+    let mut outcomes = match tokio::time::timeout_at(deadline, worker.relay.hand_over(task)).await {
         Ok(outcomes) if outcomes.len() == waiting.len() => outcomes,
         Ok(_) => not_now(
             Status(4, 3, 0),
@@ -76,6 +88,11 @@ pub(crate) async fn hand_over(
         ),
         Err(_) => not_now(Status(4, 4, 2), "the attempt took too long".to_owned()),
     };
+    // A failure on another route must not delay the mail that this entry was scheduled with.
+    for outcome in &mut outcomes {
+        outcome.is_unreached &= is_as_scheduled;
+        outcome.is_busy &= is_as_scheduled;
+    }
     RelayResult {
         outcomes,
         message_id: body.message_id,

@@ -1,7 +1,5 @@
 //! Routes: how mail for a domain leaves, as an administrator writes it into the directory's settings.
 //!
-//! The setting `route.<domain>` counts for that domain, `route.*` for all others, and without either the domain's MX records do.
-//!
 //! | value | what it means |
 //! | --- | --- |
 //! | `smtps://user:password@host:465` | a smart host with TLS from the first octet |
@@ -11,13 +9,17 @@
 //!
 //! The ports are those that stand here when none is given. In user and password `%40` is `@`, and so on (RFC 3986 2.1).
 //!
-//! `?sha256=FINGERPRINT` at the end pins the smart host's certificate and makes TLS mandatory. Version 0.1 finds
-//! such a route malformed, and defers its mail.
+//! Options follow as `?name=value&name=value`; [`route_url`] names them. With `token_url`, the password's place holds
+//! `client_secret` or `client_secret:refresh_token`.
+//!
+//! Not here: which route a message takes (`routes`).
 
 use std::net::Ipv6Addr;
 
-use core_types::Domain;
-use directory::{Directory, LookupError};
+use admin_types::route_url::{self, CLIENT_ID, DKIM, PIN, SCOPE, TOKEN_URL};
+use core_types::feature_level;
+use mailauth::Signatures;
+use outbound::oauth::{Grant, is_token_url};
 use relay::{Fingerprint, Login, Route, RouteTls, SmartHost};
 
 /// What the names of all routes begin with.
@@ -41,19 +43,108 @@ pub enum RouteError {
     /// The password could be read on the way.
     #[error("a route with a password needs TLS: smtps:// or smtp+starttls://")]
     LoginWithoutTls,
-    /// What follows `?` is no fingerprint.
+    /// The pin is no fingerprint.
     #[error("the route's pin is malformed: it is written ?sha256=FINGERPRINT, with 64 hexadecimal digits")]
     Pin,
+    /// An option is unknown, repeated or out of place.
+    #[error("a route takes the option dkim, and a smart host also sha256, token_url, client_id and scope, each once")]
+    Option,
+    /// The option `dkim` has an unknown value.
+    #[error("the route's option dkim must be rsa, both or none")]
+    Dkim,
+    /// A part of an OAuth login is missing.
+    #[error("an OAuth login needs a user, an https token URL, a client ID, and a client secret or a refresh token")]
+    OAuth,
 }
+
+/// A route with its options.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RouteSpec {
+    /// Where the mail goes.
+    pub next_hop: Route,
+    dkim: Option<Signatures>,
+}
+
+impl From<Route> for RouteSpec {
+    fn from(next_hop: Route) -> Self {
+        Self { next_hop, dkim: None }
+    }
+}
+
+impl RouteSpec {
+    /// How mail without a route leaves.
+    pub(crate) const MX: Self = Self {
+        next_hop: Route::Mx,
+        dkim: None,
+    };
+
+    /// A smart host gets one signature by default, because Amazon SES refuses a second one.
+    pub(crate) fn signatures(&self) -> Signatures {
+        self.dkim.unwrap_or(match self.next_hop {
+            Route::Mx => Signatures::Both,
+            Route::SmartHost(_) => Signatures::Rsa,
+        })
+    }
+
+    pub(crate) fn grant(&self) -> Option<&Grant> {
+        self.smart_host()?.login.as_ref()?.oauth.as_deref()
+    }
+
+    pub(crate) const fn smart_host(&self) -> Option<&SmartHost> {
+        match &self.next_hop {
+            Route::SmartHost(host) => Some(host),
+            Route::Mx => None,
+        }
+    }
+
+    /// The feature level from which every node can read the route, if not every version can.
+    #[must_use]
+    pub fn feature_level(&self) -> Option<u32> {
+        if self.dkim.is_some() || self.grant().is_some() {
+            return Some(feature_level::ROUTE_OPTIONS);
+        }
+        self.smart_host()?.pin.map(|_| feature_level::PINNED_CERTIFICATES)
+    }
+}
+
+const DKIM_VALUES: [(&str, Signatures); 3] = [
+    ("rsa", Signatures::Rsa),
+    ("both", Signatures::Both),
+    ("none", Signatures::None),
+];
+/// Exchange Online wants this scope for client credentials.
+const MICROSOFT_SCOPE: &str = "https://outlook.office365.com/.default";
 
 /// Parses a route.
 ///
 /// # Errors
 /// [`RouteError`].
-pub fn parse_route(text: &str) -> Result<Route, RouteError> {
-    if text == "mx:" {
-        return Ok(Route::Mx);
+pub fn parse_route(text: &str) -> Result<RouteSpec, RouteError> {
+    let (base, mut options) = route_url::split(text);
+    let mut take = |name: &str| {
+        let index = options.iter().position(|(known, _)| *known == name)?;
+        Some(options.remove(index).1)
+    };
+    let dkim = take(DKIM).map(|value| {
+        let found = DKIM_VALUES
+            .into_iter()
+            .find(|(name, _)| value.eq_ignore_ascii_case(name));
+        found.map(|(_, signatures)| signatures).ok_or(RouteError::Dkim)
+    });
+    let next_hop = match base {
+        "mx:" => Route::Mx,
+        _ => Route::SmartHost(parse_smart_host(base, &mut take)?),
+    };
+    if !options.is_empty() {
+        return Err(RouteError::Option);
     }
+    Ok(RouteSpec {
+        next_hop,
+        dkim: dkim.transpose()?,
+    })
+}
+
+fn parse_smart_host(text: &str, option: &mut dyn FnMut(&str) -> Option<String>) -> Result<SmartHost, RouteError> {
     let (scheme, rest) = text.split_once("://").ok_or(RouteError::Scheme)?;
     let (tls, port) = match scheme {
         "smtps" => (RouteTls::Implicit, 465),
@@ -61,14 +152,16 @@ pub fn parse_route(text: &str) -> Result<Route, RouteError> {
         "smtp" => (RouteTls::Opportunistic, 25),
         _ => return Err(RouteError::Scheme),
     };
-    let (login, place) = match rest.rsplit_once('@') {
-        Some((login, place)) => (Some(parse_login(login)?), place),
-        None => (None, rest),
+    let (login, place) = rest
+        .rsplit_once('@')
+        .map_or((None, rest), |(login, place)| (Some(login), place));
+    let login = match (login, option(TOKEN_URL), option(CLIENT_ID), option(SCOPE)) {
+        (login, None, None, None) => login.map(parse_login).transpose()?,
+        (Some(login), Some(url), Some(client_id), scope) => Some(parse_oauth_login(login, url, client_id, scope)?),
+        _ => return Err(RouteError::OAuth),
     };
-    let (place, pin) = match place.split_once('?') {
-        Some((place, query)) => (place, Some(parse_pin(query)?)),
-        None => (place, None),
-    };
+    let pin = option(PIN).map(|digits| digits.parse::<Fingerprint>());
+    let pin = pin.transpose().map_err(|_| RouteError::Pin)?;
     let tls = match (tls, pin) {
         (RouteTls::Opportunistic, Some(_)) => RouteTls::StartTls,
         _ => tls,
@@ -77,28 +170,35 @@ pub fn parse_route(text: &str) -> Result<Route, RouteError> {
         return Err(RouteError::LoginWithoutTls);
     }
     let (host, port) = parse_place(place.strip_suffix('/').unwrap_or(place), port)?;
-    Ok(Route::SmartHost(SmartHost {
+    Ok(SmartHost {
         host,
         port,
         tls,
         login,
         pin,
-    }))
+    })
 }
 
-/// A route as it is written, with `***` for its password.
+/// A route as it is written, with `***` for its secrets.
 #[must_use]
-pub fn format_route(route: &Route) -> String {
-    let Route::SmartHost(SmartHost {
-        host,
-        port,
-        tls,
-        login,
-        pin,
-    }) = route
-    else {
-        return "mx:".to_owned();
-    };
+pub fn format_route(route: &RouteSpec) -> String {
+    let (host, grant) = (route.smart_host(), route.grant());
+    let dkim = DKIM_VALUES.into_iter().find(|(_, value)| Some(*value) == route.dkim);
+    let options = [
+        (PIN, host.and_then(|host| host.pin).map(|pin| pin.to_string())),
+        (DKIM, dkim.map(|(name, _)| name.to_owned())),
+        (TOKEN_URL, grant.map(|grant| grant.token_url.clone())),
+        (CLIENT_ID, grant.map(|grant| grant.client_id.clone())),
+        (SCOPE, grant.and_then(|grant| grant.scope.clone())),
+    ];
+    route_url::with_options(&host.map_or_else(|| "mx:".to_owned(), format_smart_host), &options)
+}
+
+fn format_smart_host(
+    SmartHost {
+        host, port, tls, login, ..
+    }: &SmartHost,
+) -> String {
     let scheme = match tls {
         RouteTls::Implicit => "smtps",
         RouteTls::StartTls => "smtp+starttls",
@@ -112,31 +212,35 @@ pub fn format_route(route: &Route) -> String {
     } else {
         host.clone()
     };
-    let pin = pin.map_or_else(String::new, |pin| format!("?sha256={pin}"));
-    format!("{scheme}://{login}{host}:{port}{pin}")
+    format!("{scheme}://{login}{host}:{port}")
 }
 
-/// How mail for a domain leaves now. A setting that is no route is an error, lest mail take another way than was wanted.
-///
-/// # Errors
-/// Why it cannot be said now.
-pub(crate) async fn route_to(directory: &Directory, domain: &Domain) -> Result<Route, String> {
-    let of_domain = format!("{ROUTE_PREFIX}{}", domain.as_str());
-    let of_all = format!("{ROUTE_PREFIX}*");
-    let found = directory.query(|reader| match reader.setting(&of_domain)? {
-        Some(value) => Ok(Some((of_domain.clone(), value))),
-        None => Ok(reader.setting(&of_all)?.map(|value| (of_all.clone(), value))),
-    });
-    match found.await {
-        Ok(Some((name, value))) => parse_route(&value).map_err(|error| format!("the setting {name}: {error}")),
-        Ok(None) => Ok(Route::Mx),
-        Err(error @ LookupError(_)) => Err(error.to_string()),
+fn parse_oauth_login(
+    text: &str,
+    token_url: String,
+    client_id: String,
+    scope: Option<String>,
+) -> Result<Login, RouteError> {
+    let mut parts = text.splitn(3, ':');
+    let mut next = || parts.next().filter(|part| !part.is_empty()).map(decode).transpose();
+    let (user, client_secret, refresh_token) = (next()?.ok_or(RouteError::OAuth)?, next()?, next()?);
+    if !is_token_url(&token_url) || client_id.is_empty() || (client_secret.is_none() && refresh_token.is_none()) {
+        return Err(RouteError::OAuth);
     }
-}
-
-fn parse_pin(query: &str) -> Result<Fingerprint, RouteError> {
-    let digits = query.strip_prefix("sha256=").ok_or(RouteError::Pin)?;
-    digits.parse().map_err(|_| RouteError::Pin)
+    let is_microsoft_app = refresh_token.is_none() && token_url.ends_with("/oauth2/v2.0/token");
+    let scope = scope.or_else(|| is_microsoft_app.then(|| MICROSOFT_SCOPE.to_owned()));
+    let grant = Grant {
+        token_url,
+        client_id,
+        client_secret,
+        refresh_token,
+        scope,
+    };
+    Ok(Login {
+        user,
+        password: String::new(),
+        oauth: Some(Box::new(grant)),
+    })
 }
 
 fn parse_login(text: &str) -> Result<Login, RouteError> {
@@ -144,6 +248,7 @@ fn parse_login(text: &str) -> Result<Login, RouteError> {
     let login = Login {
         user: decode(user)?,
         password: decode(password)?,
+        oauth: None,
     };
     if login.user.is_empty() {
         return Err(RouteError::Login);
@@ -202,7 +307,7 @@ mod tests {
     use super::*;
 
     fn host(text: &str) -> SmartHost {
-        match parse_route(text) {
+        match parse_route(text).map(|route| route.next_hop) {
             Ok(Route::SmartHost(host)) => host,
             other => panic!("{text}: {other:?}"),
         }
@@ -210,7 +315,7 @@ mod tests {
 
     #[test]
     fn routes_are_read_with_their_ports_and_logins() {
-        assert_eq!(parse_route("mx:"), Ok(Route::Mx));
+        assert_eq!(parse_route("mx:"), Ok(RouteSpec::MX));
         let full = host("smtps://me%40x.example:a%3Ab%25@Relay.example:10465");
         assert_eq!(
             (full.host.as_str(), full.port, full.tls),
@@ -250,7 +355,18 @@ mod tests {
             ("smtps://u:%0d@h", RouteError::Login),
             ("smtp://u:p@h", RouteError::LoginWithoutTls),
             ("smtps://h?sha256=AB:CD", RouteError::Pin),
-            ("smtps://h?verify=no", RouteError::Pin),
+            ("smtps://h?verify=no", RouteError::Option),
+            ("smtps://h?dkim=rsa&dkim=none", RouteError::Option),
+            ("mx:?scope=x", RouteError::Option),
+            ("mx:?dkim=dsa", RouteError::Dkim),
+            ("smtps://u:s@h?client_id=c", RouteError::OAuth),
+            ("smtps://h?client_id=c&token_url=https://t/", RouteError::OAuth),
+            ("smtps://u:@h?client_id=c&token_url=https://t/", RouteError::OAuth),
+            ("smtps://u:s@h?client_id=c&token_url=http://t/", RouteError::OAuth),
+            (
+                "smtp://u:s@h?client_id=c&token_url=https://t/",
+                RouteError::LoginWithoutTls,
+            ),
         ] {
             assert_eq!(parse_route(text), Err(error), "{text}");
         }
@@ -269,10 +385,35 @@ mod tests {
     }
 
     #[test]
+    fn a_smart_host_gets_one_signature_unless_its_route_says_otherwise() {
+        for (text, signatures) in [
+            ("smtp://h:25", Signatures::Rsa),
+            ("smtp://h:25?dkim=both", Signatures::Both),
+            ("mx:", Signatures::Both),
+            ("mx:?dkim=none", Signatures::None),
+        ] {
+            let route = parse_route(text).unwrap();
+            assert_eq!((route.signatures(), format_route(&route).as_str()), (signatures, text));
+        }
+    }
+
+    #[test]
+    fn oauth_secrets_are_read_and_never_shown() {
+        let options = "token_url=https://t/x&client_id=c&scope=a%20b%40";
+        let text = route_url::with_secrets(&format!("smtps://u@h?{options}"), "secret:?", Some("1//secret@"));
+        let route = parse_route(&text).unwrap();
+        let grant = route.grant().unwrap();
+        assert_eq!(grant.client_secret.as_deref(), Some("secret:?"));
+        assert_eq!(grant.refresh_token.as_deref(), Some("1//secret@"));
+        assert_eq!(format_route(&route), format!("smtps://u:***@h:465?{options}"));
+        assert!(!format!("{route:?}").contains("secret"));
+    }
+
+    #[test]
     fn a_password_is_never_shown() {
         let route = parse_route("smtp+starttls://me:secret@[2001:db8::1]:587").unwrap();
         assert_eq!(format_route(&route), "smtp+starttls://me:***@[2001:db8::1]:587");
         assert!(!format!("{route:?}").contains("secret"));
-        assert_eq!(format_route(&Route::Mx), "mx:");
+        assert_eq!(format_route(&RouteSpec::MX), "mx:");
     }
 }

@@ -1,7 +1,8 @@
 //! Outbound routes: which smart host takes the mail for which domain.
 
 use admin_api::objects::ObjectKind;
-use admin_api::{Route, RouteTest, endpoints};
+use admin_api::route_url::{self, CLIENT_ID, DKIM, PIN, SCOPE, SENDER_PREFIX, TOKEN_URL};
+use admin_api::{Route, RouteTest, RouteTested, endpoints};
 use axum::Router;
 use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use ui::{Button, Card, Cx, Error, Field, Form, Page, Reply, Table, Tone, row};
@@ -39,7 +40,8 @@ async fn list(cx: Cx) -> Reply {
     let add = Form::new(&cx, LIST, cx.t("common.add"))
         .version(absent)
         .hidden("new", "on")
-        .field(domain);
+        .field(domain)
+        .field(Field::checkbox("by_sender", cx.t("routes.by_sender"), false));
     let test = Form::new(&cx, "/queue/routes/test", cx.t("scanners.test"))
         .field(Field::email("to", cx.t("mail.recipient")).required())
         .field(Field::email("from", cx.t("mail.sender")));
@@ -77,7 +79,14 @@ async fn edit(cx: Cx) -> Reply {
 
 /// Adds the parts of a route's URL.
 fn fields(cx: &Cx, form: Form, route: &str) -> Form {
-    let (scheme, rest) = route.split_once("://").unwrap_or(("mx", ""));
+    let value = |name| route_url::option(route, name).unwrap_or_default();
+    let option = |name, label: String| Field::text(name, label).value(value(name));
+    let dkim = Field::select(DKIM, cx.t("routes.dkim"))
+        .option("", cx.t("routes.dkim_default"))
+        .option("rsa", "RSA")
+        .option("both", "RSA + Ed25519")
+        .option("none", cx.t("routes.dkim_none"));
+    let (scheme, rest) = route_url::split(route).0.split_once("://").unwrap_or(("mx", ""));
     let (login, host) = rest.rsplit_once('@').unwrap_or(("", rest));
     let user = percent_decode_str(login.split(':').next().unwrap_or_default()).decode_utf8_lossy();
     let schemes = Field::select("scheme", cx.t("routes.scheme"))
@@ -93,6 +102,12 @@ fn fields(cx: &Cx, form: Form, route: &str) -> Form {
         )
         .field(Field::text("user", cx.t("routes.user")).value(user).autocomplete("off"))
         .field(Field::password("password", cx.t("common.password")).autocomplete("new-password"))
+        .field(dkim.value(value(DKIM)))
+        .field(option(PIN, cx.t("routes.pin")))
+        .field(option(TOKEN_URL, cx.t("routes.token_url")).hint(cx.t("routes.oauth_hint")))
+        .field(option(CLIENT_ID, cx.t("routes.client_id")))
+        .field(option(SCOPE, cx.t("routes.scope")))
+        .field(Field::password("refresh_token", cx.t("routes.refresh_token")).autocomplete("new-password"))
 }
 
 async fn save(cx: Cx) -> Reply {
@@ -100,12 +115,23 @@ async fn save(cx: Cx) -> Reply {
         ("mx", _) => "mx:".to_owned(),
         (scheme, "") => format!("{scheme}://{}", cx.required("host")?),
         (scheme, user) => {
-            cx.required("password")?;
-            let [user, password] = [user, cx.raw("password")].map(|it| utf8_percent_encode(it, NON_ALPHANUMERIC));
-            format!("{scheme}://{user}:{password}@{}", cx.required("host")?)
+            let token = cx.optional("refresh_token");
+            cx.required(if token.is_some() { TOKEN_URL } else { "password" })?;
+            let route = format!(
+                "{scheme}://{}@{}",
+                utf8_percent_encode(user, NON_ALPHANUMERIC),
+                cx.required("host")?
+            );
+            route_url::with_secrets(&route, cx.raw("password"), token.as_deref())
         }
     };
-    let domain = cx.optional("domain").unwrap_or_else(|| "*".to_owned());
+    let options = [PIN, DKIM, TOKEN_URL, CLIENT_ID, SCOPE];
+    let options = options.map(|name| (name, cx.optional(name).filter(|_| route != "mx:" || name == DKIM)));
+    let route = route_url::with_options(&route, &options);
+    let domain = match cx.checked("by_sender") {
+        true => format!("{SENDER_PREFIX}{}", cx.required("domain")?),
+        false => cx.optional("domain").unwrap_or_else(|| "*".to_owned()),
+    };
     let route = Route {
         domain,
         route,
@@ -132,6 +158,7 @@ async fn test(cx: Cx) -> Reply {
     };
     let tested = cx.send(endpoints::TEST_ROUTE, &request).await?;
     match tested.taken {
+        true if tested.route == RouteTested::LOCAL => cx.back("routes.local"),
         true => cx.back("routes.works"),
         false => Err(Error::new(format!(
             "{}: {}",
@@ -142,9 +169,10 @@ async fn test(cx: Cx) -> Reply {
 }
 
 fn title(cx: &Cx, domain: &str) -> String {
-    match domain {
-        "*" => cx.t("routes.all_domains"),
-        domain => domain.to_owned(),
+    match domain.strip_prefix(SENDER_PREFIX) {
+        Some(sender) => cx.tf("routes.from", &[("name", sender)]),
+        None if domain == "*" => cx.t("routes.all_domains"),
+        None => domain.to_owned(),
     }
 }
 

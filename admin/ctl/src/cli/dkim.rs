@@ -1,5 +1,7 @@
 //! The grammar of `everpost dkim`.
 
+use std::path::PathBuf;
+
 use clap::Subcommand;
 
 /// `everpost dkim VERB`
@@ -9,6 +11,19 @@ pub enum Dkim {
     List {
         /// The domain (default: all).
         domain: Option<String>,
+    },
+    /// Sign with the private key of another server, under its existing selector.
+    Import {
+        /// The domain.
+        domain: String,
+        /// The private key: RSA or Ed25519, in PEM or base64.
+        file: PathBuf,
+        /// The selector: `mail` for the record `mail._domainkey`.
+        #[arg(long)]
+        selector: String,
+        /// Import the key although DNS does not show it.
+        #[arg(long)]
+        force: bool,
     },
     /// Make new keys for a domain. They replace the active ones an hour after DNS shows them, or at once if you repeat
     /// the command then.

@@ -100,13 +100,13 @@ pub enum QueueState {
 pub enum Route {
     /// Set the outbound route of a domain.
     Set {
-        /// The domain; `*` for all domains without their own route.
+        /// The recipients' domain, `from:DOMAIN` for the senders' domain, or `*` for all other mail.
         domain: String,
         /// `smtps://HOST`, `smtp+starttls://HOST`, `smtp://HOST`, or `mx:`. With `USER@` before the host the password is read from
         /// standard input.
         route: String,
-        /// A file whose first line is the password.
-        #[arg(long)]
+        /// A file whose first line is the password, or the OAuth client secret.
+        #[arg(long, visible_alias = "client-secret-file")]
         password_file: Option<PathBuf>,
         /// Accept only the certificate with this SHA-256 fingerprint, and require TLS.
         #[arg(long, value_name = "SHA256")]
@@ -114,12 +114,18 @@ pub enum Route {
         /// The same for the first certificate in this PEM file.
         #[arg(long, value_name = "FILE", conflicts_with = "fingerprint")]
         certificate: Option<PathBuf>,
+        /// The DKIM signatures (default: `rsa` to a smart host, `both` for `mx:`).
+        #[arg(long, value_parser = ["rsa", "both", "none"], ignore_case = true)]
+        dkim: Option<String>,
+        /// OAuth options.
+        #[command(flatten)]
+        oauth: Box<OAuthLogin>,
     },
     /// List the routes, without their passwords.
     List,
     /// Remove a route. The domain then uses the `*` route, or its MX records.
     Remove {
-        /// The domain, or `*`.
+        /// The domain, `from:DOMAIN`, or `*`.
         domain: String,
         /// Confirmation options.
         #[command(flatten)]
@@ -133,6 +139,23 @@ pub enum Route {
         #[arg(long)]
         from: Option<String>,
     },
+}
+
+/// A login with XOAUTH2.
+#[derive(Debug, clap::Args)]
+pub struct OAuthLogin {
+    /// Log in with XOAUTH2, with access tokens from this endpoint.
+    #[arg(long, value_name = "URL")]
+    pub token_url: Option<String>,
+    /// The OAuth client ID.
+    #[arg(long, value_name = "ID")]
+    pub client_id: Option<String>,
+    /// The OAuth scope (default: Exchange Online's for client credentials at Microsoft, else none).
+    #[arg(long)]
+    pub scope: Option<String>,
+    /// A file whose first line is a refresh token. Without it, the client credentials grant is used.
+    #[arg(long, value_name = "FILE")]
+    pub refresh_token_file: Option<PathBuf>,
 }
 
 /// A duration in seconds. The unit is required: `queue drop --older-than 4` would select nearly everything.

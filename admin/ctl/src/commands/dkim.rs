@@ -1,6 +1,6 @@
-//! `everpost dkim`: lists and rotates signing keys.
+//! `everpost dkim`: lists, imports and rotates signing keys.
 
-use admin_api::dkim::{DkimKey, DkimState};
+use admin_api::dkim::{DkimKey, DkimState, ImportDkimKey};
 use admin_api::endpoints;
 use admin_api::values::format_time;
 
@@ -10,12 +10,26 @@ use crate::{Failure, output};
 
 impl Session {
     pub(super) async fn dkim(&self, command: Dkim) -> Result<(), Failure> {
-        let keys = self.client.call(match &command {
-            Dkim::List { domain: None } => endpoints::ALL_DKIM_KEYS,
-            Dkim::List { domain: Some(domain) } => endpoints::DKIM_KEYS.at(domain),
-            Dkim::Rotate { domain } => endpoints::ROTATE_DKIM_KEYS.at(domain),
-        });
-        let keys = keys.await?;
+        let keys = match &command {
+            Dkim::List { domain: None } => self.client.call(endpoints::ALL_DKIM_KEYS).await?,
+            Dkim::List { domain: Some(domain) } => self.client.call(endpoints::DKIM_KEYS.at(domain)).await?,
+            Dkim::Rotate { domain } => self.client.call(endpoints::ROTATE_DKIM_KEYS.at(domain)).await?,
+            Dkim::Import {
+                domain,
+                file,
+                selector,
+                force,
+            } => {
+                let request = ImportDkimKey {
+                    selector: selector.clone(),
+                    key: String::from_utf8_lossy(&super::routes::read_pem(file)?).into_owned(),
+                    force: *force,
+                };
+                self.client
+                    .send(endpoints::IMPORT_DKIM_KEY.at(domain), &request)
+                    .await?
+            }
+        };
         if self.json {
             return output::json(&keys);
         }

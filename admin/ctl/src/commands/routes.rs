@@ -1,9 +1,10 @@
 //! `everpost route`: how mail for other domains leaves.
 
 use std::io::Read;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
-use admin_api::{self as api, Endpoint, endpoints};
+use admin_api::values::trim;
+use admin_api::{self as api, Endpoint, endpoints, route_url};
 use listener::{Fingerprint, pem};
 
 use super::{Removable, Session};
@@ -42,20 +43,26 @@ impl Session {
                 password_file,
                 fingerprint,
                 certificate,
+                dkim,
+                oauth,
             } => {
+                // A route that was copied from `route list` needs its secrets again.
+                let route = route.replace(":***@", "@");
                 let route = match certificate.as_deref().map(fingerprint_of).transpose()?.or(fingerprint) {
                     Some(pin) => with_pin(&route, pin)?,
                     None => route,
                 };
-                let route = if lacks_password(&route) {
-                    let password = crate::password::read(Password {
-                        password: None,
-                        password_file,
-                    })?;
-                    with_password(&route, &password)
-                } else {
-                    route
-                };
+                let options = [
+                    (route_url::DKIM, dkim),
+                    (route_url::TOKEN_URL, oauth.token_url),
+                    (route_url::CLIENT_ID, oauth.client_id),
+                    (route_url::SCOPE, oauth.scope),
+                ];
+                let route = with_secrets(
+                    route_url::with_options(&route, &options),
+                    password_file,
+                    oauth.refresh_token_file,
+                )?;
                 let done = format!("route of {domain} set; test it with `everpost route test ADDRESS`");
                 let request = api::Route {
                     domain,
@@ -86,19 +93,12 @@ impl Session {
     async fn test_route(&self, to: String, from: Option<String>) -> Result<(), Failure> {
         let request = api::RouteTest { to, from };
         let tested = self.client.send(endpoints::TEST_ROUTE, &request).await?;
-        let way = match &tested.route_of {
-            Some(domain) => format!("{} (the route of {domain})", tested.route),
-            None => "the MX records (no route is set)".to_owned(),
-        };
         if self.json {
             output::json(&tested)?;
         } else {
-            output::line(&format!("mail for {} is sent via {way}", request.to));
+            print_test(&request.to, &tested);
         }
         if tested.taken {
-            if !self.json {
-                output::line("a message would be accepted; none was sent");
-            }
             return Ok(());
         }
         let remote = tested.remote.map_or_else(String::new, |remote| format!("{remote}: "));
@@ -110,19 +110,44 @@ impl Session {
     }
 }
 
+fn print_test(to: &str, tested: &api::RouteTested) {
+    let is_local = tested.route == api::RouteTested::LOCAL;
+    output::line(&match &tested.route_of {
+        _ if is_local => format!("mail for {to} takes no route: its domain is local"),
+        Some(domain) => format!("mail for {to} is sent via {} (the route of {domain})", tested.route),
+        None => format!("mail for {to} is sent via the MX records (no route applies)"),
+    });
+    if tested.taken && is_local {
+        output::line("the address exists; filters and quotas were not tested");
+    } else if tested.taken {
+        output::line(&match tested.dkim_keys.as_slice() {
+            [] => "it gets no DKIM signature".to_owned(),
+            keys => format!("it is signed with {}", keys.join(" and ")),
+        });
+        output::line("the server accepted the sender and the recipient; it may still refuse a message's content");
+        output::line("no message was sent");
+    }
+    tested.notes.iter().for_each(|note| output::note(note));
+}
+
 /// The fingerprint of the first certificate in a file.
 fn fingerprint_of(path: &Path) -> Result<Fingerprint, Failure> {
     let unusable = |why: String| Failure::new(Exit::Usage, format!("cannot use {}: {why}", path.display()));
-    let mut bytes = Vec::new();
-    let read = std::fs::File::open(path).and_then(|file| file.take(CERTIFICATE_BYTES_MAX).read_to_end(&mut bytes));
-    read.map_err(|error| unusable(error.to_string()))?;
-    let chain = pem::certificates(&bytes).map_err(unusable)?;
+    let chain = pem::certificates(&read_pem(path)?).map_err(unusable)?;
     let first = chain.first().ok_or_else(|| unusable("it is empty".to_owned()))?;
     Ok(Fingerprint::of(first))
 }
 
-/// Bytes of a certificate file that are read at most.
-const CERTIFICATE_BYTES_MAX: u64 = 1 << 20;
+/// Reads a file with certificates or a key.
+pub(super) fn read_pem(path: &Path) -> Result<Vec<u8>, Failure> {
+    let mut bytes = Vec::new();
+    let read = std::fs::File::open(path).and_then(|file| file.take(PEM_BYTES_MAX).read_to_end(&mut bytes));
+    read.map_err(|error| Failure::new(Exit::Usage, format!("cannot use {}: {error}", path.display())))?;
+    Ok(bytes)
+}
+
+/// Bytes of such a file that are read at most.
+const PEM_BYTES_MAX: u64 = 1 << 20;
 
 /// Appends a pin, in place of one that was copied with the route from `route list`.
 fn with_pin(route: &str, pin: Fingerprint) -> Result<String, Failure> {
@@ -130,8 +155,10 @@ fn with_pin(route: &str, pin: Fingerprint) -> Result<String, Failure> {
         let text = "only the certificate of a smart host can be pinned: give a route such as smtps://HOST";
         return Err(Failure::new(Exit::Usage, text));
     }
-    let unpinned = route.rsplit_once("?sha256=").filter(|(_, old)| !old.contains('@'));
-    Ok(format!("{}?sha256={pin}", unpinned.map_or(route, |(route, _)| route)))
+    Ok(route_url::with_options(
+        route,
+        &[(route_url::PIN, Some(pin.to_string()))],
+    ))
 }
 
 /// Whether there is a user in a route, and no password.
@@ -140,19 +167,29 @@ fn lacks_password(route: &str) -> bool {
     login.is_some_and(|(login, _)| !login.contains(':'))
 }
 
-/// Puts the password behind the user, percent-encoded (RFC 3986 2.1).
-fn with_password(route: &str, password: &str) -> String {
-    let Some((before, host)) = route.rsplit_once('@') else {
-        return route.to_owned();
-    };
-    let encoded: String = password
-        .bytes()
-        .map(|octet| match octet {
-            b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' => char::from(octet).to_string(),
-            _ => format!("%{octet:02X}"),
+/// Reads the secrets that a route lacks.
+fn with_secrets(route: String, secret_file: Option<PathBuf>, token_file: Option<PathBuf>) -> Result<String, Failure> {
+    let is_oauth = route_url::option(&route, route_url::TOKEN_URL).is_some();
+    if token_file.is_some() && !(is_oauth && lacks_password(&route)) {
+        let text = "--refresh-token-file needs --token-url, and a route with a user but no password";
+        return Err(Failure::new(Exit::Usage, text));
+    }
+    if !lacks_password(&route) {
+        return Ok(route);
+    }
+    let read = |password_file| {
+        crate::password::read(Password {
+            password: None,
+            password_file,
         })
-        .collect();
-    format!("{before}:{encoded}@{host}")
+    };
+    let token = token_file.map(|path| read(Some(path))).transpose()?;
+    let secret = match (secret_file, &token) {
+        // A public client has no secret.
+        (None, Some(_)) => String::new(),
+        (file, _) => read(file)?,
+    };
+    Ok(route_url::with_secrets(&route, &secret, token.as_deref().map(trim)))
 }
 
 #[cfg(test)]
@@ -178,7 +215,7 @@ mod tests {
             assert!(!lacks_password(route), "{route}");
         }
         assert_eq!(
-            with_password("smtps://me@relay.example", "a:b@ %é"),
+            route_url::with_secrets("smtps://me@relay.example", "a:b@ %é", None),
             "smtps://me:a%3Ab%40%20%25%C3%A9@relay.example"
         );
     }

@@ -16,7 +16,7 @@ pub(super) async fn read(call: &Call, action: &str, name: &str) -> Option<Value>
         "second-factor.reset" => (route(endpoints::SECOND_FACTORS.at(name)), None),
         "share.add" | "share.remove" => (route(endpoints::SHARES), None),
         "domain.record.add" | "domain.record.remove" => (route(endpoints::OWN_RECORDS.at(name)), None),
-        "dkim.rotate" => (route(endpoints::DKIM_KEYS.at(name)), None),
+        "dkim.rotate" | "dkim.import" => (route(endpoints::DKIM_KEYS.at(name)), None),
         "domain.remove" => (route(endpoints::DOMAINS), Some("domain")),
         "legal-hold.remove" => (route(endpoints::LEGAL_HOLDS), Some("address")),
         "token.remove" => (route(endpoints::TOKENS), Some("id")),

@@ -24,6 +24,7 @@ fn smart_host(tls: RouteTls, login: bool) -> Route {
         login: login.then(|| Login {
             user: "ann".to_owned(),
             password: "secret".to_owned(),
+            oauth: None,
         }),
     })
 }

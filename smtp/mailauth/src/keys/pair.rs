@@ -1,17 +1,17 @@
-//! One generation of a domain's DKIM keys: an RSA-2048 and an Ed25519 key.
+//! One generation of a domain's DKIM keys: an RSA and an Ed25519 key.
+//!
+//! After an import, the active pair may lack the Ed25519 key, and a retired pair either key.
 
 use std::convert::Infallible;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use core_types::Entropy;
-use mail_auth::common::crypto::{DkimKey, Ed25519Key, RsaKey};
-use ring::signature::{Ed25519KeyPair, KeyPair as _};
 use rsa::pkcs1::EncodeRsaPrivateKey;
-use rsa::pkcs8::{EncodePrivateKey, EncodePublicKey};
 use rsa::rand_core::{TryCryptoRng, TryRng};
-use rustls_pki_types::PrivateKeyDer;
 use serde::{Deserialize, Serialize};
+
+use super::private::{ED25519, KeyMaterial, PrivateKey, RSA};
 
 const RSA_BITS: usize = 2048;
 
@@ -19,7 +19,7 @@ const RSA_BITS: usize = 2048;
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Pair {
-    /// The end of both selectors. It is random, so that no selector is used twice.
+    /// The end of the selectors of generated keys. It is random, so that no selector is used twice.
     pub(super) id: String,
     /// When it entered its present state, in milliseconds since 1970.
     pub(super) since: u64,
@@ -32,6 +32,9 @@ pub(super) struct Pair {
     rsa_private: String,
     /// Empty once it is retired.
     ed25519_seed: String,
+    /// The selectors of imported keys.
+    rsa_selector: Option<String>,
+    ed25519_selector: Option<String>,
 }
 
 /// A public key.
@@ -41,6 +44,7 @@ pub(super) struct PublicKey<'a> {
     pub(super) selector: String,
     /// `p=`.
     pub(super) data: &'a str,
+    pub(super) is_imported: bool,
 }
 
 impl Pair {
@@ -51,16 +55,37 @@ impl Pair {
     ) -> Result<Self, Box<dyn std::error::Error + Send + Sync>> {
         let rsa = rsa::PrivateKey::new(&mut Random(entropy), RSA_BITS)?;
         let seed: [u8; 32] = entropy.bytes();
-        let ed25519 = Ed25519KeyPair::from_seed_unchecked(&seed).map_err(|error| error.to_string())?;
-        Ok(Self {
+        let mut pair = Self {
             id: format!("{:08x}", u32::from_be_bytes(entropy.bytes())),
             since,
-            shown_since: None,
-            rsa_public: STANDARD.encode(rsa.as_public_key().to_public_key_der()?.as_bytes()),
-            ed25519_public: STANDARD.encode(ed25519.public_key()),
-            rsa_private: STANDARD.encode(rsa.to_pkcs8_der()?.as_bytes()),
-            ed25519_seed: STANDARD.encode(seed),
-        })
+            ..Self::default()
+        };
+        pair.set(KeyMaterial::rsa(&rsa)?, None);
+        pair.set(KeyMaterial::ed25519(&seed)?, None);
+        Ok(pair)
+    }
+
+    /// Replaces the key of one algorithm.
+    pub(super) fn set(&mut self, key: KeyMaterial, selector: Option<String>) {
+        let fields = (key.public, key.private, selector);
+        match key.algorithm {
+            RSA => (self.rsa_public, self.rsa_private, self.rsa_selector) = fields,
+            _ => (self.ed25519_public, self.ed25519_seed, self.ed25519_selector) = fields,
+        }
+    }
+
+    /// Removes the keys that fail a test.
+    pub(super) fn retain(&mut self, keep: &dyn Fn(&PublicKey<'_>) -> bool) {
+        let unwanted = self.public_keys().into_iter().filter(|key| !keep(key));
+        for algorithm in Vec::from_iter(unwanted.map(|key| key.algorithm)) {
+            self.set(
+                KeyMaterial {
+                    algorithm,
+                    ..KeyMaterial::default()
+                },
+                None,
+            );
+        }
     }
 
     /// The same without its private keys.
@@ -73,27 +98,32 @@ impl Pair {
         }
     }
 
-    pub(super) fn public_keys(&self) -> [PublicKey<'_>; 2] {
-        [("rsa", &self.rsa_public), ("ed25519", &self.ed25519_public)].map(|(algorithm, data)| PublicKey {
+    pub(super) fn public_keys(&self) -> Vec<PublicKey<'_>> {
+        let keys = [
+            (RSA, &self.rsa_public, &self.rsa_selector),
+            (ED25519, &self.ed25519_public, &self.ed25519_selector),
+        ];
+        let keys = keys.into_iter().map(|(algorithm, data, selector)| PublicKey {
             algorithm,
-            selector: format!("{algorithm}-{}", self.id),
+            selector: selector.clone().unwrap_or_else(|| format!("{algorithm}-{}", self.id)),
             data,
-        })
+            is_imported: selector.is_some(),
+        });
+        keys.filter(|key| !key.data.is_empty()).collect()
     }
 
     /// The private keys with their selectors; `None` if they are corrupt. RSA is first, because some verifiers know no
     /// other algorithm and read only one signature.
-    pub(super) fn signing_keys(&self) -> Option<Vec<(String, DkimKey)>> {
+    pub(super) fn signing_keys(&self) -> Option<Vec<(String, PrivateKey)>> {
         let decode = |text: &str| STANDARD.decode(text).ok();
-        let rsa = RsaKey::from_key_der(PrivateKeyDer::Pkcs8(decode(&self.rsa_private)?.into())).ok()?;
-        let ed25519 =
-            Ed25519Key::from_seed_and_public_key(&decode(&self.ed25519_seed)?, &decode(&self.ed25519_public)?);
-        let selectors = self.public_keys().map(|key| key.selector).into_iter();
-        Some(
-            selectors
-                .zip([DkimKey::Rsa(rsa), DkimKey::Ed25519(ed25519.ok()?)])
-                .collect(),
-        )
+        let keys = self.public_keys().into_iter().map(|key| {
+            let private = match key.algorithm {
+                RSA => PrivateKey::rsa(&decode(&self.rsa_private)?),
+                _ => PrivateKey::ed25519(&decode(&self.ed25519_seed)?, &decode(key.data)?),
+            };
+            Some((key.selector, private?))
+        });
+        keys.collect::<Option<_>>().filter(|_| !self.rsa_public.is_empty())
     }
 }
 

@@ -75,6 +75,41 @@ impl Rig {
 }
 
 #[tokio::test]
+async fn an_imported_key_signs_under_its_selector() {
+    let rig = Rig::new().await;
+    rig.after(0).await;
+    rig.publish().await;
+    let mut request = admin_types::dkim::ImportDkimKey {
+        selector: "Old._domainkey.example.test.".to_owned(),
+        key: format!("\u{feff}{}=\r\n", "A".repeat(43)),
+        force: false,
+    };
+    rig.test.groups.set_level(6);
+    let refused = rig.keyring.import(&rig.domain, &request).await.unwrap_err();
+    assert!(refused.to_string().contains("everpost cluster upgrade"), "{refused}");
+    rig.test.groups.set_level(7);
+    let refused = rig.keyring.import(&rig.domain, &request).await.unwrap_err();
+    assert!(
+        refused.to_string().contains("at old._domainkey.example.test;"),
+        "{refused}"
+    );
+    request.force = true;
+    for warning_count in [1, 0] {
+        assert_eq!(
+            rig.keyring.import(&rig.domain, &request).await.unwrap().len(),
+            warning_count
+        );
+        rig.publish().await;
+        let keys = rig.keyring.list(&rig.domain).await.unwrap();
+        let states = Vec::from_iter(keys.iter().map(|key| (key.algorithm.as_str(), key.state)));
+        assert_eq!(states, [("rsa", Active), ("ed25519", Active), ("ed25519", Retired)]);
+    }
+    let signed = rig.signed(Origin::Server, TEXT).await.unwrap();
+    assert!(signed.contains("s=old;"), "{signed}");
+    assert_eq!(rig.verdicts(&signed).await, [Verdict::Pass; 2]);
+}
+
+#[tokio::test]
 async fn dnsauth_dkim_dup_from() {
     let rig = Rig::new().await;
     rig.after(0).await;

@@ -1,4 +1,4 @@
-//! The client's side of AUTH (RFC 4954): PLAIN (RFC 4616) and LOGIN, in the dialects that servers speak.
+//! The client's side of AUTH (RFC 4954): PLAIN (RFC 4616), LOGIN and XOAUTH2, in the dialects that servers speak.
 
 use std::collections::VecDeque;
 
@@ -27,14 +27,23 @@ impl Auth {
         let plain = STANDARD.encode(format!("\0{user}\0{password}"));
         let at_once = format!("AUTH PLAIN {plain}");
         let mut untried = VecDeque::new();
-        if offered.auth_plain {
+        if offered.auth_xoauth2 && login.is_token {
+            let response = STANDARD.encode(format!("user={user}\x01auth=Bearer {password}\x01\x01"));
+            let at_once = format!("AUTH XOAUTH2 {response}");
+            // Google reports an error as a challenge, and sends the final reply after an empty response.
+            if at_once.len() <= COMMAND_BYTES_MAX {
+                untried.push_back([at_once, String::new()].into());
+            }
+            untried.push_back(["AUTH XOAUTH2".to_owned(), response, String::new()].into());
+        }
+        if offered.auth_plain && !login.is_token {
             // RFC 4954 4: an initial response only where it fits. Some servers ignore it and ask again.
             if at_once.len() <= COMMAND_BYTES_MAX {
                 untried.push_back([at_once, plain.clone()].into());
             }
             untried.push_back(["AUTH PLAIN".to_owned(), plain].into());
         }
-        if offered.auth_login {
+        if offered.auth_login && !login.is_token {
             untried.push_back(
                 [
                     "AUTH LOGIN".to_owned(),

@@ -27,6 +27,8 @@ pub struct Extensions {
     pub auth_plain: bool,
     /// RFC 4954 with LOGIN.
     pub auth_login: bool,
+    /// RFC 4954 with XOAUTH2.
+    pub auth_xoauth2: bool,
 }
 
 impl Extensions {
@@ -52,6 +54,7 @@ impl Extensions {
                         all.auth = true;
                         all.auth_plain |= mechanism.eq_ignore_ascii_case("PLAIN");
                         all.auth_login |= mechanism.eq_ignore_ascii_case("LOGIN");
+                        all.auth_xoauth2 |= mechanism.eq_ignore_ascii_case("XOAUTH2");
                     }
                 }
                 _ => {}

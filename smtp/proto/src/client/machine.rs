@@ -42,6 +42,8 @@ pub struct Login {
     pub user: String,
     /// The password.
     pub password: Password,
+    /// Whether the password is an OAuth access token.
+    pub is_token: bool,
 }
 
 /// What happened.

@@ -40,6 +40,7 @@ pub fn fuzz_client(data: &[u8]) {
     let login = (control & 0x10 != 0).then(|| Login {
         user: "fuzz".to_owned(),
         password: "secret".to_owned().into(),
+        is_token: false,
     });
     let mut client = Client::new(Config {
         hostname: "fuzz.example".to_owned(),

@@ -774,7 +774,7 @@ async fn mail_leaves_by_the_route_that_the_settings_say() {
         .map(|taken| {
             (
                 taken.envelope.recipients[0].address.to_string(),
-                queue::format_route(&taken.route),
+                queue::format_route(&taken.route.clone().into()),
             )
         })
         .collect();

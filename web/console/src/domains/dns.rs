@@ -1,6 +1,6 @@
 //! A domain's DNS records with their check, its DKIM keys, and its delegation to the cluster.
 
-use admin_api::dkim::DkimState;
+use admin_api::dkim::{DkimState, ImportDkimKey};
 use admin_api::dns::{DnsCheck, DnsFinding, DnsRecord, FindingState, OwnRecord, RecordRemoval};
 use admin_api::endpoints;
 use axum::Router;
@@ -15,6 +15,7 @@ pub(super) fn routes() -> Router {
         .route("/domains/show", get(show))
         .route("/domains/zone-file", get(zone_file))
         .route("/domains/dkim", get_post(dkim, rotate))
+        .route("/domains/dkim/import", post(import))
         .route("/domains/delegation", get_post(delegation, show_ds))
         .route("/domains/records/add", post(add_record))
         .route("/domains/records/remove", post(remove_record))
@@ -154,6 +155,14 @@ async fn dkim(cx: Cx) -> Reply {
     let rotate = Button::new(&cx, "/domains/dkim", label)
         .hidden("domain", &domain)
         .when(may(&cx, &endpoints::ROTATE_DKIM_KEYS));
+    let form = Form::new(&cx, "/domains/dkim/import", cx.t("domains.import_key"))
+        .hidden("domain", &domain)
+        .field(Field::text("selector", cx.t("domains.selector")).required())
+        .field(Field::file("key", cx.t("domains.private_key")).required())
+        .field(Field::checkbox("force", cx.t("domains.force_import"), false));
+    let import = Card::new(cx.t("domains.import_key"))
+        .intro(cx.t("domains.import_intro"))
+        .with(form);
     page(&cx, &domain)
         .with(
             Card::new("DKIM")
@@ -161,7 +170,19 @@ async fn dkim(cx: Cx) -> Reply {
                 .action(rotate)
                 .with(table),
         )
+        .with(may(&cx, &endpoints::IMPORT_DKIM_KEY).then(|| Html::from(import)))
         .reply()
+}
+
+async fn import(cx: Cx) -> Reply {
+    let request = ImportDkimKey {
+        selector: cx.required("selector")?,
+        key: String::from_utf8_lossy(cx.file("key").unwrap_or_default()).into_owned(),
+        force: cx.checked("force"),
+    };
+    cx.send(endpoints::IMPORT_DKIM_KEY.at(&entered_name(&cx)?), &request)
+        .await?;
+    cx.back("common.done")
 }
 
 async fn rotate(cx: Cx) -> Reply {

@@ -109,6 +109,7 @@ fn login() -> Login {
     Login {
         user: "ann".to_owned(),
         password: "secret".to_owned().into(),
+        is_token: false,
     }
 }
 
@@ -183,6 +184,30 @@ fn another_auth_dialect_is_tried_only_where_the_first_was_not_understood() {
     let mut talk = with_login(Tls::Active);
     talk.server(offer).sent.clear();
     talk.server("535 wrong\r\n").expect("QUIT\r\n");
+}
+
+#[test]
+fn a_token_is_sent_by_xoauth2_only() {
+    let offered = |mechanisms: &str| {
+        let mut talk = Talk::new(Config {
+            login: Some(Login {
+                is_token: true,
+                ..login()
+            }),
+            ..config(Tls::Active)
+        });
+        talk.server("220 x\r\n").sent.clear();
+        talk.server(&format!("250-mx\r\n250 AUTH {mechanisms}\r\n"));
+        talk
+    };
+    let response = "dXNlcj1hbm4BYXV0aD1CZWFyZXIgc2VjcmV0AQE=";
+    let mut talk = offered("PLAIN LOGIN XOAUTH2");
+    talk.expect(&format!("AUTH XOAUTH2 {response}\r\n"));
+    talk.server("501 no initial response\r\n334 \r\n")
+        .expect(&format!("AUTH XOAUTH2\r\n{response}\r\n"));
+    talk.server("334 e30=\r\n").expect("\r\n");
+    talk.server("535 expired\r\n").expect("QUIT\r\n");
+    offered("PLAIN LOGIN").expect("QUIT\r\n");
 }
 
 #[test]
