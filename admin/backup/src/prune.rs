@@ -139,6 +139,7 @@ async fn erase_deleted(
             .map_err(from_store)?;
         total.versions += retained.versions;
         total.is_unlisted |= retained.is_unlisted;
+        total.is_kept_by_default |= retained.is_kept_by_default;
     }
     Ok(total)
 }

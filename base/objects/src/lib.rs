@@ -3,6 +3,7 @@
 //! A name is a relative path with `/` between its parts. A put is atomic and durable: readers see the old object or the
 //! whole new one. Not here: what the objects mean, their verification and encryption.
 
+mod connector;
 mod folder;
 mod s3;
 
@@ -15,7 +16,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use core_types::Entropy;
 use futures_util::{StreamExt, TryStreamExt, stream};
-use object_store::client::ReqwestConnector;
 
 /// A failure, as a sentence that names the object and the cause.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -56,21 +56,32 @@ pub struct Retained {
     pub versions: u64,
     /// The bucket refuses to list versions, so their number is unknown.
     pub is_unlisted: bool,
+    /// The target has no `versions` option, so none was erased.
+    pub is_kept_by_default: bool,
 }
 
 impl Retained {
     /// The cause and the remedy, unless everything was erased.
     #[must_use]
     pub fn warning(self) -> Option<String> {
-        let cause = match self.versions {
-            _ if self.is_unlisted => "it refuses to list them (s3:ListBucketVersions)".to_owned(),
+        let advice = match self.versions {
+            _ if self.is_kept_by_default => "to erase them, add the option versions=erase to the target; to leave \
+                them to a lifecycle rule, add versions=keep"
+                .to_owned(),
+            _ if self.is_unlisted => "it refuses to list them: grant s3:ListBucketVersions".to_owned(),
             0 => return None,
-            count => format!("it refuses to erase {count} (Object Lock, or no s3:DeleteObjectVersion)"),
+            count => format!(
+                "it refuses to erase {count} of them: wait until their Object Lock ends, or grant s3:DeleteObjectVersion"
+            ),
         };
-        Some(format!(
-            "the bucket keeps old versions of deleted files: {cause}; a lifecycle rule can expire them"
-        ))
+        Some(format!("the bucket keeps old versions of deleted files; {advice}"))
     }
+}
+
+/// Whether a target has the `versions` option, which older nodes refuse.
+#[must_use]
+pub fn has_versions_option(target: &str) -> bool {
+    matches!(s3::Location::parse(target), Ok(Some(location)) if location.versions.is_some())
 }
 
 /// A folder, or a prefix in an S3 bucket. It displays as its location.
@@ -95,7 +106,7 @@ impl Store {
     pub fn open(target: &str, limits: RetryLimits, entropy: Arc<dyn Entropy>) -> Result<Self, Error> {
         let (location, backend) = match s3::Location::parse(target)? {
             Some(location) => {
-                let bucket = s3::Bucket::open(&location, limits, entropy, &ReqwestConnector::default(), |name| {
+                let bucket = s3::Bucket::open(&location, limits, entropy, &connector::Connector, |name| {
                     std::env::var(name).ok()
                 })?;
                 (location.to_string(), Backend::S3(Arc::new(bucket)))
@@ -216,7 +227,7 @@ impl Store {
     }
 
     /// Erases the versions of deleted objects whose names start with `prefix` and pass `is_unused`. It does nothing
-    /// unless an earlier put or delete has shown the store to be a versioned bucket.
+    /// unless the target has `versions=erase`, and an earlier put or delete has shown the bucket to be versioned.
     ///
     /// # Errors
     /// The server failed. A refusal is no error, but part of the result.

@@ -9,7 +9,6 @@ mod versions;
 
 use std::fmt;
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use core_types::Entropy;
@@ -29,6 +28,14 @@ pub(crate) struct Location {
     prefix: String,
     endpoint: Option<String>,
     region: Option<String>,
+    pub(crate) versions: Option<Versions>,
+}
+
+/// What happens to the old versions of a deleted object. Without the option they are kept, with a warning.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Versions {
+    Keep,
+    Erase,
 }
 
 impl Location {
@@ -61,6 +68,9 @@ impl Location {
             match option.split_once('=').unwrap_or((option, "")) {
                 ("endpoint", url) => location.endpoint = Some(url.to_owned()),
                 ("region", name) => location.region = Some(name.to_owned()),
+                ("versions", "keep") => location.versions = Some(Versions::Keep),
+                ("versions", "erase") => location.versions = Some(Versions::Erase),
+                ("versions", _) => return Err(invalid("the option versions must be keep or erase")),
                 (key, _) => return Err(invalid(&format!("unknown option {key:?}"))),
             }
         }
@@ -81,6 +91,7 @@ pub(crate) struct Bucket {
     /// The endpoint with the bucket's name.
     url: String,
     prefix: String,
+    versions: Option<Versions>,
 }
 
 impl Bucket {
@@ -113,7 +124,7 @@ impl Bucket {
             return Err(failed(&format!("{region:?} is not a region")));
         }
         let mut base = format!("https://s3.{region}.amazonaws.com");
-        let mut options = ClientOptions::new().with_timeout(REQUEST_TIMEOUT);
+        let mut options = ClientOptions::new();
         let endpoint = location.endpoint.clone().or_else(|| variable("AWS_ENDPOINT_URL_S3"));
         if let Some(endpoint) = endpoint.or_else(|| variable("AWS_ENDPOINT_URL").or_else(|| variable("AWS_ENDPOINT"))) {
             let url = match endpoint.contains("://") {
@@ -123,11 +134,9 @@ impl Bucket {
             let url = url.ok().filter(|url| matches!(url.scheme(), "http" | "https"));
             let url = url.ok_or_else(|| failed(&format!("the endpoint {endpoint:?} is not an HTTP or HTTPS URL")))?;
             let is_plain = url.scheme() == "http";
-            options = options.with_allow_http(is_plain).with_no_system_certificates(is_plain);
+            options = options.with_allow_http(is_plain);
             base = url.as_str().trim_end_matches('/').to_owned();
         }
-        // It fails only if a provider is installed already.
-        let _ = rustls::crypto::ring::default_provider().install_default();
         // Without credentials, the builder would set up a client for the instance metadata service.
         let builder = AmazonS3Builder::new()
             .with_access_key_id(&id)
@@ -161,6 +170,7 @@ impl Bucket {
             transport,
             url: format!("{base}/{}", location.bucket),
             prefix: location.prefix.clone(),
+            versions: location.versions,
         })
     }
 
@@ -222,7 +232,5 @@ fn cause(error: &(dyn std::error::Error + 'static)) -> String {
     text.replace(char::is_control, " ")
 }
 
-/// Enough for a large message on a slow link.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(300);
 /// A server's error page is cut off here.
 const CAUSE_CHARS_MAX: usize = 600;

@@ -19,9 +19,9 @@ from testsite import DOMAIN, Run, need, run_program, wait_for
 class RealBucket:
     """A new bucket with versioning, in which objects can be locked."""
 
-    def __init__(self, server, name):
+    def __init__(self, server, name, option="&versions=erase"):
         endpoint = f"http://{HOST}:{server.port}"
-        self.url, self.target = f"{endpoint}/{name}", f"s3://{name}/mail?endpoint={endpoint}"
+        self.url, self.target = f"{endpoint}/{name}", f"s3://{name}/mail?endpoint={endpoint}{option}"
         self.request("PUT", "", "", "-H", "x-amz-bucket-object-lock-enabled: true")
 
     def request(self, method, path, body="", *more):
@@ -100,6 +100,24 @@ def the_tier_erases_versions(site, server):
     cold_tier.assert_readable(site, 1)
 
 
+def old_versions_stay_by_default(site, server):
+    bucket = RealBucket(server, "safety", "")
+    made = backup(site, "create", "--to", bucket.target)
+    before = bucket.versions("/messages/")
+    pruned = prune(site, bucket, "--remove", made["id"])
+    assert before and bucket.versions("/messages/") == before
+    assert "versions=erase" in pruned["warning"]
+
+    def messages(kind="Version"):
+        return [entry for entry in bucket.versions("cold/", kind) if ".eml" in entry[0]]
+
+    with cold(site, bucket.target.replace("/mail?", "/cold?")):
+        before = messages()
+    wait_for("the deletions", lambda: len(messages("DeleteMarker")) >= len(before), 30, 0.5)
+    assert before and messages() == before
+    assert (site.dir / "node-1.log").read_text().count("add the option versions=erase") == 1
+
+
 def throttling(seconds):
     """Refuses the requests for messages for so long after the first one."""
     times = []
@@ -137,6 +155,7 @@ def main():
             prune_erases_versions_once_they_are_unlocked,
             a_bucket_with_default_retention_takes_backups,
             the_tier_erases_versions,
+            old_versions_stay_by_default,
             throttling_is_waited_out,
         ):
             run.case(case.__name__.replace("_", " "), case, site, server)

@@ -47,7 +47,7 @@ impl Archive {
     /// Writes a target's marker, and checks that objects can be read and deleted.
     pub(crate) async fn prepare(&self, location: &str) -> Result<(), BlobError> {
         let target = self.target(location)?;
-        let probe = format!("probe-{:x}", self.entropy.below(u64::MAX));
+        let probe = format!("{PROBE_PREFIX}{:x}", self.entropy.below(u64::MAX));
         for name in [probe.as_str(), MARKER] {
             target.put(name, Bytes::from_static(MARKER_TEXT)).await?;
         }
@@ -150,7 +150,9 @@ impl Target {
         let request = async move {
             store.delete(&name).await?;
             let retained = store.erase_deleted(&name, &|found| found == name).await?;
-            if let Some(reason) = retained.warning() {
+            // The default is reported once, for the probe of a new target.
+            let is_news = !retained.is_kept_by_default || name.starts_with(PROBE_PREFIX);
+            if let Some(reason) = retained.warning().filter(|_| is_news) {
                 tracing::warn!(
                     object = store.path(&name),
                     reason,
@@ -185,6 +187,7 @@ impl Target {
 }
 
 pub(crate) const MARKER: &str = "everpost-tier";
+const PROBE_PREFIX: &str = "probe-";
 const MARKER_TEXT: &[u8] = b"This is a cold tier of Everpost. It holds the only copy of messages.\n";
 /// A hung network mount never returns an error.
 const TIMEOUT: Duration = Duration::from_secs(120);

@@ -55,7 +55,9 @@ impl Tier {
             let (directory, scope) = (self.store.directory(), Scope::Domain(domain.clone()));
             directory.confirm().await?;
             let is_strict = change.durability == Some(Durability::Strict);
-            let level = if is_strict {
+            let level = if change.tier.as_deref().is_some_and(objects::has_versions_option) {
+                feature_level::S3_VERSIONS
+            } else if is_strict {
                 feature_level::STRICT_DURABILITY
             } else {
                 feature_level::COLD_TIER

@@ -48,9 +48,15 @@ fn reply(status: u16, body: &str) -> Reply {
 }
 
 fn bucket(replies: impl IntoIterator<Item = Reply>) -> (Bucket, Server) {
+    bucket_with("versions=erase", replies)
+}
+
+fn bucket_with(option: &str, replies: impl IntoIterator<Item = Reply>) -> (Bucket, Server) {
     let server = Server::default();
     server.replies.lock().extend(replies);
-    let location = Location::parse("s3://b/p?endpoint=http://s3.test").unwrap().unwrap();
+    let location = Location::parse(&format!("s3://b/p?endpoint=http://s3.test&{option}"))
+        .unwrap()
+        .unwrap();
     let bucket = Bucket::open(
         &location,
         RetryLimits::default(),
@@ -191,4 +197,22 @@ async fn a_listing_that_is_refused_or_malformed_erases_nothing() {
         assert_eq!(retained.ok().map(|it| it.is_unlisted), is_unlisted);
         assert!(server.requests.lock()[1..].iter().all(|it| it.method() == "GET"));
     }
+}
+
+#[tokio::test]
+async fn versions_are_kept_unless_the_target_asks_to_erase_them() {
+    for (option, warns) in [("", true), ("versions=keep", false)] {
+        let listing = page(&["DeleteMarker p/a 2 true", "Version p/a 1 false"], "");
+        let (bucket, server) = bucket_with(option, [MARKED, listing]);
+        bucket.delete("a").await.unwrap();
+        let retained = bucket.erase_deleted("", &|_| true).await.unwrap();
+        assert_eq!((retained.warning().is_some(), server.requests.lock().len()), (warns, 1));
+        assert_eq!(crate::has_versions_option(&format!("s3://b?{option}")), !warns);
+    }
+    assert!(
+        Location::parse("s3://b?versions=yes")
+            .unwrap_err()
+            .0
+            .contains("keep or erase")
+    );
 }

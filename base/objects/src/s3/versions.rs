@@ -12,7 +12,7 @@ use quick_xml::Reader;
 use quick_xml::events::Event;
 use reqwest::Method;
 
-use super::{Bucket, cause};
+use super::{Bucket, Versions, cause};
 use crate::{Retained, S3_REQUESTS};
 
 /// The versions of one key.
@@ -35,6 +35,11 @@ impl Bucket {
     ) -> Result<Retained, String> {
         let mut retained = Retained::default();
         if !self.transport.is_versioned() {
+            return Ok(retained);
+        }
+        // Old versions may be the administrator's protection against a mistaken or malicious deletion.
+        if self.versions != Some(Versions::Erase) {
+            retained.is_kept_by_default = self.versions.is_none();
             return Ok(retained);
         }
         let root = format!("{}/", self.prefix);
