@@ -1,19 +1,38 @@
-//! Rules for mail that poses as a well-known company.
+//! Rules for mail that poses as a well-known company, or as the recipient's administrator.
 
 use std::sync::LazyLock;
 
+use crate::links::site;
 use crate::lookalike::{ROLE_WORDS, site_label, skeleton};
 use crate::message::Message;
 use crate::script::fold;
 use crate::{Rule, matching};
 
 /// Companies that phishing often names, and whose own domains contain their name.
-const BRANDS: &str = "adobe amazon apple barclays binance bradesco chase coinbase \
-    commerzbank correios correos dhl docusign dropbox ebay facebook fedex google hsbc instagram linkedin \
-    mastercard mcafee metamask microsoft netflix norton paypal postbank rabobank rakuten santander sberbank \
-    spotify ups usps wellsfargo wetransfer whatsapp";
+const BRANDS: &str = "adobe amazon apple barclays binance bradesco capitalone chase \
+    chronopost coinbase commerzbank correios correos costco dhl docusign dpd dropbox ebay facebook \
+    fedex google hsbc inpost instagram linkedin mastercard mcafee metamask microsoft netflix norton \
+    paypal postbank postnl rabobank rakuten santander sberbank spotify trezor trustwallet \
+    ups usps walmart wellsfargo wetransfer whatsapp";
 /// Words beside a brand that leave it the name of that company.
-const PRODUCT_WORDS: [&str; 8] = ["365", "bank", "com", "express", "id", "inc", "online", "prime"];
+const PRODUCT_WORDS: [&str; 12] = [
+    "365", "bank", "co", "com", "de", "express", "id", "inc", "jp", "online", "prime", "uk",
+];
+/// The first labels of these companies' other domains.
+const OTHER_SITES: [&str; 12] = [
+    "audible",
+    "azure",
+    "echosign",
+    "itunes",
+    "jpmorgan",
+    "lifelock",
+    "meta",
+    "office",
+    "office365",
+    "sharepointonline",
+    "wf",
+    "youtube",
+];
 /// Words that make a domain look like a company's login page.
 const LOGIN_WORDS: [&str; 8] = [
     "account",
@@ -35,11 +54,23 @@ static SKELETONS: LazyLock<Vec<(&str, String)>> =
 pub(crate) fn rules(message: &Message<'_>) -> impl Iterator<Item = Rule> {
     let author = message.author.as_ref();
     let is_borrowed = author.is_some_and(|it| {
-        named(&it.name).is_some_and(|brand| !site_label(it.domain()).replace('-', "").contains(brand))
+        named(&it.name).is_some_and(|brand| {
+            // A company may send from a product's domain, and then links only to itself.
+            let links = &message.content.links;
+            let is_linked = !links.is_empty() && links.iter().all(|link| site_label(&link.host) == brand);
+            let is_person = ["chase", "norton"]
+                .iter()
+                .any(|name| it.name.eq_ignore_ascii_case(name) && it.address.starts_with(name));
+            !site_label(it.domain()).replace('-', "").contains(brand)
+                && !OTHER_SITES.contains(&site_label(it.domain()))
+                && !is_linked
+                && !is_person
+        })
     });
     let mut links = message.content.links.iter().take(LINKS_MAX);
     matching([
         ("FROM_NAME_BRAND", 1.5, is_borrowed),
+        ("FROM_NAME_OWN_DOMAIN", 1.5, poses_as_administrator(message)),
         (
             "FROM_IMITATES_BRAND",
             3.0,
@@ -51,6 +82,20 @@ pub(crate) fn rules(message: &Message<'_>) -> impl Iterator<Item = Rule> {
             links.any(|link| !link.is_homograph() && imitates(&link.host)),
         ),
     ])
+}
+
+/// Whether a foreign sender has a name such as `example.org Mail Support`, with the recipient's domain.
+fn poses_as_administrator(message: &Message<'_>) -> bool {
+    let Some((author, recipient)) = message.author.as_ref().zip(message.recipient.as_ref()) else {
+        return false;
+    };
+    let name = author.name.to_lowercase();
+    let is_role = |word| {
+        ROLE_WORDS.contains(&word) || ["admin", "administrator", "helpdesk", "it", "server", "webmail"].contains(&word)
+    };
+    name.split(' ').any(|word| word == recipient.domain())
+        && name.split(' ').any(is_role)
+        && site(author.domain()) != site(recipient.domain())
 }
 
 /// The brand that a display name consists of.

@@ -5,6 +5,10 @@ use mime::{Encoding, Kind, Part, Structure};
 use crate::html::Html;
 use crate::links::{self, Link};
 
+/// A larger attached page, or one with more visible words, is a document of its own.
+const REDIRECT_BYTES_MAX: usize = 64 * 1024;
+const REDIRECT_WORDS_MAX: usize = 20;
+
 #[derive(Default)]
 pub(crate) struct Content {
     /// The text parts that are not HTML, joined.
@@ -13,6 +17,8 @@ pub(crate) struct Content {
     pub(crate) has_html: bool,
     /// Whether a part in base64 holds nothing but ASCII.
     pub(crate) has_needless_base64: bool,
+    /// Whether an attached page or SVG image does little but unpack or open another page.
+    pub(crate) has_active_attachment: bool,
     pub(crate) links: Vec<Link>,
 }
 
@@ -20,13 +26,11 @@ impl Content {
     pub(crate) fn read(raw: &[u8], structure: &Structure) -> Self {
         let mut content = Self::default();
         for part in structure.parts.iter().filter(|part| part.kind == Kind::Leaf) {
-            let is_page = |name: String| {
-                [".htm", ".html"]
-                    .iter()
-                    .any(|it| name.to_ascii_lowercase().ends_with(it))
-            };
-            let is_html = part.content_type.is("text", "html") || file_name(part).is_some_and(is_page);
-            if !is_html && !part.is_text() {
+            let name = file_name(part).unwrap_or_default().to_ascii_lowercase();
+            let extension = name.rsplit_once('.').map(|(_, extension)| extension);
+            let is_html = part.content_type.is("text", "html") || matches!(extension, Some("htm" | "html" | "shtml"));
+            let is_svg = extension == Some("svg");
+            if !is_html && !is_svg && !part.is_text() {
                 continue;
             }
             let offset = |at: u64| usize::try_from(at).unwrap_or(usize::MAX);
@@ -37,6 +41,10 @@ impl Content {
                 known => known,
             };
             let text = mime::decode_body(body, encoding, part.charset());
+            content.has_active_attachment |= (is_html || is_svg) && extension.is_some() && redirects(&text);
+            if is_svg && !part.is_text() {
+                continue;
+            }
             let is_attached = part.disposition.as_ref().is_some_and(|it| it.kind == "attachment");
             content.has_needless_base64 |= *encoding == Encoding::Base64 && !is_attached && text.is_ascii();
             if is_html {
@@ -56,6 +64,24 @@ impl Content {
     pub(crate) fn shown(&self) -> &str {
         if self.has_html { &self.html.text } else { &self.plain }
     }
+}
+
+/// Reports and encrypted messages have scripts too, but also text to read.
+fn redirects(page: &str) -> bool {
+    let calls = [
+        "atob(",
+        "unescape(",
+        "fromCharCode",
+        "location.href",
+        "location.replace",
+        "window.location",
+    ];
+    if page.len() > REDIRECT_BYTES_MAX || !calls.iter().any(|call| page.contains(call)) {
+        return false;
+    }
+    let mut html = Html::default();
+    html.read(page, &mut Vec::new());
+    html.has_script && html.text.split_whitespace().nth(REDIRECT_WORDS_MAX).is_none()
 }
 
 pub(crate) fn file_name(part: &Part) -> Option<String> {

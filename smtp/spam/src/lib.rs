@@ -32,6 +32,7 @@ pub use crate::features::Features;
 pub use crate::lookalike::{Resemblance, name_key, resemblance};
 pub use crate::model::{Class, Model, classify};
 pub use crate::public_suffix::{Suffixes, registered_domain};
+pub use crate::rules::is_free_provider;
 
 use crate::message::Message;
 use crate::phrases::{Cue, Cues};
@@ -104,7 +105,8 @@ pub fn analyze(message: &[u8], received: UnixMillis) -> Analysis {
         cues.insert(Cue::Sum);
     }
     let wording: Vec<Rule> = wording::rules(&message, &cues).collect();
-    let seed = seed::score(&message, &words, !wording.is_empty());
+    let is_suspect = !wording.is_empty() && !wording::is_business(&cues) && !message.links_to_author();
+    let seed = seed::score(&message, &words, is_suspect);
     let mut rules: Vec<Rule> = rules::header(&message, received)
         .chain(rules::structure(&message))
         .chain(links::rules(&message))

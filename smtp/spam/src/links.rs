@@ -5,6 +5,7 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 use memchr::memmem;
 
 use crate::html::{split_at_first, starts_with};
+use crate::lookalike::site_label;
 use crate::message::{Mailbox, Message};
 use crate::{Rule, Suffixes, matching, registered_domain, script};
 
@@ -19,7 +20,7 @@ const PATH_BYTES_MAX: usize = 512;
 /// Endings that make a link's text a host name even without `www.`. Others are often file types.
 const PLAIN_ENDINGS: [&str; 9] = [".com", ".org", ".gov", ".edu", ".de", ".fr", ".uk", ".nl", ".jp"];
 /// Link shorteners and free hosting.
-const ANONYMOUS_HOSTS: [&str; 20] = [
+const ANONYMOUS_HOSTS: [&str; 21] = [
     "000webhostapp.com",
     "bit.ly",
     "cutt.ly",
@@ -33,6 +34,7 @@ const ANONYMOUS_HOSTS: [&str; 20] = [
     "pages.dev",
     "r2.dev",
     "rb.gy",
+    "storage.googleapis.com",
     "tinyurl.com",
     "trycloudflare.com",
     "vercel.app",
@@ -133,6 +135,13 @@ impl Link {
         };
         ANONYMOUS_HOSTS.into_iter().any(is_within)
             || ["/ipfs/", "/wp-includes/"].iter().any(|it| self.path.starts_with(it))
+    }
+
+    /// Whether it hands the recipient's address to a page that fills it into a false login form. Links to unsubscribe
+    /// have it in the query, and not on free hosting.
+    fn prefills(&self, recipient: &Mailbox) -> bool {
+        let before = self.path.strip_suffix(recipient.address.as_str());
+        before.is_some_and(|it| it.ends_with('#') || self.is_anonymous())
     }
 
     /// Whether its host is named as those of mailing and payment services are.
@@ -247,6 +256,12 @@ pub(crate) fn hosts(links: &[Link]) -> Vec<String> {
     hosts
 }
 
+/// Whether every link's host has the name of the author's site, as a firm's portal or second domain does.
+pub(crate) fn name_the_author(message: &Message<'_>) -> bool {
+    let name = message.author.as_ref().map_or("", |it| site_label(it.domain()));
+    name.len() >= 4 && message.content.links.iter().all(|link| link.host.contains(name))
+}
+
 pub(crate) fn rules(message: &Message<'_>) -> impl Iterator<Item = Rule> {
     let any = |matches: &dyn Fn(&Link) -> bool| message.content.links.iter().any(matches);
     matching([
@@ -259,6 +274,14 @@ pub(crate) fn rules(message: &Message<'_>) -> impl Iterator<Item = Rule> {
             "LINK_ANONYMOUS_HOST",
             0.5,
             !message.links_to_author() && any(&Link::is_anonymous),
+        ),
+        (
+            "LINK_PREFILLS_LOGIN",
+            2.0,
+            message
+                .recipient
+                .as_ref()
+                .is_some_and(|to| any(&|link| link.prefills(to))),
         ),
         ("LINK_DATA_URL", 1.5, message.content.html.has_data_link),
     ])

@@ -52,6 +52,8 @@ pub(crate) struct Message<'a> {
     pub(crate) subject: String,
     pub(crate) author: Option<Mailbox>,
     pub(crate) reply_to: Option<Mailbox>,
+    /// The first address in To.
+    pub(crate) recipient: Option<Mailbox>,
     pub(crate) content: Content,
 }
 
@@ -69,6 +71,7 @@ impl<'a> Message<'a> {
             subject: decode(envelope.subject.as_deref().unwrap_or_default(), charset),
             author: Mailbox::first(&envelope.from, charset),
             reply_to: Mailbox::first(&envelope.reply_to, charset),
+            recipient: Mailbox::first(&envelope.to, charset),
             content: Content::read(raw, &structure),
             envelope,
             structure,
@@ -92,6 +95,14 @@ impl<'a> Message<'a> {
     /// Whether it has the form of a personal letter. A newsletter has at least a link to unsubscribe.
     pub(crate) fn is_letter(&self) -> bool {
         self.content.links.len() <= if self.is_list_mail() { 0 } else { LETTER_LINKS_MAX }
+    }
+
+    pub(crate) fn has_few_links(&self) -> bool {
+        self.content.links.len() <= LETTER_LINKS_MAX
+    }
+
+    pub(crate) fn is_reply(&self) -> bool {
+        self.has("in-reply-to") || self.has("references")
     }
 
     /// Whether a link leads to the site of the address in From.

@@ -9,6 +9,15 @@ const TEXT_BYTES_MAX: usize = 16 * 1024;
 
 /// Whether the text names 100,000 or more of a currency, as in `$4,500,000.00`, `850.000 EUR` or `USD10.5M`.
 pub(crate) fn has_large_sum(text: &str) -> bool {
+    has_sum(text, 6)
+}
+
+/// Whether it names a million or more.
+pub(crate) fn has_millions(text: &str) -> bool {
+    has_sum(text, 7)
+}
+
+fn has_sum(text: &str, digits_min: usize) -> bool {
     let mut rest = text.get(..text.floor_char_boundary(TEXT_BYTES_MAX)).unwrap_or_default();
     while !rest.is_empty() {
         let (before, start) = split_at_first(rest, |byte| byte.is_ascii_digit());
@@ -18,7 +27,7 @@ pub(crate) fn has_large_sum(text: &str) -> bool {
         let digits = groups.next().unwrap_or(0) + groups.filter(|length| *length == 3).sum::<usize>();
         let (unit, behind) = split_at_first(rest.trim_start(), |byte| !byte.is_ascii_alphabetic());
         let is_millions = unit.eq_ignore_ascii_case("m") || starts_with(unit, "million");
-        if digits >= 6 || is_millions {
+        if digits >= digits_min || is_millions {
             let (before, behind) = (
                 before.trim_end().to_ascii_lowercase(),
                 if is_millions { behind } else { rest },

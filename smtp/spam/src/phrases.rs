@@ -8,17 +8,21 @@ use std::sync::LazyLock;
 
 use crate::features::{Hash, folded_words};
 
-const LANGUAGES: [&str; 12] = [
+const LANGUAGES: [&str; 16] = [
+    include_str!("../wording/cs.txt"),
     include_str!("../wording/de.txt"),
     include_str!("../wording/en.txt"),
     include_str!("../wording/es.txt"),
     include_str!("../wording/fr.txt"),
+    include_str!("../wording/hu.txt"),
+    include_str!("../wording/id.txt"),
     include_str!("../wording/it.txt"),
     include_str!("../wording/ja.txt"),
     include_str!("../wording/nl.txt"),
     include_str!("../wording/pl.txt"),
     include_str!("../wording/pt.txt"),
     include_str!("../wording/ru.txt"),
+    include_str!("../wording/sv.txt"),
     include_str!("../wording/tr.txt"),
     include_str!("../wording/zh.txt"),
 ];
@@ -45,6 +49,10 @@ cues! {
     Estate,
     /// Says that money waits for the reader.
     Fund,
+    /// The same in words that banks and lawyers do not use.
+    Windfall,
+    /// Hints at a matter, and withholds it until the reader replies.
+    Teaser,
     Authority,
     Prize,
     Loan,
@@ -58,6 +66,15 @@ cues! {
     Reply,
     /// A single word that is frequent in advance-fee letters.
     Vocabulary,
+    /// Refers to everyday business, such as an order or an earlier call.
+    Business,
+    /// A loose word from the tale of a fortune. It counts only beside a large sum.
+    Story,
+    /// Gives the reader a part in that tale.
+    Plea,
+    /// Loose words for what phishing is after, and for what is wrong with it. They count only beside a disguise.
+    Account,
+    Trouble,
     /// Greets a customer without a name.
     Anonymous,
     Credentials,
@@ -66,6 +83,12 @@ cues! {
     Deadline,
     /// A stock story of phishing, such as a full mailbox.
     Pretext,
+    /// Announces a shared file, a voice message or a payment slip.
+    Document,
+    /// Says that a parcel is stuck.
+    Parcel,
+    /// Asks to scan a QR code.
+    Scan,
     /// Claims to have broken into the reader's computer.
     Intrusion,
     Shame,
@@ -81,11 +104,28 @@ cues! {
     Pills,
     Earnings,
     Bulk,
+    Crypto,
+    Dating,
+    Gambling,
+    /// Offers a valuable object for the cost of its transport.
+    Giveaway,
+    Job,
+    /// Sells lists of addresses.
+    Leads,
+    Occult,
+    /// Poses as a domain registrar.
+    Registrar,
+    /// Sells a miracle cure, or drugs without a prescription.
+    Remedy,
+    /// Promises a product for a survey.
+    Reward,
+    /// Sells search rankings, links or web design.
+    Seo,
 }
 
-/// The sorted hashes of every phrase, with its cue, and of every start of one.
+/// The sorted hashes of every phrase, with each of its cues, and of every start of one.
 static PREFIXES: LazyLock<Vec<(Hash, Option<Cue>)>> = LazyLock::new(|| {
-    let mut prefixes = BTreeMap::new();
+    let mut prefixes = BTreeSet::new();
     for (cue, phrases) in LANGUAGES.into_iter().flat_map(str::lines).filter_map(parse_line) {
         for phrase in phrases.split(", ") {
             let mut ends = vec![Hash::EMPTY];
@@ -96,7 +136,7 @@ static PREFIXES: LazyLock<Vec<(Hash, Option<Cue>)>> = LazyLock::new(|| {
                     for mut hash in starts.iter().copied() {
                         for word in &words {
                             hash = hash.and(*word);
-                            prefixes.entry(hash).or_insert(None);
+                            prefixes.insert((hash, None));
                         }
                         ends.push(hash);
                     }
@@ -119,14 +159,14 @@ impl Cues {
             let mut hash = Hash::EMPTY;
             for (at, word) in words.iter().enumerate().skip(start) {
                 hash = hash.and(*word);
-                let position = prefixes.binary_search_by_key(&hash, |(prefix, _)| *prefix);
-                let Some((_, cue)) = position.ok().and_then(|position| prefixes.get(position)) else {
+                let Ok(position) = prefixes.binary_search(&(hash, None)) else {
                     break;
                 };
-                if let Some(cue) = *cue
-                    && ends.insert(cue, at).is_none_or(|end| end < start)
-                {
-                    found.insert((cue, hash));
+                // A phrase's cues follow its entry as a prefix.
+                for cue in prefixes.iter().skip(position + 1).map_while(|(_, cue)| *cue) {
+                    if ends.insert(cue, at).is_none_or(|end| end < start) {
+                        found.insert((cue, hash));
+                    }
                 }
             }
         }

@@ -68,7 +68,6 @@ pub(crate) fn structure(message: &Message<'_>) -> impl Iterator<Item = Rule> {
     let letters = |text: &str| text.chars().filter(|char| char.is_alphanumeric()).count();
     let (visible, hidden) = (letters(&html.text), letters(&html.hidden));
     let is_image = html.remote_images > 0 && visible < 200 && !content.links.is_empty();
-    let is_reply = message.has("in-reply-to") || message.has("references");
     let quotes = || content.plain.lines().any(|line| line.starts_with('>'));
     matching([
         (
@@ -81,11 +80,12 @@ pub(crate) fn structure(message: &Message<'_>) -> impl Iterator<Item = Rule> {
         ("HTML_MOSTLY_HIDDEN", 1.5, hidden > 1000 && hidden > 2 * visible),
         ("HTML_SPLIT_WORDS", 2.5, html.split_words >= 3),
         ("HTML_SCRIPT", 0.5, html.has_script),
+        ("ATTACHMENT_REDIRECTS", 3.0, content.has_active_attachment),
         ("HTML_PASSWORD_FIELD", 2.5, html.has_password_field),
         ("TEXT_NEEDLESS_BASE64", 0.5, content.has_needless_base64),
         ("TEXT_CAPITALS", 1.0, is_shouting(content.shown(), 200, 30)),
         ("TEXT_EXCLAIMS", 0.7, content.shown().contains("!!!")),
-        ("REPLY_WITH_QUOTE", -1.0, is_reply && quotes()),
+        ("REPLY_WITH_QUOTE", -1.0, message.is_reply() && quotes()),
     ])
 }
 
@@ -111,7 +111,13 @@ pub(crate) fn is_undisclosed(message: &Message<'_>) -> bool {
 }
 
 pub(crate) fn is_free_mailbox(mailbox: &Mailbox) -> bool {
-    let label = site_label(mailbox.domain());
+    is_free_provider(mailbox.domain())
+}
+
+/// Whether anybody can have a mailbox at this domain.
+#[must_use]
+pub fn is_free_provider(domain: &str) -> bool {
+    let label = site_label(domain);
     FREE_PROVIDERS.split(' ').any(|provider| provider == label)
 }
 
