@@ -190,6 +190,11 @@ pub trait Node: Send + Sync + 'static {
         None
     }
 
+    /// The sender checks.
+    fn screening(&self) -> Option<filter::screening::Screening> {
+        None
+    }
+
     /// The audit log.
     fn audit(&self) -> Option<audit::Log> {
         None
@@ -265,6 +270,9 @@ pub trait Node: Send + Sync + 'static {
 
     /// Who hands messages over to other domains.
     fn relay(&self) -> Arc<dyn Relay>;
+
+    /// The name under which this node sends bounces.
+    fn hostname(&self) -> String;
 }
 
 /// A group's part of the status, as a node that serves it sees it.

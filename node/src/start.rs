@@ -45,7 +45,6 @@ pub struct Node {
     backend: Arc<Backend>,
     pub(crate) certificate: Arc<Certificate>,
     floating: Arc<vip::Trouble>,
-    screening: ::filter::screening::Screening,
     pool: Arc<dyn BlockingPool>,
     groupware: groupware::Groupware,
     /// The certificates of the listeners for clients, once those are open.
@@ -260,6 +259,7 @@ impl Node {
             restarter: OnceLock::new(),
             scanners: scanners::open(&cluster),
             stops: ::filter::Stops::new(cluster.store.clone()),
+            screening,
             classifier: training::open(&cluster, Arc::clone(&pool)),
             search: open_search(&cluster, Arc::clone(&pool)),
             egress,
@@ -278,7 +278,6 @@ impl Node {
             backend,
             certificate,
             floating,
-            screening,
             pool,
             tls: None,
             login: None,
@@ -291,7 +290,7 @@ impl Node {
 
     fn start_filter(&mut self) -> ::filter::Filter {
         let parts = ::filter::Parts {
-            screening: self.screening.clone(),
+            screening: self.backend.screening.clone(),
             classifier: self.backend.classifier.clone(),
             scanners: self.backend.scanners.scanners(),
         };
@@ -312,7 +311,7 @@ impl Node {
         let keyring = Arc::clone(&self.backend.keyring);
         self.tasks
             .spawn(crate::authentication::maintain_keys(Arc::clone(cluster), keyring));
-        screening::start(cluster, &self.screening, &mut self.tasks);
+        screening::start(cluster, &self.backend.screening, &mut self.tasks);
         egress::offer(&self.backend.egress, &mut self.tasks, &mut self.queue);
         let reports = Arc::clone(&self.backend.reports);
         self.tasks.spawn(reports.run(cluster.workers.register("reports")));
@@ -333,11 +332,10 @@ impl Node {
         };
         self.queue.spawn(queue::run(worker, cluster.shutdown.clone()));
         if cluster.config.has_role(Role::Front) {
-            let tls = tls::server_tls(&cluster.config, cluster.disk.as_ref())
-                .map_err(|error| StartError::Certificate(error.to_string()))?;
+            let tls = tls::server_tls(&self.backend).map_err(|error| StartError::Certificate(error.to_string()))?;
             self.certificate.serve(&tls);
             self.tls = Some(Arc::clone(&tls));
-            acme::start(cluster, Some(&tls), &self.certificate, &mut self.tasks).await?;
+            acme::start(&self.backend, Some(&tls), &self.certificate, &mut self.tasks).await?;
             let checks = crate::authentication::checks(cluster, Arc::clone(&self.backend.egress.counters))?;
             let filter = self.start_filter();
             let pages = self.login.take().map(|login| pages::for_users(self, login, &filter));
@@ -350,7 +348,7 @@ impl Node {
                     .spawn(certificate::follow(Arc::clone(&self.certificate), files, tls, worker));
             }
         } else {
-            acme::start(cluster, None, &self.certificate, &mut self.tasks).await?;
+            acme::start(&self.backend, None, &self.certificate, &mut self.tasks).await?;
             // The workers for pushes, scheduled mail and uploads run where the groups are.
             if let Some(login) = self.login.take() {
                 let filter = self.start_filter();

@@ -1,10 +1,14 @@
-//! Requests about the allow and block lists.
+//! Requests about the allow and block lists, the DNS lists and senders' reputation.
 
-use admin_api::senders::{Action, SenderChange, SenderScope, Senders};
+use admin_api::senders::{
+    Action, DNS_LISTS, DnsListTested, ReputationQuery, SenderChange, SenderReputation, SenderScope, Senders, URI_LISTS,
+};
+use admin_api::values::clean_address;
 use admin_error::{AdminError, Kind};
 use axum::Json;
 use axum::extract::State;
 use filter::screening::lists::{self, Change, ChangeError, Sender};
+use filter::screening::{ReputationKey, Screening};
 use state::records::Scope;
 
 use crate::request::account::{find_account, stored_address};
@@ -50,6 +54,48 @@ pub(crate) async fn change(State(context): State<Context>, Body(request): Body<S
         Err(error @ ChangeError::Missing(_)) => Err(AdminError::new(Kind::NoSuchObject, error.to_string())),
         Err(error @ ChangeError::TooMany) => Err(AdminError::new(Kind::Usage, error.to_string())),
     }
+}
+
+pub(crate) async fn test_dns_lists(State(context): State<Context>) -> Answer<Vec<DnsListTested>> {
+    replica::catch_up(&context.store).await;
+    let directory = context.store.directory();
+    let read = directory.query(|reader| Ok([reader.setting(DNS_LISTS.name)?, reader.setting(URI_LISTS.name)?]));
+    let [clients, uris] = read.await?.map(Option::unwrap_or_default);
+    Ok(Json(screening(&context)?.test_dns_lists(&clients, &uris).await))
+}
+
+pub(crate) async fn reputation(
+    State(context): State<Context>,
+    Body(query): Body<ReputationQuery>,
+) -> Answer<SenderReputation> {
+    Ok(Json(screening(&context)?.reputation(&reputation_key(&query.sender)?)))
+}
+
+pub(crate) async fn reset_reputation(
+    State(context): State<Context>,
+    Body(query): Body<ReputationQuery>,
+) -> Answer<SenderReputation> {
+    let (screening, key) = (screening(&context)?, reputation_key(&query.sender)?);
+    let before = screening.reputation(&key);
+    screening.reset_reputation(&key);
+    Ok(Json(before))
+}
+
+fn screening(context: &Context) -> Result<Screening, AdminError> {
+    let missing = || AdminError::new(Kind::Failed, "this node has no sender checks");
+    context.node.screening().ok_or_else(missing)
+}
+
+/// An IPv6 client is also accepted as the /64 that it is shown as.
+fn reputation_key(text: &str) -> Result<ReputationKey, AdminError> {
+    let text = clean_address(text);
+    let name = text.trim_end_matches('>').rsplit('@').next().unwrap_or_default();
+    if let Ok(address) = name.trim_end_matches("/64").trim_matches(['[', ']']).parse() {
+        return Ok(ReputationKey::Client(address));
+    }
+    let domain = parse_domain(name).ok().filter(|_| name.contains(char::is_alphabetic));
+    let invalid = || AdminError::new(Kind::Usage, format!("{text:?} is neither an IP address nor a domain"));
+    domain.map(ReputationKey::Domain).ok_or_else(invalid)
 }
 
 async fn find_scope(context: &Context, scope: &SenderScope) -> Result<Scope, AdminError> {

@@ -55,6 +55,50 @@ pub struct SenderEntry {
     pub action: Action,
 }
 
+/// For `endpoints::REPUTATION` and `endpoints::RESET_REPUTATION`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ReputationQuery {
+    /// An IP address or a domain. A mail address stands for its domain.
+    pub sender: String,
+}
+
+/// What a site has counted of a sender's mail. Counts halve every week.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct SenderReputation {
+    /// The domain, the IPv4 address or the IPv6 network.
+    pub sender: String,
+    /// What the counts amount to.
+    pub rating: Rating,
+    /// Spam messages.
+    pub spam: u64,
+    /// Other messages.
+    pub ham: u64,
+    /// Whether it sends spam so fast that `filter.enforce` defers its mail.
+    pub rate_limited: bool,
+}
+
+/// The effect of a reputation on the score.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum Rating {
+    /// It lowers the score.
+    Good,
+    /// The sender is new, or its mail is mixed.
+    Neutral,
+    /// It raises the score, except for a domain in `filter.large_senders`.
+    Bad,
+}
+
+/// One result of `endpoints::TEST_DNS_LISTS`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct DnsListTested {
+    /// The list's zone, without a subscriber's key.
+    pub zone: String,
+    /// Why the list failed; `null` if it works.
+    pub error: Option<String>,
+}
+
 /// What an entry does. It is stored as its JSON name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]

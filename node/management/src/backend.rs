@@ -37,6 +37,8 @@ pub struct Backend {
     pub zones: Arc<zone::Zones>,
     /// What this node's queue worker has done.
     pub queue_counters: Arc<queue::Counters>,
+    /// The sender checks.
+    pub screening: filter::screening::Screening,
     /// The spam classifier.
     pub classifier: filter::training::Classifier,
     /// Full-text search.
@@ -245,6 +247,10 @@ impl admin::Node for Backend {
         self.search.has_index()
     }
 
+    fn screening(&self) -> Option<filter::screening::Screening> {
+        Some(self.screening.clone())
+    }
+
     fn classifier(&self) -> Option<filter::training::Classifier> {
         Some(self.classifier.clone())
     }
@@ -363,6 +369,10 @@ impl admin::Node for Backend {
 
     fn dns(&self) -> Option<Arc<dyn admin::DomainDns>> {
         Some(Arc::<zone::Zones>::clone(&self.zones))
+    }
+
+    fn hostname(&self) -> String {
+        self.cluster.config.hostname.clone()
     }
 
     fn relay(&self) -> Arc<dyn Relay> {

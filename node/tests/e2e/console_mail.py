@@ -7,7 +7,7 @@ import socketserver
 import threading
 from email.message import EmailMessage
 
-from held_mail import Clamd, copies, held, send
+from held_mail import Clamd, all_mail_is_infected, copies, held, send
 from tenant_site import TenantSite
 from testsite import DOMAIN, Run, wait_for
 from webadmin import console
@@ -84,7 +84,12 @@ def senders(site, web):
     web.get(lists).expect(200, "KEY.zen.dq.spamhaus.net")
     web.submit(lists, **{"filter.dns_lists": "missing.test"}).expect()
     wait_for("the failed test", lambda: "the DNS list missing.test" in web.get(lists).text, 30)
+    web.submit(f"{lists}/test").expect(200, "missing.test")
+    web.get(lists)
     web.submit(lists, **{"filter.dns_lists": "off"}).expect()
+    web.get("/filter/senders/reputation?sender=a+b").expect(200, "neither an IP address nor a domain")
+    web.get("/filter/senders/reputation?sender=2001:db8::1").expect(200, "2001:db8::/64")
+    web.submit("/filter/senders/reputation/reset").expect(200, "Neutral")
 
 
 def scanners(site, web):
@@ -143,6 +148,23 @@ def settings(site, web):
     web.submit("/settings/edit", value="5").expect(200, "pace.slow.test")
 
 
+def bulk_release_skips_viruses(site, web):
+    site.ask(1, "filter", "set", "hold", "100")
+    site.ask(1, "filter", "set", "on-virus", "hold")
+    send(site, 1, "ann@mixed.test", 1, "wanted")
+    with all_mail_is_infected(site):
+        for number in range(2):
+            send(site, 1, "ann@mixed.test", 1, f"infected{number}")
+    web.get("/hold?sender=mixed.test")
+    page = web.submit("/hold/all", act="release")
+    assert [it["reason"] for it in held(site, 1, "--sender", "mixed.test")["messages"]] == ["virus"] * 2
+    page.expect(200, "still held")
+    web.submit("/hold/all", act="release").expect(400, "All matches have viruses")
+    web.get("/hold?reason=virus")
+    web.submit("/hold/all", act="release").expect(200, "Released")
+    wait_for("delivery", lambda: copies(site, 1, 1, "wanted") == copies(site, 1, 1, "infected1") == 1, 30, 0.3)
+
+
 def other_roles(site, _):
     site.ask(1, "tenant", "add", "acme")
     assert site.root.request("PUT", f"/v1/domains/{DOMAIN}/tenant", {"tenant": "acme"})[0] == 200
@@ -167,7 +189,7 @@ def main():
     with run.site(TenantSite, nodes=1, users=2) as site:
         if site:
             web = console(site, "anna")
-            for case in CASES:
+            for case in (*CASES, bulk_release_skips_viruses):
                 run.case(case.__name__.replace("_", " "), case, site, web)
     run.finish()
 

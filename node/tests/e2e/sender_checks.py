@@ -175,6 +175,8 @@ def failing_lists_refuse_nothing_and_are_reported(site):
         delivered("INBOX", site, "127.0.22.1", "ann@other.test")
         wait_for("both health checks", lambda: len(list_problems(site)) == 2, 30, 0.5)
         assert "public resolvers" in " ".join(list_problems(site))
+        code, table, _ = site.ask(1, "sender", "test-lists", check=False)
+        assert code == 1 and "public resolvers" in table and "does not answer" in table, table
     wait_for("the end of the health checks", lambda: not list_problems(site), 30, 0.5)
 
 

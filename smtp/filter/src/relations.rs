@@ -185,7 +185,10 @@ fn name_id(name: &str) -> Option<u64> {
 
 /// Issue trackers and shared documents write in the name of the colleague who acted.
 fn is_notification(author: &Address) -> bool {
-    ["noreply", "no-reply", "notifications", "jira"].contains(&author.local_part.as_str())
+    let name = author.local_part.as_str().replace(['-', '_', '.'], "");
+    let has_role = ["noreply", "donotreply", "notif"].iter().any(|it| name.contains(it));
+    let is_robot = has_role || ["confluence", "gitlab", "jira"].contains(&name.as_str());
+    is_robot && !spam::is_free_provider(author.domain.as_str())
 }
 
 /// It outweighs unlucky wording, but not plain fraud from a contact's stolen account.

@@ -4,6 +4,7 @@
 //! after DATA. A check that cannot be made, because the directory or DNS does not answer, refuses nothing.
 
 mod correspondence;
+mod dmarc;
 mod dns_list_syntax;
 mod dns_lists;
 mod greylist;
@@ -35,6 +36,7 @@ use state::records::Scope;
 use worker::Worker;
 
 pub use self::correspondence::Correspondence;
+pub use self::dmarc::DmarcFailure;
 use self::dns_list_syntax::ListKind;
 pub use self::dns_list_syntax::{dqs_zones, normalize_dns_lists};
 use self::dns_lists::DnsLists;
@@ -44,6 +46,7 @@ use self::greylist::Greylist;
 pub(crate) use self::identity::{is_plausible, is_proven};
 use self::lists::{Names, Standing};
 pub(crate) use self::memo::Memo;
+pub use self::reputation::ReputationKey;
 pub use self::sharing::SERVICE;
 use self::soft_state::SoftState;
 pub(crate) use self::soft_state::id_of;

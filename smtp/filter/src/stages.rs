@@ -3,12 +3,13 @@
 use async_trait::async_trait;
 use core_types::{AccountId, Address};
 use directory::Account;
-use mailauth::Results;
+use mailauth::{Override, Results};
 use mailstore::{DeliverTo, MailStore};
 use scanners::{Outcome, Request, Scanners};
+use smtp_proto::Reply;
 use spam::{Analysis, Features, Rule};
 
-use crate::screening::{Client, Correspondence, Listed, Refusal, Screening};
+use crate::screening::{Client, Correspondence, DmarcFailure, Listed, Refusal, Screening};
 use crate::training::Classifier;
 
 /// What [`crate::Filter`] asks. A node uses [`Parts`].
@@ -16,6 +17,9 @@ use crate::training::Classifier;
 pub trait Stages: Send + Sync {
     /// See [`Screening::check_recipient`].
     async fn check_recipient(&self, client: &Client, to: &Address, accounts: &[Account]) -> Result<(), Refusal>;
+
+    /// See [`Screening::dmarc_override`].
+    async fn dmarc_override(&self, failure: DmarcFailure<'_>) -> Result<Option<Override>, Reply>;
 
     /// See [`Screening::listed`].
     async fn listed(&self, sender: Sender<'_>, to: &Address, account: Option<&Account>) -> Option<Listed>;
@@ -35,6 +39,9 @@ pub trait Stages: Send + Sync {
 
     /// See [`Scanners::scan`].
     async fn scan(&self, store: &MailStore, request: Request<'_>) -> Outcome;
+
+    /// See [`Screening::record_submission`].
+    fn record_submission(&self, client: &Client, user: &Account);
 
     /// See [`Screening::record`].
     fn record(&self, sender: Sender<'_>, is_spam: bool);
@@ -66,6 +73,10 @@ pub struct Parts {
 
 #[async_trait]
 impl Stages for Parts {
+    async fn dmarc_override(&self, failure: DmarcFailure<'_>) -> Result<Option<Override>, Reply> {
+        self.screening.dmarc_override(failure).await
+    }
+
     async fn check_recipient(&self, client: &Client, to: &Address, accounts: &[Account]) -> Result<(), Refusal> {
         self.screening.check_recipient(client, to, accounts).await
     }
@@ -94,6 +105,10 @@ impl Stages for Parts {
 
     async fn scan(&self, store: &MailStore, request: Request<'_>) -> Outcome {
         self.scanners.scan(store, request).await
+    }
+
+    fn record_submission(&self, client: &Client, user: &Account) {
+        self.screening.record_submission(client.address, &user.address.domain);
     }
 
     fn record(&self, sender: Sender<'_>, is_spam: bool) {

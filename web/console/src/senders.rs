@@ -2,7 +2,9 @@
 
 use admin_api::filter::FilterScope;
 use admin_api::objects::ObjectKind;
-use admin_api::senders::{Action, DNS_LISTS, GREYLIST, SenderChange, SenderScope, Senders, URI_LISTS};
+use admin_api::senders::{
+    Action, DNS_LISTS, GREYLIST, Rating, ReputationQuery, SenderChange, SenderScope, Senders, URI_LISTS,
+};
 use admin_api::{HealthCode, endpoints};
 use axum::Router;
 use ui::{Button, Card, Cx, Error, Facts, Field, Form, Html, Reply, Table, Tone, row};
@@ -19,6 +21,9 @@ pub(crate) fn routes() -> Router {
         .route("/filter/senders/remove", post(remove))
         .route("/filter/senders/checks", post(set_checks))
         .route("/filter/senders/lists", get_post(show_lists, save_lists))
+        .route("/filter/senders/lists/test", post(test_lists))
+        .route("/filter/senders/reputation", get(show_reputation))
+        .route("/filter/senders/reputation/reset", post(reset_reputation))
 }
 
 async fn show(cx: Cx) -> Reply {
@@ -75,6 +80,10 @@ fn checks(cx: &Cx, scope: &Scope, senders: &Senders, version: String) -> Html {
             .fact(
                 dns_lists,
                 ui::link("/filter/senders/lists", cx.t("filter_senders.choose_lists")),
+            )
+            .fact(
+                cx.t("filter_senders.reputation"),
+                ui::link("/filter/senders/reputation", cx.t("filter_senders.look_up")),
             )
             .into();
     }
@@ -138,14 +147,74 @@ async fn show_lists(cx: Cx) -> Reply {
         .map(|it| ui::notice(Tone::Bad, format!("{} {}", it.message, it.advice)))
         .collect();
     let card = Card::new(cx.t("filter_senders.dns_lists")).intro(cx.t("filter_senders.lists_intro"));
+    let test = Button::new(&cx, "/filter/senders/lists/test", cx.t("filter_senders.test_lists"));
     page(&cx)
         .with(ui::poll(&cx, "failures", 5, failures))
-        .with(card.with(form))
+        .with(card.with(form).with(test.when(may(&cx, &endpoints::TEST_DNS_LISTS))))
         .reply()
 }
 
 async fn save_lists(cx: Cx) -> Reply {
     setting_form::save(&cx, LISTS).await?;
+    cx.back("common.saved")
+}
+
+async fn test_lists(cx: Cx) -> Reply {
+    let tested = cx.call(endpoints::TEST_DNS_LISTS).await?;
+    let mut table = Table::new(
+        &cx,
+        &[
+            cx.t("filter_senders.zone"),
+            cx.t("common.state"),
+            cx.t("common.details"),
+        ],
+    )
+    .empty(cx.t("filter_senders.no_lists"));
+    for list in tested {
+        let badge = match list.error {
+            None => ui::badge(Tone::Good, cx.t("scanners.works")),
+            Some(_) => ui::badge(Tone::Bad, cx.t("scanners.fails")),
+        };
+        table.push(row![list.zone, badge, list.error.unwrap_or_default()]);
+    }
+    ui::Page::new(&cx, cx.t("filter_senders.dns_lists"))
+        .back("/filter/senders/lists", cx.t("filter_senders.choose_lists"))
+        .with(Card::plain().with(table))
+        .reply()
+}
+
+async fn show_reputation(cx: Cx) -> Reply {
+    let found = match cx.value("sender") {
+        "" => None,
+        sender => Some(reputation(&cx, sender).await.unwrap_or_else(|error| error.notice(&cx))),
+    };
+    let search = Form::search(&cx).field(Field::text("sender", cx.t("filter_senders.client_or_domain")));
+    let card = Card::new(cx.t("filter_senders.reputation")).intro(cx.t("filter_senders.reputation_intro"));
+    page(&cx).with(card.with(search)).with(found).reply()
+}
+
+async fn reputation(cx: &Cx, sender: &str) -> Result<Html, Error> {
+    let sender = sender.to_owned();
+    let found = cx.send(endpoints::REPUTATION, &ReputationQuery { sender }).await?;
+    let badge = match found.rating {
+        Rating::Good => ui::badge(Tone::Good, cx.t("filter_senders.good")),
+        Rating::Neutral => ui::badge(Tone::Neutral, cx.t("filter_senders.neutral")),
+        Rating::Bad => ui::badge(Tone::Bad, cx.t("filter_senders.bad")),
+    };
+    let facts = Facts::new()
+        .fact(cx.t("filter_senders.reputation"), badge)
+        .fact(cx.t("filter_senders.spam"), found.spam.to_string())
+        .fact(cx.t("filter_senders.ham"), found.ham.to_string());
+    let reset = Button::new(cx, "/filter/senders/reputation/reset", cx.t("filter_senders.reset"))
+        .hidden("sender", &found.sender)
+        .when(may(cx, &endpoints::RESET_REPUTATION));
+    Ok(Card::new(found.sender).with(facts).with(reset).into())
+}
+
+async fn reset_reputation(cx: Cx) -> Reply {
+    let sender = cx.required("sender")?;
+    cx.send(endpoints::RESET_REPUTATION, &ReputationQuery { sender })
+        .await?;
     cx.back("common.saved")
 }
 

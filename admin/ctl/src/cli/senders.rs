@@ -26,6 +26,16 @@ pub enum Sender {
         #[arg(long, group = "switch")]
         dns_lists: Option<SenderSwitch>,
     },
+    /// Show a sender's reputation at this node's site, or reset it.
+    Reputation {
+        /// An IP address or a domain.
+        sender: String,
+        /// Forget the sender's history on all nodes of the site.
+        #[arg(long)]
+        reset: bool,
+    },
+    /// Test the configured DNS and URI lists from this node.
+    TestLists,
 }
 
 /// Entries of one list.

@@ -1,17 +1,19 @@
 //! `everpost sender`: the allow and block lists, and the switches of the other sender checks.
 
 use admin_api::endpoints;
-use admin_api::senders::{self as api, SenderChange, Senders, Switch};
+use admin_api::senders::{self as api, Rating, ReputationQuery, SenderChange, Senders, Switch};
 
 use super::Session;
 use crate::cli::{Sender, SenderScope, SenderSwitch};
-use crate::{Failure, output};
+use crate::{Exit, Failure, output};
 
 impl Session {
     pub(super) async fn sender(&self, command: Sender) -> Result<(), Failure> {
         let mut change = SenderChange::default();
         let (scope, verb) = match command {
             Sender::List(scope) => return self.list_senders(scope.into()).await,
+            Sender::Reputation { sender, reset } => return self.reputation(ReputationQuery { sender }, reset).await,
+            Sender::TestLists => return self.test_dns_lists().await,
             Sender::Allow(entries) => {
                 change.allow = entries.senders;
                 (entries.scope, "allowed")
@@ -44,6 +46,49 @@ impl Session {
         }
         if changed.entries.is_empty() {
             output::line(&switches(&changed));
+        }
+        Ok(())
+    }
+
+    async fn reputation(&self, query: ReputationQuery, reset: bool) -> Result<(), Failure> {
+        let endpoint = if reset {
+            endpoints::RESET_REPUTATION
+        } else {
+            endpoints::REPUTATION
+        };
+        let found = self.client.send(endpoint, &query).await?;
+        if self.json {
+            return output::json(&found);
+        }
+        let rating = match found.rating {
+            Rating::Good => "good",
+            Rating::Neutral => "neutral",
+            Rating::Bad if found.rate_limited => "bad and rate-limited",
+            Rating::Bad => "bad",
+        };
+        let verb = if reset { "has been reset; it was" } else { "is" };
+        output::line(&format!(
+            "the reputation of {} {verb} {rating} (spam: {}, other messages: {})",
+            output::visible(&found.sender),
+            found.spam,
+            found.ham
+        ));
+        Ok(())
+    }
+
+    async fn test_dns_lists(&self) -> Result<(), Failure> {
+        let tested = self.client.call(endpoints::TEST_DNS_LISTS).await?;
+        if self.json {
+            output::json(&tested)?;
+        } else {
+            let row = |it: &api::DnsListTested| vec![it.zone.clone(), it.error.as_deref().unwrap_or("ok").to_owned()];
+            let rows: Vec<_> = tested.iter().map(row).collect();
+            let empty = "no lists are configured: see `everpost setting set filter.dns_lists on`";
+            output::table(&["LIST", "RESULT"], &rows, empty);
+        }
+        if tested.iter().any(|it| it.error.is_some()) {
+            let advice = admin_api::HealthCode::DnsListFailing.entry().advice;
+            return Err(Failure::new(Exit::Failed, format!("a list failed its test. {advice}")));
         }
         Ok(())
     }

@@ -142,6 +142,37 @@ async fn missing_and_forged_domains_count_but_dns_failures_do_not() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_office_scanner_and_the_web_form_are_no_forgeries() {
+    for (known_as, expected) in [
+        ("another domain's office", [55, 85]),
+        ("office", [10, 85]),
+        ("good sender", [0, 75]),
+        ("web server", [10, 10]),
+    ] {
+        let (world, device) = (World::new().await, client("192.0.2.1", ""));
+        let mut user = world.test.accounts[1].clone();
+        match known_as {
+            "web server" => world.dns.add("www.example.test A 192.0.2.1"),
+            "good sender" => {
+                for _ in 0..10 {
+                    world.score(ANN, PASS, "").await;
+                }
+                world.test.clock.advance(2 * 86_400_000);
+            }
+            "office" => world.filter.stages.record_submission(&device, &user),
+            _ => {
+                user.address = Address::parse(ANN).unwrap();
+                world.filter.stages.record_submission(&device, &user);
+            }
+        }
+        for (rest, expected) in ["", "\nPlease use my new bank account."].into_iter().zip(expected) {
+            let score = world.score("scanner@example.test", Some(Verdict::None), rest).await;
+            assert_eq!(score, expected, "{known_as} {rest}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_impostor_who_asks_for_money_is_spam() {
     let world = World::new().await;
     for (account, name) in world.test.accounts.iter().zip(["Bob Ray", "Ann Lee"]) {
@@ -159,6 +190,8 @@ async fn an_impostor_who_asks_for_money_is_spam() {
         ("Ann Lee <a@far.example>", request, 55),
         ("Ann Lee <a@far.example>", "List-Id: <a.far.example>", 0),
         ("Ann Lee <user2@example.test>", request, 0),
+        ("Ann Lee <shares-noreply@far.example>", request, 0),
+        ("Ann Lee <lee.noreply@gmail.com>", request, 55),
         ("Bob Ray <b@far.example>", request, 0),
         ("a@examp1e.test", "", 55),
         ("a@exmaple.test", request, 60),

@@ -8,7 +8,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use admin_types::senders::{DNS_LISTS, URI_LISTS};
+use admin_types::senders::{DNS_LISTS, DnsListTested, URI_LISTS};
 use admin_types::{Check, HealthCode};
 use core_types::BoxFuture;
 use directory::Directory;
@@ -21,10 +21,10 @@ use spam::{Rule, Suffixes, registered_domain};
 use tokio::time::{Instant, timeout};
 use worker::Worker;
 
-use super::Refusal;
 use super::dns_list_syntax::{List, ListKind, parse, public_name};
 use super::memo::Memo;
 use super::soft_state::id_of;
+use super::{Refusal, Screening};
 
 /// The sum of weights from which a client is refused.
 const REFUSE_WEIGHT: f32 = 10.0;
@@ -72,6 +72,14 @@ pub fn test_dns_lists<'a>(dns: Arc<dyn Dns>, clients: &'a str, uris: &'a str) ->
 /// Whether a rule comes from [`Listings::rules`].
 pub(crate) fn is_listing(rule: &Rule) -> bool {
     rule.name.starts_with("DNSBL_") || rule.name.starts_with("URIBL_")
+}
+
+impl Screening {
+    /// Tests values of `filter.dns_lists` and `filter.uri_lists` with this node's resolver.
+    pub fn test_dns_lists<'a>(&self, clients: &'a str, uris: &'a str) -> BoxFuture<'a, Vec<DnsListTested>> {
+        let lists = DnsLists::new(Arc::clone(&self.dns));
+        Box::pin(async move { lists.test_all(clients, uris).await })
+    }
 }
 
 impl DnsLists {
@@ -134,7 +142,7 @@ impl DnsLists {
         }
     }
 
-    async fn test_all(&self, clients: &str, uris: &str) {
+    async fn test_all(&self, clients: &str, uris: &str) -> Vec<DnsListTested> {
         let mut zones = BTreeMap::new();
         for (kind, setting) in [(ListKind::Uri, uris), (ListKind::Client, clients)] {
             zones.extend(parse(kind, setting).into_iter().map(|list| (list.zone, kind)));
@@ -144,8 +152,14 @@ impl DnsLists {
             tests.push(self.test(zone, *kind));
         }
         let found = join_all(tests).await;
+        let results = zones.keys().zip(&found).map(|(zone, problem)| DnsListTested {
+            zone: public_name(zone).to_owned(),
+            error: problem.as_ref().map(|it| format!("the list {}", it.text)),
+        });
+        let results = results.collect();
         let problems = zones.into_keys().zip(found);
         *self.problems.lock() = problems.filter_map(|(zone, problem)| Some((zone, problem?))).collect();
+        results
     }
 
     /// RFC 5782 5: every list has one test entry and lacks another. Not all URI lists have theirs.

@@ -6,13 +6,15 @@
 
 use std::net::IpAddr;
 
+use admin_types::senders::{Rating, SenderReputation};
+use core_types::Domain;
 use mailauth::{Results, is_private};
 use smtp_proto::{Enhanced, Reply};
 use spam::Rule;
 
-use super::Refusal;
-use super::identity::{is_large, network, proven_domains};
+use super::identity::{is_among, network, proven_domains};
 use super::soft_state::{DAY_MILLIS, SoftState, Value, id_of};
+use super::{Refusal, Screening};
 
 /// After this many milliseconds a message counts half in the history, and in the recent volume.
 const HISTORY_HALF_LIFE: u64 = 7 * DAY_MILLIS;
@@ -25,6 +27,49 @@ const BURST_MESSAGES: f64 = 100.0;
 const SPAM_SOURCE_MESSAGES: f64 = 20.0;
 /// Stored counts are thousandths.
 const UNIT: f64 = 1000.0;
+
+/// What has a reputation.
+#[derive(Clone, Debug)]
+pub enum ReputationKey {
+    /// A client's address.
+    Client(IpAddr),
+    /// An authenticated domain.
+    Domain(Domain),
+}
+
+impl ReputationKey {
+    fn name(&self) -> String {
+        match self {
+            Self::Client(address) => network(*address, 32),
+            Self::Domain(domain) => domain.as_str().to_owned(),
+        }
+    }
+}
+
+impl Screening {
+    /// A sender's reputation at this site.
+    #[must_use]
+    pub fn reputation(&self, key: &ReputationKey) -> SenderReputation {
+        let name = key.name();
+        let reputation = Reputation::of(&self.state, id_of(&[&name]));
+        SenderReputation {
+            sender: name.trim_end_matches("/32").to_owned(),
+            rating: match (reputation.is_good(), reputation.is_bad()) {
+                (true, _) => Rating::Good,
+                (_, true) => Rating::Bad,
+                _ => Rating::Neutral,
+            },
+            spam: reputation.spam.round() as u64,
+            ham: reputation.ham.round() as u64,
+            rate_limited: matches!(key, ReputationKey::Client(_)) && reputation.is_rate_limited(),
+        }
+    }
+
+    /// Makes this site forget a sender's history.
+    pub fn reset_reputation(&self, key: &ReputationKey) {
+        self.state.reset_history(id_of(&[&key.name()]));
+    }
+}
 
 /// The counts of all nodes.
 #[derive(Default)]
@@ -51,6 +96,10 @@ impl Reputation {
 
     fn is_bad(&self) -> bool {
         self.spam_share().is_some_and(|share| share >= 0.8)
+    }
+
+    fn is_rate_limited(&self) -> bool {
+        self.is_bad() && self.recent >= SPAM_SOURCE_MESSAGES
     }
 
     fn spam_share(&self) -> Option<f64> {
@@ -102,7 +151,7 @@ pub(super) fn rules(state: &SoftState, client: IpAddr, results: Option<&Results>
     let of_domain = of_domain.filter(|reputation| reputation.spam_share().is_some());
     let reputation = of_domain.unwrap_or_else(|| Reputation::of_client(state, client));
     let is_burst = !reputation.is_established && reputation.recent >= BURST_MESSAGES;
-    let is_shared = domain(results).is_some_and(|domain| is_large(domain, large));
+    let is_shared = domain(results).is_some_and(|domain| is_among(domain, large));
     let rules = [
         (reputation.is_good(), "REPUTATION_GOOD", -1.0),
         (reputation.is_bad() && !is_shared, "REPUTATION_BAD", 2.0),
@@ -118,8 +167,7 @@ pub(super) fn rules(state: &SoftState, client: IpAddr, results: Option<&Results>
 
 /// Slows down a client that sends much, and mostly spam. Deferred attempts are not counted, so this ends by itself.
 pub(super) fn check_rate(state: &SoftState, client: IpAddr) -> Result<(), Refusal> {
-    let reputation = Reputation::of_client(state, client);
-    if reputation.is_bad() && reputation.recent >= SPAM_SOURCE_MESSAGES {
+    if Reputation::of_client(state, client).is_rate_limited() {
         return Err(Refusal {
             stage: "reputation",
             reply: Reply::new(

@@ -20,6 +20,8 @@ pub(super) const ENTRIES_MAX: usize = 16_384;
 pub(super) const SOURCE_ATTEMPTS_MAX: usize = 512;
 /// The bits of a first attempt's id that stand for its source.
 const SOURCE_BITS: u64 = u64::MAX << 32;
+/// How far a reset is dated ahead. It exceeds the time in which a node learns of a change that it has missed.
+const RESET_LEAD_MILLIS: u64 = 30_000;
 pub(super) const DAY_MILLIS: u64 = 24 * 3600 * 1000;
 
 /// What an entry stands for.
@@ -27,7 +29,7 @@ pub(super) const DAY_MILLIS: u64 = 24 * 3600 * 1000;
 pub(super) enum Kind {
     /// A greylisted attempt. The earliest time wins a merge; for the other kinds the latest does.
     Pending,
-    /// A sender that has retried, or the ID of a message that an account sent.
+    /// A sender that has retried, or the ID or the client network of a message that an account sent.
     Passed,
     /// An address that a user wrote to.
     Correspondent,
@@ -148,6 +150,22 @@ impl SoftState {
         let (key, mut tables) = (history_key(id, self.boot), self.tables());
         let value = update(tables.entries.get(&key).map(|(value, _)| *value));
         self.write(&mut tables, key, value);
+    }
+
+    /// Zeroes every process's counts of a sender. A removed entry would return from another node.
+    pub(super) fn reset_history(&self, id: u64) {
+        let (now, mut tables) = (self.now(), self.tables());
+        let entries = tables.entries.range(history_key(id, 0)..=history_key(id, u32::MAX));
+        let times: Vec<_> = entries.map(|(key, (value, _))| (*key, value.time)).collect();
+        for (key, time) in times {
+            let value = Value {
+                // A busy node has later changes that it has not sent yet, and its clock may be ahead.
+                time: now.max(time) + RESET_LEAD_MILLIS,
+                since: now,
+                ..Value::default()
+            };
+            self.write(&mut tables, key, value);
+        }
     }
 
     /// Waits until this process has changed entries, and takes at most `limit` of them.
