@@ -8,6 +8,7 @@ mod checks;
 mod file;
 mod filtering;
 mod service;
+mod terminal;
 
 use std::io::{BufRead as _, Read as _};
 use std::path::{Path, PathBuf};
@@ -65,7 +66,7 @@ pub(crate) async fn run(options: &Setup, path: Option<PathBuf>, json: bool) -> R
     let domain = domain.as_ref();
     let goal = Goal::of(options, domain)?;
     let mut destinations = alerts::from_options(options)?;
-    let filtering = filtering::Plan::from_options(options)?;
+    let mut filtering = filtering::Plan::from_options(options)?;
     let file = ConfigFile::plan(path, &options.file, domain)?;
     let config = &file.config;
     let client = Client::of_node(&config.data_dir);
@@ -101,7 +102,9 @@ pub(crate) async fn run(options: &Setup, path: Option<PathBuf>, json: bool) -> R
         && !json
         && !is_running
     {
-        destinations = alerts::ask(&administrator.address).await.map(|setting| vec![setting]);
+        let mut terminal = terminal::Terminal::new();
+        destinations = Some(Vec::from_iter(alerts::ask(&mut terminal, &administrator.address).await));
+        filtering.ask(&mut terminal).await;
     }
     file.write()?;
     if !is_running {

@@ -1,8 +1,5 @@
 //! The step of `setup` that decides where alerts go.
 
-use std::io::IsTerminal as _;
-use std::time::Duration;
-
 use admin::validate_alert_setting;
 use admin_api::alerts::{TO, WEBHOOK};
 use admin_api::settings::Definition;
@@ -13,6 +10,7 @@ use ctl::client::Client;
 use ctl::{Exit, Failure, output};
 
 use super::retry;
+use super::terminal::{ANSWER_TIMEOUT, Terminal};
 
 /// The settings to store. `None` if no option decides.
 pub(super) fn from_options(options: &Setup) -> Result<Option<Vec<Setting>>, Failure> {
@@ -31,26 +29,17 @@ pub(super) fn from_options(options: &Setup) -> Result<Option<Vec<Setting>>, Fail
 }
 
 /// Asks at a terminal. A script that has one goes on without an answer.
-pub(super) async fn ask(administrator: &str) -> Option<Setting> {
-    if !is_interactive() {
-        return None;
-    }
-    loop {
-        output::note(&format!(
-            "\nWhere should alerts go? Enter mail addresses, best outside this server, or a webhook URL, or `{NONE}`.\n\
-             An empty line means {administrator}. Without an answer in {} seconds, setup continues without alerts.",
-            ANSWER_TIMEOUT.as_secs()
-        ));
-        // The runtime would wait for one of its own blocking threads before the process ends.
-        let (sender, line) = tokio::sync::oneshot::channel();
-        std::thread::spawn(move || sender.send(std::io::stdin().lines().next().and_then(Result::ok)));
-        let line = tokio::time::timeout(ANSWER_TIMEOUT, line).await.ok()?.ok()??;
-        let answer = if trim(&line).is_empty() { administrator } else { &line };
-        match parse(if answer.contains("://") { &WEBHOOK } else { &TO }, answer) {
-            Ok(setting) => return setting,
-            Err(error) => output::note(&format!("The answer {error}.")),
-        }
-    }
+pub(super) async fn ask(terminal: &mut Terminal, administrator: &str) -> Option<Setting> {
+    let question = format!(
+        "Where should alerts go? Enter mail addresses, best outside this server, or a webhook URL, or `{NONE}`.\n\
+         An empty line means {administrator}. Without an answer in {} seconds, setup continues without alerts.",
+        ANSWER_TIMEOUT.as_secs()
+    );
+    let read = |line: &str| {
+        let answer = if line.is_empty() { administrator } else { line };
+        parse(if answer.contains("://") { &WEBHOOK } else { &TO }, answer)
+    };
+    terminal.ask(&question, read).await?
 }
 
 /// Stores the settings, and says how to go on. A failure does not end `setup`, which has a password to print.
@@ -85,13 +74,4 @@ fn parse(definition: &Definition, text: &str) -> Result<Option<Setting>, String>
     }))
 }
 
-/// A background job that reads from its terminal would be stopped. See `pgrp` and `tpgid` in proc_pid_stat(5).
-fn is_interactive() -> bool {
-    let stat = std::fs::read_to_string("/proc/self/stat").unwrap_or_default();
-    let field = |index| stat.rsplit_once(')')?.1.split_whitespace().nth(index);
-    let is_foreground = field(5) == field(2) || field(5) == Some("-1");
-    std::io::stdin().is_terminal() && std::io::stderr().is_terminal() && is_foreground
-}
-
 const NONE: &str = "none";
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);

@@ -15,8 +15,9 @@ use filter::screening::{dqs_zones, test_dns_lists};
 
 use super::checks::Check;
 use super::retry;
+use super::terminal::Terminal;
 
-/// What the options ask for.
+/// What the options and the answers ask for.
 pub(super) struct Plan {
     /// The values of the settings for clients and for links.
     lists: Option<[String; 2]>,
@@ -25,27 +26,48 @@ pub(super) struct Plan {
 
 impl Plan {
     pub(super) fn from_options(options: &Setup) -> Result<Self, Failure> {
-        let parse = |text: &str| match trim(text) {
-            switch @ (ON | OFF) => Ok([switch.to_owned(), switch.to_owned()]),
-            key => dqs_zones(key).ok_or_else(|| {
-                let text = "--dns-lists: expected `on`, `off`, or a Spamhaus DQS key of 26 letters and digits";
-                Failure::new(Exit::Usage, text)
-            }),
-        };
+        let parse = |text| parse_lists(text).map_err(|error| Failure::new(Exit::Usage, format!("--dns-lists {error}")));
         let mut scanners = Vec::new();
         for (protocol, address) in [(Protocol::Clamd, &options.clamav), (Protocol::Rspamd, &options.rspamd)] {
             if let Some(address) = address {
-                let mut scanner = Scanner::new(protocol);
-                if !address.is_empty() {
-                    scanner.address.clone_from(address);
-                }
-                scanners.push(scanner);
+                scanners.push(scanner_at(protocol, address));
             }
         }
         Ok(Self {
             lists: options.dns_lists.as_deref().map(parse).transpose()?,
             scanners,
         })
+    }
+
+    /// Offers what no option has decided.
+    pub(super) async fn ask(&mut self, terminal: &mut Terminal) {
+        if self.lists.is_none() {
+            let question = "Check senders and links against Spamhaus's DNS lists? Spamhaus sees what is looked up, and \
+                its usage terms apply.\nEnter `yes`, `no`, or a key for its Data Query Service (DQS). An empty line \
+                skips this step.";
+            let read = |line: &str| (!line.is_empty()).then(|| parse_lists(line)).transpose();
+            self.lists = terminal.ask(question, read).await.flatten();
+        }
+        for (protocol, purpose) in [
+            (Protocol::Clamd, "viruses with ClamAV"),
+            (Protocol::Rspamd, "spam with Rspamd"),
+        ] {
+            if self.scanners.iter().any(|it| it.protocol == protocol) {
+                continue;
+            }
+            let question = format!(
+                "Scan mail for {purpose}? It must be running already.\n\
+                 Enter `yes` if it listens at {}, or its address. An empty line skips this step.",
+                Scanner::new(protocol).address
+            );
+            let read = |line: &str| match parse_switch(line) {
+                Some(is_wanted) => Ok(is_wanted.then(|| Scanner::new(protocol))),
+                None if line.is_empty() => Ok(None),
+                None if line.contains([':', '/']) => Ok(Some(scanner_at(protocol, line))),
+                None => Err("must be `yes`, `no`, HOST:PORT or the path of a socket".to_owned()),
+            };
+            self.scanners.extend(terminal.ask(&question, read).await.flatten());
+        }
     }
 
     /// Returns the outcome of each option. A failure does not end `setup`, which has a password to print.
@@ -71,15 +93,40 @@ impl Plan {
     }
 }
 
+fn parse_switch(text: &str) -> Option<bool> {
+    match text.to_ascii_lowercase().as_str() {
+        ON | "yes" | "y" => Some(true),
+        OFF | "no" | "n" | "none" => Some(false),
+        _ => None,
+    }
+}
+
+fn parse_lists(text: &str) -> Result<[String; 2], String> {
+    match parse_switch(trim(text)) {
+        Some(is_on) => Ok([if is_on { ON } else { OFF }; 2].map(str::to_owned)),
+        None => dqs_zones(trim(text))
+            .ok_or_else(|| "must be `on` or `yes`, `off` or `no`, or a DQS key of 26 letters and digits".to_owned()),
+    }
+}
+
+/// An empty address is that of Debian's package.
+fn scanner_at(protocol: Protocol, address: &str) -> Scanner {
+    let mut scanner = Scanner::new(protocol);
+    if !address.is_empty() {
+        address.clone_into(&mut scanner.address);
+    }
+    scanner
+}
+
 async fn set_lists(client: &Client, config: &Config, [clients, links]: [String; 2]) -> Result<&'static str, String> {
     let resolver = dns::Resolver::new(&config.relay.dns).map_err(|error| error.to_string())?;
     if let Some(problem) = test_dns_lists(Arc::new(resolver), &clients, &links).await.first() {
         return Err(format!("{} {}", problem.message, problem.advice));
     }
     let done = if clients == OFF {
-        "they are off"
+        "turned off"
     } else {
-        "they passed their test and are on"
+        "tested and turned on"
     };
     for (name, value) in [(DNS_LISTS.name, clients), (URI_LISTS.name, links)] {
         let setting = Setting {
@@ -100,9 +147,11 @@ async fn add_scanner(client: &Client, scanner: Scanner) -> Result<&'static str, 
         force: false,
     };
     match retry(client, || endpoints::ADD_SCANNER, &request).await {
-        Ok(tested) if tested.in_use => Ok("it passed its test and is on; every further node must reach it too"),
+        Ok(tested) if tested.in_use => Ok("tested and turned on; every node that you add must reach this scanner too"),
         Ok(tested) => Err(Vec::from_iter(tested.nodes.into_iter().map(|node| node.detail)).join("; ")),
-        Err(failure) if failure.exit == Exit::Exists => Ok("it exists and keeps its options"),
+        Err(failure) if failure.exit == Exit::Exists => {
+            Ok("already configured and left unchanged; see `everpost scanner list`")
+        }
         Err(failure) => Err(failure.to_string()),
     }
 }

@@ -131,7 +131,7 @@ class Program:
 class NameServer(Program):
     """BIND with the zone `test`. `broken.test` gives SERVFAIL, `silent.test` never gets an answer."""
 
-    def __init__(self, site, records, names=None):
+    def __init__(self, site, records, names=None, zones=None):
         """`records` are lines of the zone, with names relative to `test`; `names` are those of addresses in 192.0.2.0/24 (PTR)."""
         named = need("named")
         here = site.outside / "dns"
@@ -143,11 +143,15 @@ class NameServer(Program):
         pointers = [f"{address.split('.')[-1]} PTR {name}.\n" for address, name in (names or {}).items()]
         (here / "names.zone").write_text(head + "".join(pointers))
         (here / "drop.zone").write_text(f"{head}silent.test CNAME rpz-drop.\n*.silent.test CNAME rpz-drop.\n")
+        others = ""
+        for name, lines in (zones or {}).items():
+            (here / f"{name}.zone").write_text(head + "".join(f"{line}\n" for line in lines))
+            others += f'zone "{name}" {{ type primary; file "{name}.zone"; }};\n'
         (here / "named.conf").write_text(
             f'options {{ directory "{here}"; pid-file none; session-keyfile "session.key"; recursion no; dnssec-validation no;\n'
             f"  listen-on port {site.dns_port} {{ 127.0.0.1; }}; listen-on-v6 {{ none; }}; notify no; querylog no;\n"
             '  response-policy { zone "drop.rpz"; } recursive-only no qname-wait-recurse no; };\n'
-            "controls { };\n"
+            f"controls {{ }};\n{others}"
             'zone "test" { type primary; file "test.zone"; };\n'
             'zone "2.0.192.in-addr.arpa" { type primary; file "names.zone"; };\n'
             # Without its file a zone does not load, and every question for it fails.

@@ -17,8 +17,9 @@ from concurrent.futures import ThreadPoolExecutor
 
 import scanner_daemons as daemons
 from machines import ip, own_network
-from outside import OutsideSite
-from testsite import PASSWORD, Run, find_message, message, wait_for
+from outside import NameServer, OutsideSite
+from setup_three import Machines
+from testsite import DOMAIN, PASSWORD, Run, find_message, message, wait_for
 
 IDENTS = (f"scan-{number:03}" for number in itertools.count())
 DIRECTIONS = ("inbound", "outbound")
@@ -212,6 +213,17 @@ def nodes_share_amavis(site, amavis):
         assert all(b"X-Virus-Scanned" in header for header in headers)
 
 
+def setup_turns_scanners_on(run, clamd, rspamd):
+    with run.site(Machines) as site, NameServer(site, ["outside A 127.0.0.1"]):
+        first = ["setup", "--domain", DOMAIN, "--mailbox-groups", 1, "--rspamd", rspamd.address]
+        told = site.setup(1, *first, typed=f"none\n\n{clamd.address}\n").stdout
+        assert "rspamd: tested and turned on" in told and "clamd: tested and turned on" in told, told
+        assert "rspamd: already configured" in site.setup(1, *first).stderr
+        with smtplib.SMTP(site.host(1), site.base + 25, "mx.outside.test", 60) as client:
+            client.sendmail("sender@outside.test", f"admin@{DOMAIN}", SPAMMY + message(next(IDENTS), 0))
+        wait_for("rspamd's score", lambda: "SCANNER(rspamd)" in site.ask(1, "trace", "--to", f"admin@{DOMAIN}"), 30)
+
+
 def main():
     own_network()
     ip("link", "set", "lo", "up")
@@ -253,6 +265,8 @@ def main():
             run.case("rspamd finds spam", finds_spam, site, "rspamd", rspamd.address)
             as_milter = f"127.0.0.1:{daemons.PORTS['rspamd-milter']}"
             run.case("rspamd finds spam as a milter", finds_spam, site, "milter", as_milter)
+            if clamd:
+                run.case("setup turns scanners on", setup_turns_scanners_on, run, clamd, rspamd)
             outages("rspamd", rspamd)
         if spamd := start(daemons.spamd):
             run.case("spamd finds spam", finds_spam, site, "spamd", spamd.address)

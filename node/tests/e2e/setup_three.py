@@ -14,6 +14,7 @@ from outside import NameServer
 from testsite import DOMAIN, Run, alive, command_line, need, ok, run_program, wait_for
 
 ADMIN = f"admin@{DOMAIN}"
+DQS_KEY = "d" * 26
 
 
 class Machines(Cluster):
@@ -123,7 +124,7 @@ def a_token_joins_one_node_to_one_cluster(site):
 
 def setup_asks_where_alerts_go(site):
     first = ["setup", "--domain", "third.test", "--mailbox-groups", 1]
-    asked = site.setup(5, *first, "--index-engine", "sled", typed="ann\n\n").stdout
+    asked = site.setup(5, *first, "--index-engine", "sled", typed="ann\n\n\n\n\n").stdout
     assert asked.count("Where should alerts go?") == 2 and "alerts: they are on" in asked, asked
     assert "redb" not in site.config(5).read_text()
     site.setup(5, *first)
@@ -143,6 +144,16 @@ def setup_turns_on_no_filter_that_fails_its_test(site):
     assert {"name": "filter.uri_lists", "value": "off"} in site.json("setting", "list", node=5)
 
 
+def setup_offers_filters_at_a_terminal(site):
+    answers = ["none", "maybe", DQS_KEY.upper(), site.dir / "no.sock", "what", "no"]
+    first = ["setup", "--domain", "fourth.test", "--mailbox-groups", 1]
+    told = site.setup(6, *first, typed="".join(f"{answer}\n" for answer in answers)).stdout
+    assert told.count("The answer must be") == 2 and "clamd: not turned on" in told, told
+    assert "dns-lists: tested and turned on" in told, told
+    tested = site.json("sender", "test-lists", node=6)
+    assert tested == [{"zone": f"{name}.dq.spamhaus.net", "error": None} for name in ("dbl", "zen")], tested
+
+
 def main():
     run = Run(__doc__)
     run.parse()
@@ -150,7 +161,8 @@ def main():
         if site:
             zone = ["example MX 10 mail.example", "mail.example A 192.0.2.1"]
             zone += ["mx1.example A 192.0.2.1", "mx2.example A 192.0.2.2"]
-            site.servers.enter_context(NameServer(site, zone, {"192.0.2.1": f"mx1.{DOMAIN}"}))
+            lists = {"spamhaus.net": [f"2.0.0.127.{DQS_KEY}.zen.dq A 127.0.0.2"]}
+            site.servers.enter_context(NameServer(site, zone, {"192.0.2.1": f"mx1.{DOMAIN}"}, lists))
             cases = (
                 bad_input_changes_nothing,
                 four_commands_deliver_the_first_mail,
@@ -158,6 +170,7 @@ def main():
                 a_token_joins_one_node_to_one_cluster,
                 setup_asks_where_alerts_go,
                 setup_turns_on_no_filter_that_fails_its_test,
+                setup_offers_filters_at_a_terminal,
             )
             run_steps(run, [(case.__name__.replace("_", " "), case, site) for case in cases])
     run.finish()
