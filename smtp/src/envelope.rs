@@ -5,7 +5,7 @@
 //! lead to it. Who is on a list and was named as well gets the message twice, as from any list.
 
 use core_types::{AccountId, Address};
-use directory::{Account, List};
+use directory::List;
 use mailstore::{DeliverTo, EnvelopeFrom, HeaderEdit};
 use smtp_proto::{Notify, Ret, ReversePath, Transaction};
 use state::rows::QueuedRecipient;
@@ -45,7 +45,9 @@ pub(crate) struct Envelope {
     pub(crate) from: EnvelopeFrom,
     pub(crate) to: Vec<DeliverTo>,
     pub(crate) purpose: Purpose,
-    /// The filter's tags, if the envelope is for remote addresses that get them.
+    /// The list whose members it is for.
+    pub(crate) list: Option<Address>,
+    /// The fields of a list, and the filter's tags if the envelope is for remote addresses that get them.
     pub(crate) header_edits: Vec<HeaderEdit>,
 }
 
@@ -92,6 +94,7 @@ pub(crate) fn envelopes(from: &EnvelopeFrom, transaction: &Transaction, recipien
         from: from.clone(),
         to,
         purpose: Purpose::Direct(indexes),
+        list: None,
         header_edits: Vec::new(),
     };
     let lists = lists.into_iter().map(|(list, behind)| Envelope {
@@ -103,6 +106,7 @@ pub(crate) fn envelopes(from: &EnvelopeFrom, transaction: &Transaction, recipien
             ..from.clone()
         },
         to: members(list),
+        list: Some(list.row.address.clone()),
         purpose: Purpose::List {
             recipients: behind,
             gone: list.gone.clone(),
@@ -143,26 +147,19 @@ pub(crate) fn envelope_from(transaction: &Transaction, submitter: Option<Account
 }
 
 fn members(list: &List) -> Vec<DeliverTo> {
-    let member = |address: &Address, accounts: Vec<Account>, foreign: Vec<Address>| DeliverTo {
-        address: address.clone(),
-        accounts,
-        foreign,
+    let here = list.accounts.iter().map(|account| DeliverTo {
+        address: account.address.clone(),
+        accounts: vec![account.clone()],
+        foreign: Vec::new(),
         notify: QueuedRecipient::NOTIFY_FAILURE,
         original: None,
-    };
-    let here = list
-        .accounts
-        .iter()
-        .map(|account| member(&account.address, vec![account.clone()], Vec::new()));
-    let elsewhere = list
-        .foreign
-        .iter()
-        .map(|address| member(address, Vec::new(), vec![address.clone()]));
-    let unconfirmed = list.unconfirmed.iter().map(unresolved_member);
-    here.chain(elsewhere).chain(unconfirmed).collect()
+    });
+    here.chain(list.foreign.iter().chain(&list.unconfirmed).map(unresolved_member))
+        .collect()
 }
 
-/// The queue looks up an address in a local domain at each attempt, and waits until a "no" is confirmed.
+/// A member without an account. The queue looks up an address in a local domain at each attempt, and
+/// waits until a "no" is confirmed.
 pub(crate) fn unresolved_member(address: &Address) -> DeliverTo {
     DeliverTo {
         address: address.clone(),

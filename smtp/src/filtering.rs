@@ -5,11 +5,11 @@ use std::net::IpAddr;
 
 use core_types::Address;
 use directory::Account;
-use filter::screening::Client;
+use filter::screening::{Client, DmarcFailure};
 use filter::{Accepted, Filter, Rejected, Source};
-use mailauth::Results;
+use mailauth::{Override, Results};
 use mailstore::{DeliverTo, DeliveryPlan, EnvelopeFrom, Ingested};
-use smtp_proto::{ReversePath, Role, Transaction};
+use smtp_proto::{Reply, ReversePath, Role, Transaction};
 
 use crate::Context;
 use crate::checks::ClientRules;
@@ -76,6 +76,16 @@ impl Filtering {
         })
     }
 
+    pub(crate) async fn dmarc_override(&self, results: &Results, header: &[u8]) -> Result<Option<Override>, Reply> {
+        let failure = DmarcFailure {
+            client: &self.client,
+            recipients: &self.recipients,
+            results,
+            header,
+        };
+        self.filter.dmarc_override(failure).await
+    }
+
     pub(crate) async fn check(
         &self,
         id: &str,
@@ -140,8 +150,12 @@ pub(crate) fn split_remote(envelopes: Vec<Envelope>, plans: &BTreeMap<Address, D
                     })
                 })
                 .collect(),
-            // A held message keeps its blob, so that the trace and the hold list show it under its own name.
-            header_edits: if hold.is_some() { Vec::new() } else { edits.clone() },
+            list: envelope.list.clone(),
+            // Whoever releases a held message does not take it for spam.
+            header_edits: (envelope.header_edits.iter())
+                .chain(edits.iter().filter(|_| hold.is_none()))
+                .cloned()
+                .collect(),
         });
         let split: Vec<Envelope> = split.collect();
         all.push(envelope);

@@ -16,7 +16,6 @@ use std::sync::Arc;
 
 use core_types::Address;
 use filter::Rejected;
-use mailauth::Policy;
 use mailstore::{DeliverTo, Delivered, EnvelopeFrom, Ingested, StoreError};
 use outbox::Deposit;
 use queue::{Action, Elsewhere, Origin, Reported, Reporter, Status};
@@ -29,7 +28,7 @@ use tokio::time::Instant;
 use crate::envelope::{Envelope, Named, Purpose};
 use crate::log::{self, MessageLog};
 use crate::message::Message;
-use crate::{Context, filtering, policy};
+use crate::{Context, filtering, forwarding, policy};
 
 type Taken = Result<Delivered, StoreError>;
 
@@ -48,7 +47,7 @@ pub(crate) async fn finish_data(
         Err(reply) => return Ok(vec![reply]),
     };
     let mut from = message.envelope_from();
-    from.quarantine = authentication.as_ref().map(|it| it.dmarc.applied) == Some(Policy::Quarantine);
+    from.quarantine = authentication.as_ref().is_some_and(crate::checks::quarantines_all);
     let mut envelopes = message.envelopes(&from);
     let (id, filtering) = (message.id().to_owned(), message.filtering.take());
     let mut ingested = match message.finish().await {
@@ -58,21 +57,32 @@ pub(crate) async fn finish_data(
             return Ok(replies(context.role, &vec![Err(error); recipients.len()]));
         }
     };
-    let mut remote = BTreeMap::new();
+    let (mut remote, mut kept) = (BTreeMap::new(), BTreeMap::new());
     if let Some(filtering) = filtering {
         let accepted = Box::pin(filtering.check(&id, authentication.as_ref(), ingested)).await?;
-        let decisions = Arc::new(accepted.decisions);
+        let decisions = Arc::new(crate::checks::quarantine_some(
+            authentication.as_ref(),
+            accepted.decisions,
+        ));
         for envelope in &mut envelopes {
             envelope.from.decisions = Arc::clone(&decisions);
         }
-        (ingested, remote) = (accepted.message, accepted.remote);
+        (ingested, remote, kept) = (accepted.message, accepted.remote, accepted.kept);
     }
     let lines = MessageLog::new(context, peer, &id, &from, &ingested).await;
     if let Some(results) = &authentication {
         lines.checked(results);
     }
     lines.expanded(&recipients, &envelopes);
-    let mut envelopes = filtering::split_remote(envelopes, &remote);
+    let prepared = forwarding::prepare(context, &ingested, authentication.as_ref(), &kept, envelopes);
+    let mut envelopes = match Box::pin(prepared).await {
+        Ok(envelopes) => filtering::split_remote(envelopes, &remote),
+        Err(error) => {
+            let results = vec![Err(error); recipients.len()];
+            lines.finished(&recipients, &results, began.elapsed());
+            return Ok(replies(context.role, &results));
+        }
+    };
     if let [envelope] = envelopes.as_mut_slice() {
         envelope.from.may_reject = remote.is_empty() && matches!(envelope.purpose, Purpose::Direct(_));
     }
@@ -163,7 +173,7 @@ async fn deliver(context: &Context, message: &Ingested, envelopes: &[Envelope], 
 pub(crate) async fn tagged(context: &Context, message: &Ingested, envelope: &Envelope) -> Result<Ingested, StoreError> {
     let edited = context.store.edit_header(message, &envelope.header_edits).await?;
     if edited.blob() != message.blob() {
-        log::tagged(message, &edited, &envelope.from);
+        log::tagged(message, &edited, envelope);
     }
     Ok(edited)
 }
@@ -264,6 +274,14 @@ async fn report_success(
     let reported: Vec<Reported<'_>> = delivered
         .map(|(recipient, _)| Reported::delivered(&recipient.address, recipient.original.as_deref()))
         .collect();
+    if reported.is_empty()
+        || !matches!(
+            forwarding::is_authenticated(&context.store, message, from).await,
+            Ok(true)
+        )
+    {
+        return;
+    }
     if let Err(error) = report(context, message, from, &reported, Elsewhere::Omit).await {
         tracing::warn!(%error, "cannot send a success DSN");
     }

@@ -246,9 +246,17 @@ async fn look_up_srs(context: &Context, address: &Address) -> Result<Option<Reci
         let Some(sender) = sender.map_err(|error| LookupError(error.to_string()))? else {
             return Ok(None);
         };
-        // The sender's domain may have become ours since.
+        // The forwarder stands in for a sender that was not authenticated. Its forwarding has just failed, and is skipped.
         if directory.is_local(&sender.domain).await? {
-            return directory.recipient(&sender).await.map(Some);
+            let owners = queue::owners_of(directory, &sender).await?;
+            if owners.is_empty() {
+                return directory.recipient(&sender).await.map(Some);
+            }
+            return Ok(Some(Recipient::Known {
+                accounts: owners,
+                foreign: Vec::new(),
+                lists: Vec::new(),
+            }));
         }
         Ok(Some(Recipient::Known {
             accounts: Vec::new(),

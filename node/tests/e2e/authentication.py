@@ -183,7 +183,7 @@ def a_dead_resolver_delays_only_the_first_messages(world):
 
 
 def forwarded_mail_is_rewritten_and_not_signed(world):
-    world.send("ann@modern.test", f"away@{DOMAIN}", letter("forwarded", world.site.user(1)))
+    world.send("ann@modern.test", f"away@{DOMAIN}", letter("forwarded", "ann@modern.test"))
     text = world.arrived("old", "forwarded")
     assert b"DKIM-Signature" not in text
     sender = re.search(rb"X-Mail-Args: <([^>]*)>", text)[1].decode()

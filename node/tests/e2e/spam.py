@@ -175,10 +175,13 @@ def spam_can_be_reported_as_an_attachment(site, _):
     assert_refused("as spam", submit, site, 1, [FAR], start + spam("inner") + b"--b--\r\n")
 
 
-def forwarded_spam_is_tagged(site, sink):
+def only_tagged_spam_is_forwarded(site, sink):
     site.everpost("account", "forward", site.user(4), "--to", FAR)
     site.wait_equal()
-    site.deliver(1, [4], spam("forwarded"))
+    site.deliver(1, [4], spam("kept"))
+    assert places(site, 4, "kept") == ["Junk"]
+    with policy(site, "junk", "never", "--account", site.user(4)):
+        site.deliver(1, [4], spam("forwarded"))
     wait_for("the message", lambda: any(b"X-Spam-Flag: YES" in text for _, text in sink.transactions()), 60, 0.3)
     with policy(site, "refuse", 100, "--account", site.user(4)), contextlib.closing(site.smtp(1)) as client:
         assert_refused("as spam", client.sendmail, "sender@outside.test", [f"user4+x@{DOMAIN}"], spam("plus"))
@@ -263,7 +266,7 @@ def main():
                 executables_are_refused,
                 a_list_is_judged_once,
                 spam_can_be_reported_as_an_attachment,
-                forwarded_spam_is_tagged,
+                only_tagged_spam_is_forwarded,
                 a_spamming_account_is_stopped,
                 a_newsletter_has_no_rate_limit,
                 survivor_mode,

@@ -179,11 +179,20 @@ fn assemble(hits: Vec<TraceEvent>, mut events: BTreeMap<String, Vec<TraceEvent>>
         .keys()
         .map(|blob| (blob.clone(), root(blob).unwrap_or(blob).clone()))
         .collect();
+    // A list's copy is shown as the post itself.
+    let is_list_copy = |event: &TraceEvent| event.event == "tagged" && event.field("list").is_some();
+    for (blob, root) in roots.iter().filter(|(blob, root)| blob != root) {
+        if let Some(copy) = events.get_mut(blob).filter(|copy| copy.iter().any(is_list_copy)) {
+            let steps = std::mem::take(copy).into_iter().filter(|event| !is_list_copy(event));
+            events.entry(root.clone()).or_default().extend(steps);
+        }
+    }
     let mut originals = BTreeMap::new();
     let mut derived: BTreeMap<&String, Vec<TracedMessage>> = BTreeMap::new();
     for (events, (blob, root)) in events.into_values().zip(&roots) {
         match blob == root {
             true => drop(originals.insert(root, message(events))),
+            false if events.is_empty() => {}
             false => derived.entry(root).or_default().push(message(events)),
         }
     }

@@ -1,5 +1,6 @@
 //! From evidence and policy to the action for one target, and from there to its delivery plan. No I/O.
 
+use mailauth::Dmarc;
 use mailstore::{DeliveryPlan, HeaderEdit};
 use smtp_proto::{Enhanced, Reply};
 use spam::SPAM_SCORE;
@@ -25,6 +26,8 @@ pub(crate) struct Judgement {
     pub(crate) is_spam: bool,
     /// Whether it is spam only by the points of its sender's reputation, which must not sustain itself.
     pub(crate) rests_on_reputation: bool,
+    /// Whether the action applies to the account that forwards to the target, which then gets nothing.
+    pub(crate) stays_in_account: bool,
 }
 
 /// What a judgement is made from.
@@ -35,6 +38,10 @@ pub(crate) struct Case<'a> {
     pub(crate) own: &'a Particulars,
     /// The sender's policy, for outbound mail.
     pub(crate) sender: Option<&'a Policy>,
+    /// The result of DMARC, if the message was checked.
+    pub(crate) dmarc: Option<&'a Dmarc>,
+    /// Whether From names one of our domains without authentication.
+    pub(crate) forges_local_domain: bool,
 }
 
 impl Case<'_> {
@@ -49,9 +56,11 @@ impl Case<'_> {
         };
         let counted = score.filter(|_| allowed.is_none());
         let (request, attachment) = (scanned.request.as_ref(), self.own.attachment.as_ref());
+        let forgery = self.forgery().filter(|_| self.target.is_remote);
         // Of equal actions, the last gives the cause.
         let candidates = [
             counted.map(|it| (self.by_score(it, Action::Refuse), Cause::Spam, format!("score {it:.1}"))),
+            forgery.map(|text| (Action::Junk, Cause::Spam, text.to_owned())),
             blocked.map(|entry| (policy.on_blocked, Cause::Blocked, entry.clone())),
             request.map(|(action, text)| (*action, Cause::Scanner, text.clone())),
             attachment.map(|text| (policy.on_attachment, Cause::Attachment, text.clone())),
@@ -81,7 +90,23 @@ impl Case<'_> {
             is_spam: counted.is_some_and(is_spam),
             rests_on_reputation: counted.is_some_and(is_spam)
                 && !self.findings.score_without_reputation(self.own).is_some_and(is_spam),
+            // A user's release of held mail must not forward a forgery.
+            stays_in_account: self.target.is_remote
+                && self.target.account.is_some()
+                && (action == Action::Junk || (action == Action::Hold && forgery.is_some())),
         }
+    }
+
+    /// Why the author counts as forged. The message is then not forwarded, whatever its score.
+    fn forgery(self) -> Option<&'static str> {
+        if self.forges_local_domain {
+            return Some("From names a local domain without authentication");
+        }
+        let dmarc = self.dmarc.filter(|it| it.applied == mailauth::Policy::Quarantine)?;
+        let exempt = dmarc.exempt_accounts().zip(self.target.account.as_ref());
+        exempt
+            .is_none_or(|(exempt, account)| !exempt.contains(&account.id))
+            .then_some("quarantined by DMARC")
     }
 
     /// The severest action up to `worst` whose threshold the score reaches.
@@ -110,7 +135,7 @@ impl Case<'_> {
         let action = match action {
             // RFC 5321 4.5.1, RFC 2142 2: complaints quote spam, and come from blocked senders.
             Action::Refuse | Action::Discard if is_harmless && is_reserved(self.target.recipient) => kept,
-            Action::Refuse if !may_refuse && is_harmless && !is_remote => kept,
+            Action::Refuse if !may_refuse && is_harmless && !(is_remote && self.sender.is_some()) => kept,
             Action::Refuse if !may_refuse => Action::Hold,
             action => action,
         };
@@ -118,8 +143,8 @@ impl Case<'_> {
             Action::Tag | Action::Junk if is_remote && cause == Cause::Virus => Action::Hold,
             // Strangers are not told what we think of our users' mail.
             Action::Tag | Action::Junk if is_remote && self.sender.is_some() => Action::Accept,
-            // Another server has no Junk of ours, but can file by the tags.
-            Action::Junk if is_remote => Action::Tag,
+            // Forwarded spam harms our reputation, and an alias or a list has no Junk.
+            Action::Junk if is_remote && self.target.account.is_none() => Action::Hold,
             action => action,
         }
     }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use core_types::{AccountId, Address, BlockingPool, BoxFuture};
 use directory::{Account, LookupError};
 use futures_util::future::join_all;
-use mailauth::Results;
+use mailauth::{Provenance, Results};
 use mailstore::{Decision, DeliverTo, DeliveryPlan, Ingested, MailStore, StoreError};
 use smtp_proto::{Enhanced, Reply};
 use spam::{Analysis, Rule, SPAM_SCORE};
@@ -21,7 +21,7 @@ use crate::hold::Cause;
 use crate::judgement::{Case, Judgement};
 use crate::policy::{Action, Overrides, Policy, Switches, scopes_of};
 use crate::relations::Relations;
-use crate::screening::{Client, Listed, Refusal};
+use crate::screening::{Client, DmarcFailure, Listed, Refusal};
 use crate::targets::{self, Target};
 use crate::{Sender, Stages, Stops, authentication, log};
 
@@ -72,6 +72,8 @@ pub struct Accepted {
     pub decisions: BTreeMap<AccountId, Decision>,
     /// The remote addresses that do not simply get the message. A plan's copy stands for sending it.
     pub remote: BTreeMap<Address, DeliveryPlan>,
+    /// The accounts that get the message in place of a remote address to which they forward.
+    pub kept: BTreeMap<Address, Vec<Account>>,
 }
 
 /// A 4xx or 5xx reply of the filter.
@@ -137,6 +139,14 @@ impl Filter {
         })
     }
 
+    /// At the end of DATA, before a DMARC policy is applied: the best reason not to apply it.
+    ///
+    /// # Errors
+    /// The temporary reply to the client.
+    pub async fn dmarc_override(&self, failure: DmarcFailure<'_>) -> Result<Option<mailauth::Override>, Reply> {
+        self.stages.dmarc_override(failure).await
+    }
+
     /// At the end of DATA.
     ///
     /// # Errors
@@ -166,6 +176,7 @@ impl Filter {
             if transaction.source != Source::Outbound && !particulars.iter().all(is_allowed) {
                 rules = self.screen(&transaction, sender, &analysis.link_hosts).await?;
             }
+            let forges_local_domain = self.would_forward_forgery(&transaction, &message).await?;
             let (message, mut scanned) = self.scan(&transaction, message).await?;
             // The administrator added that scanner, so its score acts even where the defaults only tag.
             if !switches.enforce && scanned.score.as_ref().is_some_and(|(score, _)| *score >= SPAM_SCORE) {
@@ -202,6 +213,8 @@ impl Filter {
                 target,
                 own,
                 sender: outbound.as_deref(),
+                dmarc: transaction.results.map(|results| &results.dmarc),
+                forges_local_domain,
             });
             let (mut judged, refusal) = judge_all(&cases.collect::<Vec<_>>(), transaction.source);
             if let (None, Some(reason)) = (&refusal, &findings.scanned.deferred) {
@@ -220,6 +233,16 @@ impl Filter {
             log::filtered(&transaction, &accepted.message, &findings, &judged);
             Ok(accepted)
         })
+    }
+
+    /// Whether mail from outside has a remote target and forges one of our domains.
+    async fn would_forward_forgery(&self, mail: &Transaction<'_>, message: &Ingested) -> Result<bool, StoreError> {
+        if mail.source == Source::Outbound || mail.recipients.iter().all(|to| to.foreign.is_empty()) {
+            return Ok(false);
+        }
+        let header = self.store.edited_header(message, &[]).await?;
+        let provenance = Provenance::of(None, &header);
+        Ok(provenance.forges_local_domain(self.store.directory()).await?)
     }
 
     /// Whether every policy behind a recipient refuses blocked senders. If not, the end of DATA decides.
@@ -364,6 +387,9 @@ impl Filter {
             self.stops.count(user, is_spam, refused, stop_after);
         }
         if !is_spam && transaction.client.sender.is_some() {
+            if let Some(user) = transaction.user {
+                self.stages.record_submission(transaction.client, user);
+            }
             let sent = judged
                 .iter()
                 .filter(|(to, it)| to.is_remote && it.action == Action::Accept);
@@ -401,18 +427,23 @@ impl Filter {
             self.avoid_the_queue(judged).await;
         }
         let (mut decisions, mut remote) = (BTreeMap::new(), BTreeMap::new());
+        let mut kept = BTreeMap::<Address, Vec<Account>>::new();
         use_the_mildest(judged);
         for (target, it) in judged.iter() {
             let mut plan = it.plan();
             plan.header_edits.retain(|_| has_own_tags);
             match &target.account {
-                Some(account) if !target.is_remote => {
+                Some(account) if !target.is_remote || it.stays_in_account => {
                     let decision = Decision {
                         score_tenths: it.score.map(|score| (score * 10.0).round() as i32),
                         virus: findings.scanned.virus.clone(),
                         plan,
                     };
-                    decisions.insert(account.id, decision);
+                    // Local targets come first, so the decision about an account's own copy stands.
+                    decisions.entry(account.id).or_insert(decision);
+                    if target.is_remote {
+                        kept.entry(target.address.clone()).or_default().push(account.clone());
+                    }
                 }
                 _ => drop(remote.insert(target.address.clone(), plan)),
             }
@@ -423,6 +454,7 @@ impl Filter {
             message,
             decisions,
             remote,
+            kept,
         })
     }
 

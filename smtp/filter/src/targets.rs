@@ -60,20 +60,24 @@ pub(crate) fn read<'a>(
         if to.foreign.is_empty() {
             continue;
         }
-        let forwarder = forwarder(reader, &to.address)?;
-        let policy = match &sender {
-            Some(policy) => Arc::clone(policy),
-            None => policy_of(forwarder.as_ref(), Some(&to.address))?,
-        };
-        let id = forwarder.as_ref().map(|account| account.id);
-        let fresh = to.foreign.iter().filter(|address| remote.insert((*address, id, route)));
-        targets.extend(fresh.map(|address| Target {
-            recipient: &to.address,
-            address,
-            is_remote: true,
-            account: forwarder.clone(),
-            policy: Arc::clone(&policy),
-        }));
+        let forwarders = reader.forwarders(&to.address)?;
+        for address in &to.foreign {
+            let account = forwarders.get(address).map(Account::from);
+            if !remote.insert((address, account.as_ref().map(|account| account.id), route)) {
+                continue;
+            }
+            let policy = match &sender {
+                Some(policy) => Arc::clone(policy),
+                None => policy_of(account.as_ref(), Some(&to.address))?,
+            };
+            targets.push(Target {
+                recipient: &to.address,
+                address,
+                is_remote: true,
+                account,
+                policy,
+            });
+        }
     }
     Ok((targets, sender))
 }
@@ -88,9 +92,5 @@ pub(crate) fn forwarder(reader: &Reader<'_>, to: &Address) -> Result<Option<Acco
         local_part: plain.unwrap_or_else(|| to.local_part.clone()),
         domain: to.domain.clone(),
     };
-    Ok(reader.account_by_address(&address)?.map(|row| Account {
-        id: row.account,
-        address: row.address,
-        group: row.group,
-    }))
+    Ok(reader.account_by_address(&address)?.as_ref().map(Account::from))
 }

@@ -61,11 +61,10 @@ impl Origin {
     }
 
     /// The local domain that vouches for the message, if one does.
-    pub(crate) async fn signing_domain(
-        self,
-        directory: &Directory,
-        beginning: &[u8],
-    ) -> Result<Option<Domain>, LookupError> {
+    ///
+    /// # Errors
+    /// [`LookupError`].
+    pub async fn signing_domain(self, directory: &Directory, beginning: &[u8]) -> Result<Option<Domain>, LookupError> {
         let Some(author) = author(beginning).filter(|_| self != Self::Elsewhere) else {
             return Ok(None);
         };

@@ -8,7 +8,7 @@ use admin_types::settings::{ON, SRS};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use core_types::{Address, BoxFuture, Domain, Entropy, UnixMillis};
-use directory::{Directory, RecordError, RecordType};
+use directory::{Directory, LookupError, RecordError, RecordType};
 use ring::hmac;
 use serde::{Deserialize, Serialize};
 use state::records::{MergePolicy, Scope};
@@ -52,18 +52,32 @@ pub async fn rewrite(
     if setting.as_deref() != Some(ON) {
         return Ok(None);
     }
-    let domain = match enclosing_domain(directory, forwarder.unwrap_or_default()).await? {
-        None => own_domain(directory, hostname).await?,
-        found => found,
+    let Some(domain) = forwarding_domain(directory, forwarder, hostname).await? else {
+        return Ok(None);
     };
-    let Some(domain) = domain else { return Ok(None) };
     let Some(key) = key(directory, &domain).await? else {
         return Ok(None);
     };
     let original = format!("{}={}", sender.domain, sender.local_part.as_str());
     let day = arrived.0 / DAY_MILLIS;
     let local_part = format!("{TAG}={}={}={original}", hash(&key, day, &original), stamp(day));
-    Ok(quoted_address(&local_part, domain.as_str()))
+    // NFC can merge `=` with a combining mark after it. Such an address would take no bounces.
+    Ok(quoted_address(&local_part, domain.as_str()).filter(|address| address.local_part.as_str() == local_part))
+}
+
+/// The local domain that answers for forwarded mail: that of `forwarder`, or else that of `hostname`.
+///
+/// # Errors
+/// [`LookupError`].
+pub async fn forwarding_domain(
+    directory: &Directory,
+    forwarder: Option<&str>,
+    hostname: &str,
+) -> Result<Option<Domain>, LookupError> {
+    match enclosing_domain(directory, forwarder.unwrap_or_default()).await? {
+        None => own_domain(directory, hostname).await,
+        found => Ok(found),
+    }
 }
 
 /// The sender behind an address that [`rewrite`] made and that has not expired; `None` for every other address.

@@ -8,7 +8,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use core_types::limits::{QUEUE_ATTEMPT_TIME, QUEUE_FIRST_RETRY, QUEUE_LEASE, QUEUE_REPLY_CHARS_MAX};
-use core_types::{Address, BlobId, NodeId, QueueId, UnixMillis};
+use core_types::{Address, NodeId, QueueId, UnixMillis};
+use mailauth::Provenance;
 use mailstore::{HeaderKeys, StoreError, ToQueue};
 use relay::{Fate, Outcome, Status};
 use state::mailbox::Reader;
@@ -16,6 +17,7 @@ use state::rows::{Destination, QueueEntry, QueuedRecipient, RecipientState};
 use state::{MailboxOp, Refusal};
 use tokio::time::Instant;
 
+use crate::body::QueuedBody;
 use crate::dsn::{Action, Origin, Reported};
 use crate::finish::{AttemptReport, Finished, UncommittedResult};
 use crate::remote::RelayResult;
@@ -23,6 +25,7 @@ use crate::report::{Elsewhere, Reporter};
 use crate::schedule::{is_expired, is_late, millis, pause, until_news, vary};
 use crate::scheduler::{End, EntryRef, Silence, Start};
 use crate::times::Times;
+use crate::undeliverable::{Failures, forwarder, hash};
 use crate::worker::Worker;
 use crate::{claim, lease, local, remote};
 
@@ -118,8 +121,7 @@ pub fn report_name<'a>(
     for (action, address) in news {
         text.push_str(&format!(" {action:?} {address}"));
     }
-    let BlobId(hash) = BlobId::of(text.as_bytes());
-    hash.first_chunk().copied().unwrap_or_default()
+    hash(&text)
 }
 
 impl Attempt<'_> {
@@ -199,7 +201,13 @@ impl Attempt<'_> {
                 remote::hand_over(self.worker, self.start.entry.group, self.entry, to, until).await
             }
             Destination::Local | Destination::Remote(_) => {
-                let delivered = local::deliver(self.worker, self.start.entry.group, self.entry, &self.waiting);
+                // A forward to a domain that has become ours is for its address, not for the forwarder.
+                let mut targets: Vec<_> = self.waiting.iter().map(|(index, to)| (*index, (*to).clone())).collect();
+                if self.entry.destination != Destination::Local {
+                    targets.iter_mut().for_each(|(_, to)| to.account = None);
+                }
+                let waiting: Vec<_> = targets.iter().map(|(index, to)| (*index, to)).collect();
+                let delivered = local::deliver(self.worker, self.start.entry.group, self.entry, &waiting);
                 let outcomes = tokio::time::timeout_at(until, delivered).await;
                 let too_long = || remote::later(Status(4, 3, 0), "the attempt took too long".to_owned());
                 without_message(outcomes.unwrap_or_else(|_| vec![too_long(); self.waiting.len()]))
@@ -232,13 +240,19 @@ impl Attempt<'_> {
                 })
             })
             .collect();
-        if reported.is_empty() {
+        let failed: Vec<_> = (self.waiting.iter().map(|(_, recipient)| *recipient))
+            .zip(outcomes.iter())
+            .filter(|(_, outcome)| outcome.fate == Fate::Never)
+            .collect();
+        if reported.is_empty() && failed.iter().all(|(to, _)| forwarder(self.entry, to).is_none()) {
             return None;
         }
         let is_delay = reported.iter().any(|each| each.action == Action::Delayed);
-        match self.write_report(&reported).await {
-            Ok(message) => Some(AttemptReport {
-                message: message?,
+        let written = Box::pin(self.write_report(&reported, &failed)).await;
+        match written {
+            Ok(messages) if messages.is_empty() => None,
+            Ok(messages) => Some(AttemptReport {
+                messages: messages.into(),
                 is_delay,
                 is_of_success: !self.is_here && reported.iter().any(|each| each.action == Action::Relayed),
                 may_be_there: false,
@@ -273,30 +287,72 @@ impl Attempt<'_> {
         (recipient.notify & bit != 0).then_some(action)
     }
 
-    async fn write_report(&self, reported: &[Reported<'_>]) -> Result<Option<ToQueue>, StoreError> {
+    async fn write_report(
+        &self,
+        reported: &[Reported<'_>],
+        failed: &[(&QueuedRecipient, &Outcome)],
+    ) -> Result<Vec<ToQueue>, StoreError> {
         let (worker, group) = (self.worker, self.start.entry.group);
         if !claim::is_free(worker.store.groups().as_ref(), group, self.entry.id).await {
             return Err(StoreError::Unavailable("the others may report it".to_owned()));
+        }
+        let unauthenticated = self.unauthenticated_sender().await?;
+        let failures = Failures {
+            worker,
+            entry: self.entry,
+            survivor: self.survivor(),
+            is_unreported: unauthenticated.is_some(),
+            is_local: self.is_here,
+        };
+        let mut messages = failures.keep(failed).await?;
+        if let Some(sender) = unauthenticated {
+            if !failed.is_empty() {
+                let (recipient, reason) = (sender.to_string(), "the sender is not authenticated");
+                tracing::info!(event = "unreported", recipient, reason, blob = %self.entry.blob, "no DSN sent");
+            }
+            return Ok(messages);
         }
         let reporter = Reporter {
             store: &worker.store,
             hostname: &worker.hostname,
         };
-        // The sender of mail from outside may be forged: it hears only of what we accepted and cannot refuse any more.
+        // The sender of mail from outside hears only of what we accepted and cannot refuse any more.
         let is_due = self.entry.submitter.is_some() || reported.iter().any(|each| each.action == Action::Failed);
         let elsewhere = if is_due { Elsewhere::Send } else { Elsewhere::Omit };
         let name = self.name_of(reported);
-        reporter
-            .to_queue(&Origin::from(self.entry), reported, elsewhere, name)
-            .await
+        let origin = Origin::from(self.entry);
+        messages.extend(reporter.to_queue(&origin, reported, elsewhere, name).await?);
+        Ok(messages)
+    }
+
+    /// The sender, if a DSN to it could be backscatter. A message that cannot be read cannot be kept, so its sender is told.
+    async fn unauthenticated_sender(&self) -> Result<Option<&Address>, StoreError> {
+        let (store, entry) = (&self.worker.store, self.entry);
+        if let (Some(sender), None) = (&entry.reverse_path, entry.submitter)
+            && let Ok((_, header)) = QueuedBody::open(store, entry.blob).await
+            && let provenance = Provenance::of(None, &header)
+            // A stranger cannot make a local delivery fail, so there only a failed check counts.
+            && (!self.is_here || provenance.is_disowned())
+            && !provenance
+                .may_reply_to(store.directory(), sender)
+                .await?
+        {
+            return Ok(Some(sender));
+        }
+        Ok(None)
+    }
+
+    /// This node, if it serves the entry's group in survivor mode.
+    fn survivor(&self) -> Option<NodeId> {
+        let alone = self.worker.store.groups().alone(self.start.entry.group);
+        alone.map(|_| self.worker.node)
     }
 
     /// The same for the same news, whoever tells it and however often. But what a node tells alone has a name of its own: where two sides have
     /// an entry of one id, a merge takes it for one message.
     fn name_of(&self, reported: &[Reported<'_>]) -> [u8; 16] {
-        let alone = self.worker.store.groups().alone(self.start.entry.group);
         let news = reported.iter().map(|it| (it.action, it.address));
-        report_name(self.entry.id, alone.map(|_| self.worker.node), news)
+        report_name(self.entry.id, self.survivor(), news)
     }
 
     /// One line for each recipient, by which a message is followed from its end of data to the other side's reply.
@@ -324,7 +380,7 @@ impl Attempt<'_> {
                 Fate::Sent { .. } => "relayed",
                 Fate::Later | Fate::Never => name,
             };
-            let account = match recipient.account {
+            let account = match recipient.account.filter(|_| entry.destination == Destination::Local) {
                 Some(account) => self.worker.store.account_address(account).await,
                 None => String::new(),
             };

@@ -71,7 +71,7 @@ impl relay::Body for QueuedBody {
     }
 
     fn signer(&self) -> Option<Box<dyn relay::Signer + '_>> {
-        self.signing.as_ref().map(Signing::begin)
+        self.signing.as_ref().and_then(Signing::begin)
     }
 }
 

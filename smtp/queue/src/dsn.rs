@@ -263,7 +263,7 @@ impl StatusReport<'_> {
 }
 
 /// Text that stays within its line (RFC 5322 2.1.1 gives it 998 octets).
-fn line(text: &str) -> String {
+pub(crate) fn line(text: &str) -> String {
     text.chars()
         .take(LINE_CHARS_MAX)
         .map(|c| if c.is_control() { '?' } else { c })

@@ -4,6 +4,7 @@
 //! sender does not hear. What breaks in between has the attempt made again, and the same report has the same id then, so that the queue takes
 //! it once. The group is told again and again until the attempt's deadline ([`commit_result`]): only when that fails too is anything sent a second time.
 
+use std::collections::VecDeque;
 use std::time::Duration;
 
 use core_types::limits::QUEUE_FIRST_RETRY;
@@ -33,14 +34,15 @@ pub(crate) struct Finished {
     pub(crate) put_off: Option<String>,
 }
 
-/// What the sender reads of an attempt.
+/// The mail that an attempt causes.
 pub(crate) struct AttemptReport {
-    pub(crate) message: ToQueue,
+    /// What is not known to be queued yet: the sender's DSN, and undeliverable mail with its notices.
+    pub(crate) messages: VecDeque<ToQueue>,
     /// It says that the entry is delayed.
     pub(crate) is_delay: bool,
     /// It says that another server has the message, which no later attempt will say.
     pub(crate) is_of_success: bool,
-    /// It may be in the queue already.
+    /// The first of the messages may be in the queue already.
     pub(crate) may_be_there: bool,
 }
 
@@ -72,16 +74,22 @@ impl Finished {
                 .await;
         }
         if let Some(report) = &mut self.report {
-            let may_be_there = std::mem::replace(&mut report.may_be_there, true);
-            match store.put_into_queue(group, &report.message, may_be_there).await {
-                Ok(()) => {}
-                Err(StoreError::Unknown) => return Err(StoreError::Unknown),
-                Err(error) => {
-                    report.may_be_there = may_be_there;
-                    if !is_last && (may_be_there || report.is_of_success) {
-                        return Err(error);
+            while let Some(message) = report.messages.front() {
+                let may_be_there = std::mem::replace(&mut report.may_be_there, true);
+                match store.put_into_queue(group, message, may_be_there).await {
+                    Ok(()) => {
+                        report.messages.pop_front();
+                        // Once all are queued, it is too late for a hold to stop the report.
+                        report.may_be_there = report.messages.is_empty();
                     }
-                    return self.propose_without(store, group, now, &error.to_string()).await;
+                    Err(StoreError::Unknown) => return Err(StoreError::Unknown),
+                    Err(error) => {
+                        report.may_be_there = may_be_there;
+                        if !is_last && (may_be_there || report.is_of_success) {
+                            return Err(error);
+                        }
+                        return self.propose_without(store, group, now, &error.to_string()).await;
+                    }
                 }
             }
             if report.is_delay {

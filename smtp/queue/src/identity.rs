@@ -1,18 +1,22 @@
-//! Under whose name a message leaves: the DKIM signature for our own mail, and the SRS sender for forwarded mail.
+//! Under whose name a message leaves: the DKIM signature for our own and our lists' mail, and the ARC seal and SRS
+//! sender for forwarded mail.
 //!
-//! Both are made at each attempt and never stored, so the entry keeps the real sender for DSNs.
+//! All are made at each attempt and never stored, so the entry keeps the real sender for DSNs.
 
-use core_types::{Address, BlobId, UnixMillis};
-use mailauth::{Origin, Scan, Signer, srs};
+use core_types::{Address, BlobId, Domain, UnixMillis};
+use directory::LookupError;
+use mailauth::{Origin, Provenance, Scan, Sealer, Signer, srs};
 use mailstore::MailStore;
 use state::rows::{QueueEntry, QueuedRecipient};
 
 use crate::body::QueuedBody;
+use crate::undeliverable::postmaster;
 use crate::worker::Worker;
 
 /// Signs one message.
 pub(crate) struct Signing {
-    signer: Signer,
+    pub(crate) signer: Option<Signer>,
+    sealer: Option<Sealer>,
     blob: BlobId,
     destination: String,
     now: UnixMillis,
@@ -35,19 +39,41 @@ pub(crate) async fn open(
     let first = waiting.first().map(|(_, recipient)| *recipient);
     let destination = first.map(|it| it.address.domain.to_string()).unwrap_or_default();
     let origin = Origin::of(entry.submitter, &beginning);
-    let mut reverse_path = entry.reverse_path.clone();
-    if let Some(sender) = &mut reverse_path
-        && origin.needs_srs(directory, sender).await?
-    {
-        let forwarder = first.and_then(|it| Some(it.original.as_deref()?.rsplit_once('@')?.1));
-        if let Some(rewritten) = srs::rewrite(directory, sender, forwarder, &worker.hostname, entry.created).await? {
+    let provenance = Provenance::of(entry.submitter, &beginning);
+    let is_to_list = first.is_some_and(|it| it.notify & QueuedRecipient::LIST_MEMBER != 0);
+    let list = provenance.list_domain().filter(|_| is_to_list);
+    let (mut reverse_path, mut sealer) = (entry.reverse_path.clone(), None);
+    let owner = match origin {
+        Origin::Elsewhere => owner(worker, waiting).await?,
+        _ => None,
+    };
+    let original = first.and_then(|it| Some(it.original.as_deref()?.rsplit_once('@')?.1));
+    let forwarder = list
+        .or_else(|| owner.as_ref().map(|it| it.domain.as_str()))
+        .or(original);
+    if let Some(sender) = &mut reverse_path {
+        // A later bounce from the target must not reach a sender that may be forged.
+        let returns_to = match provenance.may_reply_to(directory, sender).await? {
+            true => origin.needs_srs(directory, sender).await?.then(|| sender.clone()),
+            false => owner.clone(),
+        };
+        if let Some(to) = &returns_to
+            && let Some(rewritten) = srs::rewrite(directory, to, forwarder, &worker.hostname, entry.created).await?
+        {
             *sender = rewritten;
             tracing::info!(event = "rewritten", destination, reverse_path = sender.to_string(), %blob, "sender rewritten");
         }
     }
-    let signer = Signer::for_message(directory, origin, &beginning, entry.size).await?;
-    body.signing = signer.map(|signer| Signing {
+    let mut signer = Signer::for_message(directory, origin, &beginning, entry.size).await?;
+    if let Some(Ok(domain)) = list.filter(|_| signer.is_none()).map(Domain::parse) {
+        signer = Signer::for_domain(directory, domain).await?;
+    }
+    if origin == Origin::Elsewhere {
+        sealer = Sealer::for_message(directory, forwarder.unwrap_or(&worker.hostname), &beginning).await?;
+    }
+    body.signing = (signer.is_some() || sealer.is_some()).then(|| Signing {
         signer,
+        sealer,
         blob,
         destination,
         now: worker.store.clock().now(),
@@ -55,21 +81,37 @@ pub(crate) async fn open(
     Ok((body, reverse_path))
 }
 
+/// Who answers for a forward: the account that forwards to all of the recipients, or else the postmaster.
+async fn owner(worker: &Worker, waiting: &[(u32, &QueuedRecipient)]) -> Result<Option<Address>, LookupError> {
+    let Some((_, first)) = waiting.first() else {
+        return Ok(None);
+    };
+    if let Some(id) = first.account
+        && waiting.iter().all(|(_, it)| it.account == first.account)
+        && let Some(row) = worker.store.directory().query(|reader| reader.account(id)).await?
+    {
+        return Ok(Some(row.address));
+    }
+    postmaster(worker, first).await
+}
+
 impl Signing {
     /// `None` also if the keys cannot be read: the message is urgent.
     pub(crate) async fn of_own_message(store: &MailStore, bytes: &[u8], to: &Address) -> Option<Self> {
         let signer = Signer::for_message(store.directory(), Origin::Server, bytes, bytes.len() as u64).await;
         Some(Self {
-            signer: signer.ok()??,
+            signer: Some(signer.ok()??),
+            sealer: None,
             blob: BlobId::of(bytes),
             destination: to.domain.to_string(),
             now: store.clock().now(),
         })
     }
 
-    pub(crate) fn begin(&self) -> Box<dyn relay::Signer + '_> {
-        let scan = self.signer.scan();
-        Box::new(Pass { signing: self, scan })
+    pub(crate) fn begin(&self) -> Option<Box<dyn relay::Signer + '_>> {
+        let scan = self.signer.as_ref().map(Signer::scan);
+        let scan = scan.or_else(|| self.sealer.as_ref().map(Sealer::scan))?;
+        Some(Box::new(Pass { signing: self, scan }))
     }
 }
 
@@ -79,17 +121,26 @@ impl relay::Signer for Pass<'_> {
     }
 
     fn finish(self: Box<Self>) -> Vec<u8> {
-        let Signing {
-            signer,
-            blob,
-            destination,
-            now,
-        } = self.signing;
-        let fields = signer.sign(self.scan, *now);
-        match &fields {
-            Ok(_) => tracing::info!(event = "signed", destination, domain = %signer.domain(), %blob, "message signed"),
-            Err(reason) => tracing::warn!(%blob, reason, "cannot sign a message; it is sent without a signature"),
+        let Self { signing, mut scan } = *self;
+        let (blob, destination, mut fields) = (signing.blob, signing.destination.as_str(), Vec::new());
+        if let Some(signer) = &signing.signer {
+            match signer.sign(scan.clone(), signing.now) {
+                Ok(signatures) if signatures.is_empty() => {}
+                Ok(signatures) => {
+                    tracing::info!(event = "signed", destination, domain = %signer.domain(), %blob, "message signed");
+                    fields = signatures;
+                }
+                Err(reason) => tracing::warn!(%blob, reason, "cannot sign a message; it is sent without a signature"),
+            }
         }
-        fields.unwrap_or_default()
+        // RFC 8617 5.1: the seal follows all changes, our signatures included.
+        if let Some(sealer) = &signing.sealer {
+            scan.prepend(&fields);
+            match sealer.seal(&mut scan, signing.now) {
+                Ok(seal) => return [seal, fields].concat(),
+                Err(reason) => tracing::warn!(%blob, reason, "cannot seal a message; it is sent without an ARC seal"),
+            }
+        }
+        fields
     }
 }

@@ -19,6 +19,7 @@ mod finish;
 mod identity;
 mod lease;
 mod local;
+mod oauth;
 mod probe;
 mod rate_limit;
 mod reconnect;
@@ -29,9 +30,11 @@ mod routes;
 mod scan;
 mod schedule;
 mod scheduler;
+mod signatures;
 #[cfg(feature = "testing")]
 pub mod testing;
 mod times;
+mod undeliverable;
 mod worker;
 
 pub use attempt::report_name;
@@ -39,14 +42,22 @@ pub use claim::{awaits_takeover, has_mail_for_takeover};
 pub use counters::{Counters, Counts};
 pub use direct::send_direct;
 pub use dsn::{Action, Origin, Reported, Returned, StatusReport};
+pub use oauth::{AccessTokens, prune_refresh_tokens};
 pub use probe::{Probe, probe};
 pub use rate_limit::{PACE_PREFIX, parse_rate_limit};
 pub use relay::Status;
 pub use report::{Elsewhere, Reporter};
-pub use route::{ROUTE_PREFIX, RouteError, format_route, parse_route};
+pub use route::{ROUTE_PREFIX, RouteError, RouteSpec, format_route, parse_route};
 pub use routes::{ALL_DOMAINS, Routes, SavedRoute};
 pub use scan::{
     ALL_ENTRIES, LATE_HERE, MANY_DOMAINS, QueueSummary, STUCK_ATTEMPTS_MIN, Scanner, Seen, Standing, StuckRoute,
     filter_reason, for_each_entry,
 };
+pub use undeliverable::owners_of;
 pub use worker::{Worker, run};
+
+/// The types of stored records, for the test of released formats.
+#[doc(hidden)]
+pub mod record_types {
+    pub use crate::oauth::RefreshToken;
+}

@@ -7,7 +7,7 @@ use async_trait::async_trait;
 use core_types::{AccountId, Address, GroupId};
 use directory::Account;
 use filter::policy::PolicyRecord;
-use filter::screening::{Client, Correspondence, Listed, Refusal};
+use filter::screening::{Client, Correspondence, DmarcFailure, Listed, Refusal};
 use filter::{Filter, Sender, Stages, Stops};
 use mailstore::testing::TestStore;
 use mailstore::{DeliverTo, MailStore};
@@ -54,6 +54,10 @@ impl Scripted {
 
 #[async_trait]
 impl Stages for Scripted {
+    async fn dmarc_override(&self, _: DmarcFailure<'_>) -> Result<Option<mailauth::Override>, Reply> {
+        Ok(None)
+    }
+
     async fn check_recipient(&self, _: &Client, to: &Address, _: &[Account]) -> Result<(), Refusal> {
         match self.script().await.listed {
             Some(Listed::Blocked(_)) if to.to_string() == USER1 => Err(Refusal {
@@ -87,6 +91,8 @@ impl Stages for Scripted {
     }
 
     fn record(&self, _: Sender<'_>, _: bool) {}
+
+    fn record_submission(&self, _: &Client, _: &Account) {}
 
     fn record_outbound(&self, _: Option<AccountId>, _: &str, _: &[Address]) {}
 
@@ -302,9 +308,15 @@ async fn a_blocked_sender_is_refused_at_rcpt_unless_the_policy_files_it() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn forwarded_spam_is_tagged_and_a_forwarded_virus_is_held() {
-    for (score, verdict, is_held) in [(20.0, None, false), (0.0, virus(), true)] {
-        let rig = Rig::new().await;
+async fn a_list_forwards_tagged_mail_and_holds_junk_and_malware() {
+    for (score, verdict, held) in [
+        (10.0, None, None),
+        (30.0, None, Some("spam")),
+        (0.0, virus(), Some("virus")),
+    ] {
+        let (rig, is_held) = (Rig::new().await, held.is_some());
+        rig.set(0, "junk", "20").await;
+        rig.set(1, "junk", "5").await;
         add_list(&rig.test, LIST, Posting::Anyone, &[USER1, "me@far.example"]).await;
         rig.set(0, "on-virus", "junk").await;
         rig.find(score, verdict, None);
@@ -313,7 +325,7 @@ async fn forwarded_spam_is_tagged_and_a_forwarded_virus_is_held() {
         let [(_, entry)] = outbound(&rig.test).await.try_into().unwrap();
         let bytes = rig.test.store.open_blob(entry.blob).await.unwrap();
         let text = String::from_utf8(bytes.read_all(0..u64::MAX).await.unwrap()).unwrap();
-        assert_eq!(entry.held.is_some_and(|reason| reason.contains("Eicar")), is_held);
+        assert_eq!(queue::filter_reason(&entry).and_then(|it| it.split(':').next()), held);
         assert_eq!(text.contains("X-Spam-Flag: YES"), !is_held, "{text}");
     }
 }

@@ -4,7 +4,7 @@ use core_types::{Address, Domain, GroupId, MailboxName};
 use mailstore::testing::TestStore;
 use smtp::Role;
 use state::DirectoryOp;
-use state::rows::{Destination, Forwarding, ListRow, Posting, QueueEntry};
+use state::rows::{Destination, Forwarding, ListRow, Posting, QueueEntry, QueuedRecipient};
 
 use super::support::{Setup, inbox};
 
@@ -135,7 +135,11 @@ async fn what_a_list_sends_out_comes_from_its_owner() {
     // What the author wants to hear about ends at the list.
     assert_eq!(
         (entry.return_full, &entry.envelope_id, entry.recipients[0].notify),
-        (false, &None, 2)
+        (
+            false,
+            &None,
+            QueuedRecipient::NOTIFY_FAILURE | QueuedRecipient::LIST_MEMBER
+        )
     );
     // One full mailbox is the owner's concern, and not the author's.
     assert!(inbox(&test, &full).await.is_empty());

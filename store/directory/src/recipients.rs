@@ -114,7 +114,7 @@ impl Directory {
                         false => (Vec::new(), list.gone),
                     };
                     List {
-                        accounts: list.accounts.iter().map(account_of).collect(),
+                        accounts: list.accounts.iter().map(Account::from).collect(),
                         foreign: list.remote,
                         gone,
                         unconfirmed,
@@ -122,7 +122,7 @@ impl Directory {
                     }
                 };
                 Recipient::Known {
-                    accounts: recipients.accounts.iter().map(account_of).collect(),
+                    accounts: recipients.accounts.iter().map(Account::from).collect(),
                     foreign: recipients.remote,
                     lists: recipients.lists.into_iter().map(list).collect(),
                 }
@@ -220,11 +220,13 @@ fn all_active(recipients: &Recipients) -> bool {
     recipients.accounts.iter().chain(of_lists).all(|account| account.active)
 }
 
-fn account_of(row: &DirectoryAccountRow) -> Account {
-    Account {
-        id: row.account,
-        address: row.address.clone(),
-        group: row.group,
+impl From<&DirectoryAccountRow> for Account {
+    fn from(row: &DirectoryAccountRow) -> Self {
+        Self {
+            id: row.account,
+            address: row.address.clone(),
+            group: row.group,
+        }
     }
 }
 

@@ -60,6 +60,8 @@ pub struct EnvelopeFrom {
     pub quarantine: bool,
     /// What the filter decided for each account. It is the planner's input and default.
     pub decisions: Arc<BTreeMap<AccountId, Decision>>,
+    /// By remote address, the account that forwards to it and the GUID of that account's copy.
+    pub forwarders: Arc<BTreeMap<Address, (AccountId, MessageGuid)>>,
     /// The reason to hold the queue entries for other domains.
     pub hold_remote: Option<String>,
     /// Whether the caller has no other recipients, and can answer [`Delivered::Rejected`] with a refusal.
@@ -131,8 +133,9 @@ impl MailStore {
             for account in recipients.iter().flat_map(|recipient| &recipient.accounts) {
                 guids
                     .entry(account.id)
-                    .or_insert_with(|| (account.group, self.new_message_guid()));
+                    .or_insert_with(|| (account.group, self.guid_for(from, account.id)));
             }
+            let message = &message.addressed(&by_account(recipients));
             let plans = self.plan_transaction(message, from, recipients, &guids).await;
             if let Some(text) = crate::plan::rejection(from, recipients, &plans) {
                 return vec![Ok(Delivered::Rejected(text.to_owned())); recipients.len()];
@@ -289,6 +292,12 @@ impl MailStore {
                 let again = deliver(home, vec![target.clone()]).await?;
                 *placed = again.into_iter().next().unwrap_or(Err(Refusal::NoSuchAccount));
             }
+            // The account has no room to record another address.
+            if matches!(placed, Err(Refusal::RecordConflict(_))) {
+                let own = self.with_field_in_blob(message, target.account).await?;
+                let mut again = self.deliver_to_group(home, &own, vec![target.clone()], terms).await?;
+                *placed = again.pop().unwrap_or(Err(Refusal::NoSuchAccount));
+            }
             if is_calendar_mail && placed.is_ok() {
                 self.notify_calendar_mail(&target);
             }
@@ -305,8 +314,9 @@ impl MailStore {
         terms: DeliveryOptions,
     ) -> Result<Vec<Result<Placed, Refusal>>, StoreError> {
         let is_direct = self.writes_directly(group).await;
-        // A forwarded delivery cannot name its email id.
-        if !is_direct && terms.email_id.is_none() {
+        let addresses = self.addresses_of(message, &targets).await;
+        // A forwarded delivery cannot name its email id or addresses.
+        if !is_direct && terms.email_id.is_none() && addresses.is_empty() {
             return self.forward_delivery(group, message, targets, terms).await;
         }
         let email_id = targets
@@ -320,12 +330,19 @@ impl MailStore {
             structure: message.structure.clone(),
         };
         let op = |receipts| {
-            MailboxOp::Deliver(Delivery {
+            let delivery = Delivery {
                 message: new_message.clone(),
                 receipts,
                 targets: targets.clone(),
                 enforce_quota: terms.enforce_quota,
-            })
+            };
+            match addresses.is_empty() {
+                true => MailboxOp::Deliver(delivery),
+                false => MailboxOp::DeliverAddressed {
+                    delivery,
+                    addresses: addresses.clone(),
+                },
+            }
         };
         let outcome = if is_direct {
             self.propose_with_blob(group, message, terms.timeout, |receipts, _| op(receipts))
@@ -420,6 +437,14 @@ impl AccountMail {
             }
         })
     }
+}
+
+/// Each account behind the recipients, with the recipient's address.
+fn by_account(recipients: &[DeliverTo]) -> Vec<(AccountId, &Address)> {
+    recipients
+        .iter()
+        .flat_map(|to| to.accounts.iter().map(move |account| (account.id, &to.address)))
+        .collect()
 }
 
 /// Whether the membership moved on or too few copies were made, so that the blob has to be stored again.

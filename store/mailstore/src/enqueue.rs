@@ -234,6 +234,11 @@ impl MailStore {
                     plan.attach(&mut entry);
                 } else if destination != Destination::Local {
                     entry.held = from.hold_remote.as_deref().map(held_reason);
+                    for recipient in &mut entry.recipients {
+                        if let Some((account, guid)) = from.forwarders.get(&recipient.address) {
+                            (recipient.account, recipient.guid) = (Some(*account), *guid);
+                        }
+                    }
                 }
                 pending.push(Pending {
                     entry,

@@ -14,11 +14,13 @@ mod batch;
 mod cache;
 mod calendar_mail;
 mod deliver;
+mod delivered_to;
 mod durability;
 mod enqueue;
 mod error;
 mod expiry;
 mod filed;
+mod forwarding;
 mod full_accounts;
 mod history;
 mod ingest;
@@ -117,6 +119,7 @@ struct Inner {
     filed: filed::Subscriber,
     calendar_mail: calendar_mail::Subscriber,
     cache: Arc<cache::Cache>,
+    addresses: delivered_to::Cache,
     counted_here: submission::LocalCounts,
     last_enqueued: enqueue::LastEnqueued,
     /// Groups without a replica here.
@@ -196,6 +199,7 @@ impl MailStore {
             filed: filed::Subscriber::default(),
             calendar_mail: calendar_mail::Subscriber::default(),
             cache: cache::Cache::new(cache_bytes),
+            addresses: delivered_to::Cache::default(),
             intake: Intake::default(),
             full_accounts: full_accounts::Deferrals::default(),
             planner: RwLock::default(),

@@ -36,7 +36,7 @@ impl MailStore {
         let mut seen = BTreeSet::new();
         for (index, to) in recipients.iter().enumerate() {
             for account in to.accounts.iter().filter(|account| seen.insert(account.id)) {
-                let recipient = queued_recipient(to, account.id, self.new_message_guid());
+                let recipient = queued_recipient(to, account.id, self.guid_for(from, account.id));
                 waiting.add_local(index, account.group, recipient);
             }
             for address in &to.foreign {

@@ -14,8 +14,8 @@ use crate::{DeliverTo, EnvelopeFrom, Ingested, MailStore, StoreError};
 /// A message that is to come into a group's queue, with its entries there.
 #[derive(Clone)]
 pub struct ToQueue {
-    message: Ingested,
-    entries: Vec<QueueEntry>,
+    pub(crate) message: Ingested,
+    pub(crate) entries: Vec<QueueEntry>,
 }
 
 impl MailStore {

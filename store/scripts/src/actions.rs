@@ -17,14 +17,14 @@ pub(crate) struct Facts {
     pub(crate) spam_percent: Option<u8>,
     /// The filter tags, holds or files it as spam, or found a virus.
     is_spam: bool,
-    /// SPF or DMARC failed.
+    /// SPF or DMARC failed, or From forges one of our domains.
     is_forged: bool,
-    /// It has a virus, is meant for Junk, or is held and fails DMARC.
+    /// It has a virus, is meant for Junk, forges one of our domains, or is held and fails DMARC.
     is_quarantined: bool,
 }
 
 impl Facts {
-    pub(crate) fn of(decision: &Decision, header: &[u8]) -> Self {
+    pub(crate) fn of(decision: &Decision, header: &[u8], forges_us: bool) -> Self {
         let plan = &decision.plan;
         let is_flag = |edit: &HeaderEdit| matches!(edit, HeaderEdit::Prepend { name, value } if name == "X-Spam-Flag" && value == "YES");
         // A message that another account redirected has the filter's tag, but no decision.
@@ -46,8 +46,8 @@ impl Facts {
                 decision.score_tenths.and_then(percent)
             },
             is_spam,
-            is_forged: has("spf=fail") || has("spf=softfail") || has("dmarc=fail"),
-            is_quarantined: is_junk || (plan.hold.is_some() && has("dmarc=fail")),
+            is_forged: forges_us || has("spf=fail") || has("spf=softfail") || has("dmarc=fail"),
+            is_quarantined: is_junk || forges_us || (plan.hold.is_some() && has("dmarc=fail")),
         }
     }
 }
@@ -126,7 +126,10 @@ impl Builder<'_> {
             }
             // A local target would get it unfiltered, and from here a forgery of one of our domains would pass SPF.
             Action::Redirect { .. } if self.facts.is_quarantined => {
-                log_note(self.request, "no redirect of spam or malware; the message is kept");
+                log_note(
+                    self.request,
+                    "no redirect of spam, malware or a forgery; the message is kept",
+                );
                 self.must_store = true;
             }
             Action::Redirect { to, edit_count } => {

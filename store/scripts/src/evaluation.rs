@@ -64,7 +64,8 @@ impl<'a> Evaluation<'a> {
         // The scripts see the filter's tags, and not those that the sender made up.
         let tags = &request.decision.plan.header_edits;
         let header = self.store.edited_header(request.message, tags).await?;
-        let facts = Facts::of(request.decision, &header);
+        let forges_us = (planner.forgery_check)(self.store.directory(), request.from.submitter, &header).await?;
+        let facts = Facts::of(request.decision, &header, forges_us);
         let environment = self.environment(facts, self.sending().await?, Language::of(self.store).await?);
         let mut outcome = self.run(Run::new(sequence, &header, environment.clone())).await?;
         if let Some(vacation) = vacation.filter(|_| !outcome.has_vacation && actions::is_delivered(&outcome)) {

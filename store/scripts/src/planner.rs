@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use core_types::BlockingPool;
-use directory::Account;
+use core_types::{AccountId, BlockingPool, BoxFuture};
+use directory::{Account, Directory, LookupError};
 use groupware::{Groupware, WeakGroupware};
 use mailstore::{DeliveryPlan, MailStore, PlanRequest, Planner, StoreError, Verdict};
 use parking_lot::{Mutex, MutexGuard};
@@ -25,12 +25,16 @@ pub(crate) const BODY_KIB_MAX: u32 = 64 * 1024;
 /// How long a message waits for a script whose blob no node has.
 const MISSING_SCRIPT_WAIT: Duration = Duration::from_secs(3600);
 
+/// Whether a message with this submitter and header forges a local domain.
+type ForgeryCheck = for<'a> fn(&'a Directory, Option<AccountId>, &'a [u8]) -> BoxFuture<'a, Result<bool, LookupError>>;
+
 /// Runs the administrator's scripts, the user's script and the vacation setting. Install it with
 /// [`MailStore::set_planner`].
 pub struct SievePlanner {
     pub(crate) pool: Arc<dyn BlockingPool>,
     pub(crate) groupware: WeakGroupware,
     pub(crate) hostname: String,
+    pub(crate) forgery_check: ForgeryCheck,
     cache: Mutex<Cache>,
     pub(crate) runs: Semaphore,
     pub(crate) body_kib: Semaphore,
@@ -68,11 +72,17 @@ impl Rules {
 impl SievePlanner {
     /// A planner that compiles and evaluates scripts on `pool`. The caller keeps `groupware` alive.
     #[must_use]
-    pub fn new(pool: Arc<dyn BlockingPool>, groupware: &Groupware, hostname: &str) -> Self {
+    pub fn new(
+        pool: Arc<dyn BlockingPool>,
+        groupware: &Groupware,
+        hostname: &str,
+        forgery_check: ForgeryCheck,
+    ) -> Self {
         Self {
             pool,
             groupware: groupware.downgrade(),
             hostname: hostname.to_owned(),
+            forgery_check,
             cache: Mutex::default(),
             runs: Semaphore::new(RUNS_MAX),
             body_kib: Semaphore::new(BODY_KIB_MAX as usize),

@@ -37,7 +37,9 @@ impl Rig {
     async fn new(users: u32) -> Self {
         let test = TestStore::new(users).await;
         let groupware = Groupware::new(test.store.clone(), Arc::new(InlinePool));
-        let planner = SievePlanner::new(Arc::new(InlinePool), &groupware, "mx.example.test");
+        let planner = SievePlanner::new(Arc::new(InlinePool), &groupware, "mx.example.test", |_, _, _| {
+            Box::pin(async { Ok(false) })
+        });
         test.store.set_planner(Arc::new(planner));
         let relay = Arc::new(FakeRelay::taking());
         Self { test, groupware, relay }

@@ -62,6 +62,9 @@ pub struct ListRecipients {
     pub gone: Vec<Address>,
 }
 
+/// Accounts, by the remote addresses that they forward to.
+pub(crate) type Forwarders = BTreeMap<Address, DirectoryAccountRow>;
+
 /// Whether every domain must have this address: `postmaster` and `abuse`.
 #[must_use]
 pub fn is_reserved(address: &Address) -> bool {
@@ -99,6 +102,26 @@ pub(crate) fn resolve_member(reader: &Reader<'_>, member: &Address) -> Result<Re
         })),
         Ok(false) => Ok(Resolution::Unknown),
         Err(Stop::TooMany) => Ok(Resolution::TooMany),
+        Err(Stop::Read(error)) => Err(error),
+    }
+}
+
+/// The remote addresses behind an address that accounts forward to, each with the last account on the way there.
+pub(crate) fn forwarders(reader: &Reader<'_>, address: &Address) -> Result<Forwarders, ReadError> {
+    let find = || {
+        let mut search = Search::new(reader, Purpose::Delivery, Spent::default());
+        search.follow(address, 0)?;
+        search.purpose = Purpose::List;
+        search.seen.clear();
+        for (list, depth) in std::mem::take(&mut search.lists) {
+            search.open.insert(list.address.folded());
+            search.follow_members(&list, depth)?;
+        }
+        Ok(search.forwarders)
+    };
+    match find() {
+        Ok(found) => Ok(found),
+        Err(Stop::TooMany) => Ok(Forwarders::new()),
         Err(Stop::Read(error)) => Err(error),
     }
 }
@@ -193,6 +216,7 @@ struct Search<'a> {
     named: BTreeSet<Address>,
     accounts: Vec<DirectoryAccountRow>,
     remote: Vec<Address>,
+    forwarders: Forwarders,
     /// Members of lists who led to nobody.
     gone: Vec<Address>,
     /// Lists to be expanded, and how deep they stand.
@@ -220,6 +244,7 @@ impl<'a> Search<'a> {
             named: BTreeSet::new(),
             accounts: Vec::new(),
             remote: Vec::new(),
+            forwarders: Forwarders::new(),
             gone: Vec::new(),
             lists: Vec::new(),
             spent,
@@ -326,7 +351,11 @@ impl<'a> Search<'a> {
         };
         if let Some(forwarding) = forwarding {
             let before = std::mem::replace(&mut self.is_forwarded, self.purpose == Purpose::Delivery);
+            let known = self.remote.len();
             let leads_on = self.follow_all(&forwarding.targets, depth)?;
+            for target in self.remote.iter().skip(known) {
+                self.forwarders.entry(target.clone()).or_insert_with(|| row.clone());
+            }
             self.is_forwarded = before;
             if leads_on && !forwarding.keep_copy {
                 return Ok(true);

@@ -118,7 +118,8 @@ pub struct QueuedRecipient {
     pub address: Address,
     /// The GUID under which it is delivered, if it is one of ours: made once, at the end of data.
     pub guid: MessageGuid,
-    /// The account, when the address is one of ours.
+    /// The account, when the address is one of ours. In an entry for another domain, the account that forwards to the
+    /// address, and gets the message under `guid` if that fails.
     pub account: Option<AccountId>,
     /// RFC 3461 NOTIFY, as bits of [`QueuedRecipient::NOTIFY_SUCCESS`] and its siblings; 0 is NEVER, and
     /// [`QueuedRecipient::NOTIFY_UNSAID`] that nothing was said.
@@ -154,8 +155,8 @@ impl QueuedRecipient {
     /// RET=HDRS was said. That is of the message, but its entries had no place for it, and older programs pass over this bit. Not
     /// beside NEVER: then there is nothing to return.
     pub const RETURN_HEADERS: u8 = 16;
-    /// A list member without an account, to be looked up at delivery. Older versions ignore this bit, and look the address
-    /// up like any other.
+    /// A list member in another domain, or a local one without an account, to be looked up at delivery. Older versions
+    /// ignore this bit, and look the address up like any other.
     pub const LIST_MEMBER: u8 = 32;
 
     /// Whether something is still to be done for it.

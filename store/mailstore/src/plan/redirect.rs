@@ -67,7 +67,13 @@ impl MailStore {
         };
         let message = self.rewrite(message, &[marker]).await?;
         let entry = |recipient| self.derived_entry(&message, &planned.from, recipient, fan_out);
-        let entries = recipients.into_iter().map(entry).collect();
+        let mut entries: Vec<QueueEntry> = recipients.into_iter().map(entry).collect();
+        // The account gets what another domain refuses, under the GUID of the plan's first copy.
+        for target in entries.iter_mut().flat_map(|entry| &mut entry.recipients) {
+            if target.account.is_none() {
+                (target.account, target.guid) = (Some(planned.account.id), planned.recipient.guid);
+            }
+        }
         Ok(Redirect {
             message,
             entries,
