@@ -6,6 +6,7 @@
 //! root zone, which is always signed, and is not used for validation if it fails.
 
 mod anchors;
+mod budget;
 mod unsigned;
 mod wildcard;
 
@@ -185,7 +186,8 @@ impl Validator {
     /// Asks for a signed answer and a signed denial. Some routers pass only the first.
     async fn probe(&self) -> Result<(), String> {
         for kind in [RecordType::DNSKEY, RecordType::TLSA] {
-            let response = self.ask(&Name::root(), kind).await.map_err(|error| error.to_string())?;
+            let response = budget::limit(self.ask(&Name::root(), kind)).await?;
+            let response = response.map_err(|error| error.to_string())?;
             let is_valid = |record: &Record| record.record_type() == RecordType::RRSIG && record.proof.is_secure();
             if !response.all_sections().any(is_valid) {
                 return Err("the root zone has no valid signature; check the clock and the trust anchor".to_owned());
@@ -202,8 +204,10 @@ impl Validator {
             return result;
         }
         let mut ttl = CACHE_TIME_MAX;
-        let result = timeout(LOOKUP_TIMEOUT, self.follow(name.clone(), kind, &mut ttl)).await;
-        let result = result.unwrap_or_else(|_| Err(format!("no answer within {LOOKUP_TIMEOUT:?}")));
+        let result = timeout(LOOKUP_TIMEOUT, budget::limit(self.follow(name.clone(), kind, &mut ttl))).await;
+        let result = result
+            .unwrap_or_else(|_| Err(format!("no answer within {LOOKUP_TIMEOUT:?}")))
+            .flatten();
         let ttl = if result.is_ok() { ttl } else { FAILURE_CACHE_TIME };
         let mut cache = self.cache();
         if !ttl.is_zero() {
@@ -385,6 +389,7 @@ impl DnsHandle for Upstream {
     type Runtime = TokioRuntimeProvider;
 
     fn send(&self, request: DnsRequest) -> Self::Response {
+        budget::count_query();
         let query = request.queries.first().cloned().unwrap_or_default();
         let responses = self
             .0
