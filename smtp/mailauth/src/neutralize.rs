@@ -90,12 +90,21 @@ impl Neutralizer {
         let Some(server) = server_name(value).filter(|name| !name.contains("=?")) else {
             return true;
         };
-        let server = normalized(&server);
+        // Lenient readers differ: some ignore quotes, and some stop where a host name cannot go on.
+        let is_delimiter = |it: char| it.is_whitespace() || (it.is_ascii_punctuation() && !".-_".contains(it));
+        let Some(first_word) = server.split(is_delimiter).find(|word| !word.is_empty()) else {
+            return !server.is_empty();
+        };
+        self.is_ours(first_word) || self.is_ours(&server.replace('"', ""))
+    }
+
+    fn is_ours(&self, server: &str) -> bool {
+        let server = normalized(server);
         server == self.name || (self.includes_subdomains && is_within(&server, &self.name))
     }
 }
 
-/// The `authserv-id`, without the comments before it and without quoting; `None` if it does not end in these bytes.
+/// The `authserv-id`, without escapes and the comments and quotes before it; `None` if it does not end here.
 fn server_name(value: &[u8]) -> Option<String> {
     let (mut name, mut depth, mut bytes) = (Vec::new(), 0_usize, value.iter().copied());
     loop {
@@ -104,8 +113,8 @@ fn server_name(value: &[u8]) -> Option<String> {
             b'(' if name.is_empty() => depth += 1,
             b')' if depth > 0 => depth -= 1,
             _ if depth > 0 => {}
-            b'"' | b'\\' => {}
-            ..=b' ' if name.is_empty() => {}
+            b'\\' => {}
+            ..=b' ' | b'"' if name.is_empty() => {}
             ..=b' ' | b';' | b'(' | b'/' => return Some(String::from_utf8_lossy(&name).into_owned()),
             byte => name.push(byte),
         }
