@@ -49,6 +49,7 @@ impl Timing {
 impl Series {
     pub(crate) fn parse(bytes: &[u8]) -> Result<Self, vobject::Error> {
         let mut frame = Component::parse(bytes)?;
+        frame.remove_control_characters();
         let (zones, uid) = (Zones::new(&frame, &Zone::UTC)?, frame.uid());
         let mut items = BTreeMap::new();
         for item in frame
@@ -60,7 +61,14 @@ impl Series {
                     "the components have different UIDs".to_owned(),
                 ));
             }
-            items.insert(item.time("RECURRENCE-ID").map(|id| zones.instant(&id)), item);
+            let id = item.time("RECURRENCE-ID");
+            // It would count as the master, so that cancelling one occurrence would cancel them all.
+            if id.is_none() && item.value("RECURRENCE-ID").is_some() {
+                return Err(vobject::Error::Invalid(
+                    "RECURRENCE-ID is not a date or time".to_owned(),
+                ));
+            }
+            items.insert(id.map(|id| zones.instant(&id)), item);
         }
         Ok(Self {
             frame,

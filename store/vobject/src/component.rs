@@ -3,6 +3,7 @@
 use std::fmt;
 
 use crate::parse::{Mode, parse};
+use crate::property::is_forbidden;
 use crate::{Error, Property, Time};
 
 /// Everything from a BEGIN line to its END line.
@@ -47,6 +48,17 @@ impl Component {
         let mut card = Self::root("VCARD", "3.0");
         card.set_text("UID", uid);
         card
+    }
+
+    /// Removes the characters that are never written, so that checks see the values that will be stored.
+    pub fn remove_control_characters(&mut self) {
+        for property in &mut self.properties {
+            let parameters = property.parameters.iter_mut().map(|parameter| &mut parameter.value);
+            for value in parameters.chain([&mut property.value]) {
+                value.retain(|char| !is_forbidden(char));
+            }
+        }
+        self.components.iter_mut().for_each(Self::remove_control_characters);
     }
 
     /// The first property of a name.

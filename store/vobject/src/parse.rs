@@ -242,7 +242,8 @@ fn parse_head(line: &[u8]) -> Option<(Property, &[u8])> {
         };
         property.parameters.push(Parameter {
             name,
-            value: decode_charset(value, None),
+            // The writer would drop these two, and a quote after one would then open.
+            value: decode_charset(value, None).replace(['\u{fffe}', '\u{ffff}'], "\u{fffd}"),
         });
     }
     Some((property, rest.strip_prefix(b":")?))
