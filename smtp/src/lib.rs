@@ -15,9 +15,13 @@ mod deposit;
 mod envelope;
 mod filtering;
 mod finish;
+mod forwarding;
 mod from;
+#[doc(hidden)]
+pub mod fuzzing;
 mod header;
 mod known_clients;
+mod list_fields;
 mod log;
 mod message;
 mod policy;

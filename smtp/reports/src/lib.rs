@@ -9,6 +9,8 @@ mod archive;
 mod counters;
 mod destinations;
 mod dmarc;
+#[doc(hidden)]
+pub mod fuzzing;
 mod message;
 mod received;
 mod send;

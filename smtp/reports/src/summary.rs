@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use admin_types::reports::{Report, ReportKind, ReportRow};
 
 /// Distinct rows that are kept of one report. Its totals include all rows.
-const ROWS_MAX: usize = 1000;
+pub(crate) const ROWS_MAX: usize = 1000;
 /// The characters that are kept of one value.
-const VALUE_CHARS_MAX: usize = 255;
+pub(crate) const VALUE_CHARS_MAX: usize = 255;
 
 #[derive(Default)]
 pub(crate) struct Summary {

@@ -6,6 +6,8 @@
 mod attendee;
 mod compose;
 mod free_busy;
+#[doc(hidden)]
+pub mod fuzzing;
 mod imip;
 mod invitation;
 mod itip;

@@ -115,7 +115,6 @@ fn files_open_with_their_job() {
     let problems: Vec<String> = sources()
         .into_iter()
         .filter(|source| !source.text.trim_start().starts_with("//!") && !source.path.ends_with("build.rs"))
-        .filter(|source| !source.path.contains("/fuzz/"))
         .map(|source| format!("{} does not open with //!", source.path))
         .collect();
     none(&problems);
@@ -158,7 +157,7 @@ fn nothing_has_a_random_order() {
     // The simulation's own draws the order of the product's; its judge only asks whether something is in a set.
     let allowed = ["simtests/src/os.rs", "simtests/oracle/src/linear.rs"];
     for source in sources() {
-        if !source.is_test() && !allowed.contains(&source.path.as_str()) && !source.path.contains("/fuzz/") {
+        if !source.is_test() && !allowed.contains(&source.path.as_str()) {
             find(&source.product_part(), &forbidden, &mut problems);
         }
     }
@@ -171,7 +170,7 @@ fn clocks_and_randomness_come_through_the_interfaces() {
     let mut problems = Vec::new();
     for source in sources() {
         let allowed = CLOCKS_ALLOWED.iter().any(|prefix| source.path.starts_with(prefix));
-        if !allowed && !source.is_test() && !source.path.contains("/fuzz/") {
+        if !allowed && !source.is_test() {
             let part = source.product_part();
             find(&part, &forbidden, &mut problems);
             if takes_the_real_instant(&part.text) {
@@ -237,7 +236,7 @@ fn disk_and_threads_come_through_the_interfaces() {
     let mut problems = Vec::new();
     for source in sources() {
         let allowed = SYSTEM_ALLOWED.iter().any(|prefix| source.path.starts_with(prefix));
-        if !allowed && !source.is_test() && !source.path.contains("/fuzz/") {
+        if !allowed && !source.is_test() {
             find(&source.product_part(), &forbidden, &mut problems);
         }
     }
@@ -595,11 +594,7 @@ fn files() -> Vec<String> {
         for entry in std::fs::read_dir(&folder).unwrap() {
             let entry = entry.unwrap();
             let name = entry.file_name().into_string().unwrap_or_default();
-            if matches!(
-                name.as_str(),
-                "target" | ".git" | "corpus" | "artifacts" | "__pycache__"
-            ) || name.starts_with("everpost-data")
-            {
+            if matches!(name.as_str(), "target" | ".git" | "__pycache__") || name.starts_with("everpost-data") {
                 continue;
             }
             let kind = entry.file_type().unwrap();

@@ -1,4 +1,4 @@
-//! What must hold for any input: for cargo-fuzz and for the seeded test.
+//! What must hold for any input: for libFuzzer and for the seeded test.
 
 use super::reader::{LINE_BYTES_MAX, LITERAL_BYTES_MAX};
 use super::{Command, Event, Reader, Word, string};

@@ -1,4 +1,4 @@
-//! One fuzzed session, with what must hold for each: for cargo-fuzz and for the seeded test.
+//! One fuzzed session, with what must hold for each: for libFuzzer and for the seeded test.
 //!
 //! The first octet picks TLS and how the rest is cut into reads; the server's verdicts come from a small generator, so
 //! that one input is always one session. A broken invariant panics.

@@ -129,10 +129,10 @@ impl Talk {
 #[test]
 fn twenty_thousand_mutated_servers_keep_the_invariants() {
     let seeds: [&[u8]; 4] = [
-        include_bytes!("../../fuzz/seeds/smtp_client/00"),
-        include_bytes!("../../fuzz/seeds/smtp_client/01"),
-        include_bytes!("../../fuzz/seeds/smtp_client/02"),
-        include_bytes!("../../fuzz/seeds/smtp_client/03"),
+        include_bytes!("../../../../fuzz/seeds/smtp_client/00"),
+        include_bytes!("../../../../fuzz/seeds/smtp_client/01"),
+        include_bytes!("../../../../fuzz/seeds/smtp_client/02"),
+        include_bytes!("../../../../fuzz/seeds/smtp_client/03"),
     ];
     let pieces: [&[u8]; 8] = [
         b"\r\n",
