@@ -269,6 +269,9 @@ def main(declared: list[Step]) -> int:
     if args.pending:
         steps = [step for step in steps if step.name not in results or not results[step.name].passed]
     steps.sort(key=lambda step: (commit_time(results[step.name].commit) if step.name in results else -1, step.load))
+    if args.action in ("status", "list"):
+        # These only print, and end quietly when `head` closes the pipe.
+        signal.signal(signal.SIGPIPE, signal.SIG_DFL)
     if args.action == "status":
         return status(steps, results)
     if args.action == "list":
