@@ -37,6 +37,7 @@ ALONE = Load.ALONE
 SEED = "--seed $((16#${COMMIT:0:7}))"
 SCHEMATHESIS = '"$PWD/target/schemathesis/bin/st"'
 SIEVE = "python3 store/sieve/tests/differential.py --binary $OUT/debug/interpret"
+FUZZ = "FUZZER=$OUT/fuzzer/fuzzer .ci/fuzz"
 RUSTDOC = "RUSTDOCFLAGS='-Dwarnings --cfg tokio_unstable' cargo doc --no-deps --workspace --locked --keep-going -q"
 DENY = "PATH=$PATH:$PWD/target/deny/bin cargo-deny --locked --log-level error check bans licenses sources"
 PACKAGES = "python3 node/tests/e2e/packages.py --binary $DEBUG"
@@ -92,6 +93,7 @@ DEFAULT = {
     "e2e": [
         e2e("sites", 15, load=ALONE),
         e2e("postfix", 15),
+        e2e("smart_hosts", 60),
         e2e("sink", 15, load=ALONE),
         e2e("kill_all", 15, load=ALONE),
         e2e("lost", 15),
@@ -105,10 +107,15 @@ DEFAULT = {
         e2e("smuggling", 15),
         e2e("certificates", 15),
         e2e("authentication", 15, load=ALONE),
+        e2e("list_mail", 15),
+        e2e("forwarding", 15),
         e2e("spf_agreement", 15, needs=["namespace"]),
         e2e("outbound_tls", 15),
+        e2e("trust_store", 15),
         e2e("web", 15),
         e2e("pebble", 15),
+        e2e("acme_renewal", 15),
+        e2e("legacy_tls", 15),
         e2e("dns_failover", 15, needs=["namespace"], load=ALONE),
         e2e("dns_update", 15, needs=["namespace"]),
         e2e("sender_checks", 15),
@@ -124,6 +131,7 @@ DEFAULT = {
         e2e("shared_mailboxes", 15),
         e2e("full_text", 15),
         e2e("sieve_delivery", 15),
+        e2e("delivered_to", 15),
         e2e("managesieve", 15, needs=["roundcube"]),
         e2e("scram", 15),
         e2e("roundcube", 15, needs=["browser", "roundcube"]),
@@ -166,6 +174,7 @@ DEFAULT = {
         e2e("backup_restore", 15, needs=["s3"]),
         e2e("undelete", 15),
         e2e("cold_tier", 15, needs=["s3"]),
+        e2e("reputation", 15, needs=["namespace"]),
         e2e("s3_buckets", 15, needs=["s3"]),
         e2e("encryption_at_rest", 15),
         e2e("setup_three", 15),
@@ -245,6 +254,7 @@ DEFAULT = {
         fresh("sites", "--sites --seconds 30", seeds=12, minutes=1),
     ],
     "sieve": [Step("sieve-differential", 10, SIEVE, "debug", ("sieve",))],
+    "fuzz": [Step("fuzz-targets", 30, FUZZ, "fuzzer", load=Load.ONE_CORE, isolated=True)],
     "deny": [Step("cargo-deny", 20, DENY, needs=("deny",))],
     "upgrade": [
         *(e2e("released_data", 5, f"--fixtures node/fixtures/v{n}", variant=f"v{n}") for n in (2, 3, 4, 5, 6)),

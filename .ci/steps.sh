@@ -52,6 +52,10 @@ need_generator() {
     need_build generator && ln -f "$OUT/generator/everpost-bench" "$OUT/release/"
 }
 
+compile_fuzzer() {
+    debian $(not_installed g++:c++) && .ci/fuzz --build && cp target/debug/examples/fuzzer "$1"
+}
+
 compile_campaign() {
     cargo build --profile campaign --locked --quiet -p simtests --features simulation --bin sim &&
         cp target/campaign/sim "$1"
@@ -101,14 +105,17 @@ conda_forge() {
 need_peers() {
     debian $(
         missing_packages
-        not_installed fail2ban:fail2ban-regex opendkim:opendkim python3-dkim:dkimsign haproxy:haproxy pebble:pebble \
+        not_installed fail2ban:fail2ban-regex opendkim:opendkim opendkim-tools:opendkim-genkey \
+            rspamd:rspamadm python3-dkim:dkimsign haproxy:haproxy pebble:pebble \
             unbound:unbound bind9-dnsutils:dig bind9-utils:named-checkzone ldnsutils:ldns-signzone socat:socat \
             offlineimap3:offlineimap neomutt:neomutt sieve-connect:sieve-connect gsasl:gsasl msmtp:msmtp \
+            mlmmj:mlmmj-receive \
             slapd:/usr/sbin/slapd ldap-utils:ldapmodify oathtool:oathtool poppler-utils:pdftotext nodejs:node \
             vdirsyncer:vdirsyncer apache2-bin:/usr/sbin/apache2 dovecot-imapd:/usr/lib/dovecot/imap \
             dovecot-lmtpd:/usr/lib/dovecot/lmtp dovecot-pop3d:/usr/lib/dovecot/pop3 strace:strace \
             e2fsprogs:chattr
         /usr/bin/python3 -c 'import nacl' 2>/dev/null || echo python3-nacl
+        /usr/bin/python3 -c 'import authres' 2>/dev/null || echo python3-authres
         /usr/bin/python3 -c 'import spf' 2>/dev/null || echo python3-spf
     )
 }

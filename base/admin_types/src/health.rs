@@ -421,6 +421,11 @@ health_codes! {
     SpoolHeld = "SPOOL_HELD", Error,
         "This node's log lists their recipients; check whether they received the messages.";
 
+    /// Mail for a domain stays queued because its servers fail DANE, MTA-STS or the setting `tls.required`. The check
+    /// names the cause and its cure. See [When a policy holds mail](../guides/outbound-tls.md#when-a-policy-holds-mail).
+    TlsPolicyHoldsMail = "TLS_POLICY_HOLDS_MAIL", Warning,
+        "`everpost queue list` shows the cause for each message.";
+
     /// An uplink could not connect to a mail server that another uplink reached. It is tried last for ten minutes.
     UplinkBlocked = "UPLINK_BLOCKED", Warning,
         "Run `everpost uplink test DOMAIN`, and ask its ISP whether port 25 is open. Meanwhile mail uses the other \

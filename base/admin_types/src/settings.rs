@@ -36,6 +36,7 @@ pub const ALL: &[Definition] = &[
     DKIM_ROTATE_AFTER,
     DKIM_SIGN,
     DMARC_ENFORCE,
+    TRUSTED_SEALERS,
     crate::filter::FILTER_BUILTIN,
     crate::filter::FILTER_ENFORCE,
     SRS,
@@ -45,6 +46,7 @@ pub const ALL: &[Definition] = &[
     crate::certificates::ACME_CONTACT,
     crate::certificates::ACME_DIRECTORY,
     crate::certificates::ACME_EXTRA_NAMES,
+    crate::certificates::ACME_RSA,
     crate::certificates::ACME_SKIP_NAMES,
     ALLOWED_NETWORKS,
     DEFAULT_DOMAIN,
@@ -117,6 +119,17 @@ pub const DKIM_SIGN: Definition = Definition {
     secret: false,
     help: "Whether domains get DKIM keys and outgoing mail is signed.",
     guide: "guides/mail-authentication.md#signing",
+};
+
+/// The ARC sealers whose results override DMARC.
+pub const TRUSTED_SEALERS: Definition = Definition {
+    name: "dmarc.trusted_sealers",
+    scope: Scope::Cluster,
+    value: ValueType::HostNames,
+    default: Unset::Means("none"),
+    secret: false,
+    help: "The domains whose ARC seal overrides a DMARC policy, if it says that the author was authenticated.",
+    guide: "guides/list-mail.md#trusted-arc-sealers",
 };
 
 /// The switch for DMARC enforcement.

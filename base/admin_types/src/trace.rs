@@ -95,6 +95,7 @@ pub fn detail(event: &TraceEvent) -> String {
             ("iprev", "; iprev {}"),
             ("dmarc", "; DMARC {}"),
             ("applied", ", policy applied: {}"),
+            ("reason", " ({})"),
         ],
         "filtered" => &[
             ("action", "{}"),

@@ -76,3 +76,15 @@ pub const STAGED_INCARNATIONS: u32 = 7;
 pub const ROLLBACK_RECOVERY: u32 = 7;
 /// Sieve scripts with extensions that older nodes cannot compile, and the setting for redirects.
 pub const SIEVE_EXTENSIONS: u32 = 7;
+/// The op that releases or drops a queue entry only if it is still held.
+pub const CONTROL_HELD: u32 = 7;
+/// RSA certificates by ACME. Older nodes would not serve them, and would withdraw their TLSA records.
+pub const ACME_RSA: u32 = 7;
+/// Messages whose `Delivered-To` field is not in their blob, and the op that delivers them.
+pub const DELIVERED_TO: u32 = 7;
+/// The `versions` option in the S3 target of a cold tier.
+pub const S3_VERSIONS: u32 = 7;
+/// Routes by sender, which older nodes would ignore, and with DKIM or OAuth options, which they cannot read.
+pub const ROUTE_OPTIONS: u32 = 7;
+/// Imported DKIM keys. Older nodes would sign with the wrong selector.
+pub const DKIM_IMPORT: u32 = 7;

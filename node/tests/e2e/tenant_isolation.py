@@ -22,6 +22,7 @@ CLUSTER_VIEWS = """status check versions workers backups resources history accou
     ping_site mirrors uplinks departure node_process groups remains certificates settings search_status storage
     purge_status legal_holds scanners routes"""
 CLUSTER_DUTIES = {"clear_bans": USERS, "show_daily_report": READER, "send_daily_report": READER, "send_reports": MAIL}
+CLUSTER_DUTIES |= {"reputation": ANY, "reset_reputation": MAIL, "test_dns_lists": MAIL}
 CLUSTER_OWNERS = """upgrade record_backup set_target remove_target set_domain_site set_update_server stop_updates
     abandon_account start_account_move stop_account_move add_site remove_site close_site fail_back rotate_seal_key
     change_mirrors fail_over drain_uplink test_uplinks add_node drain_node remove_node restart_node move_voter pin_group
@@ -121,6 +122,7 @@ def changes(it):
     yield "remove_own_records", OWNER, it.domain, {"name": "note", "type": "TXT"}
     yield "delegation", OWNER, it.domain, None
     yield "set_sub_zone", OWNER, it.domain, {"zone": it.domain}
+    yield "import_dkim_key", OWNER, it.domain, {"selector": "old", "key": "A" * 43 + "=", "force": True}
     yield "rotate_dkim_keys", OWNER, it.domain, None
     yield "set_storage", OWNER, it.domain, {"compression": False}
     yield "set_domain_tenant", OWNER, it.subdomain, {"tenant": it.child}

@@ -52,6 +52,7 @@ fn check_typed(records: &mut Records) {
     records.typed::<directory::record_types::SendAs>();
     records.typed::<directory::record_types::Stored>();
     records.typed::<egress::record_types::StoredPolicy>();
+    records.typed::<queue::record_types::RefreshToken>();
     records.typed::<filter::record_types::HoldClock>();
     records.typed::<filter::record_types::PolicyRecord>();
     records.typed::<filter::record_types::Schedule>();

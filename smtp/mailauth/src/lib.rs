@@ -5,7 +5,7 @@
 //!
 //! The `mail-auth` crate parses records and signatures, canonicalises header fields and does the cryptography. The
 //! procedures around that are here, because its own need the whole message in memory, a real resolver and the system
-//! clock. SPF is parsed here too, because its parser departs from the grammar.
+//! clock. SPF and ARC are parsed here too, because its parsers depart from the grammars.
 //!
 //! Not here: SMTP replies, aggregate reports.
 
@@ -19,6 +19,7 @@ mod lookup;
 mod neutralize;
 mod origin;
 mod outage;
+mod provenance;
 mod results;
 mod scan;
 mod sign;
@@ -28,14 +29,16 @@ pub mod srs;
 pub mod testing;
 mod verify;
 
+pub use arc::Sealer;
 pub use field::own_results;
 pub use keys::{KeyError, Keyring};
 pub use lookup::is_within;
 pub use neutralize::Neutralizer;
 pub use origin::{Origin, TRUSTED_MARK, author};
-pub use results::{Dkim, Dmarc, DmarcRecord, Observer, Policy, Results, Spf, Verdict};
+pub use provenance::Provenance;
+pub use results::{ArcSet, Dkim, Dmarc, DmarcRecord, Observer, Override, Policy, Results, Spf, Verdict};
 pub use scan::Scan;
-pub use sign::Signer;
+pub use sign::{Signatures, Signer};
 #[doc(hidden)]
 pub use spf::fuzzing::fuzz_spf;
 pub use spf::{SpfError, spf_allows};
