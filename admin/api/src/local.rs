@@ -114,12 +114,22 @@ impl Client {
         decoded(self.exchange(endpoint.method, endpoint.path, serde_json::to_vec(request)))
     }
 
+    /// As [`Self::send`], but returns the response's warning instead of its body.
+    pub fn send_for_warning<Q: Serialize, R>(
+        &self,
+        endpoint: Endpoint<(), Q, R>,
+        request: &Q,
+    ) -> Pending<'_, Option<String>> {
+        let response = self.exchange(endpoint.method, endpoint.path, serde_json::to_vec(request));
+        Box::pin(async move { Ok(response.await?.notes.warning) })
+    }
+
     fn exchange(
         &self,
         method: Method,
         path: Cow<'static, str>,
         body: serde_json::Result<Vec<u8>>,
-    ) -> Pending<'_, Vec<u8>> {
+    ) -> Pending<'_, Response> {
         Box::pin(async move {
             let request = Request {
                 method,
@@ -129,15 +139,15 @@ impl Client {
             };
             let response = self.service.handle(self.caller.clone(), request).await;
             match response.status {
-                200..300 => Ok(response.body),
+                200..300 => Ok(response),
                 _ => Err(decode::<Failure>(&response.body)?.error),
             }
         })
     }
 }
 
-fn decoded<'a, R: DeserializeOwned + 'a>(response: Pending<'a, Vec<u8>>) -> Pending<'a, R> {
-    Box::pin(async move { decode(&response.await?) })
+fn decoded<'a, R: DeserializeOwned + 'a>(response: Pending<'a, Response>) -> Pending<'a, R> {
+    Box::pin(async move { decode(&response.await?.body) })
 }
 
 fn decode<T: DeserializeOwned>(body: &[u8]) -> Result<T, FailureDetail> {

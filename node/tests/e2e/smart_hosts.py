@@ -286,7 +286,8 @@ def the_console_sets_routes_and_imports_keys(world):
     fields = dict(web.get(f"/domains/dkim?domain={DOMAIN}").forms)["/domains/dkim/import"]
     fields |= {"selector": "web", "force": "on"}
     web.upload("/domains/dkim/import", fields, "key", (world.site.outside / "rsa.pem").read_bytes())
-    web.page.expect(200, "web._domainkey")
+    web.page.expect(200, "signatures fail until DNS shows this key at web._domainkey")
+    web.get(f"/domains/dkim?domain={DOMAIN}").expect(200, "web._domainkey")
     web.get("/queue/routes")
     login = {"user": cloud.USER, "client_id": cloud.CLIENT_ID, "token_url": provider.url + cloud.MICROSOFT}
     route = {"scheme": "smtps", "host": provider.host, "password": cloud.CLIENT_SECRET}

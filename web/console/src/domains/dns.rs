@@ -122,6 +122,10 @@ async fn zone_file(cx: Cx) -> Reply {
 }
 
 async fn dkim(cx: Cx) -> Reply {
+    dkim_page(cx, None).await
+}
+
+async fn dkim_page(cx: Cx, warning: Option<String>) -> Reply {
     let domain = entered_name(&cx)?;
     let keys = cx.call(endpoints::DKIM_KEYS.at(&domain)).await?;
     let mut table = Table::new(
@@ -164,6 +168,7 @@ async fn dkim(cx: Cx) -> Reply {
         .intro(cx.t("domains.import_intro"))
         .with(form);
     page(&cx, &domain)
+        .with(warning.map(|text| ui::notice(Tone::Warning, ui::with_code(&text))))
         .with(
             Card::new("DKIM")
                 .intro(cx.t("domains.dkim_intro"))
@@ -180,9 +185,11 @@ async fn import(cx: Cx) -> Reply {
         key: String::from_utf8_lossy(cx.file("key").unwrap_or_default()).into_owned(),
         force: cx.checked("force"),
     };
-    cx.send(endpoints::IMPORT_DKIM_KEY.at(&entered_name(&cx)?), &request)
-        .await?;
-    cx.back("common.done")
+    let endpoint = endpoints::IMPORT_DKIM_KEY.at(&entered_name(&cx)?);
+    match cx.api()?.send_for_warning(endpoint, &request).await? {
+        None => cx.back("common.done"),
+        warning => dkim_page(cx, warning).await,
+    }
 }
 
 async fn rotate(cx: Cx) -> Reply {
