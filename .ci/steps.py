@@ -140,6 +140,7 @@ DEFAULT = {
         e2e("kill_points", 15, f"--rounds ${{KILL_POINTS:-7}} {SEED}", load=ALONE),
         e2e("kill_alone", 15, f"--spool ${{KILL_ALONE:-1}} --islands ${{KILL_ALONE:-1}} {SEED}", load=ALONE),
         e2e("damage_matrix", 15, f"--cases ${{DAMAGE_CASES:-9}} {SEED}"),
+        e2e("damage", 15),
         e2e("damage_alone", 15, "--only 'bit flipped'"),
         on_redb("kill_all", load=ALONE),
         on_redb("kill_nine", f"--rounds ${{KILL_ROUNDS:-4}} {SEED}", ALONE),
@@ -203,6 +204,7 @@ DEFAULT = {
     ],
     "jmap": [
         e2e("jmap_libraries", 10, python="python_with_clients", needs=["browser"]),
+        e2e("jmap", 15),
         e2e("jmap_nodes", 20),
         e2e("jmap_cluster", 20),
         e2e("jmap_sending", 20),
