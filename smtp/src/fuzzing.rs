@@ -24,7 +24,14 @@ pub fn authors(message: &[u8]) -> bool {
     let mut shown = Vec::from_iter(mailauth::author(message).map(|author| author.domain));
     for address in structure.envelope().iter().flat_map(|envelope| &envelope.from) {
         if let mime::Address::Mailbox { host, .. } = address {
-            shown.extend(Domain::parse(&String::from_utf8_lossy(host)));
+            let host = String::from_utf8_lossy(host);
+            let Ok(domain) = Domain::parse(&host) else { continue };
+            // An A-label hides the punctuation with which its U-label begins.
+            if domain.as_str().starts_with("xn--") && !host.starts_with(char::is_alphanumeric) {
+                shown.retain(|it| *it != domain);
+            } else {
+                shown.push(domain);
+            }
         }
     }
     // Punctuation before a domain is ignored on purpose.
