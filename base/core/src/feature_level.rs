@@ -90,6 +90,8 @@ pub const ROUTE_OPTIONS: u32 = 7;
 pub const CLUSTER_KEYS: u32 = 7;
 /// Journal reports, and the copies that a legal hold preserves. Older nodes would deliver those to INBOX.
 pub const ARCHIVING: u32 = 7;
+/// The replicas of a group divide the reading of messages for the full-text index, and send each other the documents.
+pub const SHARED_INDEXING: u32 = 7;
 /// Imported DKIM keys. Older nodes would sign with the wrong selector.
 pub const DKIM_IMPORT: u32 = 7;
 /// Checkpoints of the audit log, for which every node must announce what it prunes.
