@@ -29,6 +29,9 @@ pub(crate) struct Options {
     /// Messages or logins. For `folder` and `pop3`: the messages that `fill` stored.
     #[arg(long, default_value_t = 1500, value_parser = value_parser!(u32).range(1..=100_000_000))]
     count: u32,
+    /// How long `sustained` delivers.
+    #[arg(long, default_value_t = 600, value_parser = value_parser!(u32).range(1..=86_400))]
+    seconds: u32,
     /// Connections at the same time.
     #[arg(long, default_value_t = 8, value_parser = value_parser!(u32).range(1..=10_000))]
     connections: u32,
@@ -62,6 +65,8 @@ enum Kind {
     Smtp,
     /// LMTP delivery to all users in turn.
     Lmtp,
+    /// The same for --seconds: the rate of the whole time and of its first and last tenth, and the wait for the 250.
+    Sustained,
     /// Submission to 200 domains under `.test`, until the last 250. The caller checks the next hop.
     Submit,
     /// APPEND, each connection as one user.
@@ -92,6 +97,7 @@ pub(crate) async fn run(target: &Target, options: &Options) -> Result<Vec<Figure
         Kind::Append | Kind::Fill => (context.rate(append::run(&context).await?), "/s"),
         Kind::Login => (context.rate(read::login(&context).await?), "/s"),
         Kind::Pop3 => (read::download(&context).await? / 1e6, "MB/s"),
+        Kind::Sustained => return deliver::sustained(&context).await,
         Kind::Folder => return folder::run(&context).await,
     };
     let name = name(&options.kind);
@@ -189,9 +195,13 @@ mod tests {
 
     #[tokio::test]
     async fn a_server_that_only_says_yes_gets_no_figure() {
-        let target = fake::target().await;
+        let mut target = fake::target().await;
+        // `smtp` waits this long for the mail to appear.
+        target.imap[0].timeout = Duration::from_secs(5);
         for (arguments, error) in [
             ("lmtp --count 5", "number of stored messages is 0, expected 5"),
+            ("smtp --count 5", "number of stored messages is 0, expected 5"),
+            ("sustained --seconds 1", "number of stored messages is 0, expected "),
             ("append --count 5", "number of stored messages is 0, expected 5"),
             ("fill --count 55", "number of stored messages is 0, expected 55"),
             ("pop3 --count 4", "STAT is 3, expected 4"),

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use mail_auth::common::crypto::{RsaKey, Sha256};
@@ -13,7 +14,9 @@ use tokio::time::{Instant, sleep};
 
 use super::{Context, Kind, endpoint, verify};
 use crate::corpus::Corpus;
-use crate::load::Worker;
+use crate::imap::Imap;
+use crate::load::{self, Amount, Worker};
+use crate::report::Figure;
 use crate::smtp::Smtp;
 
 /// Delivers to the accounts in turn. The time ends with the last 250 for LMTP, and when IMAP shows all for SMTP.
@@ -31,30 +34,91 @@ pub(super) async fn inbound(context: &Arc<Context>) -> Result<Duration, String> 
         signatures: Arc::clone(&signatures),
     };
     let mut elapsed = context.drive(count, worker).await?;
-    let accepted = Instant::now();
-    let mut stored = delivered(context).await?.saturating_sub(before);
     if context.options.kind == Kind::Smtp {
-        let timeout = endpoint(&context.target.imap, 0, "imap")?.timeout;
-        while stored < count.into() && accepted.elapsed() < timeout {
-            sleep(POLL_INTERVAL).await;
-            stored = delivered(context).await?.saturating_sub(before);
-        }
+        let accepted = Instant::now();
+        wait_until_visible(context, &before).await?;
         elapsed += accepted.elapsed();
     }
-    verify("the number of stored messages", stored, count.into())?;
+    verify_stored(context, &before, count.into()).await?;
     Ok(elapsed)
 }
 
-/// The number of messages in all accounts' INBOX and the mailboxes of `--filed-in`.
-async fn delivered(context: &Context) -> Result<u64, String> {
-    let mut total = 0;
-    for (account, _) in (0..).zip(&context.target.accounts) {
+/// Delivers by LMTP to the accounts in turn, for a fixed time.
+pub(super) async fn sustained(context: &Arc<Context>) -> Result<Vec<Figure>, String> {
+    let (corpus, counts) = (Arc::new(context.corpus()), Arc::<[AtomicU32; 10]>::default());
+    let before = delivered(context).await?;
+    let seconds = u64::from(context.options.seconds);
+    let (begin, tenth) = (Instant::now(), Duration::from_secs(seconds) / 10);
+    let worker = |connection| Sustained {
+        inbound: Inbound {
+            client: Client::new(context, connection, INBOUND_SESSION_MESSAGES),
+            corpus: Arc::clone(&corpus),
+            signatures: Arc::default(),
+        },
+        begin,
+        tenth,
+        counts: Arc::clone(&counts),
+    };
+    let workers = (0..context.options.connections).map(worker).collect();
+    let outcome = load::run(workers, Amount::Seconds(seconds)).await;
+    if let Some(error) = outcome.first_error {
+        return Err(error);
+    }
+    let messages = outcome.latencies.len();
+    verify_stored(context, &before, messages as u64).await?;
+    let rate = |count: &AtomicU32| f64::from(count.load(Ordering::Relaxed)) / tenth.as_secs_f64();
+    let [first, .., last] = &*counts;
+    let figure = |name: &str, value, unit| Figure {
+        name: name.to_owned(),
+        value,
+        unit,
+    };
+    Ok(vec![
+        figure("messages", messages as f64, ""),
+        figure("rate", messages as f64 / outcome.elapsed.as_secs_f64(), "/s"),
+        figure("first", rate(first), "/s"),
+        figure("last", rate(last), "/s"),
+        figure("wait-p99", outcome.percentile(99) as f64 / 1000.0, "ms"),
+        figure("wait-max", outcome.percentile(100) as f64 / 1000.0, "ms"),
+    ])
+}
+
+/// Polls one account at a time, in one session, to take little from a server that is still delivering.
+async fn wait_until_visible(context: &Context, before: &[u64]) -> Result<(), String> {
+    let deadline = Instant::now() + endpoint(&context.target.imap, 0, "imap")?.timeout;
+    for (account, had) in (0..context.options.count).zip(before) {
+        let share = (account..context.options.count).step_by(before.len()).count() as u64;
         let mut imap = context.imap(0, account).await?;
-        total += u64::from(imap.status("INBOX").await?);
-        for mailbox in &context.options.filed_in {
-            total += u64::from(imap.status(mailbox).await?);
+        while delivered_to(context, &mut imap).await? < had + share && Instant::now() < deadline {
+            sleep(POLL_INTERVAL).await;
         }
         imap.logout().await?;
+    }
+    Ok(())
+}
+
+async fn verify_stored(context: &Context, before: &[u64], expected: u64) -> Result<(), String> {
+    let after: u64 = delivered(context).await?.iter().sum();
+    let stored = after.saturating_sub(before.iter().sum());
+    verify("the number of stored messages", stored, expected)
+}
+
+/// The number of delivered messages of each account.
+async fn delivered(context: &Context) -> Result<Vec<u64>, String> {
+    let mut counts = Vec::new();
+    for (account, _) in (0..).zip(&context.target.accounts) {
+        let mut imap = context.imap(0, account).await?;
+        counts.push(delivered_to(context, &mut imap).await?);
+        imap.logout().await?;
+    }
+    Ok(counts)
+}
+
+/// The number of messages in INBOX and the mailboxes of `--filed-in`.
+async fn delivered_to(context: &Context, imap: &mut Imap) -> Result<u64, String> {
+    let mut total = u64::from(imap.status("INBOX").await?);
+    for mailbox in &context.options.filed_in {
+        total += u64::from(imap.status(mailbox).await?);
     }
     Ok(total)
 }
@@ -119,7 +183,7 @@ impl Client {
 
     async fn connect(&mut self) -> Result<Smtp, String> {
         let (target, connection) = (&self.context.target, self.connection);
-        if self.context.options.kind == Kind::Lmtp {
+        if matches!(self.context.options.kind, Kind::Lmtp | Kind::Sustained) {
             return Smtp::open(endpoint(&target.lmtp, connection, "lmtp")?, connection, true, None).await;
         }
         let login = target.smtp_auth.then_some(target.account(connection)?);
@@ -163,6 +227,33 @@ impl Worker for Inbound {
 
     async fn close(&mut self) -> Result<(), String> {
         self.client.quit().await
+    }
+}
+
+/// Counts the deliveries by the tenth of the run in which they end.
+struct Sustained {
+    inbound: Inbound,
+    begin: Instant,
+    tenth: Duration,
+    counts: Arc<[AtomicU32; 10]>,
+}
+
+impl Worker for Sustained {
+    async fn open(&mut self) -> Result<(), String> {
+        self.inbound.open().await
+    }
+
+    async fn operate(&mut self) -> Result<(), String> {
+        self.inbound.operate().await?;
+        let index = self.begin.elapsed().as_millis() / self.tenth.as_millis();
+        if let Some(count) = usize::try_from(index).ok().and_then(|index| self.counts.get(index)) {
+            count.fetch_add(1, Ordering::Relaxed);
+        }
+        Ok(())
+    }
+
+    async fn close(&mut self) -> Result<(), String> {
+        self.inbound.close().await
     }
 }
 

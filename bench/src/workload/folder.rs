@@ -53,6 +53,10 @@ pub(super) enum Step {
     StoreAgain,
     /// COPY of all messages.
     Copy,
+    /// STORE of `\Deleted` and EXPUNGE, on copies of 1,000 messages.
+    Expunge,
+    /// The same on copies of all messages.
+    ExpungeAll,
 }
 
 /// Runs the steps in order.
@@ -174,6 +178,8 @@ async fn measure(context: &Context, step: Step, expected: &Expected) -> Result<D
         Step::StoreRemove => folder.store_all('-', "UNANSWERED UNKEYWORD $Yard").await?,
         Step::StoreEach | Step::StoreAgain => folder.store_each(step == Step::StoreEach).await?,
         Step::Copy => folder.copy(&format!("{mailbox}-copy")).await?,
+        Step::Expunge => folder.expunge(mailbox, count.min(EXPUNGE_MESSAGES)).await?,
+        Step::ExpungeAll => folder.expunge(mailbox, count).await?,
     };
     folder.imap.logout().await?;
     Ok(elapsed)
@@ -310,6 +316,25 @@ impl Folder {
         verify("the number of copies", copies, self.count)?;
         Ok(elapsed)
     }
+
+    /// Copies the first messages to a new mailbox, and deletes them there.
+    async fn expunge(&mut self, source: &str, count: u32) -> Result<Duration, String> {
+        let mailbox = format!("{source}-expunge");
+        let name = quoted(&mailbox);
+        self.imap.command(&format!("CREATE {name}")).await?;
+        self.imap.command(&format!("COPY 1:{count} {name}")).await?;
+        verify("the number of copies", self.imap.select(&mailbox).await?, count)?;
+        let mut responses = 0;
+        let visit = |response: &Response| responses += u32::from(response.text.trim_ascii_end().ends_with(b" EXPUNGE"));
+        let marking = self.timed("STORE 1:* +FLAGS.SILENT (\\Deleted)", |_| ()).await?;
+        let elapsed = marking + self.timed("EXPUNGE", visit).await?;
+        self.imap.command("CLOSE").await?;
+        let left = self.imap.status(&mailbox).await?;
+        self.imap.command(&format!("DELETE {name}")).await?;
+        verify("the number of EXPUNGE responses", responses, count)?;
+        verify("the number of messages left", left, 0)?;
+        Ok(elapsed)
+    }
 }
 
 /// The number after the first occurrence of `key`, or 0.
@@ -327,5 +352,6 @@ fn leading_number(text: &[u8]) -> u64 {
 const LIST_VIEW: &str = "(UID RFC822.SIZE FLAGS INTERNALDATE \
     BODY.PEEK[HEADER.FIELDS (From To Cc Subject Date Message-ID References In-Reply-To Content-Type)])";
 const STORE_EACH_MESSAGES: u32 = 1000;
+const EXPUNGE_MESSAGES: u32 = 1000;
 /// The start of 1 October 2020, in seconds since 1970.
 const OCTOBER_2020: u64 = 1_601_510_400;
