@@ -120,6 +120,7 @@ need_peers() {
         /usr/bin/python3 -c 'import spf' 2>/dev/null || echo python3-spf
         /usr/bin/python3 -c 'import saml2' 2>/dev/null || echo python3-pysaml2
         not_installed xmlsec1:xmlsec1
+        [ -d /usr/share/doc/dovecot-fts-xapian ] || echo dovecot-fts-xapian
     )
 }
 

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Measures a three-node Everpost beside Debian's Dovecot and Postfix, and prints the table of ratios.
+"""Measures a three-node Everpost beside Debian's Dovecot, Postfix and rspamd, and prints tables of ratios.
 
 It needs root, installs missing packages, and stops every process that it starts. The exit code is 1 if a server
 failed or answered wrongly; a missed requirement only shows in the table. docs/development/benchmarks.md has the method.
@@ -17,8 +17,9 @@ from pathlib import Path
 
 from comparison import table
 from comparison.processes import Failure, note, supervised
-from comparison.servers import CYRUS, Everpost, NextHop, Server, install_packages, start_cyrus, start_dovecot
-from comparison.workloads import EXTENSIONS, LARGE_STORE, Bench, Workload, memory
+from comparison.servers import ENGINE, Everpost, NextHop, Server, install_packages, start_cyrus, start_dovecot
+from comparison.stack import STACK, Stack
+from comparison.workloads import DEFERRAL_SECONDS, EXTENSIONS, LARGE_STORE, Bench, Workload, memory
 
 
 def parse_arguments() -> tuple[argparse.Namespace, Bench, list[Workload]]:
@@ -28,12 +29,15 @@ def parse_arguments() -> tuple[argparse.Namespace, Bench, list[Workload]]:
     add("--list", action="store_true", help="print the names of the workloads")
     add("--binary", type=Path, default=Path("target/release/everpost"), help="default: %(default)s")
     add("--before", type=Path, metavar="BINARY", help="another Everpost binary, as a further column")
+    add("--both-engines", action="store_true", help="add a column for the other index engine")
     add("--generator", type=Path, help="everpost-bench; by default the one beside --binary")
     mode = parser.add_mutually_exclusive_group()
-    mode.add_argument("--big", action="store_true", help="add a mailbox of 100,000 messages")
+    mode.add_argument("--big", action="store_true", help="add a mailbox of 100,000 messages, warm and cold")
     mode.add_argument("--large", action="store_true", help="compare a store of 1,000,000 messages with an empty one")
+    mode.add_argument("--sustained", action="store_true", help="deliver to Everpost alone for ten minutes")
     mode.add_argument("--extensions", action="store_true", help=f"short for --big --cyrus {' '.join(EXTENSIONS)}")
     add("--cyrus", action="store_true", help="add Cyrus as a second peer for SORT, THREAD and QRESYNC")
+    add("--cyrus-packages", type=Path, metavar="DIR", help="take Cyrus' two packages from DIR instead of downloading")
     add("--nodes", type=int, choices=(1, 3), default=3, help="nodes of each Everpost (default: %(default)s)")
     add("--scale", type=float, default=1.0, help="factor for all counts; 0.01 makes a smoke run")
     add("--rounds", type=int, default=3, help="a figure is the median of so many rounds (default: %(default)s)")
@@ -46,11 +50,14 @@ def parse_arguments() -> tuple[argparse.Namespace, Bench, list[Workload]]:
         args.big, args.cyrus, args.workloads = True, True, args.workloads or EXTENSIONS
     if not 0 < args.scale <= 100 or args.rounds < 1:
         parser.error("--scale must be above 0 and at most 100, and --rounds at least 1")
-    if args.large and args.before:
-        parser.error("--large measures one binary; run it again for the other")
+    if args.large and (args.before or args.both_engines):
+        parser.error("--large measures one binary and engine; run it again for the other")
     args.generator = args.generator or args.binary.parent / "everpost-bench"
     bench = Bench(args.generator.resolve(), args.scale)
-    workloads = bench.large() if args.large else bench.standard(args.big)
+    if args.large:
+        workloads = bench.large()
+    else:
+        workloads = bench.sustained() if args.sustained else bench.standard(args.big, args.cyrus)
     names = [workload.name for workload in workloads]
     if args.list:
         print("\n".join(names))
@@ -60,34 +67,38 @@ def parse_arguments() -> tuple[argparse.Namespace, Bench, list[Workload]]:
     for program in filter(None, (args.binary, args.before, args.generator)):
         if not program.is_file() or not os.access(program, os.X_OK):
             parser.error(f"{program} is not a program; build it with `cargo build --release --workspace`")
-    if not args.large and os.geteuid() != 0:
+    if not (args.large or args.sustained) and os.geteuid() != 0:
         parser.error("Dovecot and Postfix need root")
     return args, bench, [workload for workload in workloads if workload.name in (args.workloads or names)]
 
 
-def start_servers(args: argparse.Namespace, bench: Bench, directory: Path) -> list[Server]:
+def start_servers(args: argparse.Namespace, bench: Bench, workloads: list[Workload], directory: Path) -> list[Server]:
     """The reference comes first, and the server that must meet the requirements last."""
     servers: list[Server] = []
-    if args.large:
-        binaries = {"Empty store": args.binary, LARGE_STORE: args.binary}
-    else:
-        binaries = {"Before": args.before, "Everpost": args.binary} if args.before else {"Everpost": args.binary}
+    if not (args.large or args.sustained):
         install_packages()
         bench.next_hop = NextHop(directory / "next-hop")
         servers.append(start_dovecot(directory / "dovecot", bench.users))
         if args.cyrus:
-            servers.append(start_cyrus(directory / "cyrus", bench.users))
-    for index, (label, binary) in enumerate(binaries.items()):
-        # Ports that are 200 higher fit between those of the first quickstart.
+            servers.append(start_cyrus(directory / "cyrus", bench.users, args.cyrus_packages))
+        if any(STACK in workload.peers for workload in workloads):
+            servers.append(Stack(directory / "stack", bench.users))
+    engine = os.environ.get("EVERPOST_INDEX_ENGINE", ENGINE)
+    other = "sled" if engine == "redb" else "redb"
+    sites = [("Empty store", args.binary, engine)] if args.large else []
+    sites += [("Before", args.before, engine)] if args.before else []
+    sites += [(f"With {other}", args.binary, other)] if args.both_engines else []
+    sites.append((LARGE_STORE if args.large else "Everpost", args.binary, engine))
+    for index, (label, binary, engine) in enumerate(sites):
+        # Ports that are 200 or 400 higher fit between those of the first quickstart.
         site, base_port = directory / f"everpost-{index + 1}", args.base_port + 200 * index
-        servers.append(Everpost(label, binary.resolve(), site, bench.users, base_port, args.nodes))
+        servers.append(Everpost(label, binary.resolve(), engine, site, bench.users, base_port, args.nodes))
     return servers
 
 
 def run_in_turns(workload: Workload, bench: Bench, servers: list[Server], rounds: int) -> None:
     """Round 0 prepares. A server that fails takes no further turn in this workload."""
-    servers = [server for server in servers if isinstance(server, Everpost) or not workload.everpost_only]
-    servers = [server for server in servers if server.label != CYRUS or workload.with_cyrus]
+    servers = [server for server in servers if isinstance(server, Everpost) or server.label in workload.peers]
     # Preparing is not timed and mostly waits for the disk, so all servers do it at once.
     pool = ThreadPoolExecutor()
     prepared = {server.label: pool.submit(workload.prepare, server) for server in servers}
@@ -104,7 +115,7 @@ def run_in_turns(workload: Workload, bench: Bench, servers: list[Server], rounds
                     shown = ", ".join(f"{figures[row.key]:.2f} {row.unit}" for row in workload.rows)
                     resident = f"; node of {memory(server):.0f} MB" if isinstance(server, Everpost) else ""
                     note(f"{workload.name}, round {turn}, {server.label}: {shown}{resident}")
-                bench.settle(server)
+                bench.settle(server, 0 if turn and workload.only_reads else DEFERRAL_SECONDS)
             except Failure as failure:
                 note(f"{workload.name} FAILED on {server.label}: {failure}")
                 servers.remove(server)
@@ -115,7 +126,7 @@ def run_in_turns(workload: Workload, bench: Bench, servers: list[Server], rounds
 def report(args: argparse.Namespace, servers: list[Server], rows: list[table.Row], seconds: float) -> None:
     labels = [server.label for server in servers]
     if args.json != "-":
-        print(table.markdown(rows, labels))
+        print(table.tables(rows, labels))
         versions = "; ".join(server.version for server in servers)
         setting = f"Cores: {os.cpu_count()}. Nodes: {args.nodes}. Scale: {args.scale:g}. Rounds: {args.rounds}."
         print(f"\n{versions}. {setting}", flush=True)
@@ -147,7 +158,7 @@ def main() -> int:
     note(f"starting the servers in {directory}")
     try:
         with supervised():
-            servers = start_servers(args, bench, directory)
+            servers = start_servers(args, bench, workloads, directory)
             rows: list[table.Row] = []
             try:
                 for workload in workloads:

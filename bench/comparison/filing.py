@@ -1,4 +1,4 @@
-"""The recipients' Sieve script, and the proof that Everpost ran it and authenticated the mail."""
+"""The recipients' Sieve script, and the proof that a server ran it and checked the mail."""
 
 import base64
 import imaplib
@@ -6,7 +6,7 @@ import socket
 from pathlib import Path
 
 from .processes import Failure, host_and_port
-from .servers import PASSWORD, Everpost
+from .servers import PASSWORD, Everpost, Server
 
 SCRIPT = Path(__file__).resolve().parents[1] / "peers" / "typical.sieve"
 # Where the script and the filter put mail. Every new account has them.
@@ -34,15 +34,16 @@ def install_script(server: Everpost, address: str) -> None:
         raise Failure(f"cannot reach ManageSieve: {error!r}") from None
 
 
-def verify(server: Everpost, addresses: list[str]) -> None:
-    """Some list mail must be in Archive, and must have passed SPF, DKIM and DMARC."""
+def verify(server: Server, addresses: list[str], mailbox: str, *fields: str) -> None:
+    """Some mail must be in the mailbox. It must have passed SPF, DKIM and DMARC, and have these header fields."""
     for address in addresses:
         with imaplib.IMAP4(*host_and_port(server.addresses["imap"][0]), timeout=60) as imap:
             imap.login(address, PASSWORD)
-            if imap.select("Archive", readonly=True)[1] == [b"0"]:
+            if imap.select(mailbox, readonly=True)[1] == [b"0"]:
                 continue
-            results = str(imap.fetch("*", "(BODY.PEEK[HEADER.FIELDS (Authentication-Results)])")[1])
-            if not all(f"{method}=pass" in results for method in ("spf", "dkim", "dmarc")):
-                raise Failure(f"mail to {address} was not authenticated: {results}")
+            names = " ".join(("Authentication-Results", *fields))
+            header = str(imap.fetch("*", f"(BODY.PEEK[HEADER.FIELDS ({names})])")[1])
+            if not all(text in header for text in ("spf=pass", "dkim=pass", "dmarc=pass", *(f"{f}:" for f in fields))):
+                raise Failure(f"mail to {address} was not checked: {header}")
             return
-    raise Failure("the Sieve script has filed no message")
+    raise Failure(f"no message has reached {mailbox}")

@@ -3,16 +3,22 @@
 import contextlib
 import ctypes
 import os
+import re
 import signal
 import socket
 import subprocess
 import sys
+import threading
 import time
 from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
 
 PR_SET_CHILD_SUBREAPER = 36
 SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT)
+# A server that uses less of the processors than this has no work left.
+IDLE_CORES = 0.045
+BUSY_SECONDS_MAX = 3600
+SAMPLE_SECONDS = 2
 
 
 class Failure(Exception):
@@ -74,7 +80,7 @@ def start(log: Path, *command: object) -> subprocess.Popen[bytes]:
         return subprocess.Popen(words, stdin=subprocess.DEVNULL, stdout=file, stderr=file, start_new_session=True)
 
 
-def serve(log: Path, addresses: list[str], *command: object) -> int:
+def serve(log: Path, addresses: list[str], *command: object, seconds: float = 60) -> int:
     """Starts a server, waits until it listens, and returns its pid."""
     for address in addresses:
         with socket.socket() as probe:
@@ -90,7 +96,7 @@ def serve(log: Path, addresses: list[str], *command: object) -> int:
             raise Failure(f"{command[0]} exited with {server.returncode}: {log.read_text(errors='replace')[-2000:]}")
         return all(map(listens, addresses))
 
-    wait_for(f"the start of {command[0]}", ready, 60)
+    wait_for(f"the start of {command[0]}", ready, seconds)
     return server.pid
 
 
@@ -138,8 +144,51 @@ def cpu_seconds(roots: Iterable[int]) -> float:
     return sum(int(ticks) for pid in tree(roots) for ticks in stat(pid)[11:15]) / os.sysconf("SC_CLK_TCK")
 
 
-def resident_megabytes(pid: int) -> float:
-    fields = stat(pid)
-    if not fields or fields[0] == "Z":
+def wait_until_idle(roots: list[int], least: float) -> float:
+    """Waits `least` seconds, and until these processes are idle for a second. Returns how long they were busy."""
+    begin = busy = time.monotonic()
+    used = cpu_seconds(roots)
+    while True:
+        time.sleep(1)
+        before, used, now = used, cpu_seconds(roots), time.monotonic()
+        if used - before > IDLE_CORES:
+            busy = now
+        elif now - begin >= least:
+            return busy - begin
+        if now - begin > BUSY_SECONDS_MAX:
+            raise Failure(f"the server is still busy after {BUSY_SECONDS_MAX} s")
+
+
+def megabytes(pid: int, file: str, name: str) -> float | None:
+    """A size in /proc/PID/FILE, or none if the process has exited."""
+    try:
+        match = re.search(rf"(?m)^{name}:\s+(\d+) kB", Path(f"/proc/{pid}/{file}").read_text(errors="replace"))
+    except OSError:
+        return None
+    return int(match[1]) * 1024 / 1e6 if match else None
+
+
+def resident_megabytes(pid: int, peak: bool = False) -> float:
+    size = megabytes(pid, "status", "VmHWM" if peak else "VmRSS")
+    if size is None:
         raise Failure(f"the server process {pid} has exited")
-    return int(fields[21]) * os.sysconf("SC_PAGE_SIZE") / 1e6
+    return size
+
+
+@contextlib.contextmanager
+def memory_samples(roots: list[int]) -> Iterator[list[float]]:
+    """Collects the proportional set size of these processes and their descendants, which counts a shared page once."""
+    samples: list[float] = []
+    done = threading.Event()
+
+    def collect() -> None:
+        while not samples or not done.wait(SAMPLE_SECONDS):
+            samples.append(sum(megabytes(pid, "smaps_rollup", "Pss") or 0 for pid in tree(roots)))
+
+    thread = threading.Thread(target=collect)
+    thread.start()
+    try:
+        yield samples
+    finally:
+        done.set()
+        thread.join()

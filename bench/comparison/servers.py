@@ -11,17 +11,22 @@ import shutil
 import signal
 import subprocess
 import sys
+from collections import Counter
 from dataclasses import dataclass, field
 from pathlib import Path
+from typing import Any
 
-from .processes import Failure, run, serve, start, wait_for
+from .processes import Failure, host_and_port, run, serve, start, wait_for
 
 DOMAIN = "example.test"
 PASSWORD = "pass"
 IMAP, POP3, LMTP = "127.0.0.1:11343", "127.0.0.1:11310", "127.0.0.1:11324"
 SMTP, SUBMISSION = "127.0.0.1:11825", "127.0.0.1:11887"
+DOVECOT = "Dovecot, Postfix"
 CYRUS, CYRUS_IMAP = "Cyrus", "127.0.0.1:11543"
 SINK_HOST, SINK_PORT, DNS_PORT = "127.0.3.1", 11826, 11853
+# As `everpost setup` makes a cluster. The quickstart has fewer groups, and the other engine.
+GROUPS, ENGINE = 16, "redb"
 # Each Debian package with a file that it installs.
 PACKAGES = {
     "dovecot-imapd": "/usr/lib/dovecot/imap",
@@ -48,40 +53,65 @@ class Server:
     store_pids: list[int]
     mta_pids: list[int] = field(default_factory=list)
 
+    @property
+    def pids(self) -> list[int]:
+        return self.store_pids + self.mta_pids
+
 
 class Everpost(Server):
-    """A quickstart of one site, with the full-text index, the filter and mail authentication of a new cluster."""
+    """A quickstart of one site, with the groups, full-text index, filter and mail authentication of a new cluster."""
 
-    def __init__(self, label: str, binary: Path, directory: Path, users: int, base_port: int, nodes: int) -> None:
-        self.directory = directory
-        self.command = [binary, "--dir", directory]
+    def __init__(
+        self, label: str, binary: Path, engine: str, directory: Path, users: int, base_port: int, nodes: int
+    ) -> None:
+        self.binary, self.directory = binary, directory
+        self.command = ["env", f"EVERPOST_INDEX_ENGINE={engine}", binary, "--dir", directory]
         # Every process of the quickstart inherits these. No query or message leaves the machine.
         os.environ["EVERPOST_RELAY__DNS"] = f'["127.0.0.1:{DNS_PORT}"]'
         os.environ["EVERPOST_RELAY__PORT"] = str(SINK_PORT)
         os.environ["EVERPOST_RELAY__ALLOW_PRIVATE"] = "true"
-        options = ["--users", users, "--domain", DOMAIN, "--password", PASSWORD, "--base-port", base_port]
+        options = ["--users", 0, "--domain", DOMAIN, "--password", PASSWORD, "--base-port", base_port]
         run(*self.command, "quickstart", *options, "--nodes", nodes, "--detach")
+        run(*self.command, "group", "add", "--count", GROUPS - len(self.groups()))
+        self.wait_for_leaders()
+        for user in range(1, users + 1):
+            run(*self.command, "account", "add", f"user{user}@{DOMAIN}", "--password", PASSWORD)
         run(*self.command, "setting", "set", "submission.recipients_per_5min", 1_000_000_000)
         # The quickstart exempts loopback clients from mail authentication.
         run(*self.command, "setting", "clear", "checks.exempt_networks")
         services = ("imap", "pop3", "lmtp", "smtp", "submission")
         addresses = {service: self.of_nodes(service) for service in services}
-        super().__init__(label, run(binary, "--version").strip(), addresses, list(map(int, self.of_nodes("pid"))))
+        version = f"{run(binary, '--version').strip()} with {engine}"
+        super().__init__(label, version, addresses, list(map(int, self.of_nodes("pid"))))
+
+    def groups(self) -> list[dict[str, Any]]:
+        """The mailbox groups."""
+        return [group for group in json.loads(run(*self.command, "--json", "group", "list")) if group["group"] != 0]
+
+    def wait_for_leaders(self) -> None:
+        """Waits until every group has all nodes as voters, and every node leads its share of the groups."""
+        nodes = list(map(int, self.of_nodes("id")))
+
+        def is_balanced() -> bool:
+            led = Counter(group["leader"] for group in self.groups() if sorted(group["voters"]) == nodes)
+            return sum(led[node] for node in nodes) == GROUPS and all(led[n] >= GROUPS // len(nodes) for n in nodes)
+
+        wait_for("the placement of the groups' leaders", is_balanced, 300, 0.5)
 
     def wait_for_index(self) -> None:
         def is_complete(directory: str) -> bool:
-            status = json.loads(run(self.command[0], "--dir", directory, "--json", "search", "status"))
+            status = json.loads(run(self.binary, "--dir", directory, "--json", "search", "status"))
             if status["state"] in ("off", "disk-low"):
                 raise Failure(f"the index of {directory} is in the state {status['state']}")
             return bool(status["state"] == "ready" and status["pending"] == 0)
 
-        wait_for("indexing", lambda: all(map(is_complete, self.of_nodes("dir"))), 3600, 0.3)
+        wait_for("indexing", lambda: all(map(is_complete, self.of_nodes("dir"))), 6 * 3600, 0.5)
 
     def of_nodes(self, key: str) -> list[str]:
         return [str(node[key]) for node in json.loads((self.directory / "quickstart.json").read_text())["nodes"]]
 
-    def kill_first_node(self) -> None:
-        os.kill(self.store_pids[0], signal.SIGKILL)
+    def kill_first_node(self, number: signal.Signals = signal.SIGKILL) -> None:
+        os.kill(self.store_pids[0], number)
         os.waitpid(self.store_pids[0], 0)
 
     def start_first_node(self) -> None:
@@ -98,29 +128,38 @@ def install_packages(packages: dict[str, str] = PACKAGES) -> None:
         raise Failure(f"cannot install {', '.join(missing)}; the benchmark needs Debian 12")
 
 
-def start_dovecot(directory: Path, users: int) -> Server:
-    """Dovecot with sdbox and `mail_fsync = always`, behind Postfix."""
+def configure_dovecot(directory: Path, users: int, ports: dict[str, int]) -> Path:
     (directory / "mail").mkdir(parents=True)
     shutil.chown(directory / "mail", "nobody", "nogroup")
     (directory / "users").write_text("".join(f"user{n}:{{PLAIN}}{PASSWORD}::::::\n" for n in range(1, users + 1)))
-    ports = {name: address.split(":")[1] for name, address in {"imap": IMAP, "pop3": POP3, "lmtp": LMTP}.items()}
-    config = write_config(directory, "dovecot.conf", **ports)
+    return write_config(directory, "dovecot.conf", **ports)
+
+
+def start_dovecot(directory: Path, users: int) -> Server:
+    """Dovecot with sdbox and `mail_fsync = always`, behind Postfix."""
+    ports = {name: host_and_port(address)[1] for name, address in {"imap": IMAP, "pop3": POP3, "lmtp": LMTP}.items()}
+    config = configure_dovecot(directory, users, ports)
     dovecot = serve(directory / "log", [IMAP, POP3, LMTP], "/usr/sbin/dovecot", "-F", "-c", config)
-    postfix, postfix_version = start_postfix(directory / "postfix")
+    postfix, postfix_version = start_postfix(directory / "postfix", SMTP, SUBMISSION, LMTP)
     version = f"Dovecot {run('/usr/sbin/dovecot', '--version').split()[0]}, Postfix {postfix_version}"
     addresses = {"imap": [IMAP], "pop3": [POP3], "lmtp": [LMTP], "smtp": [SMTP], "submission": [SUBMISSION]}
-    return Server("Dovecot, Postfix", version, addresses, [dovecot], [postfix])
+    return Server(DOVECOT, version, addresses, [dovecot], [postfix])
 
 
-def start_cyrus(directory: Path, users: int) -> Server:
+def start_cyrus(directory: Path, users: int, packages: Path | None) -> Server:
     """Cyrus, with IMAP only. It has the last two users, who own the filled mailboxes."""
     install_packages(CYRUS_PACKAGES)
     for name in ("debs", "conf/db", "conf/socket", "spool", "sieve"):
         (directory / name).mkdir(parents=True)
-    run("env", "-C", directory / "debs", "apt-get", "download", "cyrus-common", "cyrus-imapd")
-    for package in (directory / "debs").iterdir():
-        run("dpkg", "-x", package, directory / "root")
-    version = run("dpkg-deb", "-f", next((directory / "debs").iterdir()), "Version").split("-")[0]
+    if packages is None:
+        packages = directory / "debs"
+        run("env", "-C", packages, "apt-get", "download", "cyrus-common", "cyrus-imapd")
+    files = sorted(packages.glob("cyrus-*.deb"))
+    if len(files) != 2:
+        raise Failure(f"{packages} must hold the two files of `apt-get download cyrus-common cyrus-imapd`")
+    for file in files:
+        run("dpkg", "-x", file, directory / "root")
+    version = run("dpkg-deb", "-f", files[0], "Version").split("-")[0]
     programs, libraries = directory / "root/usr/lib/cyrus/bin", next(directory.glob("root/usr/lib/*-linux-*"))
     for user in (users - 1, users):
         create = ["/usr/sbin/saslpasswd2", "-f", str(directory / "conf/sasldb2"), "-cp", "-u", "localhost"]
@@ -133,18 +172,19 @@ def start_cyrus(directory: Path, users: int) -> Server:
     return Server(CYRUS, f"Cyrus {version}", {"imap": [CYRUS_IMAP], "submission": []}, [master])
 
 
-def start_postfix(directory: Path) -> tuple[int, str]:
+def start_postfix(directory: Path, smtp: str, submission: str, lmtp: str, milter: str = "") -> tuple[int, str]:
     """Postfix, which delivers to LMTP and relays to the sink. Returns its pid and version."""
     for name in ("etc", "queue", "data"):
         (directory / name).mkdir(parents=True)
     shutil.chown(directory / "data", "postfix")
     etc = directory / "etc"
-    write_config(etc, "main.cf", here=directory, domain=DOMAIN, lmtp=LMTP, sink=f"[{SINK_HOST}]:{SINK_PORT}")
-    write_config(etc, "master.cf", smtp=SMTP, submission=SUBMISSION)
+    sink = f"[{SINK_HOST}]:{SINK_PORT}"
+    write_config(etc, "main.cf", here=directory, domain=DOMAIN, lmtp=lmtp, sink=sink, milter=milter)
+    write_config(etc, "master.cf", smtp=smtp, submission=submission)
     # This creates the queue's directories.
     run("/usr/sbin/postfix", "-c", etc, "check")
     daemons, version = run("/usr/sbin/postconf", "-c", etc, "-h", "daemon_directory", "mail_version").split()
-    return serve(directory / "log", [SMTP, SUBMISSION], f"{daemons}/master", "-c", etc, "-s"), version
+    return serve(directory / "log", [smtp, submission], f"{daemons}/master", "-c", etc, "-s"), version
 
 
 class NextHop:

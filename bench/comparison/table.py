@@ -18,6 +18,10 @@ class Row:
     errors: dict[str, str] = field(default_factory=dict)
     # A second peer. If it took part, the least ratio applies to it too.
     rival: str | None = None
+    # The peer of its ratios, if that is not the first server. Such rows have a table of their own.
+    reference: str | None = None
+    # The least figure that meets the requirement.
+    figure_min: float | None = None
 
     def figure(self, label: str) -> float | None:
         """The median. A server that failed in any round has none."""
@@ -38,10 +42,22 @@ class Row:
         if self.ratio_min is not None:
             ratios = [self.ratio(label, peer) for peer in (reference, *self.rivals())]
             return all(ratio is not None and ratio >= self.ratio_min for ratio in ratios)
+        figure = self.figure(label)
         if self.figure_max is not None:
-            figure = self.figure(label)
             return figure is not None and figure <= self.figure_max
+        if self.figure_min is not None:
+            return figure is not None and figure >= self.figure_min
         return None
+
+
+def tables(rows: list[Row], labels: list[str]) -> str:
+    """A table for each reference, with a column for each server that took part in one of its rows."""
+    texts = []
+    for reference in dict.fromkeys(row.reference or labels[0] for row in rows):
+        own = [row for row in rows if (row.reference or labels[0]) == reference]
+        present = {label for row in own for label in (*row.samples, *row.errors)}
+        texts.append(markdown(own, [label for label in labels if label in (reference, *present)]))
+    return "\n\n".join(texts)
 
 
 def markdown(rows: list[Row], labels: list[str]) -> str:
@@ -55,6 +71,7 @@ def markdown(rows: list[Row], labels: list[str]) -> str:
             ratio = row.ratio(label, reference)
             cells += [figure_text(row, label), "" if ratio is None else f"{ratio:.{2 if ratio >= 0.1 else 3}f}"]
         required = f"at most {row.figure_max:g}" if row.figure_max else f"{row.ratio_min or ''}"
+        required += f"at least {row.figure_min:g}" if row.figure_min else ""
         required += "".join(f", also to {rival}" for rival in row.rivals())
         lines.append([*cells, required, {True: "yes", False: "no", None: ""}[row.met(labels[-1], reference)]])
     return "\n".join(f"| {' | '.join(cells)} |".replace("  ", " ") for cells in lines)
@@ -68,9 +85,10 @@ def figure_text(row: Row, label: str) -> str:
 
 
 def as_json(row: Row, labels: list[str]) -> dict[str, object]:
+    reference = row.reference or labels[0]
     return {
         **vars(row),
         "figures": {label: row.figure(label) for label in labels},
-        "ratios": {label: row.ratio(label, labels[0]) for label in labels[1:]},
-        "met": row.met(labels[-1], labels[0]),
+        "ratios": {label: row.ratio(label, reference) for label in labels[1:]},
+        "met": row.met(labels[-1], reference),
     }

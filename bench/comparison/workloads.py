@@ -1,19 +1,35 @@
 """The workloads and their requirements. Each runs `everpost-bench workload`, which verifies the server's answers."""
 
 import json
+import os
+import signal
 import statistics
 import time
 from collections.abc import Callable, Sequence
+from contextlib import closing
 from dataclasses import dataclass
 from pathlib import Path
 
-from . import filing
-from .processes import Failure, cpu_seconds, listens, note, resident_megabytes, run, wait_for
-from .servers import CYRUS, DOMAIN, PASSWORD, Everpost, NextHop, Server
+from . import filing, jmap
+from .processes import (
+    Failure,
+    cpu_seconds,
+    listens,
+    memory_samples,
+    note,
+    resident_megabytes,
+    run,
+    wait_for,
+    wait_until_idle,
+)
+from .servers import CYRUS, DOMAIN, DOVECOT, PASSWORD, Everpost, NextHop, Server
+from .stack import STACK, Stack
 from .table import Row
 
 Figures = dict[str, float]
 LARGE_STORE = "Large store"
+# A server may put off work for this long after a write. Everpost writes blob files up to 5 s after a burst.
+DEFERRAL_SECONDS = 6
 # Messages of the large store between two progress lines.
 FILL_PIECE = 50_000
 # The steps of `everpost-bench workload folder`, in their order: title, and required ratio for 10,000 messages.
@@ -22,15 +38,17 @@ FOLDER_STEPS: dict[str, tuple[str, float | None]] = {
     "envelope": ("ENVELOPE", 2.0),
     "list": ("list view", 1.0),
     "structure": ("BODYSTRUCTURE", 1.0),
-    "bodies": ("bodies", 0.8),
+    "bodies": ("bodies", 1.0),
     "search-subject": ("SEARCH SUBJECT", 1.0),
     "search-since": ("SEARCH SENTSINCE", 1.0),
     "search-header": ("SEARCH HEADER", 1.0),
-    "store-add": ("STORE on all, adding flags", 0.08),
-    "store-remove": ("STORE on all, removing them", 0.08),
+    "store-add": ("STORE on all, adding flags", 0.5),
+    "store-remove": ("STORE on all, removing them", 0.5),
     "store-each": ("STORE one by one, on up to 1,000", 0.2),
     "store-again": ("the same STOREs, changing nothing", 0.2),
     "copy": ("COPY", None),
+    "expunge": ("STORE and EXPUNGE of up to 1,000", 0.7),
+    "expunge-all": ("STORE and EXPUNGE of all", 0.7),
 }
 BIG_FOLDER_STEPS: dict[str, float | None] = {
     "select": 2.0,
@@ -67,8 +85,10 @@ class Workload:
     measure: Callable[[Server, int], Figures]
     prepare: Callable[[Server], object] = lambda server: None
     rounds_max: int | None = None
-    everpost_only: bool = False
-    with_cyrus: bool = False
+    # The servers that take part beside Everpost.
+    peers: tuple[str, ...] = (DOVECOT,)
+    # Whether its turns only read, so that a server has nothing to put off.
+    only_reads: bool = False
 
 
 class Bench:
@@ -83,33 +103,39 @@ class Bench:
         # For each server, the last mailbox that was filled: its user, name and number of messages.
         self.filled: dict[str, tuple[int, str, int]] = {}
         self.filled_folders: set[tuple[str, Folder]] = set()
+        # The servers that have had no load since their background work ended.
+        self.settled: set[str] = set()
 
-    def standard(self, big: bool) -> list[Workload]:
+    def standard(self, big: bool, cyrus: bool) -> list[Workload]:
         everyone = self.recipients
         small = Folder("folder-10k", self.users - 1, self.scaled(10_000), False)
         large = Folder("folder-100k", self.users, self.scaled(100_000), True)
         folders = [small, large] if big else [small]
         workloads = [
+            # First, because it measures memory, and the stack has no other workload.
+            self.stack(),
             self.rate("lmtp-1", "LMTP, 1 connection", "lmtp", 1, 250, 0.8, everyone),
-            self.with_cpu(self.rate("lmtp-8", "LMTP, 8 connections", "lmtp", 8, 1500, 1.0, everyone), 1500),
+            self.with_cpu(self.rate("lmtp-8", "LMTP, 8 connections", "lmtp", 8, 1500, 0.8, everyone), 1500, 0.5),
             self.rate("lmtp-32", "LMTP, 32 connections", "lmtp", 32, 1500, None, everyone),
             self.rate("lmtp-one-user", "LMTP, 8 connections to one user", "lmtp", 8, 600, None, [1]),
-            self.rate("smtp-8", "SMTP until visible in IMAP, 8 connections", "smtp", 8, 1500, 2.5, everyone),
+            self.rate("smtp-8", "SMTP until visible in IMAP, 8 connections", "smtp", 8, 1500, 1.8, everyone),
             self.rate("smtp-1", "SMTP until visible in IMAP, 1 connection", "smtp", 1, 250, None, everyone),
             self.rate("append-1", "APPEND, 1 connection", "append", 1, 250, None, [1]),
-            self.rate("append-8", "APPEND, 8 connections", "append", 8, 1500, 0.6, everyone[:8]),
+            self.rate("append-8", "APPEND, 8 connections", "append", 8, 1500, 0.5, everyone[:8]),
             self.rate("login", "Login and SELECT, 8 connections", "login", 8, 500, 1.5, everyone),
             self.pop3(),
             self.order("order-10k", small),
             self.folder(small, {step: ratio for step, (_, ratio) in FOLDER_STEPS.items()}),
             self.submission(),
-            self.memory("memory", "Memory of a node after all of this", 200),
+            self.memory("memory", "Memory of a node after all of this", 200, 300),
         ]
         if big:
             workloads += [
                 self.order("order-100k", large),
                 self.folder(large, BIG_FOLDER_STEPS),
                 self.memory("memory-100k", "Memory of a node after that", 256),
+                self.cold_sort(large, cyrus),
+                self.cold_pages(large),
             ]
         # The last one installs Sieve scripts, and leaves them active.
         return [*workloads, self.qresync(folders), self.restart(3), self.search_text(folders[-1]), self.smtp_defaults()]
@@ -153,7 +179,9 @@ class Bench:
         ]
         workloads = [
             Workload("select", selects, select),
-            self.with_cpu(self.rate("lmtp-8", "LMTP, 8 connections", "lmtp", 8, 1500, 0.8, self.recipients), 1500),
+            self.with_cpu(
+                self.rate("lmtp-8", "LMTP, 8 connections", "lmtp", 8, 1500, 0.8, self.recipients), 1500, 0.83
+            ),
             Workload("lmtp-large", [Row("lmtp-large", "LMTP, 8 connections to that mailbox", "/s", 0.8)], to_one),
             self.memory("memory", "Memory of a node after all of this", 512),
             self.restart(10),
@@ -170,9 +198,9 @@ class Bench:
             options = ["--connections", connections, "--seed", turn]
             return {name: self.load(server, kind, users, self.scaled(count), *options)[kind]}
 
-        return Workload(name, [Row(name, title, "/s", ratio)], measure)
+        return Workload(name, [Row(name, title, "/s", ratio)], measure, only_reads=kind == "login")
 
-    def with_cpu(self, workload: Workload, count: int) -> Workload:
+    def with_cpu(self, workload: Workload, count: int, ratio: float) -> Workload:
         """Adds the CPU time per delivery, which includes the work that a server defers."""
         key = f"{workload.name}/cpu"
 
@@ -182,7 +210,61 @@ class Bench:
             self.settle(server)
             return {**figures, key: (cpu_seconds(server.store_pids) - before) * 1000 / self.scaled(count)}
 
-        return Workload(workload.name, [*workload.rows, Row(key, "CPU time per delivery, all nodes", "ms")], measure)
+        row = Row(key, "CPU time per delivery, all nodes", "ms", ratio)
+        return Workload(workload.name, [*workload.rows, row], measure)
+
+    def stack(self) -> Workload:
+        """The whole service on both sides: filtered, authenticated, replicated and indexed."""
+        count = self.scaled(1500)
+
+        def prepare(server: Server) -> None:
+            # Gives each recipient a mailbox and an index. rspamd compiles its rules at its start.
+            wait_until_idle(server.pids, 0)
+            self.load(server, "smtp", self.recipients, len(self.recipients), "--seed", 200)
+
+        def measure(server: Server, turn: int) -> Figures:
+            before = cpu_seconds(server.pids)
+            with memory_samples(server.pids) as samples:
+                rate = self.load(server, "smtp", self.recipients, count, "--seed", 200 + turn)["smtp"]
+                self.settle(server)
+            cpu = (cpu_seconds(server.pids) - before) * 1000 / count
+            score = ["X-Spam-Status"] if isinstance(server, Stack) else []
+            filing.verify(server, [f"user1@{DOMAIN}"], "INBOX", *score)
+            if isinstance(server, Stack):
+                server.verify_indexes(self.recipients)
+            return {"stack/rate": rate, "stack/cpu": cpu, "stack/memory": max(samples)}
+
+        rows = [
+            Row("stack/rate", "SMTP until visible on the replicas, 8 connections", "/s", 2.0, reference=STACK),
+            Row("stack/cpu", "CPU time per delivery, all processes", "ms", 1.0, reference=STACK),
+            Row("stack/memory", "Memory of all processes under this load", "MB", 1.0, reference=STACK),
+        ]
+        return Workload("stack", rows, measure, prepare, peers=(STACK,))
+
+    def sustained(self) -> list[Workload]:
+        """Ten minutes of delivery without a pause, so that no work can be put off."""
+        seconds = max(5, round(600 * self.scale))
+
+        def measure(server: Server, _: int) -> Figures:
+            before = cpu_seconds(server.pids)
+            figures = self.load(server, "sustained", self.recipients, 1, "--seconds", seconds, timeout=seconds + 1800)
+            figures["backlog"] = self.settle(server)
+            figures["cpu"] = (cpu_seconds(server.pids) - before) * 1000 / figures["messages"]
+            figures["kept"] = figures["last"] / figures["first"] if figures["first"] else 0
+            return {f"sustained/{name}": figure for name, figure in figures.items()}
+
+        rows = [
+            Row("sustained/rate", f"LMTP for {seconds} s, 8 connections", "/s"),
+            Row("sustained/first", f"The first {seconds / 10:g} s", "/s"),
+            Row("sustained/last", f"The last {seconds / 10:g} s", "/s"),
+            Row("sustained/kept", "The last rate over the first", "times", figure_min=0.8),
+            Row("sustained/wait-p99", "Wait for a delivery, 99th percentile", "ms"),
+            Row("sustained/wait-max", "The longest wait", "ms"),
+            Row("sustained/backlog", "Background work after the last delivery", "s"),
+            Row("sustained/cpu", "CPU time per delivery, all nodes", "ms"),
+        ]
+        memory = self.memory("memory", "Memory of a node after that", None)
+        return [Workload("sustained", rows, measure, rounds_max=1, peers=()), memory]
 
     def submission(self) -> Workload:
         count = self.scaled(3000)
@@ -208,7 +290,7 @@ class Bench:
             return {"submission": count / seconds}
 
         title = "Submission until the next hop has it, 8 connections"
-        return Workload("submission", [Row("submission", title, "/s", 0.6)], measure)
+        return Workload("submission", [Row("submission", title, "/s", 0.9)], measure)
 
     def pop3(self) -> Workload:
         user, count = self.users - 2, self.scaled(500)
@@ -217,6 +299,7 @@ class Bench:
             [Row("pop3", "POP3 download", "MB/s", 1.0)],
             lambda server, _: self.load(server, "pop3", [user], count),
             lambda server: self.fill(server, user, "INBOX", count, "--connections", 1),
+            only_reads=True,
         )
 
     def folder(self, folder: Folder, ratios: dict[str, float | None]) -> Workload:
@@ -242,7 +325,73 @@ class Bench:
             for suffix, remark in (("-first", ", first use"), ("", ""))
             for step, title in ORDER_STEPS.items()
         ]
-        return Workload(name, rows, measure, lambda server: self.fill_folders(server, folder), with_cyrus=True)
+        return self.reading(name, rows, measure, [folder], DOVECOT, CYRUS)
+
+    def cold_sort(self, folder: Folder, cyrus: bool) -> Workload:
+        """Cyrus keeps nothing in memory between sessions, so it needs no restart."""
+
+        def measure(server: Server, _: int) -> Figures:
+            if isinstance(server, Everpost):
+                self.make_cold(server, folder)
+            return {f"cold/{step}": ms for step, ms in self.steps(server, folder, "select", "sort-date").items()}
+
+        title, peer = f"{folder.count:,} messages on a cold node", CYRUS if cyrus else None
+        rows = [
+            Row("cold/select", f"{title}: first SELECT", "ms", reference=peer),
+            Row("cold/sort-date", f"{title}: first SORT by date", "ms", 1.0 if cyrus else None, reference=peer),
+        ]
+        return self.reading("cold-sort", rows, measure, [folder], CYRUS)
+
+    def cold_pages(self, folder: Folder) -> Workload:
+        """Each request on a cold node, and then again."""
+
+        def jmap_page(server: Everpost) -> list[float]:
+            with closing(jmap.Client(server, folder.user)) as client:
+                mailbox = client.mailbox_id(folder.name)
+            self.make_cold(server, folder)
+            with closing(jmap.Client(server, folder.user)) as client:
+                return [client.first_page(mailbox) for _ in range(10)]
+
+        def list_view(server: Everpost) -> list[float]:
+            self.make_cold(server, folder)
+            return [self.steps(server, folder, "list")["list"] for _ in range(4)]
+
+        requests = {"jmap": ("JMAP page", jmap_page, 20), "list": ("list view", list_view, 8)}
+
+        def measure(server: Server, _: int) -> Figures:
+            assert isinstance(server, Everpost)
+            figures: Figures = {}
+            for key, (_title, times, _limit) in requests.items():
+                cold, *later = times(server)
+                warm = statistics.median(later)
+                figures |= {f"cold/{key}": cold, f"cold/{key}-warm": warm, f"cold/{key}-ratio": cold / warm}
+            return figures
+
+        rows = [
+            row
+            for key, (title, _, limit) in requests.items()
+            for row in (
+                Row(f"cold/{key}", f"{folder.count:,} messages on a cold node: first {title}", "ms"),
+                Row(f"cold/{key}-warm", f"The same {title}, warm", "ms"),
+                Row(f"cold/{key}-ratio", f"The cold {title} over the warm one", "times", figure_max=limit),
+            )
+        ]
+        return self.reading("cold-pages", rows, measure, [folder])
+
+    def make_cold(self, server: Everpost, folder: Folder) -> None:
+        """Restarts the first node, and lets its owner log in without opening the mailbox."""
+        server.kill_first_node(signal.SIGTERM)
+        server.start_first_node()
+        wait_for("the restart of node 1", lambda: listens(server.addresses["imap"][0]), 300)
+        server.wait_for_leaders()
+        self.load(server, "login", [folder.user], 1, "--connections", 1)
+        self.settle(server, 0)
+
+    def reading(
+        self, name: str, rows: list[Row], measure: Callable[[Server, int], Figures], folders: list[Folder], *peers: str
+    ) -> Workload:
+        """A workload that only reads these mailboxes."""
+        return Workload(name, rows, measure, lambda server: self.fill_folders(server, *folders), None, peers, True)
 
     def qresync(self, folders: list[Folder]) -> Workload:
         rows = [Row(f"qresync/{f.name}", f"{f.count:,} messages: QRESYNC with nothing new", "ms") for f in folders]
@@ -255,7 +404,7 @@ class Bench:
             times = [statistics.median(each) for each in zip(*turns, strict=True)]
             return dict(zip((row.key for row in rows), [*times, times[-1] / times[0]], strict=False))
 
-        return Workload("qresync", rows, measure, lambda server: self.fill_folders(server, *folders), with_cyrus=True)
+        return self.reading("qresync", rows, measure, folders, DOVECOT, CYRUS)
 
     def search_text(self, folder: Folder) -> Workload:
         def measure(server: Server, _: int) -> Figures:
@@ -263,7 +412,7 @@ class Bench:
 
         title = f"{folder.count:,} messages: SEARCH TEXT for a rare word, with Everpost's index"
         row = Row("search-text", title, "ms", 100 if folder.is_big else None)
-        return Workload("search-text", [row], measure, lambda server: self.fill_folders(server, folder))
+        return self.reading("search-text", [row], measure, [folder], DOVECOT)
 
     def smtp_defaults(self) -> Workload:
         """The peer gets the same signed mail, and does nothing with it but store it."""
@@ -279,7 +428,7 @@ class Bench:
             options += ["--filed-in", ",".join(filing.MAILBOXES)] if isinstance(server, Everpost) else []
             rate = self.load(server, "smtp", self.recipients, self.scaled(1500), *options)["smtp"]
             if isinstance(server, Everpost):
-                filing.verify(server, addresses)
+                filing.verify(server, addresses, "Archive")
             return {"smtp-defaults": rate}
 
         title = "SMTP until visible in IMAP, 8 connections, with Sieve scripts"
@@ -297,9 +446,12 @@ class Bench:
         options = ["--mailbox", folder.name, "--steps", ",".join(steps), *folder.options]
         return self.load(server, "folder", [folder.user], folder.count, *options)
 
-    def memory(self, name: str, title: str, limit: float) -> Workload:
-        row = Row(name, title, "MB", figure_max=limit)
-        return Workload(name, [row], lambda server, _: {name: memory(server)}, rounds_max=1, everpost_only=True)
+    def memory(self, name: str, title: str, limit: float | None, peak_limit: float | None = None) -> Workload:
+        def measure(server: Server, _: int) -> Figures:
+            return {name: memory(server), f"{name}/peak": memory(server, peak=True)}
+
+        rows = [Row(name, title, "MB", figure_max=limit), Row(f"{name}/peak", "Its peak", "MB", figure_max=peak_limit)]
+        return Workload(name, rows, measure, rounds_max=1, peers=(), only_reads=True)
 
     def restart(self, limit: float) -> Workload:
         def prepare(server: Server) -> None:
@@ -328,7 +480,7 @@ class Bench:
             return {"restart": time.monotonic() - begin}
 
         row = Row("restart", "Serving again after `kill -9`", "s", figure_max=limit)
-        return Workload("restart", [row], measure, prepare, rounds_max=1, everpost_only=True)
+        return Workload("restart", [row], measure, prepare, rounds_max=1, peers=())
 
     def fill(self, server: Server, user: int, mailbox: str, count: int, *options: object) -> None:
         self.load(server, "fill", [user], count, "--mailbox", mailbox, *options)
@@ -347,7 +499,10 @@ class Bench:
         options = ["--mailbox", mailbox, "--steps", "select"]
         return sorted(self.load(server, "folder", [user], count, *options)["select"] for _ in range(times))[times // 2]
 
-    def load(self, server: Server, kind: str, users: Sequence[int], count: int, *options: object) -> Figures:
+    def load(
+        self, server: Server, kind: str, users: Sequence[int], count: int, *options: object, timeout: float = 1800
+    ) -> Figures:
+        self.settled.discard(server.label)
         command: list[object] = [self.generator, "--json", "--timeout", 300, "--from", "sender@example.org"]
         addresses = dict(server.addresses)
         submission = addresses.pop("submission")
@@ -360,26 +515,26 @@ class Bench:
             # The senders' DMARC policy rejects unsigned mail.
             assert self.next_hop
             command += ["--dkim-key", self.next_hop.dkim_key]
-        output = json.loads(run(*command, timeout=1800 + count / 20))
+        output = json.loads(run(*command, timeout=timeout + count / 20))
         return {figure["name"]: figure["value"] for figure in output["figures"]}
 
-    def settle(self, server: Server) -> None:
-        """Waits until a server's background work is done, so that it does not fall into another server's turn."""
+    def settle(self, server: Server, deferral: float = DEFERRAL_SECONDS) -> float:
+        """Waits until a server's background work is done, and its data is on the disk. Returns how long it worked."""
+        if server.label in self.settled:
+            return 0
+        begin = time.monotonic()
         if isinstance(server, Everpost):
             server.wait_for_index()
-        pids = server.store_pids + server.mta_pids
-        deadline = time.monotonic() + 10 * self.scale
-        used = cpu_seconds(pids)
-        while time.monotonic() < deadline:
-            time.sleep(0.2)
-            before, used = used, cpu_seconds(pids)
-            if used - before < 0.025:
-                return
+        indexing = time.monotonic() - begin
+        busy = wait_until_idle(server.pids, deferral * min(1, self.scale) - indexing)
+        os.sync()
+        self.settled.add(server.label)
+        return indexing + busy
 
     def scaled(self, count: int) -> int:
         return max(20, round(count * self.scale))
 
 
-def memory(server: Server) -> float:
-    """The resident set of the largest node."""
-    return max(map(resident_megabytes, server.store_pids))
+def memory(server: Server, peak: bool = False) -> float:
+    """The resident set of the largest node, now or at its peak."""
+    return max(resident_megabytes(pid, peak) for pid in server.store_pids)

@@ -9,7 +9,7 @@ from pathlib import Path
 BENCH = Path(__file__).resolve().parents[1]
 sys.path.insert(0, str(BENCH))
 
-from comparison.table import Row, markdown  # noqa: E402
+from comparison.table import Row, as_json, markdown, tables  # noqa: E402
 
 
 def line(row, labels=("peer", "ours")):
@@ -41,6 +41,20 @@ class Table(unittest.TestCase):
     def test_the_last_server_is_judged(self):
         row = Row("k", "T", "/s", 1.0, None, {"peer": [100], "old": [200], "new": [5]})
         self.assertEqual(line(row, row.samples), "| T | /s | 100 | 200 | 2.00 | 5.00 | 0.050 | 1.0 | no |")
+
+    def test_a_least_figure(self):
+        for figure, met in ((0.79, "no"), (0.8, "yes")):
+            row = Row("k", "T", "times", samples={"ours": [figure]}, figure_min=0.8)
+            self.assertEqual(line(row, ["ours"]), f"| T | times | {figure:.2f} | at least 0.8 | {met} |")
+
+    def test_a_row_with_another_reference_has_its_own_table(self):
+        labels = ["peer", "stack", "ours"]
+        usual = Row("a", "A", "/s", 2.0, None, {"peer": [100], "ours": [50]})
+        other = Row("b", "B", "/s", 2.0, None, {"stack": [10], "ours": [50]}, reference="stack")
+        first, second = (text.splitlines() for text in tables([usual, other], labels).split("\n\n"))
+        self.assertEqual(first[2:], ["| A | /s | 100 | 50.0 | 0.50 | 2.0 | no |"])
+        self.assertEqual(second[2:], ["| B | /s | 10.0 | 50.0 | 5.00 | 2.0 | yes |"])
+        self.assertEqual((as_json(other, labels)["ratios"]["ours"], as_json(other, labels)["met"]), (5, True))
 
 
 class Processes(unittest.TestCase):
