@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use consensus::piggyback::LoggedBlob;
 use core_types::{BlobId, BlockingPool, Disk, Entropy};
 
 use crate::committer::Journal;
@@ -37,6 +38,11 @@ impl Audit {
         let files = Arc::new(Files::open(copy, Arc::new(Nobody), config.compress)?);
         let (journal, _) = Journal::open(Arc::clone(&files), entropy, config)?;
         Ok(Self { files, journal })
+    }
+
+    /// Adds a blob that is durable in the Raft log.
+    pub fn adopt(&self, blob: LoggedBlob) {
+        self.journal.adopt(blob);
     }
 
     /// The blobs that are in the journal only.

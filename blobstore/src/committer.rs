@@ -4,6 +4,8 @@
 //! it was synced; a blob is in the index exactly while its record is durable and its file is not. A segment is used again
 //! only when the files of all its records are durable. A failed sync ends the journal for good.
 //!
+//! The index also has the piggybacked blobs, whose records stand in the Raft log.
+//!
 //! Not here: the record format (see `journal`), the files (see `flush`).
 
 use std::collections::{BTreeMap, VecDeque};
@@ -11,6 +13,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
+use consensus::piggyback::LoggedBlob;
 use core_types::{BlobId, Disk, DiskErrorKind, Entropy, File, OpenMode};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc, oneshot};
@@ -88,6 +91,8 @@ pub(crate) struct Position {
     pub(crate) offset: u64,
     pub(crate) length: usize,
     pub(crate) crc: u32,
+    /// Set if it stands in this batch of the Raft log. `seq` is 0 then, which no segment has.
+    pub(crate) log_batch: Option<u64>,
 }
 
 /// What the journal said when it was opened.
@@ -184,6 +189,7 @@ impl Journal {
                     offset: u64::from(found.offset) + HEADER_BYTES as u64,
                     length: found.header.payload_len as usize,
                     crc: found.header.payload_crc,
+                    log_batch: None,
                 };
                 replay.blobs += usize::from(index.add(found.header.id, place));
             }
@@ -288,6 +294,53 @@ impl Journal {
         self.release_finished();
         self.progress.notify_waiters();
         lost
+    }
+
+    /// Takes a blob that is durable in the Raft log, to be read from there until it has its file.
+    pub(crate) fn adopt(&self, blob: LoggedBlob) {
+        let place = Position {
+            seq: 0,
+            file: blob.segment,
+            offset: blob.offset,
+            length: blob.length,
+            crc: blob.crc,
+            log_batch: Some(blob.batch),
+        };
+        {
+            let mut index = self.index.lock();
+            index.add(blob.id, place);
+            index.last_commit = Some(Instant::now());
+        }
+        self.wake_flush();
+    }
+
+    /// The lowest batch of the Raft log with a blob that has no file yet.
+    pub(crate) fn oldest_logged(&self) -> Option<u64> {
+        self.index
+            .lock()
+            .places
+            .values()
+            .filter_map(|place| place.log_batch)
+            .min()
+    }
+
+    /// The free bytes that the disk needs to take more blobs from the log. `None` while files are too far behind.
+    pub(crate) fn space_needed(&self) -> Option<u64> {
+        let index = self.index.lock();
+        let keeps_up = index.filing_error.is_none() && index.backlog_bytes < self.capacity() && self.check().is_ok();
+        keeps_up.then(|| self.config.reserve_bytes.saturating_add(index.backlog_bytes))
+    }
+
+    fn capacity(&self) -> u64 {
+        u64::from(self.config.journal_segment_bytes) * u64::from(self.config.journal_segments)
+    }
+
+    fn wake_flush(&self) {
+        if self.backlog().1 >= self.capacity() / 2 {
+            self.hurry();
+        } else {
+            self.filing_wanted.notify_one();
+        }
     }
 
     /// Has the filing task write the next batch at once.
@@ -460,12 +513,7 @@ impl Journal {
                 for append in batch {
                     let _ = append.done.send(Ok(Appended::Durable));
                 }
-                let capacity = u64::from(self.config.journal_segment_bytes) * u64::from(self.config.journal_segments);
-                if self.backlog().1 >= capacity / 2 {
-                    self.hurry();
-                } else {
-                    self.filing_wanted.notify_one();
-                }
+                self.wake_flush();
             }
             Err(error) => {
                 for append in batch {
@@ -612,7 +660,7 @@ impl Index {
 
 impl Position {
     fn is_same(&self, other: &Self) -> bool {
-        (self.seq, self.offset) == (other.seq, other.offset)
+        (self.seq, self.offset, self.log_batch) == (other.seq, other.offset, other.log_batch)
     }
 
     /// The encoded file. `None` when the segment has other bytes there by now. Blocks.
@@ -644,6 +692,7 @@ fn write_batch(current: &mut Current, batch: &[Append], number: u64) -> Result<V
             offset: u64::from(current.position) + bytes.len() as u64,
             length: append.file.len(),
             crc: header.payload_crc,
+            log_batch: None,
         });
         bytes.extend_from_slice(&append.file);
         bytes.resize(start + journal::record_len(append.file.len()), 0);

@@ -226,8 +226,9 @@ impl Files {
         })
     }
 
-    /// Syncs prepared files and renames them into place, durably: two [`Disk::sync_many`] for all of them.
-    pub(crate) fn place(&self, prepared: &[Prepared]) -> Result<(), BlobError> {
+    /// Syncs prepared files and renames them into place, durably: two [`Disk::sync_many`] for all of them. Returns the
+    /// blobs that had no file before.
+    pub(crate) fn place(&self, prepared: &[Prepared]) -> Result<BTreeSet<BlobId>, BlobError> {
         let keys: BTreeSet<[u8; 2]> = prepared.iter().map(|blob| key(blob.id)).collect();
         let parents = self.create_directories(&keys)?;
         let temps = prepared.iter().flat_map(|blob| blob.beside.iter().chain([&*blob.file]));
@@ -236,13 +237,13 @@ impl Files {
         self.directories.lock().extend(&keys);
 
         let renames_before = *self.naming.lock();
-        let mut new = Vec::new();
+        let mut new = BTreeSet::new();
         for blob in prepared {
             let mut renames = self.naming.lock();
             *renames += 1;
             self.synced.lock().remove(&key(blob.id));
             if !self.is_named(blob.id) {
-                new.push(blob.id);
+                new.insert(blob.id);
             }
             if let Some(beside) = &blob.beside {
                 // The table first: a message without its table would count as corrupt.
@@ -254,7 +255,7 @@ impl Files {
         }
         let directories: Vec<String> = keys.iter().copied().map(directory_of).collect();
         let synced = self.disk.sync_many(BLOB_DIR, &[], &directories);
-        if synced.is_err() {
+        if let Err(error) = synced {
             // A name that a failed sync gave up on stays in the page cache, where later syncs pass it over: the next process would
             // count what the next power failure takes.
             for blob in new {
@@ -262,14 +263,14 @@ impl Files {
                     let _not_there = self.disk.remove(&path);
                 }
             }
-            return Ok(synced?);
+            return Err(error.into());
         }
         // A rename by another thread may have come too late for this sync.
         let renames = self.naming.lock();
         if *renames == renames_before + prepared.len() as u64 {
             self.synced.lock().extend(keys);
         }
-        Ok(())
+        Ok(new)
     }
 
     /// Quarantines a blob's file if it is wrong indeed, or, with `unread_too`, if the disk does not read it; whether it was.

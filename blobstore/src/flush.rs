@@ -78,7 +78,7 @@ async fn flush_batch(
     batch: Records,
     attempts: &mut Attempts,
 ) -> Result<(), BlobError> {
-    let bytes = batch.iter().map(|(_, place)| place.length as u64).sum();
+    let lengths: Vec<_> = batch.iter().map(|(id, place)| (*id, place.length as u64)).collect();
     let job_files = Arc::clone(files);
     let PreparedBatch {
         prepared,
@@ -100,14 +100,15 @@ async fn flush_batch(
         }
     }
     let (place_files, shared) = (Arc::clone(files), Arc::clone(journal));
-    let count = prepared.len() as u64;
-    let lost = run(&files.pool, move || {
-        place_files.place(&prepared)?;
+    let (new, lost) = run(&files.pool, move || {
+        let new = place_files.place(&prepared)?;
         let ids: Vec<BlobId> = prepared.iter().map(|blob| blob.id).collect();
-        Ok::<_, BlobError>(shared.flushed(&ids, &damaged))
+        Ok::<_, BlobError>((new, shared.flushed(&ids, &damaged)))
     })
     .await??;
-    health.added(count, bytes);
+    // The log takes a blob without looking for its file.
+    let added = lengths.iter().filter(|(id, _)| new.contains(id));
+    health.added(new.len() as u64, added.map(|(_, bytes)| bytes).sum());
     for id in lost {
         health.corrupt(id);
     }

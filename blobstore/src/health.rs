@@ -1,11 +1,11 @@
 //! What the store counts, and who is told when a blob is found to be wrong.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use core_types::BlobId;
 use core_types::limits::BLOB_PAGE_MAX;
+use core_types::{BlobId, GroupId, NodeId};
 use parking_lot::Mutex;
 
 use crate::error::BlobError;
@@ -21,11 +21,14 @@ pub(crate) struct Health {
     corrupt: AtomicU64,
     journal_damage: AtomicU64,
     scrubbed: AtomicU64,
+    piggybacked: AtomicU64,
     hook: Mutex<Option<CorruptHook>>,
     /// Blobs that the disk did not read in the last scrub.
     unread: Mutex<BTreeSet<BlobId>>,
     /// Found before there was a hook.
     untold: Mutex<Vec<BlobId>>,
+    /// Piggybacked blobs that a voter has not confirmed, until the group's repair takes them.
+    unconfirmed: Mutex<BTreeMap<GroupId, Vec<(NodeId, BlobId)>>>,
 }
 
 /// The store at a glance.
@@ -41,6 +44,8 @@ pub struct BlobStatus {
     pub journal_damage: u64,
     /// Blobs that were read and verified by scrubbing since the start.
     pub scrubbed: u64,
+    /// Blobs that were taken over from the log since the start.
+    pub piggybacked: u64,
     /// Blobs that are durable in the journal and have no file yet.
     pub journal_blobs: u64,
     /// Octets of them.
@@ -82,6 +87,10 @@ impl Health {
         }
     }
 
+    pub(crate) fn piggybacked(&self) {
+        self.piggybacked.fetch_add(1, Ordering::Relaxed);
+    }
+
     pub(crate) fn scrubbed(&self) {
         self.scrubbed.fetch_add(1, Ordering::Relaxed);
     }
@@ -89,6 +98,19 @@ impl Health {
     /// Notes what the disk did not read in this scrub; gives what it did not read in the one before.
     pub(crate) fn replace_unread(&self, unread: BTreeSet<BlobId>) -> BTreeSet<BlobId> {
         std::mem::replace(&mut *self.unread.lock(), unread)
+    }
+
+    pub(crate) fn note_unconfirmed(&self, group: GroupId, voter: NodeId, id: BlobId) {
+        let mut groups = self.unconfirmed.lock();
+        let unconfirmed = groups.entry(group).or_default();
+        // The rest is found by the next comparison.
+        if unconfirmed.len() < BLOB_PAGE_MAX {
+            unconfirmed.push((voter, id));
+        }
+    }
+
+    pub(crate) fn take_unconfirmed(&self, group: GroupId) -> Vec<(NodeId, BlobId)> {
+        self.unconfirmed.lock().remove(&group).unwrap_or_default()
     }
 
     pub(crate) fn journal_damaged(&self, count: u64) {
@@ -120,6 +142,7 @@ impl Health {
             corrupt: count(&self.corrupt),
             journal_damage: count(&self.journal_damage),
             scrubbed: count(&self.scrubbed),
+            piggybacked: count(&self.piggybacked),
             ..BlobStatus::default()
         }
     }

@@ -30,6 +30,8 @@ struct State {
     pins: BTreeMap<[u8; 8], Duration>,
     marks: BTreeMap<BlobId, Duration>,
     removing: BTreeSet<BlobId>,
+    /// Pinned blobs whose last write failed.
+    failed: BTreeSet<[u8; 8]>,
 }
 
 /// The permission to remove one blob; puts of it wait until it is dropped.
@@ -76,6 +78,24 @@ impl Pins {
         }
     }
 
+    /// A blob has become durable. Renews its pin.
+    pub(crate) fn note_stored(&self, id: BlobId) {
+        let mut state = self.state.lock();
+        state.pins.insert(key(id), self.opened.elapsed());
+        state.failed.remove(&key(id));
+    }
+
+    /// A pinned blob was not written after all.
+    pub(crate) fn note_failed(&self, id: BlobId) {
+        self.state.lock().failed.insert(key(id));
+    }
+
+    /// Whether a blob was stored within the grace time, or is being stored. If not, it may still be here.
+    pub(crate) fn was_stored(&self, id: BlobId) -> bool {
+        let state = self.state.lock();
+        state.pins.contains_key(&key(id)) && !state.failed.contains(&key(id))
+    }
+
     /// Whether nothing may be collected yet, since nobody knows what was put before the start.
     pub(crate) fn all_pinned(&self) -> bool {
         self.opened.elapsed() < self.grace
@@ -84,7 +104,9 @@ impl Pins {
     /// Forgets pins whose time is over.
     pub(crate) fn prune(&self) {
         let now = self.opened.elapsed();
-        self.state.lock().pins.retain(|_, pinned| now < *pinned + self.grace);
+        let State { pins, failed, .. } = &mut *self.state.lock();
+        pins.retain(|_, pinned| now < *pinned + self.grace);
+        failed.retain(|key| pins.contains_key(key));
     }
 
     /// Takes note that nothing refers to a blob; whether it has been so for the grace time, without a pin.

@@ -12,6 +12,7 @@ use core_types::{BoxFuture, NodeId};
 use futures_util::FutureExt as _;
 use futures_util::future::Shared;
 use parking_lot::Mutex;
+use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::error::BlobError;
@@ -21,13 +22,20 @@ pub(crate) type Put = Shared<BoxFuture<'static, Result<Instant, BlobError>>>;
 
 /// See the module. Clones are of the same message.
 #[derive(Clone, Default)]
-pub(crate) struct Puts(Arc<Mutex<BTreeMap<NodeId, Put>>>);
+pub(crate) struct Puts(Arc<Mutex<State>>);
+
+#[derive(Default)]
+struct State {
+    puts: BTreeMap<NodeId, Put>,
+    /// Set once the message was piggybacked, and closed when that has ended.
+    piggyback: Option<watch::Receiver<()>>,
+}
 
 impl Puts {
     /// Makes the message durable on a node by `begin`, unless that is under way, or was done a moment ago.
     /// The put goes on whether or not the result is awaited.
     pub(crate) fn put(&self, node: NodeId, begin: impl FnOnce() -> BoxFuture<'static, Result<(), BlobError>>) -> Put {
-        let mut puts = self.0.lock();
+        let puts = &mut self.0.lock().puts;
         if let Some(known) = puts.get(&node).filter(|known| is_good(known)) {
             return known.clone();
         }
@@ -37,6 +45,31 @@ impl Puts {
         let put = put.boxed().shared();
         puts.insert(node, put.clone());
         put
+    }
+
+    /// Claims the message for a piggybacked proposal, which lasts until the result is dropped. `None` if it was sent before.
+    pub(crate) fn begin_piggyback(&self) -> Option<watch::Sender<()>> {
+        let mut state = self.0.lock();
+        if state.piggyback.is_some() || !state.puts.is_empty() {
+            return None;
+        }
+        let (sender, receiver) = watch::channel(());
+        state.piggyback = Some(receiver);
+        Some(sender)
+    }
+
+    pub(crate) async fn wait_for_piggyback(&self) {
+        let piggyback = self.0.lock().piggyback.clone();
+        if let Some(mut piggyback) = piggyback {
+            // Nothing is ever sent: the error says that it has ended.
+            let _ended = piggyback.changed().await;
+        }
+    }
+
+    /// The message has just become durable on these nodes.
+    pub(crate) fn note_stored(&self, nodes: &[NodeId]) {
+        let put: Put = std::future::ready(Ok(Instant::now())).boxed().shared();
+        self.0.lock().puts.extend(nodes.iter().map(|node| (*node, put.clone())));
     }
 }
 

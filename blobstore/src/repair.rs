@@ -125,7 +125,10 @@ impl Repair {
 
     /// The group refers to a blob from now on; whom the receipts name.
     pub fn added(&mut self, blob: BlobId, holders: &[NodeId]) {
-        self.copies.added(blob, holders);
+        // The receipts of a piggybacked blob name all voters beforehand. One that was behind gets the entry without it.
+        let (this, mut holders) = (self.rpc.node(), holders.to_vec());
+        holders.retain(|node| *node != this || self.store.pins().was_stored(blob));
+        self.copies.added(blob, &holders);
         self.walks().for_each(|walk| walk.count.added(blob));
     }
 
@@ -280,6 +283,11 @@ impl Repair {
     /// # Errors
     /// As [`Repair::repair_missing`].
     pub async fn compare_when_due(&mut self, references: &dyn References) -> Result<Compared, BlobError> {
+        for (voter, id) in self.store.health().take_unconfirmed(self.group) {
+            if references.are_referenced(&[id]).await? == [true] {
+                self.copies.lacks(voter, id);
+            }
+        }
         self.copies.settle();
         let is_between_passes = self.soon.is_none() && self.background.is_none();
         let is_healthy = !self.has_missing_blobs() && self.report() == RepairReport::default();

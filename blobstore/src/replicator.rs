@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use core_types::limits::{BLOB_COPIES, BLOB_FETCH_FAR_TIMEOUT, BLOB_LOCAL_TIMEOUT, BLOB_PUT_TIMEOUT};
 use core_types::mutants::{self, Mutant};
-use core_types::{BoxFuture, Entropy, GroupId, Incarnation, NodeId};
+use core_types::{BlobId, BoxFuture, Entropy, GroupId, Incarnation, NodeId};
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt as _, StreamExt as _};
 use state::command::Receipts;
@@ -89,6 +89,7 @@ impl Replicator {
         voters: &'a [NodeId],
     ) -> BoxFuture<'a, Result<Receipts, BlobError>> {
         Box::pin(async move {
+            sealed.puts().wait_for_piggyback().await;
             let silent = self.silent.among(voters);
             // Some other put tries these already.
             let mut left_out: Vec<NodeId> = Vec::new();
@@ -155,11 +156,30 @@ impl Replicator {
         })
     }
 
-    /// Starts the puts that a [`Self::store`] within the next moment will wait for.
-    pub fn begin_store(&self, sealed: &Sealed, voters: &[NodeId]) {
-        let silent = self.silent.among(voters);
-        for voter in voters.iter().filter(|voter| !silent.contains(voter)) {
-            drop(self.begin_put(*voter, sealed));
+    pub(crate) fn blobs(&self) -> &BlobStore {
+        &self.store
+    }
+
+    /// Whether all these voters are at this site, reachable and healthy, and have answered lately.
+    pub(crate) fn are_well(&self, voters: &[NodeId]) -> bool {
+        let is_near = |voter| voter == self.rpc.node() || (self.rpc.is_reachable(voter) && !self.rpc.is_remote(voter));
+        self.silent.among(voters).is_empty()
+            && voters
+                .iter()
+                .all(|voter| is_near(*voter) && !self.health.is_sick(*voter))
+    }
+
+    /// Sends a stored blob of one frame to a node of this site that lacks it.
+    pub(crate) async fn copy_small(&self, node: NodeId, id: BlobId) -> Result<(), BlobError> {
+        if self.rpc.is_remote(node)
+            || self.ask(node, &Request::Has { ids: vec![id] }).await? != Response::Has(vec![false])
+        {
+            return Ok(());
+        }
+        let stored = self.store.stored(id).await?;
+        match stored.table.frames.len() {
+            1 => self.send(&stored, node).await,
+            _ => Ok(()),
         }
     }
 

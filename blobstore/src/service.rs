@@ -18,11 +18,10 @@ use transport::{Handler, Refused};
 
 use crate::BlobStore;
 use crate::error::BlobError;
-use crate::files::Stored;
 use crate::format::Outline;
 use crate::receiving::Receiving;
 use crate::repair::{self, ReferencesOf};
-use crate::run::{compute, run};
+use crate::run::run;
 use crate::wire::{BlobProtocol, Request, Response};
 use crate::writer::Sealed;
 
@@ -89,20 +88,7 @@ impl BlobService {
 
     async fn put(&self, id: BlobId, file: Bytes) -> Result<Response, BlobError> {
         let permit = self.verifies.acquire().await.map_err(|_| BlobError::Closed)?;
-        let wrong = move |_| BlobError::WrongHash(id);
-        let stored = Stored::from_memory(id, file.clone()).map_err(wrong)?;
-        let sealed = compute(
-            self.store.pool(),
-            stored.table.raw_len.max(file.len() as u64),
-            move || {
-                for index in 0..stored.table.frames.len() {
-                    stored.frame(index).map_err(wrong)?;
-                }
-                let table = Arc::unwrap_or_clone(stored.table);
-                Ok::<_, BlobError>(Sealed::memory(id, table, file))
-            },
-        );
-        let sealed = sealed.await??;
+        let sealed = Sealed::verified(self.store.pool(), id, file).await?;
         // Held any longer, it would limit how many puts share a sync.
         drop(permit);
         self.store.put(&sealed).await?;

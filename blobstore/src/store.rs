@@ -167,16 +167,23 @@ impl BlobStore {
             let id = sealed.id();
             self.0.journal.check()?;
             self.0.pins.pin(id).await;
-            match sealed.encoded() {
-                Encoded::Memory(file) if file.len() <= self.0.config.inline_bytes_max => {
-                    self.put_small(id, file).await?
-                }
-                _ if self.is_whole(id).await? => {}
-                _ => self.put_large(sealed).await?,
+            let written = self.write(sealed).await;
+            match written {
+                Ok(()) => self.0.pins.note_stored(id),
+                Err(_) => self.0.pins.note_failed(id),
             }
-            self.0.pins.pin(id).await;
-            Ok(())
+            written
         })
+    }
+
+    async fn write(&self, sealed: &Sealed) -> Result<(), BlobError> {
+        match sealed.encoded() {
+            Encoded::Memory(file) if file.len() <= self.0.config.inline_bytes_max => {
+                self.put_small(sealed.id(), file).await
+            }
+            _ if self.is_whole(sealed.id()).await? => Ok(()),
+            _ => self.put_large(sealed).await,
+        }
     }
 
     async fn put_small(&self, id: BlobId, file: &Bytes) -> Result<(), BlobError> {

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use core_types::limits::{BLOB_BYTES_MAX, BLOB_FRAME_BYTES};
-use core_types::{BlobId, BoxFuture};
+use core_types::{BlobId, BlockingPool, BoxFuture};
 
 use crate::error::BlobError;
 use crate::files::{Files, Source, Stored, TempFile};
@@ -231,6 +231,18 @@ impl Sealed {
             encoded: Encoded::Memory(file),
             puts: Puts::default(),
         }
+    }
+
+    /// A whole encoded file from a peer, once every frame is verified against its name.
+    pub(crate) async fn verified(pool: &Arc<dyn BlockingPool>, id: BlobId, file: Bytes) -> Result<Self, BlobError> {
+        let wrong = move |_| BlobError::WrongHash(id);
+        let stored = Stored::from_memory(id, file.clone()).map_err(wrong)?;
+        let bytes = stored.table.raw_len.max(file.len() as u64);
+        let verify = move || {
+            stored.verify().map_err(wrong)?;
+            Ok(Self::memory(id, Arc::unwrap_or_clone(stored.table), file))
+        };
+        compute(pool, bytes, verify).await?
     }
 
     pub(crate) fn temp(id: BlobId, table: Table, temp: TempFile) -> Self {

@@ -2,7 +2,8 @@
 //! (RFC 8508). Messages go to the blob store as they come in, and one op at the end of the command adds them all.
 //!
 //! What can be refused is refused before the client sends its message. A client that does not wait for that (RFC 7888)
-//! has the mailbox of a small message looked up afterwards, while the blob is replicated. A command that does not come
+//! has the mailbox of a small message looked up afterwards. A single message needs no read barrier for that, since its
+//! op checks the name. A command that does not come
 //! to its end changes no mailbox. A bare LF is stored as CRLF; every other octet is stored as it is, except that the
 //! binary parts of a message with a `literal8` are stored in base64 (RFC 3516 4.4).
 
@@ -59,6 +60,8 @@ struct Target {
     mailbox: MailboxGuid,
     /// Octets that the quota has left.
     room: u64,
+    /// Whether it was looked up after a read barrier.
+    is_confirmed: bool,
 }
 
 #[derive(Clone, Copy)]
@@ -181,7 +184,7 @@ impl Session {
                 let (message, flags, date) = std::mem::replace(&mut appending.message, next)
                     .finish(&appending.mail)
                     .await?;
-                appending.check_target().await?;
+                appending.confirm_target().await?;
                 let Appending { mail, batch, .. } = appending;
                 mail.add_to_batch(batch, message, flags, date).await?;
                 mail.check_batch_room(batch).await?;
@@ -244,17 +247,29 @@ impl Session {
         let mail = appending.mail.clone();
         let none = Message::begin(&mail, Flags::default(), None)?;
         let (message, flags, date) = std::mem::replace(&mut appending.message, none).finish(&mail).await?;
-        if appending.target.is_none() {
-            mail.begin_append(&appending.name, &message).await;
-        }
-        let mailbox = appending.check_target().await?;
+        let target = appending.check_target().await?;
+        let by_name = match target.is_confirmed {
+            true => None,
+            false => {
+                mail.append_by_name((&appending.name, target.mailbox), &message, &flags, date)
+                    .await?
+            }
+        };
+        let mailbox = match by_name {
+            Some(_) => target.mailbox,
+            None => appending.confirm_target().await?.mailbox,
+        };
         // RFC 4315 3: the UIDs of a mailbox are only for those who may select it.
         let is_readable = mail.rights(mailbox).await?.contains(Rights::READ);
-        mail.add_to_batch(&mut appending.batch, message, flags, date).await?;
         let replaces = appending.replaces.map(|old| (old.mailbox, old.message));
-        let placed = match mail.append_batch(mailbox, appending.batch, replaces).await {
-            Err(StoreError::Refused(state::Refusal::NoSuchObject(_))) => return Err(replaced_is_gone().into()),
-            placed => placed?,
+        let placed = if let Some(placed) = by_name {
+            vec![placed]
+        } else {
+            mail.add_to_batch(&mut appending.batch, message, flags, date).await?;
+            match mail.append_batch(mailbox, appending.batch, replaces).await {
+                Err(StoreError::Refused(state::Refusal::NoSuchObject(_))) => return Err(replaced_is_gone().into()),
+                placed => placed?,
+            }
         };
         // A repeated op finds the messages wherever they are by now.
         let first = placed.first().filter(|first| {
@@ -327,27 +342,52 @@ impl Appending {
         Ok(self.mail.store().check_room(size).await?)
     }
 
-    /// The target, if the account has room for all that was announced. The first call waits for a read barrier.
-    async fn check_target(&mut self) -> Result<MailboxGuid, Failure> {
-        let target = match self.target {
+    /// The target, if the account has room for all that was announced. The local replica's word is enough for a "yes",
+    /// where the op can check it.
+    async fn check_target(&mut self) -> Result<Target, Failure> {
+        if self.target.is_none() && self.replaces.is_none() && self.mail.can_append_by_name().await {
+            self.target = self.look_up(false).await.ok();
+        }
+        match self.target.filter(|target| self.fits(*target)) {
+            Some(target) => Ok(target),
+            None => self.confirm_target().await,
+        }
+    }
+
+    /// The same after a read barrier, which only the first call waits for.
+    async fn confirm_target(&mut self) -> Result<Target, Failure> {
+        let target = match self.target.filter(|target| target.is_confirmed) {
             Some(target) => target,
             None => {
-                let mail = &self.mail;
-                mail.sync().await?;
-                let row = mail.mailbox_by_name(&self.name).await?;
-                let mailbox = row.ok_or_else(|| Answer::no(Code::TryCreate, "No such mailbox"))?.guid;
-                mail.require(mailbox, Rights::INSERT).await?;
-                let quota = mail.unchecked().quota().await?;
-                let room = quota
-                    .limit_bytes
-                    .map_or(u64::MAX, |limit| limit.saturating_sub(quota.used_bytes));
-                *self.target.insert(Target { mailbox, room })
+                self.mail.sync().await?;
+                let target = self.look_up(true).await?;
+                *self.target.insert(target)
             }
         };
-        if self.size > target.room.saturating_add(self.replaces.map_or(0, |old| old.size)) {
+        if !self.fits(target) {
             return Err(Answer::no(Code::OverQuota, "Over quota").into());
         }
-        Ok(target.mailbox)
+        Ok(target)
+    }
+
+    async fn look_up(&mut self, is_confirmed: bool) -> Result<Target, Failure> {
+        let mail = &self.mail;
+        let row = mail.mailbox_by_name(&self.name).await?;
+        let mailbox = row.ok_or_else(|| Answer::no(Code::TryCreate, "No such mailbox"))?.guid;
+        mail.require(mailbox, Rights::INSERT).await?;
+        let quota = mail.unchecked().quota().await?;
+        let room = quota
+            .limit_bytes
+            .map_or(u64::MAX, |limit| limit.saturating_sub(quota.used_bytes));
+        Ok(Target {
+            mailbox,
+            room,
+            is_confirmed,
+        })
+    }
+
+    fn fits(&self, target: Target) -> bool {
+        self.size <= target.room.saturating_add(self.replaces.map_or(0, |old| old.size))
     }
 }
 

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use consensus::piggyback::Blob;
 use core_types::codec::{self, CodecError};
 use core_types::{GroupId, Incarnation, NodeId, limits};
 use openraft::raft::{
@@ -97,6 +98,18 @@ pub(crate) enum Request {
     },
     /// To a node instead of a replica, so the frame's group is unused. Needs feature level 6.
     NodeHeartbeat(NodeHeartbeat),
+    /// To the leader: a command whose blob no voter has yet. Needs feature level 7.
+    ProposeWithBlob {
+        command: EncodedCommand,
+        blob: Blob,
+        /// How long the asker waits, in milliseconds.
+        patience: u64,
+    },
+    /// As `Append`, with blobs of its entries. Needs feature level 7.
+    AppendWithBlobs {
+        append: AppendEntriesRequest<TypeConfig>,
+        blobs: Vec<Blob>,
+    },
 }
 
 /// The heartbeat of all idle groups that one node leads and another follows.
@@ -232,6 +245,23 @@ pub(crate) enum Response {
     CommitIndex(LogId),
     /// The replicas that do not confirm a node heartbeat.
     Unconfirmed(BTreeSet<(GroupId, NodeId)>),
+    ProposedWithBlob(Attempt<CommittedWithBlob>),
+    /// The blobs are durable.
+    AppendedWithBlobs {
+        response: AppendEntriesResponse<TypeConfig>,
+        /// Whether the follower's blob store has room for more.
+        has_room: bool,
+    },
+}
+
+/// A command with a piggybacked blob that its leader has committed.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct CommittedWithBlob {
+    pub(crate) proposed: Proposed,
+    /// The term of its entry.
+    pub(crate) term: u64,
+    /// Whether all voters have confirmed the blob.
+    pub(crate) is_replicated: bool,
 }
 
 /// How a node was taken out of the members: a commit that a leader vouches for.

@@ -9,6 +9,7 @@ mod compare;
 mod forward;
 mod leader;
 mod mirror;
+mod piggyback;
 mod progress;
 mod quiescence;
 mod serve;
@@ -226,6 +227,14 @@ impl Group {
         self.inner
             .wait_applied(index.saturating_add(1), Instant::now() + time_limit)
             .await
+    }
+
+    /// Whether this replica knows of a leader, and was lately in contact with a majority of the voters. Only a hint.
+    pub(crate) fn reaches_quorum(&self) -> bool {
+        let (inner, voters) = (&self.inner, self.membership().voters);
+        let is_reached = |voter: &&NodeId| **voter == inner.node() || inner.network.rpc.is_reachable(**voter);
+        inner.raft.metrics().borrow_watched().current_leader.is_some()
+            && voters.iter().filter(is_reached).count() * 2 > voters.len()
     }
 
     /// Whether this replica is the leader, confirmed by a majority during the call.

@@ -29,7 +29,7 @@ use transport::{Handler, Refused, Rpc};
 
 use crate::blocking;
 use crate::config::{Config, GroupError, OpenError, Timers};
-use crate::frame::{Frame, RaftProtocol, Rejection, Reply, Request};
+use crate::frame::{Attempt, Frame, RaftProtocol, Rejection, Reply, Request};
 use crate::generation::GroupRows;
 use crate::group::{Group, MembershipStatus};
 use crate::incarnations::{Behind, LatestIncarnations, Staging};
@@ -42,6 +42,7 @@ use crate::replica::{ApplyFn, Failed, Replica, ReplicaHandles};
 use crate::snapshot;
 use crate::space::Space;
 use crate::tree::Tree;
+use consensus::piggyback::{Blob, Piggybacked};
 use consensus::{Consensus, Membership, Mirror, ProposeError, ReadFn, Unavailable};
 
 /// What is wrong with a replica that the log should know and does not.
@@ -81,6 +82,7 @@ pub(crate) struct Inner {
     pub(crate) heard: Arc<LatestIncarnations>,
     pub(crate) far_snapshots: Arc<tokio::sync::Semaphore>,
     pub(crate) tree: Arc<Tree>,
+    traffic: Arc<crate::commit_delay::Traffic>,
     /// What outlives replicas whose groups' lives have ended, until the next life is followed.
     pub(crate) left_behind: Mutex<BTreeMap<GroupId, Behind>>,
     pub(crate) staging: Staging,
@@ -124,6 +126,7 @@ impl Groups {
             apply,
             groups: Mutex::default(),
             heard: Arc::default(),
+            traffic: Arc::default(),
             far_snapshots: Arc::new(tokio::sync::Semaphore::new(crate::transfer::WAN_CHUNKS_IN_FLIGHT)),
             left_behind: Mutex::default(),
             staging: Staging::default(),
@@ -311,6 +314,7 @@ impl Groups {
             task.abort();
         }
         self.inner.staging.shutdown().await;
+        self.inner.dependencies.log.release_filed_blobs();
         let groups: Vec<Group> = std::mem::take(&mut *self.inner.locked()).into_values().collect();
         for group in groups {
             stop(&group).await;
@@ -371,12 +375,32 @@ impl Consensus for Groups {
         self.propose_by(group, &command, timeout).await
     }
 
+    async fn propose_piggybacked(&self, group: GroupId, command: &Command, blob: Blob) -> Piggybacked {
+        let Some(replica) = self.group(group) else {
+            return Piggybacked::Declined;
+        };
+        match replica.propose_piggybacked(command, blob).await {
+            Attempt::Done(done) if replica.wait_applied(done.proposed.index, APPLY_WAIT_MIN).await.is_ok() => {
+                Piggybacked::Committed {
+                    outcome: self.defer_unknown_accounts(&replica, done.proposed.outcome),
+                    is_replicated: done.is_replicated,
+                }
+            }
+            Attempt::Done(_) | Attempt::Unknown => Piggybacked::Unknown,
+            Attempt::NotLeader(_) | Attempt::Refused(_) => Piggybacked::Declined,
+        }
+    }
+
     async fn read_barrier(&self, group: GroupId, timeout: Duration) -> Result<(), Unavailable> {
         let replica = self.replica(group)?;
         replica
             .read_barrier(timeout)
             .await
             .map_err(|error| Unavailable(group, error.to_string()))
+    }
+
+    fn may_skip_barrier(&self, group: GroupId) -> bool {
+        self.group(group).is_some_and(|replica| replica.reaches_quorum())
     }
 
     async fn read(&self, group: GroupId, read: &mut ReadFn<'_>) -> Result<(), Unavailable> {
@@ -576,7 +600,7 @@ impl Inner {
             return Err(needs_repair(LOG_LOST.to_owned()));
         }
         rows.collect(&*pool).await?;
-        let mut store = LogStore::open(log, key, Arc::clone(&may_pass))
+        let mut store = LogStore::open(log.clone(), key, Arc::clone(&may_pass))
             .await
             .map_err(|error| failed(error.to_string()))?;
         let network = Network {
@@ -592,6 +616,9 @@ impl Inner {
             older: Arc::default(),
             quiescence: Arc::default(),
             suspension: Arc::default(),
+            log,
+            in_flight: Arc::default(),
+            traffic: Arc::clone(&self.traffic),
         };
         let apply = self.apply;
         let replica = Arc::new(Replica::new(

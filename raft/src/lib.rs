@@ -26,6 +26,7 @@ mod machine;
 mod network;
 mod node_heartbeat;
 mod older_peers;
+mod piggyback;
 mod receipts;
 mod recovery;
 mod repair;

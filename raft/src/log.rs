@@ -35,6 +35,7 @@
 //! Not here: what votes and entries mean (`log_store`), when to make snapshots (a group that purges nothing keeps every
 //! segment since its oldest entry: [`SharedLog::pinning`] names it).
 
+mod blobs;
 mod identity;
 mod index;
 mod read_errors;
@@ -42,6 +43,7 @@ mod record;
 mod retire;
 mod rewrite;
 mod scan;
+mod shrink;
 mod spare;
 mod writer;
 mod written;
@@ -49,10 +51,11 @@ mod written;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
 use std::ops::Range;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
+use consensus::piggyback::BlobSink;
 use core_types::{
     BlockingPool, BoxFuture, Disk, DiskError, DiskErrorKind, Entropy, File, GroupId, Incarnation, NodeId, limits,
 };
@@ -60,6 +63,7 @@ use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
+pub use blobs::unfiled_blobs;
 pub use record::fuzz_records;
 
 use index::{Found, Index};
@@ -291,6 +295,8 @@ struct Inner {
     segment_wanted: AtomicU64,
     /// Octets that may still be submitted.
     room: Arc<Semaphore>,
+    sink: OnceLock<Arc<dyn BlobSink>>,
+    is_shrinking: AtomicBool,
 }
 
 struct Shared {
@@ -301,6 +307,8 @@ struct Shared {
     committed: BTreeMap<GroupKey, LogMark>,
     /// Groups whose entries are to be copied to the end.
     rewrites: BTreeSet<GroupKey>,
+    blobs: blobs::Blobs,
+    shrunk: Option<shrink::Shrunk>,
     running: bool,
     failed: Option<LogError>,
     /// Notified when `failed` is set.
@@ -316,6 +324,8 @@ type Segments = BTreeMap<u64, Segment>;
 struct Segment {
     path: String,
     file: Arc<dyn File>,
+    /// The size of the file.
+    bytes: u64,
 }
 
 /// Where a record stands.
@@ -370,6 +380,7 @@ impl SharedLog {
             index,
             mut segments,
             damages,
+            blobs,
             ..
         } = scan;
         let found = writer.position();
@@ -391,6 +402,8 @@ impl SharedLog {
             queue: VecDeque::new(),
             committed: BTreeMap::new(),
             rewrites: BTreeSet::new(),
+            blobs,
+            shrunk: None,
             running: false,
             failed: None,
             on_failure: Arc::default(),
@@ -408,6 +421,8 @@ impl SharedLog {
             is_lost: AtomicBool::new(is_lost),
             segment_wanted: AtomicU64::new(0),
             room: Arc::new(Semaphore::new(limits::LOG_QUEUE_BYTES_MAX)),
+            sink: OnceLock::new(),
+            is_shrinking: AtomicBool::new(false),
         };
         Ok(Self { inner: Arc::new(inner) })
     }
@@ -642,24 +657,6 @@ impl SharedLog {
         }
     }
 
-    /// Segments on the disk.
-    #[must_use]
-    pub fn segment_count(&self) -> usize {
-        self.inner.lock().segments.len()
-    }
-
-    /// The groups whose entries keep the oldest segment on the disk, if there are more than `segments` of them: those that
-    /// should make a snapshot and purge.
-    #[must_use]
-    pub fn pinning(&self, segments: usize) -> Vec<GroupKey> {
-        let shared = self.inner.lock();
-        if shared.segments.len() <= segments {
-            return Vec::new();
-        }
-        let bound = shared.segments.keys().rev().nth(segments.saturating_sub(1)).copied();
-        shared.index.with_entries_before(bound.unwrap_or(0))
-    }
-
     /// The path of the segment in which an entry stands, and where in it.
     #[cfg(test)]
     pub(crate) fn place_of(&self, key: GroupKey, index: u64) -> (String, u64) {
@@ -702,7 +699,7 @@ impl Inner {
     fn start(self: &Arc<Self>) {
         {
             let mut shared = self.lock();
-            if shared.running || shared.queue.is_empty() {
+            if shared.running || (shared.queue.is_empty() && shared.shrunk.is_none()) {
                 return;
             }
             shared.running = true;
@@ -713,6 +710,10 @@ impl Inner {
 }
 
 impl Shared {
+    fn queue_staged(&mut self) {
+        self.queue.extend(self.blobs.staged.drain(..));
+    }
+
     fn accept(&mut self, key: GroupKey, records: Vec<Record>, done: Done) -> Result<(), (Done, LogError)> {
         if let Some(failed) = &self.failed {
             return Err((done, failed.clone()));
@@ -720,6 +721,7 @@ impl Shared {
         if let Err(error) = self.index.check(key, &records) {
             return Err((done, error));
         }
+        self.queue_staged();
         let mut done = Some(done);
         let count = records.len();
         if count == 0 {
@@ -769,4 +771,4 @@ fn read_entry(
 }
 
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;

@@ -27,9 +27,10 @@ use crate::commit_delay;
 use crate::frame::{Frame, RaftProtocol, Rejection, Reply, Request, Response};
 use crate::group::{Quiescence, Suspension};
 use crate::incarnations::LatestIncarnations;
-use crate::log::GroupKey;
+use crate::log::{GroupKey, SharedLog};
 use crate::machine::SnapshotData;
 use crate::older_peers::OlderPeers;
+use crate::piggyback::{self, InFlight};
 use crate::transfer;
 use crate::tree::Tree;
 use crate::types::{Entry, LogId, SnapshotMeta, TypeConfig, Vote};
@@ -67,6 +68,9 @@ pub(crate) struct Network {
     pub(crate) older: Arc<OlderPeers>,
     pub(crate) quiescence: Arc<Quiescence>,
     pub(crate) suspension: Arc<Suspension>,
+    pub(crate) traffic: Arc<commit_delay::Traffic>,
+    pub(crate) log: SharedLog,
+    pub(crate) in_flight: Arc<InFlight>,
 }
 
 /// Asks a node directly.
@@ -217,10 +221,7 @@ impl Peer {
         rpc: AppendEntriesRequest<TypeConfig>,
     ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
         let prev = rpc.prev_log_id;
-        match self
-            .ask(self.class, Request::Append(rpc), RPCTypes::AppendEntries)
-            .await?
-        {
+        match self.send_append(rpc).await? {
             // openraft takes for granted that only a previous entry can conflict, and would panic.
             Response::Append(AppendEntriesResponse::Conflict) if prev.is_none() => Err(unexpected()),
             // It also takes for granted that what was acknowledged stays. A heartbeat follows the last entry that was.
@@ -232,6 +233,48 @@ impl Peer {
             Response::Append(response) => Ok(response),
             _ => Err(unexpected()),
         }
+    }
+
+    /// Sends an append. A voter gets the piggybacked blobs of its entries with it.
+    async fn send_append(&self, append: AppendEntriesRequest<TypeConfig>) -> Result<Response, RPCError<TypeConfig>> {
+        let (target, in_flight) = (NodeId(self.target), &self.network.in_flight);
+        let mut piggybacked = None;
+        if !append.entries.is_empty() && !self.network.is_learner(target) {
+            self.copy_inherited_blobs(&append).await;
+            piggybacked = Some(in_flight.for_entries(target, &append.entries));
+        }
+        let Some((tickets, blobs)) = piggybacked.filter(|(_, blobs)| !blobs.is_empty()) else {
+            return self
+                .ask(self.class, Request::Append(append), RPCTypes::AppendEntries)
+                .await;
+        };
+        let request = Request::AppendWithBlobs { append, blobs };
+        let Response::AppendedWithBlobs { response, has_room } =
+            self.ask(self.class, request, RPCTypes::AppendEntries).await?
+        else {
+            return Err(unexpected());
+        };
+        if !has_room {
+            in_flight.pause();
+        }
+        if response == AppendEntriesResponse::Success {
+            in_flight.confirm(target, &tickets);
+        }
+        Ok(Response::Append(response))
+    }
+
+    /// An uncommitted entry of an earlier leader may have the only copy of its blob here. It is copied first, so that no
+    /// entry commits with its blob on a single node.
+    async fn copy_inherited_blobs(&self, append: &AppendEntriesRequest<TypeConfig>) {
+        let Some(sink) = self.network.log.blob_sink() else {
+            return;
+        };
+        let committed = append.leader_commit.map(|id| id.index);
+        let is_inherited = |id: &LogId| id.leader_id.term < append.vote.leader_id.term && Some(id.index) > committed;
+        let inherited = piggyback::commands(&append.entries).filter(|(entry, _)| is_inherited(&entry.log_id));
+        let blobs = inherited.filter_map(|(_, command)| piggyback::blob_of(&command.decode().ok()?.op));
+        let copies: Vec<_> = blobs.map(|id| sink.copy_to(NodeId(self.target), id)).collect();
+        futures_util::future::join_all(copies).await;
     }
 
     /// Tells a replica that it lost what it had acknowledged: it is to be repaired from the others.
@@ -320,7 +363,9 @@ impl RaftNetworkV2<TypeConfig> for Peer {
             return stream_append_sequential(self, input, option);
         }
         let network = network.clone();
-        let input = commit_delay::coalesce(input, move || network.may_delay_commit(target));
+        let input = commit_delay::coalesce(input, network.traffic.to(target), move || {
+            network.may_delay_commit(target)
+        });
         stream_append_sequential(self, Box::pin(input), option)
     }
 

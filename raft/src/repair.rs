@@ -211,6 +211,9 @@ impl Inner {
             older: Arc::default(),
             quiescence: Arc::default(),
             suspension: Arc::default(),
+            traffic: Arc::default(),
+            log: self.dependencies.log.clone(),
+            in_flight: Arc::default(),
         };
         let timeout = self.config.request_timeout;
         let time_limit = u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX) * 9 / 10;

@@ -46,6 +46,7 @@ use tokio::sync::{broadcast, watch};
 use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::{Groups, blocking, receipts};
+use consensus::piggyback::{Blob, Piggybacked};
 use consensus::{Alone, Consensus, Membership, Mirror, ProposeError, ReadFn, Unavailable};
 use follower::{Follower, RETRY_PAUSE};
 use island::{Island, IslandError};
@@ -490,6 +491,18 @@ impl Consensus for GroupRouter {
         }
     }
 
+    async fn propose_piggybacked(&self, group: GroupId, command: &Command, blob: Blob) -> Piggybacked {
+        let mut standing = self.inner.mode(group);
+        if !matches!(*standing.borrow_and_update(), Mode::Quorate) {
+            return Piggybacked::Declined;
+        }
+        tokio::select! {
+            biased;
+            answer = self.inner.groups.propose_piggybacked(group, command, blob) => answer,
+            Ok(()) = standing.changed() => Piggybacked::Unknown,
+        }
+    }
+
     async fn read_barrier(&self, group: GroupId, time_limit: Duration) -> Result<(), Unavailable> {
         let deadline = Instant::now() + time_limit;
         let mut standing = self.inner.mode(group);
@@ -526,6 +539,12 @@ impl Consensus for GroupRouter {
         time_limit: Duration,
     ) -> Result<(), Unavailable> {
         self.await_merge_barrier(group, account, time_limit).await
+    }
+
+    fn may_skip_barrier(&self, group: GroupId) -> bool {
+        matches!(*self.inner.mode(group).borrow(), Mode::Quorate)
+            && self.inner.doubts.of(group).is_none()
+            && self.inner.groups.may_skip_barrier(group)
     }
 
     async fn record_mirror_read(&self, group: GroupId, account: AccountId) -> Result<(), Unavailable> {

@@ -14,6 +14,7 @@ mod interrupted;
 mod large_merges;
 mod late_merges;
 mod looks;
+mod piggyback;
 pub(crate) mod queues;
 mod quiescence;
 mod recovery;
@@ -99,7 +100,8 @@ pub(crate) fn entries_in(request: &crate::frame::Request) -> usize {
 
 fn brings_entries(request: &[u8]) -> bool {
     let request = crate::frame::decode::<crate::frame::Frame>(request).unwrap().request;
-    matches!(request, crate::frame::Request::Append(append) if !append.entries.is_empty())
+    matches!(request, crate::frame::Request::AppendWithBlobs { .. })
+        || matches!(request, crate::frame::Request::Append(append) if !append.entries.is_empty())
 }
 
 impl Net {

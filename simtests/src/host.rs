@@ -123,8 +123,10 @@ struct Watch {
     /// A call of such a class below such a prefix.
     trap: Mutex<Option<(String, Vec<CallClass>)>>,
     trapped: AtomicBool,
-    /// How often the blob journal was made durable.
+    /// How often the blob journal or a piggybacked blob was made durable.
     receipts: AtomicU64,
+    /// The blob store's count of the latter at the last look.
+    piggybacked: AtomicU64,
 }
 
 impl Watch {
@@ -388,7 +390,12 @@ impl Host {
     /// How often it has made bytes of messages durable in its journal.
     #[must_use]
     pub fn receipts(&self) -> u64 {
-        self.0.watch.receipts.load(Ordering::Relaxed)
+        let watch = &self.0.watch;
+        let now = self
+            .running()
+            .map_or(0, |running| running.store.blobs().status().piggybacked);
+        let more = now.saturating_sub(watch.piggybacked.swap(now, Ordering::Relaxed));
+        watch.receipts.fetch_add(more, Ordering::Relaxed) + more
     }
 
     /// Gives it what it joins with.

@@ -16,6 +16,7 @@ use std::sync::Arc;
 
 use core_types::{AccountId, Address};
 use filter::Rejected;
+use mailstore::sending::{Denial, RateCharge};
 use mailstore::{DeliverTo, Delivered, EnvelopeFrom, Ingested, StoreError};
 use outbox::Deposit;
 use queue::{Action, Elsewhere, Origin, Reported, Reporter, Status};
@@ -54,7 +55,7 @@ pub(crate) async fn finish_data(
             return Ok(replies(context.role, &vec![Err(error); recipients.len()]));
         }
     };
-    let cleared = sending::clear(context, &id, authentication.as_ref(), &message).await?;
+    let mut cleared = sending::clear(context, &id, authentication.as_ref(), &message).await?;
     let (submitter, accepted) = (message.submitter.map(|account| account.id), cleared.accepted);
     let from = EnvelopeFrom {
         quarantine: authentication.as_ref().is_some_and(crate::checks::quarantines_all),
@@ -86,6 +87,12 @@ pub(crate) async fn finish_data(
     }
     // A single delivery checks this itself.
     let is_single = deposit.is_none() && envelopes.len() == 1 && recipients.iter().all(|named| !named.is_list);
+    let rate = cleared.charges.take_rate();
+    if let Some(rate) = &rate
+        && let Err(denial) = charge(rate, envelopes.first_mut().filter(|_| is_single)).await
+    {
+        return Err(sending::refuse(cleared.charges, &denial));
+    }
     let mut ingested = ingested.clone();
     let results = if !is_single
         && let Err(error) = Box::pin(check_durability(context, &mut ingested, &from, &recipients, &envelopes)).await
@@ -97,6 +104,9 @@ pub(crate) async fn finish_data(
     } else {
         let keepers = kept.values().flatten().map(|account| account.id).collect();
         let mut results = deliver(context, &ingested, &envelopes, &keepers, recipients.len()).await;
+        if let Some(denial) = rate.and_then(|rate| rate.denial()) {
+            return Err(sending::refuse(cleared.charges, &denial));
+        }
         crate::archiving::archive(context, peer, &ingested, &from, &recipients, &mut results).await;
         report_success(context, &ingested, &from, &recipients, &results).await;
         results
@@ -104,6 +114,17 @@ pub(crate) async fn finish_data(
     sending::settle(cleared.charges, &results).await;
     lines.finished(&recipients, &results, began.elapsed());
     Ok(replies(context.role, &results))
+}
+
+/// Counts the sender's recipients, or leaves that to the queue if the only envelope is for other domains alone.
+async fn charge(rate: &RateCharge, only: Option<&mut Envelope>) -> Result<(), Denial> {
+    match only.filter(|only| !only.to.is_empty() && only.to.iter().all(|to| to.accounts.is_empty())) {
+        Some(only) => {
+            only.from.rate = Some(rate.clone());
+            Ok(())
+        }
+        None => rate.count().await,
+    }
 }
 
 /// Applies strict durability to the whole transaction. If only a later envelope were refused, each retry would deliver

@@ -4,7 +4,7 @@
 //! Invariants: only a login or a trusted network may name recipients elsewhere;
 //! a "no such user" is confirmed at the directory's majority
 //! before it is said (`directory` does), and what cannot be confirmed is "not now". One thing is taken unconfirmed: where a user
-//! writes to a domain that this node does not know, it is not ours, so that a node that is left alone takes their mail on. Not
+//! writes to a domain that this node does not know, it is not ours, since the queue looks it up again. Not
 //! here: the end of data (`finish`), who may send to lists (`posting`) and to how many (`sending`).
 
 use std::net::IpAddr;
@@ -32,8 +32,6 @@ pub(crate) struct Resolved {
     pub(crate) foreign: Vec<Address>,
     /// The lists behind it.
     pub(crate) lists: Vec<List>,
-    /// The directory's majority was asked in vain whether the domain is ours.
-    pub(crate) is_unconfirmed: bool,
     /// It is an SRS address with nobody behind it, because the sender is not null. The data will be refused.
     pub(crate) is_probe: bool,
 }
@@ -191,21 +189,14 @@ pub(crate) async fn check_recipient(
                 accounts: Vec::new(),
                 foreign: Vec::new(),
                 lists: Vec::new(),
-                is_unconfirmed: false,
                 is_probe: true,
             }),
             ReversePath::Mailbox(_) => Err(ONLY_BOUNCES),
         };
     }
-    let (address, found, is_unconfirmed) = match &recipient.forward_path {
-        ForwardPath::Mailbox(address) if may_relay => {
-            let (found, is_unconfirmed) = look_up_for_user(context, address, accepted).await?;
-            (address.clone(), found, is_unconfirmed)
-        }
-        path => {
-            let (address, found) = look_up(context, path).await?;
-            (address, found, false)
-        }
+    let (address, found) = match &recipient.forward_path {
+        ForwardPath::Mailbox(address) if may_relay => (address.clone(), look_up_for_user(context, address).await?),
+        path => look_up(context, path).await?,
     };
     let resolved = match found {
         Recipient::NotLocal if may_relay => Resolved {
@@ -213,7 +204,6 @@ pub(crate) async fn check_recipient(
             address,
             accounts: Vec::new(),
             lists: Vec::new(),
-            is_unconfirmed,
             is_probe: false,
         },
         found => check_lists(context, author, known(address, found)?).await?,
@@ -263,26 +253,17 @@ async fn look_up_srs(context: &Context, address: &Address) -> Result<Option<Reci
     found.await.map_err(|error| lookup_refusal(&error))
 }
 
-/// As the directory says it; but where its majority does not answer, a domain that this node does not know is not ours, and then
-/// `true` is returned with that. The majority is waited for once in a transaction.
-async fn look_up_for_user(
-    context: &Context,
-    address: &Address,
-    accepted: &[Resolved],
-) -> Result<(Recipient, bool), Reply> {
+/// As the directory says it, but a domain that this node does not know is external without a read barrier. If it has just
+/// become ours, the queue delivers the message here.
+async fn look_up_for_user(context: &Context, address: &Address) -> Result<Recipient, Reply> {
     let directory = context.store.directory();
-    let is_unknown = async || matches!(directory.is_local(&address.domain).await, Ok(false));
-    if accepted.iter().any(|resolved| resolved.is_unconfirmed) && is_unknown().await {
-        return Ok((Recipient::NotLocal, true));
+    if matches!(directory.is_local(&address.domain).await, Ok(false)) {
+        return Ok(Recipient::NotLocal);
     }
-    match directory.recipient(address).await {
-        Ok(found) => Ok((found, false)),
-        Err(error) if is_unknown().await => {
-            tracing::warn!(domain = %address.domain, %error, "directory lookup failed; treating the domain as external");
-            Ok((Recipient::NotLocal, true))
-        }
-        Err(error) => Err(lookup_refusal(&error)),
-    }
+    directory
+        .recipient(address)
+        .await
+        .map_err(|error| lookup_refusal(&error))
 }
 
 /// Who is behind an address of ours.
@@ -297,7 +278,6 @@ fn known(address: Address, found: Recipient) -> Result<Resolved, Reply> {
             accounts,
             foreign,
             lists,
-            is_unconfirmed: false,
             is_probe: false,
         }),
         Recipient::TooMany => Err(TOO_FAR),

@@ -78,13 +78,19 @@ pub(crate) async fn clear(
         .map(|filtering| filtering.screen(id, results));
     let cleared = context
         .store
-        .clear(mail, screen.as_ref().map(|screen| screen as &dyn Screen))
+        .clear_submission(mail, screen.as_ref().map(|screen| screen as &dyn Screen))
         .await;
     cleared.map_err(|denial| {
         screen
             .and_then(SessionScreen::into_rejected)
             .unwrap_or_else(|| rejected(&denial))
     })
+}
+
+/// Refuses a message for the sender's five-minute limit.
+pub(crate) fn refuse(charges: Charges, denial: &Denial) -> Rejected {
+    charges.refund();
+    rejected(denial)
 }
 
 /// After the delivery. A message that an outage kept from all its recipients comes again, and counts then.

@@ -63,9 +63,11 @@ pub fn mail<'a>(
             .await
             .map_err(|error| failed(&error))?;
         let archive = tier::Archive::new(key.cloned(), Arc::clone(&entropy), Arc::clone(&pool));
+        let logged = raft::log::unfiled_blobs(&*disk);
         let blobs = BlobStore::open(BlobConfig::default(), disk, pool, entropy)
             .await
             .map_err(|error| failed(&error))?;
+        logged.into_iter().for_each(|blob| blobs.adopt_logged(blob));
         blobs.set_tier(Arc::new(archive));
         let groups = manifest.groups().await.map_err(|error| failed(&error))?;
         if groups.is_empty() {

@@ -102,3 +102,9 @@ pub const SENDING_POLICY: u32 = 7;
 pub const SERVICE_KEYS: u32 = 7;
 /// Every node enforces login policies and the protocols of app passwords.
 pub const LOGIN_POLICY: u32 = 7;
+/// Small blobs that travel with their commands, and stand in the log until they have files.
+pub const PIGGYBACKED_BLOBS: u32 = 7;
+/// The op that checks the name of the mailbox that it appends to.
+pub const APPEND_BY_NAME: u32 = 7;
+/// The op that counts a message's recipients and queues it.
+pub const SUBMIT: u32 = 7;

@@ -39,11 +39,13 @@ pub enum Mutant {
     CloseBeforeSnapshot,
     /// A survivor holds spooled mail for local mailboxes until the queue takeover.
     SpoolWaitsForTakeover,
+    /// A follower confirms a piggybacked blob without writing it.
+    PiggybackDropped,
 }
 
 impl Mutant {
     /// All of them.
-    pub const ALL: [Self; 15] = [
+    pub const ALL: [Self; 16] = [
         Self::AckBeforeSync,
         Self::ReceiptsNotChecked,
         Self::SkipReadIndex,
@@ -59,6 +61,7 @@ impl Mutant {
         Self::FullLeaderStays,
         Self::CloseBeforeSnapshot,
         Self::SpoolWaitsForTakeover,
+        Self::PiggybackDropped,
     ];
 
     /// What it is called on a command line.
@@ -66,6 +69,7 @@ impl Mutant {
     pub fn name(self) -> &'static str {
         match self {
             Self::AckBeforeSync => "ack-before-sync",
+            Self::PiggybackDropped => "piggyback-dropped",
             Self::ReceiptsNotChecked => "receipts-not-checked",
             Self::SkipReadIndex => "skip-read-index",
             Self::ForgetIdempotency => "forget-idempotency",

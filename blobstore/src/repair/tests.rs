@@ -600,3 +600,21 @@ async fn a_healthy_node_rests_and_seldom_asks_its_peers() {
     assert_eq!(pass_after(repair, REST_PER_BLOB).await, (0, 1));
     assert_ne!(pass_after(repair, Duration::ZERO).await.0, 0);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_voter_that_receipts_name_in_advance_is_counted_and_fetches_the_blob() {
+    let mut cluster = Cluster::new(3).await;
+    let id = cluster.deliver(&[1, 2]).await;
+    for node in cluster.nodes.values_mut() {
+        node.unheard = vec![Change::Added(id, [1, 2, 3].map(NodeId).into())];
+    }
+    cluster.set_away(3, true);
+    cluster.hear(NodeId(1));
+    let leader = cluster.nodes.get_mut(&NodeId(1)).unwrap();
+    leader.store.health().note_unconfirmed(GROUP, NodeId(3), id);
+    leader.repair.compare_when_due(&cluster.referenced).await.unwrap();
+    assert_eq!(cluster.report(1).under_replicated, 1);
+    cluster.set_away(3, false);
+    cluster.repair_missing(NodeId(3)).await;
+    assert_eq!(cluster.holders(id).await, 3);
+}

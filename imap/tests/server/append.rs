@@ -269,3 +269,16 @@ async fn replace_needs_the_right_to_delete() {
     directory.save(&scope, access).await.unwrap();
     server.select().await.fails("REPLACE 1 INBOX {1}", "NO [NOPERM]").await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn one_message_takes_one_round_once_the_op_can_check_the_name() {
+    let server = Server::new().await;
+    let (mut client, groups) = (server.select().await, &server.store.groups);
+    for (level, rounds) in [(6, 2), (7, 1)] {
+        groups.set_level(level);
+        groups.take_rounds();
+        client.ok(&format!("APPEND Sent {}", literal("one"))).await;
+        assert_eq!(groups.take_rounds(), rounds, "level {level}");
+    }
+    assert_count(&mut client, "Sent", 2).await;
+}

@@ -101,11 +101,14 @@ impl Cluster {
         let op_ids = OpIds::new(node, entropy.as_ref());
         let directory = open_directory(&config, &survivors, &pool, &clock, &entropy, &op_ids);
         let fetcher = Fetcher::new(blobs.clone(), Arc::clone(&rpc));
+        let replicator =
+            Replicator::new(blobs.clone(), Arc::clone(&rpc), entropy.as_ref()).with_health(groups.health());
+        log.set_blob_sink(Arc::new(replicator.clone()));
         let parts = mailstore::Dependencies {
             groups: Arc::new(survivors.clone()),
             directory,
             blobs: blobs.clone(),
-            replicator: Replicator::new(blobs.clone(), Arc::clone(&rpc), entropy.as_ref()).with_health(groups.health()),
+            replicator,
             fetcher: fetcher.clone(),
             spool,
             rpc,

@@ -71,9 +71,12 @@ async fn wait_for(is_true: impl Fn() -> bool) {
     }
 }
 
-async fn run_seed(seed: u64) -> (usize, usize) {
+async fn run_seed(seed: u64, is_upgraded: bool) -> (usize, usize) {
     let entropy: &dyn Entropy = &SeededEntropy::new(seed);
     let mut site = Site::start(seed, Duration::from_micros(100), None).await;
+    if is_upgraded {
+        site.upgrade().await;
+    }
     let ledger = Ledger::default();
     for _ in 0..ROUNDS {
         let mut tasks = clients(&site, &ledger, entropy, STEPS_MAX, None);
@@ -120,8 +123,8 @@ fn seeds() -> Vec<u64> {
 
 #[test]
 fn what_was_acknowledged_outlives_any_power_loss() {
-    for seed in seeds() {
-        let (messages, flags) = on_paused_time(run_seed(seed));
+    for (seed, is_upgraded) in seeds().into_iter().flat_map(|seed| [(seed, false), (seed, true)]) {
+        let (messages, flags) = on_paused_time(run_seed(seed, is_upgraded));
         eprintln!("seed {seed}: {messages} messages acknowledged, {flags} of them flagged");
         assert!(messages > 10, "seed {seed}: hardly anything was tested");
     }
@@ -180,18 +183,44 @@ fn contains(bytes: &[u8], part: &[u8]) -> bool {
     bytes.windows(part.len()).any(|window| window == part)
 }
 
-#[test]
-fn acknowledgements_follow_their_syncs() {
+/// The disk calls and acknowledgements of some clients.
+fn traced(is_upgraded: bool) -> Vec<(NodeId, Event)> {
     let trace = Trace::default();
     on_paused_time(async {
         let entropy: &dyn Entropy = &SeededEntropy::new(1);
         // A sync takes long: whoever does not wait for it is well ahead of it.
         let site = Site::start(1, Duration::from_millis(3), Some(trace.clone())).await;
+        if is_upgraded {
+            site.upgrade().await;
+        }
         let ledger = Ledger::default();
         clients(&site, &ledger, entropy, 12, Some(&trace)).join_all().await;
         verify(&site, &ledger).await;
     });
-    let events = trace.events();
+    trace.events()
+}
+
+#[test]
+fn a_piggybacked_blob_is_synced_on_all_three_nodes_before_its_acknowledgement() {
+    let (events, mut piggybacked) = (traced(true), 0);
+    for (at, (_, event)) in events.iter().enumerate() {
+        let Event::Acked { guid, blob } = event else { continue };
+        let (before, nodes) = (&events[..at], || (1..=NODES).map(NodeId));
+        // In its own record, unlike in the entry, the blob's id is followed by a zstd frame.
+        let record = [&blob.0[..], &[0x28, 0xB5, 0x2F, 0xFD]].concat();
+        let is_logged = |node: &NodeId| is_entry_durable(before, *node, &record);
+        assert!(nodes().all(|node| is_logged(&node) || is_blob_durable(before, node, *blob)));
+        assert!(nodes().filter(|node| is_entry_durable(before, *node, guid)).count() >= 2);
+        let is_journaled = |path: &str, bytes: &[u8]| path.starts_with("blobs.journal/") && contains(bytes, &blob.0);
+        let is_once = |node| is_logged(&node) && !is_write_synced(before, node, is_journaled);
+        piggybacked += usize::from(nodes().all(is_once));
+    }
+    assert!(piggybacked > 20, "{piggybacked}");
+}
+
+#[test]
+fn acknowledgements_follow_their_syncs() {
+    let events = traced(false);
     let mut acknowledgements = 0;
     for (at, (_, event)) in events.iter().enumerate() {
         let Event::Acked { guid, blob } = event else { continue };

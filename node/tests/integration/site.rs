@@ -282,7 +282,7 @@ impl Site {
                 pool: Arc::clone(&pool),
                 engine: Arc::clone(&machine.index) as Arc<dyn KvEngine>,
                 rpc: Arc::clone(&rpc),
-                log,
+                log: log.clone(),
             },
         );
         let config = BlobConfig {
@@ -302,6 +302,8 @@ impl Site {
             "seed {}: node {node}: {status:?}",
             self.seed
         );
+        let replicator = Replicator::new(blobs.clone(), Arc::clone(&rpc), entropy.as_ref());
+        log.set_blob_sink(Arc::new(replicator.clone()));
         let consensus: Arc<dyn Consensus> = Arc::new(groups.clone());
         let answers = BlobService::new(blobs.clone()).with_references(mailstore::references_of(&consensus));
         let services: [(ServiceId, Arc<dyn Service>); 2] = [
@@ -328,12 +330,11 @@ impl Site {
             op_ids: Arc::clone(&op_ids),
             cost: PasswordCost::cheap(),
         });
-        let replicator = Replicator::new(blobs.clone(), Arc::clone(&rpc), entropy.as_ref());
         let store = MailStore::new(mailstore::Dependencies {
             groups: consensus,
             directory,
             blobs: blobs.clone(),
-            replicator: replicator.clone(),
+            replicator,
             fetcher: Fetcher::new(blobs.clone(), Arc::clone(&rpc)),
             spool,
             rpc: Arc::clone(&rpc),
@@ -352,6 +353,17 @@ impl Site {
             store,
         };
         self.running.insert(node, running);
+    }
+
+    /// Raises all groups to the current feature level.
+    pub(crate) async fn upgrade(&self) {
+        for group in 0..=MAILBOX_GROUPS {
+            let op = state::GroupOp::FeatureLevel {
+                level: state::FEATURE_LEVEL,
+            };
+            let raised = self.running[&1].store.propose_group_op(GroupId(group), op);
+            raised.await.unwrap();
+        }
     }
 
     /// Power loss of these nodes: their tasks end, their disks keep what was synced, and by chance some of the rest.

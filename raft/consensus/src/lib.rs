@@ -3,6 +3,7 @@
 //! [`crate::local::LocalGroups`] is the same without replication, for tests of what stands above.
 
 pub mod local;
+pub mod piggyback;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,6 +13,8 @@ use core_types::{AccountId, BoxFuture, GroupId, Incarnation, KvRead, NodeId};
 use state::{Command, Effect, Outcome, ReadError, Refusal};
 use tokio::sync::broadcast;
 use tokio::time::Instant;
+
+use crate::piggyback::{Blob, Piggybacked};
 
 /// How long an op that seems to need an upgrade waits for the directory to catch up.
 const LEVEL_BARRIER_TIMEOUT: Duration = Duration::from_secs(1);
@@ -72,6 +75,12 @@ pub trait Consensus: Send + Sync + 'static {
     /// [`ProposeError`].
     async fn propose(&self, group: GroupId, command: Command, timeout: Duration) -> Result<Outcome, ProposeError>;
 
+    /// Asks the leader once to commit a delivery or queue entries together with their blob. The command's receipts name
+    /// all voters, although none has the blob yet. The cluster must have `feature_level::PIGGYBACKED_BLOBS`.
+    async fn propose_piggybacked(&self, _group: GroupId, _command: &Command, _blob: Blob) -> Piggybacked {
+        Piggybacked::Declined
+    }
+
     /// Returns once the replica here has applied everything that was acknowledged anywhere before the call (ReadIndex).
     ///
     /// # Errors
@@ -89,6 +98,12 @@ pub trait Consensus: Send + Sync + 'static {
         timeout: Duration,
     ) -> Result<(), Unavailable> {
         self.read_barrier(group, timeout).await
+    }
+
+    /// Whether an op that checks its own conditions can stand in for [`Consensus::account_read_barrier`]: the quorum seems
+    /// to be there, and no survivor can have changes to merge.
+    fn may_skip_barrier(&self, _group: GroupId) -> bool {
+        true
     }
 
     /// Records durably that a client is about to read an account from the local mirror, which may lack mail.

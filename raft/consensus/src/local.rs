@@ -39,6 +39,7 @@ pub struct LocalGroups {
     writing: Mutex<BTreeSet<GroupId>>,
     /// The feature level that the gate sees.
     level: AtomicU32,
+    rounds: AtomicU32,
 }
 
 enum Next {
@@ -75,7 +76,13 @@ impl LocalGroups {
             alone: Mutex::default(),
             writing: Mutex::default(),
             level: AtomicU32::new(state::FEATURE_LEVEL),
+            rounds: AtomicU32::new(0),
         }
+    }
+
+    /// How many proposals and read barriers there were since the last call. Each would be a round between nodes.
+    pub fn take_rounds(&self) -> u32 {
+        self.rounds.swap(0, Ordering::Relaxed)
     }
 
     /// Sets the cluster's feature level, which is the newest one at first.
@@ -272,6 +279,7 @@ impl LocalGroups {
     }
 
     fn majority(&self, group: GroupId) -> Result<&Local, Unavailable> {
+        self.rounds.fetch_add(1, Ordering::Relaxed);
         if self.cut.lock().contains(&group) {
             return Err(Unavailable(group, "no majority".to_owned()));
         }
@@ -323,6 +331,10 @@ impl Consensus for LocalGroups {
         self.keep_waiting(group, timeout).await;
         self.majority(group)?.catch_up();
         Ok(())
+    }
+
+    fn may_skip_barrier(&self, group: GroupId) -> bool {
+        !self.cut.lock().contains(&group) && self.alone(group).is_none()
     }
 
     async fn group_level(&self, _group: GroupId) -> Result<u32, QueryError> {

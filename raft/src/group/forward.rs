@@ -93,7 +93,7 @@ impl Inner {
     }
 
     /// Tells openraft that `leader` has committed this entry of its own term.
-    async fn learn_commit(&self, leader: NodeId, commit: LogId, deadline: Instant) {
+    pub(super) async fn learn_commit(&self, leader: NodeId, commit: LogId, deadline: Instant) {
         if self.replica.applied() >= Some(commit.index) || self.replica.closed().is_some() {
             return;
         }

@@ -29,7 +29,7 @@ impl Inner {
     }
 
     /// `None` when this replica leads, as far as it knows.
-    fn other_leader(&self) -> Option<Option<u64>> {
+    pub(super) fn other_leader(&self) -> Option<Option<u64>> {
         let leader = self.raft.metrics().borrow_watched().current_leader;
         (leader != Some(self.node().0)).then_some(leader)
     }
@@ -53,6 +53,7 @@ impl Inner {
         if !self.wake_for_write(deadline).await {
             return Attempt::NotLeader(None);
         }
+        let abandoned = self.network.in_flight.abandoned();
         let receiver = {
             let _gate = self.gate.read().await;
             if let Some(other) = self.other_leader() {
@@ -79,6 +80,7 @@ impl Inner {
             Ok(Ok(Ok(response))) => {
                 let index = response.log_id.index;
                 self.wait_for_all_voters(index).await;
+                self.end_abandoned(abandoned);
                 match response.data.0 {
                     Some(outcome) => Attempt::Done((Proposed { outcome, index }, response.log_id.leader_id.term)),
                     None => Attempt::Unknown,

@@ -36,6 +36,12 @@ impl Inner {
         }
         match request {
             Request::Append(request) => self.append(from, request).await,
+            Request::AppendWithBlobs { append, blobs } => self.append_with_blobs(from, append, blobs).await,
+            Request::ProposeWithBlob {
+                command,
+                blob,
+                patience,
+            } => Ok(self.serve_piggybacked(command, blob, until(patience)).await),
             Request::Vote(request) => {
                 check_sender(from, &request.vote)?;
                 let answer = self.raft.vote(request).await;
@@ -111,7 +117,7 @@ impl Inner {
         }
     }
 
-    async fn append(&self, from: NodeId, request: AppendEntriesRequest<TypeConfig>) -> Reply {
+    pub(super) async fn append(&self, from: NodeId, request: AppendEntriesRequest<TypeConfig>) -> Reply {
         check_sender(from, &request.vote)?;
         if !network::is_well_formed(&request) {
             return Err(Rejection::Invalid("entries with a gap or out of order".to_owned()));

@@ -135,6 +135,7 @@ pub(super) async fn maintain(inner: Weak<Inner>) {
                 group.trigger_snapshot().await;
             }
         }
+        inner.dependencies.log.release_filed_blobs();
         bound_log(&inner, &groups).await;
         if Instant::now() >= scrub_at {
             let count = groups.len().max(1);

@@ -281,6 +281,13 @@ impl Index {
         }
     }
 
+    /// An entry stands elsewhere in its segment now; nothing if it is gone or has been written again since.
+    pub(crate) fn moved(&mut self, key: GroupKey, index: u64, from: Position, to: Position) {
+        if let Some(slot) = self.slot_mut(key, index).filter(|slot| slot.place == Some(from)) {
+            slot.place = Some(to);
+        }
+    }
+
     /// Lets entries go from memory, oldest first, but none that is not yet written.
     pub(crate) fn evict(&mut self) {
         while self.cached_bytes > self.cache_bytes_max {

@@ -8,10 +8,11 @@
 //! Not here: files, what the records mean.
 
 use bytes::Bytes;
-use core_types::{GroupId, Incarnation, NodeId, codec, limits};
+use consensus::piggyback::Blob;
+use core_types::{BlobId, GroupId, Incarnation, NodeId, codec, limits};
 use serde::{Deserialize, Serialize};
 
-use super::{GroupKey, LogEntry, LogMark, Record};
+use super::{GroupKey, LogEntry, LogMark, Position, Record};
 
 /// Octets of a segment's header: one sector, so that no batch shares it.
 pub(crate) const SEGMENT_HEADER_BYTES: usize = 512;
@@ -130,6 +131,10 @@ pub(crate) enum Stored {
     Boot { count: u64, nonce: u64 },
     /// Segments below this number may be missing from now on.
     Oldest { segment: u64 },
+    /// A piggybacked blob. Its body is the id, then the file.
+    Blob(Blob),
+    /// The blobs of all batches below this one have their files.
+    Filed { below: u64 },
 }
 
 /// What a group has besides entries.
@@ -152,6 +157,8 @@ mod kind {
     pub(super) const CARRY: u8 = 9;
     pub(super) const BOOT: u8 = 10;
     pub(super) const OLDEST: u8 = 11;
+    pub(super) const BLOB: u8 = 12;
+    pub(super) const FILED: u8 = 13;
 }
 
 struct Fields<'a> {
@@ -175,6 +182,8 @@ pub(crate) fn marker_length(groups: usize) -> usize {
 
 /// Octets of a marker that names no group, without what fills it up: its header, the salt, three numbers, and whether groups are listed.
 const MARKER_BYTES: usize = RECORD_HEADER_BYTES + 16 + 24 + 1;
+/// Octets of a marker that names as many groups as it can.
+pub(crate) const MARKER_BYTES_LONGEST: usize = MARKER_BYTES + MARKER_GROUPS_MAX * 8;
 
 /// The length that the marker at the beginning of these bytes gives itself, checked by nothing; 0 where none was written. `Err` where no
 /// marker has that length.
@@ -312,6 +321,8 @@ impl Stored {
             Self::Carry(key, _) => (kind::CARRY, *key, 0, 0),
             Self::Boot { count, nonce } => (kind::BOOT, NO_GROUP, *count, *nonce),
             Self::Oldest { segment } => (kind::OLDEST, NO_GROUP, *segment, 0),
+            Self::Blob(_) => (kind::BLOB, NO_GROUP, 0, 0),
+            Self::Filed { below } => (kind::FILED, NO_GROUP, *below, 0),
         };
         let fields = Fields {
             kind,
@@ -325,13 +336,17 @@ impl Stored {
 
     /// Octets that it takes in a segment.
     pub(crate) fn encoded_length(&self) -> usize {
-        padded_length(self.body().len())
+        padded_length(match self {
+            Self::Blob(blob) => size_of::<BlobId>() + blob.file.len(),
+            _ => self.body().len(),
+        })
     }
 
     fn body(&self) -> Bytes {
         match self {
             Self::Group(_, Record::Append(entry)) => entry.body.clone(),
             Self::Group(_, Record::Vote(vote)) => vote.clone(),
+            Self::Blob(blob) => [&blob.id.0[..], &blob.file].concat().into(),
             // Three optional fields of fixed size and a vote that was accepted: never above the limit.
             Self::Carry(_, meta) => codec::encode(META_VERSION, meta, limits::LOG_RECORD_BYTES_MAX as u64)
                 .map(Bytes::from)
@@ -369,10 +384,43 @@ impl Stored {
                 return Some((boot, length));
             }
             kind::OLDEST => return Some((Self::Oldest { segment: fields.index }, length)),
+            kind::BLOB => {
+                let (id, file) = fields.body.split_first_chunk()?;
+                let (id, file) = (BlobId(*id), Bytes::copy_from_slice(file));
+                return Some((Self::Blob(Blob { id, file }), length));
+            }
+            kind::FILED => return Some((Self::Filed { below: fields.index }, length)),
             _ => return None,
         };
         Some((Self::Group(fields.key, record), length))
     }
+}
+
+/// The records of a batch, which `bytes` begin with and which stand at `start`; or the offset of a corrupt one.
+pub(super) fn decode_records(
+    mut bytes: &[u8],
+    context: Context<'_>,
+    start: u64,
+    marker: &Marker,
+) -> Result<Vec<(Stored, Position)>, u64> {
+    let (mut offset, end) = (start, start.saturating_add(marker.bytes));
+    let mut records = Vec::new();
+    while offset < end {
+        let record = Stored::decode(bytes, context, offset, marker.seq);
+        let (stored, length) = record
+            .filter(|(_, length)| offset + *length as u64 <= end)
+            .ok_or(offset)?;
+        let place = Position {
+            segment: context.segment,
+            offset,
+            length: u32::try_from(length).unwrap_or(u32::MAX),
+            seq: marker.seq,
+        };
+        records.push((stored, place));
+        bytes = bytes.get(length..).unwrap_or_default();
+        offset += length as u64;
+    }
+    Ok(records)
 }
 
 fn read_u32(bytes: &[u8], at: usize) -> Option<u32> {
@@ -459,6 +507,8 @@ mod tests {
         kinds.push(Stored::Carry(KEY, meta));
         kinds.push(Stored::Boot { count: 1, nonce: 2 });
         kinds.push(Stored::Oldest { segment: 5 });
+        let (id, file) = (BlobId([3; 32]), Bytes::from_static(b"a file"));
+        kinds.extend([Stored::Blob(Blob { id, file }), Stored::Filed { below: 6 }]);
         kinds
     }
 
@@ -558,7 +608,7 @@ mod tests {
             let mut bytes = vec![0; usize::try_from(entropy.below(200)).unwrap()];
             entropy.fill(&mut bytes);
             if let Some(kind) = bytes.get_mut(9) {
-                *kind %= 13;
+                *kind %= 15;
             }
             if let Some(version) = bytes.get_mut(8) {
                 *version = 1;
@@ -640,6 +690,20 @@ mod format_tests {
             let mut bytes = Vec::new();
             stored.encode(&mut bytes, CONTEXT, 512, 9);
             fixtures::v1!().check_bytes("log", label, &bytes);
+            assert_eq!(Stored::decode(&bytes, CONTEXT, 512, 9), Some((stored, bytes.len())));
+        }
+    }
+
+    #[test]
+    fn blob_records_keep_their_bytes() {
+        let (id, file) = (BlobId([5; 32]), Bytes::from("file"));
+        for (label, stored) in [
+            ("blob", Stored::Blob(Blob { id, file })),
+            ("filed", Stored::Filed { below: 7 }),
+        ] {
+            let mut bytes = Vec::new();
+            stored.encode(&mut bytes, CONTEXT, 512, 9);
+            fixtures::v7!().check_bytes("log", label, &bytes);
             assert_eq!(Stored::decode(&bytes, CONTEXT, 512, 9), Some((stored, bytes.len())));
         }
     }

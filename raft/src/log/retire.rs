@@ -1,4 +1,5 @@
-//! Retires the current segments ahead of time, so that the entries of purged mail leave the disk.
+//! Which groups keep old segments on the disk, and retiring the current segments ahead of time, so that the entries of
+//! purged mail leave it.
 
 use std::sync::atomic::Ordering;
 
@@ -6,9 +7,40 @@ use core_types::{BoxFuture, DiskError, DiskErrorKind};
 use tokio::sync::oneshot;
 
 use super::record::Stored;
-use super::{Done, GroupKey, Item, LogError, SharedLog};
+use super::{Done, GroupKey, Item, LogError, Segment, SharedLog};
+
+/// A shrunk segment counts as at least one part in so many of a whole one, which bounds the open files.
+const SHARE_LEAST: u64 = 16;
 
 impl SharedLog {
+    /// The size of the log in segments. One that has shrunk counts as a fraction.
+    #[must_use]
+    pub fn segment_count(&self) -> usize {
+        let shared = self.inner.lock();
+        let bytes: u64 = shared.segments.values().map(|segment| self.weight(segment)).sum();
+        usize::try_from(bytes.div_ceil(self.segment_bytes())).unwrap_or(usize::MAX)
+    }
+
+    /// The groups with entries in the segments beyond the latest `segments`, counted likewise: those that should make a
+    /// snapshot and purge.
+    #[must_use]
+    pub fn pinning(&self, segments: usize) -> Vec<GroupKey> {
+        let shared = self.inner.lock();
+        let mut room = self.segment_bytes().saturating_mul(segments.max(1) as u64);
+        for (number, segment) in shared.segments.iter().rev() {
+            match room.checked_sub(self.weight(segment)) {
+                Some(left) => room = left,
+                None => return shared.index.with_entries_before(number + 1),
+            }
+        }
+        Vec::new()
+    }
+
+    fn weight(&self, segment: &Segment) -> u64 {
+        let whole = self.segment_bytes();
+        segment.bytes.clamp(whole / SHARE_LEAST, whole)
+    }
+
     /// Begins a new segment, and returns its number. The earlier segments are deleted once every group has purged its
     /// entries in them.
     ///
@@ -51,6 +83,8 @@ impl SharedLog {
     pub fn groups_before(&self, segment: u64) -> Option<Vec<GroupKey>> {
         let shared = self.inner.lock();
         let is_left = shared.segments.keys().next().is_some_and(|first| *first < segment);
+        // The copy of a deleted segment may still exist.
+        let is_left = is_left || self.inner.is_shrinking.load(Ordering::Acquire);
         is_left.then(|| shared.index.with_entries_before(segment))
     }
 }

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use core_types::mutants::{self, Mutant};
 use core_types::{Disk, DiskErrorKind, File, OpenMode};
 
+use super::blobs::Blobs;
 use super::index::Index;
 use super::record::{self, Context, Marker, SEGMENT_HEADER_BYTES, Salt, SegmentHeader, Stored};
 use super::written::Written;
@@ -36,6 +37,7 @@ pub(crate) struct Tail {
 pub(crate) struct Scan {
     pub(crate) index: Index,
     pub(crate) written: Written,
+    pub(super) blobs: Blobs,
     pub(crate) segments: Segments,
     pub(crate) damages: Vec<Arc<Damage>>,
     pub(crate) last_seq: u64,
@@ -79,12 +81,14 @@ impl Scan {
         let mut previous: Option<u64> = None;
         for (position, one) in opened.iter().enumerate() {
             let next = opened.get(position + 1);
-            let known_end = match next {
+            let mut known_end = match next {
                 Some(next) => next.header.as_ref().map(|header| header.previous_end),
                 None => limit,
             };
             let path = &one.segment.path;
             if let Some(header) = &one.header {
+                // It has shrunk since its successor began.
+                known_end = known_end.map(|end| end.min(header.capacity));
                 scan.last_seq = scan.last_seq.max(header.first_seq.saturating_sub(1));
                 scan.written.oldest = scan.written.oldest.max(header.oldest);
             }
@@ -199,25 +203,12 @@ impl Scan {
         let Some((marker, length)) = marker.filter(|(marker, _)| marker.seq > self.last_seq) else {
             return Err(bad(offset, None, offset, "a batch header is corrupt"));
         };
-        let mut place = offset + length as u64;
-        let end = place.saturating_add(marker.bytes);
-        let mut batch = Vec::new();
-        while place < end {
-            let record = Stored::decode(from(bytes, place), context, place, marker.seq);
-            let Some((stored, length)) = record.filter(|(_, length)| place + *length as u64 <= end) else {
-                return Err(bad(place, marker.groups, end, "a record is corrupt"));
-            };
-            batch.push((
-                stored,
-                Position {
-                    segment: context.segment,
-                    offset: place,
-                    length: u32::try_from(length).unwrap_or(u32::MAX),
-                    seq: marker.seq,
-                },
-            ));
-            place += length as u64;
-        }
+        let start = offset + length as u64;
+        let end = start.saturating_add(marker.bytes);
+        let batch = match record::decode_records(from(bytes, start), context, start, &marker) {
+            Ok(batch) => batch,
+            Err(place) => return Err(bad(place, marker.groups, end, "a record is corrupt")),
+        };
         self.last_seq = marker.seq;
         self.last_durable = marker.durable;
         for (stored, place) in batch {
@@ -229,6 +220,7 @@ impl Scan {
     fn take(&mut self, stored: &Stored, place: Position) {
         let key = match stored {
             Stored::Boot { .. } | Stored::Oldest { .. } => return self.written.note(stored, place.segment),
+            Stored::Blob(_) | Stored::Filed { .. } => return self.blobs.replay(stored, place, &self.segments),
             Stored::Group(key, _) | Stored::Carry(key, _) => *key,
         };
         let begins = matches!(stored, Stored::Group(_, Record::Created | Record::Removed));
@@ -350,7 +342,11 @@ fn open_segments(disk: &dyn Disk, config: &LogConfig) -> Result<Vec<Opened>, Log
         }
         opened.push(Opened {
             number: header.as_ref().map_or(0, |header| header.number),
-            segment: Segment { path, file },
+            segment: Segment {
+                bytes: header.as_ref().map_or(config.segment_bytes, |header| header.capacity),
+                path,
+                file,
+            },
             header,
         });
     }

@@ -1,6 +1,7 @@
 //! Tests of the log on a disk that loses what was not synced.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing)]
 
+pub(crate) mod blobs;
 mod crash;
 mod damage;
 mod faults;

@@ -129,28 +129,7 @@ impl Writer {
             salt: &self.salt,
             segment: self.number,
         };
-        let groups = groups_of(batch);
-        let records: u64 = batch.iter().map(|stored| stored.encoded_length() as u64).sum();
-        let marker = Marker {
-            seq: self.seq,
-            durable: self.durable,
-            bytes: records,
-            groups: Some(groups.into_iter().collect()),
-        };
-        let mut bytes = Vec::with_capacity(usize::try_from(batch_length(batch)).unwrap_or(0));
-        marker.encode(&mut bytes, context, self.end);
-        let mut places = Vec::with_capacity(batch.len());
-        for stored in batch {
-            let offset = self.end + bytes.len() as u64;
-            let start = bytes.len();
-            stored.encode(&mut bytes, context, offset, self.seq);
-            places.push(Position {
-                segment: self.number,
-                offset,
-                length: u32::try_from(bytes.len() - start).unwrap_or(u32::MAX),
-                seq: self.seq,
-            });
-        }
+        let (bytes, places) = encode_batch(batch, context, (self.seq, self.durable), self.end);
         if sync && mutants::is_planted(Mutant::AckBeforeSync) {
             segment.file.sync_data().map_err(LogError::SyncFailed)?;
         }
@@ -232,7 +211,11 @@ impl Writer {
         }
         // Once more, so that the file knows its name in errors.
         let file = disk.open(&path, OpenMode::Write).map_err(LogError::SyncFailed)?;
-        let segment = Segment { path, file };
+        let segment = Segment {
+            path,
+            file,
+            bytes: capacity,
+        };
         self.number = number;
         self.segment = Some(segment.clone());
         self.capacity = capacity;
@@ -308,6 +291,36 @@ fn prepare(
     segment.file.sync_data().map_err(LogError::SyncFailed)
 }
 
+/// The bytes of batch `seq`, which will stand at `offset`, and the place of each record.
+pub(super) fn encode_batch(
+    batch: &[Stored],
+    context: Context<'_>,
+    (seq, durable): (u64, u64),
+    offset: u64,
+) -> (Vec<u8>, Vec<Position>) {
+    let marker = Marker {
+        seq,
+        durable,
+        bytes: batch.iter().map(|stored| stored.encoded_length() as u64).sum(),
+        groups: Some(groups_of(batch).into_iter().collect()),
+    };
+    let mut bytes = Vec::with_capacity(usize::try_from(batch_length(batch)).unwrap_or(0));
+    marker.encode(&mut bytes, context, offset);
+    let mut places = Vec::with_capacity(batch.len());
+    for stored in batch {
+        let start = bytes.len();
+        let offset = offset + start as u64;
+        stored.encode(&mut bytes, context, offset, seq);
+        places.push(Position {
+            segment: context.segment,
+            offset,
+            length: u32::try_from(bytes.len() - start).unwrap_or(u32::MAX),
+            seq,
+        });
+    }
+    (bytes, places)
+}
+
 fn groups_of(batch: &[Stored]) -> BTreeSet<GroupKey> {
     batch
         .iter()
@@ -342,6 +355,9 @@ pub(crate) fn drain(inner: &Arc<Inner>) {
     let mut writer = inner.writer.lock();
     let mut idle = false;
     loop {
+        if let Err(error) = super::shrink::install(inner) {
+            fail(inner, &error, Vec::new());
+        }
         let copies = super::rewrite::next_batch(inner);
         let is_copy = copies.is_some();
         let mut items = if let Some(copies) = copies {
@@ -349,7 +365,7 @@ pub(crate) fn drain(inner: &Arc<Inner>) {
             copies
         } else {
             let mut shared = inner.lock();
-            if shared.failed.is_some() || (shared.queue.is_empty() && idle) {
+            if shared.failed.is_some() || (shared.queue.is_empty() && shared.shrunk.is_none() && idle) {
                 shared.running = false;
                 break;
             }
@@ -416,7 +432,8 @@ fn committed_items(shared: &mut Shared) -> Vec<Item> {
 fn frees(batch: &[Stored]) -> bool {
     let frees = |stored: &Stored| match stored {
         Stored::Group(_, record) => matches!(record, Record::Purge { .. } | Record::Removed | Record::Committed(_)),
-        Stored::Carry(..) | Stored::Boot { .. } | Stored::Oldest { .. } => true,
+        Stored::Carry(..) | Stored::Boot { .. } | Stored::Oldest { .. } | Stored::Filed { .. } => true,
+        Stored::Blob(_) => false,
     };
     batch.iter().all(frees)
 }
@@ -424,9 +441,13 @@ fn frees(batch: &[Stored]) -> bool {
 fn write_items(inner: &Inner, writer: &mut Writer, items: &mut [Item]) -> Result<(), LogError> {
     let batch: Vec<Stored> = items.iter().map(|item| item.stored.clone()).collect();
     let places = write_batch(inner, writer, &batch)?;
-    writer.may_delete |= batch
-        .iter()
-        .any(|stored| matches!(stored, Stored::Group(_, Record::Purge { .. } | Record::Removed)));
+    writer.may_delete |= batch.iter().any(|stored| {
+        matches!(
+            stored,
+            Stored::Group(_, Record::Purge { .. } | Record::Removed) | Stored::Filed { .. }
+        )
+    });
+    super::blobs::adopt(inner, items, &places);
     let mut shared = inner.lock();
     for (item, place) in items.iter().zip(places) {
         if let Stored::Group(key, Record::Append(entry)) = &item.stored {
@@ -479,7 +500,8 @@ fn write_idle(inner: &Inner, writer: &mut Writer) -> Result<(), LogError> {
 /// Lets the oldest segments go that nobody needs, after writing again what else stands in them.
 fn delete_unneeded(inner: &Inner, writer: &mut Writer) -> Result<(), LogError> {
     writer.may_delete = false;
-    let last = writer.written.last_unneeded(writer.number);
+    let first_with_blobs = inner.lock().blobs.first_needed();
+    let last = writer.written.last_unneeded(first_with_blobs.unwrap_or(writer.number));
     let unneeded: Vec<(u64, Segment)> = {
         let shared = inner.lock();
         if !shared.index.damages().is_empty() {
@@ -509,7 +531,9 @@ fn delete_unneeded(inner: &Inner, writer: &mut Writer) -> Result<(), LogError> {
             .disk
             .sync_dir(&inner.config.directory)
             .map_err(LogError::SyncFailed)?;
-        inner.lock().segments.remove(&number);
+        let mut shared = inner.lock();
+        shared.segments.remove(&number);
+        shared.blobs.forget(number);
     }
     // A roll for what was carried asks for another look; there is nothing more to find.
     writer.may_delete = false;
@@ -523,6 +547,7 @@ pub(crate) fn fail(inner: &Inner, error: &LogError, items: Vec<Item>) {
         let mut shared = inner.lock();
         shared.failed.get_or_insert_with(|| error.clone());
         shared.on_failure.notify_waiters();
+        shared.queue_staged();
         std::mem::take(&mut shared.queue)
     };
     complete(items, &Err(error.clone()));
@@ -534,6 +559,7 @@ fn give_back(inner: &Inner, writer: &Writer, error: &LogError, items: Vec<Item>)
     tracing::warn!(%error, "no disk space for the log");
     let (waiting, unreadable) = {
         let mut shared = inner.lock();
+        shared.queue_staged();
         let waiting = std::mem::take(&mut shared.queue);
         shared.committed.clear();
         let read = Scan::run(&*inner.disk, &inner.config, Some(writer.end));

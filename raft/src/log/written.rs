@@ -34,6 +34,7 @@ impl Written {
         match stored {
             Stored::Boot { count, nonce } => self.boot = self.boot.max((*count, *nonce)),
             Stored::Oldest { segment } => self.oldest = self.oldest.max(*segment),
+            Stored::Blob(_) | Stored::Filed { .. } => {}
             Stored::Carry(key, meta) => {
                 let group = self.groups.entry(*key).or_default();
                 group.meta = meta.clone();

@@ -44,7 +44,7 @@ const CLEARED_AT_AGE: Range<Duration> = Duration::from_secs(4)..Duration::from_s
 pub(super) struct MergeBarriers(Mutex<BTreeMap<GroupId, MergeBarrier>>);
 
 #[derive(Clone, Default)]
-struct MergeBarrier {
+pub(super) struct MergeBarrier {
     /// How often there was reason to doubt, and how much of that is settled.
     raised: u64,
     settled: u64,
@@ -87,7 +87,7 @@ impl MergeBarriers {
         progress.is_some_and(|at| at.elapsed() < MERGE_AWAITED)
     }
 
-    fn of(&self, group: GroupId) -> Option<MergeBarrier> {
+    pub(super) fn of(&self, group: GroupId) -> Option<MergeBarrier> {
         let doubt = self.locked().get(&group).cloned();
         doubt.filter(|doubt| doubt.settled < doubt.raised)
     }

@@ -108,19 +108,23 @@ impl Site {
     }
 
     pub(super) async fn ask(&mut self, node: u64, op: Op) -> Result<Outcome, ProposeError> {
+        let command = self.command(node, op);
+        self.faces[&node].propose(MAIL, command, TIMEOUT * 3).await
+    }
+
+    pub(super) fn command(&mut self, node: u64, op: Op) -> Command {
         self.seq += 1;
         let op_id = OpId {
             node: NodeId(node),
             boot: 1,
             seq: self.seq,
         };
-        let command = Command {
+        Command {
             op_id,
             settled_below: 0,
             time: UnixMillis(1_700_000_000_000 + self.seq),
             op,
-        };
-        self.faces[&node].propose(MAIL, command, TIMEOUT * 3).await
+        }
     }
 
     pub(super) async fn done(&mut self, node: u64, op: Op) {
@@ -139,6 +143,13 @@ impl Site {
         number: u8,
         holders: Vec<NodeId>,
     ) -> Result<Uid, ProposeError> {
+        match self.ask(node, self.delivery(node, number, holders)).await? {
+            Outcome::Delivered(results) => Ok(results[0].clone().unwrap().uid),
+            other => panic!("{other:?}"),
+        }
+    }
+
+    pub(super) fn delivery(&self, node: u64, number: u8, holders: Vec<NodeId>) -> Op {
         let membership = self.faces[&node].membership(MAIL).unwrap();
         let target = DeliveryTarget {
             account: ANN,
@@ -163,10 +174,7 @@ impl Site {
             targets: vec![target],
             enforce_quota: true,
         };
-        match self.ask(node, Op::Mailbox(MailboxOp::Deliver(delivery))).await? {
-            Outcome::Delivered(results) => Ok(results[0].clone().unwrap().uid),
-            other => panic!("{other:?}"),
-        }
+        Op::Mailbox(MailboxOp::Deliver(delivery))
     }
 
     /// What a client sees at a node: the message of each UID.

@@ -265,6 +265,8 @@ fn apply_mailbox_op(tx: &mut Tx<'_>, op: &MailboxOp) -> Result<Outcome, Halt> {
         MailboxOp::RemoveAccount { account } => account::remove(tx, *account),
         MailboxOp::SetQuota { account, quota_bytes } => account::set_quota(tx, *account, *quota_bytes),
         MailboxOp::Deliver(delivery) => deliver::apply(tx, delivery, &[]),
+        MailboxOp::DeliverNamed(delivery, name) => deliver::apply_named(tx, delivery, name),
+        MailboxOp::Submit(submit) => submission::submit(tx, submit),
         MailboxOp::DeliverAddressed { delivery, addresses } => deliver::apply(tx, delivery, addresses),
         MailboxOp::Append(append) => append::apply(tx, append),
         MailboxOp::Load(load) => load::apply(tx, load),

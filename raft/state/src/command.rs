@@ -3,10 +3,12 @@
 mod append;
 mod properties;
 mod sites;
+mod submit;
 
 pub use append::{Append, AppendedMessage};
 pub use properties::Properties;
 pub use sites::SiteOp;
+pub use submit::Submit;
 
 use core_types::{
     AccountId, Address, BlobId, Domain, EmailId, Flags, GroupId, Incarnation, Keyword, MailboxGuid, MailboxName,
@@ -388,6 +390,10 @@ pub enum MailboxOp {
         /// The address of each target, unless it needs no field.
         addresses: Vec<Option<String>>,
     },
+    /// [`MailboxOp::Deliver`] that is refused with `NoSuchMailbox` unless each target's mailbox has this name.
+    DeliverNamed(Delivery, MailboxName),
+    /// Counts a message's recipients and queues it.
+    Submit(Submit),
 }
 
 /// What to do with flags.

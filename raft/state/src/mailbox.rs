@@ -96,6 +96,11 @@ impl<'a> Reader<'a> {
         crate::records::Reader::new(self.view, account)
     }
 
+    /// The recipients that the account has sent to lately.
+    pub fn submissions(&self, account: AccountId) -> Result<crate::rows::SubmissionRow, ReadError> {
+        Ok(store::load(self.view, &keys::submission(account))?.unwrap_or_default())
+    }
+
     /// How much the account keeps and may keep.
     pub fn quota(&self, account: AccountId) -> Result<Option<Quota>, ReadError> {
         Ok(self.account(account)?.map(|row| Quota {

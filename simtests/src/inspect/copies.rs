@@ -144,6 +144,9 @@ impl Durable {
         copy.restore(image);
         let disk: Arc<dyn Disk> = Arc::new(copy.clone());
         let blobs = Audit::of(disk, Arc::new(SeededEntropy::new(1)), host::tuning().blobs).ok()?;
+        for blob in raft::log::unfiled_blobs(&copy) {
+            blobs.adopt(blob);
+        }
         Some(Self {
             node: NodeId(node),
             copy,

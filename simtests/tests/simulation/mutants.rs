@@ -29,6 +29,11 @@ fn receipts_that_nobody_checked_are_found() {
 }
 
 #[test]
+fn a_piggybacked_blob_that_is_not_written_is_found() {
+    is_found(Mutant::PiggybackDropped);
+}
+
+#[test]
 fn a_read_that_asks_no_leader_is_found() {
     is_found(Mutant::SkipReadIndex);
 }

@@ -39,6 +39,8 @@ struct Attempt<'a> {
     is_here: bool,
     /// The recipients that are not settled, by their index in the entry.
     waiting: Vec<(u32, &'a QueuedRecipient)>,
+    /// When its start was proposed.
+    leased_at: Instant,
     deadline: Instant,
 }
 
@@ -61,7 +63,8 @@ pub(crate) async fn attempt(
         Destination::Local => QUEUE_ATTEMPT_TIME,
         Destination::Remote(_) => worker.relay_time,
     };
-    let deadline = Instant::now() + time;
+    let leased_at = Instant::now();
+    let deadline = leased_at + time;
     let lease = if lease::is_renewable(worker, group).await {
         QUEUE_LEASE
     } else {
@@ -105,6 +108,7 @@ pub(crate) async fn attempt(
             .zip(&entry.recipients)
             .filter(|(_, recipient)| recipient.is_waiting())
             .collect(),
+        leased_at,
         deadline,
     };
     let silence = start.silence.as_deref().filter(|_| !attempt.is_here);
@@ -228,7 +232,14 @@ impl Attempt<'_> {
         match &self.entry.destination {
             Destination::Remote(domain) if !self.is_here => {
                 let to = (domain, self.waiting.as_slice());
-                remote::hand_over(self.worker, self.start.entry.group, self.entry, to, until).await
+                remote::hand_over(
+                    self.worker,
+                    self.start.entry.group,
+                    self.entry,
+                    to,
+                    (self.leased_at, until),
+                )
+                .await
             }
             Destination::Local | Destination::Remote(_) => {
                 // A forward to a domain that has become ours is for its address, not for the forwarder.

@@ -33,7 +33,7 @@ pub(crate) async fn hand_over(
     group: GroupId,
     entry: &QueueEntry,
     (domain, waiting): (&Domain, &[(u32, &QueuedRecipient)]),
-    deadline: Instant,
+    (leased_at, deadline): (Instant, Instant),
 ) -> RelayResult {
     let not_now = |status, reason: String| vec![later(status, reason); waiting.len()];
     // This says nothing about the domain.
@@ -70,6 +70,7 @@ pub(crate) async fn hand_over(
         node: worker.node,
         group,
         entry: entry.id,
+        leased_at,
         is_refused: AtomicBool::new(false),
     };
     let task = Task {
@@ -168,6 +169,8 @@ struct LeadershipCheck {
     node: NodeId,
     group: GroupId,
     entry: QueueId,
+    /// When `AttemptStarted` was proposed.
+    leased_at: Instant,
     is_refused: AtomicBool,
 }
 
@@ -183,7 +186,9 @@ impl Permission for LeadershipCheck {
 impl LeadershipCheck {
     async fn is_ours(&self) -> bool {
         let groups = self.store.groups();
-        if groups.read_barrier(self.group, CONFIRM_TIMEOUT).await.is_err() || !(self.leads)(self.group) {
+        let is_confirmed =
+            self.leased_at.elapsed() < CONFIRMED_FOR || groups.read_barrier(self.group, CONFIRM_TIMEOUT).await.is_ok();
+        if !is_confirmed || !(self.leads)(self.group) {
             return false;
         }
         let entry = groups.query(self.group, |view| Reader::new(view).queue_entry(self.entry));
@@ -198,6 +203,8 @@ impl LeadershipCheck {
 
 /// How long the group may take to confirm its leader. The other side waits meanwhile, for minutes if need be (RFC 5321 4.5.3.2).
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long the commit of `AttemptStarted` stands for that confirmation. Its lease keeps other nodes away for far longer.
+const CONFIRMED_FOR: Duration = Duration::from_millis(250);
 
 #[cfg(test)]
 mod tests {

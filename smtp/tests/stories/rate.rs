@@ -125,3 +125,37 @@ async fn nobody_sends_uncounted() {
     client.script(&[("MAIL FROM:<user1@example.test>", "553 5.7.1")]).await;
     assert_eq!(client.reply().await, "421 4.7.0 The account was removed");
 }
+
+async fn send_out(client: &mut Client) -> String {
+    client.message("user1@example.test", &["a@b.example"], MESSAGE).await
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_busy_group_counts_and_queues_a_submission_in_one_round() {
+    let test = TestStore::new(2).await;
+    let mut client = Setup::new(&test, Role::Submission).logged_in().await;
+    for rounds in [2, 1, 1] {
+        test.groups.take_rounds();
+        assert!(send_out(&mut client).await.starts_with("250"));
+        assert_eq!(test.groups.take_rounds(), rounds);
+    }
+    assert_eq!(outbound(&test).await.len(), 3);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_limit_holds_where_the_local_replica_still_shows_room() {
+    let test = TestStore::new(2).await;
+    set_limit(&test, "submission.recipients_per_5min", "3").await;
+    let mut client = Setup::new(&test, Role::Submission).logged_in().await;
+    let group = test.accounts[0].group;
+    test.groups.fall_behind(group).unwrap();
+    for expected in ["250", "250", "250", "450 4.7.1 You may send to 3 recipients"] {
+        let reply = send_out(&mut client).await;
+        assert!(reply.starts_with(expected), "{reply}");
+    }
+    test.store
+        .sync_group(group, std::time::Duration::from_secs(1))
+        .await
+        .unwrap();
+    assert_eq!(outbound(&test).await.len(), 3);
+}

@@ -656,4 +656,4 @@ pub(crate) fn new_account_op(account: AccountId, quota_bytes: Option<u64>, entro
 /// How long a command waits for the majority before it is refused as unavailable. Longer than a change of leader takes.
 const SYNC_TIMEOUT: Duration = GROUP_TIMEOUT;
 /// The same for an APPEND, whose blob has to be stored too.
-const APPEND_TIMEOUT: Duration = Duration::from_secs(15);
+pub(crate) const APPEND_TIMEOUT: Duration = Duration::from_secs(15);

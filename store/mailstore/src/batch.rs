@@ -14,7 +14,7 @@ use state::outcome::Placed;
 use state::{Command, MailboxOp, Op, Outcome, Refusal};
 use tokio::time::Instant;
 
-use crate::deliver::{PROPOSE_LEAST, STORE_AGAIN_AFTER};
+use crate::proposal::{PROPOSE_LEAST, STORE_AGAIN_AFTER};
 use crate::remote::Redirects;
 use crate::{AccountMail, GROUP_TIMEOUT, Ingested, MailStore, Rights, StoreError};
 
@@ -214,7 +214,7 @@ impl AccountMail {
                 Err(error) => error,
             };
             may_be_done |= error == ProposeError::StaleAndUnknown;
-            if !crate::deliver::needs_new_receipts(&error) || Instant::now() + STORE_AGAIN_AFTER >= deadline {
+            if !crate::proposal::needs_new_receipts(&error) || Instant::now() + STORE_AGAIN_AFTER >= deadline {
                 return Err(unless_doubted(may_be_done, error.into()));
             }
             batch.entries.iter_mut().for_each(Entry::expire);

@@ -9,23 +9,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use consensus::ProposeError;
 use core_types::limits::SMTP_RECIPIENTS_MAX;
-use core_types::{
-    AccountId, Address, BoxFuture, EmailId, Flags, GroupId, MailboxName, MessageGuid, NodeId, QueueId, UnixMillis,
-};
+use core_types::{AccountId, Address, BoxFuture, EmailId, Flags, GroupId, MessageGuid, QueueId, UnixMillis};
 use directory::Account;
-use state::command::{Delivery, DeliveryTarget, NewMessage, Receipts};
+use state::command::{Delivery, DeliveryTarget, NewMessage};
 use state::outcome::Placed;
 use state::rows::{QueuedRecipient, RecipientState};
-use state::{Command, MailboxOp, Op, Outcome, Refusal};
-use tokio::time::Instant;
+use state::{MailboxOp, Outcome, Refusal};
 
 use crate::enqueue::Waiting;
 use crate::plan::Plans;
 use crate::remote::Redirects;
-use crate::sending::Clearance;
-use crate::{AccountMail, Decision, GROUP_TIMEOUT, Ingested, MailStore, StoreError};
+use crate::sending::{Clearance, RateCharge};
+use crate::{Decision, GROUP_TIMEOUT, Ingested, MailStore, StoreError};
 
 /// One accepted recipient of a transaction.
 #[derive(Clone, Debug)]
@@ -69,6 +65,8 @@ pub struct EnvelopeFrom {
     pub hold_remote: Option<String>,
     /// Whether the caller has no other recipients, and can answer [`Delivered::Rejected`] with a refusal.
     pub may_reject: bool,
+    /// The submitter's charge, if no recipient is an account. See [`crate::sending::Charges::take_rate`].
+    pub rate: Option<RateCharge>,
 }
 
 impl EnvelopeFrom {
@@ -88,6 +86,7 @@ impl EnvelopeFrom {
             forwarders: Arc::default(),
             hold_remote: None,
             may_reject: false,
+            rate: None,
         }
     }
 
@@ -383,7 +382,7 @@ impl MailStore {
             }
         };
         let outcome = if is_direct {
-            self.propose_with_blob(group, message, terms.timeout, |receipts, _| op(receipts))
+            self.propose_with_blob(group, message, terms.timeout, &|receipts, _| op(receipts))
                 .await?
         } else {
             let receipts = self.forward_blob(group, message, terms.timeout).await?;
@@ -394,87 +393,6 @@ impl MailStore {
             outcome => Err(StoreError::unexpected(&outcome)),
         }
     }
-
-    /// Stores the blob on the group's voters, then proposes the op that `op` makes of the receipts, until the group has
-    /// decided or the time is over. Every attempt after the first op reached a leader has the same op id and content, unless
-    /// the membership moved on. Once one of them may have been done, which `op` is told, every error is [`StoreError::Unknown`].
-    pub(crate) async fn propose_with_blob(
-        &self,
-        group: GroupId,
-        message: &Ingested,
-        timeout: Duration,
-        op: impl Fn(Receipts, bool) -> MailboxOp,
-    ) -> Result<Outcome, StoreError> {
-        let deadline = Instant::now() + timeout;
-        let mut may_be_done = false;
-        let unless_doubted = |may_be_done, error| if may_be_done { StoreError::Unknown } else { error };
-        loop {
-            let receipts = self.store_blob(group, message).await;
-            let receipts = receipts.map_err(|error| unless_doubted(may_be_done, error))?;
-            let ticket = self.inner.op_ids.next(group);
-            let command = Command {
-                op_id: ticket.op_id(),
-                settled_below: ticket.settled_below(),
-                time: self.inner.clock.now(),
-                op: Op::Mailbox(op(receipts, may_be_done)),
-            };
-            // Copying a large message may have taken all of the time. The group is asked all the same: it would be copied again for nothing.
-            let left = deadline.saturating_duration_since(Instant::now()).max(PROPOSE_LEAST);
-            let error = match self.propose_with_receipts(group, command, left).await {
-                Ok(Outcome::Refused(refusal)) => return Err(unless_doubted(may_be_done, refusal.into())),
-                Ok(outcome) => return Ok(outcome),
-                Err(error) => error,
-            };
-            may_be_done |= error == ProposeError::StaleAndUnknown;
-            if !needs_new_receipts(&error) || Instant::now() + STORE_AGAIN_AFTER >= deadline {
-                return Err(unless_doubted(may_be_done, error.into()));
-            }
-            tokio::time::sleep(STORE_AGAIN_AFTER).await;
-        }
-    }
-
-    pub(crate) fn store_blob<'a>(
-        &'a self,
-        group: GroupId,
-        message: &'a Ingested,
-    ) -> BoxFuture<'a, Result<Receipts, StoreError>> {
-        Box::pin(async move {
-            let membership = self.blob_targets(group).await?;
-            let voters: &[NodeId] = &membership.voters;
-            let receipts = self
-                .inner
-                .replicator
-                .store(&message.sealed, group, membership.incarnation, membership.index, voters)
-                .await?;
-            Ok(receipts)
-        })
-    }
-}
-
-impl AccountMail {
-    /// Begins to replicate a small message that is about to be appended, without waiting. Does nothing unless the replica
-    /// here, which may be behind, has the mailbox and room in the quota: a refused message is to leave no blob.
-    pub fn begin_append<'a>(&'a self, name: &'a MailboxName, message: &'a Ingested) -> BoxFuture<'a, ()> {
-        Box::pin(async move {
-            if !self.is_local() || self.check_writable().is_err() {
-                return;
-            }
-            let account = self.account().id;
-            let is_likely = self.read(|reader| {
-                let limit = reader
-                    .quota(account)?
-                    .and_then(|quota| Some((quota.used_bytes, quota.limit_bytes?)));
-                let fits = limit.is_none_or(|(used, limit)| used.saturating_add(message.size()) <= limit);
-                Ok(fits && reader.mailbox_by_name(account, name)?.is_some())
-            });
-            let inner = &self.store().inner;
-            if is_likely.await.unwrap_or(false)
-                && let Ok(membership) = inner.groups.membership(self.group())
-            {
-                inner.replicator.begin_store(&message.sealed, &membership.voters);
-            }
-        })
-    }
 }
 
 /// Each account behind the recipients, with the recipient's address.
@@ -483,14 +401,6 @@ fn by_account(recipients: &[DeliverTo]) -> Vec<(AccountId, &Address)> {
         .iter()
         .flat_map(|to| to.accounts.iter().map(move |account| (account.id, &to.address)))
         .collect()
-}
-
-/// Whether the membership moved on or too few copies were made, so that the blob has to be stored again.
-pub(crate) fn needs_new_receipts(error: &ProposeError) -> bool {
-    matches!(
-        error,
-        ProposeError::StaleMembership | ProposeError::StaleAndUnknown | ProposeError::NotEnoughCopies { .. }
-    )
 }
 
 /// The result, if there is one yet, and who is to be queued for which group.
@@ -575,7 +485,3 @@ pub(crate) fn target(account: AccountId, guid: MessageGuid) -> DeliveryTarget {
 
 /// How long a delivery waits for its group before it is queued elsewhere. Longer than a change of leader takes.
 pub(crate) const DELIVER_TIMEOUT: Duration = GROUP_TIMEOUT;
-/// The pause before a blob is stored again under a new membership.
-pub(crate) const STORE_AGAIN_AFTER: Duration = Duration::from_millis(50);
-/// How long a group is asked at least. Reason: one that has a leader answers sooner.
-pub(crate) const PROPOSE_LEAST: Duration = Duration::from_secs(2);

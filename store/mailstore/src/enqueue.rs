@@ -18,12 +18,13 @@ use core_types::{AccountId, Address, BoxFuture, GroupId, MessageGuid, QueueId, U
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use parking_lot::Mutex;
-use state::MailboxOp;
 use state::command::Receipts;
 use state::rows::{Destination, QueueEntry, QueuedRecipient, RecipientState};
+use state::{MailboxOp, Outcome};
 
 use crate::deliver::queued_recipient;
 use crate::plan::{Plans, StoredPlan, held_reason};
+use crate::sending::{Denial, RateCharge};
 use crate::spool::{Part, Record};
 use crate::{DeliverTo, EnvelopeFrom, Ingested, MailStore, StoreError, log};
 use tokio::time::Instant;
@@ -64,17 +65,17 @@ impl From<StoreError> for NotQueued {
     }
 }
 
-/// When each group last took a message from this node into its queue.
+/// When each group last took a message from this node into its queue, or counted its recipients.
 #[derive(Default)]
 pub(crate) struct LastEnqueued(Mutex<BTreeMap<GroupId, Instant>>);
 
 impl LastEnqueued {
-    fn note(&self, group: GroupId) {
+    pub(crate) fn note(&self, group: GroupId) {
         let mut groups = self.0.lock();
         groups.insert(group, Instant::now());
     }
 
-    fn is_recent(&self, group: GroupId) -> bool {
+    pub(crate) fn is_recent(&self, group: GroupId) -> bool {
         let groups = self.0.lock();
         groups.get(&group).is_some_and(|at| at.elapsed() < QUORUM_ASSUMED_FOR)
     }
@@ -154,11 +155,11 @@ impl MailStore {
             return indexes.map(|index| (*index, Err(error.clone()))).collect();
         }
         let deadline = Instant::now() + QUEUE_GROUP_TIMEOUT;
-        for step in steps(
-            self.make_entries(message, from, waiting, self.inner.entropy.bytes()),
-            |pending| &pending.entry,
-        ) {
-            let queued = self.enqueue_or_spool(message, &step, deadline).await;
+        let entries = self.make_entries(message, from, waiting, self.inner.entropy.bytes());
+        for step in steps(entries, |pending| &pending.entry) {
+            let queued = self
+                .enqueue_or_spool(message, &step, from.rate.as_ref(), deadline)
+                .await;
             for pending in step {
                 for index in pending.of {
                     let result = results.entry(index).or_insert(Ok(pending.entry.id));
@@ -309,18 +310,30 @@ impl MailStore {
         };
         let step: Vec<_> = queued.entries.iter().map(pending).collect();
         let deadline = Instant::now() + QUEUE_GROUP_TIMEOUT;
-        Box::pin(async move { self.enqueue_or_spool(&queued.message, &step, deadline).await })
+        Box::pin(async move { self.enqueue_or_spool(&queued.message, &step, None, deadline).await })
     }
 
     async fn enqueue_or_spool(
         &self,
         message: &Ingested,
         step: &[Pending],
+        rate: Option<&RateCharge>,
         deadline: Instant,
     ) -> Result<(), StoreError> {
         let entries: Vec<QueueEntry> = step.iter().map(|pending| pending.entry.clone()).collect();
         let homes = step.iter().filter_map(|pending| pending.home).collect();
-        let Err(NotQueued { error, doubted }) = self.enqueue_all(message, &entries, &homes, deadline).await else {
+        let submitted = match rate {
+            Some(rate) => self.submit(message, &entries, rate).await?,
+            None => None,
+        };
+        let queued = match submitted {
+            Some(queued) => queued,
+            None => {
+                let first = rate.map(RateCharge::group);
+                self.enqueue_all(message, &entries, (&homes, first), deadline).await
+            }
+        };
+        let Err(NotQueued { error, doubted }) = queued else {
             log::queued(message, "queued", &entries);
             return Ok(());
         };
@@ -337,14 +350,55 @@ impl MailStore {
         Ok(())
     }
 
+    /// Counts an open charge, if possible by the op that queues the entries. `None` if they are still to be queued.
+    ///
+    /// # Errors
+    /// If the charge does not let the message go; [`RateCharge::denial`] says why.
+    async fn submit(
+        &self,
+        message: &Ingested,
+        entries: &[QueueEntry],
+        rate: &RateCharge,
+    ) -> Result<Option<Result<(), NotQueued>>, StoreError> {
+        let denied = |denial: Denial| StoreError::Unavailable(denial.to_string());
+        let group = rate.group();
+        // The filter may have taken its time since the charge was left open.
+        if rate.is_open() && !message.is_strict && self.inner.last_enqueued.is_recent(group) {
+            let op = |receipts, may_be_done| match may_be_done {
+                true => MailboxOp::EnqueueShared(with_receipts(entries, &receipts)),
+                false => rate.submit_op(with_receipts(entries, &receipts)),
+            };
+            match self.propose_with_blob(group, message, ENQUEUE_TIMEOUT, &op).await {
+                Ok(outcome) => {
+                    self.inner.last_enqueued.note(group);
+                    let wait = match outcome {
+                        Outcome::RecipientsCounted { wait_millis } => wait_millis.map(Duration::from_millis),
+                        _ => None,
+                    };
+                    rate.settle(Ok(wait)).map_err(denied)?;
+                    return Ok(Some(Ok(())));
+                }
+                // It may be queued, so it cannot be refused any more.
+                Err(error @ StoreError::Unknown) => {
+                    rate.settle(Ok(None)).map_err(denied)?;
+                    let doubted = Some(group);
+                    return Ok(Some(Err(NotQueued { error, doubted })));
+                }
+                Err(_) => {}
+            }
+        }
+        rate.count().await.map_err(denied)?;
+        Ok(None)
+    }
+
     /// Puts all entries of a message, whose receipts are made here, into the queue of one group: of the first one that has a
     /// majority and can take them. No other one is asked once one may have taken them. `homes` have just not taken the message itself:
-    /// they are asked last.
+    /// they are asked last. The sender's group is first if it has just counted the recipients.
     async fn enqueue_all(
         &self,
         message: &Ingested,
         entries: &[QueueEntry],
-        homes: &BTreeSet<GroupId>,
+        (homes, senders): (&BTreeSet<GroupId>, Option<GroupId>),
         deadline: Instant,
     ) -> Result<(), NotQueued> {
         let mut groups = self.mailbox_groups().await;
@@ -352,7 +406,8 @@ impl MailStore {
         let [turn, ..] = entries.first().map_or([0; 16], |entry| entry.id.0);
         let first = usize::from(turn).checked_rem(groups.len()).unwrap_or(0);
         groups.rotate_left(first);
-        groups.sort_by_cached_key(|group| (homes.contains(group), !self.is_local(*group)));
+        let proven = senders.filter(|group| self.inner.last_enqueued.is_recent(*group));
+        groups.sort_by_cached_key(|group| (homes.contains(group), !self.is_local(*group), Some(*group) != proven));
         let mut last = StoreError::Unavailable("no mailbox group on this node".to_owned());
         // Usually the first one answers. Where it does not, the others are not asked one after the other.
         let first = Instant::now() + FIRST_GROUP_TIMEOUT;
@@ -413,11 +468,7 @@ impl MailStore {
             }
             let may_forward = self.has_partial_replication().await;
             let op = |receipts: Receipts, may_be_done: bool| {
-                let with_receipts = |entry: &QueueEntry| QueueEntry {
-                    receipts: receipts.clone(),
-                    ..entry.clone()
-                };
-                let entries = entries.iter().map(with_receipts).collect();
+                let entries = with_receipts(entries, &receipts);
                 // With a majority it makes no difference, and nodes of the version before know only the other one.
                 if (is_shared || may_be_done) && (may_forward || self.inner.groups.alone(group).is_some()) {
                     MailboxOp::EnqueueShared(entries)
@@ -425,7 +476,7 @@ impl MailStore {
                     MailboxOp::EnqueueAll(entries)
                 }
             };
-            self.propose_with_blob(group, message, ENQUEUE_TIMEOUT, op)
+            self.propose_with_blob(group, message, ENQUEUE_TIMEOUT, &op)
                 .await
                 .map(drop)
         })
@@ -517,6 +568,14 @@ impl MailStore {
         }
         if near.is_empty() { far } else { near }
     }
+}
+
+fn with_receipts(entries: &[QueueEntry], receipts: &Receipts) -> Vec<QueueEntry> {
+    let with_receipts = |entry: &QueueEntry| QueueEntry {
+        receipts: receipts.clone(),
+        ..entry.clone()
+    };
+    entries.iter().map(with_receipts).collect()
 }
 
 /// Entries, or what has them, in as few ops as may hold them: one, unless there are very many or very long recipients.

@@ -197,8 +197,10 @@ impl AccountMail {
         }
         let op = |receipts| self.records_op(changes.to_vec(), Some((blob.blob(), receipts)));
         if store.writes_directly(group).await {
-            let proposed = store.propose_with_blob(group, blob, GROUP_TIMEOUT, |receipts, _| op(receipts));
-            return proposed.await;
+            let (attempt, op) = ((tokio::time::Instant::now() + GROUP_TIMEOUT, false), |receipts, _| {
+                op(receipts)
+            });
+            return store.store_and_propose(group, blob, attempt, &op).await;
         }
         let receipts = store.forward_blob(group, blob, GROUP_TIMEOUT).await?;
         store.propose(group, op(receipts)).await

@@ -15,6 +15,7 @@ pub use directory::sending::{Door, Forbidden, Rules};
 use directory::{Account, LookupError};
 
 pub use self::daily::Charges;
+pub use crate::submission::RateCharge;
 use crate::{Decision, DeliverTo, DeliveryPlan, Ingested, MailStore, StoreError};
 
 /// The permission for a message to be delivered or queued.
@@ -145,6 +146,25 @@ impl MailStore {
         mail: Outgoing<'a>,
         screen: Option<&'a dyn Screen>,
     ) -> BoxFuture<'a, Result<Cleared, Denial>> {
+        self.clear_with(mail, screen, false)
+    }
+
+    /// As [`Self::clear`], but the op that queues the message may do the counting. The caller has to go on with
+    /// [`Charges::take_rate`].
+    pub fn clear_submission<'a>(
+        &'a self,
+        mail: Outgoing<'a>,
+        screen: Option<&'a dyn Screen>,
+    ) -> BoxFuture<'a, Result<Cleared, Denial>> {
+        self.clear_with(mail, screen, true)
+    }
+
+    fn clear_with<'a>(
+        &'a self,
+        mail: Outgoing<'a>,
+        screen: Option<&'a dyn Screen>,
+        may_defer: bool,
+    ) -> BoxFuture<'a, Result<Cleared, Denial>> {
         Box::pin(async move {
             let (mut refused, mut recipients) = (BTreeMap::new(), mail.recipients.to_vec());
             let mut charges = Charges::default();
@@ -160,8 +180,8 @@ impl MailStore {
                 }
                 recipients.retain(|to| !refused.contains_key(&to.address));
                 // Before the filter, where mail that is never sent would dilute the account's share of spam.
-                let reserved = self.charge_sender(sender, &rules.policy, mail.submitter, &recipients);
-                charges.add(reserved.await?);
+                let reserved = self.charge_sender(sender, &rules.policy, (mail.submitter, may_defer), &recipients);
+                charges = reserved.await?;
             }
             let mail = Outgoing {
                 recipients: &recipients,

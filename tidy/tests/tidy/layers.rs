@@ -118,6 +118,7 @@ const SIDEWAYS: &[(&str, &str)] = &[
     ("queue", "relay"),
     ("queue", "mailauth"),
     ("raft", "consensus"),
+    ("blobstore", "consensus"),
     ("smtp_proto", "sasl"),
     ("admin_error", "filter"),
 ];

@@ -46,9 +46,9 @@ impl Turns {
             | MailboxOp::DropKeywords { account, .. } => vec![*account],
             MailboxOp::Append(append) => vec![append.account],
             MailboxOp::ChangeRecords(batch) => vec![batch.account],
-            MailboxOp::Deliver(delivery) | MailboxOp::DeliverAddressed { delivery, .. } => {
-                delivery.targets.iter().map(|target| target.account).collect()
-            }
+            MailboxOp::Deliver(delivery)
+            | MailboxOp::DeliverAddressed { delivery, .. }
+            | MailboxOp::DeliverNamed(delivery, _) => delivery.targets.iter().map(|target| target.account).collect(),
             MailboxOp::Show { mailboxes } => {
                 let rows = mailboxes
                     .iter()
@@ -56,7 +56,7 @@ impl Turns {
                 rows.map(|row| row.map(|row| row.account)).collect::<Result<_, _>>()?
             }
             // The entries are shared, because the queue is merged again at the end.
-            MailboxOp::Enqueue(_) | MailboxOp::EnqueueAll(_) | MailboxOp::EnqueueShared(_) => {
+            MailboxOp::Enqueue(_) | MailboxOp::EnqueueAll(_) | MailboxOp::EnqueueShared(_) | MailboxOp::Submit(_) => {
                 return Ok(Some(By::OthersToo));
             }
             _ => return Ok(None),

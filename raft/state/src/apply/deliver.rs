@@ -1,7 +1,7 @@
 //! `Deliver`: a new message for mailboxes of one or several accounts, once for each GUID.
 
 use core_types::limits::{BLOB_BYTES_MAX, RECORDS_MAX, SMTP_RECIPIENTS_MAX, STRUCTURE_BYTES_MAX};
-use core_types::{AccountId, Flags, MailboxGuid, MessageGuid};
+use core_types::{AccountId, Flags, MailboxGuid, MailboxName, MessageGuid};
 
 use crate::apply::tx::{Halt, Tx, refuse};
 use crate::apply::{blobs, messages, records};
@@ -36,6 +36,19 @@ pub(crate) fn apply(tx: &mut Tx<'_>, delivery: &Delivery, addresses: &[Option<St
         });
     }
     Ok(Outcome::Delivered(results))
+}
+
+/// `DeliverNamed`. A repeat finds its message whatever the mailbox is called by then.
+pub(crate) fn apply_named(tx: &mut Tx<'_>, delivery: &Delivery, name: &MailboxName) -> Result<Outcome, Halt> {
+    for target in &delivery.targets {
+        if !tx.exists(&keys::guid(target.account, target.guid))? {
+            let mailbox = target.mailbox.ok_or(Refusal::NoSuchMailbox)?;
+            if tx.mailbox(target.account, mailbox)?.name != *name {
+                return refuse(Refusal::NoSuchMailbox);
+            }
+        }
+    }
+    apply(tx, delivery, &[])
 }
 
 /// Delivers to one target. When it refuses, nothing has changed, so that the other targets are not touched.

@@ -8,11 +8,12 @@
 use core_types::limits::SUBMISSION_WINDOW;
 use core_types::{AccountId, UnixMillis};
 
-use crate::apply::millis;
 use crate::apply::tx::{Halt, Tx};
-use crate::keys;
+use crate::apply::{millis, queue};
+use crate::command::Submit;
 use crate::outcome::Outcome;
 use crate::rows::{SentRow, SubmissionRow};
+use crate::{keys, lanes};
 
 /// Milliseconds that are counted together.
 const STEP: u64 = 10_000;
@@ -29,6 +30,19 @@ pub(crate) fn count(tx: &mut Tx<'_>, account: AccountId, recipients: u32, limit:
         tx.put(key, &row)?;
     }
     Ok(Outcome::RecipientsCounted { wait_millis })
+}
+
+pub(crate) fn submit(tx: &mut Tx<'_>, submit: &Submit) -> Result<Outcome, Halt> {
+    const WITHIN_LIMIT: Outcome = Outcome::RecipientsCounted { wait_millis: None };
+    // A merge would not carry an island's count, and the trunk may have acknowledged the op.
+    if tx.slot == lanes::TRUNK {
+        let counted = count(tx, submit.account, submit.recipients, submit.limit)?;
+        if counted != WITHIN_LIMIT {
+            return Ok(counted);
+        }
+    }
+    queue::enqueue_all(tx, &submit.entries)?;
+    Ok(WITHIN_LIMIT)
 }
 
 impl SubmissionRow {

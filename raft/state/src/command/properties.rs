@@ -205,6 +205,13 @@ impl MailboxOp {
             Self::DeliverAddressed { delivery, .. } => island
                 .at_level(feature_level::DELIVERED_TO)
                 .with_blob(&delivery.receipts),
+            Self::DeliverNamed(delivery, _) => island
+                .at_level(feature_level::APPEND_BY_NAME)
+                .with_blob(&delivery.receipts),
+            Self::Submit(submit) => Properties {
+                receipts: one(submit.entries.first().map(|entry| &entry.receipts)),
+                ..island.at_level(feature_level::SUBMIT)
+            },
             Self::Load(load) => Properties {
                 receipts: match &load.step {
                     crate::load::Step::Add { receipts, .. } => receipts.as_slice(),

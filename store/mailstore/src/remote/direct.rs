@@ -12,7 +12,7 @@ use tokio::time::Instant;
 
 use super::QUERY_TIMEOUT;
 use super::wire::{GroupState, Operation, Proposed};
-use crate::deliver::needs_new_receipts;
+use crate::proposal::needs_new_receipts;
 use crate::{MailStore, StoreError};
 
 /// How long a group is tried while none of its nodes is known to be reachable.

@@ -16,7 +16,7 @@ use state::Refusal;
 use state::records::MergePolicy;
 use tokio::time::timeout;
 
-use super::Denial;
+use super::{Denial, RateCharge};
 use crate::{AccountMail, MailStore, StoreError};
 
 /// What is counted.
@@ -97,31 +97,51 @@ pub(super) struct Reservation {
     step: u64,
 }
 
-/// What a message takes from daily limits. It counts unless it is refunded: when dropped, it goes into the next write.
+/// What a message takes from limits. The daily ones count unless they are refunded: when dropped, they go into the next
+/// write.
 #[derive(Default)]
-pub struct Charges(Vec<Reservation>);
+pub struct Charges {
+    daily: Vec<Reservation>,
+    rate: Option<RateCharge>,
+}
 
 impl Charges {
-    pub(super) fn add(&mut self, reservations: impl IntoIterator<Item = Reservation>) {
-        self.0.extend(reservations);
+    pub(super) fn new(daily: Option<Reservation>, rate: Option<RateCharge>) -> Self {
+        let daily = daily.into_iter().collect();
+        Self { daily, rate }
+    }
+
+    /// Adds the daily charges of another account.
+    pub(super) fn add(&mut self, mut other: Self) {
+        self.daily.append(&mut other.daily);
+    }
+
+    /// The sender's charge for the five-minute limit. Before anyone gets the message, the caller counts it or puts it into
+    /// the only envelope.
+    pub fn take_rate(&mut self) -> Option<RateCharge> {
+        self.rate.take()
     }
 
     /// Counts the message, and tells the other nodes if that is due.
     pub fn commit(mut self) -> BoxFuture<'static, ()> {
         Box::pin(async move {
-            join_all(self.0.drain(..).map(Reservation::commit)).await;
+            if let Some(rate) = self.rate.take() {
+                // It is still open only if the message was refused, which the limit cannot change.
+                let _ = rate.count().await;
+            }
+            join_all(self.daily.drain(..).map(Reservation::commit)).await;
         })
     }
 
     /// For a message that nobody got because of an outage. Its retries must not use up the account's day.
     pub fn refund(mut self) {
-        self.0.clear();
+        self.daily.clear();
     }
 }
 
 impl Drop for Charges {
     fn drop(&mut self) {
-        self.0.iter_mut().for_each(Reservation::count);
+        self.daily.iter_mut().for_each(Reservation::count);
     }
 }
 
@@ -325,7 +345,7 @@ mod tests {
         let test = TestStore::new(1).await;
         let charge = async || {
             let reserved = test.store.reserve_daily(&test.accounts[0], Counter::Sent, 600, 0, 1000);
-            Charges(vec![reserved.await.unwrap()])
+            Charges::new(Some(reserved.await.unwrap()), None)
         };
         charge().await.refund();
         drop(charge().await);

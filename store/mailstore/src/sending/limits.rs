@@ -2,14 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use core_types::limits::SUBMISSION_WINDOW;
 use core_types::{AccountId, Address};
 use directory::Account;
 use directory::sending::{LIST_WEIGHT, Policy};
 use futures_util::future::join_all;
 
-use super::daily::{Charges, Counter, Reservation};
-use super::{Accepted, Denial, Door, Outgoing, Sender};
+use super::daily::{Charges, Counter};
+use super::{Accepted, Denial, Door, Outgoing, RateCharge, Sender};
 use crate::{Decision, DeliverTo, MailStore, StoreError};
 
 impl MailStore {
@@ -18,13 +17,13 @@ impl MailStore {
         &self,
         sender: Sender<'_>,
         policy: &Policy,
-        submitter: Option<AccountId>,
+        (submitter, may_defer): (Option<AccountId>, bool),
         recipients: &[DeliverTo],
-    ) -> Result<Option<Reservation>, Denial> {
+    ) -> Result<Charges, Denial> {
         let counter = match sender.door {
-            Door::Release | Door::Calendar => return Ok(None),
+            Door::Release | Door::Calendar => return Ok(Charges::default()),
             // An administrator's script may feed an archive, which must be complete. It counts where lists count in full.
-            Door::Forward if sender.is_exempt && policy.list_weight.is_some() => return Ok(None),
+            Door::Forward if sender.is_exempt && policy.list_weight.is_some() => return Ok(Charges::default()),
             Door::Forward => forward_counter(sender.account, policy, submitter),
             // A busy account's vacation replies must not stop its other mail.
             Door::Vacation => Counter::Forwarded,
@@ -44,8 +43,15 @@ impl MailStore {
             .flatten()
             .map(|limit| limit.saturating_sub(named));
         let overdraft = behind - room.fold(behind.min(LIST_WEIGHT), u32::min);
-        self.charge(sender.account, policy, counter, named.saturating_add(behind), overdraft)
-            .await
+        let may_defer = may_defer && recipients.iter().all(is_external);
+        self.charge(
+            sender.account,
+            policy,
+            counter,
+            (named.saturating_add(behind), overdraft),
+            may_defer,
+        )
+        .await
     }
 
     /// Counts the targets of each account that forwards the message. An account over its limit keeps the message.
@@ -77,7 +83,7 @@ impl MailStore {
             let (results, before) = (join_all(requests).await, paused.len());
             for ((account, targets), result) in expansion.forwarders.into_values().zip(results) {
                 match result {
-                    Ok(reservation) => charges.add(reservation),
+                    Ok(more) => charges.add(more),
                     Err(Denial::Store(error)) => return Err(error),
                     Err(denial) => {
                         paused.insert(account.id);
@@ -107,15 +113,10 @@ impl MailStore {
         Ok(())
     }
 
-    async fn charge_forwarder(
-        &self,
-        mail: Outgoing<'_>,
-        account: &Account,
-        targets: u32,
-    ) -> Result<Option<Reservation>, Denial> {
+    async fn charge_forwarder(&self, mail: Outgoing<'_>, account: &Account, targets: u32) -> Result<Charges, Denial> {
         let policy = self.directory().sending_rules(account, &[]).await?.policy;
         let counter = forward_counter(account, &policy, mail.submitter);
-        self.charge(account, &policy, counter, targets, 0).await
+        self.charge(account, &policy, counter, (targets, 0), false).await
     }
 
     /// Counts against the five-minute limit and reserves within the daily one, or does neither. `overdraft` of the
@@ -125,11 +126,11 @@ impl MailStore {
         account: &Account,
         policy: &Policy,
         counter: Counter,
-        recipients: u32,
-        overdraft: u32,
-    ) -> Result<Option<Reservation>, Denial> {
+        (recipients, overdraft): (u32, u32),
+        may_defer: bool,
+    ) -> Result<Charges, Denial> {
         if recipients == 0 {
-            return Ok(None);
+            return Ok(Charges::default());
         }
         let [rate_limit, daily_limit] = counter.limits(policy);
         let reservation = match daily_limit {
@@ -139,18 +140,13 @@ impl MailStore {
             ),
             None => None,
         };
-        if let Some(limit) = rate_limit
-            && let Some(wait) = self
-                .count_recipients(account, recipients, limit.saturating_add(overdraft))
-                .await?
+        let rate = rate_limit.map(|limit| RateCharge::new(self.account(account), recipients, limit, overdraft));
+        if let Some(rate) = &rate
+            && !(may_defer && rate.can_wait().await)
         {
-            tracing::warn!(account = %account.id, recipients, limit, "an account exceeded its recipient rate limit");
-            let (minutes, seconds) = (SUBMISSION_WINDOW.as_secs() / 60, wait.as_secs() + 1);
-            return Err(Denial::Limit(format!(
-                "You may send to {limit} recipients in {minutes} minutes: try again in {seconds} seconds"
-            )));
+            rate.count().await?;
         }
-        Ok(reservation)
+        Ok(Charges::new(reservation, rate))
     }
 }
 

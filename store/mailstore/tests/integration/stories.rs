@@ -38,21 +38,18 @@ async fn what_is_delivered_is_read_byte_for_byte() {
     assert_eq!(structure.envelope().unwrap().subject.as_deref(), Some(&b"hello"[..]));
 }
 
-#[tokio::test(start_paused = true)]
-async fn an_append_is_replicated_early_only_if_it_will_probably_be_accepted() {
+#[tokio::test]
+async fn an_append_by_name_is_refused_once_another_mailbox_has_the_name() {
     let test = TestStore::new(1).await;
-    let small = test.add_account("small@example.test", Some(10)).await;
-    let message = test.ingest(MESSAGE).await;
-    for (account, name, is_stored) in [
-        (&small, "INBOX", false),
-        (&test.accounts[0], "Missing", false),
-        (&test.accounts[0], "Sent", true),
-    ] {
-        let name = MailboxName::parse(name).unwrap();
-        test.store.account(account).begin_append(&name, &message).await;
-        tokio::time::sleep(std::time::Duration::from_millis(10)).await;
-        assert_eq!(test.store.blobs().has(message.blob()).await.unwrap(), is_stored);
-    }
+    let (mail, message) = (test.store.account(&test.accounts[0]), test.ingest(MESSAGE).await);
+    let [sent, drafts] = ["Sent", "Drafts"].map(|name| MailboxName::parse(name).unwrap());
+    let mailbox = mail.mailbox_by_name(&sent).await.unwrap().unwrap().guid;
+    let flags = Flags::default();
+    let stale = mail.append_by_name((&drafts, mailbox), &message, &flags, None);
+    assert_eq!(stale.await.unwrap(), None);
+    let placed = mail.append_by_name((&sent, mailbox), &message, &flags, None);
+    let placed = placed.await.unwrap().unwrap();
+    assert_eq!((placed.mailbox, placed.uid), (mailbox, Uid(1)));
 }
 
 #[tokio::test]

@@ -107,3 +107,22 @@ fn an_append_that_both_sides_may_have_applied_is_merged_once() {
         histories::compare_blobs(&trunk).unwrap();
     }
 }
+
+#[test]
+fn a_named_delivery_needs_the_name_unless_it_is_a_repeat() {
+    let mut group = Group::with_ann().at_level(core_types::feature_level::APPEND_BY_NAME);
+    group.create("Work", 7);
+    let mut deliver = |name: &str| {
+        let MailboxOp::Deliver(delivery) = delivery(1, mailbox(7)) else {
+            panic!("not a delivery")
+        };
+        group.ask(MailboxOp::DeliverNamed(delivery, name_of(name)))
+    };
+    assert_eq!(deliver("Old"), Outcome::Refused(Refusal::NoSuchMailbox));
+    for (name, is_repeat) in [("Work", false), ("Old", true)] {
+        let Outcome::Delivered(placed) = deliver(name) else {
+            panic!("refused")
+        };
+        assert_eq!(placed[0].as_ref().unwrap().repeated, is_repeat);
+    }
+}

@@ -516,3 +516,29 @@ fn a_row_that_does_not_decode_hides_no_other() {
     let (at, _) = all[0];
     assert_eq!(reader.queue_due(Some((at, ids[0])), at, 1).unwrap(), [(at, ids[1])]);
 }
+
+#[test]
+fn a_submission_is_counted_and_queued_or_neither() {
+    let mut group = Group::with_ann().at_level(core_types::feature_level::SUBMIT);
+    let mut submit = |number: u8, account| {
+        let entries = vec![QueueEntry {
+            id: QueueId([number; 16]),
+            ..entry(2)
+        }];
+        group.ask(MailboxOp::Submit(crate::command::Submit {
+            account,
+            recipients: 2,
+            limit: 3,
+            entries,
+        }))
+    };
+    assert_eq!(submit(1, ANN), Outcome::RecipientsCounted { wait_millis: None });
+    assert!(matches!(
+        submit(2, ANN),
+        Outcome::RecipientsCounted { wait_millis: Some(_) }
+    ));
+    assert_eq!(submit(3, AccountId([99; 16])), Outcome::Refused(Refusal::NoSuchAccount));
+    let queued = group.reader().queue(None, 10).unwrap();
+    assert_eq!(Vec::from_iter(queued.iter().map(|entry| entry.id)), [QueueId([1; 16])]);
+    assert_eq!(group.reader().submissions(ANN).unwrap().sent[0].recipients, 2);
+}

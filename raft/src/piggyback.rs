@@ -1,0 +1,146 @@
+//! The blobs that a leader sends along with their entries, and who has confirmed them (ADR 8).
+//!
+//! No rule of Raft depends on this. A blob counts as stored on a voter only by that voter's response.
+//! Not here: the proposal and the follower's side (`group::piggyback`), the log's records (`log::blobs`).
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use consensus::piggyback::Blob;
+use core_types::{BlobId, NodeId};
+use openraft::EntryPayload;
+use parking_lot::Mutex;
+use state::command::Submit;
+use state::{MailboxOp, Op};
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+use crate::types::{EncodedCommand, Entry};
+
+/// Bytes of blobs in flight for one group, and so in one append.
+const IN_FLIGHT_BYTES: usize = 2 * 1024 * 1024;
+/// How long a group takes no blobs after a voter was late or short of room.
+const PAUSE: Duration = Duration::from_secs(1);
+
+/// The blobs in flight of one group.
+#[derive(Default)]
+pub(crate) struct InFlight(Mutex<State>);
+
+#[derive(Default)]
+struct State {
+    next_ticket: u64,
+    blobs: BTreeMap<u64, Pending>,
+    paused_until: Option<Instant>,
+}
+
+struct Pending {
+    command: EncodedCommand,
+    blob: Blob,
+    confirmed: watch::Sender<BTreeSet<NodeId>>,
+}
+
+impl Pending {
+    /// Its proposal has ended before the entry was committed, which may happen yet.
+    fn is_abandoned(&self) -> bool {
+        self.confirmed.is_closed()
+    }
+}
+
+/// Names a blob in flight.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Ticket(u64);
+
+impl InFlight {
+    /// Registers a blob, unless the group takes none now. The receiver has the followers that have confirmed it. If it
+    /// is dropped before [`InFlight::end`], the blob still goes with its entry.
+    pub(crate) fn begin(
+        &self,
+        command: &EncodedCommand,
+        blob: &Blob,
+    ) -> Option<(Ticket, watch::Receiver<BTreeSet<NodeId>>)> {
+        let mut state = self.0.lock();
+        let bytes: usize = state.blobs.values().map(|pending| pending.blob.file.len()).sum();
+        if bytes + blob.file.len() > IN_FLIGHT_BYTES
+            || state.paused_until.is_some_and(|until| Instant::now() < until)
+            || state.blobs.values().any(Pending::is_abandoned)
+        {
+            return None;
+        }
+        let (confirmed, receiver) = watch::channel(BTreeSet::new());
+        let pending = Pending {
+            command: command.clone(),
+            blob: blob.clone(),
+            confirmed,
+        };
+        let ticket = state.next_ticket;
+        state.next_ticket += 1;
+        state.blobs.insert(ticket, pending);
+        Some((Ticket(ticket), receiver))
+    }
+
+    /// The entry is committed, or was never appended.
+    pub(crate) fn end(&self, ticket: Ticket) {
+        self.0.lock().blobs.remove(&ticket.0);
+    }
+
+    /// The blobs whose proposals have given up. The commit of any later entry ends them.
+    pub(crate) fn abandoned(&self) -> Vec<(Ticket, BlobId, BTreeSet<NodeId>)> {
+        let state = self.0.lock();
+        let abandoned = state.blobs.iter().filter(|(_, pending)| pending.is_abandoned());
+        abandoned
+            .map(|(ticket, pending)| (Ticket(*ticket), pending.blob.id, pending.confirmed.borrow().clone()))
+            .collect()
+    }
+
+    /// Has the next proposals store their blobs first.
+    pub(crate) fn pause(&self) {
+        self.0.lock().paused_until = Some(Instant::now() + PAUSE);
+    }
+
+    /// The blobs of these entries that the follower has not confirmed.
+    pub(crate) fn for_entries(&self, follower: NodeId, entries: &[Entry]) -> (Vec<Ticket>, Vec<Blob>) {
+        let is_among = |command: &EncodedCommand| commands(entries).any(|(_, other)| other == command);
+        let state = self.0.lock();
+        let wanted = state.blobs.iter();
+        wanted
+            .filter(|(_, pending)| !pending.confirmed.borrow().contains(&follower) && is_among(&pending.command))
+            .map(|(ticket, pending)| (Ticket(*ticket), pending.blob.clone()))
+            .unzip()
+    }
+
+    /// The follower has synced these blobs and their entries.
+    pub(crate) fn confirm(&self, follower: NodeId, tickets: &[Ticket]) {
+        let state = self.0.lock();
+        for pending in tickets.iter().filter_map(|ticket| state.blobs.get(&ticket.0)) {
+            pending.confirmed.send_if_modified(|nodes| nodes.insert(follower));
+        }
+    }
+}
+
+/// The entries that are commands.
+pub(crate) fn commands(entries: &[Entry]) -> impl Iterator<Item = (&Entry, &EncodedCommand)> {
+    entries.iter().filter_map(|entry| match &entry.payload {
+        EntryPayload::Normal(command) => Some((entry, command)),
+        EntryPayload::Blank | EntryPayload::Membership(_) => None,
+    })
+}
+
+/// The blob that an op may carry. These ops name their messages by GUID, so they can be repeated under a new op id.
+pub(crate) fn blob_of(op: &Op) -> Option<BlobId> {
+    match op {
+        Op::Mailbox(
+            MailboxOp::Deliver(delivery)
+            | MailboxOp::DeliverAddressed { delivery, .. }
+            | MailboxOp::DeliverNamed(delivery, _),
+        ) => Some(delivery.message.blob),
+        Op::Mailbox(
+            MailboxOp::EnqueueAll(entries)
+            | MailboxOp::EnqueueShared(entries)
+            | MailboxOp::Submit(Submit { entries, .. }),
+        ) => {
+            let blob = entries.first()?.blob;
+            entries.iter().all(|entry| entry.blob == blob).then_some(blob)
+        }
+        _ => None,
+    }
+}

@@ -1,0 +1,156 @@
+//! Proposing an op that refers to a new blob. A small blob travels with the op (ADR 8). Any other is stored on the voters
+//! first, and so is a small one after that attempt has failed.
+
+use std::time::Duration;
+
+use consensus::ProposeError;
+use consensus::piggyback::Piggybacked;
+use core_types::{BoxFuture, GroupId, NodeId, feature_level};
+use state::command::Receipts;
+use state::{Command, MailboxOp, Op, Outcome};
+use tokio::time::Instant;
+
+use crate::{Ingested, MailStore, StoreError};
+
+/// Makes the op from its receipts, and from whether an earlier attempt may have been committed.
+pub(crate) type MakeOp<'a> = &'a (dyn Fn(Receipts, bool) -> MailboxOp + Send + Sync);
+
+/// The pause before a blob is stored again under a new membership.
+pub(crate) const STORE_AGAIN_AFTER: Duration = Duration::from_millis(50);
+/// How long a group is asked at least. Reason: one that has a leader answers sooner.
+pub(crate) const PROPOSE_LEAST: Duration = Duration::from_secs(2);
+
+impl MailStore {
+    /// Has the group commit an op, with its blob durable on the voters. The op must be harmless to repeat under a new op
+    /// id. Once an attempt may have been committed, every error is [`StoreError::Unknown`].
+    pub(crate) fn propose_with_blob<'a>(
+        &'a self,
+        group: GroupId,
+        message: &'a Ingested,
+        timeout: Duration,
+        op: MakeOp<'a>,
+    ) -> BoxFuture<'a, Result<Outcome, StoreError>> {
+        Box::pin(async move {
+            let deadline = Instant::now() + timeout;
+            let may_be_done = match self.piggyback(group, message, op).await {
+                Piggybacked::Declined => false,
+                Piggybacked::Unknown => true,
+                Piggybacked::Committed {
+                    outcome: Outcome::Refused(refusal),
+                    ..
+                } => return Err(refusal.into()),
+                Piggybacked::Committed { outcome, is_replicated } => {
+                    if is_replicated || self.has_enough_copies(group, message).await {
+                        return Ok(outcome);
+                    }
+                    true
+                }
+            };
+            self.store_and_propose(group, message, (deadline, may_be_done), op)
+                .await
+        })
+    }
+
+    async fn piggyback(&self, group: GroupId, message: &Ingested, op: MakeOp<'_>) -> Piggybacked {
+        let groups = &self.inner.groups;
+        let level = groups.group_level(group).await;
+        let is_allowed = self.is_local(group) && level.is_ok_and(|level| level >= feature_level::PIGGYBACKED_BLOBS);
+        let Some(membership) = groups.membership(group).ok().filter(|_| is_allowed) else {
+            return Piggybacked::Declined;
+        };
+        let Some(piggyback) = self.inner.replicator.piggyback(&message.sealed, &membership.voters) else {
+            return Piggybacked::Declined;
+        };
+        let receipts = Receipts {
+            incarnation: membership.incarnation,
+            membership_index: membership.index,
+            nodes: membership.voters.clone(),
+            skipped: Vec::new(),
+        };
+        let ticket = self.inner.op_ids.next(group);
+        let command = Command {
+            op_id: ticket.op_id(),
+            settled_below: ticket.settled_below(),
+            time: self.inner.clock.now(),
+            op: Op::Mailbox(op(receipts, false)),
+        };
+        let result = groups
+            .propose_piggybacked(group, &command, piggyback.blob.clone())
+            .await;
+        if let Piggybacked::Committed {
+            is_replicated: true, ..
+        } = result
+        {
+            piggyback.confirm(&membership.voters);
+        }
+        result
+    }
+
+    /// Stores the blob of a committed op on the voters that take it, which have to be as many as a leader would require.
+    async fn has_enough_copies(&self, group: GroupId, message: &Ingested) -> bool {
+        let Ok(receipts) = self.store_blob(group, message).await else {
+            return false;
+        };
+        receipts.nodes.len() >= Receipts::copies_least(core_types::limits::BLOB_COPIES)
+    }
+
+    /// Stores the blob, then proposes the op, until the group has decided or the time is over. Every attempt after the
+    /// first op reached a leader has the same op id and content, unless the membership moved on.
+    pub(crate) async fn store_and_propose(
+        &self,
+        group: GroupId,
+        message: &Ingested,
+        (deadline, mut may_be_done): (Instant, bool),
+        op: MakeOp<'_>,
+    ) -> Result<Outcome, StoreError> {
+        let unless_doubted = |may_be_done, error| if may_be_done { StoreError::Unknown } else { error };
+        loop {
+            let receipts = self.store_blob(group, message).await;
+            let receipts = receipts.map_err(|error| unless_doubted(may_be_done, error))?;
+            let ticket = self.inner.op_ids.next(group);
+            let command = Command {
+                op_id: ticket.op_id(),
+                settled_below: ticket.settled_below(),
+                time: self.inner.clock.now(),
+                op: Op::Mailbox(op(receipts, may_be_done)),
+            };
+            // Copying a large message may have taken all of the time. The group is asked all the same: it would be copied again for nothing.
+            let left = deadline.saturating_duration_since(Instant::now()).max(PROPOSE_LEAST);
+            let error = match self.propose_with_receipts(group, command, left).await {
+                Ok(Outcome::Refused(refusal)) => return Err(unless_doubted(may_be_done, refusal.into())),
+                Ok(outcome) => return Ok(outcome),
+                Err(error) => error,
+            };
+            may_be_done |= error == ProposeError::StaleAndUnknown;
+            if !needs_new_receipts(&error) || Instant::now() + STORE_AGAIN_AFTER >= deadline {
+                return Err(unless_doubted(may_be_done, error.into()));
+            }
+            tokio::time::sleep(STORE_AGAIN_AFTER).await;
+        }
+    }
+
+    pub(crate) fn store_blob<'a>(
+        &'a self,
+        group: GroupId,
+        message: &'a Ingested,
+    ) -> BoxFuture<'a, Result<Receipts, StoreError>> {
+        Box::pin(async move {
+            let membership = self.blob_targets(group).await?;
+            let voters: &[NodeId] = &membership.voters;
+            let receipts = self
+                .inner
+                .replicator
+                .store(&message.sealed, group, membership.incarnation, membership.index, voters)
+                .await?;
+            Ok(receipts)
+        })
+    }
+}
+
+/// Whether the membership moved on or too few copies were made, so that the blob has to be stored again.
+pub(crate) fn needs_new_receipts(error: &ProposeError) -> bool {
+    matches!(
+        error,
+        ProposeError::StaleMembership | ProposeError::StaleAndUnknown | ProposeError::NotEnoughCopies { .. }
+    )
+}
