@@ -314,7 +314,6 @@ impl Groups {
             task.abort();
         }
         self.inner.staging.shutdown().await;
-        self.inner.dependencies.log.release_filed_blobs();
         let groups: Vec<Group> = std::mem::take(&mut *self.inner.locked()).into_values().collect();
         for group in groups {
             stop(&group).await;

@@ -93,6 +93,7 @@ impl Cluster {
                 return;
             };
             let _ = tokio::time::timeout(STOP_TIMEOUT, self.store.blobs().flush()).await;
+            let _ = tokio::time::timeout(STOP_TIMEOUT, self.log.finish_blobs()).await;
             manifests::finish(self, &replicas).await;
             self.transport.shutdown().await;
             tracing::info!("stopped");

@@ -5,6 +5,8 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use consensus::piggyback::{Blob, BlobSink, LoggedBlob};
 use core_types::{BlobId, Disk, NodeId};
@@ -130,6 +132,19 @@ impl SharedLog {
 
     /// Records which blobs have got their files, so that their segments can shrink or go. To be called regularly.
     pub fn release_filed_blobs(&self) {
+        self.record_filed();
+        shrink::begin(&self.inner);
+    }
+
+    /// For an orderly stop: records the same, so that the next start replays nothing, and waits until the log is idle.
+    pub async fn finish_blobs(&self) {
+        self.record_filed();
+        while self.failure().is_none() && (self.inner.is_shrinking.load(Ordering::Acquire) || !self.is_settled()) {
+            tokio::time::sleep(Duration::from_millis(2)).await;
+        }
+    }
+
+    fn record_filed(&self) {
         let Some(sink) = self.blob_sink() else { return };
         // Read first: the blobs of this batch have been adopted, so the sink's answer covers them.
         let last_batch = self.inner.lock().blobs.last_batch;
@@ -146,7 +161,6 @@ impl SharedLog {
             }
         }
         self.inner.start();
-        shrink::begin(&self.inner);
     }
 }
 

@@ -78,7 +78,7 @@ impl Operation {
         let Self::ProposeWithReceipts(command) = self else {
             return false;
         };
-        matches!(command.op, Op::Mailbox(MailboxOp::EnqueueAll(_)))
+        matches!(command.op, Op::Mailbox(MailboxOp::EnqueueAll(_) | MailboxOp::Submit(_)))
     }
 }
 
