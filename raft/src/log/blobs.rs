@@ -114,10 +114,6 @@ impl SharedLog {
         }
         let inner = Arc::clone(&self.inner);
         async move {
-            let mut told = told;
-            if let Ok(is_durable) = told.try_recv() {
-                return is_durable;
-            }
             let is_staged = |item: &Item| matches!(&item.stored, Stored::Blob(blob) if blob.id == id);
             {
                 let mut shared = inner.lock();

@@ -174,7 +174,7 @@ fn segments_shrink_to_their_entries_and_a_crash_at_any_point_loses_nothing() {
             assert_eq!(sink.numbers().last(), Some(&21), "seed {seed}, {calls} calls");
             sink.file_below(21);
             release(&log);
-            assert_eq!((content(&log), log.segment_count()), (before, 2));
+            assert_eq!((content(&log), log.pinning(3)), (before, Vec::new()));
             if is_complete {
                 break;
             }
