@@ -83,6 +83,8 @@ struct LeaderContact {
     was_level: Option<Instant>,
     /// The commit index in the last append, which can be of an earlier term.
     commit: Option<u64>,
+    /// When the last transfer of leadership began.
+    transfer_began: Option<Instant>,
 }
 
 /// A request that only the leader can serve.
@@ -131,6 +133,7 @@ impl Group {
                 is_level: false,
                 was_level: None,
                 commit: None,
+                transfer_began: None,
             }),
         };
         Self { inner: Arc::new(inner) }
@@ -331,6 +334,21 @@ impl Group {
     /// [`GroupError`]; `Unknown` when the old leader still led when the time was up.
     pub async fn transfer_leader(&self, to: NodeId) -> Result<(), GroupError> {
         self.change(Change::Leader(to.0)).await
+    }
+
+    /// Waits for the new leader if a transfer of leadership has just left the group without one.
+    pub fn wait_for_transfer(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let Some(began) = self.inner.led.lock().transfer_began else {
+                return;
+            };
+            let (mut metrics, deadline) = (self.inner.raft.metrics(), began + self.inner.timers().election_max);
+            while metrics.borrow_and_update().current_leader.is_none() {
+                if !matches!(timeout_at(deadline, metrics.changed()).await, Ok(Ok(()))) {
+                    return;
+                }
+            }
+        })
     }
 
     async fn change(&self, change: Change) -> Result<(), GroupError> {

@@ -114,7 +114,7 @@ impl admin::Node for Backend {
             .into_iter()
             .map(|(leaving, profile, row)| self.node_status(&row, site_name(row.site), leaving, profile))
             .collect();
-        let groups = self.local_groups().await;
+        let groups = self.groups_after_transfers().await;
         let blobs = self.blob_status();
         let disk = DiskStatus {
             free_bytes: cluster.disk.free_bytes().unwrap_or(0),
@@ -500,6 +500,18 @@ impl Backend {
             failure_domain: profile.failure_domain,
             impairment: None,
         }
+    }
+
+    /// A planned transfer of leadership is no fault, so its end is waited for.
+    async fn groups_after_transfers(&self) -> Vec<GroupStatus> {
+        let groups = self.local_groups().await;
+        if groups.iter().all(GroupStatus::is_served) {
+            return groups;
+        }
+        for group in self.cluster.groups.list() {
+            group.wait_for_transfer().await;
+        }
+        self.local_groups().await
     }
 
     fn blob_status(&self) -> BlobStatus {

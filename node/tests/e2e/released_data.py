@@ -193,14 +193,8 @@ def assert_no_repairs(cluster, node):
         path for name in ("quarantine/*", "**/*.damaged", "**/*.repair") for path in cluster.files(node, name)
     ]
     assert not quarantined, quarantined
-
-    def has_leaders():
-        """Ten seconds after their start the nodes spread leadership, and a group has no leader during its transfer."""
-        errors = [check for check in cluster.status(node)["checks"] if check["severity"] == "error"]
-        assert all(error["code"] == "GROUP_NO_LEADER" for error in errors), errors
-        return not errors
-
-    wait_for("a leader for every group", has_leaders, 5, 0.2)
+    errors = [check for check in cluster.status(node)["checks"] if check["severity"] == "error"]
+    assert not errors, errors
     logged = [line for line in cluster.log_since(node, 0).splitlines() if " ERROR " in line]
     assert not logged, logged
 

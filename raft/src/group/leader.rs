@@ -299,6 +299,7 @@ impl Inner {
         let to = self
             .successor(self.health().condition(NodeId(to)))
             .map_or(to, |node| node.0);
+        self.led.lock().transfer_began = Some(Instant::now());
         if self.raft.trigger().transfer_leader(to).await.is_err() {
             return Attempt::NotLeader(None);
         }

@@ -60,6 +60,7 @@ impl Inner {
             }
             Request::TransferLeader(request) => {
                 check_sender(from, request.from_leader())?;
+                self.led.lock().transfer_began = Some(Instant::now());
                 let is_successor = *request.to_node_id() == self.node().0;
                 let answer = self.raft.handle_transfer_leader(request).await;
                 // Any other voter would campaign against it.

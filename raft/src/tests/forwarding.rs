@@ -130,3 +130,15 @@ async fn an_older_leader_gets_plain_requests_until_it_is_upgraded() {
     assert_eq!(cluster.net.count(GROUP, is_new), 1);
     assert_eq!(cluster.net.count(GROUP, |request| request.proposal().is_some()), 1);
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_end_of_a_transfer_of_leadership_can_be_waited_for() {
+    let (cluster, leader, follower) = settled(3).await;
+    cluster.net.set_far(follower, Duration::from_millis(20));
+    let (old, new) = (cluster.group(leader), cluster.group(follower));
+    let transfer = tokio::spawn(async move { old.transfer_leader(NodeId(follower)).await });
+    cluster.until("the election", |_| new.status().leader.is_none()).await;
+    new.wait_for_transfer().await;
+    assert_eq!(new.status().leader, Some(NodeId(follower)));
+    transfer.await.unwrap().unwrap();
+}
