@@ -15,7 +15,7 @@ use crate::date::format_internal_date;
 /// A body's octets as a literal may carry them. RFC 3501 9 `CHAR8` has no NUL; it becomes 0x80, which keeps all sizes.
 #[must_use]
 pub fn without_nul(octets: &[u8]) -> Cow<'_, [u8]> {
-    if octets.contains(&0) {
+    if memchr::memchr(0, octets).is_some() {
         octets
             .iter()
             .map(|&octet| if octet == 0 { 0x80 } else { octet })
