@@ -66,6 +66,8 @@ pub const DELETION_TIMES: u32 = 7;
 pub const LOGIN_CHANGES: u32 = 7;
 /// After a recovery, a group keeps flags and subscriptions as of the fork, and what it has merged since.
 pub const FORK_FLAGS: u32 = 7;
+/// Ops on several messages store flags by range, schedule their pruning in lists, and name UIDs in the manifest.
+pub const RANGES: u32 = 7;
 /// Delivery attempts hold a short lease, and renew it.
 pub const QUEUE_LEASES: u32 = 7;
 /// The spool marks mail that no other node has. Older nodes would offer it to a group and keep the mark.

@@ -11,6 +11,7 @@ mod blobs;
 mod copy;
 mod deliver;
 mod expunge;
+mod find;
 mod flags;
 mod fork_flags;
 mod group;
@@ -32,6 +33,7 @@ pub(crate) mod recovery;
 mod refusal_codes;
 mod relocation;
 mod retention;
+pub(crate) mod schedule;
 mod submission;
 mod take_over;
 #[cfg(test)]
@@ -53,6 +55,7 @@ use crate::apply::tx::{Halt, Tx, refuse};
 use crate::command::{Command, MailboxOp, Op};
 use crate::outcome::{Effect, Outcome, Refusal};
 use crate::overlay::Overlay;
+use crate::ranges::Resolved;
 use crate::rows::{GroupMetaRow, QueueEntry};
 use crate::store::{self, ReadError};
 use crate::{digest, directory, keys, lanes};
@@ -174,7 +177,8 @@ fn apply_as(view: &dyn KvRead, kind: MachineKind, side: Side, command: &Command)
         Admission::New(digest) => digest,
         Admission::Known(mut outcome) => {
             refusal_codes::restore_texts(&mut outcome, || {
-                let (mut tx, may_decide) = begin(view, side, level, time, command);
+                let base = Resolved::at_level(view, level);
+                let (mut tx, may_decide) = begin(&base, side, level, time, command);
                 match run(&mut tx, kind, may_decide, &command.op) {
                     Ok(outcome) => Some(outcome),
                     Err(Halt::Refused(refusal)) => Some(Outcome::Refused(refusal)),
@@ -194,7 +198,8 @@ fn apply_as(view: &dyn KvRead, kind: MachineKind, side: Side, command: &Command)
     meta.time = Some(time);
     state.put(keys::meta(), tx::encoded(&meta)?);
 
-    let (mut tx, may_decide) = begin(&state, side, level, time, command);
+    let base = Resolved::at_level(&state, level);
+    let (mut tx, may_decide) = begin(&base, side, level, time, command);
     let tx_level = tx.level;
     let (outcome, changed) = match run(&mut tx, kind, may_decide, &command.op) {
         Ok(outcome) => (outcome, Some((tx.message_sums, tx.finish()?))),
@@ -212,7 +217,7 @@ fn apply_as(view: &dyn KvRead, kind: MachineKind, side: Side, command: &Command)
 }
 
 /// Starts a command's transaction. Also returns whether this side may run ops that need a quorum.
-fn begin<'a>(view: &'a dyn KvRead, side: Side, level: u32, time: UnixMillis, command: &Command) -> (Tx<'a>, bool) {
+fn begin<'a>(view: &'a Resolved<'a>, side: Side, level: u32, time: UnixMillis, command: &Command) -> (Tx<'a>, bool) {
     let (slot, may_decide) = match side {
         Side::Trunk => (lanes::TRUNK, true),
         Side::Island { slot, .. } => (slot, false),

@@ -4,9 +4,12 @@
 //! trace, and the order of changes does not matter. It guards against defects and damage, not against an adversary who
 //! chooses rows (a sum of hashes can be forged with much effort).
 
+mod messages;
+
 use core_types::{AccountId, Batch, KvRead, MailboxGuid};
 use serde::{Deserialize, Serialize};
 
+pub use self::messages::{MessageSum, Sign};
 use crate::keys::{self, Space};
 use crate::rows::encoded::encode_message;
 use crate::rows::{MailboxRow, MessageRow};
@@ -82,7 +85,7 @@ impl Sum {
     }
 }
 
-/// The digest of one mailbox's rows: itself, its messages, its changes.
+/// The digest of one mailbox's rows: itself, its messages, its changes, its flag ranges.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct MailboxDigest {
     /// Whose.
@@ -105,7 +108,7 @@ pub fn of_mailboxes(view: &dyn KvRead) -> Result<Vec<MailboxDigest>, ReadError> 
     let mut digests = Vec::with_capacity(mailboxes.len());
     for mailbox in mailboxes {
         let mut digest = Digest::default();
-        for space in [Space::Mailbox, Space::Message, Space::Change] {
+        for space in [Space::Mailbox, Space::Message, Space::Change, Space::FlagRanges] {
             let (from, to) = space.range(&[&mailbox.guid.0]);
             view.scan(&from, &to, &mut |key, value| {
                 add(&mut digest, key, value);
@@ -132,6 +135,9 @@ pub(crate) struct MessageSums {
 /// Makes the digest in `batch` that of the state of which `view` is the old one.
 pub(crate) fn update(view: &dyn KvRead, batch: &mut Batch, messages: Option<MessageSums>) -> Result<(), ReadError> {
     let mut digest = stored(view)?;
+    // With ranges, the stored rows are not those that the mailbox's digest sums.
+    let (from, to) = Space::FlagRanges.range(&[]);
+    let messages = messages.filter(|_| batch.range(&from, &to).next().is_none());
     if let Some(MessageSums { before, after }) = messages {
         for ((sum, before), after) in digest.iter_mut().zip(before).zip(after) {
             *sum = sum.wrapping_sub(before).wrapping_add(after);
@@ -186,8 +192,12 @@ fn hash(key: &[u8], value: &[u8]) -> Digest {
                 .finalize()
         }
     };
+    words(hash.as_bytes())
+}
+
+fn words(hash: &[u8; 32]) -> Digest {
     let mut words = Digest::default();
-    for (word, bytes) in words.iter_mut().zip(hash.as_bytes().as_chunks::<8>().0) {
+    for (word, bytes) in words.iter_mut().zip(hash.as_chunks::<8>().0) {
         *word = u64::from_le_bytes(*bytes);
     }
     words

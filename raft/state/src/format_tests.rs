@@ -64,6 +64,7 @@ fn rows_of_a_mailbox_group_keep_their_bytes() {
     row::<island::SharedFlagsRow>("2a-island-flags");
     row::<island::SharedNameRow>("2b-island-name");
     row::<island::SharedSubscriptionRow>("2c-island-subscription");
+    fixtures::v7!().check::<crate::ranges::FlagRangesRow>("rows/2d-flag-ranges", store::VERSION);
     fixtures::v7!().check::<rows::ForkFlagsRow>("rows/34-fork-flags", store::VERSION);
     fixtures::v7!().check::<rows::ForkAccountRow>("rows/35-fork-account", store::VERSION);
 }

@@ -27,7 +27,7 @@
 //! | 1B | queue id (16) | [`crate::rows::QueueEntry`] |
 //! | 1C | due (8) queue id (16) | an entry that is not held, by when it is due |
 //! | 1D | queue id (16) | an entry that was here |
-//! | 1E | due (8) kind (1) and what it names | what `Prune` lets go of, and when: [`crate::rows::Doomed`] |
+//! | 1E | due (8) kind (1) and what it names | what `Prune` lets go of, and when: [`crate::rows::Doomed`], or a list of them |
 //! | 1F | account (16) | [`crate::rows::SubmissionRow`]: to how many recipients the account sent lately |
 //! | 20 | account (16) mailbox (16) | on an island only: [`crate::island::NoteRow`] |
 //! | 21 | account (16) | on an island only: something of the account changed |
@@ -42,6 +42,7 @@
 //! | 2A | account (16) message (16) | on an island only: [`crate::island::SharedFlagsRow`] |
 //! | 2B | account (16) mailbox (16) | on an island only: [`crate::island::SharedNameRow`] |
 //! | 2C | account (16) name | on an island only: [`crate::island::SharedSubscriptionRow`] |
+//! | 2D | mailbox (16), uid (first 3) | a block of flag ranges (`ranges`); without the UID, a MODSEQ that none of them exceeds |
 //! | 30 | account (16) | [`crate::rows::RecordHeadRow`] |
 //! | 31 | account (16) kind 00 name | [`crate::rows::RecordRow`] |
 //! | 32 | account (16) counter (8) | the [`RecordKey`] of the record whose version has that counter |
@@ -145,6 +146,7 @@ spaces! {
     IslandFlags = 0x2A,
     IslandName = 0x2B,
     IslandSubscription = 0x2C,
+    FlagRanges = 0x2D,
     RecordHead = 0x30,
     Record = 0x31,
     RecordChange = 0x32,

@@ -27,6 +27,7 @@ pub mod manifest;
 pub mod memory_engine;
 pub mod outcome;
 pub mod overlay;
+mod ranges;
 pub mod records;
 pub mod recovery;
 pub mod relocation;

@@ -4,6 +4,8 @@
 //!
 //! Not here: changing anything ([`mod@crate::apply`]); sequence numbers and sessions, which are the front ends'.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use core_types::{
     AccountId, BlobId, KvRead, MailboxGuid, MailboxName, MessageGuid, ModSeq, NodeId, QueueId, Uid, UnixMillis,
 };
@@ -11,10 +13,12 @@ use serde::{Deserialize, Serialize};
 
 use crate::digest::Digest;
 use crate::keys::{self, Space};
+use crate::ranges::Resolved;
 use crate::rows::{
     AccountRow, Change, ChangeRow, DeletedMailboxRow, GuidRow, MailboxRow, MessageRow, QueueEntry, RecoveredRow,
     RetainedRow,
 };
+use crate::runs;
 use crate::store::{self, ReadError};
 
 /// Reads a mailbox group's state. Every method fails with [`ReadError`] when the engine does or the state is damaged.
@@ -229,15 +233,15 @@ impl<'a> Reader<'a> {
             found.push((modseq, Uid(u32::from_be_bytes(store::part(key, 25)?)), change));
             Ok(true)
         })?;
+        let live = found.iter().filter(|(.., change)| matches!(change, ChangeRow::Live));
+        let mut rows = self.messages_by_uid(mailbox, live.map(|(_, uid, _)| *uid).collect())?;
         let mut changes = Vec::with_capacity(found.len());
         for (modseq, uid, change) in found {
             changes.push(match change {
                 ChangeRow::Vanished(guid) => Change::Vanished { uid, guid, modseq },
-                ChangeRow::Live => {
-                    let key = keys::message(mailbox, uid);
-                    let row = store::load(self.view, &key)?;
-                    Change::Message(row.ok_or_else(|| store::corrupt(&key, "a change of a message that is not there"))?)
-                }
+                ChangeRow::Live => Change::Message(rows.remove(&uid).ok_or_else(|| {
+                    store::corrupt(&keys::message(mailbox, uid), "a change of a message that is not there")
+                })?),
             });
         }
         Ok(Some(Changes {
@@ -245,6 +249,21 @@ impl<'a> Reader<'a> {
             next,
             forgotten: since < row.forgotten_modseq,
         }))
+    }
+
+    /// Those of these messages that exist. Neighbours are read by a scan.
+    fn messages_by_uid(
+        &self,
+        mailbox: MailboxGuid,
+        uids: BTreeSet<Uid>,
+    ) -> Result<BTreeMap<Uid, MessageRow>, ReadError> {
+        let keys: Vec<_> = uids.iter().map(|uid| keys::message(mailbox, *uid)).collect();
+        let wanted: Vec<_> = keys.iter().map(Vec::as_slice).zip(uids).collect();
+        let mut rows = Vec::with_capacity(wanted.len());
+        runs::get_sorted(&Resolved::new(self.view), &wanted, |&(key, uid), row| {
+            rows.extend(row.map(|row| store::decode(key, row).map(|row| (uid, row))));
+        })?;
+        rows.into_iter().collect()
     }
 
     /// Whether a MODSEQ may have been given by replicas that were lost for good, and mean something else here.

@@ -12,6 +12,8 @@
 //! | `add` | account, mailbox, mailbox name, message, uid, blob, size, flags, internal date | the message is in that mailbox now, and, if it had been in another, not there |
 //! | `flags` | account, message, flags | its flags now |
 //! | `gone` | account, message | it was expunged |
+//! | `flags-uids` | account, mailbox, UIDs, flags | the flags of these messages now; UIDs are written as `1:5,9` |
+//! | `gone-uids` | account, mailbox, UIDs | these messages were expunged |
 //! | `address` | account, address | the account's address; in the manifest of the directory group |
 //! | `resync` | | what follows, up to `resync-end`, tells everything anew, in between changes that happen meanwhile |
 //! | `resync-end` | | what was not told since `resync` is gone |
@@ -23,7 +25,7 @@ mod dump;
 mod parse;
 mod replay;
 
-use core_types::{AccountId, Address, Flags, Incarnation, MailboxGuid, MailboxName, MessageGuid};
+use core_types::{AccountId, Address, Flags, Incarnation, MailboxGuid, MailboxName, MessageGuid, Uid};
 
 pub use dump::{Page, Place, page};
 pub use parse::{Line, parse};
@@ -88,6 +90,36 @@ pub(crate) fn flags(account: AccountId, message: MessageGuid, words: &str) -> St
 pub(crate) fn gone(account: AccountId, message: MessageGuid) -> String {
     Builder::new("gone", 70).id(&account.0).id(&message.0).0
 }
+
+/// `uids` ascend; `words`: from [`flag_words`].
+pub(crate) fn flags_of_uids(
+    account: AccountId,
+    mailbox: MailboxGuid,
+    uids: &[Uid],
+    words: &str,
+) -> impl Iterator<Item = String> {
+    uid_lines("flags-uids", account, mailbox, uids).map(|line| line.text(words).0)
+}
+
+/// `uids` ascend.
+pub(crate) fn gone_uids(account: AccountId, mailbox: MailboxGuid, uids: &[Uid]) -> impl Iterator<Item = String> {
+    uid_lines("gone-uids", account, mailbox, uids).map(|line| line.0)
+}
+
+fn uid_lines(verb: &str, account: AccountId, mailbox: MailboxGuid, uids: &[Uid]) -> impl Iterator<Item = Builder> {
+    let runs = uids.chunk_by(|one, next| one.0.checked_add(1) == Some(next.0));
+    let mut runs = runs.filter_map(|run| match run {
+        [first, .., last] => Some(format!("{first}:{last}")),
+        _ => run.first().map(Uid::to_string),
+    });
+    std::iter::from_fn(move || {
+        let set = runs.by_ref().take(LINE_RANGES_MAX).collect::<Vec<_>>().join(",");
+        (!set.is_empty()).then(|| Builder::new(verb, 128).id(&account.0).id(&mailbox.0).text(&set))
+    })
+}
+
+/// Ranges of UIDs in a line. Cost: up to 22 bytes each.
+const LINE_RANGES_MAX: usize = 100;
 
 const SYSTEM: [(u8, &str); 5] = [
     (Flags::SEEN, "\\Seen"),
@@ -171,6 +203,21 @@ mod tests {
             let (account, message) = (AccountId([byte; 16]), MessageGuid([!byte; 16]));
             assert_eq!(gone(account, message), format!("gone\t{account}\t{message}"));
         }
+    }
+
+    #[test]
+    fn uids_are_written_as_ranges_in_short_lines() {
+        let (account, mailbox) = (AccountId([1; 16]), MailboxGuid([2; 16]));
+        let uids = [1, 2, 3, 5, u32::MAX - 1, u32::MAX].map(Uid);
+        assert_eq!(
+            Vec::from_iter(flags_of_uids(account, mailbox, &uids, "\\Seen")),
+            [format!(
+                "flags-uids\t{account}\t{mailbox}\t1:3,5,4294967294:4294967295\t\\\\Seen"
+            )]
+        );
+        let uids: Vec<Uid> = (1..=201).step_by(2).map(Uid).collect();
+        let rest: Vec<String> = gone_uids(account, mailbox, &uids).skip(1).collect();
+        assert_eq!(rest, [format!("gone-uids\t{account}\t{mailbox}\t201")]);
     }
 
     #[test]

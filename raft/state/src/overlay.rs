@@ -117,8 +117,8 @@ impl KvRead for Changed<'_> {
 }
 
 /// Visits what `scan_base` visits, with the changes put between and instead; both come in the order of `precedes`.
-fn merge<'b>(
-    changes: impl Iterator<Item = (&'b [u8], Option<&'b [u8]>)>,
+pub(crate) fn merge<'b, K: AsRef<[u8]>>(
+    changes: impl Iterator<Item = (K, Option<&'b [u8]>)>,
     precedes: impl Fn(&[u8], &[u8]) -> bool,
     scan_base: impl FnOnce(&mut dyn FnMut(&[u8], &[u8]) -> bool) -> Result<(), KvError>,
     visit: &mut dyn FnMut(&[u8], &[u8]) -> bool,
@@ -126,15 +126,15 @@ fn merge<'b>(
     let mut changes = changes.peekable();
     let mut wants_more = true;
     scan_base(&mut |key, value| {
-        while let Some((changed, new)) = changes.next_if(|(changed, _)| precedes(changed, key)) {
+        while let Some((changed, new)) = changes.next_if(|(changed, _)| precedes(changed.as_ref(), key)) {
             if let Some(new) = new {
-                wants_more = visit(changed, new);
+                wants_more = visit(changed.as_ref(), new);
                 if !wants_more {
                     return false;
                 }
             }
         }
-        wants_more = match changes.next_if(|(changed, _)| *changed == key) {
+        wants_more = match changes.next_if(|(changed, _)| changed.as_ref() == key) {
             Some((_, Some(new))) => visit(key, new),
             Some((_, None)) => true,
             None => visit(key, value),
@@ -144,7 +144,7 @@ fn merge<'b>(
     if wants_more {
         for (key, value) in changes {
             if let Some(value) = value
-                && !visit(key, value)
+                && !visit(key.as_ref(), value)
             {
                 break;
             }

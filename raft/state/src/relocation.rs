@@ -14,10 +14,11 @@ use core_types::{AccountId, Address, BlobId, GroupId, KvRead, MailboxGuid, UnixM
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 
-use crate::apply::millis;
+use crate::apply::{millis, schedule};
 use crate::command::Receipts;
 use crate::keys::{self, OnMove, Space};
 use crate::outcome::Refusal;
+use crate::ranges::Resolved;
 use crate::rows::{AccountRow, ArrivingRow, DeletedMailboxRow, Doomed, LeavingRow, MessageRow, RecordRow, RetainedRow};
 use crate::store::{self, ReadError};
 
@@ -218,7 +219,7 @@ pub fn spans(account: AccountId, mailboxes: &BTreeSet<MailboxGuid>) -> Vec<Span>
 pub fn known(view: &dyn KvRead, span: &Span, limit: u32) -> Result<Known, ReadError> {
     let mut hasher = blake3::Hasher::new();
     let (mut rows, mut to) = (0, None);
-    view.scan(&span.from, &span.to, &mut |key, value| {
+    Resolved::new(view).scan(&span.from, &span.to, &mut |key, value| {
         hash(&mut hasher, key, value);
         rows += 1;
         if rows >= limit {
@@ -243,7 +244,7 @@ pub fn known(view: &dyn KvRead, span: &Span, limit: u32) -> Result<Known, ReadEr
 pub fn is_same(view: &dyn KvRead, known: &Known) -> Result<bool, ReadError> {
     let mut hasher = blake3::Hasher::new();
     let mut rows = 0;
-    view.scan(&known.span.from, &known.span.to, &mut |key, value| {
+    Resolved::new(view).scan(&known.span.from, &known.span.to, &mut |key, value| {
         hash(&mut hasher, key, value);
         rows += 1;
         rows <= known.rows
@@ -266,7 +267,7 @@ fn hash(hasher: &mut blake3::Hasher, key: &[u8], value: &[u8]) {
 /// [`ReadError`].
 pub fn rows(view: &dyn KvRead, span: &Span, bytes: usize) -> Result<(Vec<Row>, Span), ReadError> {
     let (mut rows, mut size, mut to) = (Vec::new(), 0, None);
-    view.scan(&span.from, &span.to, &mut |key, value| {
+    Resolved::new(view).scan(&span.from, &span.to, &mut |key, value| {
         rows.push((ByteBuf::from(key), ByteBuf::from(value)));
         size += key.len() + value.len();
         if size > bytes {
@@ -282,7 +283,7 @@ pub fn rows(view: &dyn KvRead, span: &Span, bytes: usize) -> Result<(Vec<Row>, S
 }
 
 /// What is remembered to let go of an account's rows, in the first part of a span of [`memories_span`], and that part: so many rows of the
-/// whole group are looked through at most, and so many found.
+/// whole group are looked through at most, and so many found. A list is brought as a row for each entry.
 ///
 /// # Errors
 /// [`ReadError`].
@@ -295,12 +296,12 @@ pub fn memories(
 ) -> Result<(Vec<Row>, Span), ReadError> {
     let (mut found, mut looked, mut next) = (Vec::new(), 0, None);
     let range = (span.from.clone(), span.to.clone());
-    store::scan(view, &range, &mut |key, doomed: Doomed| {
-        if of_account(&doomed, account, mailboxes) {
-            let value = store::encode(&doomed).map_err(|error| store::corrupt(key, &error.to_string()))?;
-            found.push((ByteBuf::from(key), ByteBuf::from(value)));
+    schedule::scan(view, &range, &mut |key, (due, list)| {
+        for doomed in list.iter().filter(|doomed| of_account(doomed, account, mailboxes)) {
+            let row = schedule::row(due, *doomed).map_err(|error| store::corrupt(key, &error.to_string()))?;
+            found.push((ByteBuf::from(row.0), ByteBuf::from(row.1)));
         }
-        looked += 1;
+        looked += list.len();
         if looked >= looked_max || found.len() >= found_max {
             next = Some([key, &[0]].concat());
         }

@@ -5,6 +5,7 @@
 use core_types::{AccountId, KvRead, MailboxGuid, MessageGuid, Uid, UidValidity, UnixMillis};
 use serde::{Deserialize, Serialize};
 
+use crate::apply::schedule;
 use crate::keys::{self, Space};
 use crate::relocation::{Row, Span};
 use crate::rows::{DeletedMailboxRow, Doomed, MailboxRow, MessageRow, RetainedRow};
@@ -250,8 +251,8 @@ pub fn due(
     if range.0 >= range.1 {
         return Ok(page);
     }
-    store::scan(view, &range, &mut |key, row: Doomed| {
-        rows.push(row);
+    schedule::scan(view, &range, &mut |key, (_, doomed)| {
+        rows.extend(doomed);
         page.next = (rows.len() >= limit).then(|| above(key.to_vec()));
         Ok(page.next.is_none())
     })?;

@@ -1,12 +1,15 @@
 //! Rows to and from the bytes of a view.
 //!
 //! Every row is `core_types::codec` version [`VERSION`]. A row that does not decode is damage, never ignored.
+//! Rows are read through [`Resolved`], so a message has its current flags and MODSEQ.
 
 use core_types::codec::{self, CodecError};
 use core_types::limits::ENTRY_BYTES_MAX;
 use core_types::{KvError, KvRead, hex};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+
+use crate::ranges::Resolved;
 
 /// Why a state could not be read.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -35,7 +38,10 @@ pub(crate) fn decode<T: DeserializeOwned>(key: &[u8], bytes: &[u8]) -> Result<T,
 
 /// The row at a key.
 pub(crate) fn load<T: DeserializeOwned>(view: &dyn KvRead, key: &[u8]) -> Result<Option<T>, ReadError> {
-    view.get(key)?.map(|bytes| decode(key, &bytes)).transpose()
+    Resolved::new(view)
+        .get(key)?
+        .map(|bytes| decode(key, &bytes))
+        .transpose()
 }
 
 /// Gets a key and its row; whether it wants more.
@@ -44,17 +50,27 @@ pub(crate) type Visit<'v, T> = dyn FnMut(&[u8], T) -> Result<bool, ReadError> + 
 /// Visits the rows of a range until `visit` returns `false`.
 pub(crate) fn scan<T: DeserializeOwned>(
     view: &dyn KvRead,
-    (from, to): &(Vec<u8>, Vec<u8>),
+    range: &(Vec<u8>, Vec<u8>),
     visit: &mut Visit<'_, T>,
 ) -> Result<(), ReadError> {
+    scan_with(view, range, &mut |key, bytes| visit(key, decode(key, bytes)?))
+}
+
+/// Gets a key and its undecoded row; whether it wants more.
+type VisitBytes<'v> = dyn FnMut(&[u8], &[u8]) -> Result<bool, ReadError> + 'v;
+
+/// [`scan`] for a visitor that decodes the rows itself.
+pub(crate) fn scan_with(
+    view: &dyn KvRead,
+    (from, to): &(Vec<u8>, Vec<u8>),
+    visit: &mut VisitBytes<'_>,
+) -> Result<(), ReadError> {
     let mut result = Ok(());
-    view.scan(from, to, &mut |key, bytes| {
-        decode(key, bytes)
-            .and_then(|row| visit(key, row))
-            .unwrap_or_else(|error| {
-                result = Err(error);
-                false
-            })
+    Resolved::new(view).scan(from, to, &mut |key, bytes| {
+        visit(key, bytes).unwrap_or_else(|error| {
+            result = Err(error);
+            false
+        })
     })?;
     result
 }
@@ -83,7 +99,7 @@ pub(crate) fn keys(
 ) -> Result<Vec<Vec<u8>>, ReadError> {
     let mut keys = Vec::new();
     if limit > 0 {
-        view.scan(from, to, &mut |key, _| {
+        Resolved::new(view).scan(from, to, &mut |key, _| {
             keys.push(key.to_vec());
             keys.len() < limit
         })?;

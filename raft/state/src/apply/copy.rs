@@ -1,10 +1,9 @@
 //! `Copy` and `Move` within an account (RFC 9051 6.4.7, RFC 6851): all messages or none.
 
-use std::collections::BTreeSet;
-
 use core_types::{AccountId, MailboxGuid, MessageGuid};
 
 use crate::apply::blobs;
+use crate::apply::find::find;
 use crate::apply::messages::{self, Entering};
 use crate::apply::tx::{Halt, Tx, refuse};
 use crate::keys;
@@ -84,14 +83,7 @@ fn originals(
     tx.account(account)?;
     tx.mailbox(account, from)?;
     tx.mailbox(account, to)?;
-    let mut seen = BTreeSet::new();
-    let mut originals = Vec::new();
-    for guid in guids {
-        if seen.insert(*guid) {
-            originals.extend(tx.message(account, from, *guid)?);
-        }
-    }
-    Ok(originals)
+    Ok(find(tx, account, from, guids)?.decoded()?)
 }
 
 fn copied(

@@ -1,10 +1,9 @@
 //! `Expunge`: messages leave their mailbox for good; their bytes are retained for a while, and their GUIDs remembered.
 
-use std::collections::BTreeSet;
-
 use core_types::limits::{DELIVERY_MEMORY, RETENTION};
 use core_types::{AccountId, Flags, MailboxGuid, MessageGuid};
 
+use crate::apply::find::find;
 use crate::apply::tx::{Halt, Tx};
 use crate::apply::{messages, millis};
 use crate::outcome::Outcome;
@@ -21,19 +20,16 @@ pub(crate) fn apply(
     messages::check_count(guids)?;
     tx.account(account)?;
     let uid_validity = tx.mailbox(account, mailbox)?.uid_validity;
-    let mut uids = BTreeSet::new();
-    for guid in guids {
-        // A message named twice is gone at the second.
-        let Some(message) = tx.message(account, mailbox, *guid)? else {
-            continue;
-        };
+    let (mut uids, is_ranged) = (Vec::new(), tx.writes_ranges(guids.len()));
+    for message in find(tx, account, mailbox, guids)?.decoded()? {
+        let guid = message.guid;
         if only_deleted && !message.flags.has(Flags::DELETED) {
             continue;
         }
         messages::leave(tx, account, mailbox, &message)?;
         let (uid, modseq) = (message.uid, tx.modseq(account, mailbox)?);
         tx.put(
-            keys::guid(account, *guid),
+            keys::guid(account, guid),
             &GuidRow::Gone {
                 mailbox,
                 uid_validity,
@@ -43,10 +39,10 @@ pub(crate) fn apply(
         )?;
         tx.doom(
             tx.time.saturating_add(millis(DELIVERY_MEMORY)),
-            Doomed::Guid(account, *guid),
+            Doomed::Guid(account, guid),
         )?;
         tx.put(
-            keys::retained(account, *guid),
+            keys::retained(account, guid),
             &RetainedRow {
                 account,
                 mailbox,
@@ -56,14 +52,17 @@ pub(crate) fn apply(
         )?;
         tx.doom(
             tx.time.saturating_add(millis(RETENTION)),
-            Doomed::Retained(account, *guid),
+            Doomed::Retained(account, guid),
         )?;
-        tx.manifest(manifest::gone(account, *guid));
-        uids.insert(uid);
+        if !is_ranged {
+            tx.manifest(manifest::gone(account, guid));
+        }
+        uids.push(uid);
+    }
+    uids.sort_unstable();
+    if is_ranged {
+        manifest::gone_uids(account, mailbox, &uids).for_each(|line| tx.manifest(line));
     }
     let highest_modseq = tx.mailbox(account, mailbox)?.highest_modseq;
-    Ok(Outcome::Expunged {
-        uids: uids.into_iter().collect(),
-        highest_modseq,
-    })
+    Ok(Outcome::Expunged { uids, highest_modseq })
 }

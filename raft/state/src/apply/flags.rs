@@ -3,22 +3,21 @@
 //! A message whose flags come out as they were keeps its MODSEQ, and a mailbox without a changed message keeps its
 //! HIGHESTMODSEQ.
 
+use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
-use std::collections::{BTreeMap, BTreeSet};
 
 use core_types::{AccountId, Flags, MailboxGuid, MessageGuid, ModSeq};
 
+use crate::apply::find::find;
 use crate::apply::messages::FlagUpdate;
 use crate::apply::tx::{Halt, Tx};
 use crate::apply::{keywords, messages};
 use crate::command::FlagChange;
 use crate::digest::MessageSums;
-use crate::keys::{self, Space};
 use crate::outcome::Outcome;
 use crate::rows::MessageRow;
 use crate::rows::encoded::EncodedMessage;
-use crate::runs::{GAP_MAX, ScanPolicy};
-use crate::{island, store};
+use crate::{island, keys, store};
 
 pub(crate) fn apply(
     tx: &mut Tx<'_>,
@@ -39,22 +38,21 @@ pub(crate) fn apply(
     let flags = keywords::spelled(&keywords, flags);
     let before = row.digest;
 
-    let Found { rows, missing } = find(tx, account, mailbox, guids)?;
-    // Names the rows in an error.
-    let prefix = Space::Message.key(&[&mailbox.0]);
+    let found = find(tx, account, mailbox, guids)?;
     let mut modified = Vec::new();
+    // By encoded flags, of which a mailbox has few.
+    let mut groups: BTreeMap<&[u8], Group<'_>> = BTreeMap::new();
     let mut keywords = Some(keywords);
-    // By encoded flags, of which a mailbox has few: the decoded ones, and their update unless they stay as they are.
-    let mut updates: BTreeMap<&[u8], (Flags, Option<FlagUpdate>)> = BTreeMap::new();
-    for bytes in &rows {
-        let message = EncodedMessage::parse(&prefix, bytes)?;
-        let (old, update) = match updates.entry(message.flags) {
+    for message in found.encoded() {
+        let message = message?;
+        let group = match groups.entry(message.flags) {
             Entry::Occupied(known) => known.into_mut(),
             Entry::Vacant(free) => {
-                let old = store::decode::<MessageRow>(&keys::message(mailbox, message.uid), bytes)?.flags;
+                let old = store::decode::<MessageRow>(&keys::message(mailbox, message.uid), message.bytes)?.flags;
                 let new = changed(&old, change, &flags);
                 let update = (new != old).then(|| FlagUpdate::new(&old, &new));
-                free.insert((old, update))
+                let ranged = Vec::new();
+                free.insert(Group { old, update, ranged })
             }
         };
         if unchanged_since.is_some_and(|since| message.modseq > since) {
@@ -63,14 +61,23 @@ pub(crate) fn apply(
         }
         if let Some(op) = tx.shared {
             let key = keys::island_flags(account, message.guid);
-            let noted = island::noted_flags(tx.load(&key)?, op, old, change, &flags);
+            let noted = island::noted_flags(tx.load(&key)?, op, &group.old, change, &flags);
             tx.put(key, &noted)?;
         }
-        if let Some(update) = update {
+        if let Some(update) = &group.update {
             if let Some(keywords) = keywords.take() {
                 tx.mailbox(account, mailbox)?.keywords = keywords;
             }
-            messages::update_flags(tx, account, mailbox, &message, update)?;
+            if tx.writes_ranges(guids.len()) && update.fits_range() {
+                group.ranged.push(message);
+            } else {
+                messages::update_flags(tx, account, mailbox, &message, update)?;
+            }
+        }
+    }
+    for group in groups.values().filter(|group| !group.ranged.is_empty()) {
+        if let Some(update) = &group.update {
+            messages::update_range(tx, account, mailbox, &group.ranged, update)?;
         }
     }
     modified.sort_unstable();
@@ -80,8 +87,17 @@ pub(crate) fn apply(
     Ok(Outcome::Stored {
         highest_modseq,
         modified,
-        missing,
+        missing: found.missing,
     })
+}
+
+/// The messages that had the same flags.
+struct Group<'a> {
+    old: Flags,
+    /// `None` if they stay as they are.
+    update: Option<FlagUpdate>,
+    /// Those that get it as a range.
+    ranged: Vec<EncodedMessage<'a>>,
 }
 
 fn changed(old: &Flags, change: FlagChange, flags: &Flags) -> Flags {
@@ -92,49 +108,4 @@ fn changed(old: &Flags, change: FlagChange, flags: &Flags) -> Flags {
         FlagChange::Remove => new.remove(flags),
     }
     new
-}
-
-/// The messages of an op, each once and in the op's order.
-#[derive(Default)]
-struct Found {
-    /// The stored rows of those in the mailbox.
-    rows: Vec<Vec<u8>>,
-    missing: Vec<MessageGuid>,
-}
-
-/// Clients name ranges, so the next message is usually the mailbox's next row. That row holds its GUID, which saves
-/// both point reads: a message is in a mailbox exactly if its GUID's row says so.
-fn find(tx: &Tx<'_>, account: AccountId, mailbox: MailboxGuid, guids: &[MessageGuid]) -> Result<Found, Halt> {
-    let mut seen = BTreeSet::new();
-    let mut distinct = guids.to_vec();
-    distinct.retain(|guid| seen.insert(u128::from_le_bytes(guid.0)));
-    let (mut found, mut policy) = (Found::default(), ScanPolicy::default());
-    let mut left = distinct.as_slice();
-    while let Some((guid, rest)) = left.split_first() {
-        left = rest;
-        let Some((uid, bytes)) = tx.encoded_message(account, mailbox, *guid)? else {
-            found.missing.push(*guid);
-            continue;
-        };
-        found.rows.push(bytes);
-        if !policy.should_scan(left.len()) {
-            continue;
-        }
-        let mut from = keys::message(mailbox, uid);
-        from.push(0);
-        let (_, to) = Space::Message.range(&[&mailbox.0]);
-        let mut gap = 0;
-        tx.view().scan(&from, &to, &mut |key, bytes| {
-            gap += 1;
-            if let Some((next, rest)) = left.split_first()
-                && EncodedMessage::parse(key, bytes).is_ok_and(|row| row.guid == *next)
-            {
-                found.rows.push(bytes.to_vec());
-                (left, gap) = (rest, 0);
-            }
-            gap < GAP_MAX && !left.is_empty()
-        })?;
-        policy.scanned(rest.len() - left.len());
-    }
-    Ok(found)
 }

@@ -56,16 +56,19 @@ pub fn record_merge_bases(
     })
 }
 
-/// Called before a message gets other flags or leaves its mailbox.
+/// Called before messages get other flags or leave their mailbox.
 pub(super) fn before_change(
     tx: &mut Tx<'_>,
     account: AccountId,
     mailbox: MailboxGuid,
-    old: &EncodedMessage<'_>,
+    messages: &[EncodedMessage<'_>],
 ) -> Result<(), Halt> {
-    if forks(tx, mailbox)?.iter().any(|(_, common)| old.modseq <= *common) {
-        let old = store::decode(&keys::message(mailbox, old.uid), old.bytes)?;
-        keep(tx, account, mailbox, &old)?;
+    let forks = forks(tx, mailbox)?;
+    for old in messages {
+        if forks.iter().any(|(_, common)| old.modseq <= *common) {
+            let old = store::decode(&keys::message(mailbox, old.uid), old.bytes)?;
+            keep(tx, account, mailbox, &old)?;
+        }
     }
     Ok(())
 }

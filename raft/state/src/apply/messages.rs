@@ -8,12 +8,13 @@ use core_types::{AccountId, BlobId, EmailId, Flags, MailboxGuid, MessageGuid, Ui
 
 use crate::apply::tx::{Halt, Tx, refuse};
 use crate::apply::{fork_flags, keywords, millis};
-use crate::digest;
+use crate::digest::{self, MessageSum, Sign};
 use crate::island::SharedFlagsRow;
 use crate::keys;
 use crate::lanes;
 use crate::manifest;
 use crate::outcome::Refusal;
+use crate::ranges::NewRange;
 use crate::rows::encoded::{EncodedMessage, encode_flags, encode_message};
 use crate::rows::{ChangeRow, Doomed, GuidRow, MailboxRow, MessageRow};
 
@@ -135,7 +136,7 @@ pub(crate) fn leave(
     let modseq = tx.modseq(account, mailbox)?;
     let key = keys::message(mailbox, message.uid);
     let bytes = encode_message(message);
-    fork_flags::before_change(tx, account, mailbox, &EncodedMessage::parse(&key, &bytes)?)?;
+    fork_flags::before_change(tx, account, mailbox, &[EncodedMessage::parse(&key, &bytes)?])?;
     let row = tx.mailbox(account, mailbox)?;
     digest::subtract(&mut row.digest, &key, &bytes);
     count(row, message.size, message.flags.system, Change::Out);
@@ -185,6 +186,49 @@ impl FlagUpdate {
             words: manifest::flag_words(new),
         }
     }
+
+    /// Whether the new flags are short enough for a range.
+    pub(crate) fn fits_range(&self) -> bool {
+        self.encoded.len() <= RANGE_FLAGS_BYTES_MAX
+    }
+}
+
+/// Encoded flags of a range. Cost: a block has up to 256 ranges, and every read of one of its messages decodes them all.
+const RANGE_FLAGS_BYTES_MAX: usize = 256;
+
+/// [`update_flags`] on several messages, whose rows stay as they are. The op must not read them afterwards.
+pub(crate) fn update_range(
+    tx: &mut Tx<'_>,
+    account: AccountId,
+    mailbox: MailboxGuid,
+    messages: &[EncodedMessage<'_>],
+    update: &FlagUpdate,
+) -> Result<(), Halt> {
+    fork_flags::before_change(tx, account, mailbox, messages)?;
+    let modseq = tx.modseq(account, mailbox)?;
+    let row = tx.mailbox(account, mailbox)?;
+    let mut sum = MessageSum::new(mailbox, row.digest);
+    for old in messages {
+        sum.count_encoded(Sign::Minus, old.uid, |bytes| bytes.extend_from_slice(old.bytes));
+        sum.count_encoded(Sign::Plus, old.uid, |bytes| {
+            old.write_with_flags(&update.encoded, modseq, bytes)
+        });
+        count(row, old.size, update.old_system, Change::Out);
+        count(row, old.size, update.new_system, Change::In);
+    }
+    row.digest = sum.finish();
+    let mut uids: Vec<Uid> = messages.iter().map(|old| old.uid).collect();
+    uids.sort_unstable();
+    for line in manifest::flags_of_uids(account, mailbox, &uids, &update.words) {
+        tx.manifest(line);
+    }
+    tx.ranges.push(NewRange {
+        mailbox,
+        modseq,
+        flags: update.encoded.clone(),
+        uids,
+    });
+    Ok(())
 }
 
 /// [`set_flags`] on a stored row.
@@ -195,7 +239,7 @@ pub(crate) fn update_flags(
     old: &EncodedMessage<'_>,
     update: &FlagUpdate,
 ) -> Result<(), Halt> {
-    fork_flags::before_change(tx, account, mailbox, old)?;
+    fork_flags::before_change(tx, account, mailbox, &[*old])?;
     let modseq = tx.modseq(account, mailbox)?;
     let key = keys::message(mailbox, old.uid);
     let bytes = old.with_flags(&update.encoded, modseq);

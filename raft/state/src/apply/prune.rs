@@ -4,7 +4,7 @@ use core_types::limits::RETENTION;
 use core_types::{MailboxGuid, UnixMillis};
 
 use crate::apply::tx::{Halt, Tx};
-use crate::apply::{blobs, idempotency, millis, records, retention};
+use crate::apply::{blobs, idempotency, millis, records, retention, schedule};
 use crate::keys::{self, Space};
 use crate::outcome::Outcome;
 use crate::retention::Policy;
@@ -20,27 +20,32 @@ pub(super) fn apply_keeping(tx: &mut Tx<'_>, limit: u32, policy: Option<&Policy>
     let limit = limit as usize;
     let due = due_range(tx.time);
     let mut rows = 0;
-    let mut doomed: Vec<(Vec<u8>, Doomed)> = Vec::new();
+    let (mut doomed, mut count) = (Vec::new(), 0);
     if limit > 0 {
-        store::scan(tx.view(), &due, &mut |key, row| {
-            doomed.push((key.to_vec(), row));
-            Ok(doomed.len() < limit)
+        schedule::scan(tx.view(), &due, &mut |key, (_, list)| {
+            count += list.len();
+            doomed.push((key.to_vec(), list));
+            Ok(count < limit)
         })?;
     }
-    for (key, row) in doomed {
+    for (key, list) in doomed {
         if rows >= limit {
             break;
         }
-        let is_done = match policy {
-            Some(policy) if retention::is_kept(tx, policy, row)? => {
-                tx.doom(tx.time.saturating_add(millis(RETENTION)), row)?;
-                true
-            }
-            _ => let_go(tx, row, limit, &mut rows)?,
-        };
-        if is_done {
+        let mut is_all_done = true;
+        for row in list {
+            let is_done = match policy {
+                Some(policy) if retention::is_kept(tx, policy, row)? => {
+                    tx.doom(tx.time.saturating_add(millis(RETENTION)), row)?;
+                    true
+                }
+                _ => let_go(tx, row, limit, &mut rows)?,
+            };
+            rows += usize::from(is_done);
+            is_all_done &= is_done;
+        }
+        if is_all_done {
             tx.delete(key);
-            rows += 1;
         }
     }
     rows += idempotency::settle_stale(tx, limit.saturating_sub(rows))?;

@@ -19,6 +19,7 @@ use crate::apply::tx::{Halt, Tx};
 use crate::apply::{ApplyError, MachineKind, millis, records, relocation};
 use crate::island::{ForkMailbox, NoteRow};
 use crate::keys::{self, Space};
+use crate::ranges::Resolved;
 use crate::rows::{
     AccountRow, ClusterRow, DeletedMailboxRow, Doomed, GroupRow, MailboxRow, MessageRow, RecoveredGroupRow,
     RecoveredRow, RecoveryRow, ReplicaRow,
@@ -84,7 +85,8 @@ pub(super) fn transact(
     step: impl FnOnce(&mut Tx<'_>) -> Result<(), Halt>,
 ) -> Result<Batch, ApplyError> {
     let time = group::Reader::new(view).time()?.unwrap_or(row.time);
-    let mut tx = Tx::new(view, lanes::TRUNK, time, row.time);
+    let base = Resolved::new(view);
+    let mut tx = Tx::new(&base, lanes::TRUNK, time, row.time);
     step(&mut tx).map_err(|halt| match halt {
         Halt::Failed(error) => error,
         Halt::Refused(refusal) => ApplyError::Corrupt(refusal.to_string()),

@@ -12,6 +12,7 @@ mod load;
 mod model;
 mod queue;
 mod queue_islands;
+mod ranges;
 mod recipients;
 mod records;
 mod records_merge;

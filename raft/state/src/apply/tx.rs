@@ -8,16 +8,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use core_types::codec::CodecError;
 use core_types::{
     AccountId, KvError, KvRead, MailboxGuid, MessageGuid, ModSeq, NodeId, OpId, QueueId, Slot, Uid, UnixMillis,
+    feature_level,
 };
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::apply::ApplyError;
 use crate::apply::fork_flags::Fork;
+use crate::apply::{ApplyError, schedule};
 use crate::digest::MessageSums;
 use crate::island::{ForkMailbox, NoteRow};
 use crate::outcome::{Effect, ManifestEntry, Refusal};
 use crate::overlay::Overlay;
+use crate::ranges::{NewRange, Resolved};
 use crate::relocation;
 use crate::rows::{AccountRow, Doomed, GuidRow, MailboxRow, MessageRow};
 use crate::store::{self, ReadError};
@@ -81,6 +83,7 @@ struct Edited {
 
 /// One command's changes. See the module.
 pub(crate) struct Tx<'a> {
+    base: &'a Resolved<'a>,
     rows: Overlay<'a>,
     /// The op; all zero in a recovery.
     pub(crate) op_id: OpId,
@@ -96,6 +99,8 @@ pub(crate) struct Tx<'a> {
     pub(crate) claimed_time: UnixMillis,
     /// The group's feature level. An existing op may change its behaviour only from a new level on.
     pub(crate) level: u32,
+    /// Written at the end. Until then the view shows their messages as they were.
+    pub(super) ranges: Vec<NewRange>,
     /// Set by an op that has summed all its changes of message rows.
     pub(crate) message_sums: Option<MessageSums>,
     /// The recent recoveries of the mailboxes that the op has looked at.
@@ -103,12 +108,15 @@ pub(crate) struct Tx<'a> {
     accounts: BTreeMap<AccountId, AccountRow>,
     mailboxes: BTreeMap<MailboxGuid, Edited>,
     lists: BTreeSet<AccountId>,
+    /// What is scheduled in lists at the end.
+    doomed: BTreeMap<UnixMillis, Vec<Doomed>>,
     effects: Vec<Effect>,
 }
 
 impl<'a> Tx<'a> {
-    pub(crate) fn new(base: &'a dyn KvRead, slot: Slot, time: UnixMillis, claimed_time: UnixMillis) -> Self {
+    pub(crate) fn new(base: &'a Resolved<'a>, slot: Slot, time: UnixMillis, claimed_time: UnixMillis) -> Self {
         Self {
+            base,
             rows: Overlay::new(base),
             op_id: OpId {
                 node: NodeId(0),
@@ -121,11 +129,13 @@ impl<'a> Tx<'a> {
             time,
             claimed_time,
             level: 1,
+            ranges: Vec::new(),
             message_sums: None,
             forks: BTreeMap::new(),
             accounts: BTreeMap::new(),
             mailboxes: BTreeMap::new(),
             lists: BTreeSet::new(),
+            doomed: BTreeMap::new(),
             effects: Vec::new(),
         }
     }
@@ -166,8 +176,19 @@ impl<'a> Tx<'a> {
 
     /// Remembers to let go of something.
     pub(crate) fn doom(&mut self, due: UnixMillis, doomed: Doomed) -> Result<(), ApplyError> {
-        let (kind, name) = doomed.key();
-        self.put(keys::prune(due, kind, &name), &doomed)
+        if self.level >= feature_level::RANGES && schedule::may_be_listed(doomed) {
+            self.doomed.entry(due).or_default().push(doomed);
+        } else {
+            let (key, value) = schedule::row(due, doomed)?;
+            self.rows.put(key, value);
+        }
+        Ok(())
+    }
+
+    /// Whether an op on so many messages writes ranges. An island does not: after a restart it is merged from the rows
+    /// that it wrote, without the others.
+    pub(super) fn writes_ranges(&self, message_count: usize) -> bool {
+        self.level >= feature_level::RANGES && self.slot == lanes::TRUNK && message_count > 1
     }
 
     /// An account of this group, which takes changes.
@@ -385,7 +406,17 @@ impl<'a> Tx<'a> {
                 .iter()
                 .map(|account| Effect::MailboxList { account: *account }),
         );
-        Ok((self.rows.into_batch(), self.effects))
+        for row in self
+            .doomed
+            .iter()
+            .flat_map(|(due, doomed)| schedule::rows(*due, doomed))
+        {
+            let (key, value) = row?;
+            self.rows.put(key, value);
+        }
+        let mut batch = self.rows.into_batch();
+        self.base.write_ranges(&mut batch, &self.ranges)?;
+        Ok((batch, self.effects))
     }
 
     fn put_if_new<T: Serialize>(&mut self, key: Vec<u8>, row: &T) -> Result<(), ApplyError> {
@@ -399,7 +430,7 @@ impl<'a> Tx<'a> {
 
 impl Doomed {
     /// What keeps it apart from others that are due at the same time.
-    fn key(&self) -> (u8, Vec<u8>) {
+    pub(super) fn key(&self) -> (u8, Vec<u8>) {
         match self {
             Self::Retained(account, message) => (0, [account.0, message.0].concat()),
             Self::Guid(account, message) => (1, [account.0, message.0].concat()),

@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::{Reader, accounts, records};
 use crate::apply::tx::{Halt, Tx, encoded};
 use crate::keys::{self, Space};
+use crate::ranges::Resolved;
 use crate::records::{DirectoryChange, Expected, RecordKey, Scope};
 use crate::rows::{Credential, DirectoryRecordRow};
 use crate::{ApplyError, Outcome, Overlay, ReadError, Refusal, lanes, store};
@@ -266,7 +267,8 @@ pub(super) fn apply(tx: &mut Tx<'_>, change: &LoginChange) -> Result<Outcome, Ha
 
 /// The rows that a change would write.
 fn preview(view: &dyn KvRead, change: &LoginChange) -> Result<Result<Batch, Refusal>, KvError> {
-    let mut tx = Tx::new(view, lanes::TRUNK, UnixMillis(0), UnixMillis(0));
+    let base = Resolved::new(view);
+    let mut tx = Tx::new(&base, lanes::TRUNK, UnixMillis(0), UnixMillis(0));
     match apply(&mut tx, change).and_then(|_| Ok(tx.finish()?)) {
         Ok((batch, _)) => Ok(Ok(batch)),
         Err(Halt::Refused(refusal)) => Ok(Err(refusal)),

@@ -56,6 +56,8 @@ impl Space {
             | Self::IslandFlags
             | Self::IslandName
             | Self::IslandSubscription => (Part::Accounts, OnMove::NotCopied, false),
+            // An account move copies the rows that they stand for.
+            Self::FlagRanges => (Part::Accounts, OnMove::NotCopied, false),
             Self::Queue | Self::QueueGone => (Part::Queue, OnMove::NotCopied, false),
             // The group's own rows, and rows that are derived from others.
             Self::Meta

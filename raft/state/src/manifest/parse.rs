@@ -1,5 +1,6 @@
 //! Reading a line back.
 
+use std::ops::RangeInclusive;
 use std::str::FromStr;
 
 use core_types::{AccountId, BlobId, Flags, Incarnation, Keyword, MailboxGuid, MessageGuid, Uid, UnixMillis};
@@ -38,6 +39,19 @@ pub enum Line {
     },
     /// `gone`
     Gone { account: AccountId, message: MessageGuid },
+    /// `flags-uids`
+    FlagsOfUids {
+        account: AccountId,
+        mailbox: MailboxGuid,
+        uids: Vec<RangeInclusive<Uid>>,
+        flags: Flags,
+    },
+    /// `gone-uids`
+    GoneUids {
+        account: AccountId,
+        mailbox: MailboxGuid,
+        uids: Vec<RangeInclusive<Uid>>,
+    },
     /// `address`
     Address { account: AccountId, address: String },
     /// `resync`
@@ -86,6 +100,17 @@ pub fn parse(line: &str) -> Option<Line> {
             account: AccountId::parse_hex(account)?,
             message: MessageGuid::parse_hex(message)?,
         },
+        ["flags-uids", account, mailbox, uids, flags] => Line::FlagsOfUids {
+            account: AccountId::parse_hex(account)?,
+            mailbox: MailboxGuid::parse_hex(mailbox)?,
+            uids: parse_uids(uids)?,
+            flags: parse_flags(flags)?,
+        },
+        ["gone-uids", account, mailbox, uids] => Line::GoneUids {
+            account: AccountId::parse_hex(account)?,
+            mailbox: MailboxGuid::parse_hex(mailbox)?,
+            uids: parse_uids(uids)?,
+        },
         ["address", account, address] => Line::Address {
             account: AccountId::parse_hex(account)?,
             address: address.to_owned(),
@@ -103,6 +128,14 @@ pub fn parse(line: &str) -> Option<Line> {
 fn number<T: FromStr>(text: &str) -> Option<T> {
     let is_number = text.bytes().all(|byte| byte.is_ascii_digit());
     is_number.then(|| text.parse().ok()).flatten()
+}
+
+fn parse_uids(text: &str) -> Option<Vec<RangeInclusive<Uid>>> {
+    let range = |text: &str| {
+        let (first, last) = text.split_once(':').unwrap_or((text, text));
+        Some(Uid(number(first)?)..=Uid(number(last)?)).filter(|range| !range.is_empty())
+    };
+    text.split(',').map(range).collect()
 }
 
 fn parse_flags(text: &str) -> Option<Flags> {
@@ -221,6 +254,14 @@ mod tests {
         ];
         for (line, parsed) in expected {
             assert_eq!(parse(&line), Some(parsed), "{line}");
+        }
+    }
+
+    #[test]
+    fn only_ascending_ranges_of_uids_are_read() {
+        assert_eq!(parse_uids("1:3,5"), Some(vec![Uid(1)..=Uid(3), Uid(5)..=Uid(5)]));
+        for uids in ["", "3:1", "1,", "1:", "1:*", "1:2:3", "4294967296"] {
+            assert_eq!(parse(&format!("gone-uids\t{ANN}\t{BOX}\t{uids}")), None, "{uids}");
         }
     }
 

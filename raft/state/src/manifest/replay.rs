@@ -4,16 +4,19 @@
 //! After damage inside a `resync` its end drops nothing: rather a message too many than one too few.
 
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 
 use core_types::{AccountId, BlobId, Flags, MailboxGuid, MessageGuid, Uid, UnixMillis};
 
 use super::Line;
 
-/// The mailboxes of one group, as far as its lines were replayed. Memory: some 200 octets for each message.
+/// The mailboxes of one group, as far as its lines were replayed. Memory: some 270 octets for each message.
 #[derive(Clone, Debug, Default)]
 pub struct Replay {
     mailboxes: BTreeMap<(AccountId, MailboxGuid), (u32, String)>,
     messages: BTreeMap<(AccountId, MessageGuid), (u32, Kept)>,
+    /// The message that was last added under each UID. It may have left since.
+    uids: BTreeMap<(MailboxGuid, Uid), MessageGuid>,
     addresses: BTreeMap<AccountId, String>,
     /// Counts the `resync` lines; what is told is told in this round.
     round: u32,
@@ -56,7 +59,7 @@ impl Replay {
                     .map(|(key, _)| *key)
                     .collect();
                 for key in within {
-                    self.messages.remove(&key);
+                    self.remove(key);
                 }
             }
             Line::AccountGone { account } => {
@@ -83,7 +86,9 @@ impl Replay {
                     flags,
                     internal_date,
                 };
+                self.remove((account, message));
                 self.messages.insert((account, message), (round, kept));
+                self.uids.insert((mailbox, uid), message);
             }
             Line::Flags {
                 account,
@@ -94,8 +99,23 @@ impl Replay {
                     kept.flags = flags;
                 }
             }
-            Line::Gone { account, message } => {
-                self.messages.remove(&(account, message));
+            Line::Gone { account, message } => self.remove((account, message)),
+            Line::FlagsOfUids {
+                account,
+                mailbox,
+                uids,
+                flags,
+            } => {
+                for key in self.with_uids(account, mailbox, &uids) {
+                    self.messages
+                        .entry(key)
+                        .and_modify(|(_, kept)| kept.flags.clone_from(&flags));
+                }
+            }
+            Line::GoneUids { account, mailbox, uids } => {
+                for key in self.with_uids(account, mailbox, &uids) {
+                    self.remove(key);
+                }
             }
             Line::Address { account, address } => {
                 self.addresses.insert(account, address);
@@ -114,6 +134,30 @@ impl Replay {
             }
             Line::Applied { .. } => {}
         }
+    }
+
+    fn remove(&mut self, key: (AccountId, MessageGuid)) {
+        if let Some((_, kept)) = self.messages.remove(&key)
+            && self.uids.get(&(kept.mailbox, kept.uid)) == Some(&key.1)
+        {
+            self.uids.remove(&(kept.mailbox, kept.uid));
+        }
+    }
+
+    /// The messages that have these UIDs now.
+    fn with_uids(
+        &self,
+        account: AccountId,
+        mailbox: MailboxGuid,
+        uids: &[RangeInclusive<Uid>],
+    ) -> Vec<(AccountId, MessageGuid)> {
+        let ranges = uids.iter().filter(|range| !range.is_empty());
+        let added = ranges.flat_map(|range| self.uids.range((mailbox, *range.start())..=(mailbox, *range.end())));
+        let there = added.filter(|(place, message)| {
+            let kept = self.messages.get(&(account, **message));
+            kept.is_some_and(|(_, kept)| (kept.mailbox, kept.uid) == **place)
+        });
+        there.map(|(_, message)| (account, *message)).collect()
     }
 
     /// Says that a line could not be read here.

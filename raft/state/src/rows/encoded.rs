@@ -8,6 +8,9 @@ use core_types::{Flags, MessageGuid, ModSeq, Uid};
 use crate::rows::MessageRow;
 use crate::store::{self, ReadError, VERSION};
 
+/// What the codec makes of [`ChangeRow::Live`](crate::rows::ChangeRow::Live).
+pub(crate) const LIVE_CHANGE: [u8; 5] = [VERSION, 0, 0, 0, 0];
+
 const UID_AT: usize = 1;
 const GUID_AT: usize = 5;
 const SIZE_AT: usize = 69;
@@ -48,13 +51,28 @@ impl<'a> EncodedMessage<'a> {
 
     /// The row with other flags, from [`encode_flags`], and another MODSEQ.
     pub(crate) fn with_flags(&self, flags: &[u8], modseq: ModSeq) -> Vec<u8> {
-        [&self.head[..], flags, &modseq.0.to_le_bytes()].concat()
+        let mut row = Vec::with_capacity(FLAGS_AT + flags.len() + 8);
+        self.write_with_flags(flags, modseq, &mut row);
+        row
+    }
+
+    /// Appends [`Self::with_flags`].
+    pub(crate) fn write_with_flags(&self, flags: &[u8], modseq: ModSeq, bytes: &mut Vec<u8>) {
+        bytes.extend_from_slice(self.head);
+        bytes.extend_from_slice(flags);
+        bytes.extend_from_slice(&modseq.0.to_le_bytes());
     }
 }
 
 /// What the codec makes of a row, which it writes one byte of an id at a time.
 pub(crate) fn encode_message(row: &MessageRow) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(FLAGS_AT + 64);
+    write_message(row, &row.flags, &mut bytes);
+    bytes
+}
+
+/// Appends a row, with `flags` in place of its own.
+pub(crate) fn write_message(row: &MessageRow, flags: &Flags, bytes: &mut Vec<u8>) {
     bytes.push(VERSION);
     bytes.extend_from_slice(&row.uid.0.to_le_bytes());
     bytes.extend_from_slice(&row.guid.0);
@@ -63,9 +81,8 @@ pub(crate) fn encode_message(row: &MessageRow) -> Vec<u8> {
     for number in [row.size, row.internal_date.0, row.save_date.0] {
         bytes.extend_from_slice(&number.to_le_bytes());
     }
-    encode_flags(&row.flags, &mut bytes);
+    encode_flags(flags, bytes);
     bytes.extend_from_slice(&row.modseq.0.to_le_bytes());
-    bytes
 }
 
 /// Appends flags as a row holds them.
@@ -90,6 +107,11 @@ mod tests {
             system,
             keywords: words.iter().filter_map(|word| Keyword::parse(word)).collect(),
         })
+    }
+
+    #[test]
+    fn a_live_change_agrees_with_the_codec() {
+        assert_eq!(store::encode(&crate::rows::ChangeRow::Live).unwrap(), LIVE_CHANGE);
     }
 
     proptest! {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use core_types::feature_level;
 use parking_lot::Mutex;
 
 use super::*;
@@ -95,6 +96,21 @@ fn flags_on_a_range_are_read_by_scans_and_scattered_ones_by_point_reads() {
     let scattered: Vec<u8> = (1..=250).step_by(6).collect();
     let (_, (scans, rows)) = reads(&mut group, store(&scattered, FlagChange::Remove, None));
     assert!(scans < 12 && rows < 60, "{scans} {rows}");
+}
+
+#[test]
+fn changes_since_the_last_range_are_read_without_the_ranges() {
+    let mut group = filled().at_level(feature_level::RANGES);
+    group.ask(store(&Vec::from_iter(1..=250), FlagChange::Add, None));
+    let since = group.reader().mailbox(INBOX).unwrap().unwrap().highest_modseq;
+    group.deliver(251);
+    let recorder = Recorder {
+        engine: &group.engine,
+        gets: Mutex::default(),
+        scanned: Mutex::default(),
+    };
+    let changes = Reader::new(&recorder).changes_since(INBOX, since, 9).unwrap().unwrap();
+    assert_eq!((changes.changes.len(), recorder.scanned.into_inner().1), (1, 1));
 }
 
 #[test]

@@ -79,7 +79,7 @@ impl Draft {
         }
     }
 
-    /// Messages that are in the mailbox, and some that may be elsewhere.
+    /// Messages that are in the mailbox, now and then all of them, and some that may be elsewhere.
     fn messages(&self, model: &Model, from: MailboxGuid) -> Vec<MessageGuid> {
         let boxes = model
             .accounts
@@ -95,6 +95,9 @@ impl Draft {
             _ if number % 8 == 7 => message(*number),
             length => there[usize::from(*number) % length],
         };
+        if self.messages.first() == Some(&0) {
+            return there;
+        }
         self.messages.iter().map(pick).collect()
     }
 
@@ -521,12 +524,18 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 16, max_shrink_iters: 400, ..ProptestConfig::default() })]
 
     #[test]
-    fn random_histories_show_what_the_model_shows(drafts in prop::collection::vec(draft(), 100..300)) {
-        let mut group = Group::with_ann().at_level(FEATURE_LEVEL);
+    fn random_histories_show_what_the_model_shows(
+        drafts in prop::collection::vec(draft(), 100..300),
+        upgrade in prop_oneof![Just(0), 0..100_usize],
+    ) {
+        let mut group = Group::with_ann().at_level(FEATURE_LEVEL - 1);
         let mut model = Model { time: START.0, ..Model::default() };
         model.apply(&MailboxOp::CreateAccount { account: ANN, inbox: INBOX, mailboxes: vec![], quota_bytes: None });
         let mut watch = Watch::default();
         for (turn, draft) in drafts.iter().enumerate() {
+            if turn == upgrade {
+                group = group.at_level(FEATURE_LEVEL);
+            }
             group.wait(Duration::from_millis(u64::from(draft.millis)));
             model.time = group.now.0;
             let op = draft.op(&model, u16::try_from(turn).unwrap());
@@ -593,6 +602,9 @@ proptest! {
         manifest.begin_resync();
         let mut missing = 0;
         for (turn, draft) in drafts.iter().enumerate() {
+            if turn == drafts.len() / 3 {
+                group = group.at_level(FEATURE_LEVEL);
+            }
             let op = draft.op(&model, u16::try_from(turn).unwrap());
             model.apply(&op);
             let applied = group.applied(Op::Mailbox(op));

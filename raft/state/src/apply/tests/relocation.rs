@@ -137,9 +137,12 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 4, max_shrink_iters: 400, ..ProptestConfig::default() })]
 
     #[test]
-    fn an_account_is_the_same_wherever_it_lives(drafts in prop::collection::vec(draft(), 60..200)) {
-        let mut home = Group::with_ann();
-        let mut other = Group::new(MachineKind::Mailbox);
+    fn an_account_is_the_same_wherever_it_lives(
+        drafts in prop::collection::vec(draft(), 60..200),
+        other_level in prop::sample::select(&[1, FEATURE_LEVEL][..]),
+    ) {
+        let mut home = Group::with_ann().at_level(FEATURE_LEVEL);
+        let mut other = Group::new(MachineKind::Mailbox).at_level(other_level);
         let mut model = Model { time: START.0, ..Model::default() };
         model.apply(&MailboxOp::CreateAccount { account: ANN, inbox: INBOX, mailboxes: vec![], quota_bytes: None });
         let mut watch = Watch::default();

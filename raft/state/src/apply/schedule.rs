@@ -1,0 +1,59 @@
+//! The rows that tell `Prune` what to let go of, and when.
+//!
+//! A row holds one [`Doomed`], or from level 7 a list of them: an op that removes messages dooms three things of each.
+
+use core_types::UnixMillis;
+
+use crate::apply::ApplyError;
+use crate::keys;
+use crate::rows::Doomed;
+use crate::store::{self, ReadError};
+
+/// A key and its value.
+type Row = (Vec<u8>, Vec<u8>);
+
+/// The row of one thing.
+pub(crate) fn row(due: UnixMillis, doomed: Doomed) -> Result<Row, ApplyError> {
+    let (kind, name) = doomed.key();
+    Ok((keys::prune(due, kind, &name), store::encode(&doomed)?))
+}
+
+/// Whether it may be in a list: `Prune` lets go of it at once, and nobody deletes its row by key.
+pub(super) const fn may_be_listed(doomed: Doomed) -> bool {
+    matches!(doomed, Doomed::Retained(..) | Doomed::Guid(..) | Doomed::Vanished(..))
+}
+
+/// The rows of things that are due at the same time.
+pub(super) fn rows(due: UnixMillis, doomed: &[Doomed]) -> impl Iterator<Item = Result<Row, ApplyError>> {
+    doomed.chunks(LISTED_MAX).map(move |list| {
+        if let [one] = list {
+            return row(due, *one);
+        }
+        let value = store::encode(list)?;
+        Ok((keys::prune(due, LIST_KIND, blake3::hash(&value).as_bytes()), value))
+    })
+}
+
+/// The time of a row, and what is due then.
+pub(crate) fn decode(key: &[u8], value: &[u8]) -> Result<(UnixMillis, Vec<Doomed>), ReadError> {
+    let [due @ .., kind] = store::part::<9>(key, 1)?;
+    let doomed = match kind {
+        LIST_KIND => store::decode(key, value)?,
+        _ => vec![store::decode(key, value)?],
+    };
+    Ok((UnixMillis(u64::from_be_bytes(due)), doomed))
+}
+
+/// Visits the rows of a range until `visit` returns `false`.
+pub(crate) fn scan(
+    view: &dyn core_types::KvRead,
+    range: &(Vec<u8>, Vec<u8>),
+    visit: &mut store::Visit<'_, (UnixMillis, Vec<Doomed>)>,
+) -> Result<(), ReadError> {
+    store::scan_with(view, range, &mut |key, value| visit(key, decode(key, value)?))
+}
+
+/// The kind in the key of a list. Its name is the hash of its value.
+const LIST_KIND: u8 = 0x80;
+/// Entries of a list. Cost: `Prune` and the pages of readers exceed their limits by fewer than this.
+const LISTED_MAX: usize = 64;
