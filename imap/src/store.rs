@@ -2,7 +2,10 @@
 //!
 //! They run in steps. After a failure the earlier steps stay, and the client is told of them.
 
-use core_types::limits::IMAP_STEP_MESSAGES_MAX;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use core_types::limits::{IMAP_STEP_MESSAGES_MAX, MESSAGES_PER_OP_MAX};
 use core_types::{Flags, ModSeq, Uid};
 use imap_proto::command::StoreOp;
 use imap_proto::{Code, SequenceSet};
@@ -39,9 +42,9 @@ impl Permitted {
     }
 
     fn expected(&self, mailbox: &Mailbox, numbers: &[u32]) -> Expected {
-        let mut expected = expected(mailbox, numbers, self.op, &self.flags);
-        expected.values_mut().for_each(|flags| flags.remove(&self.cleared));
-        expected
+        expected_after(mailbox, numbers, |before| {
+            changed(changed(before, self.op, &self.flags), StoreOp::Remove, &self.cleared)
+        })
     }
 
     /// Runs the second op, if there is one, on the messages whose UIDs are not in the ascending list `except`.
@@ -195,7 +198,7 @@ impl Session {
 
 /// Messages per op of a STORE. Reason: a message costs a fraction of one that is copied or expunged, and each step waits
 /// for a commit.
-const STORE_STEP_MESSAGES: usize = 4 * IMAP_STEP_MESSAGES_MAX;
+const STORE_STEP_MESSAGES: usize = MESSAGES_PER_OP_MAX;
 /// Messages that have their flags already, from which on leaving them out saves more than the read barrier costs.
 const UNCHANGED_MESSAGES_MIN: usize = 200;
 
@@ -265,10 +268,18 @@ fn check_keywords(mailbox: &Mailbox, numbers: &[u32], op: StoreOp, flags: &Flags
 
 /// The flags that the client expects these messages to have afterwards.
 pub(crate) fn expected(mailbox: &Mailbox, numbers: &[u32], op: StoreOp, flags: &Flags) -> Expected {
-    let messages = mailbox.present(numbers);
-    messages
-        .map(|message| (message.entry.uid, changed(message.flags.clone(), op, flags)))
-        .collect()
+    expected_after(mailbox, numbers, |before| changed(before, op, flags))
+}
+
+fn expected_after(mailbox: &Mailbox, numbers: &[u32], change: impl Fn(Flags) -> Flags) -> Expected {
+    // Neighbours in a list share equal flags, so by their address there are few.
+    let mut after = BTreeMap::new();
+    let expected = mailbox.present(numbers).map(|message| {
+        let flags = after.entry(std::ptr::from_ref(message.flags));
+        let flags = flags.or_insert_with(|| Arc::new(change(message.flags.clone())));
+        (message.entry.uid, Arc::clone(flags))
+    });
+    expected.collect()
 }
 
 fn change(op: StoreOp) -> FlagChange {

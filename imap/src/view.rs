@@ -9,13 +9,13 @@
 #[cfg(test)]
 pub(crate) mod tests;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::ops::{Range, RangeInclusive};
 use std::sync::Arc;
 
 use core_types::{Flags, Uid};
 use imap_proto::SequenceSet;
-use mailstore::view::{Entry, Message, MessageList};
+use mailstore::view::{Entry, Message, MessageList, NewFlags};
 
 use crate::search::Contexts;
 
@@ -66,7 +66,7 @@ pub(crate) enum Update {
 
 /// What this session changed itself: the flags that its client expects to find, by UID. It is not told of a message that
 /// has just these.
-pub(crate) type Expected = BTreeMap<Uid, Flags>;
+pub(crate) type Expected = NewFlags;
 
 /// Why a list cannot be shown to this client. The session has to end, and the client selects the mailbox again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -178,7 +178,7 @@ impl SessionView {
                 }),
                 (Some(old), Some(new)) if old.entry.guid != new.entry.guid => return Err(ViewError::OtherMessage(uid)),
                 (Some(old), Some(new)) => {
-                    if old.flags != new.flags && expected.get(&uid) != Some(new.flags) {
+                    if old.flags != new.flags && expected.get(&uid).map(Arc::as_ref) != Some(new.flags) {
                         changed.push(uid);
                     }
                 }

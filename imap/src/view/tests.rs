@@ -60,7 +60,7 @@ impl SessionView {
     }
 
     fn handle_own_change(&mut self, row: MessageRow) -> Result<(), ViewError> {
-        let expected = Expected::from([(row.uid, row.flags.clone())]);
+        let expected = Expected::from([(row.uid, row.flags.clone().into())]);
         self.edit(row.uid, Some(row), &expected)
     }
 

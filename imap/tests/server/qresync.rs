@@ -26,6 +26,31 @@ async fn changes(client: &mut Client, command: &str) -> Vec<String> {
 }
 
 #[tokio::test]
+async fn flags_that_are_stored_by_range_are_told_like_others() {
+    let (server, mut other) = three_messages().await;
+    let upgrade = state::GroupOp::FeatureLevel {
+        level: state::FEATURE_LEVEL,
+    };
+    let raised = server
+        .store
+        .store
+        .propose_group_op(server.store.accounts[0].group, upgrade);
+    raised.await.unwrap();
+    let (mut client, _) = session(&server).await;
+    other.ok("STORE 1:* +FLAGS.SILENT (\\Deleted)").await;
+    other.ok("STORE 2 +FLAGS.SILENT (\\Seen)").await;
+    other.ok("UID EXPUNGE 3").await;
+    let told = [
+        "* VANISHED 3",
+        "* 1 FETCH (UID 1 FLAGS (\\Deleted) MODSEQ (5))",
+        "* 2 FETCH (UID 2 FLAGS (\\Deleted \\Seen) MODSEQ (6))",
+    ];
+    assert_eq!(changes(&mut client, "NOOP").await, told);
+    let answer = other.ok("UID STORE 1:2 (UNCHANGEDSINCE 4) -FLAGS (\\Deleted)").await;
+    assert!(answer.contains("[MODIFIED 1:2]"), "{answer}");
+}
+
+#[tokio::test]
 async fn select_and_fetch_tell_what_changed_and_vanished() {
     let (server, mut other) = three_messages().await;
     other.ok("UID STORE 2 +FLAGS (\\Seen)").await;

@@ -10,16 +10,16 @@ mod modseq;
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use core_types::{BoxFuture, Flags, MailboxGuid, ModSeq, Uid};
+use core_types::{BoxFuture, MailboxGuid, ModSeq, Uid};
 use state::Refusal;
 use state::mailbox::Changes;
-use state::rows::{Change, MailboxRow, MessageRow};
+use state::rows::{Change, MailboxRow};
 
-pub use self::list::{Edits, Entry, Message, MessageList};
+pub use self::list::{Edits, Entry, Message, MessageList, NewFlags};
 pub use self::modseq::{NotStored, Vanished, continues};
 use crate::cache::OpenMailbox;
 use crate::{AccountMail, Rights, StoreError};
@@ -71,7 +71,7 @@ impl AccountMail {
     /// # Errors
     /// [`StoreError`].
     pub async fn refresh_view(&self, old: &MailboxView) -> Result<Option<MailboxView>, StoreError> {
-        self.refresh_view_expecting(old, &BTreeMap::new()).await
+        self.refresh_view_expecting(old, &NewFlags::new()).await
     }
 
     /// The same after the caller's own change of flags, which should have given these messages these flags. If that is
@@ -82,7 +82,7 @@ impl AccountMail {
     pub async fn refresh_view_expecting(
         &self,
         old: &MailboxView,
-        expected: &BTreeMap<Uid, Flags>,
+        expected: &NewFlags,
     ) -> Result<Option<MailboxView>, StoreError> {
         let mut row = self.mailbox(old.mailbox.guid).await?;
         let went_back = |row: &MailboxRow| row.highest_modseq < old.mailbox.highest_modseq;
@@ -256,23 +256,14 @@ impl MailboxView {
     }
 
     /// Shares this view's list with the `expected` flags, if that is the list of `row`.
-    fn publish_expected(&self, row: &MailboxRow, expected: &BTreeMap<Uid, Flags>) {
+    fn publish_expected(&self, row: &MailboxRow, expected: &NewFlags) {
         let modseq = row.highest_modseq;
         let is_next_op = self.mailbox.highest_modseq.0.checked_add(1) == Some(modseq.0);
         if expected.is_empty() || !is_next_op || self.open.matching(|known| known.matches(row), modseq).is_some() {
             return;
         }
-        let edits = expected.iter().filter_map(|(&uid, flags)| {
-            let old = self.messages.get(self.messages.count_below(uid))?;
-            (old.entry.uid == uid && old.flags != flags).then(|| {
-                let entry = old.entry;
-                let row = Message { entry, flags }.row();
-                (uid, Some(MessageRow { modseq, ..row }))
-            })
-        });
-        let list = Arc::clone(&self.messages);
-        let mut version = Version { list, modseq };
-        version.edit(row.guid, edits.collect());
+        let list = Arc::new(self.messages.with_flags(row.guid, expected, modseq));
+        let version = Version { list, modseq };
         if version.matches(row) {
             self.open.publish(version);
         }

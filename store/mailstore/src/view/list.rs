@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use core_types::{BlobId, EmailId, Flags, Keyword, MailboxGuid, MessageGuid, ModSeq, Uid, UnixMillis};
-use state::digest::{self, Digest};
+use state::digest::{Digest, MessageSum, Sign};
 use state::rows::MessageRow;
 
 /// The messages of a mailbox at one moment, by UID.
@@ -56,6 +56,9 @@ pub struct Message<'a> {
 
 /// The new row of each message that changed; `None` for one that left.
 pub type Edits = BTreeMap<Uid, Option<MessageRow>>;
+
+/// The flags that some messages are given, by UID.
+pub type NewFlags = BTreeMap<Uid, Arc<Flags>>;
 
 #[derive(Debug)]
 struct Link {
@@ -159,9 +162,9 @@ impl MessageList {
     /// The list of `mailbox` after these edits. Only the chunks that they touch are copied.
     #[must_use]
     pub fn edited(&self, mailbox: MailboxGuid, edits: Edits) -> Self {
-        let mut sum = self.digest;
+        let mut sum = MessageSum::new(mailbox, self.digest);
         for row in edits.values().flatten() {
-            digest::add_message(&mut sum, mailbox, row);
+            sum.count(Sign::Plus, row, &row.flags);
         }
         let mut builder = Builder::default();
         let mut edits = edits.into_iter().peekable();
@@ -179,7 +182,7 @@ impl MessageList {
                     builder.push_row(row);
                 }
                 if is_replaced {
-                    digest::subtract_message(&mut sum, mailbox, &old.row());
+                    old.count(Sign::Minus, &mut sum);
                 } else {
                     builder.push(old);
                 }
@@ -189,7 +192,36 @@ impl MessageList {
             }
         }
         edits.for_each(|(_, row)| builder.push_row(row));
-        builder.finish(sum)
+        builder.finish(sum.finish())
+    }
+
+    /// The list of `mailbox` after an op at `modseq` that gave messages these flags. Those that had them stay as they are.
+    pub(crate) fn with_flags(&self, mailbox: MailboxGuid, flags: &NewFlags, modseq: ModSeq) -> Self {
+        let (mut sum, mut builder) = (MessageSum::new(mailbox, self.digest), Builder::default());
+        let mut flags = flags.iter().peekable();
+        for Link { chunk, .. } in &self.links {
+            let last = chunk.entries.last().map(|last| last.uid);
+            if flags.peek().is_none_or(|(uid, _)| Some(**uid) > last) {
+                builder.share(chunk);
+                continue;
+            }
+            for old in chunk.iter() {
+                let mut new = old.flags;
+                while let Some((uid, flags)) = flags.next_if(|(uid, _)| **uid <= old.entry.uid) {
+                    new = if *uid == old.entry.uid { flags } else { new };
+                }
+                if new == old.flags {
+                    builder.push(old);
+                    continue;
+                }
+                let entry = &Entry { modseq, ..*old.entry };
+                let new = Message { entry, flags: new };
+                old.count(Sign::Minus, &mut sum);
+                new.count(Sign::Plus, &mut sum);
+                builder.push(new);
+            }
+        }
+        builder.finish(sum.finish())
     }
 
     pub(crate) fn digest(&self) -> Digest {
@@ -206,6 +238,14 @@ impl Message<'_> {
     /// The row that the index has for it.
     #[must_use]
     pub fn row(&self) -> MessageRow {
+        self.row_with(self.flags.clone())
+    }
+
+    fn count(&self, sign: Sign, sum: &mut MessageSum) {
+        sum.count(sign, &self.row_with(Flags::default()), self.flags);
+    }
+
+    fn row_with(&self, flags: Flags) -> MessageRow {
         let entry = self.entry;
         MessageRow {
             uid: entry.uid,
@@ -215,7 +255,7 @@ impl Message<'_> {
             size: entry.size,
             internal_date: entry.internal_date,
             save_date: entry.save_date,
-            flags: self.flags.clone(),
+            flags,
             modseq: entry.modseq,
         }
     }
@@ -377,6 +417,7 @@ const CHUNK_MESSAGES_MAX: usize = 256;
 pub(crate) mod tests {
     use core_types::Entropy;
     use platform::SeededEntropy;
+    use state::digest;
 
     use super::*;
 
@@ -444,6 +485,35 @@ pub(crate) mod tests {
             digest::add_message(&mut sum, MAILBOX, row);
         }
         assert_eq!(list.digest(), sum);
+    }
+
+    #[test]
+    fn new_flags_come_out_as_edits_of_the_rows_that_they_change() {
+        let (old, seen) = (list(1000), Arc::new(row(1, 1).flags));
+        let old = old.edited(MAILBOX, Edits::from([(Uid(300), None), (Uid(301), Some(row(301, 2)))]));
+        let uids = (250..=520).chain([999, 1001]);
+        let flags = [Arc::new(row(1, 2).flags), seen];
+        let flags: NewFlags = uids
+            .map(|uid| (Uid(uid), Arc::clone(&flags[usize::from(uid % 9 == 0)])))
+            .collect();
+        let edits = old.iter().filter_map(|message| {
+            let new = flags.get(&message.entry.uid).filter(|new| ***new != *message.flags)?;
+            let (flags, modseq) = (Flags::clone(new), ModSeq(3));
+            Some((
+                message.entry.uid,
+                Some(MessageRow {
+                    flags,
+                    modseq,
+                    ..message.row()
+                }),
+            ))
+        });
+        let (expected, found) = (
+            old.edited(MAILBOX, edits.collect()),
+            old.with_flags(MAILBOX, &flags, ModSeq(3)),
+        );
+        assert_eq!(found.changed_since(ModSeq(2)).count(), 239);
+        assert_eq!((found.diff(&expected).count(), found.digest()), (0, expected.digest()));
     }
 
     #[test]

@@ -1,9 +1,10 @@
 //! Views against fresh reads, also when the history changes under them.
 
 use consensus::Consensus;
-use core_types::{Batch, Keyword, KvRead, MailboxName, MessageGuid};
+use core_types::{Batch, Flags, Keyword, KvRead, MailboxName, MessageGuid};
 use platform::SeededEntropy;
 use state::command::FlagChange;
+use state::rows::MessageRow;
 
 use super::list::tests::below;
 use super::*;
@@ -109,7 +110,14 @@ async fn a_view_equals_a_fresh_read_after_any_changes_and_any_switch_of_history(
         let other = mail.create(MailboxName::parse("other").unwrap(), None).await.unwrap();
         let mut histories = vec![inbox.state().await];
         let mut held = None;
-        for _ in 0..150 {
+        for turn in 0..150 {
+            // Also after a switch to a history from before the upgrade.
+            if turn % 20 == 10 {
+                let upgrade = state::GroupOp::FeatureLevel {
+                    level: state::FEATURE_LEVEL,
+                };
+                inbox.test.store.propose_group_op(mail.group(), upgrade).await.unwrap();
+            }
             let pick = |bound: usize| below(&entropy, u32::try_from(bound).unwrap()) as usize;
             let some = inbox.guids(pick(6), 1 + pick(4)).await;
             match pick(12) {
@@ -182,7 +190,7 @@ async fn an_own_change_of_flags_reads_no_message_and_a_wrong_expectation_does_no
     let expect = |keyword: &str| {
         let mut flags = Flags::default();
         flags.keywords.extend(Keyword::parse(keyword));
-        BTreeMap::from([(Uid(1), flags.clone()), (Uid(2), flags)])
+        NewFlags::from([(Uid(1), flags.clone().into()), (Uid(2), flags.into())])
     };
     // Another keyword, and another spelling than the mailbox has.
     for (stored, expected) in [("a", "x"), ("b", "b"), ("A", "A")] {
