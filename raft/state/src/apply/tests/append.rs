@@ -110,7 +110,7 @@ fn an_append_that_both_sides_may_have_applied_is_merged_once() {
 
 #[test]
 fn a_named_delivery_needs_the_name_unless_it_is_a_repeat() {
-    let mut group = Group::with_ann().at_level(core_types::feature_level::APPEND_BY_NAME);
+    let mut group = Group::with_ann().at_level(feature_level::APPEND_BY_NAME);
     group.create("Work", 7);
     let mut deliver = |name: &str| {
         let MailboxOp::Deliver(delivery) = delivery(1, mailbox(7)) else {
