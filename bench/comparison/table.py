@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 class Row:
     key: str
     title: str
-    # A rate ends in "/s", and more is better. For any other unit, less is better.
+    # A rate ends in "/s", and more is better. For any other unit, less is better, unless there is a `figure_min`.
     unit: str
     # The least ratio to the reference server, or the greatest figure, that meets the requirement.
     ratio_min: float | None = None
@@ -32,7 +32,7 @@ class Row:
         ours, theirs = self.figure(label), self.figure(reference)
         if not ours or not theirs:
             return None
-        return ours / theirs if self.unit.endswith("/s") else theirs / ours
+        return ours / theirs if self.unit.endswith("/s") or self.figure_min else theirs / ours
 
     def rivals(self) -> list[str]:
         return [peer for peer in {**self.samples, **self.errors} if peer == self.rival]
