@@ -1,8 +1,8 @@
 //! FETCH (RFC 3501 6.4.5).
 //!
 //! Flags, UIDs, sizes and dates come from the view. Envelopes, structures and header fields come from the cache, or else
-//! from the index and the message. A body is written in pieces of a frame behind its announced length. If its bytes cannot
-//! be had the command fails; once a part of a literal was sent only the connection's end can say so.
+//! from column files, the index and the message. A body is written in pieces of a frame behind its announced length. If its
+//! bytes cannot be had the command fails; once a part of a literal was sent only the connection's end can say so.
 //!
 //! `\Seen` is shown in the response that carries the body, and stored after the bodies are sent and before the tagged
 //! response. If it cannot be stored, the real flags follow. After CONDSTORE it is shown only once it is stored, since
@@ -20,6 +20,7 @@ use core_types::limits::{IMAP_FETCH_FAILURES_MAX, IMAP_STEP_MESSAGES_MAX};
 use imap_proto::command::{FetchItem, FetchModifiers, StoreOp};
 use imap_proto::search::PartialRange;
 use imap_proto::{Code, SequenceSet};
+use mailstore::columns::Kind;
 use mailstore::{AccountMail, ReadAhead, Value};
 use state::command::FlagChange;
 use state::rows::MessageRow;
@@ -174,6 +175,26 @@ impl<'a> Page<'a> {
         }
     }
 
+    /// Takes header fields that are not cached from the column files.
+    async fn read_stored(&mut self, mail: &AccountMail, mailbox: &Mailbox) {
+        for (item, cached) in self.request.items.iter().zip(&mut self.cached) {
+            let is_worth = cached.iter().filter(|value| value.is_none()).count() >= STORED_MESSAGES_MIN;
+            let Some(names) = is_worth.then(|| item.stored_fields()).flatten() else {
+                continue;
+            };
+            let uids = self.messages.iter().map(|message| message.entry.uid);
+            let stored = mail.stored(&mailbox.pulled, Kind::Fields, &mut { uids });
+            let stored = stored.await;
+            for (message, value) in self.messages.iter().zip(cached).filter(|(_, value)| value.is_none()) {
+                if let Some(all) = stored.get(message.entry) {
+                    let fields = mime::header_fields(all, names, false);
+                    item.keep(message.entry, &fields);
+                    *value = Some(fields.into());
+                }
+            }
+        }
+    }
+
     fn cached(&self, item: usize, at: usize) -> Option<&[u8]> {
         self.cached.get(item)?.get(at)?.as_deref()
     }
@@ -231,7 +252,8 @@ async fn fetch_page(
     progress.some_gone |= messages.iter().any(|message| message.gone);
     // RFC 2180 4.1.1: a message that was moved or expunged can be read until the client is told. A UID FETCH tells it.
     messages.retain(|message| !(message.gone && request.has_content && progress.by_uid));
-    let page = Page::new(request, messages);
+    let mut page = Page::new(request, messages);
+    page.read_stored(mail, mailbox).await;
     let mut rows = page.rows_to_read();
     // Whoever takes one message after the other, each with its own command, takes those behind them, too.
     if !rows.is_empty() && mailbox.read_last > 0 && mailbox.read_last.saturating_add(1) == numbers.start {
@@ -345,5 +367,7 @@ async fn set_seen(
 
 /// Messages that are looked up in the cache at once, and between two pauses.
 pub(crate) const PAGE: u32 = 500;
+/// Fewer messages are read sooner than a column file of header fields.
+const STORED_MESSAGES_MIN: usize = 8;
 /// Octets of messages that are read between two pauses.
 const PAUSE_AFTER_BYTES: u64 = 256 * 1024;

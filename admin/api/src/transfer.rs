@@ -76,6 +76,9 @@ pub struct MessageInfo {
     pub guid: String,
     /// Its EMAILID (RFC 8474).
     pub email_id: String,
+    /// The JMAP thread that it has joined, unless that follows from its own header.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub thread_id: Option<String>,
     /// The BLAKE3 hash of its bytes.
     pub blob: String,
     /// The number of its bytes, with the field of `delivered_to`.
@@ -206,6 +209,9 @@ pub struct LoadMessage {
     pub guid: String,
     /// The EMAILID to keep.
     pub email_id: Option<String>,
+    /// The JMAP thread to keep with `email_id`. Without it, that is the thread that follows from its own header.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub thread_id: Option<String>,
     /// INTERNALDATE.
     pub internal_date: u64,
     /// The SAVEDATE to keep.

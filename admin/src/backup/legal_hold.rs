@@ -147,10 +147,14 @@ impl GroupRequest for ExportHeld {
         let guids: Vec<MailboxGuid> = deleted.iter().map(|row| row.mailbox.guid).collect();
         let read = store.groups().query(group, |view| {
             let found = retention::page(view, self.account, &guids, self.after, PAGE_MESSAGES)?;
-            let addresses = found
-                .iter()
-                .map(|it| state::delivered_to::address(view, self.account, it.message.email_id));
-            let addresses = addresses.collect::<Result<Vec<_>, _>>()?;
+            let addresses = found.iter().map(|it| {
+                let address = state::delivered_to::address(view, self.account, it.message.email_id)?;
+                Ok((
+                    address,
+                    state::threads::joined(view, self.account, it.message.email_id)?,
+                ))
+            });
+            let addresses = addresses.collect::<Result<Vec<_>, state::ReadError>>()?;
             Ok((
                 found,
                 addresses,
@@ -168,7 +172,7 @@ impl GroupRequest for ExportHeld {
             next: next.transpose().map_err(invalid)?,
             ..HeldPage::default()
         };
-        for (found, address) in found.into_iter().zip(addresses) {
+        for (found, (address, thread)) in found.into_iter().zip(addresses) {
             let info = mailboxes.get(&found.mailbox);
             let with_account = removal.is_some() && found.deleted == removal;
             let mailbox = HeldMailbox {
@@ -177,6 +181,7 @@ impl GroupRequest for ExportHeld {
                 with_account,
             };
             let mut message = message_info(&found.message, &BTreeMap::new(), address);
+            message.thread_id = thread.map(|id| mailstore::ThreadId(id).to_string());
             message.deleted = found.deleted.map(|time| time.0);
             page.messages.push((mailbox, message));
         }

@@ -248,7 +248,7 @@ pub(super) async fn read_records(
 /// Whether account records of a kind are backed up and restored as they are. A restored outbox would send mail that
 /// has since been sent. Uploads are temporary, and too large for one response.
 pub(super) fn is_backed_up(kind: &str) -> bool {
-    !kind.starts_with("outbox") && !["jmap-upload", LOCK].contains(&kind)
+    !kind.starts_with("outbox") && !["jmap-state", "jmap-upload", LOCK].contains(&kind)
 }
 
 /// Whether records of a kind are deleted events, contacts or their collections.

@@ -21,7 +21,7 @@ use core_types::{
     BlobId, EmailId, Flags, Keyword, MailboxGuid, MailboxName, MessageGuid, ModSeq, Uid, UidValidity, UnixMillis,
 };
 use futures_util::{StreamExt, stream};
-use mailstore::load::{SourceMessage, UIDL_KIND};
+use mailstore::load::{SourceMessage, SourceThread, UIDL_KIND};
 use mailstore::{AccountMail, StoreError};
 use state::load::Numbers;
 use state::rows::{MailboxRow, MessageRow, SpecialUse};
@@ -84,11 +84,15 @@ pub(crate) async fn list(
     };
     let more = rows.len() > PAGE_MESSAGES;
     rows.truncate(PAGE_MESSAGES);
-    let ids = rows.iter().map(|row| row.email_id).collect();
+    let ids: Vec<_> = rows.iter().map(|row| row.email_id).collect();
+    let threads = mail.joined_threads(ids.clone()).await.map_err(failed)?;
     let addresses = mail.delivered_to(ids).await.map_err(failed)?;
     let messages = rows
         .iter()
-        .map(|row| message_info(row, &uidls, addresses.get(&row.email_id).cloned()))
+        .map(|row| MessageInfo {
+            thread_id: threads.get(&row.email_id).map(ToString::to_string),
+            ..message_info(row, &uidls, addresses.get(&row.email_id).cloned())
+        })
         .collect();
     Ok(Json(MessagePage { messages, more }))
 }
@@ -252,7 +256,13 @@ pub(super) fn source_of(message: LoadMessage, bytes: Bytes, target: &LoadTarget)
     if !message.delivered_to.as_deref().is_none_or(delivered_to::is_valid) {
         return Err(invalid("delivered_to must fit one line of a header"));
     }
+    let thread = match (email_id, message.thread_id) {
+        (None, _) => SourceThread::New,
+        (Some(_), None) => SourceThread::Own,
+        (Some(_), Some(id)) => SourceThread::Joined(parse_id(&id, mailstore::ThreadId::parse)?),
+    };
     Ok(SourceMessage {
+        thread,
         delivered_to: message.delivered_to,
         uid: message.uid.filter(|_| target.keeps_uids).map(Uid),
         guid,
@@ -318,6 +328,7 @@ pub(super) fn message_info(
         uidl: uidls.get(&row.guid).unwrap_or(&guid).clone(),
         guid,
         email_id: row.email_id.to_string(),
+        thread_id: None,
         blob: row.blob.to_string(),
         size: row.size,
         delivered_to,

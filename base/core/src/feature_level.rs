@@ -110,3 +110,7 @@ pub const PIGGYBACKED_BLOBS: u32 = 7;
 pub const APPEND_BY_NAME: u32 = 7;
 /// The op that counts a message's recipients and queues it.
 pub const SUBMIT: u32 = 7;
+/// A new message joins the thread of a stored relative. Older nodes would show it in a thread of its own.
+pub const STORED_THREADS: u32 = 7;
+/// Short forms of JMAP states, which older nodes cannot expand.
+pub const SHORT_STATES: u32 = 7;

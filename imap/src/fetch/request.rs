@@ -3,8 +3,8 @@
 use std::ops::Range;
 
 use imap_proto::command::{FetchItem, Section, SectionText};
-use mailstore::Column;
 use mailstore::view::Entry;
+use mailstore::{Column, columns};
 use mime::Structure;
 
 use super::binary::Encoded;
@@ -132,6 +132,15 @@ impl<'a> Item<'a> {
         };
         let start = section.start.saturating_add(partial.offset.into()).min(section.end);
         start..section.end.min(start.saturating_add(partial.count.into()))
+    }
+
+    /// The names of the header fields that it asks for, if the column files have them all.
+    pub(super) fn stored_fields(&self) -> Option<&[String]> {
+        let SectionText::HeaderFields { not: false, names } = &self.section.text else {
+            return None;
+        };
+        let are_stored = self.section.part.is_empty() && names.iter().all(|name| columns::has_field(name));
+        are_stored.then_some(names)
     }
 
     pub(super) fn keep(&self, message: &Entry, value: &[u8]) {

@@ -37,6 +37,31 @@ fn copy_uid_count(answer: &str) -> usize {
 }
 
 #[tokio::test]
+async fn a_first_list_view_opens_no_message_that_the_column_files_have() {
+    let server = Server::new().await;
+    let mut client = server.select().await;
+    let message = b"Received: x\r\nTo: b@x,\r\n c@x\r\nsubject: s\r\nDate: d\r\n\r\nFrom: the body";
+    client.append("INBOX", message).await;
+    for step in 0..11 {
+        client.ok(&format!("COPY 1:{} INBOX", 1 << step)).await;
+    }
+    let mut writer = mailstore::columns::Writer::new(server.store.store.clone());
+    writer.pass().await.unwrap();
+    let list = |names: &str| format!("FETCH 1:* BODY.PEEK[HEADER.FIELDS ({names})]");
+    let from_blobs = client.ok(&list("From Subject To X-Other")).await;
+    for path in server.store.disk.paths() {
+        if path.starts_with("blobs") {
+            server.store.disk.make_unreadable(&path);
+        }
+    }
+    let from_files = client.ok(&list("From Subject To")).await;
+    assert_eq!(from_files.matches("subject: s").count(), 2048);
+    let responses = |text: &str| text.rsplit_once(')').unwrap().0.replace(" X-Other", "");
+    assert_eq!(responses(&from_files), responses(&from_blobs));
+    assert!(client.command(&list("From Received")).await.contains(" NO "));
+}
+
+#[tokio::test]
 async fn a_whole_large_folder_is_copied_moved_flagged_and_expunged_in_steps() {
     let server = Server::new().await;
     let (mut client, mut other) = (server.login().await, server.login().await);

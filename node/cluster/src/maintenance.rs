@@ -2,6 +2,7 @@
 
 pub mod census;
 pub(crate) mod copies;
+mod derived;
 mod expiry;
 mod islands;
 pub mod manifests;
@@ -237,6 +238,8 @@ pub(crate) fn spawn_all(cluster: &Arc<Cluster>, tasks: &mut JoinSet<()>) {
     tasks.spawn(prune(Arc::clone(cluster)));
     tasks.spawn(retention::run(Arc::clone(cluster)));
     tasks.spawn(expiry::run(Arc::clone(cluster)));
+    tasks.spawn(derived::write_columns(Arc::clone(cluster)));
+    tasks.spawn(derived::link_threads(Arc::clone(cluster)));
     tasks.spawn(sync_manifest(Arc::clone(cluster)));
     tasks.spawn(release_log(Arc::clone(cluster)));
     tasks.spawn(keep_connections(Arc::clone(cluster)));

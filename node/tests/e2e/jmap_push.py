@@ -154,7 +154,10 @@ def push_subscription_limits(server, service):
 def pushes_are_encrypted(server, service):
     equal(webpush.decrypt(webpush.decode(webpush.EXAMPLE)), b"When I grow up, I want to be a watermelon")
     user = server.user()
-    user.call("Mailbox/set", create={f"m{n}": {"name": str(n), "isSubscribed": False} for n in range(120)})
+    # The small batches use up the baselines, so that the state after the last one stays long.
+    for batch, count in enumerate([12] * 20 + [160]):
+        mailboxes = {f"m{n}": {"name": f"{batch}-{n}", "isSubscribed": False} for n in range(count)}
+        user.call("Mailbox/set", create=mailboxes)
     device = Device(service, user, keys={**webpush.KEYS, "auth": webpush.KEYS["auth"] + "=="}, types=None).verify()
     equal((device.first["Email"], len(device.first["Mailbox"])), (user.state("Email"), 12))
 

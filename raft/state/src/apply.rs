@@ -38,6 +38,7 @@ mod submission;
 mod take_over;
 #[cfg(test)]
 mod tests;
+mod threads;
 pub(crate) mod tx;
 
 use std::time::Duration;
@@ -274,6 +275,7 @@ fn apply_mailbox_op(tx: &mut Tx<'_>, op: &MailboxOp) -> Result<Outcome, Halt> {
         MailboxOp::Submit(submit) => submission::submit(tx, submit),
         MailboxOp::DeliverAddressed { delivery, addresses } => deliver::apply(tx, delivery, addresses),
         MailboxOp::Append(append) => append::apply(tx, append),
+        MailboxOp::LinkThreads(backfill) => threads::backfill(tx, backfill),
         MailboxOp::Load(load) => load::apply(tx, load),
         MailboxOp::StoreFlags {
             account,

@@ -394,6 +394,8 @@ pub enum MailboxOp {
     DeliverNamed(Delivery, MailboxName),
     /// Counts a message's recipients and queues it.
     Submit(Submit),
+    /// Lets new messages join the threads of older mail.
+    LinkThreads(crate::threads::Backfill),
 }
 
 /// What to do with flags.

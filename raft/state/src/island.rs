@@ -532,13 +532,20 @@ fn message(
     } else {
         None
     };
+    let mut structure = structure.unwrap_or_default();
+    if before.is_none()
+        && let Some(thread) = crate::threads::joined(island, account, row.email_id)?
+        && crate::threads::joined(fork, account, row.email_id)?.is_none()
+    {
+        structure = crate::threads::with_kept(thread, &structure);
+    }
     Ok(Some(IslandMessage {
         guid,
         fork: self::place(fork, account, guid)?,
         fork_flags: before.map(|(_, row)| row.flags).unwrap_or_default(),
         place,
         row,
-        structure: structure.unwrap_or_default(),
+        structure,
     }))
 }
 

@@ -49,6 +49,10 @@
 //! | 33 | account (16) uidvalidity (4) name | [`crate::load::LoadRow`] |
 //! | 34 | account (16) message (16) incarnation (4) | [`crate::rows::ForkFlagsRow`] |
 //! | 35 | account (16) incarnation (4) | [`crate::rows::ForkAccountRow`] |
+//! | 3A | account (16) bucket (2) | keys of message ids, each with its thread ([`crate::threads`]) |
+//! | 3B | account (16) email (16) | [`crate::threads::JoinedRow`] |
+//! | 3C | blob (32), a key of 3B | that row goes with the blob |
+//! | 3D | account (16) | the account waits for a [`crate::threads::Backfill`] |
 //! | 40 | | [`crate::rows::ClusterRow`] |
 //! | 41 | site (2) | [`crate::rows::SiteRow`] |
 //! | 42 | node (8) | [`crate::rows::NodeRow`] |
@@ -84,8 +88,8 @@ mod class;
 
 use core_types::kv::prefix_end;
 use core_types::{
-    AccountId, Address, BlobId, Domain, GroupId, Incarnation, MailboxGuid, MailboxName, MessageGuid, ModSeq, NodeId,
-    OpId, QueueId, SiteId, Slot, Uid, UnixMillis,
+    AccountId, Address, BlobId, Domain, EmailId, GroupId, Incarnation, MailboxGuid, MailboxName, MessageGuid, ModSeq,
+    NodeId, OpId, QueueId, SiteId, Slot, Uid, UnixMillis,
 };
 
 pub(crate) use self::class::OnMove;
@@ -153,6 +157,10 @@ spaces! {
     Load = 0x33,
     ForkFlags = 0x34,
     ForkAccount = 0x35,
+    ThreadLinks = 0x3A,
+    JoinedThread = 0x3B,
+    JoinedBlob = 0x3C,
+    UnlinkedAccount = 0x3D,
     Cluster = 0x40,
     Site = 0x41,
     Node = 0x42,
@@ -271,6 +279,20 @@ pub(crate) fn blob(blob: BlobId) -> Vec<u8> {
 
 pub(crate) fn structure(blob: BlobId) -> Vec<u8> {
     Space::Structure.key(&[&blob.0])
+}
+
+/// The bucket of a key of [`crate::threads::Links`].
+pub(crate) fn thread_links(account: AccountId, key: u64) -> Vec<u8> {
+    let [high, low, ..] = key.to_be_bytes();
+    Space::ThreadLinks.key(&[&account.0, &[high, low & 0xF0]])
+}
+
+pub(crate) fn joined_thread(account: AccountId, email: EmailId) -> Vec<u8> {
+    Space::JoinedThread.key(&[&account.0, &email.0])
+}
+
+pub(crate) fn unlinked_account(account: AccountId) -> Vec<u8> {
+    Space::UnlinkedAccount.key(&[&account.0])
 }
 
 pub(crate) fn queue(entry: QueueId) -> Vec<u8> {

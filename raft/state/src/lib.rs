@@ -35,6 +35,7 @@ pub mod retention;
 pub mod rows;
 mod runs;
 mod store;
+pub mod threads;
 
 pub use apply::{
     Applied, ApplyError, FEATURE_LEVEL, MachineKind, RecoveryCause, apply, apply_on_island, apply_on_island_too,

@@ -161,11 +161,9 @@ impl<'a> Reader<'a> {
         if self.mailbox(mailbox)?.is_none() {
             return Ok(Vec::new());
         }
-        store::list(
-            self.view,
-            &(keys::message(mailbox, from), Space::Message.range(&[&mailbox.0]).1),
-            limit,
-        )
+        let range = (keys::message(mailbox, from), Space::Message.range(&[&mailbox.0]).1);
+        let rows: Vec<crate::rows::wide::WideMessageRow> = store::list(self.view, &range, limit)?;
+        Ok(rows.into_iter().map(MessageRow::from).collect())
     }
 
     /// A message.
@@ -201,6 +199,16 @@ impl<'a> Reader<'a> {
     pub fn structure_of_blob(&self, blob: BlobId) -> Result<Option<Vec<u8>>, ReadError> {
         store::load::<serde_bytes::ByteBuf>(self.view, &keys::structure(blob))
             .map(|row| row.map(serde_bytes::ByteBuf::into_vec))
+    }
+
+    /// As [`crate::threads::joined`].
+    pub fn joined_thread(&self, account: AccountId, email: core_types::EmailId) -> Result<Option<u64>, ReadError> {
+        crate::threads::joined(self.view, account, email)
+    }
+
+    /// As [`crate::threads::relative`].
+    pub fn relative_thread(&self, account: AccountId, keys: &[u64]) -> Result<Option<u64>, ReadError> {
+        crate::threads::relative(self.view, account, keys)
     }
 
     /// What changed above `since`, at least `limit` changes where there are so many: those of one op stay together.

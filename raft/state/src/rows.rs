@@ -9,6 +9,7 @@ mod records;
 mod recovery;
 mod relocation;
 mod wan;
+pub(crate) mod wide;
 
 pub use mirror::MirrorRow;
 pub use queue::{Destination, QueueEntry, QueuedRecipient, RecipientState};

@@ -112,6 +112,7 @@ fn source(token: Token, bytes: &[u8]) -> SourceMessage {
         flags: Flags::default(),
         uidl: None,
         delivered_to: None,
+        thread: mailstore::load::SourceThread::New,
         bytes: bytes.to_vec().into(),
     }
 }

@@ -6,7 +6,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use core_types::{BoxFuture, EmailId};
-use mailstore::StoreError;
 
 use crate::delta::{FORGOTTEN, UNKNOWN_STATE};
 use crate::{Changed, ChangesError, Snapshot, ThreadId, Threads, email_id};
@@ -52,15 +51,19 @@ impl Snapshot {
         threads: &Threads,
         changed: Vec<&Changed>,
     ) -> Result<BTreeSet<ThreadId>, ChangesError> {
-        let mut ids = BTreeSet::new();
-        for Changed { row, .. } in changed {
-            ids.insert(match threads.thread_of(row.email_id) {
-                Some(thread) => thread,
-                None => match self.mail.structure(row).await {
-                    Err(StoreError::BlobMissing(_)) => return Err(ChangesError::CannotCalculate(FORGOTTEN)),
-                    structure => ThreadId::of(&structure?),
-                },
-            });
+        let (mut ids, mut destroyed) = (BTreeSet::new(), Vec::new());
+        self.emails.compute(changed.len(), || {
+            for Changed { row, .. } in changed {
+                match threads.thread_of(row.email_id) {
+                    Some(thread) => drop(ids.insert(thread)),
+                    None => destroyed.push(row.clone()),
+                }
+            }
+        });
+        for rows in destroyed.chunks(DESTROYED_BATCH) {
+            for thread in self.mail.thread_ids(rows).await? {
+                ids.insert(thread.ok_or(ChangesError::CannotCalculate(FORGOTTEN))?);
+            }
             tokio::task::consume_budget().await;
         }
         Ok(ids)
@@ -133,3 +136,6 @@ impl Snapshot {
             .compute(changed.len(), || shrunk.union(&grown).map(existence).collect()))
     }
 }
+
+/// Destroyed emails whose threads are read at a time.
+const DESTROYED_BATCH: usize = 32;

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use core_types::{EmailId, MailboxGuid};
+use mailstore::columns::Kind;
 use mailstore::view::{Entry, Message};
 use mailstore::{AccountMail, Column, ReadAhead, StoreError, Value};
 use mime::Structure;
@@ -12,7 +13,14 @@ use tokio::task::JoinSet;
 
 use crate::Snapshot;
 
-type Derivation = Arc<dyn Fn(&Structure) -> Vec<u8> + Send + Sync>;
+#[derive(Clone)]
+pub(crate) enum Derivation {
+    Structure(Arc<OfStructure>),
+    /// The thread id, big-endian.
+    Thread,
+}
+
+type OfStructure = dyn Fn(&Structure) -> Vec<u8> + Send + Sync;
 
 impl Snapshot {
     /// A value for each email. One `name` must always mean one derivation. `None` for an email that does not exist,
@@ -23,27 +31,50 @@ impl Snapshot {
         name: &str,
         derivation: impl Fn(&Structure) -> Vec<u8> + Send + Sync + 'static,
     ) -> Result<Vec<Option<Value>>, StoreError> {
-        let derivation: Derivation = Arc::new(derivation);
+        self.derive_by(ids, name, Derivation::Structure(Arc::new(derivation)))
+            .await
+    }
+
+    pub(crate) async fn derive_by(
+        &self,
+        ids: &[EmailId],
+        name: &str,
+        derivation: Derivation,
+    ) -> Result<Vec<Option<Value>>, StoreError> {
         let mut values = vec![None; ids.len()];
-        let batches = self.emails.compute(ids.len(), || {
-            let mut batches = Vec::new();
-            for (mailbox, messages) in self.by_mailbox(ids) {
-                let Some(view) = self.view(mailbox) else { continue };
-                let column = Arc::new(view.column(name));
+        let mut batches = Vec::new();
+        for (mailbox, messages) in self.emails.compute(ids.len(), || self.by_mailbox(ids)) {
+            let Some(view) = self.view(mailbox) else { continue };
+            let (column, mut missing) = (Arc::new(view.column(name)), Vec::new());
+            self.emails.compute(messages.len(), || {
                 for batch in messages.chunks(BATCH_MESSAGES) {
                     let cached = column.values(batch.iter().map(|(_, message)| message.entry));
-                    let mut missing = Vec::new();
                     for (&(at, message), cached) in batch.iter().zip(cached) {
                         match values.get_mut(at).zip(cached) {
                             Some((value, cached)) => *value = Some(cached),
                             None => missing.push((at, message)),
                         }
                     }
-                    batches.extend((!missing.is_empty()).then(|| (Arc::clone(&column), missing)));
                 }
+            });
+            if matches!(derivation, Derivation::Thread) {
+                let stored = self
+                    .mail
+                    .stored(view, Kind::Threads, &mut missing.iter().map(|(_, it)| it.entry.uid));
+                let stored = stored.await;
+                self.emails.compute(missing.len(), || {
+                    missing.retain(|(at, message)| {
+                        let found = values.get_mut(*at).zip(stored.get(message.entry));
+                        found.map(|(value, stored)| *value = Some(stored.into())).is_none()
+                    });
+                });
             }
-            batches
-        });
+            batches.extend(
+                missing
+                    .chunks(BATCH_MESSAGES)
+                    .map(|it| (Arc::clone(&column), it.to_vec())),
+            );
+        }
         // Dropping the set aborts its tasks.
         let (mut tasks, mut batches) = (JoinSet::new(), batches.into_iter());
         loop {
@@ -57,7 +88,7 @@ impl Snapshot {
                 tasks.spawn(derive_batch(
                     self.mail.clone(),
                     column,
-                    Arc::clone(&derivation),
+                    derivation.clone(),
                     entries,
                     rows,
                 ));
@@ -98,13 +129,26 @@ async fn derive_batch(
     entries: Vec<(usize, Entry)>,
     rows: Vec<MessageRow>,
 ) -> Result<Vec<(usize, Value)>, StoreError> {
-    let (mut reader, mut values) = (ReadAhead::new(&mail, &rows), Vec::new());
-    for (row, (at, entry)) in entries.into_iter().enumerate() {
-        let value = match reader.structure(row).await {
-            // One lost message must not make the whole account unusable.
-            Err(StoreError::BlobMissing(_)) => continue,
-            structure => derivation(&structure?),
-        };
+    let mut derived = Vec::with_capacity(rows.len());
+    match derivation {
+        Derivation::Thread => {
+            let threads = mail.thread_ids(&rows).await?.into_iter();
+            derived.extend(threads.map(|thread| Some(thread?.0.to_be_bytes().to_vec())));
+        }
+        Derivation::Structure(derivation) => {
+            let mut reader = ReadAhead::new(&mail, &rows);
+            for row in 0..rows.len() {
+                derived.push(match reader.structure(row).await {
+                    // One lost message must not make the whole account unusable.
+                    Err(StoreError::BlobMissing(_)) => None,
+                    structure => Some(derivation(&structure?)),
+                });
+            }
+        }
+    }
+    let mut values = Vec::new();
+    for ((at, entry), value) in entries.into_iter().zip(derived) {
+        let Some(value) = value else { continue };
         column.keep(&entry, &value);
         values.push((at, value.into()));
     }

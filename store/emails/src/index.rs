@@ -8,6 +8,7 @@ use std::sync::Arc;
 use core_types::{EmailId, Flags, MailboxGuid, Uid};
 use mailstore::view::{MailboxView, Message, MessageList};
 
+use crate::build::{number, position, visible};
 use crate::sorted_set::SortedSet;
 
 pub(crate) type Views = BTreeMap<MailboxGuid, Arc<MailboxView>>;
@@ -43,9 +44,15 @@ pub(crate) struct Index {
 #[derive(Clone, Default)]
 pub(crate) struct Listings(BTreeMap<MailboxGuid, (SortedSet<Arrival>, usize)>);
 
+/// [`Listings`] before they are sorted, by the positions of the mailboxes.
+pub(crate) struct Listed(Vec<(Vec<Arrival>, usize)>);
+
 impl Index {
     /// The index of other views.
     pub(crate) fn updated(&self, views: Views) -> Self {
+        if self.views.is_empty() {
+            return Self::of(views);
+        }
         let mut edits = Vec::new();
         diff(&self.views, &views, |mailbox, message, is_new| {
             edits.push(((message.entry.email_id, mailbox, message.entry.uid), is_new));
@@ -69,6 +76,30 @@ impl Index {
                 }
             }
         }
+        Self { listings, ..new }
+    }
+
+    fn of(views: Views) -> Self {
+        let (all, mailboxes) = (visible(&views, &|_, _| None), Vec::from_iter(views.keys().copied()));
+        let copies = all
+            .iter()
+            .filter_map(|it| Some((it.id, *mailboxes.get(it.mailbox)?, it.uid)));
+        let new = Self {
+            views,
+            listings: Listings::default(),
+            copies: SortedSet::of_sorted(copies),
+        };
+        let mut listed = Listed::new(mailboxes.len());
+        for copies in all.chunk_by(|one, other| one.id == other.id) {
+            if let [only] = copies {
+                listed.add(only.mailbox, only.arrival(), only.is_unread);
+            } else if let Some(email) = copies.first().and_then(|copy| new.email(copy.id)) {
+                for mailbox in email.mailboxes() {
+                    listed.add(position(&mailboxes, mailbox), email.arrival(), email.is_unread());
+                }
+            }
+        }
+        let listings = listed.sorted(&mailboxes);
         Self { listings, ..new }
     }
 
@@ -119,9 +150,29 @@ impl Copies<'_> {
     }
 
     pub(crate) fn is_unread(&self) -> bool {
-        self.all
-            .iter()
-            .all(|(_, copy)| copy.flags.system & (Flags::SEEN | Flags::DRAFT) == 0)
+        self.all.iter().all(|(_, copy)| is_unread(copy.flags))
+    }
+}
+
+impl Listed {
+    pub(crate) fn new(mailbox_count: usize) -> Self {
+        Self(vec![Default::default(); mailbox_count])
+    }
+
+    pub(crate) fn add(&mut self, mailbox: usize, arrival: Arrival, is_unread: bool) {
+        if let Some((order, unread)) = self.0.get_mut(mailbox) {
+            order.push(arrival);
+            *unread += usize::from(is_unread);
+        }
+    }
+
+    pub(crate) fn sorted(self, mailboxes: &[MailboxGuid]) -> Listings {
+        let mut listings = BTreeMap::new();
+        for (mailbox, (mut order, unread)) in mailboxes.iter().zip(self.0) {
+            order.sort_unstable_by_key(|(date, id)| (*date, number(*id)));
+            listings.extend((!order.is_empty()).then(|| (*mailbox, (SortedSet::of_sorted(order), unread))));
+        }
+        Listings(listings)
     }
 }
 
@@ -173,6 +224,11 @@ pub(crate) fn diff(old: &Views, new: &Views, mut visit: impl FnMut(MailboxGuid, 
             }
         }
     }
+}
+
+/// RFC 8621 2.
+pub(crate) fn is_unread(flags: &Flags) -> bool {
+    flags.system & (Flags::SEEN | Flags::DRAFT) == 0
 }
 
 /// RFC 8621 4.1.1.

@@ -15,6 +15,18 @@ impl<T> Default for SortedSet<T> {
 }
 
 impl<T: Copy + Ord> SortedSet<T> {
+    /// The items must ascend.
+    pub(crate) fn of_sorted(items: impl IntoIterator<Item = T>) -> Self {
+        let (mut items, mut chunks) = (items.into_iter().peekable(), Vec::new());
+        while items.peek().is_some() {
+            let mut chunk = Vec::with_capacity(CHUNK_ITEMS_MAX / 2);
+            chunk.extend(items.by_ref().take(CHUNK_ITEMS_MAX / 2));
+            chunk.shrink_to_fit();
+            chunks.push(Arc::new(chunk));
+        }
+        Self { chunks }
+    }
+
     pub(crate) fn len(&self) -> usize {
         self.chunks.iter().map(|chunk| chunk.len()).sum()
     }

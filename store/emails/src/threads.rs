@@ -1,15 +1,18 @@
-//! The threads of an [`Index`]. They need every email's structure, so they are derived only on demand.
+//! The threads of an [`Index`]. They need every email's thread id, so they are derived only on demand.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use core_types::{BoxFuture, EmailId, Flags, MailboxGuid};
 use mailstore::StoreError;
+use mailstore::columns::Kind;
 use state::rows::SpecialUse;
 
-use crate::index::{Arrival, Index, Listings, diff, message_count};
+use crate::build::{Visible, number, position, visible};
+use crate::derive::Derivation;
+use crate::index::{Arrival, Index, Listed, Listings, diff, message_count};
 use crate::sorted_set::SortedSet;
-use crate::{Counts, Email, Snapshot, ThreadId};
+use crate::{Counts, Snapshot, ThreadId};
 
 /// The threads of a [`Snapshot`].
 #[derive(Clone, Default)]
@@ -34,10 +37,13 @@ pub enum Quantifier {
 }
 
 impl Snapshot {
-    /// All threads. The first call for an account reads the structure of every email.
+    /// All threads. The first call for an account reads the structures of the emails that no column file has.
     pub async fn threads(&self) -> Result<Arc<Threads>, StoreError> {
         let mut latest = self.latest.threads.lock().await;
-        let old = latest.clone().unwrap_or_default();
+        let Some(old) = latest.clone() else {
+            let new = Box::pin(self.first_threads()).await?;
+            return Ok(Arc::clone(latest.insert(Arc::new(new))));
+        };
         if Arc::ptr_eq(&old.index, &self.index) {
             return Ok(old);
         }
@@ -49,14 +55,14 @@ impl Snapshot {
         Ok(new)
     }
 
-    /// The thread of one email.
-    pub async fn thread_id(&self, email: &Email) -> Result<ThreadId, StoreError> {
-        Ok(self
-            .thread_ids(&[email.id])
-            .await?
-            .pop()
-            .flatten()
-            .unwrap_or_else(|| lone_thread(email.id)))
+    /// The thread of each email.
+    pub fn threads_by_email<'a>(&'a self, ids: &'a [EmailId]) -> BoxFuture<'a, Result<Vec<ThreadId>, StoreError>> {
+        Box::pin(async move {
+            let both = ids.iter().zip(self.thread_ids(ids).await?);
+            Ok(both
+                .map(|(id, thread)| thread.unwrap_or_else(|| lone_thread(*id)))
+                .collect())
+        })
     }
 
     /// The number of threads in each mailbox.
@@ -111,12 +117,47 @@ impl Snapshot {
         self.latest.threads.try_lock().is_ok_and(|threads| threads.is_some())
     }
 
+    async fn first_threads(&self) -> Result<Threads, StoreError> {
+        let (views, mut stored) = (&self.index.views, Vec::new());
+        for view in views.values() {
+            let read = self
+                .mail
+                .stored(view, Kind::Threads, &mut view.messages.iter().map(|it| it.entry.uid));
+            stored.push(read.await);
+        }
+        let (mut known, others) = self.emails.compute(message_count(views), || {
+            let mut all = visible(views, &|at, entry| stored.get(at)?.get(entry).map(ThreadId::from_bytes));
+            let mut others = Vec::new();
+            for copies in all.chunk_by_mut(|one, other| one.id == other.id) {
+                if !matches!(copies, [Visible { thread: Some(_), .. }]) {
+                    others.extend(copies.first().map(|copy| copy.id));
+                    copies.iter_mut().for_each(|copy| copy.thread = None);
+                }
+            }
+            all.retain(|copy| copy.thread.is_some());
+            (all, others)
+        });
+        let threads = self.thread_ids(&others).await?;
+        Ok(self.emails.compute(message_count(views), || {
+            let (mailboxes, mut unreadable) = (Vec::from_iter(views.keys().copied()), Vec::new());
+            for (id, thread) in others.into_iter().zip(threads) {
+                unreadable.extend(thread.is_none().then_some(id));
+                let Some(email) = self.index.email(id) else { continue };
+                known.extend(email.all.iter().map(|(mailbox, copy)| Visible {
+                    date: email.arrival().0,
+                    id,
+                    thread: thread.or_else(|| Some(lone_thread(id))),
+                    mailbox: position(&mailboxes, *mailbox),
+                    uid: copy.entry.uid,
+                    is_unread: email.is_unread(),
+                }));
+            }
+            Threads::of(&self.index, known, unreadable)
+        }))
+    }
+
     async fn thread_ids(&self, ids: &[EmailId]) -> Result<Vec<Option<ThreadId>>, StoreError> {
-        let values = self
-            .derive(ids, "thread id", |structure| {
-                ThreadId::of(structure).0.to_be_bytes().into()
-            })
-            .await?;
+        let values = self.derive_by(ids, "thread id", Derivation::Thread).await?;
         Ok(values
             .iter()
             .map(|value| value.as_deref().map(ThreadId::from_bytes))
@@ -170,6 +211,45 @@ impl Threads {
         ids.iter()
             .map(|id| self.thread_of(*id).is_some_and(&mut test))
             .collect()
+    }
+
+    /// `all` has the copies of every email, each with the thread, date and unread mark of that email.
+    fn of(index: &Arc<Index>, mut all: Vec<Visible>, unreadable: Vec<EmailId>) -> Self {
+        let (mailboxes, trash) = (Vec::from_iter(index.views.keys().copied()), trash_of(index));
+        let is_trash = |copy: &Visible| mailboxes.get(copy.mailbox).is_some_and(|it| trash.contains(it));
+        let is_same_email = |one: &Visible, other: &Visible| one.id == other.id;
+        // It consists of two sorted runs, which this sort merges.
+        all.sort_by_key(|copy| number(copy.id));
+        let emails = all.chunk_by(is_same_email).filter_map(<[_]>::first);
+        let by_email = SortedSet::of_sorted(emails.filter_map(|it| Some((it.id, it.thread?))));
+        all.sort_unstable_by_key(|copy| (copy.thread, copy.date, number(copy.id)));
+        let emails = all.chunk_by(is_same_email).filter_map(<[_]>::first);
+        let members = SortedSet::of_sorted(emails.filter_map(|it| Some((it.thread?, it.arrival()))));
+        let (mut listed, mut last_listed) = (Listed::new(mailboxes.len()), vec![None; mailboxes.len()]);
+        for copies in all.chunk_by(|one, other| one.thread == other.thread) {
+            // RFC 8621 2: the emails in the trash count as a separate thread.
+            let has_unread = |in_trash| copies.iter().any(|copy| copy.is_unread && is_trash(copy) == in_trash);
+            let (is_unread_in_trash, is_unread_elsewhere) = (has_unread(true), has_unread(false));
+            for copy in copies.iter().rev() {
+                if let Some(last) = last_listed.get_mut(copy.mailbox).filter(|last| **last != copy.thread) {
+                    *last = copy.thread;
+                    let is_unread = if is_trash(copy) {
+                        is_unread_in_trash
+                    } else {
+                        is_unread_elsewhere
+                    };
+                    listed.add(copy.mailbox, copy.arrival(), is_unread);
+                }
+            }
+        }
+        Self {
+            index: Arc::clone(index),
+            listings: listed.sorted(&mailboxes),
+            trash,
+            by_email,
+            members,
+            unreadable,
+        }
     }
 
     fn changed_emails(&self, index: &Index) -> Vec<EmailId> {

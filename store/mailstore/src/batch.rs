@@ -310,7 +310,14 @@ impl Batch {
                 .iter_mut()
                 .map(|entry| &mut entry.appended.message.structure);
             match structures.max_by_key(|structure| structure.len()) {
-                Some(largest) if !largest.is_empty() => self.op_bytes -= std::mem::take(largest).len(),
+                Some(largest) if !largest.is_empty() => {
+                    let before = largest.len();
+                    state::threads::drop_structure(largest);
+                    if largest.len() == before {
+                        largest.clear();
+                    }
+                    self.op_bytes -= before - largest.len();
+                }
                 _ => break,
             }
         }

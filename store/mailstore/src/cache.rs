@@ -18,7 +18,7 @@ pub(crate) const BYTES_DEFAULT: usize = 80 * 1024 * 1024;
 /// In a full cache, cheap columns go first while they have more than this fraction of it.
 const CHEAP_SHARE: usize = 4;
 /// Octets of one cached value. Larger ones are derived each time.
-const VALUE_BYTES_MAX: usize = 8 * 1024;
+pub(crate) const VALUE_BYTES_MAX: usize = 8 * 1024;
 /// What the maps and the allocator take for a value, and for a view or column.
 const VALUE_OVERHEAD_BYTES: usize = 80;
 const ITEM_OVERHEAD_BYTES: usize = 768;
@@ -184,14 +184,29 @@ impl Column {
 
     /// Caches a message's value, unless it is large.
     pub fn keep(&self, message: &Entry, value: &[u8]) {
-        if value.len() > VALUE_BYTES_MAX {
-            return;
+        if value.len() <= VALUE_BYTES_MAX {
+            self.insert(message.uid, fingerprint(&message.blob), value.into());
         }
-        let value = Value::from(value);
+    }
+
+    /// In a column of [`crate::columns`], a value is a whole file under its number.
+    pub(crate) fn block(&self, number: u32) -> Option<Value> {
+        let mut state = self.cache.state.lock();
+        state.items.get(&self.key)?;
+        state.change(&self.key, self.cost, |item| {
+            item.values.get(&Uid(number)).map(|(_, value)| Arc::clone(value))
+        })
+    }
+
+    pub(crate) fn keep_block(&self, number: u32, block: Value) {
+        self.insert(Uid(number), 0, block);
+    }
+
+    fn insert(&self, uid: Uid, fingerprint: u64, value: Value) {
         let mut state = self.cache.state.lock();
         state.change(&self.key, self.cost, |item| {
             item.bytes += value_bytes(&value);
-            if let Some((_, old)) = item.values.insert(message.uid, (fingerprint(&message.blob), value)) {
+            if let Some((_, old)) = item.values.insert(uid, (fingerprint, value)) {
                 item.bytes -= value_bytes(&old);
             }
         });
@@ -262,7 +277,7 @@ impl State {
 }
 
 /// Enough of a blob's hash to tell apart the few messages that a UID of one mailbox can ever have denoted.
-fn fingerprint(blob: &BlobId) -> u64 {
+pub(crate) fn fingerprint(blob: &BlobId) -> u64 {
     blob.0.first_chunk().map_or(0, |bytes| u64::from_le_bytes(*bytes))
 }
 

@@ -126,7 +126,7 @@ impl MailStore {
         let sealed = ingest.writer.finish().await?;
         Ok(Ingested {
             sealed: Arc::new(sealed),
-            structure: structure.to_bytes(),
+            structure: self.encode_structure(&structure).await,
             is_strict: false,
             trace,
             addresses: Arc::default(),

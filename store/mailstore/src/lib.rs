@@ -16,6 +16,7 @@ mod auditing;
 mod batch;
 mod cache;
 mod calendar_mail;
+pub mod columns;
 mod deliver;
 mod delivered_to;
 mod durability;
@@ -49,6 +50,8 @@ mod spool;
 mod submission;
 #[cfg(feature = "testing")]
 pub mod testing;
+mod thread_id;
+mod threads;
 pub mod url;
 pub mod view;
 mod watch;
@@ -74,6 +77,7 @@ pub use redeliver::ToQueue;
 pub use references::{is_referenced, references_of};
 pub use remote::{RemoteService, TextIndex, TextQuery};
 pub use spool::{Spool, SpoolService, SpoolStatus};
+pub use thread_id::ThreadId;
 pub use watch::{AccountsWatch, Changed, Watch};
 
 use std::sync::{Arc, Weak};
@@ -127,6 +131,7 @@ struct Inner {
     filed: filed::Subscriber,
     calendar_mail: calendar_mail::Subscriber,
     cache: Arc<cache::Cache>,
+    columns: columns::Backlog,
     addresses: delivered_to::Cache,
     counted_here: submission::LocalCounts,
     daily_counts: sending::daily::Counts,
@@ -209,6 +214,7 @@ impl MailStore {
             filed: filed::Subscriber::default(),
             calendar_mail: calendar_mail::Subscriber::default(),
             cache: cache::Cache::new(cache_bytes),
+            columns: columns::Backlog::default(),
             addresses: delivered_to::Cache::default(),
             intake: Intake::default(),
             full_accounts: full_accounts::Deferrals::default(),
@@ -235,15 +241,18 @@ impl MailStore {
             let Ok(mut effects) = self.inner.groups.effects(group) else {
                 return;
             };
+            self.inner.columns.note_all(group);
             loop {
                 match effects.recv().await {
                     Ok(effects) if !effects.contains(&Effect::Replaced) => {
                         self.inner.watchers.publish(&effects);
                         self.inner.told.note(&effects);
+                        self.inner.columns.note(group, &effects);
                     }
                     Ok(_) | Err(RecvError::Lagged(_)) => {
                         self.inner.watchers.publish_all();
                         self.inner.told.note_all();
+                        self.inner.columns.note_all(group);
                     }
                     Err(RecvError::Closed) => return,
                 }

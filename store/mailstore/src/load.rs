@@ -16,10 +16,10 @@ use state::command::{AppendedMessage, NewMessage, Receipts};
 use state::load::{Load, LoadedMessage, Numbers, Step};
 use state::records::{Expected, MergePolicy, RecordChange, RecordKey, Value};
 use state::rows::{MailboxRow, SpecialUse};
-use state::{MailboxOp, Outcome, Refusal, delivered_to};
+use state::{MailboxOp, Outcome, Refusal, delivered_to, threads};
 
 use crate::remote::Redirects;
-use crate::{AccountMail, GROUP_TIMEOUT, StoreError};
+use crate::{AccountMail, GROUP_TIMEOUT, StoreError, ThreadId};
 
 /// The kind of the account records with kept POP3 unique ids. Each has lines of a message's GUID, a space and its id.
 pub const UIDL_KIND: &str = "pop3-uidl";
@@ -45,6 +45,19 @@ pub struct SourceMessage {
     pub delivered_to: Option<String>,
     /// Its bytes, which are stored as they are.
     pub bytes: Bytes,
+    /// Which thread it gets.
+    pub thread: SourceThread,
+}
+
+/// The thread of a [`SourceMessage`].
+#[derive(Clone, Copy, Debug)]
+pub enum SourceThread {
+    /// It comes from another server, and joins a relative as new mail does.
+    New,
+    /// It was in the thread of [`ThreadId::of`], and stays there.
+    Own,
+    /// It had joined this one.
+    Joined(ThreadId),
 }
 
 impl AccountMail {
@@ -228,7 +241,7 @@ impl AccountMail {
             let structure = &mut message.content.message.structure;
             match room.checked_sub(structure.len()) {
                 Some(left) => room = left,
-                None => structure.clear(),
+                None => threads::drop_structure(structure),
             }
         }
         let step = Step::Add {
@@ -270,6 +283,13 @@ impl AccountMail {
             internal_date: source.internal_date,
             structure: ingested.structure,
         };
+        if let Some((links, _)) = threads::Links::split(&message.structure) {
+            message.structure = match source.thread {
+                SourceThread::New => message.structure,
+                SourceThread::Own => threads::with_kept(links.thread, &message.structure),
+                SourceThread::Joined(thread) => threads::with_kept(thread.0, &message.structure),
+            };
+        }
         if let Some(address) = address {
             message = message.with_delivered_to(address);
         }
@@ -338,7 +358,7 @@ fn is_uidl(text: &str) -> bool {
 /// Messages of one op. Their blobs are stored concurrently and share their fsyncs.
 const WINDOW_MESSAGES: usize = 128;
 /// Bytes of the structures in one op. The rest of a log entry has room for the most keywords and receipts.
-const STRUCTURES_BYTES_MAX: usize = ENTRY_BYTES_MAX as usize - WINDOW_MESSAGES * 2048;
+const STRUCTURES_BYTES_MAX: usize = ENTRY_BYTES_MAX as usize - WINDOW_MESSAGES * (2048 + threads::PREFIX_BYTES_MAX);
 /// Bytes that are scanned and handed to the blob writer at once.
 const PIECE_BYTES: usize = 256 * 1024;
 const UIDL_BYTES_MAX: usize = 70;

@@ -178,6 +178,13 @@ impl MailStore {
         self.open_blob_of(blob, others, self.inner.fetcher.clone()).await
     }
 
+    /// Opens a blob only if its bytes are on this node.
+    pub(crate) async fn open_local(&self, blob: BlobId) -> Option<MessageBytes> {
+        self.blobs().stub(blob).await.ok()?.is_none().then_some(())?;
+        let reader = self.blobs().open_blob(blob).await.ok()?;
+        Some(MessageBytes::new(reader, self.inner.fetcher.clone(), Vec::new()))
+    }
+
     /// The fetcher with the timeouts for a group's site.
     pub(crate) async fn fetcher_for(&self, group: GroupId) -> Fetcher {
         match self.is_remote(group).await {

@@ -1,7 +1,7 @@
 //! Sorting and threading of a mailbox's messages (RFC 5256, RFC 5957), for any protocol.
 //!
-//! Both work on one small summary per message, which comes from the index and stays in the mailbox cache. Results
-//! are indices into the messages that were given, and ties keep their order. To cancel, drop the future.
+//! Both work on one small summary per message, from a column file or the index. It stays in the mailbox cache.
+//! Results are indices into the messages that were given, and ties keep their order. To cancel, drop the future.
 //! Not here: which messages match a search, sequence numbers.
 
 mod forest;
@@ -14,7 +14,8 @@ use std::cmp::Reverse;
 
 use core_types::BoxFuture;
 
-use self::summary::{Summary, Text};
+pub(crate) use self::summary::summary_of;
+use self::summary::{Summaries, Summary, Text};
 pub use self::thread::{ThreadAlgorithm, ThreadNode};
 use crate::view::{MailboxView, Message};
 use crate::{AccountMail, StoreError};
@@ -65,10 +66,10 @@ impl AccountMail {
         Box::pin(async move {
             let is_in_view = |criterion: &SortCriterion| matches!(criterion.key, SortKey::Arrival | SortKey::Size);
             let summaries = match criteria.iter().all(is_in_view) {
-                true => Vec::new(),
+                true => Summaries::default(),
                 false => self.summaries(view, messages).await?,
             };
-            Ok(self.compute(messages.len(), || sort(messages, &summaries, criteria)))
+            Ok(self.compute(messages.len(), || sort(messages, &summaries.of(messages), criteria)))
         })
     }
 
@@ -85,7 +86,7 @@ impl AccountMail {
         Box::pin(async move {
             let summaries = self.summaries(view, messages).await?;
             Ok(self.compute(messages.len(), || {
-                let both = messages.iter().zip(&summaries);
+                let both = messages.iter().zip(summaries.of(messages));
                 let items = both.map(|(message, summary)| thread::Item::new(summary, arrival(message)));
                 thread::thread(&items.collect::<Vec<_>>(), algorithm)
             }))
@@ -104,10 +105,16 @@ impl AccountMail {
 }
 
 /// One stable sort per criterion, the lightest first.
-fn sort(messages: &[Message<'_>], summaries: &[Summary], criteria: &[SortCriterion]) -> Vec<usize> {
+fn sort(messages: &[Message<'_>], summaries: &[Summary<'_>], criteria: &[SortCriterion]) -> Vec<usize> {
     let mut order: Vec<usize> = (0..messages.len()).collect();
     for criterion in criteria.iter().rev() {
-        let key = |at: &usize| Some(sort_value(criterion.key, messages.get(*at)?, summaries.get(*at)));
+        let key = |at: &usize| {
+            Some(sort_value(
+                criterion.key,
+                messages.get(*at)?,
+                summaries.get(*at).copied(),
+            ))
+        };
         match criterion.reverse {
             true => order.sort_by_cached_key(|at| Reverse(key(at))),
             false => order.sort_by_cached_key(key),
@@ -117,7 +124,7 @@ fn sort(messages: &[Message<'_>], summaries: &[Summary], criteria: &[SortCriteri
 }
 
 /// A text comes with its first octets as a number, which decides most comparisons without a cache miss.
-fn sort_value<'a>(key: SortKey, message: &Message<'_>, summary: Option<&'a Summary>) -> (u64, &'a [u8]) {
+fn sort_value<'a>(key: SortKey, message: &Message<'_>, summary: Option<Summary<'a>>) -> (u64, &'a [u8]) {
     let text = match key {
         SortKey::Arrival => return (arrival(message), &[]),
         SortKey::Size => return (message.entry.size, &[]),

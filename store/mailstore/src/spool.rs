@@ -121,6 +121,11 @@ impl Spool {
         })))
     }
 
+    /// The node's data directory.
+    pub(crate) fn disk(&self) -> Arc<dyn Disk> {
+        Arc::clone(&self.0.disk)
+    }
+
     /// The node's pool for blocking work.
     pub(crate) fn pool(&self) -> &dyn BlockingPool {
         self.0.pool.as_ref()

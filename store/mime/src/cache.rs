@@ -40,6 +40,11 @@ impl Structure {
     /// # Errors
     /// As [`Structure::from_bytes`].
     pub fn from_index(bytes: &[u8]) -> Result<(Self, bool), CodecError> {
+        // `state::threads` may put a count and so many numbers before it.
+        let bytes = match bytes {
+            [0x80, count, rest @ ..] => rest.get(usize::from(*count) * 8..).unwrap_or_default(),
+            bytes => bytes,
+        };
         let mut structure: Self = codec::decode(STRUCTURE_VERSION, bytes, LIMIT)?;
         let last = structure.references.last();
         if let Some(addendum) = last.and_then(|last| last.strip_prefix(ADDENDUM_MARK)) {

@@ -85,10 +85,12 @@ impl<'a> Iterator for Fields<'a> {
 #[must_use]
 pub fn header_fields(header: &[u8], names: &[impl AsRef<[u8]>], not: bool) -> Vec<u8> {
     let names: BTreeSet<Vec<u8>> = names.iter().map(|name| name.as_ref().to_ascii_lowercase()).collect();
-    let mut out = Vec::new();
+    let (mut out, mut name) = (Vec::new(), Vec::new());
     let mut iterator = fields(header);
     for field in iterator.by_ref() {
-        if names.contains(&field.name.to_ascii_lowercase()) != not {
+        name.clear();
+        name.extend(field.name.iter().map(u8::to_ascii_lowercase));
+        if names.contains(&name) != not {
             out.extend_from_slice(without_bom(field.raw));
             if !field.raw.ends_with(b"\n") {
                 out.extend_from_slice(b"\r\n");

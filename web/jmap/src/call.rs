@@ -8,7 +8,7 @@ use memory::Busy;
 use serde_json::{Value, json};
 use tokio::sync::{Mutex, oneshot};
 
-use crate::{Context, Error, Reply, User, methods};
+use crate::{Context, Error, Reply, User, methods, short_state};
 
 /// What the method calls of one request share.
 pub(crate) struct Call {
@@ -167,7 +167,16 @@ impl Call {
                 *id = self.resolve(id);
             }
         }
-        let response = handler(self, arguments).await?;
+        let given = short_state::expand(self, name, &mut arguments).await?;
+        let mut response = handler(self, arguments).await?;
+        short_state::shorten(self, name, &given, &mut response).await;
+        let mut implicit = std::mem::take(&mut self.implicit);
+        for (name, reply) in &mut implicit {
+            if let Ok(response) = reply {
+                short_state::shorten(self, name, &given, response).await;
+            }
+        }
+        self.implicit = implicit;
         for (creation_id, object) in response.get("created").and_then(Value::as_object).into_iter().flatten() {
             if let Some(id) = object.get("id").and_then(Value::as_str) {
                 self.note_created(creation_id, id);

@@ -36,6 +36,7 @@ pub struct Dependencies {
 pub struct Context {
     pub(crate) store: MailStore,
     pub(crate) emails: emails::Emails,
+    pub(crate) short_states: Arc<emails::ShortStates>,
     pub(crate) outbox: outbox::Outbox,
     pub(crate) search: search::Search,
     pub(crate) pool: Arc<dyn BlockingPool>,
@@ -55,6 +56,7 @@ impl Context {
             authenticator: web::Authenticator::new(directory::LoginProtocol::Jmap, node.store.directory().clone()),
             store: node.store,
             emails: emails::Emails::new(Arc::clone(&node.pool)),
+            short_states: Arc::default(),
             outbox: node.outbox,
             search: node.search,
             pool: node.pool,

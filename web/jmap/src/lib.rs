@@ -25,6 +25,7 @@ mod push;
 mod quota;
 mod sending;
 mod session;
+mod short_state;
 mod small_state;
 mod snippet;
 mod thread;

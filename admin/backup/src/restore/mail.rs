@@ -162,6 +162,7 @@ async fn read_page(job: &Job, mailbox: &MailboxPlan, hash: &str) -> Result<Vec<M
 pub(super) fn to_load(message: &MessageInfo, keeps_identity: bool) -> Result<LoadMessage, Failure> {
     let mut load = LoadMessage {
         email_id: Some(message.email_id.clone()),
+        thread_id: message.thread_id.clone(),
         delivered_to: message.delivered_to.clone(),
         internal_date: message.internal_date,
         flags: message.flags.clone(),

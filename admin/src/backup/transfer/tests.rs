@@ -143,3 +143,42 @@ async fn bad_requests_and_an_old_cluster_are_refused() {
             .contains("cluster upgrade")
     );
 }
+
+#[tokio::test]
+async fn a_listed_thread_is_kept_by_a_load_with_the_email_id() {
+    let (test, context, _) = site().await;
+    let level = state::GroupOp::FeatureLevel {
+        level: state::FEATURE_LEVEL,
+    };
+    test.store
+        .propose_group_op(test.accounts[0].group, level)
+        .await
+        .unwrap();
+    let (target, kept) = (begun(&context, "inbox").await.unwrap(), "T0000000000000009".to_owned());
+    // A restored message, an imported reply to it, and a reply that was backed up in its own thread.
+    let messages = [(true, Some(kept.clone())), (false, None), (true, None)];
+    let message = |(number, (is_restored, thread_id)): (usize, (bool, _))| LoadMessage {
+        guid: format!("{number:032x}"),
+        email_id: is_restored.then(|| format!("{number:032x}")),
+        thread_id,
+        ..LoadMessage::default()
+    };
+    let batch = LoadBatch {
+        target: target.clone(),
+        messages: messages.into_iter().enumerate().map(message).collect(),
+    };
+    let mut body = Vec::new();
+    Binary::push(&mut body, Some(&serde_json::to_vec(&batch).unwrap()));
+    for number in 0..3 {
+        let text = format!("Message-ID: <{}@x>\r\nIn-Reply-To: <{number}@x>\r\n\r\n", number + 1);
+        Binary::push(&mut body, Some(text.as_bytes()));
+    }
+    loaded(&context, body).await.unwrap();
+    let request = ListMessages {
+        mailbox: target.mailbox.guid,
+        after_uid: 0,
+    };
+    let page = list(State(context), user(), Body(request)).await.unwrap().0;
+    let threads = Vec::from_iter(page.messages.into_iter().map(|message| message.thread_id));
+    assert_eq!(threads, [Some(kept.clone()), Some(kept), None]);
+}

@@ -239,6 +239,7 @@ async fn an_imported_message_keeps_its_unique_id() {
         flags: core_types::Flags::default(),
         uidl: Some("UID5-1234".to_owned()),
         delivered_to: None,
+        thread: mailstore::load::SourceThread::New,
         bytes: MESSAGE.to_vec().into(),
     }];
     let loaded = mail.load_messages(inbox.mailbox.guid, inbox.mailbox.uid_validity, &imported);

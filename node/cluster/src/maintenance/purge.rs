@@ -175,6 +175,7 @@ async fn erase(cluster: &Cluster, forget: &ForgetIndexed, pass: &mut Pass) -> Re
         compact_manifests(cluster, purged_here, pass).await?;
         compact_log(cluster, pass).await?;
     }
+    store.purge_columns(&unused).await?;
     let deadline = Instant::now() + STEP_TIMEOUT;
     while !forget(unused.clone()).await {
         wait(deadline, "the search index is not rewritten yet").await?;

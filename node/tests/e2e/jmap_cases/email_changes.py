@@ -150,3 +150,51 @@ def email_query_changes_limits(server):
     equal(user.error("Email/queryChanges", maxChanges=1, **since), "tooManyChanges")
     equal(user.call("Email/queryChanges", upToId=middle, **since)["added"], added[:1])
     equal(user.call("Email/queryChanges", upToId=middle, filter={"notKeyword": "a"}, **since)["added"], added)
+
+
+@case
+def replies_join_the_thread_of_their_parent(server):
+    user = server.user()
+
+    def answer(number):
+        return message("Re: Plan", headers={"Message-ID": f"<{number}@x>", "In-Reply-To": f"<{number - 1}@x>"})
+
+    emails = [user.append(answer(1)), user.append(answer(2), "Archive")]
+    thread, state = user.get("Email", emails[0])["threadId"], user.state("Thread")
+    blob = user.upload(answer(3), "message/rfc822")
+    equal(user.call("Email/parse", blobIds=[blob], properties=["threadId"])["parsed"][blob]["threadId"], thread)
+    new = {"blobId": blob, "mailboxIds": {user.mailbox("inbox"): True}}
+    created = user.call("Email/import", emails={"new": new})["created"]["new"]
+    equal(created["threadId"], thread)
+    user.deliver(answer(4))
+    members = user.get("Thread", thread)["emailIds"]
+    assert len(members) == 4 and {*emails, created["id"]} < set(members), members
+    changes = user.call("Thread/changes", sinceState=state)
+    equal([changes[name] for name in LISTS], [[], [thread], []])
+
+
+@case
+def states_are_short_with_many_mailboxes(server):
+    user = server.user()
+    created = user.call("Mailbox/set", create={f"m{n}": {"name": str(n)} for n in range(80)})["created"]
+    mailboxes = [mailbox["id"] for mailbox in created.values()]
+    user.create("Email", mailboxIds=dict.fromkeys(mailboxes, True))
+    states = {kind: user.state(kind) for kind in ("Mailbox", "Email", "Thread")}
+    queries = {kind: user.call(f"{kind}/query")["queryState"] for kind in ("Mailbox", "Email")}
+    new = {"new": {"mailboxIds": {mailboxes[0]: True}, "subject": "Another"}}
+    response = user.call("Email/set", ifInState=states["Email"], create=new)
+    equal((response["oldState"], response["newState"]), (states["Email"], user.state("Email")))
+    equal(user.error("Email/set", ifInState=states["Email"]), "stateMismatch")
+    email = response["created"]["new"]
+    expected = {"Mailbox": [[], mailboxes[:1]], "Email": [[email["id"]], []], "Thread": [[email["threadId"]], []]}
+    user.call("Mailbox/get")
+    for kind, state in states.items():
+        changes = user.call(f"{kind}/changes", sinceState=state)
+        equal([changes["created"], changes["updated"]], expected[kind], kind)
+        equal((changes["oldState"], changes["newState"]), (state, user.state(kind)))
+        assert max(len(state), len(changes["newState"])) <= 256, changes
+        equal(user.error(f"{kind}/changes", sinceState=state[:-4]), "cannotCalculateChanges")
+    for kind, state in queries.items():
+        changes = user.call(f"{kind}/queryChanges", sinceQueryState=state)
+        equal((changes["oldQueryState"], len(changes["added"])), (state, int(kind == "Email")))
+        assert len(state) <= 256, state

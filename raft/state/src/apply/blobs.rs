@@ -33,6 +33,7 @@ pub(crate) fn release(tx: &mut Tx<'_>, blob: BlobId) -> Result<(), Halt> {
         1 => {
             tx.delete(key);
             tx.delete(keys::structure(blob));
+            super::threads::release(tx, blob)?;
             tx.effect(Effect::BlobReleased(blob));
         }
         _ => tx.put(key, &(count - 1))?,

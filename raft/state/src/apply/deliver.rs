@@ -4,7 +4,7 @@ use core_types::limits::{BLOB_BYTES_MAX, RECORDS_MAX, SMTP_RECIPIENTS_MAX, STRUC
 use core_types::{AccountId, Flags, MailboxGuid, MailboxName, MessageGuid};
 
 use crate::apply::tx::{Halt, Tx, refuse};
-use crate::apply::{blobs, messages, records};
+use crate::apply::{messages, records, threads};
 use crate::command::{Delivery, DeliveryTarget, NewMessage, Receipts};
 use crate::delivered_to;
 use crate::keys;
@@ -151,7 +151,7 @@ pub(super) fn add(
     };
     let row = messages::enter(tx, account, mailbox, &entering)?;
     messages::note_first_flags(tx, account, &row)?;
-    blobs::refer(tx, message.blob, &receipts.nodes, &message.structure)?;
+    threads::refer_new(tx, account, message, &receipts.nodes)?;
     let uid_validity = tx.mailbox(account, mailbox)?.uid_validity;
     Ok(Placed {
         mailbox,

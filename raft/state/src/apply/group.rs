@@ -1,7 +1,7 @@
 //! Entries that a group writes about itself.
 
 use core_types::limits::SLOTS_MAX;
-use core_types::{NodeId, Slot};
+use core_types::{NodeId, Slot, feature_level};
 
 use crate::apply::ApplyError;
 use crate::apply::tx::{Halt, Tx, refuse};
@@ -44,6 +44,9 @@ fn raise_level(tx: &mut Tx<'_>, level: u32) -> Result<(), Halt> {
         return Err(ApplyError::UnknownOp(format!("feature level {level}, this program knows {FEATURE_LEVEL}")).into());
     }
     let meta: GroupMetaRow = tx.load(&keys::meta())?.unwrap_or_default();
+    if meta.feature_level < feature_level::STORED_THREADS && level >= feature_level::STORED_THREADS {
+        super::threads::mark_unlinked(tx)?;
+    }
     tx.put(
         keys::meta(),
         &GroupMetaRow {

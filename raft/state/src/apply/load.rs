@@ -9,7 +9,7 @@ use core_types::{AccountId, MailboxGuid, ModSeq, Uid, UidValidity, feature_level
 use crate::apply::messages::{self, Entering};
 use crate::apply::recovery::{MOD_SEQS, UID_VALIDITIES, UIDS};
 use crate::apply::tx::{Halt, Tx, refuse};
-use crate::apply::{blobs, deliver, keywords, mailboxes};
+use crate::apply::{deliver, keywords, mailboxes, threads};
 use crate::command::Receipts;
 use crate::keys::Space;
 use crate::load::{Load, LoadRow, LoadedMessage, Numbers, Step};
@@ -167,7 +167,7 @@ fn add(
     };
     tx.time = now;
     let entered = entered?;
-    blobs::refer(tx, new.blob, &receipts.nodes, &new.structure)?;
+    threads::refer_new(tx, account, new, &receipts.nodes)?;
     Ok(Placed {
         mailbox,
         uid_validity: tx.mailbox(account, mailbox)?.uid_validity,

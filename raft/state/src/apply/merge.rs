@@ -15,8 +15,8 @@ use crate::apply::merge_steps::Scope;
 use crate::apply::messages::Entering;
 use crate::apply::tx::{Halt, Tx, refuse};
 use crate::apply::{
-    account, blobs, expunge, fork_flags, keywords, mailboxes, merge_records, merge_replicas, messages, millis,
-    recovery, relocation,
+    account, expunge, fork_flags, keywords, mailboxes, merge_records, merge_replicas, messages, millis, recovery,
+    relocation, threads,
 };
 use crate::group;
 use crate::island::{IslandAccount, IslandId, IslandMailbox, IslandMessage, Place, place};
@@ -459,7 +459,7 @@ impl Merge<'_> {
             // Its bytes are referred to by that row still.
             tx.delete(retained);
         } else {
-            blobs::refer(tx, theirs.row.blob, &[self.part.island.replica], &theirs.structure)?;
+            threads::refer_merged(tx, account, theirs, self.part.island.replica)?;
         }
         put(tx, account, mailbox, &theirs.row, uid)
     }
@@ -623,7 +623,7 @@ fn retain(tx: &mut Tx<'_>, part: &IslandAccount, theirs: &IslandMessage) -> Resu
     let (Place::Gone(mailbox) | Place::In(mailbox, _)) = theirs.place else {
         return Ok(());
     };
-    blobs::refer(tx, theirs.row.blob, &[part.island.replica], &theirs.structure)?;
+    threads::refer_merged(tx, part.account, theirs, part.island.replica)?;
     let there = part.mailboxes.iter().find(|there| there.guid == mailbox);
     let uid_validity = there.map_or(UidValidity(0), |there| there.uid_validity);
     retain_row(tx, part.account, mailbox, uid_validity, theirs.row.clone())

@@ -9,7 +9,7 @@
 use std::collections::BTreeMap;
 
 use core_types::limits::QUEUE_EXPIRY;
-use core_types::{AccountId, Address, GroupId, MailboxGuid, QueueId};
+use core_types::{AccountId, Address, GroupId, MailboxGuid, QueueId, feature_level};
 
 use crate::apply::tx::{Halt, Tx, refuse};
 use crate::apply::{blobs, mailboxes, millis, queue};
@@ -165,6 +165,9 @@ fn bring(tx: &mut Tx<'_>, brought: &Brought) -> Result<Outcome, Halt> {
             }
         }
         tell(tx, key, value)?;
+        if tx.level >= feature_level::STORED_THREADS && key.first() == Some(&(Space::JoinedThread as u8)) {
+            super::threads::note_blob(tx, key, &store::decode(key, value).map_err(|error| invalid(&error))?)?;
+        }
         tx.put_bytes(key.to_vec(), value.to_vec());
         if let Some(before) = before {
             let_go(tx, key, &before)?;
@@ -289,7 +292,7 @@ pub(crate) fn send_on(tx: &mut Tx<'_>, part: &IslandAccount, leaving: &LeavingRo
             delay_told: false,
             held: None,
             attempt: None,
-            structure: message.structure.clone(),
+            structure: crate::threads::split_kept(&message.structure).1.to_vec(),
         };
         queue::enqueue_all(tx, &[entry])?;
     }

@@ -22,6 +22,7 @@ mod repetitions;
 mod retention;
 mod shared;
 mod submission;
+mod threads;
 
 use core_types::limits::{
     BLOB_BYTES_MAX, DELIVERY_MEMORY, KEYWORDS_PER_MAILBOX_MAX, MESSAGE_BYTES_MAX, MESSAGE_TRACE_BYTES_MAX,

@@ -183,6 +183,7 @@ impl MailboxOp {
                 ..island.at_level(name.feature_level())
             },
             Self::DropKeywords { .. } => island.at_level(feature_level::DROP_KEYWORDS),
+            Self::LinkThreads(_) => quorum.at_level(feature_level::STORED_THREADS),
             Self::Retention(op) => retention(op),
             // Mail that leaves the queue frees space, too. Most clients delete by a move to the trash.
             Self::Expunge { .. }

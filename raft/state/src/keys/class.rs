@@ -46,6 +46,9 @@ impl Space {
             Self::Retained => (Part::Accounts, OnMove::WithAccount(1), false),
             Self::DeletedMailbox => (Part::Accounts, OnMove::WithMailbox(4), false),
             Self::Submission | Self::Load => (Part::None, OnMove::WithAccount(3), true),
+            Self::ThreadLinks | Self::UnlinkedAccount => (Part::None, OnMove::WithAccount(3), true),
+            // After the rows that refer to blobs. They go with their blobs, so a revived account has them.
+            Self::JoinedThread => (Part::None, OnMove::WithAccount(6), false),
             Self::Recovered => (Part::None, OnMove::WithMailbox(3), false),
             Self::Record => (Part::Accounts, OnMove::WithAccount(4), false),
             Self::RecordChange => (Part::Accounts, OnMove::WithAccount(5), false),
@@ -71,6 +74,7 @@ impl Space {
             | Self::ForkAccount
             | Self::Blob
             | Self::Structure
+            | Self::JoinedBlob
             | Self::QueueDue
             | Self::Prune
             | Self::Merged

@@ -3,6 +3,7 @@
 
 mod partition;
 mod remote;
+mod short_state;
 mod world;
 
 use std::sync::Arc;
@@ -11,6 +12,7 @@ use core_types::{EmailId, Flags, MailboxGuid, MailboxName, ModSeq, Uid, UidValid
 use emails::Emails;
 use mailstore::Rights;
 use mailstore::acl::Grantee;
+use mailstore::columns::Writer;
 use mailstore::load::SourceMessage;
 use platform::InlinePool;
 use state::command::FlagChange;
@@ -229,6 +231,22 @@ async fn a_large_mailbox_gives_its_first_page_before_all_threads_are_known() {
 }
 
 #[tokio::test]
+async fn a_cold_node_takes_the_threads_of_a_large_mailbox_from_its_column_files() {
+    let mut world = World::new(0).await;
+    let mailbox = world.any_mailbox();
+    let sources = Vec::from_iter((1..2100).map(|number| source(&world, number)));
+    load(&world, mailbox, &sources).await;
+    Writer::new(world.test.store.clone()).pass().await.unwrap();
+    world.append(mailbox).await;
+    let snapshot = world.snapshot().await;
+    snapshot.threads().await.unwrap();
+    let view = snapshot.view(mailbox).unwrap();
+    let derived = view.column("thread id").values(view.messages.iter().map(|it| it.entry));
+    assert_eq!(derived.iter().flatten().count(), 1);
+    world.check().await;
+}
+
+#[tokio::test]
 async fn the_cache_evicts_accounts_and_works_above_its_budget() {
     let mut world = World::new(0).await;
     for (budget, account_count) in [(1000, 2), (1, 1)] {
@@ -260,6 +278,7 @@ fn source(world: &World, number: u32) -> SourceMessage {
         flags: Flags::default(),
         uidl: None,
         delivered_to: None,
+        thread: mailstore::load::SourceThread::New,
         bytes: format!("References: <{}@example.org>\r\n\r\n{number}", number / 2).into(),
     }
 }

@@ -58,6 +58,11 @@ impl World {
     pub(crate) async fn new(seed: u64) -> Self {
         let test = TestStore::new(2).await;
         let owner = test.store.account(&test.accounts[0]);
+        let level = state::FEATURE_LEVEL;
+        let raised = test
+            .store
+            .propose_group_op(owner.account().group, state::GroupOp::FeatureLevel { level });
+        raised.await.unwrap();
         let mut rows = owner.mailboxes().await.unwrap();
         rows.retain(|row| matches!(row.special_use, None | Some(SpecialUse::Archive | SpecialUse::Trash)));
         let world = Self {
@@ -95,8 +100,9 @@ impl World {
 
     pub(crate) async fn append(&self, mailbox: MailboxGuid) {
         let text = format!(
-            "References: <{}@example.net>\r\n\r\n{}",
-            self.below(5),
+            "Message-ID: <{}@example.net>\r\nReferences: <{}@example.net>\r\n\r\n{}",
+            self.below(20),
+            self.below(20),
             self.below(1000)
         );
         let (message, date) = (
@@ -156,6 +162,8 @@ impl World {
         let (snapshot, facts) = (self.snapshot().await, self.facts().await);
         assert_eq!(snapshot.state(), emails::state(&self.reader).await.unwrap());
         check_index(&snapshot, &facts).await;
+        let cold = Emails::new(Arc::new(InlinePool)).snapshot(&self.reader).await;
+        check_index(&cold.unwrap(), &facts).await;
         let mut truth = [Objects::new(), Objects::new()];
         for ((_, id), fact) in &facts {
             truth[0].insert(email_id(*id), format!("{fact:?}"));
@@ -217,7 +225,7 @@ impl World {
                 .iter()
                 .filter(|row| !row.flags.has(Flags::DELETED))
             {
-                let thread = ThreadId::of(&self.owner.structure(row).await.unwrap());
+                let thread = self.owner.thread_ids(std::slice::from_ref(row)).await.unwrap()[0].unwrap();
                 let new = Fact {
                     thread,
                     mailboxes: BTreeSet::new(),

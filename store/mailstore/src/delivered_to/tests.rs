@@ -120,6 +120,7 @@ async fn a_load_and_a_survivors_undelete_keep_the_bytes() {
             save_date: None,
             flags: row.flags,
             uidl: None,
+            thread: crate::load::SourceThread::Own,
             delivered_to: Some(TO[0].to_owned()),
             bytes: format!("{PATH}{REST}").into(),
         };

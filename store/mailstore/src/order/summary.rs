@@ -1,17 +1,27 @@
-//! What sorting and threading need of a message, as one value of the mailbox cache.
+//! What sorting and threading need of a message, as one value of a column file or of the mailbox cache.
 //!
-//! All keys are derived together, so only the first sort of a mailbox reads the index. The layout is never stored or
-//! sent: the date, the reply mark, each [`Text`] behind its length, then the hashes of the message's id and references.
+//! All keys are derived together. The layout is never sent: the date, the reply mark, each [`Text`] behind its length,
+//! then the hashes of the message's id and references. A change needs a new format of the column files.
 
 use mime::{Address, Envelope, Structure};
 use state::rows::MessageRow;
 use tokio::task::JoinSet;
 
+use crate::columns::{Kind, Stored};
 use crate::view::{MailboxView, Message};
 use crate::{AccountMail, ReadAhead, StoreError, Value};
 
 /// See the module. About 150 octets for ordinary mail, at most 2.3 KiB.
-pub(super) struct Summary(Value);
+#[derive(Clone, Copy)]
+pub(super) struct Summary<'a>(pub(super) &'a [u8]);
+
+/// The summaries of some messages.
+#[derive(Default)]
+pub(super) struct Summaries {
+    stored: Stored,
+    /// For each message, unless it is stored.
+    derived: Vec<Option<Value>>,
+}
 
 /// The texts of a summary, in their order.
 #[derive(Clone, Copy)]
@@ -27,76 +37,96 @@ pub(super) enum Text {
 /// The hash of a message id.
 pub(super) type Id = [u8; 8];
 
-impl Summary {
-    pub(super) fn of(structure: &Structure) -> Self {
-        let none = Envelope::default();
-        let envelope = structure.envelope().unwrap_or(&none);
-        let decode = |value: &[u8]| mime::decode_header_text_in(value, structure.text_charset());
-        let (subject, is_reply) = mime::base_subject(&decode(envelope.subject.as_deref().unwrap_or_default()));
-        let mut out = Vec::with_capacity(256);
-        out.extend(envelope.sent_at.map_or(NO_DATE, |at| at.0 / 1000).to_le_bytes());
-        out.push(u8::from(is_reply));
-        push_text(&mut out, &subject);
-        for list in [&envelope.from, &envelope.to, &envelope.cc] {
-            push_text(&mut out, &mime::casemap(&decode(local_part(list))));
-        }
-        for list in [&envelope.from, &envelope.to] {
-            push_text(&mut out, &mime::casemap(&display_name(list, decode)));
-        }
-        let first_id = |field: &Option<Vec<u8>>| mime::message_ids(field.as_deref()?).find_map(id);
-        out.extend(first_id(&envelope.message_id).unwrap_or(NO_ID));
-        let length = out.len();
-        out.extend(structure.references.iter().filter_map(|text| id(text)).flatten());
-        // RFC 5256 3: In-Reply-To counts only without valid References, and only its first id.
-        if out.len() == length {
-            out.extend(first_id(&envelope.in_reply_to).into_iter().flatten());
-        }
-        Self(out.into())
+/// The bytes of a [`Summary`].
+pub(crate) fn summary_of(structure: &Structure) -> Vec<u8> {
+    let none = Envelope::default();
+    let envelope = structure.envelope().unwrap_or(&none);
+    let decode = |value: &[u8]| mime::decode_header_text_in(value, structure.text_charset());
+    let (subject, is_reply) = mime::base_subject(&decode(envelope.subject.as_deref().unwrap_or_default()));
+    let mut out = Vec::with_capacity(256);
+    out.extend(envelope.sent_at.map_or(NO_DATE, |at| at.0 / 1000).to_le_bytes());
+    out.push(u8::from(is_reply));
+    push_text(&mut out, &subject);
+    for list in [&envelope.from, &envelope.to, &envelope.cc] {
+        push_text(&mut out, &mime::casemap(&decode(local_part(list))));
     }
+    for list in [&envelope.from, &envelope.to] {
+        push_text(&mut out, &mime::casemap(&display_name(list, decode)));
+    }
+    let first_id = |field: &Option<Vec<u8>>| mime::message_ids(field.as_deref()?).find_map(id);
+    out.extend(first_id(&envelope.message_id).unwrap_or(NO_ID));
+    let length = out.len();
+    out.extend(structure.references.iter().filter_map(|text| id(text)).flatten());
+    // RFC 5256 3: In-Reply-To counts only without valid References, and only its first id.
+    if out.len() == length {
+        out.extend(first_id(&envelope.in_reply_to).into_iter().flatten());
+    }
+    out
+}
 
+impl Summaries {
+    /// One for each of the messages that they were read for.
+    pub(super) fn of(&self, messages: &[Message<'_>]) -> Vec<Summary<'_>> {
+        let both = messages.iter().zip(&self.derived);
+        let values = both.map(|(message, derived)| derived.as_deref().or_else(|| self.stored.get(message.entry)));
+        values.map(|value| Summary(value.unwrap_or_default())).collect()
+    }
+}
+
+impl<'a> Summary<'a> {
     /// The Date field in seconds since 1970.
-    pub(super) fn sent(&self) -> Option<u64> {
+    pub(super) fn sent(self) -> Option<u64> {
         Some(u64::from_le_bytes(*self.0.first_chunk()?)).filter(|sent| *sent != NO_DATE)
     }
 
     /// Whether the subject marks a reply or a forward.
-    pub(super) fn is_reply(&self) -> bool {
+    pub(super) fn is_reply(self) -> bool {
         self.0.get(TEXTS_START - 1) == Some(&1)
     }
 
-    pub(super) fn text(&self, text: Text) -> &[u8] {
+    pub(super) fn text(self, text: Text) -> &'a [u8] {
         split_text(self.after_texts(text as usize)).0
     }
 
     /// The message's own id, and its references from the oldest.
-    pub(super) fn ids(&self) -> (Option<Id>, &[Id]) {
+    pub(super) fn ids(self) -> (Option<Id>, &'a [Id]) {
         let (ids, _) = self.after_texts(Text::DisplayTo as usize + 1).as_chunks();
         let (own, references) = ids.split_first().unwrap_or((&NO_ID, &[]));
         ((*own != NO_ID).then_some(*own), references)
     }
 
-    fn after_texts(&self, count: usize) -> &[u8] {
+    fn after_texts(self, count: usize) -> &'a [u8] {
         let texts = self.0.get(TEXTS_START..).unwrap_or_default();
         (0..count).fold(texts, |rest, _| split_text(rest).1)
     }
 }
 
 impl AccountMail {
-    /// The summary of each message, from the cache or else from its structure.
+    /// The summary of each message, from the cache, a column file or else its structure.
     pub(super) async fn summaries(
         &self,
         view: &MailboxView,
         messages: &[Message<'_>],
-    ) -> Result<Vec<Summary>, StoreError> {
+    ) -> Result<Summaries, StoreError> {
         let column = view.column("order summary");
         let mut values = Vec::with_capacity(messages.len());
         for page in messages.chunks(CACHE_PAGE) {
             values.extend(column.values(page.iter().map(|message| message.entry)));
             tokio::task::yield_now().await;
         }
-        let all = messages.iter().zip(&values).enumerate();
-        let missing = all.filter(|(_, (_, value))| value.is_none());
-        let mut missing: Vec<Slot<'_>> = missing.map(|(at, (message, _))| (at, *message)).collect();
+        let uncached = || {
+            messages
+                .iter()
+                .zip(&values)
+                .enumerate()
+                .filter(|(_, (_, it))| it.is_none())
+        };
+        let stored = self.stored(view, Kind::Summaries, &mut uncached().map(|(_, (it, _))| it.entry.uid));
+        let stored = stored.await;
+        let mut missing: Vec<Slot<'_>> = self.compute(messages.len(), || {
+            let missing = uncached().filter(|(_, (message, _))| stored.get(message.entry).is_none());
+            missing.map(|(at, (message, _))| (at, *message)).collect()
+        });
         let is_local = self.is_local();
         if is_local {
             // The index keeps structures by blob. Another site sends them by UID.
@@ -117,22 +147,25 @@ impl AccountMail {
             }
             let Some(done) = tasks.join_next().await else { break };
             let done = done.map_err(|error| StoreError::Internal(format!("cannot derive sort keys: {error}")))?;
-            for (at, Summary(summary)) in done? {
+            for (at, summary) in done? {
                 if let (Some(message), Some(value)) = (messages.get(at), values.get_mut(at)) {
                     column.keep(message.entry, &summary);
                     *value = Some(summary);
                 }
             }
         }
-        Ok(values.into_iter().flatten().map(Summary).collect())
+        Ok(Summaries {
+            stored,
+            derived: values,
+        })
     }
 
     /// The summaries of `rows`, each with its index.
-    async fn summarize(self, indices: Vec<usize>, rows: Vec<MessageRow>) -> Result<Vec<(usize, Summary)>, StoreError> {
+    async fn summarize(self, indices: Vec<usize>, rows: Vec<MessageRow>) -> Result<Vec<(usize, Value)>, StoreError> {
         let mut reader = ReadAhead::new(&self, &rows);
         let mut summaries = Vec::with_capacity(rows.len());
         for (row, at) in indices.into_iter().enumerate() {
-            summaries.push((at, Summary::of(&reader.structure(row).await?)));
+            summaries.push((at, summary_of(&reader.structure(row).await?).into()));
         }
         // Lets the runtime look for IO before it takes the next batch.
         tokio::task::yield_now().await;

@@ -1,6 +1,6 @@
 //! Threading at sizes that the protocol tests cannot afford.
 
-use super::summary::{Summary, Text};
+use super::summary::{Summary, Text, summary_of};
 use super::thread::{Item, ThreadAlgorithm, thread};
 
 fn structure(subject: &str) -> mime::Structure {
@@ -19,10 +19,10 @@ fn a_loop_of_100_000_messages_is_one_chain() {
             let number = at ^ 1;
             structure.parts[0].envelope.as_mut().unwrap().message_id = Some(format!("<{number}@x>").into_bytes());
             structure.references = vec![format!("{}@x", (number + COUNT - 1) % COUNT).into_bytes()];
-            Summary::of(&structure)
+            summary_of(&structure)
         })
         .collect();
-    let items: Vec<_> = summaries.iter().map(|summary| Item::new(summary, 0)).collect();
+    let items: Vec<_> = summaries.iter().map(|summary| Item::new(Summary(summary), 0)).collect();
     let nodes = thread(&items, ThreadAlgorithm::References);
     assert_eq!(nodes.len(), COUNT);
     assert_eq!(nodes.iter().filter(|node| node.child_count == 1).count(), COUNT - 1);
@@ -32,8 +32,8 @@ fn a_loop_of_100_000_messages_is_one_chain() {
 #[test]
 fn long_subjects_are_cut_and_stay_distinct() {
     let subject = |end: &str| {
-        let summary = Summary::of(&structure(&format!("{}{end}", "x".repeat(5000))));
-        summary.text(Text::Subject).to_vec()
+        let summary = summary_of(&structure(&format!("{}{end}", "x".repeat(5000))));
+        Summary(&summary).text(Text::Subject).to_vec()
     };
     assert_eq!(subject("a").len(), 248);
     assert_eq!(subject("a"), subject("A"));

@@ -29,13 +29,13 @@ pub struct ThreadNode {
 
 /// A message to be threaded.
 pub(super) struct Item<'a> {
-    summary: &'a Summary,
+    summary: Summary<'a>,
     arrival: u64,
     sent: u64,
 }
 
 impl<'a> Item<'a> {
-    pub(super) fn new(summary: &'a Summary, arrival: u64) -> Self {
+    pub(super) fn new(summary: Summary<'a>, arrival: u64) -> Self {
         let sent = summary.sent().unwrap_or(arrival);
         Self { summary, arrival, sent }
     }

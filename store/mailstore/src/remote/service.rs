@@ -217,6 +217,8 @@ async fn serve_query(mail: &AccountMail, look: Query) -> Result<Vec<u8>, StoreEr
         }
         Query::Quota => wire::encode(&mail.quota().await?),
         Query::Structures(guid) => wire::encode(&mail.structures_from(guid).await?),
+        Query::JoinedThreads(ids) => wire::encode(&mail.read_joined(&ids).await?),
+        Query::RelativeThread(keys) => wire::encode(&mail.read_relative(&keys).await?),
         Query::RecordKinds => wire::encode(&mail.record_kinds().await?),
         Query::Record(key) => wire::encode(&mail.record(&key).await?),
         Query::Records {

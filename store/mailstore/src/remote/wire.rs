@@ -161,6 +161,10 @@ pub(crate) enum Query {
     },
     /// The kinds of the account's records. Needs feature level 6.
     RecordKinds,
+    /// For each email, the thread that it has joined. This and the next need feature level 7.
+    JoinedThreads(Vec<core_types::EmailId>),
+    /// The thread that these keys lead to.
+    RelativeThread(Vec<u64>),
 }
 
 /// Messages of one moment.

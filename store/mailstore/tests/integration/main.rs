@@ -11,3 +11,4 @@ mod relocation;
 mod same_site;
 mod spool;
 mod stories;
+mod threads;

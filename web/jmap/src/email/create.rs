@@ -131,8 +131,11 @@ async fn store(
         Some(structure) => structure,
         None => Blob::from(context.store.open_ingested(&message)).scan(context).await?,
     };
-    let id = Value::from(emails::email_id(place(target, &message, metadata).await?));
-    let thread_id = ThreadId::of(&structure).to_string().into();
+    let id = place(target, &message, metadata).await?;
+    // The email is durable, so the call must not fail any more.
+    let joined = target.mail.joined_threads(vec![id]).await.unwrap_or_default();
+    let thread_id = joined.get(&id).copied().unwrap_or_else(|| ThreadId::of(&structure));
+    let (id, thread_id) = (Value::from(emails::email_id(id)), thread_id.to_string().into());
     Ok([
         ("id", id.clone()),
         ("blobId", id),

@@ -61,9 +61,12 @@ pub(super) async fn objects(
     let mut messages = ReadAhead::new(snapshot.mail(), &rows);
     let wants = |name| selection.metadata().any(|wanted| wanted == name);
     let (with_verdict, with_thread) = (wants(VERDICT), wants("threadId"));
+    let ids = Vec::from_iter(rows.iter().map(|row| row.email_id).filter(|_| with_thread));
+    let mut threads = snapshot.threads_by_email(&ids).await?.into_iter();
     let (mut list, mut room) = (BTreeMap::new(), RESPONSE_BYTES_MAX);
     for (index, (position, email)) in emails.into_iter().enumerate() {
         let mut object = metadata(selection, email);
+        object.extend(threads.next().map(thread_property));
         if selection.needs_message() || with_verdict {
             let (structure, blob_id) = (messages.structure(index).await?, blob::message_blob_id(&email.row));
             let mut reader = Reader::new(selection, &structure, &blob_id, with_verdict);
@@ -77,10 +80,7 @@ pub(super) async fn objects(
                 }
             }
             object.extend(with_verdict.then(|| (VERDICT.to_owned(), verdict::of(reader.header()))));
-            object.extend(with_thread.then(|| thread_property(ThreadId::of(&structure))));
             object.append(&mut finish(context, reader, fed, &mut room)?);
-        } else if with_thread {
-            object.extend([thread_property(snapshot.thread_id(email).await?)]);
         }
         list.insert(position, object.into());
         tokio::task::coop::consume_budget().await;
@@ -121,8 +121,12 @@ pub(crate) async fn parse(call: &mut Call, mut arguments: Object) -> Reply {
         reserve(&reader, room).await?;
         let fed = feed(context, &mut reader, &message).await?;
         let mut object = finish(context, reader, fed, &mut room)?;
+        let thread = match selection.metadata().any(|name| name == "threadId") {
+            true => Some(mail.thread_for(&structure).await?.to_string()),
+            false => None,
+        };
         object.extend(selection.metadata().map(|name| match name {
-            "threadId" => thread_property(ThreadId::of(&structure)),
+            "threadId" => (name.to_owned(), thread.as_deref().into()),
             "blobId" => (name.to_owned(), id.as_str().into()),
             "size" => (name.to_owned(), blob.size().into()),
             _ => (name.to_owned(), Value::Null),

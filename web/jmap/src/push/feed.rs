@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use crate::mailbox::Tree;
 use crate::small_state::hash;
-use crate::{Context, account_id, mailbox, quota, sending, user};
+use crate::{Context, account_id, mailbox, quota, sending, short_state, user};
 
 /// The state of each type.
 pub(super) type States = BTreeMap<&'static str, String>;
@@ -235,8 +235,13 @@ impl Source {
             self.reported.extend(new.map(|state| ("EmailDelivery", state)));
         }
         self.baseline = states.get("Email").map(|state| (state.clone(), message_count));
-        self.current
-            .extend(states.into_iter().filter(|(name, _)| types.contains(name)));
+        for (name, mut state) in states.into_iter().filter(|(name, _)| types.contains(name)) {
+            if let Some(family) = short_state::family(name) {
+                let series = short_state::series(family, &account_id(self.mail.account()));
+                state = context.short_states.shorten(own, &series, &state, true).await;
+            }
+            self.current.insert(name, state);
+        }
         self.synced = synced.or_else(|| Some(Instant::now()));
         Ok(())
     }

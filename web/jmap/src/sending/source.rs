@@ -87,6 +87,7 @@ impl Source {
         let header = bytes
             .read_all(0..structure.root().map_or(0, |root| root.body_start))
             .await?;
+        let threads = snapshot.threads_by_email(&[email.id]).await?;
         let permissions = mail.permissions().await?;
         let may_write = |mailbox| permissions.rights(mailbox).contains(Rights::WRITE);
         Ok(Some(Self {
@@ -96,7 +97,7 @@ impl Source {
                 .await,
             blob: email.row.blob,
             bytes,
-            thread_id: emails::ThreadId::of(&structure).to_string(),
+            thread_id: threads.iter().map(ToString::to_string).collect(),
             may_set_keywords: email.mailboxes().into_iter().all(may_write),
             flags: email.flags,
         }))

@@ -11,7 +11,7 @@ use crate::records::{Expected, RecordChange};
 use crate::{apply_on_island_too, apply_tail};
 
 /// A survivor.
-struct Island {
+pub(super) struct Island {
     slot: u8,
     fork: Group,
     now: Group,
@@ -21,7 +21,7 @@ struct Island {
 }
 
 impl Island {
-    fn of(trunk: &Group, slot: u8) -> Self {
+    pub(super) fn of(trunk: &Group, slot: u8) -> Self {
         Self {
             slot,
             fork: copy_of(trunk),
@@ -38,7 +38,7 @@ impl Island {
         applied.outcome
     }
 
-    fn ask(&mut self, op: MailboxOp) -> Outcome {
+    pub(super) fn ask(&mut self, op: MailboxOp) -> Outcome {
         let command = command_of(self.slot, &mut self.now, op);
         self.keep(apply_on_island(&self.now.engine, Slot(self.slot), &command).unwrap())
     }
@@ -71,7 +71,7 @@ impl Island {
         }
     }
 
-    fn part(&self) -> IslandAccount {
+    pub(super) fn part(&self) -> IslandAccount {
         let part = island::hand_in(self.id(), self.ops, &self.fork.engine, &self.now.engine, ANN).unwrap();
         // A journal alone gives the same.
         let (before, mut rows) = (MemoryEngine::default(), Batch::default());
@@ -93,7 +93,7 @@ impl Island {
 }
 
 /// A command that another node makes.
-fn command_of(node: u8, group: &mut Group, op: MailboxOp) -> Command {
+pub(super) fn command_of(node: u8, group: &mut Group, op: MailboxOp) -> Command {
     let mut command = group.command(Op::Mailbox(op));
     command.op_id.node = NodeId(10 + u64::from(node));
     command

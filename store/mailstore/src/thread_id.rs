@@ -1,25 +1,27 @@
-//! The thread of a message, as a function of that message alone (RFC 8621 3).
+//! The own thread of a message, and the keys by which it finds its relatives (RFC 8621 3).
 //!
 //! Clients store these ids, and nodes of different versions must agree on them. The function must never change.
 
 use std::fmt;
 
 use mime::{Envelope, Structure};
+use state::threads::{KEYS_MAX, Links};
 
 /// A hash of the conversation's first message id and of its topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ThreadId(pub u64);
 
 impl ThreadId {
-    /// The thread of a message.
+    /// The thread of a message that has no stored relative. [`crate::AccountMail::thread_ids`] gives the real one.
     #[must_use]
     pub fn of(structure: &Structure) -> Self {
+        Self::with_topic(structure, topic_hasher(structure))
+    }
+
+    fn with_topic(structure: &Structure, mut hasher: blake3::Hasher) -> Self {
         let none = Envelope::default();
         let envelope = structure.envelope().unwrap_or(&none);
         let subject = envelope.subject.as_deref().unwrap_or_default();
-        let mut hasher = blake3::Hasher::new();
-        hasher.update(topic(&mime::decode_header_text_in(subject, structure.text_charset())).as_bytes());
-        hasher.update(b"\n");
         let root = structure.references.first().map(Vec::as_slice);
         match root
             .or_else(|| first_id(envelope.in_reply_to.as_deref()?))
@@ -51,7 +53,9 @@ impl ThreadId {
         (id.to_string() == text).then_some(id)
     }
 
-    pub(crate) fn from_bytes(bytes: &[u8]) -> Self {
+    /// The first eight bytes, big-endian.
+    #[must_use]
+    pub fn from_bytes(bytes: &[u8]) -> Self {
         Self(u64::from_be_bytes(bytes.first_chunk().copied().unwrap_or_default()))
     }
 }
@@ -60,6 +64,37 @@ impl fmt::Display for ThreadId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "T{:016x}", self.0)
     }
+}
+
+/// Its own id comes first, so that copies agree. Then its parent, and the references from both ends inwards: some
+/// programs list the newest first.
+pub(crate) fn links(structure: &Structure) -> Links {
+    let (hasher, envelope) = (topic_hasher(structure), structure.envelope());
+    let own = envelope.and_then(|envelope| first_id(envelope.message_id.as_deref()?));
+    let parents = envelope.and_then(|envelope| envelope.in_reply_to.as_deref());
+    let parents = parents.unwrap_or_default();
+    let references = structure.references.iter().map(Vec::as_slice);
+    let inwards = references.clone().rev().zip(references).flat_map(<[&[u8]; 2]>::from);
+    let all = own.into_iter().chain(first_id(parents)).chain(inwards);
+    let mut ids = Vec::new();
+    for id in all.chain(mime::message_ids(parents)).map(<[u8]>::trim_ascii) {
+        if ids.len() < KEYS_MAX && !id.is_empty() && !ids.contains(&id) {
+            ids.push(id);
+        }
+    }
+    let key = |id: &&[u8]| ThreadId::from_bytes(hasher.clone().update(id).finalize().as_bytes()).0;
+    Links {
+        keys: ids.iter().map(key).collect(),
+        thread: ThreadId::with_topic(structure, hasher).0,
+    }
+}
+
+fn topic_hasher(structure: &Structure) -> blake3::Hasher {
+    let subject = structure.envelope().and_then(|envelope| envelope.subject.as_deref());
+    let subject = mime::decode_header_text_in(subject.unwrap_or_default(), structure.text_charset());
+    let mut hasher = blake3::Hasher::new();
+    hasher.update(topic(&subject).as_bytes()).update(b"\n");
+    hasher
 }
 
 /// Some programs leave out the angle brackets.
