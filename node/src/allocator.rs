@@ -11,6 +11,9 @@ use tokio::time::Instant;
 
 /// How long freed memory is kept for reuse. Reason: memory that is used again costs a page fault for each 4 KiB.
 const DELAY_MS: u16 = 250;
+/// How long a thread of the blocking pool waits for a job before it exits. Reason: each keeps about 1 MB of stack and
+/// partly used pages. Idle threads take jobs in turns, so with tokio's 10 s a few jobs a second keep dozens alive.
+pub(crate) const THREAD_KEEP_ALIVE: Duration = Duration::from_secs(1);
 
 /// Makes mimalloc keep less memory, where the operator has not set its options.
 pub(crate) fn configure() {
@@ -19,7 +22,7 @@ pub(crate) fn configure() {
         mimalloc::option_set(mi_option_arena_purge_mult, 1);
     }
     // A thread gives up its full pages at once. Otherwise what others free in them is unusable while that thread sleeps,
-    // and a busy node has dozens of mostly sleeping threads.
+    // and a busy node has many mostly sleeping threads.
     if std::env::var_os("MIMALLOC_PAGE_FULL_RETAIN").is_none() {
         mimalloc::option_set(mi_option_page_full_retain, 0);
     }

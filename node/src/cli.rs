@@ -23,7 +23,10 @@ pub fn main() -> ExitCode {
     let json = cli.json;
     allocator::configure();
     let mut builder = tokio::runtime::Builder::new_multi_thread();
-    let runtime = match builder.enable_all().on_thread_park(allocator::release).build() {
+    builder
+        .on_thread_park(allocator::release)
+        .thread_keep_alive(allocator::THREAD_KEEP_ALIVE);
+    let runtime = match builder.enable_all().build() {
         Ok(runtime) => runtime,
         Err(error) => {
             output::note(&format!("everpost: cannot start the async runtime: {error}"));
