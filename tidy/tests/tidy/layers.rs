@@ -25,6 +25,7 @@ const FOLDERS: &[&str] = &[
 /// The layer of each crate; a crate imports lower layers only, and in its own layer what [`SIDEWAYS`] says.
 const LAYERS: &[(&str, u32)] = &[
     ("core_types", 0),
+    ("base2histogram", 0),
     ("fixtures", 1),
     ("state", 1),
     ("mime", 1),
