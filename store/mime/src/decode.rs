@@ -40,7 +40,7 @@ pub fn decode_transfer(bytes: &[u8], encoding: &Encoding) -> Transfer {
 /// The text of a body, for SEARCH and previews: at most four octets for each octet given.
 #[must_use]
 pub fn decode_body(bytes: &[u8], encoding: &Encoding, charset: Option<&[u8]>) -> String {
-    decode_charset(&decode_transfer(bytes, encoding).bytes, charset)
+    BodyDecoder::new(encoding, charset).push(bytes, true)
 }
 
 /// Octets of a charset as text. An unknown charset is read as UTF-8 with U+FFFD for what is not. US-ASCII and a missing
@@ -74,6 +74,9 @@ impl<'a> TransferDecoder<'a> {
         match self.encoding {
             Encoding::SevenBit | Encoding::EightBit | Encoding::Binary => Cow::Borrowed(bytes),
             Encoding::Base64 => Cow::Owned(decode_base64_piece(bytes, &mut self.base64, last).bytes),
+            Encoding::QuotedPrintable if last && self.pending.is_empty() => {
+                Cow::Owned(decode_quoted_printable(bytes).bytes)
+            }
             Encoding::QuotedPrintable => {
                 let mut all = std::mem::take(&mut self.pending);
                 all.extend_from_slice(bytes);
@@ -253,31 +256,55 @@ pub(crate) fn percent_decode(text: &[u8]) -> Vec<u8> {
 
 fn hex_escapes(text: &[u8], mark: u8) -> Transfer {
     let mut out = Transfer::default();
-    let mut rest = text;
-    while let Some((first, tail)) = rest.split_first() {
-        rest = tail;
-        match hex_pair(tail) {
-            Some((byte, behind)) if *first == mark => {
-                out.bytes.push(byte);
-                rest = behind;
-            }
-            _ => {
-                out.damaged |= *first == mark;
-                out.bytes.push(*first);
-            }
-        }
-    }
+    push_hex_escapes(text, mark, &mut out);
     out
 }
 
-fn hex_pair(bytes: &[u8]) -> Option<(u8, &[u8])> {
-    let (pair, rest) = bytes.split_at_checked(2)?;
-    let digit = |byte: u8| char::from(byte).to_digit(16).and_then(|digit| u8::try_from(digit).ok());
-    match pair {
-        [high, low] => Some((digit(*high)?.checked_mul(16)?.checked_add(digit(*low)?)?, rest)),
-        _ => None,
+fn push_hex_escapes(mut rest: &[u8], mark: u8, out: &mut Transfer) {
+    while let Some((first, tail)) = rest.split_first() {
+        if *first != mark {
+            let (plain, tail) = rest.split_at(memchr::memchr(mark, rest).unwrap_or(rest.len()));
+            out.bytes.extend_from_slice(plain);
+            rest = tail;
+        } else if let Some((byte, behind)) = hex_pair(tail) {
+            out.bytes.push(byte);
+            rest = behind;
+        } else {
+            out.damaged = true;
+            out.bytes.push(mark);
+            rest = tail;
+        }
     }
 }
+
+fn hex_pair(bytes: &[u8]) -> Option<(u8, &[u8])> {
+    let (pair, rest) = bytes.split_first_chunk::<2>()?;
+    let (high, low) = (digit(&HEX_DIGITS, pair[0]), digit(&HEX_DIGITS, pair[1]));
+    ((high | low) < 16).then_some(((high << 4) | low, rest))
+}
+
+fn digit(values: &[u8; 256], byte: u8) -> u8 {
+    values.get(usize::from(byte)).copied().unwrap_or(NO_DIGIT)
+}
+
+/// For each octet, its position in one of the alphabets. A table, because branches on encoded data are mispredicted.
+#[allow(clippy::indexing_slicing, reason = "it runs at compile time")]
+const fn digit_values(mut alphabets: &[&[u8]]) -> [u8; 256] {
+    let mut values = [NO_DIGIT; 256];
+    while let [alphabet, others @ ..] = alphabets {
+        let mut at = 0;
+        while at < alphabet.len() {
+            values[alphabet[at] as usize] = at as u8;
+            at += 1;
+        }
+        alphabets = others;
+    }
+    values
+}
+
+const NO_DIGIT: u8 = 0xff;
+static HEX_DIGITS: [u8; 256] = digit_values(&[b"0123456789ABCDEF", b"0123456789abcdef"]);
+static BASE64_DIGITS: [u8; 256] = digit_values(&[b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/"]);
 
 /// Base64 as RFC 2045 6.8 has it: octets outside the alphabet are skipped; `=` ends a group, also in the middle, because
 /// some programs encode in pieces.
@@ -303,13 +330,16 @@ fn decode_base64_piece(bytes: &[u8], state: &mut Base64, last: bool) -> Transfer
         mut count,
         mut padding,
     } = *state;
-    for byte in bytes {
-        let value = match byte {
-            b'A'..=b'Z' => byte - b'A',
-            b'a'..=b'z' => byte - b'a' + 26,
-            b'0'..=b'9' => byte - b'0' + 52,
-            b'+' => 62,
-            b'/' => 63,
+    let mut rest = bytes;
+    loop {
+        if count == 0 && !padding {
+            rest = push_base64_groups(rest, &mut out.bytes);
+        }
+        let Some((byte, tail)) = rest.split_first() else { break };
+        rest = tail;
+        let value = digit(&BASE64_DIGITS, *byte);
+        match byte {
+            _ if value != NO_DIGIT => {}
             b'=' => {
                 out.damaged |= count == 1 || (count == 0 && !padding);
                 flush_base64(&mut out.bytes, group, count);
@@ -321,7 +351,7 @@ fn decode_base64_piece(bytes: &[u8], state: &mut Base64, last: bool) -> Transfer
                 out.damaged = true;
                 continue;
             }
-        };
+        }
         out.damaged |= padding;
         padding = false;
         group = (group << 6) | u32::from(value);
@@ -339,6 +369,20 @@ fn decode_base64_piece(bytes: &[u8], state: &mut Base64, last: bool) -> Transfer
     out
 }
 
+/// Decodes the groups of four digits at the start, which are nearly all of a body, and returns the rest.
+fn push_base64_groups<'a>(mut rest: &'a [u8], out: &mut Vec<u8>) -> &'a [u8] {
+    while let [a, b, c, d, tail @ ..] = rest {
+        let value = |byte: &u8| digit(&BASE64_DIGITS, *byte);
+        let (a, b, c, d) = (value(a), value(b), value(c), value(d));
+        if a | b | c | d == NO_DIGIT {
+            break;
+        }
+        out.extend_from_slice(&[(a << 2) | (b >> 4), (b << 4) | (c >> 2), (c << 6) | d]);
+        rest = tail;
+    }
+    rest
+}
+
 fn flush_base64(out: &mut Vec<u8>, group: u32, count: u32) {
     let missing = 4_u32.saturating_sub(count);
     let octets = (group << (6 * missing.min(3))).to_be_bytes();
@@ -353,15 +397,16 @@ fn decode_quoted_printable(bytes: &[u8]) -> Transfer {
         bytes: Vec::with_capacity(bytes.len()),
         damaged: false,
     };
-    for line in bytes.split_inclusive(|byte| *byte == b'\n') {
+    let mut rest = bytes;
+    while !rest.is_empty() {
+        let (line, tail) = rest.split_at(memchr::memchr(b'\n', rest).map_or(rest.len(), |at| at + 1));
+        rest = tail;
         let text = line.strip_suffix(b"\n").unwrap_or(line);
         let text = text.strip_suffix(b"\r").unwrap_or(text);
         let ending = line.get(text.len()..).unwrap_or_default();
         let text = crate::lexer::trim_end(text);
         let (text, ending) = text.strip_suffix(b"=").map_or((text, ending), |text| (text, &[][..]));
-        let decoded = hex_escapes(text, b'=');
-        out.damaged |= decoded.damaged;
-        out.bytes.extend_from_slice(&decoded.bytes);
+        push_hex_escapes(text, b'=', &mut out);
         out.bytes.extend_from_slice(ending);
     }
     out

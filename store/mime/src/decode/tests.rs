@@ -16,6 +16,26 @@ fn base64_is_decoded() {
 }
 
 #[test]
+fn every_octet_is_decoded_wherever_a_line_ends() {
+    let octets: Vec<u8> = (0..=255).collect();
+    let upper = String::from_iter(octets.iter().map(|octet| format!("={octet:02X}")));
+    for text in [upper.to_lowercase(), upper] {
+        assert_eq!(
+            decode_transfer(text.as_bytes(), &Encoding::QuotedPrintable).bytes,
+            octets
+        );
+    }
+    // The digits in their order are the numbers 0 to 63, with six bits each.
+    let digits = String::from_iter(('A'..='Z').chain('a'..='z').chain('0'..='9').chain(['+', '/']));
+    let bits = String::from_iter((0..64).map(|value| format!("{value:06b}")));
+    let expected = Vec::from_iter((0..48).map(|at| u8::from_str_radix(&bits[at * 8..][..8], 2).unwrap()));
+    for at in 0..=digits.len() {
+        let (start, end) = digits.split_at(at);
+        assert_eq!(base64(&format!("{start}\r\n{end}")), (expected.clone(), false));
+    }
+}
+
+#[test]
 fn mime_base64_bad() {
     assert_eq!(base64("aGVs*bG8="), (b"hello".to_vec(), true));
     assert_eq!(base64("aGVsbG8"), (b"hello".to_vec(), true));
