@@ -127,7 +127,7 @@ def a_deleted_index_is_rebuilt(site):
 
 
 def a_corrupt_index_is_rebuilt(site):
-    for suffix in (".idx", ".term", ".manifest"):
+    for suffix in (".terms", ".texts", ".manifest"):
         damaged = [path for path in index_files(site, 2) if path.suffix == suffix]
         assert damaged, suffix
         for path in damaged:

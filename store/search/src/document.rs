@@ -2,8 +2,8 @@
 
 use mailstore::MessageBytes;
 use mime::Structure;
-use tantivy::BitSet;
 
+use crate::bit_set::BitSet;
 use crate::grams::{TERM_COUNT, Window};
 use crate::header::ENVELOPE_FIELDS;
 use crate::{Attachments, Matcher, Pause, envelope_text, find_in_body, find_in_header, header_range};
@@ -19,15 +19,15 @@ pub(crate) struct Document {
 /// A finished document.
 #[derive(Default)]
 pub(crate) struct Content {
-    /// Each term once.
-    pub(crate) terms: Vec<u32>,
+    /// Its terms, as [`BitSet::write_gaps`] writes them.
+    pub(crate) terms: Vec<u8>,
     /// The compressed text of the first attachments, in the order in which a scan meets them.
     pub(crate) attachments: Vec<Vec<u8>>,
 }
 
 impl Content {
     pub(crate) fn memory_bytes(&self) -> usize {
-        self.terms.len() * size_of::<u32>() + self.attachment_bytes()
+        OVERHEAD_BYTES + self.terms.len() + self.attachment_bytes()
     }
 
     fn attachment_bytes(&self) -> usize {
@@ -44,7 +44,7 @@ pub(crate) async fn read<P: Pause>(
 ) -> Result<Content, P::Error> {
     let mut document = Document {
         window: Window::default(),
-        seen: BitSet::with_max_value(TERM_COUNT),
+        seen: BitSet::new(TERM_COUNT),
         content: Content::default(),
         has_dropped_attachment: false,
     };
@@ -61,6 +61,7 @@ pub(crate) async fn read<P: Pause>(
         find_in_header(&mut matcher, &header, &[], structure.text_charset()).await?;
     }
     find_in_body(&mut matcher, bytes, structure, attachments).await?;
+    document.seen.write_gaps(&mut document.content.terms);
     document.content.terms.shrink_to_fit();
     Ok(document.content)
 }
@@ -68,12 +69,7 @@ pub(crate) async fn read<P: Pause>(
 impl Document {
     /// Takes the next piece of folded text.
     pub(crate) fn add(&mut self, folded: &[u8]) {
-        self.window.push(folded, |term| {
-            if !self.seen.contains(term) {
-                self.seen.insert(term);
-                self.content.terms.push(term);
-            }
-        });
+        self.window.push(folded, |term| self.seen.insert(term));
     }
 
     /// Stores the text of the next attachment, so that a search need not extract it again.
@@ -88,3 +84,5 @@ impl Document {
 
 /// Compressed attachment text of one message, after which no more is stored.
 const STORED_BYTES_MAX: usize = 2 * 1024 * 1024;
+/// What a document costs besides its terms and texts, until its segment is written.
+const OVERHEAD_BYTES: usize = 256;

@@ -1,62 +1,88 @@
-//! The files of a segment, as a tantivy directory over [`Disk`].
+//! The files of a segment, on a [`Disk`].
 //!
 //! A file is `search/SEGMENT.NAME`. It consists of blocks, each followed by a CRC-32C that also covers the file's name,
-//! the block's number and whether it is the last. Every read verifies its blocks, so tantivy sees no wrong byte and
+//! the block's number and whether it is the last. Every read verifies its blocks, so a search sees no wrong byte and
 //! nothing needs to be synced. Nothing is mapped into memory.
+//!
+//! A file of records ends with the offset of each record and of the end of the last, in four octets each.
 
-use std::fmt;
-use std::io::{self, BufWriter, Write};
+use std::io;
 use std::ops::Range;
-use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 
 use core_types::{Disk, DiskError, DiskErrorKind, File, OpenMode};
-use parking_lot::Mutex;
-use tantivy::directory::error::{DeleteError, OpenReadError, OpenWriteError};
-use tantivy::directory::{
-    AntiCallToken, FileHandle, OwnedBytes, TerminatingWrite, WatchCallback, WatchHandle, WritePtr,
-};
-use tantivy::{Directory, HasLen};
 
 /// The index's folder in the data directory.
 pub(crate) const FOLDER: &str = "search";
 
 /// The files of one segment.
-#[derive(Clone)]
 pub(crate) struct Files {
     disk: Arc<dyn Disk>,
     segment: u32,
-    written: Arc<AtomicU64>,
 }
 
 impl Files {
     pub(crate) fn new(disk: Arc<dyn Disk>, segment: u32) -> Self {
-        let written = Arc::default();
-        Self { disk, segment, written }
+        Self { disk, segment }
     }
 
-    /// Bytes that were written through this value and its clones.
-    pub(crate) fn written_bytes(&self) -> u64 {
-        self.written.load(Ordering::Relaxed)
+    pub(crate) fn read(&self, name: &str) -> io::Result<Vec<u8>> {
+        let mut reader = self.open(name)?;
+        Ok(reader.read(0..reader.len())?.to_vec())
     }
 
-    fn path(&self, name: &Path) -> String {
-        format!("{FOLDER}/{}.{}", self.segment, name.display())
+    /// Nobody reads a segment before it is complete, and a torn file fails its checksum.
+    pub(crate) fn write(&self, name: &str, bytes: &[u8]) -> io::Result<()> {
+        let mut writer = self.create(name)?;
+        writer.write(bytes)?;
+        writer.finish().map(drop)
     }
 
-    fn create(&self, name: &Path) -> io::Result<BlockWriter> {
-        let path = self.path(name);
-        let file = self
-            .disk
-            .open(&path, OpenMode::CreateOrOpen)
-            .map_err(io::Error::other)?;
-        file.set_len(0).map_err(io::Error::other)?;
+    pub(crate) fn open_records(&self, name: &str) -> io::Result<RecordReader> {
+        let data = self.open(name)?;
+        let mut table = data.clone();
+        let last = data.len().saturating_sub(OFFSET_BYTES);
+        let start = table.read_offset(last)?;
+        let count = last.checked_sub(start).ok_or_else(|| data.corrupt())? / OFFSET_BYTES;
+        Ok(RecordReader {
+            data,
+            table,
+            start,
+            count: count as u32,
+        })
+    }
+
+    pub(crate) fn create_records(&self, name: &str) -> io::Result<RecordWriter> {
+        Ok(RecordWriter {
+            writer: self.create(name)?,
+            table: vec![0; OFFSET_BYTES],
+            end: 0,
+        })
+    }
+
+    fn blocks(&self, name: &str, mode: OpenMode) -> io::Result<Blocks> {
+        let path = format!("{FOLDER}/{}.{name}", self.segment);
+        let file = self.disk.open(&path, mode).map_err(io::Error::other)?;
+        Ok(Blocks { file, path })
+    }
+
+    fn open(&self, name: &str) -> io::Result<BlockReader> {
+        let blocks = self.blocks(name, OpenMode::Read)?;
+        let stored_bytes = usize::try_from(blocks.file.len().map_err(io::Error::other)?).unwrap_or(usize::MAX);
+        Ok(BlockReader {
+            blocks,
+            stored_bytes,
+            last_read: (0, Vec::new()),
+        })
+    }
+
+    fn create(&self, name: &str) -> io::Result<BlockWriter> {
+        let blocks = self.blocks(name, OpenMode::CreateOrOpen)?;
+        blocks.file.set_len(0).map_err(io::Error::other)?;
         Ok(BlockWriter {
-            blocks: Blocks::new(file, path),
+            blocks,
             number: 0,
-            buffer: Vec::new(),
-            written: Arc::clone(&self.written),
+            buffer: Vec::with_capacity(STORED_BLOCK_BYTES),
         })
     }
 }
@@ -86,89 +112,57 @@ pub(crate) fn clean(disk: &dyn Disk, keep: &[u32]) -> Result<(), DiskError> {
     Ok(())
 }
 
-impl fmt::Debug for Files {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{FOLDER}/{}.*", self.segment)
+/// Writes a file of records.
+pub(crate) struct RecordWriter {
+    writer: BlockWriter,
+    table: Vec<u8>,
+    end: usize,
+}
+
+impl RecordWriter {
+    pub(crate) fn push(&mut self, record: &[u8]) -> io::Result<()> {
+        self.end += record.len();
+        let end = u32::try_from(self.end).map_err(io::Error::other)?;
+        self.table.extend_from_slice(&end.to_le_bytes());
+        self.writer.write(record)
+    }
+
+    /// Returns the size on disk.
+    pub(crate) fn finish(mut self) -> io::Result<u64> {
+        self.writer.write(&self.table)?;
+        self.writer.finish()
     }
 }
 
-impl Directory for Files {
-    fn get_file_handle(&self, name: &Path) -> Result<Arc<dyn FileHandle>, OpenReadError> {
-        let failed = |error: DiskError| match error.kind {
-            DiskErrorKind::NotFound => OpenReadError::FileDoesNotExist(name.to_owned()),
-            _ => OpenReadError::wrap_io_error(io::Error::other(error), name.to_owned()),
-        };
-        let path = self.path(name);
-        let file = self.disk.open(&path, OpenMode::Read).map_err(failed)?;
-        let stored_bytes = usize::try_from(file.len().map_err(failed)?).unwrap_or(usize::MAX);
-        Ok(Arc::new(BlockReader {
-            blocks: Blocks::new(file, path),
-            stored_bytes,
-            last_read: Mutex::new((0, OwnedBytes::empty())),
-        }))
+/// Reads a file of records.
+pub(crate) struct RecordReader {
+    data: BlockReader,
+    /// The same file, so that offsets and records each keep the blocks that they read last.
+    table: BlockReader,
+    /// Where the offsets begin.
+    start: usize,
+    count: u32,
+}
+
+impl RecordReader {
+    pub(crate) fn count(&self) -> u32 {
+        self.count
     }
 
-    fn delete(&self, name: &Path) -> Result<(), DeleteError> {
-        self.disk
-            .remove(&self.path(name))
-            .map_err(|error| DeleteError::IoError {
-                io_error: Arc::new(io::Error::other(error)),
-                filepath: name.to_owned(),
-            })
-    }
-
-    fn exists(&self, name: &Path) -> Result<bool, OpenReadError> {
-        match self.get_file_handle(name) {
-            Err(OpenReadError::FileDoesNotExist(_)) => Ok(false),
-            opened => opened.map(|_| true),
-        }
-    }
-
-    fn open_write(&self, name: &Path) -> Result<WritePtr, OpenWriteError> {
-        match self.create(name) {
-            Ok(writer) => Ok(BufWriter::new(Box::new(writer))),
-            Err(error) => Err(OpenWriteError::wrap_io_error(error, name.to_owned())),
-        }
-    }
-
-    fn atomic_read(&self, name: &Path) -> Result<Vec<u8>, OpenReadError> {
-        let file = self.get_file_handle(name)?;
-        let bytes = file.read_bytes(0..file.len());
-        let bytes = bytes.map_err(|error| OpenReadError::wrap_io_error(error, name.to_owned()))?;
-        Ok(bytes.to_vec())
-    }
-
-    /// Nobody reads a segment before it is complete, and a torn file fails its checksum.
-    fn atomic_write(&self, name: &Path, data: &[u8]) -> io::Result<()> {
-        // tantivy's list for its own garbage collection, which never runs.
-        if name == Path::new(".managed.json") {
-            return Ok(());
-        }
-        let mut writer = self.create(name)?;
-        writer.write_all(data)?;
-        writer.terminate()
-    }
-
-    fn sync_directory(&self) -> io::Result<()> {
-        Ok(())
-    }
-
-    fn watch(&self, _: WatchCallback) -> tantivy::Result<WatchHandle> {
-        Ok(WatchHandle::empty())
+    /// These records, joined.
+    pub(crate) fn read(&mut self, records: Range<u32>) -> io::Result<&[u8]> {
+        let mut offset = |record: u32| self.table.read_offset(self.start + record as usize * OFFSET_BYTES);
+        self.data.read(offset(records.start)?..offset(records.end)?)
     }
 }
 
-#[derive(Debug)]
+#[derive(Clone)]
 struct Blocks {
     file: Arc<dyn File>,
     path: String,
 }
 
 impl Blocks {
-    fn new(file: Arc<dyn File>, path: String) -> Self {
-        Self { file, path }
-    }
-
     fn checksum(&self, number: usize, is_last: bool, data: &[u8]) -> [u8; CHECKSUM_BYTES] {
         let place = ((number as u64) << 1) | u64::from(is_last);
         let seed = crc32c::crc32c_append(crc32c::crc32c(self.path.as_bytes()), &place.to_le_bytes());
@@ -181,53 +175,78 @@ struct BlockWriter {
     number: usize,
     /// The current block. A full one waits here until it is known whether it is the last.
     buffer: Vec<u8>,
-    written: Arc<AtomicU64>,
 }
 
 impl BlockWriter {
-    fn write_block(&mut self, is_last: bool) -> io::Result<()> {
-        let mut block = std::mem::take(&mut self.buffer);
-        block.extend(self.blocks.checksum(self.number, is_last, &block));
-        let offset = (self.number * STORED_BLOCK_BYTES) as u64;
-        self.blocks.file.write_at(offset, &block).map_err(io::Error::other)?;
-        self.written.fetch_add(block.len() as u64, Ordering::Relaxed);
-        self.number += 1;
-        block.clear();
-        self.buffer = block;
-        Ok(())
-    }
-}
-
-impl Write for BlockWriter {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        if self.buffer.len() == BLOCK_BYTES && !bytes.is_empty() {
-            self.write_block(false)?;
+    fn write(&mut self, mut bytes: &[u8]) -> io::Result<()> {
+        while !bytes.is_empty() {
+            if self.buffer.len() == BLOCK_BYTES {
+                self.write_block(false)?;
+            }
+            let (taken, rest) = bytes.split_at(bytes.len().min(BLOCK_BYTES - self.buffer.len()));
+            self.buffer.extend_from_slice(taken);
+            bytes = rest;
         }
-        let taken = bytes.get(..BLOCK_BYTES - self.buffer.len()).unwrap_or(bytes);
-        self.buffer.extend_from_slice(taken);
-        Ok(taken.len())
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
         Ok(())
     }
-}
 
-impl TerminatingWrite for BlockWriter {
-    fn terminate_ref(&mut self, _: AntiCallToken) -> io::Result<()> {
+    /// Returns the size on disk.
+    fn finish(mut self) -> io::Result<u64> {
         self.write_block(true)
     }
+
+    /// Returns where the block ends.
+    fn write_block(&mut self, is_last: bool) -> io::Result<u64> {
+        let checksum = self.blocks.checksum(self.number, is_last, &self.buffer);
+        self.buffer.extend(checksum);
+        let offset = (self.number * STORED_BLOCK_BYTES) as u64;
+        self.blocks
+            .file
+            .write_at(offset, &self.buffer)
+            .map_err(io::Error::other)?;
+        let end = offset + self.buffer.len() as u64;
+        self.number += 1;
+        self.buffer.clear();
+        Ok(end)
+    }
 }
 
-#[derive(Debug)]
+#[derive(Clone)]
 struct BlockReader {
     blocks: Blocks,
     stored_bytes: usize,
-    /// The blocks that were read last, and their offset. A merge reads many short ranges in order.
-    last_read: Mutex<(usize, OwnedBytes)>,
+    /// The offset of the blocks that were read last, and their data. A merge reads many short ranges in order.
+    last_read: (usize, Vec<u8>),
 }
 
 impl BlockReader {
+    fn len(&self) -> usize {
+        let checksums = self.stored_bytes.div_ceil(STORED_BLOCK_BYTES) * CHECKSUM_BYTES;
+        self.stored_bytes.saturating_sub(checksums)
+    }
+
+    fn read(&mut self, range: Range<usize>) -> io::Result<&[u8]> {
+        if range.start > range.end || range.end > self.len() {
+            return Err(self.corrupt());
+        }
+        if range.is_empty() {
+            return Ok(&[]);
+        }
+        if range.start < self.last_read.0 || range.end > self.last_read.0 + self.last_read.1.len() {
+            let numbers = range.start / BLOCK_BYTES..range.end.div_ceil(BLOCK_BYTES);
+            self.last_read = (numbers.start * BLOCK_BYTES, self.read_blocks(numbers)?);
+        }
+        let (start, bytes) = &self.last_read;
+        bytes
+            .get(range.start - start..range.end - start)
+            .ok_or_else(|| self.corrupt())
+    }
+
+    fn read_offset(&mut self, at: usize) -> io::Result<usize> {
+        let bytes = self.read(at..at + OFFSET_BYTES)?.try_into().map_err(io::Error::other)?;
+        Ok(u32::from_le_bytes(bytes) as usize)
+    }
+
     fn read_blocks(&self, numbers: Range<usize>) -> io::Result<Vec<u8>> {
         let mut bytes = Vec::with_capacity(numbers.len() * BLOCK_BYTES + CHECKSUM_BYTES);
         for number in numbers {
@@ -251,32 +270,9 @@ impl BlockReader {
     }
 }
 
-impl HasLen for BlockReader {
-    fn len(&self) -> usize {
-        let checksums = self.stored_bytes.div_ceil(STORED_BLOCK_BYTES) * CHECKSUM_BYTES;
-        self.stored_bytes.saturating_sub(checksums)
-    }
-}
-
-impl FileHandle for BlockReader {
-    fn read_bytes(&self, range: Range<usize>) -> io::Result<OwnedBytes> {
-        if range.is_empty() {
-            return Ok(OwnedBytes::empty());
-        }
-        if range.end > self.len() {
-            return Err(self.corrupt());
-        }
-        let mut last_read = self.last_read.lock();
-        if range.start < last_read.0 || range.end > last_read.0 + last_read.1.len() {
-            let numbers = range.start / BLOCK_BYTES..range.end.div_ceil(BLOCK_BYTES);
-            *last_read = (numbers.start * BLOCK_BYTES, OwnedBytes::new(self.read_blocks(numbers)?));
-        }
-        Ok(last_read.1.slice(range.start - last_read.0..range.end - last_read.0))
-    }
-}
-
 const STORED_BLOCK_BYTES: usize = 16 * 1024;
 const CHECKSUM_BYTES: usize = 4;
+const OFFSET_BYTES: usize = 4;
 const BLOCK_BYTES: usize = STORED_BLOCK_BYTES - CHECKSUM_BYTES;
 
 #[cfg(test)]
@@ -290,7 +286,7 @@ mod tests {
         disk.create_dir_all(FOLDER).unwrap();
         let files = Files::new(Arc::new(disk.clone()), 1);
         let bytes: Vec<u8> = (0..length).map(|at| (at % 251) as u8).collect();
-        files.atomic_write(Path::new("a"), &bytes).unwrap();
+        files.write("a", &bytes).unwrap();
         (disk, files, bytes)
     }
 
@@ -298,10 +294,10 @@ mod tests {
     fn every_range_reads_back() {
         for length in [0, 1, BLOCK_BYTES - 1, BLOCK_BYTES, BLOCK_BYTES + 1, 3 * BLOCK_BYTES] {
             let (_, files, bytes) = write(length);
-            let file = files.get_file_handle(Path::new("a")).unwrap();
+            let mut file = files.open("a").unwrap();
             assert_eq!(file.len(), length);
             for range in [length / 2..length, 0..length / 3, 0..length, length / 3..length / 2] {
-                assert_eq!(file.read_bytes(range.clone()).unwrap().as_slice(), &bytes[range]);
+                assert_eq!(file.read(range.clone()).unwrap(), &bytes[range]);
             }
         }
     }
@@ -315,9 +311,9 @@ mod tests {
         ];
         for damage in damages {
             let (disk, files, bytes) = write(2 * BLOCK_BYTES);
-            files.atomic_write(Path::new("b"), &bytes).unwrap();
+            files.write("b", &bytes).unwrap();
             damage(&disk);
-            assert!(files.atomic_read(Path::new("a")).is_err());
+            assert!(files.read("a").is_err());
         }
     }
 }

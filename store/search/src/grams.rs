@@ -7,7 +7,7 @@ use std::ops::Range;
 
 use crate::matcher::SEPARATOR;
 
-/// The number of different terms. It bounds the dictionary of a segment, and the terms of a message.
+/// The number of different terms. It bounds the terms of a segment, and those of a message.
 pub(crate) const TERM_COUNT: u32 = 1 << (PREFIX_BITS + SUFFIX_BITS);
 
 /// The terms of a message that contains a key.
@@ -40,22 +40,36 @@ pub(crate) struct Window(u64);
 impl Window {
     /// Emits the term that ends at each character. `folded` consists of whole characters and separators.
     pub(crate) fn push(&mut self, folded: &[u8], mut emit: impl FnMut(u32)) {
-        for chunk in folded.utf8_chunks() {
-            for char in chunk.valid().chars() {
-                for _ in 0..if char >= FIRST_IDEOGRAPH { 3 } else { 1 } {
-                    emit(self.shift(char.into()));
-                }
-            }
-            if !chunk.invalid().is_empty() {
-                emit(self.shift(SEPARATOR.into()));
+        // A local copy stays in a register.
+        let (mut window, mut rest) = (Self(self.0), folded);
+        while let Some((char, tail)) = split_character(rest) {
+            rest = tail;
+            emit(window.shift(char));
+            if char >= FIRST_IDEOGRAPH {
+                emit(window.shift(char));
+                emit(window.shift(char));
             }
         }
+        *self = window;
     }
 
     fn shift(&mut self, char: u32) -> u32 {
         self.0 = (self.0 << 16) | u64::from(char & 0xffff);
         prefix(self.0 >> 16) | hash(self.0, SUFFIX_BITS)
     }
+}
+
+/// The first character or separator, and the rest. Folded text is UTF-8 otherwise, so it is not validated again.
+fn split_character(folded: &[u8]) -> Option<(u32, &[u8])> {
+    let bits = |byte: &u8, count: u32, shift: u32| (u32::from(*byte) & ((1 << count) - 1)) << shift;
+    Some(match folded {
+        [] => return None,
+        [a @ ..0x80, rest @ ..] => (u32::from(*a), rest),
+        [a @ 0xc0..0xe0, b, rest @ ..] => (bits(a, 5, 6) | bits(b, 6, 0), rest),
+        [a @ 0xe0..0xf0, b, c, rest @ ..] => (bits(a, 4, 12) | bits(b, 6, 6) | bits(c, 6, 0), rest),
+        [a @ 0xf0..0xf8, b, c, d, rest @ ..] => (bits(a, 3, 18) | bits(b, 6, 12) | bits(c, 6, 6) | bits(d, 6, 0), rest),
+        [_, rest @ ..] => (SEPARATOR.into(), rest),
+    })
 }
 
 fn prefix(three: u64) -> u32 {
@@ -69,13 +83,22 @@ fn hash(value: u64, bits: u32) -> u32 {
 
 const PREFIX_BITS: u32 = 14;
 const SUFFIX_BITS: u32 = 4;
-const FIRST_IDEOGRAPH: char = '\u{3400}';
+const FIRST_IDEOGRAPH: u32 = 0x3400;
 /// Terms of a long key that are looked up.
 const KEY_TERMS_MAX: usize = 48;
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn every_character_is_decoded() {
+        for char in ('\0'..=char::MAX).step_by(7) {
+            let folded = [char.to_string().as_bytes(), &[SEPARATOR]].concat();
+            assert_eq!(split_character(&folded), Some((char.into(), &[SEPARATOR][..])));
+        }
+        assert_eq!(split_character(&[SEPARATOR, b'A']), Some((0xff, &b"A"[..])));
+    }
 
     #[test]
     fn a_text_has_the_terms_of_each_of_its_substrings() {

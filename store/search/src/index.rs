@@ -1,6 +1,6 @@
 //! What searches and the indexer share: the catalog, the backlog, and access to the segments.
 
-use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -132,7 +132,7 @@ impl Index {
     pub(crate) async fn read<T: Send + 'static>(
         &self,
         segment: u32,
-        read: impl FnOnce(&Files) -> tantivy::Result<T> + Send + 'static,
+        read: impl FnOnce(&Files) -> io::Result<T> + Send + 'static,
     ) -> Option<T> {
         let files = self.files(segment);
         let read = self.blocking(move || read(&files)).await;
@@ -147,14 +147,12 @@ impl Index {
         }
     }
 
-    /// Runs a job on the pool. tantivy panics on some files that are too short, which is an error here.
+    /// Runs a job on the pool.
     pub(crate) async fn blocking<T: Send + 'static>(
         &self,
-        job: impl FnOnce() -> tantivy::Result<T> + Send + 'static,
+        job: impl FnOnce() -> io::Result<T> + Send + 'static,
     ) -> Result<T, StoreError> {
-        match blobstore::run(&self.pool, move || catch_unwind(AssertUnwindSafe(job)).ok()).await? {
-            Some(result) => result.map_err(|error| StoreError::Internal(format!("search index: {error}"))),
-            None => Err(StoreError::Internal("search index: tantivy panicked".to_owned())),
-        }
+        let result = blobstore::run(&self.pool, job).await?;
+        result.map_err(|error| StoreError::Internal(format!("search index: {error}")))
     }
 }

@@ -1,6 +1,6 @@
 //! The background task that builds the index: it reads new messages, writes and merges segments, and sweeps.
 //!
-//! Memory: one batch, and about twice that while it is written. It is not kept between runs.
+//! Memory: one batch. It is not kept between runs.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -303,9 +303,9 @@ impl Indexer {
         if self.batch.is_empty() {
             return Ok(());
         }
-        let batch = std::mem::take(&mut self.batch);
+        let batch = Vec::from_iter(std::mem::take(&mut self.batch));
         self.batch_bytes = 0;
-        let written = self.write(move |files| segment::write(files, batch.into_iter())).await;
+        let written = self.write(move |files| segment::write(files, &batch)).await;
         if written.is_err() {
             self.index.backlog.start_over();
         }
@@ -338,7 +338,7 @@ impl Indexer {
             ));
         }
         if let Err(error) = self.write(move |files| segment::merge(files, &sources)).await {
-            // tantivy does not say which of them is corrupt.
+            // The error does not say which of them is corrupt.
             self.check_merge_space(segments).await?;
             for segment in segments {
                 self.index.report_damage(*segment, &error);
@@ -353,7 +353,7 @@ impl Indexer {
     /// Writes the next segment and adds it to the catalog.
     async fn write(
         &mut self,
-        write: impl FnOnce(&Files) -> tantivy::Result<Manifest> + Send + 'static,
+        write: impl FnOnce(&Files) -> io::Result<Manifest> + Send + 'static,
     ) -> Result<(), StoreError> {
         let (segment, disk) = (self.next_segment, Arc::clone(&self.index.disk));
         self.next_segment += 1;
@@ -374,7 +374,7 @@ impl Indexer {
     async fn clean(&self) -> Result<(), StoreError> {
         let keep: Vec<u32> = self.index.catalog().segments().keys().copied().collect();
         let disk = Arc::clone(&self.index.disk);
-        let clean = move || Ok(files::clean(disk.as_ref(), &keep).map_err(io::Error::other)?);
+        let clean = move || files::clean(disk.as_ref(), &keep).map_err(io::Error::other);
         self.index.blocking(clean).await
     }
 }

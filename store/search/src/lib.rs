@@ -9,6 +9,7 @@
 
 mod attachments;
 mod backlog;
+mod bit_set;
 mod budget;
 mod cached;
 mod catalog;

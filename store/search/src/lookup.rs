@@ -8,8 +8,8 @@ use core_types::{BlobId, BoxFuture};
 use mailstore::view::Entry;
 use mailstore::{AccountMail, TextQuery};
 use parking_lot::{Mutex, MutexGuard};
-use tantivy::BitSet;
 
+use crate::bit_set::BitSet;
 use crate::catalog::{Place, key_of};
 use crate::files::Files;
 use crate::fold::fold;
@@ -164,7 +164,7 @@ impl Page<'_> {
             .keys
             .iter()
             .zip(sets)
-            .filter(move |(_, set)| doc < set.max_value() && !set.contains(doc));
+            .filter(move |(_, set)| doc < set.bound() && !set.contains(doc));
         let bits = self.remote.get(at).copied().unwrap_or(0);
         let remote = self
             .keys

@@ -1,22 +1,19 @@
-//! A segment: an immutable tantivy index of some messages, with a manifest that names them. Every function blocks.
+//! A segment: an immutable inverted index of some messages, with a manifest that names them. Every function blocks.
 //!
-//! tantivy's `IndexWriter` is not used. Its threads would index and merge whenever they like, and keep their memory.
+//! Terms are small numbers, so there is no dictionary. The file `terms` has a record for each [`RECORD_TERMS`]
+//! consecutive terms. It lists those that occur: the term's lowest octet, and the set of its documents. The file `texts`
+//! has a record for each document, with the texts of its attachments, each behind its length.
+//!
+//! Memory: a bit for each document and each of [`PASS_TERMS`] terms.
 
-use std::path::Path;
+use std::io;
+use std::ops::Range;
 
-use tantivy::directory::OwnedBytes;
-use tantivy::fastfield::{AliveBitSet, write_alive_bitset};
-use tantivy::indexer::merge_filtered_segments;
-use tantivy::schema::{Field, IndexRecordOption, NumericOptions, STORED, Schema, Value};
-use tantivy::{
-    BitSet, Directory, DocSet, Index, IndexSettings, InvertedIndexReader, Result, Segment, SegmentReader, TERMINATED,
-    TantivyDocument, TantivyError, Term,
-};
-
+use crate::bit_set::{BitSet, Gaps, StoredSet, read_number, write_number};
 use crate::catalog::BlobKey;
 use crate::document::Content;
-use crate::files::Files;
-use crate::grams::Required;
+use crate::files::{Files, RecordReader};
+use crate::grams::{Required, TERM_COUNT};
 
 /// What a segment holds. It is written last, and a segment without one does not count.
 pub(crate) struct Manifest {
@@ -27,11 +24,11 @@ pub(crate) struct Manifest {
 }
 
 impl Manifest {
-    pub(crate) fn read(files: &Files) -> Result<Self> {
-        let stored = files.atomic_read(Path::new(MANIFEST))?;
-        let rest = stored.strip_prefix(version().as_bytes());
+    pub(crate) fn read(files: &Files) -> io::Result<Self> {
+        let stored = files.read(MANIFEST)?;
+        let rest = stored.strip_prefix(Self::head().as_bytes());
         let Some((bytes, blobs)) = rest.and_then(<[u8]>::split_first_chunk) else {
-            return Err(TantivyError::InvalidArgument("another version wrote it".to_owned()));
+            return Err(io::Error::other("another version wrote it"));
         };
         Ok(Self {
             bytes: u64::from_le_bytes(*bytes),
@@ -39,11 +36,14 @@ impl Manifest {
         })
     }
 
-    fn write(files: &Files, blobs: Vec<BlobKey>) -> Result<Self> {
-        let bytes = files.written_bytes();
-        let stored = [version().as_bytes(), &bytes.to_le_bytes(), blobs.as_flattened()].concat();
-        files.atomic_write(Path::new(MANIFEST), &stored)?;
+    fn write(files: &Files, bytes: u64, blobs: Vec<BlobKey>) -> io::Result<Self> {
+        let stored = [Self::head().as_bytes(), &bytes.to_le_bytes(), blobs.as_flattened()].concat();
+        files.write(MANIFEST, &stored)?;
         Ok(Self { bytes, blobs })
+    }
+
+    fn head() -> String {
+        format!("layout {LAYOUT}, {}", version())
     }
 }
 
@@ -54,123 +54,243 @@ pub(crate) fn version() -> String {
 }
 
 /// Writes a segment of these messages.
-pub(crate) fn write(files: &Files, messages: impl Iterator<Item = (BlobKey, Content)>) -> Result<Manifest> {
-    let mut schema = Schema::builder();
-    schema.add_u64_field("terms", NumericOptions::default().set_indexed());
-    schema.add_bytes_field("attachments", STORED);
-    let builder = Index::builder().schema(schema.build()).settings(settings());
-    let mut writer = builder.single_segment_index_writer::<TantivyDocument>(files.clone(), WRITER_BYTES)?;
-    let mut blobs = Vec::new();
-    for (blob, content) in messages {
-        let mut document = TantivyDocument::new();
-        for term in content.terms {
-            document.add_u64(TERMS, term.into());
+pub(crate) fn write(files: &Files, messages: &[(BlobKey, Content)]) -> io::Result<Manifest> {
+    let mut lists = Vec::from_iter(messages.iter().map(|(_, content)| Gaps::new(&content.terms).peekable()));
+    let terms_bytes = write_terms(files, messages.len(), |terms, pass| {
+        for (doc, list) in (0..).zip(&mut lists) {
+            while let Some(term) = list.next_if(|term| *term < terms.end) {
+                pass.docs_of(term as u8).insert(doc);
+            }
         }
+        Ok(())
+    })?;
+    let mut texts = files.create_records(TEXTS)?;
+    for (_, content) in messages {
+        let mut record = Vec::new();
         for text in &content.attachments {
-            document.add_bytes(ATTACHMENTS, text);
+            write_number(text.len() as u32, &mut record);
+            record.extend_from_slice(text);
         }
-        writer.add_document(document)?;
-        blobs.push(blob);
+        texts.push(&record)?;
     }
-    writer.finalize()?;
-    Manifest::write(files, blobs)
+    let blobs = messages.iter().map(|(blob, _)| *blob).collect();
+    Manifest::write(files, terms_bytes + texts.finish()?, blobs)
 }
 
 /// Writes a segment of those messages of the sources that are `Some`.
-pub(crate) fn merge(files: &Files, sources: &[(Files, Vec<Option<BlobKey>>)]) -> Result<Manifest> {
-    let (mut segments, mut filters, mut blobs) = (Vec::new(), Vec::new(), Vec::new());
+pub(crate) fn merge(files: &Files, sources: &[(Files, Vec<Option<BlobKey>>)]) -> io::Result<Manifest> {
+    let (mut readers, mut blobs) = (Vec::new(), Vec::new());
+    let mut texts = files.create_records(TEXTS)?;
     for (source, kept) in sources {
-        let segment = open(source)?;
-        let mut alive = BitSet::with_max_value(segment.meta().max_doc());
-        for (doc, blob) in (0..segment.meta().max_doc()).zip(kept) {
+        let (mut old_texts, mut new_docs) = (source.open_records(TEXTS)?, Vec::new());
+        for (doc, blob) in (0..).zip(kept) {
+            new_docs.push(blob.map(|_| blobs.len() as u32));
             if let Some(blob) = blob {
-                alive.insert(doc);
+                texts.push(old_texts.read(doc..doc + 1)?)?;
                 blobs.push(*blob);
             }
         }
-        let mut encoded = Vec::new();
-        write_alive_bitset(&alive, &mut encoded)?;
-        filters.push((alive.len() < kept.len()).then(|| AliveBitSet::open(OwnedBytes::new(encoded))));
-        segments.push(segment);
+        readers.push((source.open_records(TERMS)?, new_docs));
     }
-    merge_filtered_segments(&segments, settings(), filters, files.clone())?;
-    Manifest::write(files, blobs)
+    let terms_bytes = write_terms(files, blobs.len(), |terms, pass| {
+        for (reader, new_docs) in &mut readers {
+            read_terms(reader, terms.clone(), |low, stored| {
+                let docs = pass.docs_of(low);
+                stored.for_each(|old| {
+                    if let Some(Some(new)) = new_docs.get(old as usize) {
+                        docs.insert(*new);
+                    }
+                });
+            })?;
+        }
+        Ok(())
+    })?;
+    Manifest::write(files, terms_bytes + texts.finish()?, blobs)
 }
 
 /// For each key, the documents that have its terms.
-pub(crate) fn candidates(files: &Files, keys: &[Required]) -> Result<Vec<BitSet>> {
-    let reader = SegmentReader::open(&open(files)?)?;
-    let terms = reader.inverted_index(TERMS)?;
-    let mut sets = Vec::new();
-    for required in keys {
-        let mut docs = Vec::new();
-        match required {
-            Required::All(all) => docs = with_all(&terms, all)?,
-            Required::Any(any) => {
-                for term in any.clone() {
-                    docs.extend(with_all(&terms, &[term])?);
+pub(crate) fn candidates(files: &Files, keys: &[Required]) -> io::Result<Vec<BitSet>> {
+    let doc_count = files.open_records(TEXTS)?.count();
+    let mut reader = files.open_records(TERMS)?;
+    let mut with_any = |terms: Range<u32>| {
+        let mut docs = BitSet::new(doc_count);
+        let read = read_terms(&mut reader, terms, |_, stored| stored.for_each(|doc| docs.insert(doc)));
+        read.map(|()| docs)
+    };
+    let with_terms = |required: &Required| match required {
+        Required::Any(any) => with_any(any.clone()),
+        Required::All(all) => {
+            let mut docs = BitSet::full(doc_count);
+            for term in all {
+                docs.intersect(&with_any(*term..term + 1)?);
+                if docs.is_empty() {
+                    break;
                 }
             }
+            Ok(docs)
         }
-        let mut set = BitSet::with_max_value(reader.max_doc());
-        for doc in docs {
-            set.insert(doc);
-        }
-        sets.push(set);
-    }
-    Ok(sets)
-}
-
-/// Intersects the postings, the shortest first.
-fn with_all(index: &InvertedIndexReader, terms: &[u32]) -> Result<Vec<u32>> {
-    let mut infos = Vec::new();
-    for term in terms {
-        match index.get_term_info(&Term::from_field_u64(TERMS, (*term).into()))? {
-            Some(info) => infos.push(info),
-            None => return Ok(Vec::new()),
-        }
-    }
-    infos.sort_by_key(|info| info.doc_freq);
-    let mut docs = Vec::new();
-    for (rank, info) in infos.iter().enumerate() {
-        let mut postings = index.read_postings_from_terminfo(info, IndexRecordOption::Basic)?;
-        while rank == 0 && postings.doc() != TERMINATED {
-            docs.push(postings.doc());
-            postings.advance();
-        }
-        if rank > 0 {
-            docs.retain(|doc| postings.doc() <= *doc && postings.seek(*doc) == *doc);
-        }
-        if docs.is_empty() {
-            break;
-        }
-    }
-    Ok(docs)
+    };
+    keys.iter().map(with_terms).collect()
 }
 
 /// [`Content::attachments`] of a document.
-pub(crate) fn attachments(files: &Files, doc: u32) -> Result<Vec<Vec<u8>>> {
-    let document: TantivyDocument = SegmentReader::open(&open(files)?)?.get_store_reader(0)?.get(doc)?;
-    let texts = document.get_all(ATTACHMENTS).filter_map(|value| value.as_bytes());
-    Ok(texts.map(<[u8]>::to_vec).collect())
+pub(crate) fn attachments(files: &Files, doc: u32) -> io::Result<Vec<Vec<u8>>> {
+    let mut reader = files.open_records(TEXTS)?;
+    let (mut rest, mut texts) = (reader.read(doc..doc + 1)?, Vec::new());
+    while !rest.is_empty() {
+        let text = read_number(&mut rest).and_then(|length| rest.split_off(..length as usize));
+        texts.push(text.ok_or_else(malformed)?.to_vec());
+    }
+    Ok(texts)
 }
 
-fn open(files: &Files) -> Result<Segment> {
-    let segment = Index::open(files.clone())?.searchable_segments()?.pop();
-    segment.ok_or_else(|| TantivyError::InvalidArgument("the segment is incomplete".to_owned()))
-}
+/// The documents of [`PASS_TERMS`] consecutive terms, each with whether it may have any.
+struct Pass([(bool, BitSet); PASS_TERMS as usize]);
 
-fn settings() -> IndexSettings {
-    IndexSettings {
-        docstore_compress_dedicated_thread: false,
-        ..IndexSettings::default()
+impl Pass {
+    /// Those of the term with this lowest octet.
+    #[allow(clippy::indexing_slicing, reason = "there is an element for each octet")]
+    fn docs_of(&mut self, low: u8) -> &mut BitSet {
+        let (is_used, docs) = &mut self.0[usize::from(low)];
+        *is_used = true;
+        docs
     }
 }
 
-/// Raise it with any change of the files, the terms, the folding, or the text that `mime` decodes from a message.
+/// Writes the file `terms` and returns its size. `fill` adds the documents of each range of terms, in ascending order.
+fn write_terms(
+    files: &Files,
+    doc_count: usize,
+    mut fill: impl FnMut(Range<u32>, &mut Pass) -> io::Result<()>,
+) -> io::Result<u64> {
+    let mut writer = files.create_records(TERMS)?;
+    let mut pass = Pass(std::array::from_fn(|_| (false, BitSet::new(doc_count as u32))));
+    let (mut record, mut scratch) = (Vec::new(), Vec::new());
+    for first in (0..TERM_COUNT).step_by(PASS_TERMS as usize) {
+        fill(first..first + PASS_TERMS, &mut pass)?;
+        let mut term = first;
+        for (is_used, docs) in &mut pass.0 {
+            if *is_used && !docs.is_empty() {
+                record.push(term as u8);
+                docs.write(&mut record, &mut scratch);
+                docs.clear();
+            }
+            *is_used = false;
+            term += 1;
+            if term % RECORD_TERMS == 0 {
+                writer.push(&record)?;
+                record.clear();
+            }
+        }
+    }
+    writer.finish()
+}
+
+/// Gives the lowest octet and the documents of each of these terms that occurs. They must be of one pass.
+fn read_terms(reader: &mut RecordReader, terms: Range<u32>, mut each: impl FnMut(u8, StoredSet<'_>)) -> io::Result<()> {
+    let mut rest = reader.read(terms.start / RECORD_TERMS..terms.end.div_ceil(RECORD_TERMS))?;
+    let first = terms.start / PASS_TERMS * PASS_TERMS;
+    while let Some(low) = rest.split_off_first() {
+        let stored = StoredSet::read(&mut rest).ok_or_else(malformed)?;
+        if terms.contains(&(first + u32::from(*low))) {
+            each(*low, stored);
+        }
+    }
+    Ok(())
+}
+
+fn malformed() -> io::Error {
+    io::Error::other("a record is malformed")
+}
+
+/// Raise it with any change of [`Content`], the terms, the folding, or the text that `mime` decodes from a message.
 const FORMAT: u32 = 3;
+/// Raise it with any change of the files.
+const LAYOUT: u32 = 2;
 const MANIFEST: &str = "manifest";
-const TERMS: Field = Field::from_field_id(0);
-const ATTACHMENTS: Field = Field::from_field_id(1);
-/// It only sizes the writer's first hash table.
-const WRITER_BYTES: usize = 2 * 1024 * 1024;
+const TERMS: &str = "terms";
+const TEXTS: &str = "texts";
+/// Terms that are inverted at a time: those that differ only in their lowest octet. Their sets fit the CPU's cache.
+const PASS_TERMS: u32 = 256;
+/// Terms that a lookup reads in order to find one of them.
+const RECORD_TERMS: u32 = 64;
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+    use std::sync::Arc;
+
+    use core_types::Disk;
+    use platform::FaultyDisk;
+
+    use super::*;
+
+    /// Terms at the ends of records and passes. The first is in every message, and each further one in fewer.
+    const SOME_TERMS: [u32; 10] = [0, 1, 63, 64, 255, 256, 70_000, 70_001, 70_015, TERM_COUNT - 1];
+
+    fn terms_of(message: u32) -> BTreeSet<u32> {
+        let terms = (0..)
+            .zip(SOME_TERMS)
+            .filter(|(rank, _)| message.is_multiple_of(1 + rank * rank * rank));
+        terms.map(|(_, term)| term).collect()
+    }
+
+    fn texts_of(message: u32) -> Vec<Vec<u8>> {
+        Vec::from_iter((0..message % 3).map(|at| vec![message as u8; (at * message) as usize]))
+    }
+
+    fn key(message: u32) -> BlobKey {
+        u128::from(message).to_le_bytes()
+    }
+
+    fn write_messages(files: &Files, messages: Range<u32>) {
+        let content = |message| {
+            let (mut set, mut terms) = (BitSet::new(TERM_COUNT), Vec::new());
+            terms_of(message).into_iter().for_each(|term| set.insert(term));
+            set.write_gaps(&mut terms);
+            let attachments = texts_of(message);
+            (key(message), Content { terms, attachments })
+        };
+        write(files, &Vec::from_iter(messages.map(content))).unwrap();
+    }
+
+    fn assert_holds(files: &Files, messages: &[u32]) {
+        let blobs = Vec::from_iter(messages.iter().copied().map(key));
+        assert_eq!(Manifest::read(files).unwrap().blobs, blobs);
+        let mut keys = Vec::from_iter(SOME_TERMS.map(|term| Required::All(vec![term])));
+        keys.extend([vec![2], vec![1, 64, 0], vec![0, 65]].map(Required::All));
+        keys.extend([48..64, 70_000..70_016, 70_016..70_032].map(Required::Any));
+        for (required, found) in keys.iter().zip(candidates(files, &keys).unwrap()) {
+            let mut expected = BitSet::new(messages.len() as u32);
+            for (doc, terms) in (0..).zip(messages.iter().copied().map(terms_of)) {
+                let has_terms = match required {
+                    Required::All(all) => all.iter().all(|term| terms.contains(term)),
+                    Required::Any(any) => terms.iter().any(|term| any.contains(term)),
+                };
+                if has_terms {
+                    expected.insert(doc);
+                }
+            }
+            assert_eq!(found, expected, "{required:?}");
+        }
+        for (doc, message) in (0..).zip(messages) {
+            assert_eq!(attachments(files, doc).unwrap(), texts_of(*message));
+        }
+    }
+
+    #[test]
+    fn a_segment_has_the_terms_and_texts_of_its_messages_before_and_after_a_merge() {
+        let disk = Arc::new(FaultyDisk::new());
+        disk.create_dir_all(crate::files::FOLDER).unwrap();
+        let files = |segment| Files::new(Arc::<FaultyDisk>::clone(&disk), segment);
+        let (mut sources, is_kept) = (Vec::new(), |message: &u32| !message.is_multiple_of(5));
+        for (segment, messages) in (1..).zip([0..1, 1..65, 65..800]) {
+            write_messages(&files(segment), messages.clone());
+            assert_holds(&files(segment), &Vec::from_iter(messages.clone()));
+            let kept = messages.map(|message| is_kept(&message).then(|| key(message)));
+            sources.push((files(segment), kept.collect()));
+        }
+        merge(&files(4), &sources).unwrap();
+        assert_holds(&files(4), &Vec::from_iter((0..800).filter(is_kept)));
+    }
+}

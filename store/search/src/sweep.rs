@@ -9,9 +9,9 @@ use core_types::Uid;
 use mailstore::StoreError;
 use state::mailbox::Reader;
 use state::rows::MessageRow;
-use tantivy::BitSet;
 
 use crate::backlog::{PAGE_ROWS, mailboxes};
+use crate::bit_set::BitSet;
 use crate::catalog::key_of;
 use crate::index::Index;
 use crate::pacer::Pacer;
@@ -20,7 +20,7 @@ use crate::pacer::Pacer;
 pub(crate) async fn sweep(index: &Index, pacer: &mut Pacer) -> Result<(), StoreError> {
     let mut marks = BTreeMap::new();
     for (segment, size) in index.catalog().segments() {
-        marks.insert(*segment, BitSet::with_max_value(size.docs));
+        marks.insert(*segment, BitSet::new(size.docs));
     }
     let groups = index.store.groups();
     for group in groups.groups_at_home() {

@@ -11,7 +11,6 @@ use mailstore::testing::TestStore;
 use mailstore::{AccountMail, Selected, StoreError};
 use platform::{FaultyDisk, InlinePool};
 use state::DirectoryOp;
-use tantivy::Directory;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 use worker::Workers;
@@ -268,16 +267,7 @@ async fn damage_to_any_file_hides_nothing_and_is_repaired() {
         |disk, path| disk.truncate_at_rest(path, 0),
         |disk, path| disk.remove(path).unwrap(),
     ];
-    for suffix in [
-        ".manifest",
-        ".json",
-        ".term",
-        ".idx",
-        ".store",
-        ".pos",
-        ".fast",
-        ".fieldnorm",
-    ] {
+    for suffix in [".manifest", ".terms", ".texts"] {
         for damage in damages {
             let path = node.disk.paths().into_iter().find(|path| path.ends_with(suffix));
             damage(&node.disk, &path.unwrap());
@@ -295,9 +285,9 @@ async fn an_index_of_another_version_is_replaced() {
     let mut node = Node::new().await;
     node.deliver("file", &["eciovni"]).await;
     node.ready().await;
-    let (files, name) = (Files::new(Arc::new(node.disk.clone()), 1), "manifest".as_ref());
-    let manifest = files.atomic_read(name).unwrap();
-    files.atomic_write(name, &[b"9", &manifest[..]].concat()).unwrap();
+    let (files, name) = (Files::new(Arc::new(node.disk.clone()), 1), "manifest");
+    let manifest = files.read(name).unwrap();
+    files.write(name, &[b"9", &manifest[..]].concat()).unwrap();
     node.disk.open("search/stray", OpenMode::CreateNew).unwrap();
     node.restart();
     assert_eq!((node.ready().await.indexed, node.extractions()), (1, 2));
