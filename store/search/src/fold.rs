@@ -108,15 +108,35 @@ impl Folder {
                 b'\t'..=b'\r' => b' ',
                 _ => byte.to_ascii_uppercase(),
             }));
-            for char in mime::casemap(others).chars().filter(|char| !is_invisible(*char)) {
-                // The capital sharp s is its own upper case.
-                for upper in (if char == 'ẞ' { 'ß' } else { char }).to_uppercase() {
-                    self.push_character(upper, &mut out);
-                }
-            }
+            self.push_others(others, &mut out);
             rest = tail;
         }
         out
+    }
+
+    /// Characters other than ASCII. Most are looked up, and only the runs between those take the long way.
+    fn push_others(&mut self, text: &str, out: &mut Vec<u8>) {
+        let mut start = 0;
+        for (at, char) in text.char_indices() {
+            if let Some(base) = single_base(char) {
+                self.push_run(text.get(start..at).unwrap_or_default(), out);
+                self.write_marks(out);
+                self.push_base(base, out);
+                start = at + char.len_utf8();
+            }
+        }
+        self.push_run(text.get(start..).unwrap_or_default(), out);
+    }
+
+    fn push_run(&mut self, text: &str, out: &mut Vec<u8>) {
+        if !text.is_empty() {
+            upper_case(&mime::casemap(text)).for_each(|char| self.push_character(char, out));
+        }
+    }
+
+    fn push_base(&mut self, char: char, out: &mut Vec<u8>) {
+        self.after_i = char == 'I';
+        write(if char.is_whitespace() { ' ' } else { char }, out);
     }
 
     fn push_character(&mut self, char: char, out: &mut Vec<u8>) {
@@ -125,19 +145,45 @@ impl Folder {
             self.write_marks(out);
         }
         if is_base {
-            self.after_i = char == 'I';
-            write(if char.is_whitespace() { ' ' } else { char }, out);
+            self.push_base(char, out);
         } else if !(self.after_i && char == DOT_ABOVE) {
             self.marks.push(char);
         }
     }
 
     fn write_marks(&mut self, out: &mut Vec<u8>) {
+        if self.marks.is_empty() {
+            return;
+        }
         self.marks.sort_by_key(|mark| canonical_combining_class(*mark));
         for mark in self.marks.drain(..) {
             write(mark, out);
         }
     }
+}
+
+/// The visible characters of a [`mime::casemap`] in full upper case.
+fn upper_case(mapped: &str) -> impl Iterator<Item = char> {
+    let visible = mapped.chars().filter(|char| !is_invisible(*char));
+    // The capital sharp s is its own upper case.
+    visible.flat_map(|char| (if char == 'ẞ' { 'ß' } else { char }).to_uppercase())
+}
+
+/// What a common character is mapped to, if that is one character and no combining mark.
+fn single_base(char: char) -> Option<char> {
+    static TO_KANA: LazyLock<Vec<Option<char>>> = LazyLock::new(|| ('\0'..'\u{3100}').map(find_single_base).collect());
+    match char {
+        '\u{4e00}'..='\u{9fff}' => Some(char),
+        _ => *TO_KANA.get(char as usize)?,
+    }
+}
+
+fn find_single_base(char: char) -> Option<char> {
+    let mapped = mime::casemap(char.encode_utf8(&mut [0; 4]));
+    let mut upper = upper_case(&mapped);
+    upper
+        .next()
+        .filter(|first| canonical_combining_class(*first) == 0 && upper.next().is_none())
 }
 
 /// After [`Folder::map_characters`], the space is the only white space.
@@ -217,6 +263,15 @@ mod tests {
                 assert_eq!(fold(&text), fold(&other), "{text} {other}");
             }
         }
+    }
+
+    #[test]
+    fn characters_that_are_looked_up_fold_as_they_would_the_long_way() {
+        let text = String::from_iter(('\u{80}'..='\u{a100}').flat_map(|char| [char, '\u{307}', '\u{323}']));
+        let (mut short, mut long) = (Vec::new(), Vec::new());
+        Folder::default().push_others(&text, &mut short);
+        Folder::default().push_run(&text, &mut long);
+        assert!(short == long);
     }
 
     #[test]
