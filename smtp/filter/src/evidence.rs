@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
-use core_types::{BlockingPool, UnixMillis};
+use core_types::BlockingPool;
 use mailstore::{Ingested, MailStore, StoreError};
+use mime::Structure;
 use scanners::Verdict;
 use spam::{ANALYSIS_BYTES_MAX, Analysis, Rule, SPAM_SCORE};
 use tokio::sync::oneshot;
@@ -159,7 +160,7 @@ pub(crate) async fn read(
         .await?;
     let gateway = if is_gateway { gateway_score(&start) } else { None };
     let mut analysis = match is_builtin {
-        true => analyze(pool, start, message.received_at(), source).await?,
+        true => analyze(pool, start, message, source).await?,
         false => Analysis::default(),
     };
     // The seed model is too rough to refuse a user's mail or to stop their account.
@@ -189,19 +190,20 @@ fn gateway_score(message: &[u8]) -> Option<f32> {
 async fn analyze(
     pool: &Arc<dyn BlockingPool>,
     start: Vec<u8>,
-    received: UnixMillis,
+    message: &Ingested,
     source: Source,
 ) -> Result<Analysis, StoreError> {
     let is_small = start.len() <= IN_PLACE_BYTES_MAX;
+    let (is_whole, received) = (start.len() as u64 == message.size(), message.received_at());
+    let known = is_whole.then(|| message.cached_structure()).flatten();
     let work = move || {
-        let whole = spam::analyze(&start, received);
-        if source == Source::Outbound
-            && !whole.is_gtube
-            && let Some(own) = without_attached_messages(&start)
-        {
-            return spam::analyze(&own, received);
+        let structure = known.unwrap_or_else(|| Structure::scan(&start));
+        let own = (source == Source::Outbound).then(|| without_attached_messages(&start, &structure));
+        let whole = spam::analyze_scanned(&start, structure, received);
+        match own.flatten() {
+            Some(own) if !whole.is_gtube => spam::analyze(&own, received),
+            _ => whole,
         }
-        whole
     };
     if is_small {
         return Ok(work());
@@ -213,11 +215,9 @@ async fn analyze(
 }
 
 /// The message with each attached message emptied, or `None` if it has none.
-fn without_attached_messages(raw: &[u8]) -> Option<Vec<u8>> {
-    let mut scanner = mime::Scanner::new();
-    scanner.feed(raw);
+fn without_attached_messages(raw: &[u8], structure: &Structure) -> Option<Vec<u8>> {
     let (mut own, mut from) = (Vec::new(), 0);
-    for part in scanner.finish().parts.iter().skip(1) {
+    for part in structure.parts.iter().skip(1) {
         let start = usize::try_from(part.body_start).ok()?;
         if part.kind == mime::Kind::Message && start >= from {
             own.extend_from_slice(raw.get(from..start)?);

@@ -27,6 +27,7 @@ mod wording;
 use std::borrow::Cow;
 
 use core_types::UnixMillis;
+use mime::Structure;
 
 pub use crate::features::Features;
 pub use crate::lookalike::{Resemblance, name_key, resemblance};
@@ -94,7 +95,14 @@ pub struct Analysis {
 /// Analyses the start of a message as it is stored.
 #[must_use]
 pub fn analyze(message: &[u8], received: UnixMillis) -> Analysis {
-    let message = Message::parse(message.get(..ANALYSIS_BYTES_MAX).unwrap_or(message));
+    let start = message.get(..ANALYSIS_BYTES_MAX).unwrap_or(message);
+    analyze_scanned(start, Structure::scan(start), received)
+}
+
+/// As [`analyze`], for at most [`ANALYSIS_BYTES_MAX`] octets and the structure of just these.
+#[must_use]
+pub fn analyze_scanned(start: &[u8], structure: Structure, received: UnixMillis) -> Analysis {
+    let message = Message::new(start, structure);
     let words = features::visible_words(&message);
     let mut cues = Cues::find(&words);
     if !cues.has(Cue::Sum)

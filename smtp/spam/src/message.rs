@@ -1,7 +1,7 @@
 //! A message decoded for the rules and the classifier.
 
 use memchr::memmem;
-use mime::{Address, Envelope, Field, Scanner, Structure};
+use mime::{Address, Envelope, Field, Structure};
 
 use crate::content::Content;
 use crate::links::site;
@@ -58,10 +58,7 @@ pub(crate) struct Message<'a> {
 }
 
 impl<'a> Message<'a> {
-    pub(crate) fn parse(raw: &'a [u8]) -> Self {
-        let mut scanner = Scanner::new();
-        scanner.feed(raw);
-        let mut structure = scanner.finish();
+    pub(crate) fn new(raw: &'a [u8], mut structure: Structure) -> Self {
         let envelope = structure.parts.first_mut().and_then(|root| root.envelope.take());
         let envelope = *envelope.unwrap_or_default();
         let charset = structure.text_charset();

@@ -1,9 +1,10 @@
-//! A message on its way in: hashed, compressed and scanned as its bytes come, never whole in memory.
+//! A message on its way in: hashed, compressed and scanned as its bytes come. Only a small one is whole in memory.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use blobstore::{BlobWriter, Sealed};
+use bytes::Bytes;
 use core_types::limits::{
     BLOB_RESERVE_BYTES, MESSAGE_BYTES_MAX, MESSAGE_MEMORY_BYTES_MAX, MESSAGE_TRACE_BYTES_MAX, PROPOSE_RESERVE_BYTES,
 };
@@ -17,7 +18,7 @@ use crate::{MailStore, MessageBytes, StoreError};
 pub struct Ingest {
     writer: BlobWriter,
     scanner: mime::Scanner,
-    /// The first [`TRACE_BYTES_MAX`] octets.
+    /// The first [`PLAIN_BYTES_MAX`] octets.
     start: Vec<u8>,
     transport: TransportNeeds,
     size: u64,
@@ -37,6 +38,8 @@ struct TransportNeeds {
 #[derive(Clone)]
 pub struct Ingested {
     pub(crate) sealed: Arc<Sealed>,
+    /// The bytes of a small one, so that the filter and scripts need not decompress and verify them again.
+    plain: Option<Bytes>,
     pub(crate) structure: Vec<u8>,
     /// Whether it may be queued only with three copies, and not spooled.
     pub(crate) is_strict: bool,
@@ -119,14 +122,17 @@ impl MailStore {
     /// [`StoreError::Full`], [`StoreError::Internal`].
     pub async fn finish_ingest(&self, ingest: Ingest) -> Result<Ingested, StoreError> {
         let structure = ingest.scanner.finish();
+        let start = ingest.start.get(..TRACE_BYTES_MAX).unwrap_or(&ingest.start);
         let header = structure
             .root()
-            .and_then(|root| ingest.start.get(..usize::try_from(root.body_start).ok()?));
-        let trace = Arc::new(Trace::of(header.unwrap_or(&ingest.start)));
+            .and_then(|root| start.get(..usize::try_from(root.body_start).ok()?));
+        let trace = Arc::new(Trace::of(header.unwrap_or(start)));
+        let is_small = ingest.size <= PLAIN_BYTES_MAX as u64;
         let sealed = ingest.writer.finish().await?;
         Ok(Ingested {
             sealed: Arc::new(sealed),
             structure: self.encode_structure(&structure).await,
+            plain: is_small.then(|| ingest.start.into_boxed_slice().into()),
             is_strict: false,
             trace,
             addresses: Arc::default(),
@@ -139,6 +145,9 @@ impl MailStore {
     /// Opens the bytes of a message that is not stored yet.
     #[must_use]
     pub fn open_ingested(&self, message: &Ingested) -> MessageBytes {
+        if let Some(plain) = &message.plain {
+            return MessageBytes::in_memory(plain.clone());
+        }
         let reader = message.sealed.reader(&self.inner.blobs);
         MessageBytes::new(reader, self.inner.fetcher.clone(), Vec::new())
     }
@@ -154,7 +163,7 @@ impl Ingest {
         if self.size > self.size_max {
             return Err(StoreError::TooLarge("message"));
         }
-        let room = TRACE_BYTES_MAX.saturating_sub(self.start.len());
+        let room = PLAIN_BYTES_MAX.saturating_sub(self.start.len());
         self.start.extend_from_slice(bytes.get(..room).unwrap_or(bytes));
         self.scanner.feed(bytes);
         self.transport.feed(bytes);
@@ -253,6 +262,10 @@ impl Ingested {
     }
 }
 
+/// The largest message that is also kept uncompressed until it is stored. Cost: this much for each one in transit.
+const PLAIN_BYTES_MAX: usize = 64 * 1024;
+
+const _: () = assert!(PLAIN_BYTES_MAX >= TRACE_BYTES_MAX);
 const _: () = assert!(PROPOSE_RESERVE_BYTES >= BLOB_RESERVE_BYTES);
 
 #[cfg(test)]
@@ -263,6 +276,19 @@ mod tests {
         let mut needs = TransportNeeds::default();
         pieces.iter().for_each(|piece| needs.feed(piece));
         (needs.eight_bit, needs.long_lines)
+    }
+
+    #[tokio::test]
+    async fn only_a_large_message_is_decompressed_for_each_reader() {
+        let test = crate::testing::TestStore::new(0).await;
+        for (size, is_shared) in [(PLAIN_BYTES_MAX, true), (PLAIN_BYTES_MAX + 1, false)] {
+            let bytes = Vec::from_iter(b"A: b\r\n".iter().copied().cycle().take(size));
+            let message = test.ingest(&bytes).await;
+            let first = test.store.open_ingested(&message).read(0..size as u64).await.unwrap();
+            let second = test.store.open_ingested(&message).read(0..size as u64).await.unwrap();
+            assert!(first == bytes && second == bytes);
+            assert_eq!(first.as_ptr() == second.as_ptr(), is_shared);
+        }
     }
 
     #[test]

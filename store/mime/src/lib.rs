@@ -40,6 +40,6 @@ pub use decode::{
 };
 pub use header::{Field, Fields, fields, header_fields, unfold};
 pub use preview::strip_html;
-pub use scan::Scanner;
+pub use scan::{Scanner, scanned_octets};
 pub use section::PartRef;
 pub use structure::{Address, ContentType, Disposition, Encoding, Envelope, Kind, Parameter, Part, Structure};

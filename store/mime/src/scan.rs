@@ -9,6 +9,7 @@
 //! References add up; a line that is no field is passed over, but a header of nothing else is the start of the body.
 //! Whatever passes a limit is one application/octet-stream leaf.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 
 use core_types::limits::{
@@ -24,6 +25,26 @@ use crate::structure::{ContentType, Encoding, Kind, Part, Structure};
 
 mod fields;
 mod line;
+
+thread_local! {
+    static SCANNED_OCTETS: Cell<u64> = const { Cell::new(0) };
+}
+
+/// The octets that this thread has scanned. With it, tests count how often a message is parsed.
+#[must_use]
+pub fn scanned_octets() -> u64 {
+    SCANNED_OCTETS.get()
+}
+
+impl Structure {
+    /// Scans a message that is in memory.
+    #[must_use]
+    pub fn scan(message: &[u8]) -> Self {
+        let mut scanner = Scanner::new();
+        scanner.feed(message);
+        scanner.finish()
+    }
+}
 
 /// Scans one message. See the module.
 #[derive(Debug)]
@@ -105,7 +126,7 @@ impl Preview {
     fn extend(&mut self, bytes: &[u8]) {
         if self.collecting {
             let room = MIME_PREVIEW_SOURCE_BYTES_MAX.saturating_sub(self.source.len());
-            self.source.extend(bytes.iter().take(room));
+            self.source.extend_from_slice(bytes.get(..room).unwrap_or(bytes));
         }
     }
 }
@@ -156,15 +177,16 @@ impl Scanner {
 
     /// Reads the next octets of the message.
     pub fn feed(&mut self, bytes: &[u8]) {
-        for piece in bytes.split_inclusive(|byte| *byte == b'\n') {
-            match piece.strip_suffix(b"\n") {
-                Some(content) => {
-                    self.extend_line(content);
-                    let line_end = self.line.end_with_lf();
-                    self.end_line(line_end);
-                }
-                None => self.extend_line(piece),
-            }
+        SCANNED_OCTETS.set(SCANNED_OCTETS.get().wrapping_add(bytes.len() as u64));
+        let mut start = 0;
+        for end in memchr::memchr_iter(b'\n', bytes) {
+            self.extend_line(bytes.get(start..end).unwrap_or_default());
+            let line_end = self.line.end_with_lf();
+            self.end_line(line_end);
+            start = end + 1;
+        }
+        if let Some(rest @ [_, ..]) = bytes.get(start..) {
+            self.extend_line(rest);
         }
     }
 

@@ -285,7 +285,8 @@ impl<'a> Evaluation<'a> {
                 Need::Message => {
                     let kib = u32::try_from(message.size() / 1024).unwrap_or(u32::MAX);
                     _body_room = planner.body_kib.acquire_many(kib.min(BODY_KIB_MAX)).await.ok();
-                    body = Some(self.store.open_ingested(message).read_all(0..message.size()).await?);
+                    let bytes = self.store.open_ingested(message).read_all(0..message.size()).await?;
+                    body = Some((bytes, message.cached_structure()));
                 }
             }
         }
@@ -339,9 +340,9 @@ impl<'a> Evaluation<'a> {
 }
 
 /// Continues a run, with the message if it has asked for it.
-fn resume(mut run: Run, message: Option<Vec<u8>>) -> (Run, Step) {
-    if let Some(message) = message {
-        run.provide_message(message);
+fn resume(mut run: Run, message: Option<(Vec<u8>, Option<mime::Structure>)>) -> (Run, Step) {
+    if let Some((bytes, structure)) = message {
+        run.provide_message(bytes, structure);
     }
     let step = run.resume();
     (run, step)

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::ops::Range;
 
-use mime::{Kind, Part, Scanner, Structure};
+use mime::{Kind, Part, Structure};
 
 use crate::arguments::Arguments;
 use crate::limits::Budget;
@@ -26,10 +26,7 @@ enum Transform {
 }
 
 impl Body {
-    pub(crate) fn new(message: Vec<u8>) -> Self {
-        let mut scanner = Scanner::new();
-        scanner.feed(&message);
-        let structure = scanner.finish();
+    pub(crate) fn new(message: Vec<u8>, structure: Structure) -> Self {
         Self {
             message,
             children: structure.child_lists(),

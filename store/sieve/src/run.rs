@@ -137,10 +137,11 @@ impl Run {
         self.scripts.insert(name, script);
     }
 
-    /// Provides the whole message, including its header.
-    pub fn provide_message(&mut self, message: Vec<u8>) {
+    /// Provides the whole message, including its header, and its structure if that is known.
+    pub fn provide_message(&mut self, message: Vec<u8>, structure: Option<mime::Structure>) {
         self.budget.allow_scans(message.len());
-        self.body = Some(Body::new(message));
+        let structure = structure.unwrap_or_else(|| mime::Structure::scan(&message));
+        self.body = Some(Body::new(message, structure));
     }
 
     /// Provides the addresses of an address book in lower case, or `None` if it does not exist.

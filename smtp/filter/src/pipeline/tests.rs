@@ -81,6 +81,15 @@ const REFUSED: i32 = i32::MAX;
 const PASS: Option<Verdict> = Some(Verdict::Pass);
 
 #[tokio::test(start_paused = true)]
+async fn the_filter_uses_the_structure_that_was_found_on_receipt() {
+    let world = World::new().await;
+    let head = "Content-Type: multipart/mixed; boundary=b\n\n--b\nContent-Type: application/pdf\n\n";
+    let (rest, before) = (head.to_owned() + &"word ".repeat(4000), mime::scanned_octets());
+    assert_ne!(world.score(ANN, PASS, &rest).await, REFUSED);
+    assert_eq!((mime::scanned_octets() - before) / rest.len() as u64, 1);
+}
+
+#[tokio::test(start_paused = true)]
 async fn only_a_gateways_verdict_of_spam_counts() {
     let world = World::new().await;
     for (field, expected) in [

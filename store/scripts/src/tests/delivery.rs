@@ -22,6 +22,16 @@ fn junk() -> Decision {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_body_test_uses_the_structure_that_was_found_on_receipt() {
+    let rig = Rig::with(r#"if body :contains "needle" { fileinto :create "Found"; }"#).await;
+    let text = format!("{MESSAGE}{}needle\r\n", "hay\r\n".repeat(4000));
+    let before = mime::scanned_octets();
+    rig.send(&text).await;
+    assert_eq!((mime::scanned_octets() - before) / text.len() as u64, 1);
+    assert_eq!(rig.filed(1).await, ["Found"]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn each_copy_has_its_mailbox_its_flags_and_the_edits_before_it() {
     let rig = Rig::with(
         r#"if allof (body :contains "some text", mailboxexists "Sent", not mailboxexists "New",
