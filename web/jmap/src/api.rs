@@ -62,6 +62,7 @@ pub(crate) async fn parse_json(context: &Context, text: Bytes) -> Result<Value, 
 
 /// Turns a Request object into its Response object. The caller holds the permit until that is sent.
 pub(crate) async fn process(context: &Context, user: &User, request: Value) -> Result<(Value, Permit), Problem> {
+    context.search.note_command();
     let permit = context.concurrency.admit(user, REQUESTS)?;
     memory::reserve(Purpose::Input, (1 + TEXT_COPIES) * jmap_proto::weight(&request)).await?;
     execute(context, user, request, permit).await
