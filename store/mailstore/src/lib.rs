@@ -75,7 +75,7 @@ pub use plan::{PlanExtras, Reply, TrackedId};
 pub use read_ahead::ReadAhead;
 pub use redeliver::ToQueue;
 pub use references::{is_referenced, references_of};
-pub use remote::{RemoteService, TextIndex, TextQuery};
+pub use remote::{IndexPeers, RemoteService, TextDocument, TextIndex, TextOffer, TextQuery};
 pub use spool::{Spool, SpoolService, SpoolStatus};
 pub use thread_id::ThreadId;
 pub use watch::{AccountsWatch, Changed, Watch};

@@ -23,7 +23,7 @@ pub(crate) use peers::RemotePeers;
 pub(crate) use service::InFlight;
 pub use service::RemoteService;
 pub(crate) use structures::Structures;
-pub use text_index::{TextIndex, TextQuery};
+pub use text_index::{IndexPeers, TextDocument, TextIndex, TextOffer, TextQuery};
 pub(crate) use wire::{Messages, Query, RelocationRequest, encode};
 
 use std::time::Duration;

@@ -1,7 +1,8 @@
 //! What the indexer has left to do: the mailboxes that changed, and how far each was indexed. Kept in memory only.
 //!
 //! Listeners and searches only add work. The indexer alone moves cursors, and clears a mark unless it was set again
-//! meanwhile. So [`Backlog::pending`] is 0 only when every message is in a segment.
+//! meanwhile. A mailbox that waits for other replicas has a [`Wait`] instead of the mark. So [`Backlog::pending`] is 0
+//! only when every message is in a segment.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -17,12 +18,14 @@ use tokio::sync::broadcast::Receiver;
 use tokio::sync::broadcast::error::RecvError;
 
 use crate::index::Index;
+use crate::sharing::Wait;
 
 #[derive(Default)]
 pub(crate) struct Backlog {
     state: Mutex<State>,
     /// Wakes the indexer.
     pub(crate) wake: Notify,
+    offer: Notify,
 }
 
 #[derive(Default)]
@@ -34,6 +37,9 @@ struct State {
     /// Likewise, mailboxes that may have new messages.
     changed: BTreeMap<Mailbox, u64>,
     events: u64,
+    /// The changed mailboxes for which documents have arrived.
+    offered: BTreeSet<Mailbox>,
+    waiting: BTreeMap<Mailbox, Wait>,
     cursors: BTreeMap<Mailbox, Cursor>,
     /// The sum of [`Cursor::failed`].
     failed: u64,
@@ -60,6 +66,7 @@ pub(crate) struct Cursor {
 pub(crate) struct Task {
     pub(crate) mailbox: Mailbox,
     pub(crate) cursor: Cursor,
+    pub(crate) wait: Option<Wait>,
     event: u64,
 }
 
@@ -145,7 +152,7 @@ impl Backlog {
 
     pub(crate) fn has_work(&self, groups: &[GroupId]) -> bool {
         let is_unlisted = |state: &State| groups.iter().any(|group| state.unlisted.contains_key(group));
-        self.next_task(groups, None).is_some() || {
+        self.next_task(groups, None).is_some() || self.is_waiting(groups) || {
             let state = self.state();
             is_unlisted(&state) || !state.discard.is_empty()
         }
@@ -172,14 +179,84 @@ impl Backlog {
         let state = self.state();
         let later = (after.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded);
         let mut changed = state.changed.range(later).chain(&state.changed);
-        let (&mailbox, &event) = changed.find(|((group, _), _)| groups.contains(group))?;
-        let cursor = state.cursors.get(&mailbox).copied().unwrap_or_default();
-        Some(Task { mailbox, cursor, event })
+        state.task(*changed.find(|((group, _), _)| groups.contains(group))?.0)
     }
 
-    /// Stores the task's cursor. `buffered` is the number of messages that wait to be written.
+    /// Another replica has sent documents of a mailbox.
+    pub(crate) fn note_offer(&self, mailbox: Mailbox) {
+        let mut state = self.state();
+        state.mark(mailbox);
+        state.offered.insert(mailbox);
+        self.offer.notify_one();
+        self.wake.notify_one();
+    }
+
+    /// Returns once [`Self::take_offered`] may have a mailbox.
+    pub(crate) async fn until_offer(&self) {
+        while self.state().offered.is_empty() {
+            self.offer.notified().await;
+        }
+    }
+
+    /// A mailbox of these groups for which documents have arrived.
+    pub(crate) fn take_offered(&self, groups: &[GroupId]) -> Option<Task> {
+        let mut state = self.state();
+        loop {
+            let mailbox = state.offered.pop_first()?;
+            if let Some(task) = state.task(mailbox).filter(|_| groups.contains(&mailbox.0)) {
+                return Some(task);
+            }
+        }
+    }
+
+    pub(crate) fn is_waiting(&self, groups: &[GroupId]) -> bool {
+        self.state().waiting.keys().any(|(group, _)| groups.contains(group))
+    }
+
+    /// The first mailboxes of a group that wait for documents.
+    pub(crate) fn waiting_in(&self, group: GroupId) -> Vec<MailboxGuid> {
+        let state = self.state();
+        let waiting = state
+            .waiting
+            .iter()
+            .filter(|((of, _), wait)| *of == group && !wait.is_over());
+        waiting
+            .map(|((_, mailbox), _)| *mailbox)
+            .take(ASKED_MAILBOXES_MAX)
+            .collect()
+    }
+
+    /// As [`Wait::note_progress`]. A mailbox whose wait is over is marked.
+    pub(crate) fn note_progress(&self, mailbox: Mailbox, least: Option<Uid>) -> bool {
+        let mut state = self.state();
+        let is_over = state
+            .waiting
+            .get_mut(&mailbox)
+            .is_some_and(|wait| wait.note_progress(least));
+        if is_over {
+            state.mark(mailbox);
+        }
+        is_over
+    }
+
+    /// For each mailbox, the UID below which this node has offered its share.
+    pub(crate) fn progress(&self, group: GroupId, mailboxes: &[MailboxGuid]) -> Vec<Uid> {
+        let state = self.state();
+        let offered_to = |mailbox: &MailboxGuid| {
+            let next = state.cursors.get(&(group, *mailbox)).map(|cursor| cursor.next);
+            let ahead = state.waiting.get(&(group, *mailbox)).map(|wait| wait.offered_to);
+            next.max(ahead).unwrap_or_default()
+        };
+        mailboxes.iter().map(offered_to).collect()
+    }
+
+    /// Stores the task's cursor and wait. `buffered` is the number of messages that wait to be written.
     pub(crate) fn advance(&self, task: Task, is_done: bool, buffered: usize) {
         let mut state = self.state();
+        match task.wait {
+            Some(wait) => state.waiting.insert(task.mailbox, wait),
+            None => state.waiting.remove(&task.mailbox),
+        };
         state.buffered = buffered as u64;
         state.set_cursor(task.mailbox, task.cursor);
         if is_done && state.changed.get(&task.mailbox) == Some(&task.event) {
@@ -197,7 +274,15 @@ impl Backlog {
         let (mut pending, is_counted, changed) = {
             let state = self.state();
             let is_listed = |group| state.groups.contains(group) && !state.unlisted.contains_key(group);
-            let mut changed = state.changed.keys().filter(|(group, _)| groups.contains(group));
+            let waiting = state
+                .waiting
+                .keys()
+                .filter(|mailbox| !state.changed.contains_key(mailbox));
+            let mut changed = state
+                .changed
+                .keys()
+                .chain(waiting)
+                .filter(|(group, _)| groups.contains(group));
             let with_cursor = |mailbox: &Mailbox| (*mailbox, state.cursors.get(mailbox).copied().unwrap_or_default());
             let first: Vec<_> = changed.by_ref().take(COUNTED_MAILBOXES_MAX).map(with_cursor).collect();
             let pending = state.buffered + state.failed + changed.count() as u64;
@@ -224,6 +309,15 @@ impl Backlog {
 }
 
 impl State {
+    fn task(&self, mailbox: Mailbox) -> Option<Task> {
+        Some(Task {
+            mailbox,
+            cursor: self.cursors.get(&mailbox).copied().unwrap_or_default(),
+            wait: self.waiting.get(&mailbox).copied(),
+            event: *self.changed.get(&mailbox)?,
+        })
+    }
+
     fn mark(&mut self, mailbox: Mailbox) {
         self.events += 1;
         self.changed.insert(mailbox, self.events);
@@ -242,6 +336,7 @@ impl State {
 
     fn rewind(&mut self, mailbox: Mailbox) {
         self.set_cursor(mailbox, Cursor::default());
+        self.waiting.remove(&mailbox);
         self.mark(mailbox);
     }
 
@@ -256,6 +351,7 @@ impl State {
 
     fn forget_mailboxes(&mut self, group: GroupId) {
         self.changed.retain(|(other, _), _| *other != group);
+        self.waiting.retain(|(other, _), _| *other != group);
         self.cursors.retain(|(other, _), _| *other != group);
         self.failed = self.cursors.values().map(|cursor| u64::from(cursor.failed)).sum();
     }
@@ -313,3 +409,5 @@ pub(crate) async fn mailboxes(store: &MailStore, group: GroupId) -> Result<Vec<M
 pub(crate) const PAGE_ROWS: usize = 256;
 /// Changed mailboxes whose messages are counted for a status. Each further one counts as one message.
 const COUNTED_MAILBOXES_MAX: usize = 4096;
+/// Mailboxes in one request for the progress of another replica.
+const ASKED_MAILBOXES_MAX: usize = 16 * 1024;

@@ -14,6 +14,7 @@ use crate::catalog::{Catalog, key_of};
 use crate::files::Files;
 use crate::pacer::Load;
 use crate::segment;
+use crate::sharing::Received;
 
 /// What an index needs.
 pub struct Dependencies {
@@ -64,6 +65,7 @@ pub(crate) struct Index {
     /// Only the indexer changes it.
     catalog: RwLock<Catalog>,
     pub(crate) backlog: Backlog,
+    pub(crate) received: Received,
     pub(crate) load: Arc<Load>,
     pub(crate) is_loaded: watch::Sender<bool>,
     pub(crate) is_disk_low: AtomicBool,
@@ -79,6 +81,7 @@ impl Index {
             batch_bytes: dependencies.batch_bytes,
             catalog: RwLock::default(),
             backlog: Backlog::default(),
+            received: Received::default(),
             load: Arc::default(),
             is_loaded: watch::Sender::new(false),
             is_deferred: AtomicBool::new(false),

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use core_types::{AccountId, GroupId, Uid};
 use directory::Account;
-use mailstore::{AccountMail, ReadAhead, StoreError};
+use mailstore::{AccountMail, IndexPeers, ReadAhead, StoreError};
 use state::mailbox::Reader;
 use state::rows::MessageRow;
 use tokio::task::JoinSet;
@@ -24,12 +24,14 @@ use crate::files::{self, Files};
 use crate::index::Index;
 use crate::pacer::Pacer;
 use crate::segment::{self, Manifest};
+use crate::sharing::{self, Sharing, Wait};
 use crate::{Attachments, Budget, Search, sweep};
 
 struct Indexer {
     search: Search,
     index: Arc<Index>,
     pacer: Pacer,
+    sharing: Sharing,
     batch: BTreeMap<BlobKey, Content>,
     batch_bytes: usize,
     next_segment: u32,
@@ -49,6 +51,7 @@ pub(crate) async fn run(search: Search, index: Arc<Index>, worker: Worker) {
         search,
         index: Arc::clone(&index),
         pacer: Pacer::new(Arc::clone(&index.load)),
+        sharing: Sharing::new(Arc::clone(&index)),
         batch: BTreeMap::new(),
         batch_bytes: 0,
         next_segment: 1,
@@ -78,12 +81,13 @@ pub(crate) async fn run(search: Search, index: Arc<Index>, worker: Worker) {
             }
         }
         indexer.plan_retry();
+        index.received.expire(&index.catalog());
         let has_work = !indexer.batch.is_empty() || index.backlog.has_work(&served_groups(&index.store));
         if !has_work && !indexer.is_sweep_due() {
             let _ = timeout(POLL_INTERVAL, index.backlog.wake.notified()).await;
             continue;
         }
-        indexer.pacer.settle().await;
+        indexer.pacer.settle(index.backlog.until_offer()).await;
         let run = worker.start();
         if let Err(error) = indexer.catch_up(&run).await {
             run.fail(&error);
@@ -176,17 +180,44 @@ impl Indexer {
 
     /// Gives the changed mailboxes a page each in turn, and writes the batch.
     async fn index_pages(&mut self, groups: &[GroupId], until: Instant, run: &Run<'_>) -> Result<(), StoreError> {
-        while Instant::now() < until
-            && let Some(task) = self.index.backlog.next_task(groups, self.previous)
-        {
-            self.previous = Some(task.mailbox);
-            self.index_page(task, run).await?;
-            self.pacer.rest().await;
+        let (index, mut asked_at, mut turn) = (Arc::clone(&self.index), Instant::now(), 0);
+        while Instant::now() < until {
+            turn += 1;
+            let task = self.next_task(groups, turn);
+            if let Some(task) = task {
+                self.index_page(task, run).await?;
+                self.pacer.rest().await;
+            } else if !index.backlog.is_waiting(groups) {
+                break;
+            }
+            let offer = timeout(OFFER_WAIT, index.backlog.until_offer());
+            let is_stuck = task.is_none() && self.pacer.wait(offer).await.is_err();
+            if is_stuck || asked_at.elapsed() >= ASK_INTERVAL {
+                let is_released = self.pacer.wait(self.sharing.ask(groups)).await;
+                if is_stuck && !is_released {
+                    break;
+                }
+                asked_at = Instant::now();
+            }
         }
         self.flush().await
     }
 
-    /// Indexes the messages behind a mailbox's cursor, as many as one read gives.
+    /// Mailboxes with offers go first, so that the replicas work on the same ones and few documents are held.
+    fn next_task(&mut self, groups: &[GroupId], turn: u64) -> Option<Task> {
+        let backlog = &self.index.backlog;
+        if !turn.is_multiple_of(OFFERED_TURNS_MAX)
+            && let Some(task) = backlog.take_offered(groups)
+        {
+            return Some(task);
+        }
+        let task = backlog.next_task(groups, self.previous)?;
+        self.previous = Some(task.mailbox);
+        Some(task)
+    }
+
+    /// Indexes the messages behind a mailbox's cursor, as many as one read gives. The cursor stops at the first one
+    /// whose document another replica has yet to send.
     async fn index_page(&mut self, mut task: Task, run: &Run<'_>) -> Result<(), StoreError> {
         let ((group, mailbox), from) = (task.mailbox, task.cursor.next);
         let read = self.index.store.groups().query(group, move |view| {
@@ -194,25 +225,35 @@ impl Indexer {
             Ok((reader.mailbox(mailbox)?, reader.messages(mailbox, from, PAGE_ROWS)?))
         });
         let (row, mut rows) = read.await?;
-        let cursor = &mut task.cursor;
         let mut is_done = rows.len() < PAGE_ROWS;
-        cursor.count = cursor.count.saturating_add(rows.len() as u32);
-        cursor.next = rows.last().map_or(from, |last| Uid(last.uid.0.saturating_add(1)));
-        rows.retain(|row| !self.has(key_of(row.blob)));
-        if let Some(row) = row.as_ref().filter(|_| !rows.is_empty()) {
-            cursor.failed += self.index_messages(row.account, &rows, run).await?;
+        let mut end = rows.last().map_or(from, |last| Uid(last.uid.0.saturating_add(1)));
+        // A page is finished before the next is begun, or each offer would cause another of a few documents.
+        if let Some(wait) = task.wait.filter(|wait| from < wait.offered_to && wait.offered_to < end) {
+            (end, is_done) = (wait.offered_to, false);
+            rows.retain(|row| row.uid < end);
         }
+        let awaited = match &row {
+            Some(row) => self.index_messages(&task, row.account, &rows, run).await?,
+            None => None,
+        };
+        let cursor = &mut task.cursor;
+        cursor.next = awaited.unwrap_or(end);
+        rows.retain(|row| awaited.is_none_or(|at| row.uid < at));
+        cursor.count = cursor.count.saturating_add(rows.len() as u32);
+        cursor.failed += rows.iter().filter(|row| !self.has(key_of(row.blob))).count() as u32;
         let count = row.map_or(0, |row| row.message_count);
-        if is_done && cursor.count < count && cursor.has_ended {
+        if let Some(at) = awaited {
+            (task.wait, is_done) = (Some(Wait::new(at, end, task.wait)), true);
+        } else if is_done && cursor.count < count && cursor.has_ended {
             // A merge or an account's move has put messages before the cursor.
-            (*cursor, is_done) = (backlog::Cursor::default(), false);
+            (*cursor, task.wait, is_done) = (backlog::Cursor::default(), None, false);
         } else if is_done {
             if cursor.count > count {
                 self.plan_sweep();
             }
             cursor.count = cursor.count.min(count);
             cursor.failed = cursor.failed.min(cursor.count);
-            cursor.has_ended = true;
+            (cursor.has_ended, task.wait) = (true, None);
         }
         self.index.backlog.advance(task, is_done, self.batch.len());
         Ok(())
@@ -222,58 +263,120 @@ impl Indexer {
         self.batch.contains_key(&key) || self.index.catalog().find(key).is_some()
     }
 
-    /// Returns how many of the messages could not be read.
+    /// Takes the documents that have arrived, and reads the messages for which none will. Returns the first other one.
     async fn index_messages(
         &mut self,
+        task: &Task,
         owner: AccountId,
         rows: &[MessageRow],
         run: &Run<'_>,
-    ) -> Result<u32, StoreError> {
+    ) -> Result<Option<Uid>, StoreError> {
+        if rows.iter().all(|row| self.has(key_of(row.blob))) {
+            return Ok(None);
+        }
         self.check_space().await?;
-        let Some(mail) = self.mail_of(owner).await else {
-            return Ok(rows.len() as u32);
-        };
-        let (mut reader, mut failed) = (ReadAhead::new(&mail, rows), 0);
+        let peers = self.sharing.peers(task.mailbox.0).await;
+        let bounds = task.wait.map(|wait| (wait.offered_to, wait.expected_from));
+        let (offered_to, expected_from) = bounds.unwrap_or_default();
+        let (mut unread, mut awaited) = (Vec::new(), None);
+        for row in rows {
+            let key = key_of(row.blob);
+            if self.has(key) {
+                continue;
+            }
+            if let Some(content) = self.index.received.take(key) {
+                self.add(key, content).await?;
+            } else if self.attempts.contains_key(&key) {
+                // One attempt for each pass through the mailbox, however often the page is read.
+                unread.extend((row.uid >= offered_to).then(|| row.clone()));
+            } else if row.uid < expected_from || sharing::is_own_share(&peers, key) {
+                unread.push(row.clone());
+            } else {
+                awaited.get_or_insert(row.uid);
+            }
+        }
+        if !unread.is_empty()
+            && let Some(mail) = self.mail_of(owner).await
+        {
+            self.read_all(task.mailbox, &mail, &unread, &peers, run).await?;
+        }
+        Ok(awaited)
+    }
+
+    /// Reads messages into the batch, and offers this node's share of them to the other replicas.
+    async fn read_all(
+        &mut self,
+        mailbox: Mailbox,
+        mail: &AccountMail,
+        rows: &[MessageRow],
+        peers: &IndexPeers,
+        run: &Run<'_>,
+    ) -> Result<(), StoreError> {
+        let has_peers = !peers.voters.is_empty() || !peers.learners.is_empty();
+        let (mut reader, mut documents, mut bytes) = (ReadAhead::new(mail, rows), Vec::new(), 0);
+        let mut offered_at = Instant::now();
         for (at, row) in rows.iter().enumerate() {
-            if self.has(key_of(row.blob)) {
+            let key = key_of(row.blob);
+            if self.has(key) {
                 continue;
             }
             match self.read(&mut reader, at, row).await {
-                Ok(content) => {
-                    self.batch_bytes += content.memory_bytes();
-                    self.batch.insert(key_of(row.blob), content);
+                Ok((content, is_complete)) => {
+                    // Another node's extractor may do better with an incomplete one.
+                    if has_peers && is_complete && sharing::is_own_share(peers, key) {
+                        bytes += content.memory_bytes();
+                        documents.push(sharing::document_of(row.blob, &content));
+                    }
+                    self.add(key, content).await?;
                 }
-                Err(error) => {
-                    run.fail(&format!("cannot index message {}: {error}", row.blob));
-                    failed += 1;
-                }
+                Err(error) => run.fail(&format!("cannot index message {}: {error}", row.blob)),
             }
-            if self.batch_bytes >= self.index.batch_bytes {
-                self.flush().await?;
+            if bytes >= OFFER_BYTES || offered_at.elapsed() >= OFFER_INTERVAL {
+                let offer = self.sharing.offer(mailbox, std::mem::take(&mut documents));
+                self.pacer.wait(offer).await;
+                (bytes, offered_at) = (0, Instant::now());
             }
             self.pacer.rest().await;
         }
-        Ok(failed)
+        self.pacer.wait(self.sharing.offer(mailbox, documents)).await;
+        Ok(())
     }
 
-    async fn read(&mut self, reader: &mut ReadAhead<'_>, at: usize, row: &MessageRow) -> Result<Content, StoreError> {
+    /// Adds a document to the batch, and writes that if it is full.
+    async fn add(&mut self, key: BlobKey, content: Content) -> Result<(), StoreError> {
+        self.batch_bytes += content.memory_bytes();
+        self.batch.insert(key, content);
+        if self.batch_bytes >= self.index.batch_bytes {
+            self.flush().await?;
+        }
+        Ok(())
+    }
+
+    /// The document of a message, and whether it has the text of every attachment that could have any.
+    async fn read(
+        &mut self,
+        reader: &mut ReadAhead<'_>,
+        at: usize,
+        row: &MessageRow,
+    ) -> Result<(Content, bool), StoreError> {
         let (structure, bytes) = (reader.structure(at).await?, reader.open(at).await?);
         let (key, budget) = (key_of(row.blob), Budget::for_indexing());
         let attachments = Attachments::new(&self.search, row.blob, &budget);
         let content = Box::pin(document::read(&bytes, &structure, attachments, &mut self.pacer)).await?;
         let attempts = self.attempts.remove(&key).unwrap_or(0) + 1;
-        if let Some(reason) = budget.omission() {
-            if attempts < ATTEMPTS_MAX {
-                self.attempts.insert(key, attempts);
-                return Err(StoreError::Unavailable(reason));
-            }
-            tracing::warn!(
-                blob = %row.blob,
-                %reason,
-                "a message is indexed without the text of an attachment; `everpost search rebuild` tries again"
-            );
+        let Some(reason) = budget.omission() else {
+            return Ok((content, true));
+        };
+        if attempts < ATTEMPTS_MAX {
+            self.attempts.insert(key, attempts);
+            return Err(StoreError::Unavailable(reason));
         }
-        Ok(content)
+        tracing::warn!(
+            blob = %row.blob,
+            %reason,
+            "a message is indexed without the text of an attachment; `everpost search rebuild` tries again"
+        );
+        Ok((content, false))
     }
 
     /// `None` while the directory does not know the account: it is very new, or is being removed.
@@ -392,3 +495,12 @@ const RUN_TIME_MAX: Duration = Duration::from_secs(30);
 /// From the removal of a message to the sweep, which reads the row of every message.
 const SWEEP_DELAY: Duration = Duration::from_secs(3600);
 const RETRY_DELAY_MIN: Duration = Duration::from_secs(5);
+/// How long a run that has nothing else to do waits for an offer, before it asks the other voters for their progress.
+const OFFER_WAIT: Duration = Duration::from_millis(250);
+/// How often a run asks while it has other work.
+const ASK_INTERVAL: Duration = Duration::from_secs(2);
+/// Documents are offered at the end of a page, and within it at this size or after this time.
+const OFFER_BYTES: usize = 512 * 1024;
+const OFFER_INTERVAL: Duration = Duration::from_secs(5);
+/// One in so many turns ignores the offers, so that a large mailbox does not hold up the others.
+const OFFERED_TURNS_MAX: u64 = 16;

@@ -29,6 +29,7 @@ mod matcher;
 mod pacer;
 mod segment;
 mod service;
+mod sharing;
 mod sweep;
 #[cfg(test)]
 mod tests;

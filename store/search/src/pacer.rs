@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use mailstore::StoreError;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::Pause;
 
@@ -41,11 +41,22 @@ impl Pacer {
         }
     }
 
-    /// Waits before a run, to collect more changes and to measure the load.
-    pub(crate) async fn settle(&mut self) {
+    /// Waits before a run, to collect more changes and to measure the load. `interrupt` ends that early.
+    pub(crate) async fn settle(&mut self, interrupt: impl Future<Output = ()>) {
         self.sample();
-        sleep(SAMPLE_TIME).await;
+        let _ = timeout(SAMPLE_TIME, interrupt).await;
+        if self.sampled_at.elapsed() >= SAMPLE_TIME_MIN {
+            self.sample();
+        }
         self.working_since = Instant::now();
+    }
+
+    /// Waits for another node, which is not work.
+    pub(crate) async fn wait<T>(&mut self, remote: impl Future<Output = T>) -> T {
+        let start = Instant::now();
+        let result = remote.await;
+        self.note_wait(start.elapsed());
+        result
     }
 
     /// Lets others run. On a busy node it sleeps in proportion to the work done, or until the node is quiet.
@@ -94,6 +105,8 @@ const CHANGE_WEIGHT: u64 = 10;
 /// 200 commands, or 20 changes.
 const BUSY_LOAD_PER_SECOND: u128 = 200;
 const SAMPLE_TIME: Duration = Duration::from_secs(1);
+/// A shorter sample says too little about the load.
+const SAMPLE_TIME_MIN: Duration = Duration::from_millis(100);
 /// Work between two rests.
 const SLICE: Duration = Duration::from_millis(2);
 const REST_FACTOR: u32 = 49;
@@ -113,7 +126,7 @@ mod tests {
                 sleep(Duration::from_millis(interval_ms)).await;
             }
         });
-        pacer.settle().await;
+        pacer.settle(std::future::pending()).await;
         sleep(Duration::from_millis(100 + waited_ms)).await;
         pacer.note_wait(Duration::from_millis(waited_ms));
         let start = Instant::now();

@@ -1,12 +1,15 @@
-//! Answers the lookups of nodes that have no replica of an account.
+//! Answers other nodes: the lookups of those without a replica of an account, and the indexers of other replicas.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use async_trait::async_trait;
-use mailstore::{TextIndex, TextQuery};
+use core_types::{GroupId, MailboxGuid, Uid};
+use mailstore::{TextIndex, TextOffer, TextQuery};
 use parking_lot::Mutex;
 
+use crate::index::Index;
 use crate::{Lookup, Search, segment};
 
 pub(crate) struct Service {
@@ -21,6 +24,12 @@ impl Service {
             search,
             recent: Mutex::default(),
         }
+    }
+
+    /// The index, if it can share the work with one of this format.
+    fn sharing(&self, format: &str) -> Option<&Arc<Index>> {
+        let index = self.search.active_index()?;
+        (format == segment::version() && !index.is_disk_low.load(Ordering::Relaxed)).then_some(index)
     }
 
     fn lookup(&self, query: &TextQuery) -> Arc<Lookup> {
@@ -46,6 +55,19 @@ impl TextIndex for Service {
         let page = lookup.page(&query.blobs).await;
         let bits = |at| page.missing_keys(at).fold(0, |bits, key| bits | (1 << key));
         (0..query.blobs.len()).map(bits).collect()
+    }
+
+    fn take_offer(&self, group: GroupId, offer: TextOffer) -> bool {
+        let Some(index) = self.sharing(&offer.format) else {
+            return false;
+        };
+        index.received.add(offer.documents, &index.catalog());
+        index.backlog.note_offer((group, offer.mailbox));
+        true
+    }
+
+    fn progress(&self, group: GroupId, format: &str, mailboxes: &[MailboxGuid]) -> Option<Vec<Uid>> {
+        Some(self.sharing(format)?.backlog.progress(group, mailboxes))
     }
 }
 

@@ -1,5 +1,7 @@
 //! The index follows the mail store, and survives what happens to its files.
 
+mod sharing;
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
@@ -53,8 +55,12 @@ struct Node {
 
 impl Node {
     async fn new() -> Self {
+        Self::on(TestStore::new(1).await)
+    }
+
+    fn on(test: TestStore) -> Self {
         let mut node = Self {
-            test: TestStore::new(1).await,
+            test,
             disk: FaultyDisk::new(),
             extractor: Arc::default(),
             workers: Workers::default(),

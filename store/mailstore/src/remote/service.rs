@@ -99,6 +99,14 @@ impl MailStore {
                 wire::encode(&quota.await?)
             }
             Operation::Search(query) => wire::encode(&self.serve_text_query(query).await),
+            Operation::OfferDocuments(offer) => {
+                wire::encode(&self.text_index().is_some_and(|index| index.take_offer(group, offer)))
+            }
+            Operation::IndexProgress { format, mailboxes } => wire::encode(
+                &self
+                    .text_index()
+                    .and_then(|index| index.progress(group, &format, &mailboxes)),
+            ),
             Operation::OfAccount(question) => {
                 self.inner.groups.read_barrier(group, timeout).await?;
                 self.serve_relocation(group, question).await

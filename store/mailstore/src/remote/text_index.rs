@@ -1,13 +1,18 @@
-//! Lookups in the full-text index of a node that has an account's group.
+//! Requests between the full-text indexes of nodes: lookups, and the documents that replicas send each other.
 
-use std::sync::Weak;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use async_trait::async_trait;
-use core_types::{BlobId, BoxFuture};
+use core_types::{BlobId, BoxFuture, GroupId, MailboxGuid, NodeId, Uid, feature_level};
+use futures_util::future::join_all;
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use serde_bytes::ByteBuf;
+use transport::{Class, Protocol};
 
 use super::QUERY_TIMEOUT;
-use super::wire::Operation;
+use super::wire::{self, Operation, Request, StoreProtocol};
 use crate::{AccountMail, MailStore};
 
 /// One page of a search.
@@ -23,11 +28,53 @@ pub struct TextQuery {
     pub blobs: Vec<BlobId>,
 }
 
+/// What an index keeps of a message, in the index's own encoding.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct TextDocument {
+    /// The message.
+    pub blob: BlobId,
+    /// Its terms.
+    #[serde(with = "serde_bytes")]
+    pub terms: Vec<u8>,
+    /// The text of each attachment.
+    pub attachments: Vec<ByteBuf>,
+}
+
+/// Documents that one replica has made, so that the others need not read the messages.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct TextOffer {
+    /// As in [`TextQuery`].
+    pub format: String,
+    /// Where the messages were found.
+    pub mailbox: MailboxGuid,
+    /// The documents.
+    pub documents: Vec<TextDocument>,
+}
+
+/// The replicas of a group that can share the work of indexing now.
+#[derive(Clone, Debug)]
+pub struct IndexPeers {
+    /// This node.
+    pub own: NodeId,
+    /// Whether this node votes.
+    pub is_voter: bool,
+    /// The other voters.
+    pub voters: Vec<NodeId>,
+    /// The other learners.
+    pub learners: Vec<NodeId>,
+}
+
 /// A node's full-text index, as other nodes use it.
 #[async_trait]
 pub trait TextIndex: Send + Sync {
     /// For each message, a bit for each key that it does not contain. Empty if nothing is known.
     async fn missing_keys(&self, query: TextQuery) -> Vec<u64>;
+
+    /// Takes documents. Returns whether the index has any use for this and further offers.
+    fn take_offer(&self, group: GroupId, offer: TextOffer) -> bool;
+
+    /// For each mailbox, the UID below which it will offer no more documents. `None` if it offers none of this format.
+    fn progress(&self, group: GroupId, format: &str, mailboxes: &[MailboxGuid]) -> Option<Vec<Uid>>;
 }
 
 impl MailStore {
@@ -36,9 +83,71 @@ impl MailStore {
         *self.inner.text_index.write() = Some(index);
     }
 
+    /// The reachable replicas at this site. There are none for a survivor, or while a node may be too old to share.
+    pub fn index_peers(&self, group: GroupId) -> BoxFuture<'_, IndexPeers> {
+        Box::pin(async move {
+            let (groups, rpc) = (&self.inner.groups, &self.inner.rpc);
+            let level = groups.level().await.unwrap_or(0);
+            let may_share = level >= feature_level::SHARED_INDEXING && groups.alone(group).is_none();
+            let members = groups.membership(group).ok().filter(|_| may_share);
+            let (mut voters, mut learners) = members.map(|it| (it.voters, it.learners)).unwrap_or_default();
+            let (own, is_voter) = (rpc.node(), voters.contains(&rpc.node()));
+            for nodes in [&mut voters, &mut learners] {
+                nodes.retain(|node| *node != own && rpc.is_reachable(*node) && !rpc.is_remote(*node));
+            }
+            IndexPeers {
+                own,
+                is_voter,
+                voters,
+                learners,
+            }
+        })
+    }
+
+    /// [`TextIndex::take_offer`] on each of these [`IndexPeers`]. `None` for one that does not answer.
+    pub fn offer_documents<'a>(
+        &'a self,
+        nodes: &'a [NodeId],
+        group: GroupId,
+        offer: TextOffer,
+    ) -> BoxFuture<'a, Vec<Option<bool>>> {
+        Box::pin(self.call_indexes(nodes, group, Operation::OfferDocuments(offer)))
+    }
+
+    /// [`TextIndex::progress`] on each of these [`IndexPeers`]. `None` also for one that does not answer.
+    pub fn index_progress<'a>(
+        &'a self,
+        nodes: &'a [NodeId],
+        group: GroupId,
+        format: String,
+        mailboxes: Vec<MailboxGuid>,
+    ) -> BoxFuture<'a, Vec<Option<Vec<Uid>>>> {
+        Box::pin(async move {
+            let answers = self.call_indexes(nodes, group, Operation::IndexProgress { format, mailboxes });
+            answers.await.into_iter().map(Option::flatten).collect()
+        })
+    }
+
+    /// In the class of the lowest priority, since nobody waits for an index.
+    async fn call_indexes<T: DeserializeOwned>(
+        &self,
+        nodes: &[NodeId],
+        group: GroupId,
+        ask: Operation,
+    ) -> Vec<Option<T>> {
+        let timeout = SHARING_TIMEOUT.as_secs() * 1000;
+        let (request, rpc) = (Request { group, timeout, ask }, self.inner.rpc.as_ref());
+        let call = |node: &NodeId| StoreProtocol::call(rpc, *node, Class::Bulk, &request, SHARING_TIMEOUT);
+        let answers = join_all(nodes.iter().map(call)).await.into_iter();
+        answers.map(|answer| wire::decode(&answer.ok()?.ok()?).ok()).collect()
+    }
+
+    pub(super) fn text_index(&self) -> Option<Arc<dyn TextIndex>> {
+        self.inner.text_index.read().as_ref()?.upgrade()
+    }
+
     pub(super) async fn serve_text_query(&self, query: TextQuery) -> Vec<u64> {
-        let index = self.inner.text_index.read().clone();
-        match index.and_then(|index| index.upgrade()) {
+        match self.text_index() {
             Some(index) => index.missing_keys(query).await,
             None => Vec::new(),
         }
@@ -61,3 +170,6 @@ impl AccountMail {
         })
     }
 }
+
+/// How long an indexer waits for the answer of another, which only has to look at its memory.
+const SHARING_TIMEOUT: Duration = Duration::from_secs(5);

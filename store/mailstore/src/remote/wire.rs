@@ -18,7 +18,7 @@ use state::rows::MessageRow;
 use state::{Command, MailboxOp, Op, Outcome, Refusal};
 use transport::{Protocol, ServiceId};
 
-use crate::{StoreError, TextQuery};
+use crate::{StoreError, TextOffer, TextQuery};
 
 const VERSION: u8 = 1;
 
@@ -69,6 +69,13 @@ pub(crate) enum Operation {
     Quota(AccountId),
     /// A lookup in the node's full-text index.
     Search(TextQuery),
+    /// Documents for the node's full-text index; whether it wants more. This and the following need feature level 7.
+    OfferDocuments(TextOffer),
+    /// How far the node's indexer has offered the documents of these mailboxes.
+    IndexProgress {
+        format: String,
+        mailboxes: Vec<MailboxGuid>,
+    },
 }
 
 impl Operation {
@@ -303,6 +310,13 @@ mod format_tests {
         let fixtures = fixtures::v6!();
         fixtures.check::<GroupState>("results/state", VERSION);
         fixtures.check::<Proposed>("results/propose-with-receipts", VERSION);
+    }
+
+    #[test]
+    fn results_of_shared_indexing_keep_their_bytes() {
+        let fixtures = fixtures::v7!();
+        fixtures.check::<bool>("results/offer-documents", VERSION);
+        fixtures.check::<Option<Vec<Uid>>>("results/index-progress", VERSION);
     }
 
     #[test]
