@@ -145,7 +145,6 @@ const BEHIND_A_FACE: &[(&str, &[&str])] = &[
     ("openraft", &["raft"]),
     ("sled", &["raft"]),
     ("redb", &["raft"]),
-    ("tantivy", &["search"]),
     ("quinn", &["transport", "everpost", "simtests"]),
     ("hickory-resolver", &["dns"]),
 ];
