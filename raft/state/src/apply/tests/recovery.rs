@@ -67,16 +67,20 @@ pub(super) fn recovered(group: &Group, by: u64, island: Option<IslandId>) -> Gro
 
 pub(super) fn merge(trunk: &mut Group, part: &IslandAccount) {
     let (island, account, revision) = (part.island, part.account, part.revision);
-    trunk.done(MailboxOp::StageIsland {
-        island,
-        account,
-        piece: 0,
-        data: part.encode().unwrap(),
-    });
+    let mut pieces = 0;
+    for data in part.encode().unwrap().chunks(core_types::limits::ISLAND_PIECE_BYTES) {
+        trunk.done(MailboxOp::StageIsland {
+            island,
+            account,
+            piece: pieces,
+            data: data.to_vec(),
+        });
+        pieces += 1;
+    }
     let merged = trunk.ask(MailboxOp::MergeIsland {
         island,
         account,
-        pieces: 1,
+        pieces,
         revision,
     });
     assert!(matches!(merged, Outcome::Merged(_) | Outcome::Done), "{merged:?}");
