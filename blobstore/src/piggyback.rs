@@ -1,6 +1,8 @@
 //! The blob store's side of blobs that travel with their log entries (ADR 8): when a sender may try that, and the sink
 //! that takes them over from the log.
 
+use std::sync::Arc;
+
 use consensus::piggyback::{Blob, BlobSink, LoggedBlob};
 use core_types::limits::BLOB_COPIES;
 use core_types::{BlobId, BoxFuture, GroupId, NodeId};
@@ -29,6 +31,12 @@ impl Piggyback {
 }
 
 impl Replicator {
+    /// This node's blob store, for the log.
+    #[must_use]
+    pub fn sink(&self) -> Arc<dyn BlobSink> {
+        Arc::new(self.clone())
+    }
+
     /// Claims a small message for one piggybacked proposal, if none of it has been sent and all three voters are well.
     #[must_use]
     pub fn piggyback(&self, sealed: &Sealed, voters: &[NodeId]) -> Option<Piggyback> {

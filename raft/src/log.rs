@@ -52,7 +52,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
 
 use bytes::Bytes;
 use consensus::piggyback::BlobSink;
@@ -295,7 +295,7 @@ struct Inner {
     segment_wanted: AtomicU64,
     /// Octets that may still be submitted.
     room: Arc<Semaphore>,
-    sink: OnceLock<Arc<dyn BlobSink>>,
+    sink: OnceLock<Weak<dyn BlobSink>>,
     is_shrinking: AtomicBool,
 }
 

@@ -1,7 +1,5 @@
 //! Blobs that the store takes over from the log.
 
-use std::sync::Arc;
-
 use core_types::{Disk, OpenMode};
 use platform::FaultyDisk;
 

@@ -96,6 +96,8 @@ pub struct Cluster {
     /// The Raft log of all groups.
     pub log: SharedLog,
     fetcher: Fetcher,
+    /// The log holds it weakly.
+    _blob_sink: Arc<dyn consensus::piggyback::BlobSink>,
     /// Counts the events after which blobs are checked again.
     moves: watch::Sender<u64>,
     /// Uplinks that are drained for a while.

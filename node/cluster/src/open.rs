@@ -103,7 +103,8 @@ impl Cluster {
         let fetcher = Fetcher::new(blobs.clone(), Arc::clone(&rpc));
         let replicator =
             Replicator::new(blobs.clone(), Arc::clone(&rpc), entropy.as_ref()).with_health(groups.health());
-        log.set_blob_sink(Arc::new(replicator.clone()));
+        let blob_sink = replicator.sink();
+        log.set_blob_sink(&blob_sink);
         let parts = mailstore::Dependencies {
             groups: Arc::new(survivors.clone()),
             directory,
@@ -135,6 +136,7 @@ impl Cluster {
             survivors,
             store,
             fetcher,
+            _blob_sink: blob_sink,
             manifest,
             manifests: Manifests::default(),
             clock,

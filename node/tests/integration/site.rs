@@ -170,6 +170,7 @@ pub(crate) struct Running {
     pub(crate) blobs: BlobStore,
     pub(crate) rpc: Arc<dyn Rpc>,
     pub(crate) store: MailStore,
+    _sink: Arc<dyn consensus::piggyback::BlobSink>,
 }
 
 impl Running {
@@ -303,7 +304,8 @@ impl Site {
             self.seed
         );
         let replicator = Replicator::new(blobs.clone(), Arc::clone(&rpc), entropy.as_ref());
-        log.set_blob_sink(Arc::new(replicator.clone()));
+        let sink = replicator.sink();
+        log.set_blob_sink(&sink);
         let consensus: Arc<dyn Consensus> = Arc::new(groups.clone());
         let answers = BlobService::new(blobs.clone()).with_references(mailstore::references_of(&consensus));
         let services: [(ServiceId, Arc<dyn Service>); 2] = [
@@ -351,6 +353,7 @@ impl Site {
             rpc,
             blobs,
             store,
+            _sink: sink,
         };
         self.running.insert(node, running);
     }

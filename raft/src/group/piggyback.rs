@@ -147,7 +147,7 @@ impl Inner {
                 return Attempt::Unknown;
             }
         };
-        let copies = self.wait_for_copies(sink, (ticket, id), logged, confirmed, &followers);
+        let copies = self.wait_for_copies(&sink, (ticket, id), logged, confirmed, &followers);
         let is_replicated = copies.await;
         let Some(outcome) = response.data.0 else {
             return Attempt::Unknown;
@@ -207,9 +207,12 @@ impl Inner {
     pub(super) fn end_abandoned(&self, abandoned: Vec<(Ticket, BlobId, BTreeSet<NodeId>)>) {
         for (ticket, id, confirmed) in abandoned {
             self.network.in_flight.end(ticket);
+            let Some(sink) = self.network.log.blob_sink() else {
+                return;
+            };
             let voters = self.membership().voters;
             let unconfirmed = voters.difference(&confirmed).filter(|voter| **voter != self.node());
-            for (voter, sink) in unconfirmed.zip(self.network.log.blob_sink().into_iter().cycle()) {
+            for voter in unconfirmed {
                 sink.note_unconfirmed(self.replica.group, *voter, id);
             }
         }

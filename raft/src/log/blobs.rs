@@ -4,8 +4,8 @@
 //! segment stays until then. A `Filed` record says up to which batch that is done, so a start hands over only the rest.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use consensus::piggyback::{Blob, BlobSink, LoggedBlob};
@@ -81,22 +81,22 @@ impl Blobs {
 
 impl SharedLog {
     /// Hands the sink the blobs that have no file yet, and from now on each new one. Without a sink, the log keeps the
-    /// blobs that it has, and the groups take none.
-    pub fn set_blob_sink(&self, sink: Arc<dyn BlobSink>) {
+    /// blobs that it has, and the groups take none. The caller keeps the sink alive, which may in turn hold the log.
+    pub fn set_blob_sink(&self, sink: &Arc<dyn BlobSink>) {
         let found = std::mem::take(&mut self.inner.lock().blobs.found);
         found.into_iter().for_each(|blob| sink.adopt(blob));
-        self.inner.sink.get_or_init(|| sink);
+        self.inner.sink.get_or_init(|| Arc::downgrade(sink));
     }
 
-    pub(crate) fn blob_sink(&self) -> Option<&Arc<dyn BlobSink>> {
-        self.inner.sink.get()
+    pub(crate) fn blob_sink(&self) -> Option<Arc<dyn BlobSink>> {
+        self.inner.sink.get()?.upgrade()
     }
 
     /// Puts a blob before whatever is submitted next. The future starts a batch if nothing has, and says whether the
     /// blob is durable and adopted.
     pub(crate) fn stage_blob(&self, blob: Blob) -> impl Future<Output = bool> + Send + use<> {
         let (tell, told) = oneshot::channel();
-        let (id, sink) = (blob.id, self.blob_sink().cloned());
+        let (id, sink) = (blob.id, self.blob_sink());
         let done = move |result: Result<(), LogError>| {
             if let Some(sink) = sink.filter(|_| result.is_err()) {
                 sink.abandon(id);
@@ -162,21 +162,18 @@ impl SharedLog {
 
 /// Hands the blobs of a durable batch to the sink.
 pub(super) fn adopt(inner: &Inner, items: &[Item], places: &[Position]) {
-    for (item, place) in items.iter().zip(places) {
-        if let Stored::Blob(blob) = &item.stored {
-            let logged = locate(blob, *place, &inner.lock().segments);
-            if let Some((sink, logged)) = inner.sink.get().zip(logged) {
-                sink.adopt(logged);
-            }
+    let blobs = items.iter().zip(places).filter_map(|(item, place)| match &item.stored {
+        Stored::Blob(blob) => Some((blob, *place)),
+        _ => None,
+    });
+    for (blob, place) in blobs.clone() {
+        let logged = locate(blob, place, &inner.lock().segments);
+        if let Some((sink, logged)) = inner.sink.get().and_then(Weak::upgrade).zip(logged) {
+            sink.adopt(logged);
         }
     }
     // Only now, or a batch could count as filed before its last blob is adopted.
-    let mut shared = inner.lock();
-    for (item, place) in items.iter().zip(places) {
-        if matches!(item.stored, Stored::Blob(_)) {
-            shared.blobs.note(*place);
-        }
-    }
+    blobs.for_each(|(_, place)| inner.lock().blobs.note(place));
 }
 
 fn locate(blob: &Blob, place: Position, segments: &Segments) -> Option<LoggedBlob> {

@@ -18,7 +18,7 @@ pub(crate) struct Sink {
 impl Sink {
     pub(crate) fn of(log: &SharedLog) -> Arc<Self> {
         let sink = Arc::new(Self::default());
-        log.set_blob_sink(sink.clone());
+        log.set_blob_sink(&(sink.clone() as Arc<dyn BlobSink>));
         sink
     }
 
@@ -165,6 +165,7 @@ fn segments_shrink_to_their_entries_and_a_crash_at_any_point_loses_nothing() {
             release(&log);
             let is_complete = !disk.is_powered_off();
             if is_complete {
+                disk.power_off_after(u64::MAX);
                 assert_eq!((content(&log), log.pinning(3)), (before.clone(), Vec::new()));
             }
             disk.crash(seed);
