@@ -140,8 +140,9 @@ health_codes! {
     BlobsMissing = "BLOBS_MISSING", Error,
         "Bring all nodes back; do not remove any.";
 
-    /// Message files cannot be written. The messages are durable in `blobs.journal/`, which a backup of `blobs/` misses.
-    /// Once the journal is full, this node stores no new mail. See [Disk damaged](../operations/runbook-disk-damaged.md).
+    /// Message files cannot be written. The messages are durable in `blobs.journal/` or the Raft log, which a backup of
+    /// `blobs/` misses. Once the journal is full, this node stores no new mail.
+    /// See [Disk damaged](../operations/runbook-disk-damaged.md).
     BlobsNotFiled = "BLOBS_NOT_FILED", Error,
         "Check the disk's space (`df -h`), inodes (`df -i`) and the permissions of the data directory; the node \
          retries every second.";

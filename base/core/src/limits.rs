@@ -49,6 +49,8 @@ pub const MIME_PREVIEW_CHARS_MAX: usize = 256;
 pub const MIME_PREVIEW_SOURCE_BYTES_MAX: usize = 16 * 1024;
 /// Octets of a message's cached structure that are kept in the index; a larger one is made anew from the blob.
 pub const STRUCTURE_BYTES_MAX: usize = 64 * 1024;
+/// Message ids by which a message finds its thread. Cost: a read of the index for each, on every replica.
+pub const THREAD_KEYS_MAX: usize = 16;
 
 // Addresses.
 

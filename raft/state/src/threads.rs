@@ -4,6 +4,7 @@
 //! names. The proposer computes both and puts them before the structure, so `apply` decodes no text. An account maps
 //! keys to threads, and has a row for each email whose thread is not its own. Everything here is stored format.
 
+use core_types::limits::THREAD_KEYS_MAX;
 use core_types::{AccountId, BlobId, EmailId, KvRead};
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
@@ -44,7 +45,7 @@ impl Links {
     /// An encoded structure, which may be empty, behind a message's own thread and keys.
     #[must_use]
     pub fn before(&self, structure: &[u8]) -> Vec<u8> {
-        let numbers = std::iter::once(&self.thread).chain(self.keys.iter().take(KEYS_MAX));
+        let numbers = std::iter::once(&self.thread).chain(self.keys.iter().take(THREAD_KEYS_MAX));
         let mut bytes = vec![LINKS_MARK, u8::try_from(numbers.clone().count()).unwrap_or(0)];
         bytes.extend(numbers.flat_map(|number| number.to_le_bytes()));
         bytes.extend_from_slice(structure);
@@ -59,7 +60,7 @@ impl Links {
         };
         let (numbers, structure) = rest.split_at_checked(usize::from(*count) * 8)?;
         let mut numbers = numbers.as_chunks().0.iter().copied().map(u64::from_le_bytes);
-        let (thread, keys) = (numbers.next()?, numbers.take(KEYS_MAX).collect());
+        let (thread, keys) = (numbers.next()?, numbers.take(THREAD_KEYS_MAX).collect());
         Some((Self { thread, keys }, structure))
     }
 }
@@ -79,7 +80,7 @@ pub fn split_kept(bytes: &[u8]) -> (Option<u64>, &[u8]) {
     }
 }
 
-/// Cuts the structure itself off, and leaves what decides the thread: at most [`PREFIX_BYTES_MAX`].
+/// Cuts the structure itself off, and leaves what decides the thread: at most [`LONGEST_PREFIX`].
 pub fn drop_structure(bytes: &mut Vec<u8>) {
     let (_, rest) = split_kept(bytes);
     let structure = Links::split(rest).map_or(rest, |(_, structure)| structure);
@@ -100,7 +101,7 @@ pub fn joined(view: &dyn KvRead, account: AccountId, email: EmailId) -> Result<O
 /// # Errors
 /// [`ReadError`].
 pub fn relative(view: &dyn KvRead, account: AccountId, keys: &[u64]) -> Result<Option<u64>, ReadError> {
-    for &key in keys.iter().take(KEYS_MAX) {
+    for &key in keys.iter().take(THREAD_KEYS_MAX) {
         if let Some(thread) = find(&bucket(view, account, key)?, key) {
             return Ok(Some(thread));
         }
@@ -129,10 +130,8 @@ pub(crate) fn find(bucket: &[u8], key: u64) -> Option<u64> {
     pair.last_chunk().copied().map(u64::from_le_bytes)
 }
 
-/// Keys of a message. Cost: a read of the index for each, on every replica.
-pub const KEYS_MAX: usize = 16;
-/// Octets before a structure.
-pub const PREFIX_BYTES_MAX: usize = 9 + 2 + 8 * (1 + KEYS_MAX);
+/// The most octets that the format puts before a structure.
+pub const LONGEST_PREFIX: usize = 9 + 2 + 8 * (1 + THREAD_KEYS_MAX);
 /// A structure begins with its version, a small number. The crate `mime` skips what follows this mark.
 const LINKS_MARK: u8 = 0x80;
 const KEPT_MARK: u8 = 0x81;

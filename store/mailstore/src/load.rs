@@ -358,7 +358,7 @@ fn is_uidl(text: &str) -> bool {
 /// Messages of one op. Their blobs are stored concurrently and share their fsyncs.
 const WINDOW_MESSAGES: usize = 128;
 /// Bytes of the structures in one op. The rest of a log entry has room for the most keywords and receipts.
-const STRUCTURES_BYTES_MAX: usize = ENTRY_BYTES_MAX as usize - WINDOW_MESSAGES * (2048 + threads::PREFIX_BYTES_MAX);
+const STRUCTURES_BYTES_MAX: usize = ENTRY_BYTES_MAX as usize - WINDOW_MESSAGES * (2048 + threads::LONGEST_PREFIX);
 /// Bytes that are scanned and handed to the blob writer at once.
 const PIECE_BYTES: usize = 256 * 1024;
 const UIDL_BYTES_MAX: usize = 70;

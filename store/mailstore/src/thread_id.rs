@@ -4,8 +4,9 @@
 
 use std::fmt;
 
+use core_types::limits::THREAD_KEYS_MAX;
 use mime::{Envelope, Structure};
-use state::threads::{KEYS_MAX, Links};
+use state::threads::Links;
 
 /// A hash of the conversation's first message id and of its topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -78,7 +79,7 @@ pub(crate) fn links(structure: &Structure) -> Links {
     let all = own.into_iter().chain(first_id(parents)).chain(inwards);
     let mut ids = Vec::new();
     for id in all.chain(mime::message_ids(parents)).map(<[u8]>::trim_ascii) {
-        if ids.len() < KEYS_MAX && !id.is_empty() && !ids.contains(&id) {
+        if ids.len() < THREAD_KEYS_MAX && !id.is_empty() && !ids.contains(&id) {
             ids.push(id);
         }
     }

@@ -161,7 +161,7 @@ impl MailStore {
         if !level.is_ok_and(|level| level >= feature_level::STORED_THREADS) {
             return bytes;
         }
-        if bytes.len() + threads::PREFIX_BYTES_MAX > core_types::limits::STRUCTURE_BYTES_MAX {
+        if bytes.len() + threads::LONGEST_PREFIX > core_types::limits::STRUCTURE_BYTES_MAX {
             bytes.clear();
         }
         thread_id::links(structure).before(&bytes)

@@ -4,6 +4,7 @@
 //! oldest. So they need no reference counts, and their size is bounded.
 
 use core_types::limits::MESSAGES_PER_OP_MAX;
+use core_types::limits::THREAD_KEYS_MAX;
 use core_types::{AccountId, BlobId, EmailId, NodeId, feature_level};
 use serde_bytes::ByteBuf;
 
@@ -15,7 +16,7 @@ use crate::keys::{self, Space};
 use crate::outcome::{Outcome, Refusal};
 use crate::rows::AccountRow;
 use crate::store;
-use crate::threads::{self, Backfill, JoinedRow, KEYS_MAX, Links};
+use crate::threads::{self, Backfill, JoinedRow, Links};
 
 /// Refers to the blob of a new message, and puts the message into the thread of a relative.
 pub(super) fn refer_new(tx: &mut Tx<'_>, account: AccountId, new: &NewMessage, holders: &[NodeId]) -> Result<(), Halt> {
@@ -37,7 +38,7 @@ pub(super) fn refer_merged(
 
 pub(super) fn backfill(tx: &mut Tx<'_>, backfill: &Backfill) -> Result<Outcome, Halt> {
     let Backfill { account, links, .. } = backfill;
-    if links.len() > MESSAGES_PER_OP_MAX || links.iter().any(|links| links.keys.len() > KEYS_MAX) {
+    if links.len() > MESSAGES_PER_OP_MAX || links.iter().any(|links| links.keys.len() > THREAD_KEYS_MAX) {
         return refuse(Refusal::Limit("MESSAGES_PER_OP_MAX".to_owned()));
     }
     tx.account(*account)?;

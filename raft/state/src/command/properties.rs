@@ -231,22 +231,26 @@ impl MailboxOp {
                 receipts: one(entries.first().map(|entry| &entry.receipts)),
                 ..island
             },
-            Self::ChangeRecords(batch) => Properties {
-                level: match batch.changes.iter().any(|change| change.key.is_preserved()) {
-                    true => feature_level::ARCHIVING,
-                    false => feature_level::RECORDS,
-                },
-                allowed_on_island: batch
-                    .changes
-                    .iter()
-                    .all(|change| change.policy != MergePolicy::NeedsQuorum),
-                replayed_on_island: true,
-                allowed_on_full_disk: batch.changes.iter().all(|change| change.value.is_none()),
-                receipts: one(batch.blob.as_ref().map(|(_, receipts)| receipts)),
-                ..quorum
-            },
+            Self::ChangeRecords(batch) => records(batch),
             Self::Relocate(step) => relocation(step),
         }
+    }
+}
+
+fn records(batch: &crate::records::RecordBatch) -> Properties<'_> {
+    Properties {
+        level: match batch.changes.iter().any(|change| change.key.is_preserved()) {
+            true => feature_level::ARCHIVING,
+            false => feature_level::RECORDS,
+        },
+        allowed_on_island: batch
+            .changes
+            .iter()
+            .all(|change| change.policy != MergePolicy::NeedsQuorum),
+        replayed_on_island: true,
+        allowed_on_full_disk: batch.changes.iter().all(|change| change.value.is_none()),
+        receipts: one(batch.blob.as_ref().map(|(_, receipts)| receipts)),
+        ..PLAIN
     }
 }
 
