@@ -51,8 +51,12 @@ async fn merge_unheard(site: &mut Site) {
         };
         matches!(command.decode().unwrap().op, Op::Mailbox(MailboxOp::MergeIsland { .. }))
     });
+    // An election that node 3 has already begun must not succeed: as the leader, it would know the answer.
+    site.cluster.net.cut_off(3);
     site.boot(1).await;
     site.boot(2).await;
+    site.seen(1).await;
+    site.cluster.net.heal();
     while site.seen(1).await.len() < 2 {
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
