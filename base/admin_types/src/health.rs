@@ -141,7 +141,8 @@ health_codes! {
         "Bring all nodes back; do not remove any.";
 
     /// Message files cannot be written. The messages are durable in `blobs.journal/` or the Raft log, which a backup of
-    /// `blobs/` misses. Once the journal is full, this node stores no new mail.
+    /// `blobs/` misses. Until they have files, the Raft log is not compacted and keeps growing. Once the journal is
+    /// full, most new mail is stored on the other nodes only.
     /// See [Disk damaged](../operations/runbook-disk-damaged.md).
     BlobsNotFiled = "BLOBS_NOT_FILED", Error,
         "Check the disk's space (`df -h`), inodes (`df -i`) and the permissions of the data directory; the node \
