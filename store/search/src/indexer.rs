@@ -228,7 +228,12 @@ impl Indexer {
         let mut is_done = rows.len() < PAGE_ROWS;
         let mut end = rows.last().map_or(from, |last| Uid(last.uid.0.saturating_add(1)));
         // A page is finished before the next is begun, or each offer would cause another of a few documents.
-        if let Some(wait) = task.wait.filter(|wait| from < wait.offered_to && wait.offered_to < end) {
+        // Unless none of its messages is left: a cursor that has counted none is not kept, and would never pass it.
+        let first = rows.first().map_or(end, |first| first.uid);
+        if let Some(wait) = task
+            .wait
+            .filter(|wait| first < wait.offered_to && wait.offered_to < end)
+        {
             (end, is_done) = (wait.offered_to, false);
             rows.retain(|row| row.uid < end);
         }

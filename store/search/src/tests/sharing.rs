@@ -87,6 +87,21 @@ impl Site {
     fn stop_indexer(&mut self, at: usize) {
         self.nodes[at].task.take().unwrap().abort();
     }
+
+    /// The node answers while the result is kept, but its indexer does not run.
+    fn stall_indexer(&mut self, at: usize) -> Arc<dyn TextIndex> {
+        self.stop_indexer(at);
+        let stalled: Arc<dyn TextIndex> = Arc::new(crate::service::Service::new(self.nodes[at].search.clone()));
+        self.nodes[at].test.store.set_text_index(Arc::downgrade(&stalled));
+        stalled
+    }
+
+    /// Expunges all of the first account's messages but the first `kept`.
+    async fn expunge(&self, kept: usize) {
+        let (mail, inbox) = (self.nodes[0].mail(), self.nodes[0].inbox().await);
+        let guids = Vec::from_iter(inbox.messages.iter().skip(kept).map(|row| row.guid));
+        mail.expunge(inbox.mailbox.guid, &guids, false).await.unwrap();
+    }
 }
 
 fn word(number: usize) -> String {
@@ -163,15 +178,32 @@ async fn a_voter_without_an_index_is_left_out() {
 #[tokio::test(start_paused = true)]
 async fn a_voter_that_makes_no_progress_is_not_waited_for_for_ever() {
     let mut site = Site::new(3).await;
-    site.stop_indexer(2);
-    // It answers, but its indexer does not run.
-    let stalled: Arc<dyn TextIndex> = Arc::new(crate::service::Service::new(site.nodes[2].search.clone()));
-    site.nodes[2].test.store.set_text_index(Arc::downgrade(&stalled));
+    let _stalled = site.stall_indexer(2);
     site.deliver(30, 1).await;
     sleep(Duration::from_secs(30)).await;
     let status = site.nodes[0].search.status().await;
     assert!(status.state == State::Indexing && status.indexed < 30, "{status:?}");
     site.assert_whole(&[0, 1]).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn mail_is_indexed_that_follows_an_awaited_message_which_was_expunged() {
+    let mut site = Site::new(3).await;
+    let _stalled = [site.stall_indexer(1), site.stall_indexer(2)];
+    let mut awaited = 0;
+    // In a third of the rounds, the first node reads the message itself.
+    for _ in 0..8 {
+        site.deliver(1, 1).await;
+        sleep(Duration::from_secs(5)).await;
+        awaited += site.nodes[0].search.status().await.pending;
+        site.expunge(0).await;
+        site.deliver(1, 1).await;
+        site.nodes[0].ready().await;
+        assert!(site.nodes[0].candidates("absent").await.is_empty());
+        site.expunge(0).await;
+        sleep(Duration::from_secs(5)).await;
+    }
+    assert!(awaited > 0);
 }
 
 #[tokio::test(start_paused = true)]
