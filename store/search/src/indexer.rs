@@ -225,6 +225,12 @@ impl Indexer {
             Ok((reader.mailbox(mailbox)?, reader.messages(mailbox, from, PAGE_ROWS)?))
         });
         let (row, mut rows) = read.await?;
+        if task
+            .wait
+            .is_some_and(|wait| from <= wait.at && wait.has_lost_any(&rows))
+        {
+            self.plan_sweep();
+        }
         let mut is_done = rows.len() < PAGE_ROWS;
         let mut end = rows.last().map_or(from, |last| Uid(last.uid.0.saturating_add(1)));
         // A page is finished before the next is begun, or each offer would cause another of a few documents.
@@ -241,14 +247,14 @@ impl Indexer {
             Some(row) => self.index_messages(&task, row.account, &rows, run).await?,
             None => None,
         };
-        let cursor = &mut task.cursor;
+        let (cursor, page_rows) = (&mut task.cursor, rows.len());
         cursor.next = awaited.unwrap_or(end);
         rows.retain(|row| awaited.is_none_or(|at| row.uid < at));
         cursor.count = cursor.count.saturating_add(rows.len() as u32);
         cursor.failed += rows.iter().filter(|row| !self.has(key_of(row.blob))).count() as u32;
         let count = row.map_or(0, |row| row.message_count);
         if let Some(at) = awaited {
-            (task.wait, is_done) = (Some(Wait::new(at, end, task.wait)), true);
+            (task.wait, is_done) = (Some(Wait::new(at, end, page_rows - rows.len(), task.wait)), true);
         } else if is_done && cursor.count < count && cursor.has_ended {
             // A merge or an account's move has put messages before the cursor.
             (*cursor, task.wait, is_done) = (backlog::Cursor::default(), None, false);

@@ -10,6 +10,7 @@ use std::time::Duration;
 use core_types::{BlobId, GroupId, NodeId, Uid};
 use mailstore::{IndexPeers, TextDocument, TextOffer};
 use parking_lot::Mutex;
+use state::rows::MessageRow;
 use tokio::time::Instant;
 
 use crate::backlog::Mailbox;
@@ -99,18 +100,21 @@ pub(crate) struct Wait {
     pub(crate) since: Instant,
     /// This node has offered its share of the messages below this UID.
     pub(crate) offered_to: Uid,
+    /// The messages from `at` to there. Some may be indexed, though the cursor has not counted them.
+    count: usize,
     /// No document is expected for messages below this UID.
     pub(crate) expected_from: Uid,
 }
 
 impl Wait {
     /// The wait for message `at`, which follows an `earlier` one in the same mailbox.
-    pub(crate) fn new(at: Uid, offered_to: Uid, earlier: Option<Self>) -> Self {
+    pub(crate) fn new(at: Uid, offered_to: Uid, count: usize, earlier: Option<Self>) -> Self {
         let same = earlier.filter(|earlier| earlier.at == at);
         Self {
             at,
             since: same.map_or_else(Instant::now, |same| same.since),
             offered_to,
+            count,
             expected_from: earlier.map(|earlier| earlier.expected_from).unwrap_or_default(),
         }
     }
@@ -120,6 +124,12 @@ impl Wait {
         let least = least.filter(|least| *least > self.at || self.since.elapsed() < WAIT_TIME_MAX);
         self.expected_from = least.unwrap_or(Uid(u32::MAX));
         self.is_over()
+    }
+
+    /// Whether any of its messages is missing from these rows, and so was removed.
+    pub(crate) fn has_lost_any(&self, rows: &[MessageRow]) -> bool {
+        let uids = self.at..self.offered_to;
+        rows.iter().filter(|row| uids.contains(&row.uid)).count() < self.count
     }
 
     pub(crate) fn is_over(&self) -> bool {

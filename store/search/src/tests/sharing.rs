@@ -207,6 +207,19 @@ async fn mail_is_indexed_that_follows_an_awaited_message_which_was_expunged() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn messages_that_are_expunged_during_a_wait_leave_the_index() {
+    let mut site = Site::new(3).await;
+    // The sweep that follows every start.
+    sleep(Duration::from_secs(3700)).await;
+    let _stalled = site.stall_indexer(2);
+    site.deliver(40, 1).await;
+    sleep(Duration::from_secs(30)).await;
+    site.expunge(20).await;
+    sleep(Duration::from_secs(3700)).await;
+    assert_eq!(site.nodes[0].ready().await.indexed, 20);
+}
+
+#[tokio::test(start_paused = true)]
 async fn below_the_feature_level_each_node_reads_everything() {
     let mut site = Site::new(3).await;
     site.nodes[0].test.groups.set_level(feature_level::SHARED_INDEXING - 1);
