@@ -67,7 +67,14 @@ impl<'a> Evaluation<'a> {
         let language = Language::of(self.store).await?;
         let mut environment = self.environment(facts, self.sending().await?, language);
         environment.may_delete = active.is_none() || !crate::no_delete::applies(&self.mail).await?;
-        let mut outcome = self.run(Run::new(sequence, &header, environment.clone())).await?;
+        let first = sequence.first().cloned();
+        let mut run = Run::new(sequence, &header, environment.clone());
+        // Every run begins by asking for it, which would cost a job of the pool.
+        if let Some(name) = first {
+            let script = self.script(&name).await?;
+            run.provide_script(name, script);
+        }
+        let mut outcome = self.run(run).await?;
         if let Some(vacation) = vacation.filter(|_| !outcome.has_vacation && actions::is_delivered(&outcome)) {
             let name = personal("vacation setting".to_owned());
             let environment = Environment {

@@ -1,6 +1,8 @@
 //! Filing, redirects, duplicates and the administrator's scripts.
 
-use core_types::Flags;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use core_types::{BlockingPool, Flags};
 use mailstore::{DeliveryPlan, HeaderEdit};
 
 use super::*;
@@ -19,6 +21,32 @@ fn junk() -> Decision {
             ..DeliveryPlan::junk()
         },
     }
+}
+
+#[derive(Default)]
+struct CountingPool(AtomicUsize);
+
+impl BlockingPool for CountingPool {
+    fn execute(&self, job: Box<dyn FnOnce() + Send>) {
+        self.0.fetch_add(1, Ordering::Relaxed);
+        job();
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_compiled_script_that_asks_nothing_takes_one_job_of_the_pool() {
+    let rig = Rig::with(r#"if header :is "Subject" "hello" { fileinto "Archive"; }"#).await;
+    let pool = Arc::new(CountingPool::default());
+    let counted = Arc::<CountingPool>::clone(&pool);
+    let planner = SievePlanner::new(counted, &rig.groupware, "mx.example.test", |_, _, _| {
+        Box::pin(async { Ok(false) })
+    });
+    rig.test.store.set_planner(Arc::new(planner));
+    rig.send(MESSAGE).await;
+    let before = pool.0.load(Ordering::Relaxed);
+    rig.send(MESSAGE).await;
+    assert_eq!(pool.0.load(Ordering::Relaxed) - before, 1);
+    assert_eq!(rig.filed(1).await, ["Archive", "Archive"]);
 }
 
 #[tokio::test(start_paused = true)]
