@@ -12,7 +12,7 @@ use core_types::{AccountId, BlobId, BoxFuture, NodeId, UnixMillis};
 use transport::NodeCondition;
 
 use crate::delivered_to::{TRACE_BYTES_MAX, Trace};
-use crate::{MailStore, MessageBytes, StoreError};
+use crate::{HeaderKeys, MailStore, MessageBytes, StoreError};
 
 /// Takes a message's bytes. Dropped before [`MailStore::finish_ingest`], it leaves nothing behind.
 pub struct Ingest {
@@ -41,6 +41,7 @@ pub struct Ingested {
     /// The bytes of a small one, so that the filter and scripts need not decompress and verify them again.
     plain: Option<Bytes>,
     pub(crate) structure: Vec<u8>,
+    pub(crate) header_keys: Arc<HeaderKeys>,
     /// Whether it may be queued only with three copies, and not spooled.
     pub(crate) is_strict: bool,
     pub(crate) trace: Arc<Trace>,
@@ -132,6 +133,7 @@ impl MailStore {
         Ok(Ingested {
             sealed: Arc::new(sealed),
             structure: self.encode_structure(&structure).await,
+            header_keys: Arc::new(HeaderKeys::of_scanned(&structure)),
             plain: is_small.then(|| ingest.start.into_boxed_slice().into()),
             is_strict: false,
             trace,
@@ -289,6 +291,17 @@ mod tests {
             assert!(first == bytes && second == bytes);
             assert_eq!(first.as_ptr() == second.as_ptr(), is_shared);
         }
+    }
+
+    #[tokio::test]
+    async fn a_message_has_its_header_keys_also_if_its_structure_is_too_large_to_keep() {
+        let test = crate::testing::TestStore::new(0).await;
+        let header = "From: a@b.test\r\nMessage-ID: <1@b.test>\r\nContent-Type: multipart/mixed; boundary=b\r\n\r\n";
+        let text = header.to_owned() + &"--b\r\n\r\nx\r\n".repeat(5000);
+        let message = test.ingest(text.as_bytes()).await;
+        assert!(message.cached_structure().is_none());
+        assert_eq!(message.header_keys().from, "a@b.test");
+        assert_eq!(message.header_keys().message_id, "<1@b.test>");
     }
 
     #[test]

@@ -26,7 +26,11 @@ impl HeaderKeys {
     #[must_use]
     pub fn of(structure: &[u8]) -> Self {
         let structure = mime::Structure::from_bytes(structure).ok();
-        let Some(envelope) = structure.as_ref().and_then(mime::Structure::envelope) else {
+        structure.as_ref().map(Self::of_scanned).unwrap_or_default()
+    }
+
+    pub(crate) fn of_scanned(structure: &mime::Structure) -> Self {
+        let Some(envelope) = structure.envelope() else {
             return Self::default();
         };
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes.get(..VALUE_BYTES_MAX).unwrap_or(bytes)).into_owned();
@@ -45,7 +49,7 @@ impl Ingested {
     /// Its Message-ID and From, for the log.
     #[must_use]
     pub fn header_keys(&self) -> HeaderKeys {
-        HeaderKeys::of(&self.structure)
+        HeaderKeys::clone(&self.header_keys)
     }
 }
 

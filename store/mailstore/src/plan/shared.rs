@@ -8,7 +8,7 @@ use state::Refusal;
 
 use super::filing::{Stage, find};
 use super::{Filing, Reply, TrackedId, derive};
-use crate::{AccountMail, HeaderKeys, Ingested, StoreError, log};
+use crate::{AccountMail, Ingested, StoreError, log};
 
 /// How long a message waits for the owner's group before the user keeps it. It must end before a DSN is due.
 const OWNER_WAIT_MILLIS: u64 = 3_600_000;
@@ -72,7 +72,7 @@ impl SharedCopy<'_> {
              From: {}\r\nArrived: {}\r\nMailbox: {name}\r\nProblem: {problem}\r\n\r\n\
              Please tell the mailbox's owner or your administrator.\r\n\
              You get this notice at most once a day for each owner.\r\n",
-            HeaderKeys::of(&self.original.structure).from,
+            self.original.header_keys().from,
             mime::format_date(self.original.received_at()),
         );
         let once = TrackedId {
