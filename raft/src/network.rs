@@ -254,9 +254,7 @@ impl Peer {
         else {
             return Err(unexpected());
         };
-        if !has_room {
-            in_flight.pause();
-        }
+        in_flight.note_room(target, has_room);
         if response == AppendEntriesResponse::Success {
             in_flight.confirm(target, &tickets);
         }

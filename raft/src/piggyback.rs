@@ -21,6 +21,8 @@ use crate::types::{EncodedCommand, Entry};
 const IN_FLIGHT_BYTES: usize = 2 * 1024 * 1024;
 /// How long a group takes no blobs after a voter was late or short of room.
 const PAUSE: Duration = Duration::from_secs(1);
+/// The same for a voter that stays short of room. Only a blob finds that out, and the voter must keep each in its log.
+const PAUSE_MAX: Duration = Duration::from_secs(600);
 
 /// The blobs in flight of one group.
 #[derive(Default)]
@@ -31,6 +33,18 @@ struct State {
     next_ticket: u64,
     blobs: BTreeMap<u64, Pending>,
     paused_until: Option<Instant>,
+    /// The last pause of each follower that has had no room since.
+    short_of_room: BTreeMap<NodeId, Duration>,
+}
+
+impl State {
+    fn is_paused(&self) -> bool {
+        self.paused_until.is_some_and(|until| Instant::now() < until)
+    }
+
+    fn pause(&mut self, time: Duration) {
+        self.paused_until = self.paused_until.max(Some(Instant::now() + time));
+    }
 }
 
 struct Pending {
@@ -61,7 +75,7 @@ impl InFlight {
         let mut state = self.0.lock();
         let bytes: usize = state.blobs.values().map(|pending| pending.blob.file.len()).sum();
         if bytes + blob.file.len() > IN_FLIGHT_BYTES
-            || state.paused_until.is_some_and(|until| Instant::now() < until)
+            || state.is_paused()
             || state.blobs.values().any(Pending::is_abandoned)
         {
             return None;
@@ -94,7 +108,24 @@ impl InFlight {
 
     /// Has the next proposals store their blobs first.
     pub(crate) fn pause(&self) {
-        self.0.lock().paused_until = Some(Instant::now() + PAUSE);
+        self.0.lock().pause(PAUSE);
+    }
+
+    /// Takes a follower's report on its room. The pause doubles for as long as it has none.
+    pub(crate) fn note_room(&self, follower: NodeId, has_room: bool) {
+        let mut state = self.0.lock();
+        if has_room {
+            state.short_of_room.remove(&follower);
+            return;
+        }
+        let time = match state.short_of_room.get(&follower) {
+            // This blob was sent before the pause began.
+            Some(_) if state.is_paused() => return,
+            Some(last) => PAUSE_MAX.min(*last * 2),
+            None => PAUSE,
+        };
+        state.short_of_room.insert(follower, time);
+        state.pause(time);
     }
 
     /// The blobs of these entries that the follower has not confirmed.
@@ -142,5 +173,39 @@ pub(crate) fn blob_of(op: &Op) -> Option<BlobId> {
             entries.iter().all(|entry| entry.blob == blob).then_some(blob)
         }
         _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The blobs that a group takes in so many seconds, at two a second, while one follower reports this.
+    async fn taken(in_flight: &InFlight, seconds: u32, has_room: bool) -> u32 {
+        let command = EncodedCommand(bytes::Bytes::new());
+        let blob = Blob {
+            id: BlobId([1; 32]),
+            file: bytes::Bytes::new(),
+        };
+        let mut count = 0;
+        for _ in 0..2 * seconds {
+            if let Some((ticket, _confirmed)) = in_flight.begin(&command, &blob) {
+                in_flight.note_room(NodeId(2), has_room);
+                in_flight.note_room(NodeId(3), true);
+                in_flight.end(ticket);
+                count += 1;
+            }
+            tokio::time::advance(Duration::from_millis(500)).await;
+        }
+        count
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_follower_that_stays_short_of_room_gets_ever_fewer_blobs() {
+        let in_flight = InFlight::default();
+        assert_eq!(taken(&in_flight, 3600, false).await, 15);
+        taken(&in_flight, 600, true).await;
+        assert_eq!(taken(&in_flight, 1, false).await, 1);
+        assert_eq!(taken(&in_flight, 5, true).await, 10);
     }
 }
