@@ -155,6 +155,12 @@ impl Span {
             .filter(|_| self.from.first().is_some_and(|space| follows.contains(space)))
     }
 
+    /// Whether its rows are deleted with their blobs. Bringing an earlier span can then change it.
+    #[must_use]
+    pub fn depends_on_blobs(&self) -> bool {
+        self.from.first() == Some(&(Space::JoinedThread as u8))
+    }
+
     /// The mailbox that its rows are of, if they are of one.
     pub(crate) fn mailbox(&self) -> Option<MailboxGuid> {
         let is_of_mailbox = matches!(Space::of(&self.from)?.class().on_move, OnMove::WithMailbox(_));

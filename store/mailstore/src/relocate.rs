@@ -466,6 +466,10 @@ impl Mover<'_> {
             if span.follows().is_some_and(is_same) {
                 continue;
             }
+            // The blob of a message that was moved or expunged has no reference between two spans.
+            if span.depends_on_blobs() && !known.is_empty() {
+                brought += self.copy_differing(std::mem::take(&mut known)).await?;
+            }
             while !span.is_empty() {
                 let first = store.look_at(self.to, |view| relocation::known(view, &span, ROWS_COMPARED));
                 let first = first.await?;

@@ -270,3 +270,56 @@ async fn a_mover_that_stalled_cannot_take_the_account_after_its_move_was_abandon
         assert_eq!(inbox(&test.store.account(&ann)).await.1.len(), 1);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_reply_that_is_expunged_at_any_point_of_a_move_keeps_its_thread() {
+    for lookups in 0.. {
+        let test = TestStore::new(2).await;
+        let (ann, bob) = (test.accounts[0].clone(), test.accounts[1].clone());
+        for group in [ann.group, bob.group] {
+            let level = state::FEATURE_LEVEL;
+            let raised = test
+                .store
+                .propose_group_op(group, state::GroupOp::FeatureLevel { level });
+            raised.await.unwrap();
+        }
+        for number in 0..2 {
+            let text = format!(
+                "Message-ID: <{}@x>\r\nIn-Reply-To: <{number}@x>\r\n\r\nbody\r\n",
+                number + 1
+            );
+            test.deliver(&ann, text.as_bytes()).await;
+        }
+        let mail = test.store.account(&ann);
+        let mailbox = mail.mailbox_by_name(&MailboxName::inbox()).await.unwrap().unwrap().guid;
+        let reply = inbox(&mail).await.1.pop().unwrap();
+        let threads = mail.joined_threads(vec![reply.email_id]).await.unwrap();
+        assert_eq!(threads.len(), 1);
+
+        let row = relocation(&test, &ann, bob.group).await;
+        let (mut mover, mut has_ended) = (Box::pin(test.store.relocate(&row)), false);
+        for group in [ann.group, GroupId::DIRECTORY].repeat(lookups) {
+            test.groups.set_writing(group, true);
+            has_ended = has_ended
+                || tokio::time::timeout(Duration::from_millis(25), &mut mover)
+                    .await
+                    .is_ok();
+            test.groups.set_writing(group, false);
+        }
+        // An account that is held takes no changes.
+        let guids = [reply.guid];
+        let expunged = tokio::time::timeout(Duration::from_secs(1), mail.expunge(mailbox, &guids, false)).await;
+        if has_ended || !matches!(expunged, Ok(Ok(_))) {
+            assert!(lookups > 1);
+            break;
+        }
+        assert!(mover.await.unwrap());
+        let moved = Account {
+            group: bob.group,
+            ..ann
+        };
+        let moved = test.store.account(&moved);
+        let kept = moved.joined_threads(vec![reply.email_id]).await.unwrap();
+        assert_eq!(kept, threads, "after {lookups} lookups");
+    }
+}
