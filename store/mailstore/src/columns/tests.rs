@@ -181,3 +181,15 @@ async fn a_purge_removes_the_files_that_have_a_message_at_once() {
         [COUNT + NEW_MESSAGES_MIN; 3]
     );
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_survivor_keeps_its_files_and_reads_no_mailbox_for_them() {
+    let mut folder = Folder::new().await;
+    folder.copy(NEW_MESSAGES_MIN).await;
+    for (takes_changes, count) in [(Some(true), COUNT), (None, COUNT + NEW_MESSAGES_MIN)] {
+        folder.test.groups.set_alone(folder.mail.group(), takes_changes);
+        tokio::time::sleep(SWEEP_INTERVAL).await;
+        folder.pass().await;
+        assert_eq!(block::KINDS.map(|kind| folder.value_count(kind)), [count; 3]);
+    }
+}

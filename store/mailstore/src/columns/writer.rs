@@ -137,6 +137,9 @@ impl Writer {
             }
             if is_sweep {
                 self.next_sweep = Instant::now() + SWEEP_INTERVAL;
+            }
+            // The large mailboxes of a group that was not read are unknown.
+            if is_sweep && !self.is_behind {
                 self.written.retain(|mailbox, _| large.contains(mailbox));
                 on_disk(&store, move |disk| remove_other_mailboxes(disk, &large)).await?;
             }
@@ -199,7 +202,8 @@ impl MailStore {
 
 /// Those of some mailboxes, or of all, that get files. `None` if the group cannot be read now.
 async fn large_mailboxes(store: &MailStore, group: GroupId, some: Option<Vec<MailboxGuid>>) -> Option<Vec<MailboxRow>> {
-    store.is_local(group).then_some(())?;
+    // An island records a mailbox that is read as shown, and the merge then renumbers the trunk's new mail in it.
+    (store.is_local(group) && store.groups().alone(group).is_none()).then_some(())?;
     let (mut large, mut after) = (Vec::new(), None);
     let mut pages = some.as_ref().map(|some| some.chunks(PAGE_MAILBOXES));
     loop {
