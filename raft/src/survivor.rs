@@ -585,6 +585,18 @@ impl Consensus for GroupRouter {
         }
     }
 
+    async fn read_internally(&self, group: GroupId, read: &mut ReadFn<'_>) -> Result<(), Unavailable> {
+        let now = self.inner.mode(group).borrow().clone();
+        match now {
+            Mode::Proxied(follower) => follower.read_internally(read).await,
+            Mode::Survivor(island) | Mode::Merging(island) if island.is_whole() => {
+                island.with_now(&mut |_, now| read(now)).await;
+            }
+            _ => return self.read(group, read).await,
+        }
+        Ok(())
+    }
+
     fn effects(&self, group: GroupId) -> Result<broadcast::Receiver<Arc<[Effect]>>, Unavailable> {
         // What an island does goes the same way.
         self.inner.groups.effects(group)

@@ -125,6 +125,15 @@ pub trait Consensus: Send + Sync + 'static {
     /// [`Unavailable`] when there is no replica here, or it is closed. `read` was not called then.
     async fn read(&self, group: GroupId, read: &mut ReadFn<'_>) -> Result<(), Unavailable>;
 
+    /// [`Self::read`] for background work that passes no UID on to a client. In survivor mode it does not count as
+    /// showing a mailbox, so the merge need not renumber mail for it.
+    ///
+    /// # Errors
+    /// The same.
+    async fn read_internally(&self, group: GroupId, read: &mut ReadFn<'_>) -> Result<(), Unavailable> {
+        self.read(group, read).await
+    }
+
     /// The feature level of a group, as the local replica knows it.
     ///
     /// # Errors
@@ -199,14 +208,28 @@ impl dyn Consensus {
         let mut result = None;
         self.read(group, &mut |view| result = read.take().map(|read| read(view)))
             .await?;
-        match result {
-            Some(result) => Ok(result?),
-            None => Err(QueryError::Unavailable(Unavailable(
-                group,
-                "the replica did not answer".to_owned(),
-            ))),
-        }
+        answered(group, result)
     }
+
+    /// [`Consensus::read_internally`] with a result.
+    ///
+    /// # Errors
+    /// [`QueryError`].
+    pub async fn query_internally<T: Send>(
+        &self,
+        group: GroupId,
+        read: impl FnOnce(&dyn KvRead) -> Result<T, ReadError> + Send,
+    ) -> Result<T, QueryError> {
+        let (mut read, mut result) = (Some(read), None);
+        self.read_internally(group, &mut |view| result = read.take().map(|read| read(view)))
+            .await?;
+        answered(group, result)
+    }
+}
+
+fn answered<T>(group: GroupId, result: Option<Result<T, ReadError>>) -> Result<T, QueryError> {
+    let silent = || Unavailable(group, "the replica did not answer".to_owned());
+    Ok(result.ok_or_else(|| QueryError::Unavailable(silent()))??)
 }
 
 /// Who votes in a group.

@@ -623,7 +623,7 @@ impl Island {
     }
 
     /// Shows the state at the fork point, and the present one.
-    async fn with_now(&self, read: &mut (dyn FnMut(&dyn KvRead, &dyn KvRead) + Send + '_)) {
+    pub(super) async fn with_now(&self, read: &mut (dyn FnMut(&dyn KvRead, &dyn KvRead) + Send + '_)) {
         self.with_fork(&mut |fork| self.changes().over(fork, |now| read(fork, now)))
             .await;
     }

@@ -193,3 +193,24 @@ async fn the_first_read_after_a_start_does_not_wait_for_a_voter_that_has_died_si
     assert_eq!(client.has, [1].into());
     assert!(begun.elapsed() < Duration::from_millis(500), "{:?}", begun.elapsed());
 }
+
+#[tokio::test(start_paused = true)]
+async fn background_work_on_a_survivor_renumbers_nothing() {
+    let mut site = Site::start().await;
+    site.deliver(1, 1).await.unwrap();
+    site.cluster.net.cut_off(3);
+    site.crash(1).await;
+    site.crash(2).await;
+    site.deliver(3, 2).await.unwrap();
+    let face: Arc<dyn Consensus> = Arc::new(site.faces[&3].clone());
+    let rows = face.query_internally(MAIL, |view| {
+        state::mailbox::Reader::new(view).messages(INBOX, Uid(0), usize::MAX)
+    });
+    assert_eq!(rows.await.unwrap().len(), 2);
+    site.boot(1).await;
+    site.boot(2).await;
+    let uid = site.deliver(1, 3).await.unwrap();
+    site.cluster.net.heal();
+    site.until_together().await;
+    assert_eq!(site.seen(1).await.get(&uid), Some(&3));
+}

@@ -292,7 +292,7 @@ impl Backlog {
             self.wake.notify_one();
         }
         for ((group, mailbox), cursor) in changed {
-            let count = store.groups().query(group, move |view| {
+            let count = store.groups().query_internally(group, move |view| {
                 let reader = Reader::new(view);
                 let all = reader.mailbox(mailbox)?.map_or(0, |row| row.message_count);
                 let new = reader.messages(mailbox, cursor.next, 1)?.len() as u64;
@@ -394,7 +394,7 @@ pub(crate) async fn mailboxes(store: &MailStore, group: GroupId) -> Result<Vec<M
     loop {
         let read = store
             .groups()
-            .query(group, move |view| Reader::new(view).all_mailboxes(after, PAGE_ROWS));
+            .query_internally(group, move |view| Reader::new(view).all_mailboxes(after, PAGE_ROWS));
         let rows = read.await?;
         found.extend(rows.iter().filter(|row| row.message_count > 0).map(|row| row.guid));
         if rows.len() < PAGE_ROWS {

@@ -220,7 +220,7 @@ impl Indexer {
     /// whose document another replica has yet to send.
     async fn index_page(&mut self, mut task: Task, run: &Run<'_>) -> Result<(), StoreError> {
         let ((group, mailbox), from) = (task.mailbox, task.cursor.next);
-        let read = self.index.store.groups().query(group, move |view| {
+        let read = self.index.store.groups().query_internally(group, move |view| {
             let reader = Reader::new(view);
             Ok((reader.mailbox(mailbox)?, reader.messages(mailbox, from, PAGE_ROWS)?))
         });

@@ -27,7 +27,8 @@ pub(crate) async fn sweep(index: &Index, pacer: &mut Pacer) -> Result<(), StoreE
         for mailbox in mailboxes(&index.store, group).await? {
             let mut next = Some(Uid(0));
             while let Some(from) = next {
-                let read = groups.query(group, move |view| Reader::new(view).messages(mailbox, from, PAGE_ROWS));
+                let read =
+                    groups.query_internally(group, move |view| Reader::new(view).messages(mailbox, from, PAGE_ROWS));
                 let rows = read.await?;
                 if !mark(index, &rows, &mut marks) {
                     index.backlog.rewind((group, mailbox));
