@@ -72,7 +72,7 @@ struct State {
 impl Follower {
     /// Calls `read` with the island's state, and records nothing.
     pub(super) async fn read_internally(&self, read: &mut ReadFn<'_>) {
-        let over_fork = &mut |fork: &dyn core_types::KvRead| self.locked().changes.over(fork, |now| read(now));
+        let over_fork = &mut |fork: &dyn KvRead| self.locked().changes.over(fork, |now| read(now));
         self.fork.read(over_fork).await;
     }
 

@@ -136,10 +136,10 @@ impl MailStore {
                 let Some(mail) = self.account_in(group, id).await? else {
                     continue;
                 };
-                match mail.link_threads().await {
-                    // An account that is being moved does not hold up the others.
-                    Err(error @ StoreError::Refused(_)) => result = Err(error),
-                    other => other?,
+                // An account that is being moved or cannot be read does not hold up the others.
+                if let Err(error) = mail.link_threads().await {
+                    self.groups().read_barrier(group, crate::GROUP_TIMEOUT).await?;
+                    result = Err(error);
                 }
             }
             result
