@@ -102,7 +102,7 @@ impl Hash {
         Self((self.0.rotate_left(23) ^ next.0).wrapping_mul(0x9e37_79b9_7f4a_7c15))
     }
 
-    fn mixed(self) -> u32 {
+    pub(crate) fn mixed(self) -> u32 {
         ((self.0 ^ (self.0 >> 32)).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32) as u32
     }
 

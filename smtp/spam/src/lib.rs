@@ -22,6 +22,7 @@ mod rules;
 mod script;
 mod seed;
 mod sketch;
+mod table;
 mod wording;
 
 use std::borrow::Cow;

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
 
 use crate::features::{Hash, folded_words};
+use crate::table::Table;
 
 const LANGUAGES: [&str; 16] = [
     include_str!("../wording/cs.txt"),
@@ -123,8 +124,8 @@ cues! {
     Seo,
 }
 
-/// The sorted hashes of every phrase, with each of its cues, and of every start of one.
-static PREFIXES: LazyLock<Vec<(Hash, Option<Cue>)>> = LazyLock::new(|| {
+/// The hashes of every phrase, with each of its cues, and of every start of one.
+static PREFIXES: LazyLock<Table<Option<Cue>>> = LazyLock::new(|| {
     let mut prefixes = BTreeSet::new();
     for (cue, phrases) in LANGUAGES.into_iter().flat_map(str::lines).filter_map(parse_line) {
         for phrase in phrases.split(", ") {
@@ -145,7 +146,7 @@ static PREFIXES: LazyLock<Vec<(Hash, Option<Cue>)>> = LazyLock::new(|| {
             prefixes.extend(ends.into_iter().map(|end| (end, Some(cue))));
         }
     }
-    prefixes.into_iter().collect()
+    Table::new(prefixes.into_iter().collect())
 });
 
 /// The distinct phrases of a text.
@@ -154,16 +155,17 @@ pub(crate) struct Cues(BTreeSet<(Cue, Hash)>);
 impl Cues {
     /// Of overlapping phrases with one cue, only the first counts.
     pub(crate) fn find(words: &[Hash]) -> Self {
-        let (prefixes, mut found, mut ends) = (PREFIXES.as_slice(), BTreeSet::new(), BTreeMap::new());
+        let (prefixes, mut found, mut ends) = (&*PREFIXES, BTreeSet::new(), BTreeMap::new());
         for start in 0..words.len() {
             let mut hash = Hash::EMPTY;
             for (at, word) in words.iter().enumerate().skip(start) {
                 hash = hash.and(*word);
-                let Ok(position) = prefixes.binary_search(&(hash, None)) else {
-                    break;
-                };
                 // A phrase's cues follow its entry as a prefix.
-                for cue in prefixes.iter().skip(position + 1).map_while(|(_, cue)| *cue) {
+                let mut entries = prefixes.get(hash);
+                if entries.next().is_none() {
+                    break;
+                }
+                for cue in entries.flatten().copied() {
                     if ends.insert(cue, at).is_none_or(|end| end < start) {
                         found.insert((cue, hash));
                     }

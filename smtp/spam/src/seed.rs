@@ -8,6 +8,7 @@ use std::sync::LazyLock;
 
 use crate::features::Hash;
 use crate::message::Message;
+use crate::table::Table;
 
 /// How many words of a message count, as in training.
 const WORDS_MAX: usize = 400;
@@ -20,22 +21,19 @@ const MARGIN: f32 = 100.0;
 const SUSPECT_TENTHS_MAX: f32 = 35.0;
 const OTHER_TENTHS_MAX: f32 = 15.0;
 
-/// Sorted words with their weights in hundredths.
-static WEIGHTS: LazyLock<Vec<(Hash, i32)>> = LazyLock::new(|| {
+/// Words with their weights in hundredths.
+static WEIGHTS: LazyLock<Table<i32>> = LazyLock::new(|| {
     let lines = include_str!("../seed/weights.txt").lines();
     let parse = |line: &str| {
         let (word, weight) = line.split_once(' ')?;
         Some((Hash::of(word), weight.parse().ok()?))
     };
-    let mut weights: Vec<_> = lines.filter_map(parse).collect();
-    weights.sort_unstable();
-    weights
+    Table::new(lines.filter_map(parse).collect())
 });
 
 /// The score in tenths.
 pub(crate) fn score(message: &Message<'_>, words: &[Hash], is_suspect: bool) -> u8 {
-    let weights = WEIGHTS.as_slice();
-    let find = |word| weights.get(weights.binary_search_by_key(word, |(known, _)| *known).ok()?);
+    let find = |word: &Hash| Some((*word, *WEIGHTS.get(*word).next()?));
     let found: Vec<_> = words.iter().take(WORDS_MAX).filter_map(find).collect();
     let is_english = 2 * found.len() >= words.len().min(WORDS_MAX);
     let known = BTreeSet::from_iter(found);
