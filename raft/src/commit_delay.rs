@@ -20,13 +20,15 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-use crate::types::TypeConfig;
+use crate::types::{EncodedCommand, TypeConfig};
 
 /// How long after the last entries a commit index is held back, and the longest gap between the entries for a busy node.
 /// Cost: sessions that idle on a follower hear of the last write of a burst this much later.
 pub(crate) const COMMIT_DELAY: Duration = Duration::from_millis(50);
 /// For how long before the end of that time it takes the chance of another packet.
 const SHARING_TIME: Duration = Duration::from_millis(15);
+/// A command of this size names hundreds of messages. Its proposer should apply it while the leader does, not after.
+const LARGE_COMMAND_BYTES: usize = 8 * 1024;
 
 type Append = AppendEntriesRequest<TypeConfig>;
 
@@ -97,10 +99,10 @@ impl Pace {
         let last = self.peer.last_entries.lock().replace(now);
         self.peer.entries_sent.notify_waiters();
         let is_busy = last.is_some_and(|last| now - last < COMMIT_DELAY);
-        // The commit of a new leader's first entry, or of a membership, is never held back.
+        // The commit of a new leader's first entry, of a membership or of a large command is never held back.
         let mut payloads = append.entries.iter().map(|entry| &entry.payload);
-        let are_commands = payloads.all(|payload| matches!(payload, EntryPayload::Normal(_)));
-        self.hold_until = (is_busy && are_commands).then_some(now + COMMIT_DELAY);
+        let is_small = |payload: &_| matches!(payload, EntryPayload::Normal(EncodedCommand(data)) if data.len() < LARGE_COMMAND_BYTES);
+        self.hold_until = (is_busy && payloads.all(is_small)).then_some(now + COMMIT_DELAY);
     }
 }
 
@@ -111,7 +113,7 @@ mod tests {
     use tokio::time::sleep;
 
     use super::*;
-    use crate::types::{self, EncodedCommand, Entry, Vote};
+    use crate::types::{self, Entry, Vote};
 
     /// A group's appends to one node: with an entry, or only with the commit index.
     fn group(peer: &Arc<PeerTraffic>, with_entries: &'static [bool]) -> impl Stream<Item = Append> + Unpin + use<> {
@@ -137,6 +139,23 @@ mod tests {
             assert!(quiet.next().now_or_never().is_none());
             busy.next().await;
             assert_eq!(quiet.next().now_or_never().is_some(), is_late);
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_commit_of_a_large_command_is_not_held() {
+        let peer = Arc::new(PeerTraffic::default());
+        *peer.last_entries.lock() = Some(Instant::now());
+        let mut pace = Pace { peer, hold_until: None };
+        for (bytes, is_held) in [(LARGE_COMMAND_BYTES - 1, true), (LARGE_COMMAND_BYTES, false)] {
+            let payload = EntryPayload::Normal(EncodedCommand(vec![0; bytes].into()));
+            pace.note(&Append {
+                vote: Vote::new_committed(1, 1),
+                prev_log_id: None,
+                leader_commit: None,
+                entries: vec![Entry::new(types::log_id(1, 0), payload)],
+            });
+            assert_eq!(pace.hold_until.is_some(), is_held);
         }
     }
 }
