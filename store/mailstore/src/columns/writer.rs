@@ -398,8 +398,8 @@ fn list(disk: &dyn Disk, directory: &str) -> Result<Vec<String>, DiskError> {
 /// New messages for which the last block is rewritten. Cost: a first request derives fewer than this itself.
 pub(super) const NEW_MESSAGES_MIN: usize = 128;
 pub(super) const SWEEP_INTERVAL: Duration = Duration::from_secs(3600);
-/// From a change to the pass, so that one pass serves many.
-const GATHER_TIME: Duration = Duration::from_secs(1);
+/// From a change to the pass, so that one pass serves many, and a client that files much mail is done before it.
+const GATHER_TIME: Duration = Duration::from_secs(5);
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 /// Mailbox rows of one read of a replica.
 const PAGE_MAILBOXES: usize = 256;
