@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use bytes::Bytes;
+use core_types::limits::BLOB_FRAME_BYTES;
 use core_types::{BlobId, BlockingPool, Disk, DiskError, DiskErrorKind, File, OpenMode};
 use parking_lot::Mutex;
 
@@ -113,6 +114,18 @@ impl Files {
             Err(BlobError::Corrupt(_)) if self.cold.is_attached() => self.open_either(id),
             result => result,
         }
+    }
+
+    /// [`Self::open_stored`] for a caller that reads the whole blob. A small compressed file then takes one read.
+    pub(crate) fn load_stored(&self, id: BlobId) -> Result<Stored, BlobError> {
+        let load = || {
+            let file = self.disk.open(&compressed_path(id), OpenMode::Read).ok()?;
+            let length = usize::try_from(file.len().ok()?).ok();
+            let mut bytes = vec![0; length.filter(|length| *length <= BLOB_FRAME_BYTES)?];
+            file.read_exact_at(0, &mut bytes).ok()?;
+            Stored::from_memory(id, bytes.into()).ok()
+        };
+        load().map_or_else(|| self.open_stored(id), Ok)
     }
 
     fn open_either(&self, id: BlobId) -> Result<Stored, BlobError> {

@@ -295,7 +295,7 @@ impl BlobStore {
         let read = move |id: BlobId| {
             let stored = match journal.place(id).and_then(|place| place.read().ok()?) {
                 Some(file) => Stored::from_memory(id, file).ok()?,
-                None => files.open_stored(id).ok()?,
+                None => files.load_stored(id).ok()?,
             };
             (stored.table.frames.len() == 1).then(|| stored.frame(0).ok())?
         };
