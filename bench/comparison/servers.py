@@ -200,6 +200,7 @@ class NextHop:
         self.dump.touch()
         shutil.chown(self.dump, "nobody")
         self.offset = 0
+        write_config(directory, "root.zone")
         write_config(directory, "test.zone", sink=SINK_HOST)
         self.dkim_key = directory / "dkim.pem"
         run("openssl", "genpkey", "-algorithm", "RSA", "-out", self.dkim_key)

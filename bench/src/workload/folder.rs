@@ -324,6 +324,7 @@ impl Folder {
         self.imap.command(&format!("CREATE {name}")).await?;
         self.imap.command(&format!("COPY 1:{count} {name}")).await?;
         verify("the number of copies", self.imap.select(&mailbox).await?, count)?;
+        tokio::time::sleep(AFTER_COPY).await;
         let mut responses = 0;
         let visit = |response: &Response| responses += u32::from(response.text.trim_ascii_end().ends_with(b" EXPUNGE"));
         let marking = self.timed("STORE 1:* +FLAGS.SILENT (\\Deleted)", |_| ()).await?;
@@ -353,5 +354,7 @@ const LIST_VIEW: &str = "(UID RFC822.SIZE FLAGS INTERNALDATE \
     BODY.PEEK[HEADER.FIELDS (From To Cc Subject Date Message-ID References In-Reply-To Content-Type)])";
 const STORE_EACH_MESSAGES: u32 = 1000;
 const EXPUNGE_MESSAGES: u32 = 1000;
+/// Keeps what a server still writes of the COPY out of the time of the EXPUNGE.
+const AFTER_COPY: Duration = Duration::from_secs(1);
 /// The start of 1 October 2020, in seconds since 1970.
 const OCTOBER_2020: u64 = 1_601_510_400;
