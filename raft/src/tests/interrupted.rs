@@ -52,7 +52,9 @@ async fn merge_unheard(site: &mut Site) {
         matches!(command.decode().unwrap().op, Op::Mailbox(MailboxOp::MergeIsland { .. }))
     });
     // An election that node 3 has already begun must not succeed: as the leader, it would know the answer.
-    site.cluster.net.cut_off(3);
+    // `cut_off` would not do, because it leaves out the nodes that are down.
+    let links = [(3, 1), (3, 2)].map(|(from, to)| (NodeId(from), NodeId(to)));
+    site.cluster.net.cut.lock().extend(links);
     site.boot(1).await;
     site.boot(2).await;
     site.seen(1).await;
