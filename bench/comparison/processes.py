@@ -10,6 +10,7 @@ import subprocess
 import sys
 import threading
 import time
+import zlib
 from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
 
@@ -175,15 +176,27 @@ def resident_megabytes(pid: int, peak: bool = False) -> float:
     return size
 
 
+def proportional_megabytes(roots: list[int]) -> float:
+    """The proportional set size of these processes and their descendants, which counts a shared page once."""
+    return sum(megabytes(pid, "smaps_rollup", "Pss") or 0 for pid in tree(roots))
+
+
+def processor_speed() -> float:
+    """How often a second of CPU time does a fixed job. On a shared host, that changes from minute to minute."""
+    begin = time.thread_time()
+    zlib.compress(" ".join(sorted(str(number * number) for number in range(10_000))).encode())
+    return 1 / (time.thread_time() - begin)
+
+
 @contextlib.contextmanager
-def memory_samples(roots: list[int]) -> Iterator[list[float]]:
-    """Collects the proportional set size of these processes and their descendants, which counts a shared page once."""
+def sampled(measure: Callable[[], float]) -> Iterator[list[float]]:
+    """Collects a figure at regular intervals, and at least once."""
     samples: list[float] = []
     done = threading.Event()
 
     def collect() -> None:
         while not samples or not done.wait(SAMPLE_SECONDS):
-            samples.append(sum(megabytes(pid, "smaps_rollup", "Pss") or 0 for pid in tree(roots)))
+            samples.append(measure())
 
     thread = threading.Thread(target=collect)
     thread.start()

@@ -15,10 +15,12 @@ from .processes import (
     Failure,
     cpu_seconds,
     listens,
-    memory_samples,
     note,
+    processor_speed,
+    proportional_megabytes,
     resident_megabytes,
     run,
+    sampled,
     wait_for,
     wait_until_idle,
 )
@@ -224,7 +226,7 @@ class Bench:
 
         def measure(server: Server, turn: int) -> Figures:
             before = cpu_seconds(server.pids)
-            with memory_samples(server.pids) as samples:
+            with sampled(lambda: proportional_megabytes(server.pids)) as samples:
                 rate = self.load(server, "smtp", self.recipients, count, "--seed", 200 + turn)["smtp"]
                 self.settle(server)
             cpu = (cpu_seconds(server.pids) - before) * 1000 / count
@@ -247,7 +249,11 @@ class Bench:
 
         def measure(server: Server, _: int) -> Figures:
             before = cpu_seconds(server.pids)
-            figures = self.load(server, "sustained", self.recipients, 1, "--seconds", seconds, timeout=seconds + 1800)
+            with sampled(processor_speed) as speeds:
+                options = ["--seconds", seconds]
+                figures = self.load(server, "sustained", self.recipients, 1, *options, timeout=seconds + 1800)
+            tenth = max(1, len(speeds) // 10)
+            figures["drift"] = statistics.mean(speeds[-tenth:]) / statistics.mean(speeds[:tenth])
             figures["backlog"] = self.settle(server)
             figures["cpu"] = (cpu_seconds(server.pids) - before) * 1000 / figures["messages"]
             figures["kept"] = figures["last"] / figures["first"] if figures["first"] else 0
@@ -258,6 +264,7 @@ class Bench:
             Row("sustained/first", f"The first {seconds / 10:g} s", "/s"),
             Row("sustained/last", f"The last {seconds / 10:g} s", "/s"),
             Row("sustained/kept", "The last rate over the first", "times", figure_min=0.8),
+            Row("sustained/drift", "The same for the speed of the processor", "times"),
             Row("sustained/wait-p99", "Wait for a delivery, 99th percentile", "ms"),
             Row("sustained/wait-max", "The longest wait", "ms"),
             Row("sustained/backlog", "Background work after the last delivery", "s"),
