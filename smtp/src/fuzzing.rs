@@ -35,7 +35,12 @@ pub fn authors(message: &[u8]) -> bool {
         }
     }
     // Punctuation before a domain is ignored on purpose.
-    for domain in shown.iter().filter(|it| it.as_str().starts_with(char::is_alphanumeric)) {
+    shown.retain(|it| {
+        idna::domain_to_unicode(it.as_str())
+            .0
+            .starts_with(char::is_alphanumeric)
+    });
+    for domain in &shown {
         assert!(
             authors.is_truncated || authors.domains.contains(domain),
             "{domain} is not in {authors:?}"
