@@ -89,9 +89,9 @@ def is_indexed(site, node):
     return status["state"] == "ready" and status["pending"] == 0
 
 
-def page_time(user, inbox, position=0):
+def page_time(user, inbox, position=0, sort="receivedAt", **conditions):
     """One request, as in RFC 8621 4.10: the conversations, their total, and the list properties of their messages."""
-    query = {"filter": {"inMailbox": inbox}, "sort": [{"property": "receivedAt", "isAscending": False}]}
+    query = {"filter": {"inMailbox": inbox, **conditions}, "sort": [{"property": sort, "isAscending": False}]}
     query |= {"collapseThreads": True, "calculateTotal": True, "position": position, "limit": PAGE}
     begin = time.monotonic()
     _, _, threads, emails = user.calls(
@@ -126,6 +126,8 @@ def measure_requests(site, node):
     inbox = user.mailbox("inbox")
     report("JMAP, first page", [page_time(user, inbox) for _ in range(ROUNDS + 1)])
     report("JMAP, last page", [page_time(user, inbox, -PAGE) for _ in range(ROUNDS + 1)])
+    report("JMAP, first page by sender", [page_time(user, inbox, sort="from") for _ in range(ROUNDS + 1)])
+    report("JMAP, first page with a filter", [page_time(user, inbox, notKeyword="$flagged") for _ in range(ROUNDS + 1)])
     after_delivery = [user.deliver(message()) or page_time(user, inbox) for _ in range(ROUNDS + 1)]
     report("JMAP, first page after a delivery", after_delivery)
 

@@ -1,5 +1,7 @@
 //! Sorting emails (RFC 8621 4.4.2).
 
+use std::cmp::Reverse;
+
 use core_types::{BoxFuture, EmailId, Flags};
 use mailstore::{StoreError, Value};
 use mime::{Address, Structure};
@@ -55,19 +57,24 @@ pub enum Collation {
 }
 
 impl Snapshot {
-    /// Sorts emails. Ties go by arrival and then by id, in the direction of the last comparator or else descending.
+    /// Puts emails into the order of [`Self::newest`].
+    pub fn sort_newest_first(&self, ids: &mut [EmailId]) {
+        self.emails.compute(ids.len(), || {
+            ids.sort_by_cached_key(|id| Reverse(self.copies(*id).map(|email| email.arrival())));
+        });
+    }
+
+    /// Sorts emails that are given newest first. Ties go by arrival and then by id, in the direction of the last
+    /// comparator or else descending.
     pub fn sort<'a>(
         &'a self,
         mut ids: Vec<EmailId>,
         comparators: &'a [Comparator],
     ) -> BoxFuture<'a, Result<Vec<EmailId>, StoreError>> {
         Box::pin(async move {
-            self.emails.compute(ids.len(), || {
-                ids.sort_by_cached_key(|id| self.copies(*id).map(|email| email.arrival()));
-                if !comparators.last().is_some_and(|last| last.is_ascending) {
-                    ids.reverse();
-                }
-            });
+            if comparators.last().is_some_and(|last| last.is_ascending) {
+                ids.reverse();
+            }
             // One stable sort per comparator, the least significant first.
             let is_sorted = comparators.last().is_some_and(|last| last.key == SortKey::ReceivedAt);
             for comparator in comparators.iter().rev().skip(is_sorted.into()) {

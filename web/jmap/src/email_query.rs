@@ -141,10 +141,13 @@ impl Query {
         match (self.whole_mailbox(), self.mailbox()) {
             (Some(mailbox), _) => self.newest(mailbox, limit).await,
             (None, Some(mailbox)) => {
-                let ids = snapshot.newest(mailbox).collect();
-                self.select(ids, self.is_newest_first(), needed).await
+                let mut ids = snapshot.newest(mailbox).collect();
+                if email_filter::conjuncts(&self.filter).len() > 1 {
+                    ids = email_filter::apply(&self.context, snapshot, &self.filter, ids).await?;
+                }
+                self.arrange(ids, needed).await
             }
-            (None, None) => self.select(snapshot.ids().collect(), false, needed).await,
+            (None, None) => self.select(snapshot.ids().collect(), needed).await,
         }
     }
 
@@ -218,11 +221,15 @@ impl Query {
     }
 
     /// Filters, sorts and collapses some emails.
-    async fn select(&self, ids: Vec<EmailId>, is_sorted: bool, needed: Option<usize>) -> Result<Vec<EmailId>, Error> {
+    async fn select(&self, ids: Vec<EmailId>, needed: Option<usize>) -> Result<Vec<EmailId>, Error> {
         let mut ids = email_filter::apply(&self.context, &self.snapshot, &self.filter, ids).await?;
-        if !is_sorted {
-            ids = self.snapshot.sort(ids, &self.sort).await?;
-        }
+        self.snapshot.sort_newest_first(&mut ids);
+        self.arrange(ids, needed).await
+    }
+
+    /// Sorts and collapses matches that are given newest first.
+    async fn arrange(&self, ids: Vec<EmailId>, needed: Option<usize>) -> Result<Vec<EmailId>, Error> {
+        let mut ids = self.snapshot.sort(ids, &self.sort).await?;
         if let Some(times) = self.snoozed.as_ref().filter(|times| !times.is_empty()) {
             let snoozed = ids.iter().copied().filter(|id| times.contains_key(id)).collect();
             self.place_snoozed(&mut ids, snoozed);
@@ -245,7 +252,7 @@ impl Query {
         others.retain(|id| !changed.contains_key(id));
         if !is_by_thread {
             // Their order is as it was, so only the first match of each thread can have stood for it.
-            others = self.select(others, false, None).await?;
+            others = self.select(others, None).await?;
         }
         Ok(others.into_iter().collect())
     }
