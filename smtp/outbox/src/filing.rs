@@ -62,16 +62,14 @@ pub(crate) async fn advance(
     }
     let now = Duration::from_millis(mail.store().clock().now().0);
     let turn = Duration::from_millis(filing.send_at.0) + standby;
-    if now < turn {
+    if now < turn && !is_canceled(mail, id).await? {
         return Ok(Some(turn - now));
     }
     mail.sync().await?;
     if mail.record(&RecordKey::new(FILING, id)).await?.is_none() || is_waiting(mail, id).await? {
         return Ok(None);
     }
-    // A node of version 0.11 cancels a message without removing these records.
-    let submission = History(mail.clone()).find(id).await?;
-    if submission.is_none_or(|(_, status)| status.undo != UndoStatus::Canceled) {
+    if !is_canceled(mail, id).await? {
         leave_scheduled(mail, filing.email).await?;
         match copy_to_shared(mail, id, &filing).await {
             Err(
@@ -105,6 +103,13 @@ async fn is_waiting(mail: &AccountMail, id: &str) -> Result<bool, StoreError> {
         return Ok(false);
     };
     Ok(!matches!(from_json::<Progress>(&record)?.stage, Stage::Queued { .. }))
+}
+
+/// A node of version 0.11 cancels a message without removing its filing. Only the history shows that, and it may have
+/// dropped the submission by the release time.
+async fn is_canceled(mail: &AccountMail, id: &str) -> Result<bool, StoreError> {
+    let submission = History(mail.clone()).find(id).await?;
+    Ok(submission.is_some_and(|(_, status)| status.undo == UndoStatus::Canceled))
 }
 
 async fn leave_scheduled(mail: &AccountMail, email: EmailId) -> Result<(), StoreError> {
