@@ -248,6 +248,7 @@ DEFAULT = {
         *in_both_browsers("webmail_device"),
         *in_both_browsers("webmail_hostile"),
         *in_both_browsers("webmail_safety"),
+        e2e("webmail_records", 10),
         e2e("webmail_failover", 20, needs=["browser"]),
     ],
     "groupware": [

@@ -154,6 +154,20 @@ async fn a_retry_stores_a_message_that_was_expunged_meanwhile() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_retry_stores_a_message_that_was_moved_or_marked_as_deleted_meanwhile() {
+    for (change, count) in [("MOVE 1 Other", 1), ("STORE 1 +FLAGS (\\Deleted)", 2)] {
+        let server = Server::new().await;
+        let mut client = server.login().await;
+        append_in_doubt(&server, &mut client, "APPEND INBOX {3+}\r\none").await;
+        for command in ["CREATE Other", "SELECT INBOX", change, "UNSELECT"] {
+            client.ok(command).await;
+        }
+        assert!(client.append("INBOX", b"one").await.contains(" 2] "), "{change}");
+        assert_count(&mut client, "INBOX", count).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn below_level_4_only_single_messages_are_appended() {
     let server = Server::new().await;
     let offered = |text: &str| ["MULTIAPPEND", "REPLACE", "URLAUTH", "CATENATE"].map(|name| text.contains(name));

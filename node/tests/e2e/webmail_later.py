@@ -275,5 +275,18 @@ def the_identity_that_received_a_message_answers_it(page, user):
     equal(answers, list(senders.values()))
 
 
+@case
+def only_a_personal_alias_gets_the_name_of_the_user(page, user):
+    author, own, team = page.server.user(), f"own-{user.address}", f"team-{user.address}"
+    page.server.admin("alias", "set", own, user.address)
+    page.server.admin("alias", "set", team, user.address, page.server.user().address)
+    page.server.admin("account", "set", user.address, "--name", "Front Desk")
+    for count, address in enumerate((own, team), 1):
+        page.respond(user, user.append(message(f"Topic{count}", sender=author.address, to=address)), "reply")
+        page.send()
+        page.wait("the answer", lambda: len(subjects(author)), count)
+    equal([str(it["From"]) for it in mail_in(author)], [f"Front Desk <{own}>", team])
+
+
 if __name__ == "__main__":
     main(__doc__, Later)

@@ -92,6 +92,17 @@ def snoozed_mail_returns_to_its_folder_or_the_inbox(server):
 
 
 @case
+def snoozed_mail_returns_to_an_inbox_that_has_no_room_for_its_keyword(server):
+    user = server.user()
+    for first in range(0, 256, 16):
+        user.append(message(), flags=" ".join(f"k{number}" for number in range(first, first + 16)))
+    email = aged(user, 1)
+    snooze(user, email, soon(1), setKeywords={"$seen": False, "returned": True})
+    returns(user, email, "Inbox")
+    equal(keywords(user, email), [])
+
+
+@case
 def a_time_in_the_past_returns_many_at_once(server):
     user = server.user()
     blob, mailboxes = user.upload(message()), {user.mailbox("inbox"): True}

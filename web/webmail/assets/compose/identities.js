@@ -1,7 +1,7 @@
 // The user's identities and signatures (RFC 8621 6).
 
 import { boot } from "../boot.js";
-import { call, get, session } from "../jmap.js";
+import { call, get, offline, session } from "../jmap.js";
 import { accounts, mailboxOf } from "../mailboxes.js";
 import { preferences } from "../preferences.js";
 import { currentMailbox } from "../route.js";
@@ -33,6 +33,15 @@ const ASKED_MAX = 3;
 /** @returns {Promise<Identity[]>} */
 export async function loadIdentities() {
   return (await call("Identity/get", { ids: null })).list;
+}
+
+/** The identities to write with. An alias that is the user's alone, and has no name, gets that of the main identity. */
+export async function loadSenders() {
+  const identities = await loadIdentities();
+  const [main] = identities;
+  if (!main?.name || identities.every(({ name }) => name)) return identities;
+  const personal = new Set((await lookUp("personal"))?.addresses);
+  return identities.map((it) => (it.name || it.mayDelete || !personal.has(it.email) ? it : { ...it, name: main.name }));
 }
 
 /**
@@ -90,7 +99,7 @@ export function isFromUser(identities, { from }) {
 export async function withOwnAddresses(identities, addresses) {
   const unknown = addresses.filter((it) => keyOf(firstSender(identities, [it]).from) !== keyOf(it));
   const ask = async (/** @type {Address} */ { email }) => {
-    const answer = await get(`/mail/api/senders/own?${new URLSearchParams({ address: email })}`).catch(() => null);
+    const answer = await lookUp(`own?${new URLSearchParams({ address: email })}`);
     return answer?.isOwn ? [{ ...identities[0], email }] : [];
   };
   return [...identities, ...(await Promise.all(unknown.slice(0, ASKED_MAX).map(ask))).flat()];
@@ -109,6 +118,14 @@ export async function signatureOf({ textSignature, htmlSignature }) {
     text: `\n\n${hasSeparator ? "" : "-- \n"}${text}`,
     html: `<div class="${SIGNATURE_CLASS}">${textToHtml(hasSeparator ? "" : "\n-- ")}${html}</div>`,
   };
+}
+
+/**
+ * Null if the server does not know the question, or while the user works offline.
+ * @param {string} path
+ */
+async function lookUp(path) {
+  return offline.answer ? null : get(`/mail/api/senders/${path}`).catch(() => null);
 }
 
 /** @param {Identity[]} identities */

@@ -7,7 +7,7 @@ import { confirm } from "../overlays.js";
 import { withDefaults } from "../preference-values.js";
 import { preferences, preferencesRead, setPreferences } from "../preferences.js";
 import { Composer, composers } from "./composer.js";
-import { loadIdentities } from "./identities.js";
+import { loadSenders } from "./identities.js";
 import { watchSlots } from "./placement.js";
 import { recall } from "./recovery.js";
 import { editAsNew, forward, fromMailto, reply, resume } from "./start.js";
@@ -38,7 +38,7 @@ export async function compose({ mode, accountId = boot.accountId, emailId = "", 
   if (opening.has(emailId)) return;
   opening.add(emailId);
   try {
-    const identities = await loadIdentities();
+    const identities = await loadSenders();
     let draft;
     if (mode === "draft") draft = resume(identities, accountId, emailId);
     else if (mode.startsWith("reply")) draft = reply(identities, accountId, emailId, mode === "replyAll");
@@ -58,7 +58,7 @@ export async function compose({ mode, accountId = boot.accountId, emailId = "", 
 
 /** Reopens the messages that were being written when the page was left. */
 export async function restore() {
-  for (const draft of await recall()) await new Composer(draft, await loadIdentities()).open();
+  for (const draft of await recall()) await new Composer(draft, await loadSenders()).open();
 }
 
 /** Saves the open messages, and returns whether to go on. */

@@ -1,0 +1,75 @@
+"""What the webmail stores survives a backup, and a cluster that is not upgraded refuses only what it cannot store."""
+
+import json
+
+from backup_outages import WebSite
+from backup_restore import new_cluster, restore
+from jmap_later import keywords, places, schedule, snooze, soon
+from jmapclient import Server, User, equal, message, until
+from released_node import RELEASE, USER1, FixtureNode
+from testsite import DOMAIN, Run
+from webclient import WebClient
+
+PREFERENCES = "/mail/api/preferences"
+CHOICES = {"timeZone": "Asia/Tokyo", "density": "compact"}
+
+
+class LocalSite(WebSite):
+    ca = None
+
+    def host(self, _number):
+        return "127.0.0.1"
+
+
+def first_user(site):
+    server = Server(site)
+    server.tls = WebClient(0).tls
+    return User(server, site.user(1))
+
+
+def choose(user):
+    user.browser().http("POST", PREFERENCES, json.dumps(CHOICES), {"Content-Type": "application/json"}).expect(200)
+
+
+def a_restore_keeps_preferences_and_timed_mail(run):
+    with new_cluster(run, 1, LocalSite) as old, new_cluster(run, 1, LocalSite) as new:
+        old.everpost("domain", "add", DOMAIN)
+        old.add_users([1])
+        user, when = first_user(old), soon(30)
+        choose(user)
+        snoozed = user.append(message(), flags="\\Seen work")
+        snooze(user, snoozed, when)
+        scheduled, _ = schedule(user, when, "far@world.test")
+        old.everpost("backup", "create", "--to", old.dir / "backup")
+        restore(new, old.dir / "backup", "--yes")
+        user = first_user(new)
+        equal(user.browser().http("GET", PREFERENCES).json(), CHOICES)
+        equal([places(user, it) for it in (snoozed, scheduled)], [["Snoozed"], ["Scheduled"]])
+        until(lambda: [places(user, it) for it in (snoozed, scheduled)] == [["Inbox"], ["Sent"]], "their time", 90)
+        equal((keywords(user, snoozed), len(until(new.world.transactions))), (["$new", "work"], 1))
+
+
+def the_folders_of_timed_mail_wait_for_the_upgrade(node):
+    node.open(RELEASE)
+    user = node.jmap(USER1)
+    choose(user)
+    equal(user.browser().http("GET", PREFERENCES).json(), CHOICES)
+    folders = {role: {"name": role.title(), "role": role} for role in ("snoozed", "scheduled")}
+    refusals = user.call("Mailbox/set", create=folders)["notCreated"]
+    equal(["cluster upgrade" in it["description"] for it in refusals.values()], [True, True], refusals)
+    node.everpost("cluster", "upgrade", "--yes")
+    until(lambda: not user.call("Mailbox/set", create=folders)["notCreated"], "the folders")
+
+
+def main():
+    run = Run(__doc__)
+    run.parse()
+    run.case(a_restore_keeps_preferences_and_timed_mail.__name__, a_restore_keeps_preferences_and_timed_mail, run)
+    with run.site(FixtureNode) as node:
+        test = the_folders_of_timed_mail_wait_for_the_upgrade
+        run.case(test.__name__, test, node)
+    run.finish()
+
+
+if __name__ == "__main__":
+    main()
