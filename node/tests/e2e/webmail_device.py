@@ -327,6 +327,20 @@ def changes_made_offline_are_sent_later(page):
 
 
 @case
+def a_browser_that_wrongly_calls_itself_offline_uses_the_server(page):
+    page.own(0)
+    page.go()
+    page.finish_loading()
+    page.script("""Object.defineProperty(navigator, "onLine", {value: false});
+        new MutationObserver(() => window.wasOffline ||= Boolean(document.querySelector("#offline p")))
+            .observe(document.body, {childList: true, subtree: true});
+        dispatchEvent(new Event("offline"))""")
+    page.user.append(message("Fresh"))
+    page.subjects("Fresh")
+    equal(page.script("return window.wasOffline"), False)
+
+
+@case
 def what_needs_the_server_says_so(page):
     mail = EmailMessage()
     mail["From"], mail["Subject"] = "ann@example.net", "Film"

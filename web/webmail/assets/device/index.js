@@ -215,10 +215,11 @@ function update() {
   store();
 }
 
-async function checkConnection() {
-  const isDown = () => connection === "network" || !navigator.onLine;
+/** Only a failed request counts. A browser can call itself offline while it reaches the server, as through a VPN. */
+async function checkConnection(isPatient = navigator.onLine) {
+  const isDown = () => connection === "network";
   if (!isDown() || isOffline() || !choices().isOwn || hasEnded) return;
-  if (navigator.onLine) await sleep(OUTAGE_MS);
+  if (isPatient) await sleep(OUTAGE_MS);
   if (isDown() && !isOffline() && (await goOffline(boot.accountId))) await reconnect();
 }
 
@@ -237,7 +238,7 @@ async function reconnect() {
   emit("session");
   emit("mail");
   update();
-  checkConnection();
+  checkConnection(true);
 }
 
 /** @param {number} milliseconds */
@@ -262,7 +263,7 @@ events.addEventListener("connection", async () => {
   hasEnded = false;
   update();
 });
-addEventListener("offline", checkConnection);
+addEventListener("offline", () => emit("mail"));
 // Another tab has changed the choices.
 addEventListener("storage", async ({ key }) => {
   if (key === "device") registration = await navigator.serviceWorker.ready;
