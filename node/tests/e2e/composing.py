@@ -27,6 +27,7 @@ class Writer(Page):
         self.call_module("preferences.js", "setPreferences", values)
 
     def call_module(self, module, function, argument):
+        """Firefox gives the script its own instances of the modules, with the preferences that the page came with."""
         source = """const [module, name, argument] = arguments;
             const main = document.querySelector("script[type=module]").src;
             return import(new URL(module, main)).then(it => it[name](argument))"""

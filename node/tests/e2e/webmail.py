@@ -177,6 +177,8 @@ def folders_are_created_renamed_moved_emptied_and_deleted(page, user):
     page.confirm()
     page.shows(".toast", "Deleted permanently")
     equal((subjects(user, "Trash"), subjects(user)), ([], ["Kept"]))
+    # Firefox also logs the refusal that the toast has shown.
+    equal([error for error in page.errors() if "already exists" not in error], [])
 
 
 @case
@@ -273,6 +275,7 @@ def a_long_list_stays_in_place_while_mail_arrives(page, user):
         ok(user.imap().append("INBOX", None, next(DATES), message(f"No. {number}")))
     page.go()
     page.has(".total", "520 unread of 520")
+    page.shows(".row[aria-setsize='520']")
     page.script("document.getElementById('list').scrollTop = 300 * document.querySelector('.row').offsetHeight")
     page.edge_is("No. 219")
     for number in range(3):

@@ -364,9 +364,10 @@ def large_drafts_are_saved_less_often(browser, ann, bob):
     browser.begin(bob.address, "Large")
     browser.attach("large.bin", DATA * 400)
     browser.saved_draft()
-    browser.script("const real = setTimeout; delays = []; setTimeout = (f, ms) => (delays.push(ms), real(f, ms))")
+    browser.script("""const real = setTimeout.bind(window), delays = window.delays = [];
+        window.setTimeout = (f, ms) => (delays.push(ms), real(f, ms))""")
     browser.write("Kept in the tab")
-    equal(len([it for it in browser.script("return delays") if it and 80_000 < it < 100_000]), 1)
+    equal(len([it for it in browser.script("return window.delays") if it and 80_000 < it < 100_000]), 1)
     browser.reload()
     browser.edits("Kept in the tab")
     browser.send()

@@ -161,8 +161,11 @@ def previewing_and_opening_attachments(page):
         page.click(".viewer .close")
     for number, (part, (_, kind, content)) in enumerate(zip(parts, FILES, strict=False)):
         url = f"{page.origin}/jmap/download/{page.user.account_id}/{part['blobId']}/{number}.bin?type={quote(kind)}"
-        page.open(url)
-        equal(page.downloaded(f"{number}.bin").decode(), recorder.aim(content))
+        # Firefox's driver would wait for a page, which a download never brings.
+        page.script("location.assign(arguments[0])", url)
+        # Firefox gives an image the extension of its type.
+        file = until(lambda n=number: [it for it in page.downloads.glob(f"{n}.*") if it.suffix != ".part"])[0]
+        equal(page.downloaded(file.name).decode(), recorder.aim(content))
     # The last file is a script, and the page's policy allows scripts from our origin.
     load = """const src = arguments[0];
         const script = document.head.appendChild(Object.assign(document.createElement('script'), {src}));
@@ -202,7 +205,7 @@ def the_frame_holds_without_the_sanitiser(page):
         argument=markup,
     )
     page.settle()
-    assert any("Content Security Policy" in error for error in page.errors())
+    assert any("Content Security Policy" in error.replace("-", " ") for error in page.errors())
     recorder.assert_quiet(page)
 
 

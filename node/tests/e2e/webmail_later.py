@@ -211,6 +211,7 @@ def the_team_sees_what_was_sent_in_its_name(page, user):
     page.go(f"/?account={team.account_id}&mailbox={team.mailbox('inbox')}")
     page.lists("Order")
     page.prefer(undoSeconds=30)
+    page.reload()
     page.respond(team, question, "reply")
     page.sends_as(team.address)
     page.write("Not yet.")
@@ -221,6 +222,7 @@ def the_team_sees_what_was_sent_in_its_name(page, user):
     page.tool("close")
     page.lacks(".composer")
     page.prefer(undoSeconds=0)
+    page.reload()
     [draft] = user.call("Email/query", filter={"inMailbox": user.mailbox("drafts")})["ids"]
     page.respond(user, draft, "draft")
     page.send()
