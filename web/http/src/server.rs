@@ -66,6 +66,11 @@ pub fn serve(connection: Connection, router: Router, budget: &memory::Budget) ->
                     response
                         .headers_mut()
                         .insert(header::X_CONTENT_TYPE_OPTIONS, no_sniffing);
+                    if !response.status().is_informational() {
+                        response
+                            .headers_mut()
+                            .insert("keep-alive", HeaderValue::from_static(KEEP_ALIVE));
+                    }
                     if response.status() == StatusCode::SERVICE_UNAVAILABLE {
                         response
                             .headers_mut()
@@ -103,5 +108,7 @@ const RETRY_SECONDS: u32 = 5;
 const FEEDS_PATH: &str = "/dav/feeds/";
 /// The time for a request's line and header fields, which is also how long a connection may be idle.
 pub(crate) const HEADER_TIMEOUT: Duration = Duration::from_secs(30);
+/// A little less than that. Otherwise Thunderbird 153 writes to a connection that is closed, and does not repeat a PUT.
+const KEEP_ALIVE: &str = "timeout=25";
 /// The size of a request's line and header fields. hyper also limits the fields to 100.
 pub(crate) const HEADER_BYTES_MAX: usize = 32 * 1024;
