@@ -17,13 +17,16 @@ pub fn run(data: &[u8]) {
         let _ = part.split(&mut crate::Effort::default());
     }
     for format in [Format::Calendar, Format::Card] {
-        let _ = validate(format, data);
+        let _ = crate::repaired(format, data, "u");
         let mut export = Export::new(format, "");
         for imported in split(format, data).unwrap_or_default().objects {
             assert_eq!(
                 validate(format, imported.text.as_bytes()).as_ref(),
                 Ok(&imported.summary)
             );
+            for version in [crate::CardVersion::V3, crate::CardVersion::V4] {
+                let _ = version.convert(imported.text.as_bytes());
+            }
             export.push(imported.text.as_bytes());
             if let Ok(object) = Component::parse(imported.text.as_bytes()) {
                 assert_eq!(Component::parse(object.to_string().as_bytes()).as_ref(), Ok(&object));

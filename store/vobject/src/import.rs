@@ -2,6 +2,7 @@
 
 mod repair;
 mod scan;
+mod single;
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,6 +13,7 @@ use core_types::limits::{VOBJECT_BYTES_MAX, VOBJECT_IMPORT_BYTES_MAX};
 use self::repair::Inherited;
 use self::scan::Piece;
 pub(crate) use self::scan::decode;
+pub use self::single::{read, repaired};
 use crate::budget::Budget;
 use crate::error::excerpt;
 use crate::parse::{Lines, Mode, parse};
@@ -79,6 +81,7 @@ pub(crate) fn split_within(format: Format, file: &[u8], effort: &mut Effort) -> 
     let mut builder = Builder {
         defined: BTreeMap::new(),
         generated: BTreeMap::new(),
+        default_zones: contents.default_zones,
         effort,
     };
     let mut entries = Vec::new();
@@ -207,6 +210,8 @@ struct Builder<'a> {
     defined: BTreeMap<(usize, String), String>,
     /// The same for known zones, by their TZID and first year.
     generated: BTreeMap<(String, i32), String>,
+    /// The X-WR-TIMEZONE of each calendar that has one.
+    default_zones: BTreeMap<usize, &'static str>,
     effort: &'a mut Effort,
 }
 
@@ -228,6 +233,9 @@ impl Builder<'_> {
             match entry.recurrence_id {
                 Some(_) => inherited.complete(&mut item),
                 None => inherited = Inherited::from_master(&item),
+            }
+            if let Some(zone) = self.default_zones.get(&entry.piece.calendar) {
+                repair::place_in_zone(&mut item, zone);
             }
             item.set_text("UID", &entry.uid);
             let text = item.to_string();

@@ -6,6 +6,7 @@
 
 mod budget;
 mod busy;
+mod card_version;
 mod component;
 mod error;
 mod export;
@@ -26,13 +27,14 @@ mod validate;
 mod zone;
 
 pub use busy::{Busy, BusyType, busy, free_busy, merge_busy};
+pub use card_version::CardVersion;
 pub use chrono;
 pub use component::Component;
 pub use error::Error;
 pub use export::Export;
 pub use file::{Part, Unpacked, is_archive, is_importable, unpack, unpack_archive, unpacked_bytes_max};
 pub use filter::{Collation, CompFilter, MatchType, ParamFilter, PropFilter, TextMatch};
-pub use import::{Effort, Import, Imported, Rejected, split};
+pub use import::{Effort, Import, Imported, Rejected, read, repaired, split};
 pub use property::{Parameter, Property};
 pub use recurrence::{Occurrence, instance, occurrences};
 pub use retrieval::{Retrieval, Selection};

@@ -87,6 +87,12 @@ impl Line<'_> {
         parse_name(name).map(str::to_ascii_uppercase)
     }
 
+    /// Whether it is UTF-8, or names its charset.
+    pub(crate) fn has_known_charset(&self) -> bool {
+        str::from_utf8(&self.bytes).is_ok()
+            || parse_head(&self.bytes).is_some_and(|(head, _)| head.parameter("CHARSET").is_some())
+    }
+
     pub(crate) fn property(&self, mode: Mode) -> Option<Property> {
         let (mut property, value) = parse_head(&self.bytes)?;
         if mode == Mode::Strict {

@@ -141,10 +141,12 @@ impl Property {
 
     /// Gives a parameter one value, encoded by RFC 6868.
     pub fn set_parameter(&mut self, name: &str, value: &str) {
-        let mut value = value.replace('^', "^^").replace('\n', "^n").replace('"', "^'");
-        if value.contains([':', ';', ',']) {
-            value = format!("\"{value}\"");
-        }
+        self.set_parameter_values(name, &[value]);
+    }
+
+    /// The same with a list of values.
+    pub fn set_parameter_values<S: AsRef<str>>(&mut self, name: &str, values: &[S]) {
+        let value = Vec::from_iter(values.iter().map(|value| encode_parameter(value.as_ref()))).join(",");
         let name = name.to_ascii_uppercase();
         let position = self.parameters.iter().position(|parameter| parameter.name == name);
         self.remove_parameter(&name);
@@ -220,9 +222,10 @@ pub(crate) fn is_forbidden(char: char) -> bool {
     matches!(char, '\0'..='\u{8}' | '\n'..='\u{1f}' | '\u{fffe}' | '\u{ffff}')
 }
 
-/// Writes line breaks as `\n`. Word processors use VT for them.
+/// Writes line breaks as `\n`. Word processors use VT and FF for them.
 pub(crate) fn escape_line_breaks(text: &str) -> String {
-    text.replace("\r\n", "\n").replace(['\r', '\n', '\u{b}'], "\\n")
+    text.replace("\r\n", "\n")
+        .replace(['\r', '\n', '\u{b}', '\u{c}'], "\\n")
 }
 
 /// RFC 5545 3.3.11.
@@ -237,6 +240,15 @@ fn unescape(raw: &str) -> String {
         '\\' | ';' | ',' | ':' | '"' => Some(char),
         _ => None,
     })
+}
+
+fn encode_parameter(text: &str) -> String {
+    let value = text.replace('^', "^^").replace('\n', "^n").replace('"', "^'");
+    if value.contains([':', ';', ',']) {
+        format!("\"{value}\"")
+    } else {
+        value
+    }
 }
 
 /// RFC 6868 3.

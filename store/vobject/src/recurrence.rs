@@ -336,6 +336,9 @@ impl<'a, 'b> RecurrenceSet<'a, 'b> {
             return item;
         };
         let end_name = end_name(&item);
+        if let (Some(start), Some(end @ Time::Floating(_))) = (item.time("DTSTART"), item.time(end_name)) {
+            item.set(Property::from_time(end_name, &end.as_end_of(&start)));
+        }
         for (name, instant) in [("DTSTART", occurrence.start), (end_name, occurrence.end)] {
             if let Some(property) = item.property_mut(name)
                 && let Some(like) = property.time()

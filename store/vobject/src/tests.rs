@@ -3,6 +3,7 @@
 mod files;
 mod objects;
 mod queries;
+mod repairs;
 mod tables;
 mod times;
 

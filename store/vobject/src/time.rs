@@ -96,6 +96,15 @@ impl Time {
         }
     }
 
+    /// As the end of what begins at `start`. RFC 5545 3.8.2.2 allows a floating end only after a floating start.
+    #[must_use]
+    pub fn as_end_of(&self, start: &Self) -> Self {
+        match (start, self) {
+            (Self::Utc(_) | Self::Zoned(..), Self::Floating(local)) => start.with_local(*local),
+            _ => self.clone(),
+        }
+    }
+
     /// The local time, counted as if it were UTC.
     pub(crate) fn seconds(&self) -> i64 {
         to_seconds(self.local())

@@ -4,11 +4,11 @@
 //! definition wins.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use calcard::common::timezone::Tz;
 use calcard::icalendar::{ICalendar, ICalendarComponent, ICalendarComponentType};
-use chrono::{Datelike, NaiveDate, NaiveDateTime, Offset, TimeZone};
+use chrono::{Datelike, FixedOffset, NaiveDate, NaiveDateTime, Offset, TimeZone};
 
 use crate::budget::{Budget, CONVERSION_STEPS};
 use crate::error::excerpt;
@@ -30,10 +30,15 @@ impl Zone {
     /// Coordinated Universal Time.
     pub const UTC: Self = Self(Source::Database(Tz::UTC));
 
-    /// The zone with an IANA or Windows name.
+    /// The zone with an IANA or Windows name, or with an offset such as `UTC+01`.
     #[must_use]
     pub fn named(name: &str) -> Option<Self> {
-        let zone = Self(Source::Database(name.parse().ok()?));
+        let zone = Self(Source::Database(
+            name.parse()
+                .ok()
+                .or_else(|| by_suffix(name))
+                .or_else(|| by_offset(name))?,
+        ));
         // calcard reduces an unknown "(UTC+05:30) Place" to whole hours without daylight saving time.
         let is_guess = name.trim_start().starts_with('(') && zone.iana_name()?.starts_with("Etc/GMT");
         (!is_guess).then_some(zone)
@@ -176,7 +181,7 @@ impl Zones {
         }
         Length {
             days: 0,
-            seconds: self.instant(end) - self.instant(start),
+            seconds: self.instant(&end.as_end_of(start)) - self.instant(start),
         }
     }
 
@@ -207,6 +212,17 @@ impl Component {
 
 /// The VTIMEZONE of a known zone, valid from the year before `year`.
 pub(crate) fn generate(tzid: &str, year: i32) -> Option<Component> {
+    if let Source::Database(Tz::Fixed(offset)) = Zone::named(tzid)?.0 {
+        let (mut zone, mut always) = (Component::new("VTIMEZONE"), Component::new("STANDARD"));
+        let offset = offset.to_string().replace(':', "");
+        always.push(Property::new("DTSTART", "16010101T000000"));
+        always
+            .properties
+            .extend(["TZOFFSETFROM", "TZOFFSETTO"].map(|name| Property::new(name, &offset)));
+        zone.set_text("TZID", tzid);
+        zone.components.push(always);
+        return Some(zone);
+    }
     let new_year = |year| Some(to_seconds(NaiveDate::from_yo_opt(year, 1)?.into()));
     let from = new_year(year.clamp(1901, GENERATED_UNTIL_YEAR - 2) - 1)?;
     let mut calendar = ICalendar {
@@ -219,6 +235,30 @@ pub(crate) fn generate(tzid: &str, year: i32) -> Option<Component> {
         .pop()?;
     zone.set_text("TZID", tzid);
     Some(zone)
+}
+
+/// An IANA name in any letter case, also after a vendor's prefix (RFC 5545 3.2.19).
+fn by_suffix(name: &str) -> Option<Tz> {
+    static BY_NAME: LazyLock<BTreeMap<String, Tz>> = LazyLock::new(|| {
+        let named = |zone| Some((Zone(Source::Database(zone)).iana_name()?.to_ascii_lowercase(), zone));
+        (0..ZONE_IDS_END).filter_map(Tz::from_id).filter_map(named).collect()
+    });
+    let name = name.trim().to_ascii_lowercase().replace(' ', "_");
+    let mut suffixes = std::iter::successors(Some(name.as_str()), |rest| Some(rest.split_once('/')?.1));
+    suffixes.find_map(|suffix| BY_NAME.get(suffix).copied())
+}
+
+/// `UTC+1`, `GMT+05:30` or `GMT-0800`. The sign is that of ISO 8601, unlike in IANA's `Etc/GMT+5`.
+fn by_offset(name: &str) -> Option<Tz> {
+    let name = name.to_ascii_uppercase().replace([' ', ':'], "");
+    let offset = name.strip_prefix("UTC").or_else(|| name.strip_prefix("GMT"))?;
+    let (digits, number) = (offset.strip_prefix(['+', '-'])?, offset.parse::<i32>().ok()?);
+    let minutes = match digits.len() {
+        1 | 2 => number * 60,
+        3 | 4 if number.abs() % 100 < 60 => number / 100 * 60 + number % 100,
+        _ => return None,
+    };
+    FixedOffset::east_opt(minutes * 60).map(Tz::Fixed)
 }
 
 pub(crate) fn is_iana(tzid: &str) -> bool {
@@ -328,6 +368,8 @@ fn parse_offset(value: &str) -> Option<i64> {
     Some(if value.starts_with('-') { -seconds } else { seconds })
 }
 
+/// calcard numbers IANA's zones below this.
+const ZONE_IDS_END: u16 = 0x8000;
 /// Zones in one object.
 pub(crate) const ZONES_MAX: usize = 100;
 /// Rules without an end in one zone. Each is evaluated for every conversion, and real zones have two.

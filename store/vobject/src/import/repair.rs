@@ -3,7 +3,7 @@
 use chrono::NaiveTime;
 
 use crate::property::escape_line_breaks;
-use crate::{Component, Property, Time};
+use crate::{Component, Property, Time, Zone};
 
 /// Repairs a vCard or a component of a calendar.
 pub(super) fn repair(component: &mut Component) {
@@ -18,6 +18,23 @@ pub(super) fn repair(component: &mut Component) {
         repair_lines(property);
         if is_timing(property) {
             repair_time(property);
+        }
+    }
+}
+
+/// The zone that a calendar's X-WR-TIMEZONE names.
+pub(super) fn default_zone(property: &Property) -> Option<&'static str> {
+    Zone::named(property.text().trim())?.iana_name()
+}
+
+/// Gives a zone to an item whose start is floating.
+pub(super) fn place_in_zone(item: &mut Component, tzid: &str) {
+    if matches!(item.time("DTSTART"), Some(Time::Utc(_) | Time::Zoned(..))) {
+        return;
+    }
+    for property in item.properties.iter_mut().filter(|property| is_timing(property)) {
+        if matches!(property.times().first(), Some(Time::Floating(_))) {
+            property.set_parameter("TZID", tzid);
         }
     }
 }
@@ -115,7 +132,7 @@ fn upgrade(property: &mut Property) {
 fn repair_lines(property: &mut Property) {
     if property.parameter("ENCODING").is_some() {
         property.value.retain(|char| !char.is_ascii_whitespace());
-    } else if property.value.contains(['\r', '\n', '\u{b}']) {
+    } else if property.value.contains(['\r', '\n', '\u{b}', '\u{c}']) {
         property.value = escape_line_breaks(&property.value);
     }
 }

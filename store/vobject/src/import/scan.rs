@@ -1,7 +1,9 @@
 //! Finds the components of a file without building them, so that a broken one does not spoil the others.
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 
+use super::repair::default_zone;
 use crate::parse::{Line, Lines, Mode};
 use crate::{Error, Format, Kind};
 
@@ -19,6 +21,7 @@ pub(super) struct Piece<'a> {
 pub(super) struct Contents<'a> {
     pub(super) name: Option<String>,
     pub(super) pieces: Vec<Piece<'a>>,
+    pub(super) default_zones: BTreeMap<usize, &'static str>,
     /// Whether it ends between two components of a calendar.
     pub(super) is_cut: bool,
 }
@@ -57,7 +60,7 @@ pub(super) fn scan(format: Format, file: &[u8]) -> Result<Contents<'_>, Error> {
                     calendar,
                 });
             }
-            _ if format == Format::Calendar => contents.read_calendar_line(&line)?,
+            _ if format == Format::Calendar => contents.read_calendar_line(calendar, &line)?,
             _ => {}
         }
         if contents.pieces.len() > PIECES_MAX {
@@ -81,10 +84,14 @@ pub(super) fn scan(format: Format, file: &[u8]) -> Result<Contents<'_>, Error> {
 }
 
 impl Contents<'_> {
-    fn read_calendar_line(&mut self, line: &Line<'_>) -> Result<(), Error> {
+    fn read_calendar_line(&mut self, calendar: usize, line: &Line<'_>) -> Result<(), Error> {
         self.is_cut &= line.delimiter("END:").is_none_or(|name| name != "VCALENDAR");
         match line.property(Mode::Import) {
             Some(property) if property.is("VERSION") => Format::Calendar.check_version(Some(&property.value))?,
+            Some(property) if property.is("X-WR-TIMEZONE") && self.default_zones.len() < PIECES_MAX => {
+                self.default_zones
+                    .extend(default_zone(&property).map(|zone| (calendar, zone)));
+            }
             Some(property) if self.name.is_none() && (property.is("X-WR-CALNAME") || property.is("NAME")) => {
                 self.name = Some(property.text().trim().to_owned()).filter(|name| !name.is_empty());
             }

@@ -108,6 +108,7 @@ impl Series {
         let least = if start.is_date() { DAY_SECONDS } else { 0 };
         let end = item
             .time("DTEND")
+            .map(|end| end.as_end_of(&start))
             .filter(|end| self.zones.instant(end) > self.zones.instant(&start));
         let end = end.unwrap_or_else(|| self.after(&start, seconds.clamp(least, INSTANT_MAX)));
         Ok((start, end))
