@@ -158,6 +158,18 @@ pub fn content_length(headers: &HeaderMap) -> u64 {
         .unwrap_or(0)
 }
 
+/// Whether a response may be compressed with gzip (RFC 9110 12.5.3).
+#[must_use]
+pub fn accepts_gzip(request: &HeaderMap) -> bool {
+    let accepted = request
+        .get(header::ACCEPT_ENCODING)
+        .and_then(|value| value.to_str().ok());
+    accepted.unwrap_or_default().split(',').any(|item| {
+        let (coding, weight) = item.split_once(';').unwrap_or((item, "q=1"));
+        coding.trim().eq_ignore_ascii_case("gzip") && weight.contains(|digit| matches!(digit, '1'..='9'))
+    })
+}
+
 /// The `Host` field without its port (RFC 9112 3.2).
 fn host(headers: &HeaderMap) -> Result<String, Refusal> {
     let authority = headers

@@ -39,7 +39,7 @@ pub(crate) async fn serve(
     .await?;
     let request = parse_json(&context, text.into()).await?;
     let (response, permit) = execute(&context, &user, request, permit).await?;
-    let compress = headers::text(&fields, header::ACCEPT_ENCODING).is_some_and(accepts_gzip);
+    let compress = web::accepts_gzip(&fields);
     let mut response = context.blocking(move || encode(&response, compress, permit)).await;
     if let Some(session) = &user.session {
         session.renew(response.headers_mut()).await;
@@ -134,14 +134,6 @@ pub(crate) async fn read(body: Body, fields: &HeaderMap, bytes_max: usize) -> Re
         Err(BodyError::Incomplete(reason)) => Err(Problem::new(StatusCode::BAD_REQUEST, reason)),
         Err(BodyError::Busy(busy)) => Err(busy.into()),
     }
-}
-
-/// RFC 9110 12.5.3.
-fn accepts_gzip(accepted: &str) -> bool {
-    accepted.split(',').any(|item| {
-        let (coding, weight) = item.split_once(';').unwrap_or((item, "q=1"));
-        coding.trim().eq_ignore_ascii_case("gzip") && weight.contains(|digit| matches!(digit, '1'..='9'))
-    })
 }
 
 pub(crate) fn encode(response: &Value, compress: bool, permit: Permit) -> Response {

@@ -47,7 +47,7 @@ pub(crate) async fn serve(uri: Uri, request: HeaderMap) -> Response {
     match compressed
         .get_or_init(|| gzip(bytes))
         .as_deref()
-        .filter(|_| accepts_gzip(&request))
+        .filter(|_| web::accepts_gzip(&request))
     {
         Some(compressed) => (fields, scope, framing, [(header::CONTENT_ENCODING, "gzip")], compressed).into_response(),
         None => (fields, scope, framing, *bytes).into_response(),
@@ -62,17 +62,6 @@ fn media_type(name: &str) -> &'static str {
         Some("png") => "image/png",
         _ => "application/octet-stream",
     }
-}
-
-/// Browsers give gzip no weight. A client that does gets the plain file.
-fn accepts_gzip(request: &HeaderMap) -> bool {
-    let codings = request
-        .get(header::ACCEPT_ENCODING)
-        .and_then(|value| value.to_str().ok());
-    codings
-        .unwrap_or_default()
-        .split(',')
-        .any(|coding| coding.trim() == "gzip")
 }
 
 fn gzip(bytes: &[u8]) -> Option<Vec<u8>> {
