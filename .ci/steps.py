@@ -260,6 +260,7 @@ DEFAULT = {
         e2e("groupware_survivor", 20),
         e2e("groupware_import", 20),
         e2e("invitation_failover", 20),
+        e2e("thunderbird", 20, needs=["thunderbird"]),
         e2e("webmail_calendar", 20, needs=["browser"]),
         e2e("webmail_contacts", 20, needs=["browser"]),
         e2e("webmail_invitations", 20, needs=["browser"]),

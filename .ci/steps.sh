@@ -174,6 +174,10 @@ need_firefox() {
         { command -v geckodriver >/dev/null || conda_forge target/geckodriver geckodriver; }
 }
 
+need_thunderbird() {
+    need_namespace && debian $(not_installed thunderbird:thunderbird)
+}
+
 # The mail clients, the OpenID provider and the accessibility checker that Debian does not package.
 need_clients() {
     debian $(not_installed npm:npm python3-pip:pip3) &&

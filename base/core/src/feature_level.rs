@@ -138,3 +138,5 @@ pub const SET_SPECIAL_USE: u32 = 7;
 pub const SHARED_RECENT: u32 = 7;
 /// The special uses of the mailboxes for snoozed and scheduled mail.
 pub const TIMED_MAILBOXES: u32 = 7;
+/// Meetings that a user organizes in someone else's calendar. Older nodes would send their messages as its owner.
+pub const HOSTED_MEETINGS: u32 = 7;

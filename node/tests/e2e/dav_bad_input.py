@@ -104,7 +104,7 @@ def dav_component_depth_bomb(account):
 
 @case
 def dav_object_malformed(account):
-    for body in ("", event("kept")[:-20], event("kept", "a\0b"), event("kept", "é").encode("latin-1"), card("kept")):
+    for body in ("", event("kept")[:-20], event("kept") * 2, event("kept", "é").encode("latin-1"), card("kept")):
         account.refuses("PUT", account.event, body, "c:valid-calendar-data")
 
 

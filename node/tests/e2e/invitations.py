@@ -265,7 +265,11 @@ def colleagues_cannot_forge(server):
     before = [it.objects(it.calendar) for it in (ann, bob)]
     eve.save(meeting("fake", ann, [bob]))
     eve.save(meeting("real", ann, [("PARTSTAT=DECLINED", bob), ("PARTSTAT=ACCEPTED", eve)]))
-    eve.sees("real", f"{STATUS}=3.8")
+    # Whether someone joins who was not invited is the organizer's decision.
+    equal(
+        [card(ann, "describe", ann.mail("Accepted: Planning"))[it] for it in ("state", "isUnverified")],
+        ["pending", True],
+    )
     eve.remove("real", schedule_reply="F")
     eve.save(meeting("real", eve, [ann, bob], "SEQUENCE:9", start=LATER))
     for victim in ann, bob:
@@ -293,7 +297,8 @@ def colleagues_cannot_forge(server):
     ):
         equal(person.put(person.find("real")[0], text).expect(403).condition(), f"c:{condition}")
     ann.request("MKCALENDAR", ann.calendars + "second/").expect(201)
-    equal(ann.put(ann.calendars + "second/x.ics", ann.read("real")).condition(), "c:unique-scheduling-object-resource")
+    other = ann.read("real").replace(START, LATER)
+    equal(ann.put(ann.calendars + "second/x.ics", other).condition(), "c:unique-scheduling-object-resource")
     equal([it.objects(it.calendar) for it in (ann, bob)], before)
 
 
@@ -358,7 +363,7 @@ def only_the_attendees_mail_changes_an_answer(server):
         "r", ann, [("PARTSTAT=ACCEPTED", it) for it in (OLGA, "oleg@outside.test")], "SEQUENCE:1", start=LATER
     )
     equal(mailed(ann, MALLORY, "REPLY", reply), "forged")
-    equal(mailed(ann, MALLORY, "REPLY", reply.replace(OLGA, MALLORY)), "forged")
+    equal(mailed(ann, MALLORY, "REPLY", reply.replace(OLGA, MALLORY)), "uninvited")
     equal(mailed(ann, OLGA, "REQUEST", reply), "forged")
     equal(mailed(ann, OLGA, "REPLY", reply.replace("SEQUENCE:1", "SEQUENCE:0")), "stale")
     equal(ann.read("r"), stored)

@@ -94,11 +94,11 @@ class Authority:
         new = [*"req -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -days 30".split(), "-subj", "/CN=Outside"]
         run_program(need("openssl"), *new, "-keyout", self.key, "-out", self.certificate)
 
-    def issue(self, name):
+    def issue(self, name, *aliases):
         """A certificate for a host; the paths of its chain and its key."""
         certificate, key, request = (self.dir / f"{name}.{kind}" for kind in ("pem", "key", "csr"))
         new = [*"req -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes".split(), "-subj", f"/CN={name}"]
-        run_program("openssl", *new, "-addext", f"subjectAltName=DNS:{name}", "-keyout", key, "-out", request)
+        run_program("openssl", *new, "-addext", "subjectAltName=DNS:" + ",DNS:".join([name, *aliases]), "-keyout", key, "-out", request)
         sign = [*"x509 -req -days 30 -copy_extensions copy".split(), "-CA", self.certificate, "-CAkey", self.key]
         run_program("openssl", *sign, "-in", request, "-out", certificate)
         return certificate, key

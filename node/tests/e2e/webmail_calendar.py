@@ -325,11 +325,12 @@ def bad_requests_and_strangers_change_nothing(page):
     reader, stranger = page.server.user(), page.server.user()
     grant = {"kind": "calendar", "id": target["calendar"], "grantee": reader.address, "rights": "read"}
     page.request("post", "../collections/share", **grant)
-    for user, titles, error in (stranger, [], "notFound"), (reader, ["A"], "forbidden"):
+    for user, titles, error in (stranger, [], "notFound"), (reader, ["A", "Busy"], "forbidden"):
         page.log_in(user)
         found = page.request("get", "events", calendar=target["calendar"], start="2030-03-01", end="2030-04-01")
         equal([it["title"] for it in found["items"]], titles)
-        equal(page.request("get", "event", calendar=target["calendar"], name="secret.ics"), "notFound")
+        secret = page.request("get", "event", calendar=target["calendar"], name="secret.ics")
+        assert secret == "notFound" if user is stranger else secret["values"]["title"] == "Busy", secret
         equal(page.request("post", "event", target=target, changes={"title": "B"}), error)
         equal(page.request("post", "delete", target=target), error)
     open_event(page, "A", "2030-03-05")

@@ -26,6 +26,7 @@ pub fn run(data: &[u8]) -> bool {
             sender,
             own,
             is_direct: false,
+            is_users_choice: false,
         };
         let copy = incoming.apply(&stored).ok()?;
         assert_eq!((copy.uid(), copy.organizer()), (stored.uid(), stored.organizer()));

@@ -2,10 +2,11 @@
 
 use core_types::BoxFuture;
 use directory::Account;
-use groupware::{DEFAULT, Home, Kind};
+use groupware::Home;
 use serde::{Deserialize, Serialize};
 use vobject::{Component, Format, TimeRange, Zone};
 
+use crate::booking::File;
 use crate::compose::COPIED;
 use crate::imip::{Trust, field};
 use crate::itip::{Incoming, Refusal};
@@ -74,8 +75,8 @@ struct Review {
     place: Place,
     stored: Series,
     incoming: Incoming,
-    /// The objects of a plain file that no calendar has yet.
-    additions: Vec<String>,
+    /// Empty for an iTIP message.
+    file: File,
 }
 
 impl Scheduling {
@@ -123,15 +124,10 @@ impl Scheduling {
             place,
             stored,
             incoming,
-            additions,
+            file,
         } = self.review(home, mail).await?;
         match invitation.state {
-            State::New if !additions.is_empty() => {
-                let calendar = home.collection(Kind::Calendar, DEFAULT).await?;
-                let file = self.without_scheduling(home.owner(), additions).await?;
-                let skipped = calendar.import(file).await?.skipped.pop();
-                skipped.map_or(Ok(()), |reason| Err(vobject::Error::Invalid(reason).into()))
-            }
+            State::New | State::Pending if file.count > 0 => self.apply_file(home, file).await,
             State::New | State::Pending => self
                 .apply(&place, stored, incoming, false)
                 .await?
@@ -139,28 +135,6 @@ impl Scheduling {
             State::Current => Ok(()),
             _ => Err(refused()),
         }
-    }
-
-    /// Joins the objects. One that names the user as organizer would mail its author's text to its author's list of
-    /// attendees when the user deletes it.
-    async fn without_scheduling(&self, user: &Account, objects: Vec<String>) -> Result<Vec<u8>, Error> {
-        let mut file = Vec::new();
-        for text in objects {
-            let mut series = self.parse(text.clone().into()).await?;
-            let organizers = self.people(series.addresses("ORGANIZER")).await?;
-            if organizers.addresses_of(user).is_empty() {
-                file.extend(text.into_bytes());
-                continue;
-            }
-            let silence = move || {
-                for attendee in series.items.values_mut().flat_map(|it| it.all_mut("ATTENDEE")) {
-                    attendee.set_parameter("SCHEDULE-AGENT", "NONE");
-                }
-                series.to_bytes()
-            };
-            file.extend(self.groupware.blocking(silence).await);
-        }
-        Ok(file)
     }
 
     async fn try_answer(&self, home: &Home, mail: &CalendarMail, response: Response) -> Result<(), Error> {
@@ -181,7 +155,7 @@ impl Scheduling {
             }
             // The user wants this answer sent, even if a client has sent the earlier ones.
             for organizer in stored.items.values_mut().filter_map(|it| it.property_mut("ORGANIZER")) {
-                organizer.remove_parameter("SCHEDULE-AGENT");
+                organizer.remove_parameter(party::AGENT);
             }
             Some(stored.to_bytes())
         };
@@ -192,61 +166,104 @@ impl Scheduling {
     }
 
     async fn review(&self, home: &Home, mail: &CalendarMail) -> Result<Review, Error> {
-        let text = mail.calendar.clone();
-        let (message, objects) = self.groupware.blocking(move || parse(&text)).await?;
         let (sender, trust) = self.author(mail.header.as_bytes()).await?;
-        let (method, originator) = (message.method(), originator(&message).unwrap_or_default());
-        let (place, stored, mut incoming) = self.locate(home, &sender, message).await?;
-        let (count, mut additions) = (objects.len(), Vec::new());
-        for object in objects {
-            if home.find_uid(Kind::Calendar, &object.summary.uid).await?.is_none() {
-                additions.push(object.text);
-            }
-        }
+        let (mut review, is_booked_for_user) = Box::pin(self.read_mail(home, &sender, &mail.calendar)).await?;
+        let Review { stored, incoming, .. } = &mut review;
+        let (method, originator) = (
+            incoming.message.method(),
+            originator(&incoming.message).unwrap_or_default(),
+        );
         // Calendar services and people who forward an invitation write for someone else. The user decides about that.
         let is_relayed = !incoming.sender.contains(&originator);
         let is_agent = is_relayed
-            && (method == "REPLY" || may_write_for_organizer(&sender, &stored))
-            && self.colleague(home.owner(), &originator).await?.is_none();
+            && match method.as_str() {
+                "REPLY" => self.colleague(home.owner(), &originator).await?.is_none(),
+                _ => may_write_for_organizer(&sender, stored) && !incoming.own.contains(&originator),
+            };
         if is_agent || (is_relayed && method == "REQUEST" && !stored.items.is_empty()) {
             incoming.sender = [originator].into();
         }
-        let items = incoming.message.items.values_mut().filter(|_| is_agent);
-        for organizer in items.filter_map(|it| it.property_mut("ORGANIZER")) {
-            organizer.set_parameter("SENT-BY", &format!("mailto:{sender}"));
-        }
+        incoming.is_users_choice = match method.as_str() {
+            "REPLY" => stored.addresses("ATTENDEE").is_disjoint(&incoming.sender),
+            "CANCEL" => {
+                incoming.check_organizer(stored).is_err()
+                    && self.is_booking(home.owner(), stored, &incoming.message).await?
+            }
+            _ => false,
+        };
+        let history = self.history(home.owner(), &sender, &incoming.message.uid()).await?;
         let (is_junk, is_copied) = (mail.is_junk, field(mail.header.as_bytes(), COPIED).is_some());
         let judge = move || {
+            let Review {
+                stored, incoming, file, ..
+            } = &mut review;
+            // An invitation that is not in the calendar yet is shown and stored as later mail has changed it.
+            let is_canceled = stored.items.is_empty()
+                && history
+                    .resolve(incoming.clone(), stored)
+                    .map(|it| *incoming = it)
+                    .is_err();
+            let items = incoming.message.items.values_mut().filter(|_| is_agent);
+            for organizer in items.filter_map(|it| it.property_mut("ORGANIZER")) {
+                organizer.set_parameter("SENT-BY", &format!("mailto:{sender}"));
+            }
             let state = match method.as_str() {
                 _ if is_junk => State::Junk,
                 _ if trust == Trust::Forged => State::Forged,
-                _ if !additions.is_empty() => State::New,
-                _ if count > 0 => State::Current,
-                "REQUEST" | "CANCEL" | "REPLY" => match compare(&incoming, &stored) {
+                _ if !file.additions.is_empty() => State::New,
+                _ if !file.updates.is_empty() => State::Pending,
+                _ if file.is_outdated || is_canceled => State::Outdated,
+                _ if file.count > 0 => State::Current,
+                "REQUEST" | "CANCEL" | "REPLY" => match compare(incoming, stored) {
+                    state if incoming.is_users_choice => state,
                     State::Pending if is_relayed && !is_agent => State::Forged,
                     State::Pending if is_copied => State::Outdated,
                     state => state,
                 },
                 _ => State::Unsupported,
             };
-            let is_open = count == 0 && matches!(state, State::New | State::Pending);
-            let is_unverified = is_open && (is_relayed || trust == Trust::Unverified);
-            let invitation = Invitation {
+            let is_open = state == State::Pending || (state == State::New && (file.count == 0 || is_booked_for_user));
+            review.invitation = Invitation {
                 method,
                 state,
-                is_unverified,
-                count,
+                is_unverified: is_open && (is_relayed || incoming.is_users_choice || trust == Trust::Unverified),
+                count: file.count,
                 ..Invitation::default()
             };
-            Review {
-                invitation,
-                place,
-                stored,
-                incoming,
-                additions,
-            }
+            review
         };
         Ok(self.groupware.blocking(judge).await)
+    }
+
+    /// A review without its verdict, and whether someone else has sent a request that names the user as organizer.
+    /// Booking services do so. Nobody answers such a request, so it is treated as a file.
+    async fn read_mail(&self, home: &Home, sender: &str, calendar: &str) -> Result<(Review, bool), Error> {
+        let text = calendar.to_owned();
+        let (message, mut objects) = self.groupware.blocking(move || parse(&text)).await?;
+        let (place, stored, mut incoming) = self.locate(home, sender, message).await?;
+        let is_booked_for_user = incoming.message.method() == "REQUEST"
+            && incoming
+                .message
+                .organizer()
+                .is_some_and(|it| incoming.own.contains(&it))
+            && incoming.sender.is_disjoint(&incoming.own)
+            && self.is_booking(home.owner(), &stored, &incoming.message).await?;
+        if is_booked_for_user {
+            let text = calendar.to_owned();
+            (incoming.message, objects) = self.groupware.blocking(move || parse_file(&text)).await?;
+        }
+        let file = self.compare_file(home, objects).await?;
+        if let Some((_, changed)) = file.updates.first().filter(|_| file.additions.is_empty()) {
+            incoming.message = changed.clone();
+        }
+        let review = Review {
+            invitation: Invitation::default(),
+            place,
+            stored,
+            incoming,
+            file,
+        };
+        Ok((review, is_booked_for_user))
     }
 }
 
@@ -343,7 +360,7 @@ fn compare(incoming: &Incoming, stored: &Series) -> State {
         // The user's own message, in Sent or back from a list.
         Err(Refusal::Forged) if !incoming.sender.is_disjoint(&incoming.own) && is_reflected => State::Current,
         Err(Refusal::Forged) if !incoming.sender.is_disjoint(&incoming.own) => State::Outdated,
-        Err(Refusal::Forged) => State::Forged,
+        Err(Refusal::Forged | Refusal::Uninvited) => State::Forged,
         Err(Refusal::Unknown) => State::Missing,
         Err(Refusal::Excessive) => State::Unsupported,
         _ if is_reflected => State::Current,
@@ -361,9 +378,13 @@ fn parse(text: &str) -> Result<(Series, Vec<vobject::Imported>), Error> {
         "REQUEST" => it.all("ORGANIZER").next().is_some() && !it.uid().is_empty(),
         _ => it.first().is_some(),
     };
-    if let Some(message) = Series::parse(text.as_bytes()).ok().filter(is_itip) {
+    if let Some(message) = Series::read(text).ok().filter(is_itip) {
         return Ok((message, Vec::new()));
     }
+    parse_file(text)
+}
+
+fn parse_file(text: &str) -> Result<(Series, Vec<vobject::Imported>), Error> {
     let mut file = vobject::split(Format::Calendar, text.as_bytes())?;
     match (file.objects.first(), file.rejected.pop()) {
         (Some(first), _) => Ok((Series::parse(first.text.as_bytes())?, file.objects)),

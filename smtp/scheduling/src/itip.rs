@@ -10,6 +10,8 @@ use crate::series::{Key, Series, is_cancelled, remove_personal, reply_sequence, 
 pub(crate) enum Refusal {
     /// Its sender has no say in the event.
     Forged,
+    /// It is the reply of someone who is not an attendee (RFC 5546 3.2.2.6).
+    Uninvited,
     /// The calendar has something newer.
     Stale,
     /// The calendar lacks the event, or the method is not supported.
@@ -26,11 +28,42 @@ pub(crate) struct Incoming {
     pub(crate) sender: Addresses,
     /// The recipient's addresses.
     pub(crate) own: Addresses,
-    /// It comes straight from a colleague's calendar.
+    /// It has the sender's whole current state, as a message from a colleague's calendar does.
     pub(crate) is_direct: bool,
+    /// The user decides about this cancellation or reply, so its sender need not be a party of the event.
+    pub(crate) is_users_choice: bool,
 }
 
 impl Incoming {
+    /// Another message between the same parties.
+    pub(crate) fn with_message(&self, message: Series) -> Self {
+        let (sender, own) = (self.sender.clone(), self.own.clone());
+        Self {
+            message,
+            sender,
+            own,
+            ..*self
+        }
+        .naming_recipient()
+    }
+
+    /// Adds the recipient to an invitation that came through a list or was forwarded, so that they can answer it.
+    pub(crate) fn naming_recipient(mut self) -> Self {
+        let (attendees, organizers) = (self.message.addresses("ATTENDEE"), self.message.addresses("ORGANIZER"));
+        let is_unnamed = !attendees.is_empty() && attendees.is_disjoint(&self.own) && organizers.is_disjoint(&self.own);
+        if let Some(own) = self
+            .own
+            .first()
+            .filter(|_| is_unnamed && self.message.method() == "REQUEST")
+        {
+            self.message
+                .items
+                .values_mut()
+                .for_each(|item| item.push(party::invitee(own)));
+        }
+        self
+    }
+
     /// The recipient's new copy. `stored` has no components if there is none yet.
     pub(crate) fn apply(&self, stored: &Series) -> Result<Series, Refusal> {
         let message = self.message.aligned_with(stored);
@@ -39,9 +72,11 @@ impl Incoming {
                 .check_organizer(stored)
                 .and_then(|()| self.request(&message, stored)),
             _ if stored.items.is_empty() => Err(Refusal::Unknown),
+            "CANCEL" if self.is_users_choice => self.cancel(&message, stored),
             "CANCEL" => self
                 .check_organizer(stored)
                 .and_then(|()| self.cancel(&message, stored)),
+            "REPLY" if self.is_users_choice => self.reply(&message, &self.with_sender_invited(&message, stored)),
             "REPLY" => self.reply(&message, stored),
             _ => Err(Refusal::Unknown),
         };
@@ -131,23 +166,7 @@ impl Incoming {
         let answer = answer.or_else(|| party::answer_of(sent, &self.own).filter(|it| it == DECLINED));
         party::set_answer(&mut item, &self.own, answer.as_deref().unwrap_or(NEEDS_ACTION));
         if let Some(known) = known {
-            item.components
-                .extend(known.components.iter().filter(|it| it.name == "VALARM").cloned());
-            let is_private = known.has("CLASS", "PRIVATE") || known.has("CLASS", "CONFIDENTIAL");
-            let names = [
-                "TRANSP",
-                "CATEGORIES",
-                "COLOR",
-                "X-MOZ-LASTACK",
-                "COMPLETED",
-                "PERCENT-COMPLETE",
-            ];
-            for name in names.into_iter().chain(is_private.then_some("CLASS")) {
-                if known.property(name).is_some() {
-                    item.remove(name);
-                    item.properties.extend(known.all(name).cloned());
-                }
-            }
+            keep_personal(&mut item, known);
         }
         note_revision(&mut item, sent);
         item
@@ -173,7 +192,11 @@ impl Incoming {
             };
             for (_, item) in copy.items.range_mut(*key..).take(count) {
                 item.set(Property::new("STATUS", "CANCELLED"));
-                note_revision(item, sent);
+                // The organizer's stamp would turn a booking into a meeting.
+                match self.is_users_choice {
+                    true => set_sequence(item, sequence(sent)),
+                    false => note_revision(item, sent),
+                }
             }
             result = Ok(());
             if count > 1 {
@@ -181,6 +204,22 @@ impl Incoming {
             }
         }
         result.map(|()| copy)
+    }
+
+    fn with_sender_invited(&self, reply: &Series, stored: &Series) -> Series {
+        let mut copy = stored.clone();
+        for (key, sent) in &reply.items {
+            let Some(attendee) = party::attendee(sent, &self.sender) else {
+                continue;
+            };
+            copy.instance_mut(*key);
+            for (_, item) in copy.items.range_mut(*key..=key.or(Some(i64::MAX))) {
+                if party::attendee(item, &self.sender).is_none() {
+                    item.push(party::invitee(&party::address(attendee)));
+                }
+            }
+        }
+        copy
     }
 
     /// RFC 5546 6.1.2: an attendee changes only their own answer.
@@ -194,7 +233,7 @@ impl Incoming {
             let answer = party::answer_of(sent, &self.sender).filter(|it| ANSWERS.contains(&it.as_str()));
             let answer = answer.ok_or(Refusal::Forged)?;
             let Some(known) = stored.instance(*key) else { continue };
-            let earlier = party::answer_of(&known, &self.sender).ok_or(Refusal::Forged)?;
+            let earlier = party::answer_of(&known, &self.sender).ok_or(Refusal::Uninvited)?;
             let is_current = |item: &Component| {
                 let last = party::attendee(item, &self.sender).and_then(|it| it.parameter(STAMP));
                 sequence(sent) >= reply_sequence(item) && (self.is_direct || stamp(sent) >= last)
@@ -239,12 +278,34 @@ impl Incoming {
     }
 }
 
+/// Carries the user's alarms and marks over to another version of a component.
+pub(crate) fn keep_personal(item: &mut Component, known: &Component) {
+    item.components.retain(|it| it.name != "VALARM");
+    item.components
+        .extend(known.components.iter().filter(|it| it.name == "VALARM").cloned());
+    let is_private = known.has("CLASS", "PRIVATE") || known.has("CLASS", "CONFIDENTIAL");
+    let names = [
+        "TRANSP",
+        "CATEGORIES",
+        "COLOR",
+        "X-MOZ-LASTACK",
+        "COMPLETED",
+        "PERCENT-COMPLETE",
+    ];
+    for name in names.into_iter().chain(is_private.then_some("CLASS")) {
+        if known.property(name).is_some() {
+            item.remove(name);
+            item.properties.extend(known.all(name).cloned());
+        }
+    }
+}
+
 /// DTSTAMP, in a form that sorts.
-fn stamp(sent: &Component) -> Option<String> {
+pub(crate) fn stamp(sent: &Component) -> Option<String> {
     sent.time("DTSTAMP").map(|time| time.to_string())
 }
 
-fn last_stamp(known: &Component) -> Option<String> {
+pub(crate) fn last_stamp(known: &Component) -> Option<String> {
     known.property("ORGANIZER")?.parameter(STAMP)
 }
 

@@ -3,7 +3,7 @@
 //! Its name is `UID-HASH/TIME-RANDOM`, so the jobs of an event are listed in the order of its changes.
 
 use core_types::limits::RECORD_INLINE_BYTES_MAX;
-use core_types::{BlobId, UnixMillis};
+use core_types::{AccountId, BlobId, UnixMillis};
 use mailstore::{AccountMail, StoreError};
 use outbox::ITIP;
 use serde::{Deserialize, Serialize};
@@ -26,6 +26,9 @@ pub struct Job {
     /// The user who made the change may not send mail.
     pub(crate) is_restricted: bool,
     pub(crate) messages: Vec<Message>,
+    /// The organizer of a [hosted](crate::hosted) meeting, who sends in place of the account that has the job.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) sender: Option<AccountId>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -92,6 +95,7 @@ impl Job {
     /// The changes that create a job, which is the first of them. There are none without recipients.
     pub(crate) async fn prepare(
         mail: &AccountMail,
+        sender: AccountId,
         uid: String,
         mut messages: Vec<Message>,
         is_restricted: bool,
@@ -123,6 +127,7 @@ impl Job {
             lease: created,
             is_restricted,
             messages,
+            sender: (sender != mail.account().id).then_some(sender),
         }
         .encode()?;
         if bytes.len() <= RECORD_INLINE_BYTES_MAX {

@@ -4,11 +4,16 @@
 //! and HTTP (crates `dav` and `webmail`), and the checks of outgoing mail (crate `smtp`).
 
 mod attendee;
+mod booking;
 mod cancellation;
+mod change;
 mod compose;
 mod free_busy;
 #[doc(hidden)]
 pub mod fuzzing;
+mod groups;
+mod history;
+mod hosted;
 mod imip;
 mod invitation;
 mod itip;
@@ -17,8 +22,12 @@ mod organizer;
 mod party;
 mod people;
 mod receiving;
+mod records;
 mod sending;
 mod series;
+#[cfg(test)]
+mod tests;
+mod thunderbird;
 mod upload;
 mod write;
 
@@ -34,7 +43,7 @@ use worker::Worker;
 pub use core_types::limits::SMTP_RECIPIENTS_MAX as ATTENDEES_MAX;
 pub use free_busy::FreeBusyReply;
 pub use invitation::{CalendarMail, Invitation};
-pub use write::{Response, Stored};
+pub use write::{Response, Stored, Writer};
 
 use crate::series::Series;
 

@@ -51,7 +51,17 @@ pub(crate) fn messages(old: &Series, new: &Series, own: &Addresses, now: i64) ->
     };
     let forced: Addresses = new.all("ATTENDEE").filter(is_forced).map(party::address).collect();
     let mut groups: BTreeMap<_, Addresses> = BTreeMap::new();
-    for address in before.keys().chain(after.keys()) {
+    // RFC 6638 3.2.1.2 would tell them that a meeting is canceled to which they are still invited.
+    let handed_over: Addresses = new
+        .all("ATTENDEE")
+        .filter(|it| party::is_left_to_client(it))
+        .map(party::address)
+        .collect();
+    for address in before
+        .keys()
+        .filter(|it| !handed_over.contains(*it))
+        .chain(after.keys())
+    {
         let group = (before.get(address), after.get(address), forced.contains(address));
         groups.entry(group).or_default().insert(address.clone());
     }

@@ -10,6 +10,7 @@ pub(crate) type Addresses = BTreeSet<String>;
 
 pub(crate) const NEEDS_ACTION: &str = "NEEDS-ACTION";
 pub(crate) const DECLINED: &str = "DECLINED";
+pub(crate) const AGENT: &str = "SCHEDULE-AGENT";
 pub(crate) const STATUS: &str = "SCHEDULE-STATUS";
 pub(crate) const FORCE_SEND: &str = "SCHEDULE-FORCE-SEND";
 /// The DTSTAMP of the party's last message (RFC 5546 2.1.5). Clients overwrite the component's own.
@@ -54,8 +55,21 @@ pub(crate) fn answer(attendee: &Property) -> String {
 /// Whether the server sends this party's messages (RFC 6638 7.1).
 pub(crate) fn is_served(party: &Property) -> bool {
     party
-        .parameter("SCHEDULE-AGENT")
+        .parameter(AGENT)
         .is_none_or(|agent| agent.eq_ignore_ascii_case("SERVER"))
+}
+
+pub(crate) fn is_left_to_client(party: &Property) -> bool {
+    party
+        .parameter(AGENT)
+        .is_some_and(|agent| agent.eq_ignore_ascii_case("CLIENT"))
+}
+
+/// An attendee who has yet to answer.
+pub(crate) fn invitee(address: &str) -> Property {
+    Property::new("ATTENDEE", format!("mailto:{address}"))
+        .with("PARTSTAT", NEEDS_ACTION)
+        .with("RSVP", "TRUE")
 }
 
 /// The first attendee with one of the addresses.

@@ -15,6 +15,10 @@ use crate::{Error, Scheduling};
 pub(crate) struct People(BTreeMap<String, Account>);
 
 impl People {
+    pub(crate) fn has(&self, address: &str) -> bool {
+        self.0.contains_key(address)
+    }
+
     pub(crate) fn addresses_of(&self, account: &Account) -> Addresses {
         self.0
             .iter()

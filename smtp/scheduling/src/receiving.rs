@@ -1,7 +1,7 @@
 //! Stores what an iTIP message changes in its recipient's calendar and scheduling inbox (RFC 6638 4).
 
 use directory::Account;
-use groupware::{Collection, Condition, DEFAULT, Home, Kind, ScheduleTag};
+use groupware::{Collection, Condition, DEFAULT, Home, Kind, Object, ScheduleTag};
 
 use crate::itip::{Incoming, Refusal};
 use crate::job::{Job, Message, Purpose, digest};
@@ -17,8 +17,24 @@ pub(crate) struct Place {
     pub(crate) condition: Condition,
 }
 
+#[derive(PartialEq)]
+enum Receipt {
+    Added,
+    Changed,
+}
+
+impl Place {
+    pub(crate) fn of(calendar: Collection, object: &Object) -> Self {
+        Self {
+            calendar,
+            name: object.entry.name.clone(),
+            condition: unchanged(Some(object)),
+        }
+    }
+}
+
 impl Scheduling {
-    /// Applies a message from `sender`. One without a `purpose` came by mail, and adds no event.
+    /// Applies a message from `sender`. One without a `purpose` came by mail, whose sender is genuine.
     pub(crate) async fn receive(
         &self,
         account: &Account,
@@ -26,13 +42,24 @@ impl Scheduling {
         text: &str,
         purpose: Option<Purpose>,
     ) -> Result<Result<(), Refusal>, Error> {
+        let sent = text.to_owned();
+        let read = move || match purpose {
+            Some(_) => Series::parse(sent.as_bytes()).map(|it| (sent, it)),
+            None => Series::read(&sent).map(|it| (it.to_text(&it.method()), it)),
+        };
+        let (text, message) = self.groupware.blocking(read).await?;
+        if purpose.is_none() {
+            self.remember(account, sender, message.clone()).await?;
+        }
         let home = self.groupware.unchecked(account).await?;
-        let message = self.parse(text.into()).await?;
         let result = until_unchanged(|| self.try_receive(&home, sender, message.clone(), purpose)).await?;
+        if result == Ok(Receipt::Added) && purpose.is_none() {
+            self.catch_up(account, sender, &message.uid()).await?;
+        }
         if result.is_ok() && !purpose.is_some_and(Purpose::is_silent) {
             let (inbox, name) = (
                 home.collection(Kind::Inbox, DEFAULT).await?,
-                format!("{}.ics", digest(text)),
+                format!("{}.ics", digest(&text)),
             );
             // The inbox only notifies, so a refusal does no harm.
             if let Err(error @ groupware::Error::Store(_)) = inbox
@@ -42,7 +69,23 @@ impl Scheduling {
                 return Err(error.into());
             }
         }
-        Ok(result)
+        Ok(result.map(drop))
+    }
+
+    /// Applies the mail that found no event because it came just before this copy was stored. Returns whether any did.
+    pub(crate) async fn catch_up(&self, account: &Account, sender: &str, uid: &str) -> Result<bool, Error> {
+        let home = self.groupware.unchecked(account).await?;
+        let Some((_, object)) = home.find_uid(Kind::Calendar, uid).await? else {
+            return Ok(false);
+        };
+        let later = self
+            .history(account, sender, uid)
+            .await?
+            .after(&self.parse(object.bytes).await?);
+        for message in &later {
+            let _ = until_unchanged(|| self.try_receive(&home, sender, message.clone(), None)).await?;
+        }
+        Ok(!later.is_empty())
     }
 
     /// Finds the copy that a message is about. It has no components if the calendars lack it.
@@ -53,24 +96,19 @@ impl Scheduling {
         message: Series,
     ) -> Result<(Place, Series, Incoming), Error> {
         let uid = message.uid();
-        let (place, stored) = match home.find_uid(Kind::Calendar, &uid).await? {
+        let (place, stored) = match self.find_copy(home, &uid).await? {
             Some((calendar, object)) => {
-                let (name, condition) = (object.entry.name.clone(), unchanged(Some(&object)));
+                let place = Place::of(calendar, &object);
                 let stored = self.parse(object.bytes).await?;
                 if stored.items.is_empty() {
                     return Err(groupware::Error::UnsupportedComponent.into());
                 }
-                (
-                    Place {
-                        calendar,
-                        name,
-                        condition,
-                    },
-                    stored,
-                )
+                (place, stored)
             }
             None => {
-                let calendar = home.collection(Kind::Calendar, DEFAULT).await?;
+                let calendar = home
+                    .default_calendar(message.first().map_or("VEVENT", |it| &it.name))
+                    .await?;
                 let mut name = groupware::object_name(Kind::Calendar, &uid);
                 if calendar.entry(&name).await?.is_some() {
                     name = format!("{}.ics", self.store().new_message_guid());
@@ -86,7 +124,7 @@ impl Scheduling {
             }
         };
         let mut addresses = parties(&message, &stored);
-        addresses.insert(sender.to_owned());
+        addresses.extend([sender.to_owned(), home.owner().address.folded().to_string()]);
         let people = self.people(addresses).await?;
         let (sender, own) = (people.aliases_of(sender), people.addresses_of(home.owner()));
         Ok((
@@ -97,7 +135,9 @@ impl Scheduling {
                 sender,
                 own,
                 is_direct: false,
-            },
+                is_users_choice: false,
+            }
+            .naming_recipient(),
         ))
     }
 
@@ -107,14 +147,36 @@ impl Scheduling {
         sender: &str,
         message: Series,
         purpose: Option<Purpose>,
-    ) -> Result<Result<(), Refusal>, Error> {
-        let (place, stored, mut incoming) = self.locate(home, sender, message).await?;
-        if stored.items.is_empty() && purpose.is_none_or(Purpose::is_silent) {
+    ) -> Result<Result<Receipt, Refusal>, Error> {
+        let (place, mut stored, mut incoming) = self.locate(home, sender, message).await?;
+        let is_new = stored.items.is_empty();
+        let may_apply = match purpose {
+            _ if !is_new => true,
+            Some(purpose) => !purpose.is_silent(),
+            None => incoming.check_organizer(&stored).is_ok() && self.knows(home.owner(), sender).await?,
+        };
+        if !may_apply {
             return Ok(Err(Refusal::Unknown));
         }
         incoming.is_direct = purpose.is_some();
-        self.apply(&place, stored, incoming, purpose == Some(Purpose::Answers))
-            .await
+        if purpose.is_none() {
+            let history = self.history(home.owner(), sender, &incoming.message.uid()).await?;
+            let resolve = move || history.resolve(incoming, &stored).map(|it| (it, stored));
+            match self.groupware.blocking(resolve).await {
+                Ok(resolved) => (incoming, stored) = resolved,
+                Err(refusal) => return Ok(Err(refusal)),
+            }
+        }
+        let applied = self
+            .apply(&place, stored, incoming, purpose == Some(Purpose::Answers))
+            .await?;
+        Ok(applied.map(|()| if is_new { Receipt::Added } else { Receipt::Changed }))
+    }
+
+    /// Whether an address is that of a colleague or a contact. Strangers could fill a calendar with spam.
+    async fn knows(&self, user: &Account, address: &str) -> Result<bool, Error> {
+        Ok(self.colleague(user, address).await?.is_some()
+            || self.groupware.contact_addresses(user).await?.contains(address))
     }
 
     pub(crate) async fn apply(
@@ -140,7 +202,7 @@ impl Scheduling {
         };
         let mail = self.store().account(place.calendar.owner());
         // The organizer gets the answer even if the others cannot be told.
-        let job = Job::prepare(&mail, uid, Vec::from_iter(news), false)
+        let job = Job::prepare(&mail, place.calendar.user().id, uid, Vec::from_iter(news), false)
             .await
             .unwrap_or_default();
         // RFC 6638 3.2.10.

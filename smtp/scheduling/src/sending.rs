@@ -114,13 +114,21 @@ impl Scheduling {
         let step_millis = STEP_MILLIS * u64::from(1 + (tries / 4).min(5));
         job.lease = now.saturating_add(2 * step_millis + STANDBY_MILLIS);
         let version = job.save(mail, &record.name, record.version).await?;
-        let (account, limit) = (mail.account(), Duration::from_millis(step_millis));
+        let sender = match job.sender {
+            Some(sender) => self.groupware.account(sender).await?,
+            None => Some(mail.account().clone()),
+        };
+        let Some(account) = &sender else {
+            job::remove(mail, &record.name).await?;
+            return Ok(None);
+        };
+        let (holder, limit) = (mail.account(), Duration::from_millis(step_millis));
         let mut running = Vec::new();
         for attempt in &mut attempts {
-            running.push(self.attempt(account, &record.name, &job, attempt, limit));
+            running.push(self.attempt(holder, account, &record.name, &job, attempt, limit));
         }
         let outcomes = join_all(running).await;
-        self.settle(account, &mut job, attempts.into_iter().zip(outcomes).collect())
+        self.settle(holder, account, &mut job, attempts.into_iter().zip(outcomes).collect())
             .await?;
         if job.messages.iter().all(|it| it.recipients.is_empty()) {
             job::remove(mail, &record.name).await?;
@@ -130,8 +138,10 @@ impl Scheduling {
         Ok(Some(Duration::ZERO))
     }
 
+    /// `holder` has the event and the job, and `account` sends.
     async fn attempt(
         &self,
+        holder: &Account,
         account: &Account,
         name: &str,
         job: &Job,
@@ -152,8 +162,8 @@ impl Scheduling {
             .as_ref()
             .map(|_| DELIVERED)
             .or_else(|| to.needs_mail.then_some(SENT)));
-        to.needs_copy &= colleague.is_some();
-        if let Some(colleague) = colleague.as_ref().filter(|_| attempt.copies) {
+        to.needs_copy &= colleague.as_ref().is_some_and(|it| it.id != holder.id);
+        if let Some(colleague) = colleague.as_ref().filter(|_| attempt.copies && to.needs_copy) {
             let copy = Box::pin(self.copy(account, colleague, message, &to.address));
             outcome = match timeout(limit, copy).await.unwrap_or_else(|_| Err(late())) {
                 Err(failure @ Failure(NO_AUTHORITY, _)) => return Err(failure),
@@ -205,6 +215,7 @@ impl Scheduling {
                 NO_AUTHORITY,
                 "You have no say in the recipient's event".to_owned(),
             )),
+            Err(Refusal::Uninvited) => Ok(SENT),
             _ => Ok(DELIVERED),
         }
     }
@@ -278,7 +289,13 @@ impl Scheduling {
     }
 
     /// Takes the finished recipients out of the job, and tells the sender what became of them.
-    async fn settle(&self, account: &Account, job: &mut Job, results: Vec<(Attempt, Outcome)>) -> Result<(), Error> {
+    async fn settle(
+        &self,
+        holder: &Account,
+        account: &Account,
+        job: &mut Job,
+        results: Vec<(Attempt, Outcome)>,
+    ) -> Result<(), Error> {
         let now = self.store().clock().now();
         let (mut statuses, mut failures) = (BTreeMap::new(), Vec::new());
         for (
@@ -311,7 +328,7 @@ impl Scheduling {
         }
         if !statuses.is_empty() {
             // A full account does without the status.
-            let noted = until_unchanged(|| self.note_statuses(account, &job.uid, statuses.clone())).await;
+            let noted = until_unchanged(|| self.note_statuses(holder, &job.uid, statuses.clone())).await;
             noted.or_else(|error| if error.is_temporary() { Err(error) } else { Ok(()) })?;
         }
         if let Some(message) = job.messages.first().filter(|_| !failures.is_empty()) {

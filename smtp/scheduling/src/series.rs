@@ -48,7 +48,15 @@ impl Timing {
 
 impl Series {
     pub(crate) fn parse(bytes: &[u8]) -> Result<Self, vobject::Error> {
-        let mut frame = Component::parse(bytes)?;
+        Self::new(Component::parse(bytes)?)
+    }
+
+    /// Reads the calendar part of a mail, with repairs.
+    pub(crate) fn read(text: &str) -> Result<Self, vobject::Error> {
+        Self::new(vobject::read(vobject::Format::Calendar, text.as_bytes())?)
+    }
+
+    fn new(mut frame: Component) -> Result<Self, vobject::Error> {
         frame.remove_control_characters();
         let (zones, uid) = (Zones::new(&frame, &Zone::UTC)?, frame.uid());
         let mut items = BTreeMap::new();
@@ -96,6 +104,13 @@ impl Series {
 
     pub(crate) fn to_bytes(&self) -> Vec<u8> {
         self.to_calendar().to_string().into_bytes()
+    }
+
+    /// A received message, with its own DTSTAMP.
+    pub(crate) fn to_text(&self, method: &str) -> String {
+        let mut calendar = self.to_calendar();
+        calendar.push(Property::new("METHOD", method));
+        calendar.to_string()
     }
 
     /// The iTIP message with these components.
@@ -151,9 +166,11 @@ impl Series {
 
     /// The component of an occurrence, which is made from the master if it has none.
     pub(crate) fn instance(&self, key: Key) -> Option<Component> {
-        if let Some(item) = self.items.get(&key) {
-            return Some(item.clone());
-        }
+        self.items.get(&key).cloned().or_else(|| self.generate(key))
+    }
+
+    /// An occurrence as the master describes it.
+    fn generate(&self, key: Key) -> Option<Component> {
         let master = self.master().filter(|_| !self.is_exhausted())?;
         let mut calendar = self.frame.clone();
         calendar.components.push(master.clone());
@@ -191,14 +208,31 @@ impl Series {
         }
     }
 
-    /// This message with the recurrence ids of `stored`. Exchange names a whole day by its local midnight.
+    /// This message with the recurrence ids of its own master, or else of `stored`. Exchange names an occurrence by the
+    /// local midnight of its day, and other programs by its date or a floating time.
     pub(crate) fn aligned_with(&self, stored: &Self) -> Self {
-        let has_dates = stored.recurrence_id(0).is_some_and(|id| id.is_date()) && self.master().is_none();
+        let base = if self.master().is_some() { self } else { stored };
+        let Some(start) = base.master().and_then(|master| master.time("DTSTART")) else {
+            return self.clone();
+        };
         self.with_items(self.items.clone().into_iter().map(|(mut key, mut item)| {
-            if let Some(id) = item.time("RECURRENCE-ID").filter(|id| has_dates && !id.is_date()) {
-                let date = Time::Date(id.local().date());
-                item.set(Property::from_time("RECURRENCE-ID", &date));
-                key = stored.key_of(&date);
+            let meant = item.time("RECURRENCE-ID").and_then(|id| {
+                let day = Time::Date(id.local().date());
+                // Midnight in one zone can be the usual time in that of the series.
+                let is_usual = base.recurrence_id(key?)?.local().time() == start.local().time();
+                let is_midnight = id.local() == day.local() && !is_usual;
+                let meant = match id {
+                    Time::Utc(_) if start.is_date() => id.conform_to(&start),
+                    _ if start.is_date() || (is_midnight && base.generate(key).is_none()) => day.conform_to(&start),
+                    _ => id.conform_to(&start),
+                };
+                (meant != id).then_some(meant)
+            });
+            if let (Some(meant), Some(id)) = (meant, item.property_mut("RECURRENCE-ID")) {
+                let range = id.parameters.iter().find(|it| it.name == "RANGE").cloned();
+                *id = Property::from_time("RECURRENCE-ID", &meant);
+                id.parameters.extend(range);
+                key = base.key_of(&meant);
             }
             (key, item)
         }))
@@ -214,7 +248,11 @@ impl Series {
     }
 
     pub(crate) fn timing(&self, item: &Component) -> Timing {
-        let instant = |name: &str| item.time(name).map(|time| self.zones.instant(&time));
+        let origin = item.time("DTSTART");
+        let instant = |name: &str| {
+            item.time(name)
+                .map(|time| self.zones.instant(&time.as_end_of(origin.as_ref().unwrap_or(&time))))
+        };
         let start = instant("DTSTART");
         let by_duration = || start?.checked_add(item.property("DURATION")?.duration()?);
         let (mut rule, mut rule_end) = (BTreeSet::new(), None);
@@ -238,6 +276,17 @@ impl Series {
     pub(crate) fn essentials(&self, item: &Component) -> (Timing, bool, [String; 4]) {
         let texts = ["SUMMARY", "LOCATION", "DESCRIPTION", "URL"].map(|name| item.text(name).unwrap_or_default());
         (self.timing(item), is_cancelled(item), texts)
+    }
+
+    /// Whether both have the same occurrences, with the same essentials.
+    pub(crate) fn has_same_content(&self, other: &Self) -> bool {
+        let content = |series: &Self, key: &Key| series.instance(*key).map(|item| series.essentials(&item));
+        let mut keys = self.items.keys().chain(other.items.keys());
+        self.excluded() == other.excluded() && keys.all(|key| content(self, key) == content(other, key))
+    }
+
+    pub(crate) fn is_same_meeting(&self, other: &Self) -> bool {
+        self.addresses("ATTENDEE") == other.addresses("ATTENDEE") && self.has_same_content(other)
     }
 
     /// Takes over the answers of the selected attendees, also those to single occurrences.
@@ -306,7 +355,7 @@ pub(crate) fn remove_personal(item: &mut Component) {
     item.properties
         .retain(|it| !it.name.starts_with("X-MOZ-") && !it.name.starts_with("X-APPLE-TRAVEL"));
     for party in party::parties_mut(item) {
-        for name in ["SCHEDULE-AGENT", STATUS, FORCE_SEND, STAMP, REPLY_SEQUENCE] {
+        for name in [party::AGENT, STATUS, FORCE_SEND, STAMP, REPLY_SEQUENCE] {
             party.remove_parameter(name);
         }
     }

@@ -6,7 +6,7 @@
 use vobject::{Component, Property};
 
 use crate::party::{self, FORCE_SEND, NEEDS_ACTION, STATUS};
-use crate::series::Series;
+use crate::series::{Series, sequence};
 
 /// Whether the messages about a new object were sent long ago. `organizes` says whether the calendar's owner does.
 pub(crate) fn is_scheduled(series: &Series, organizes: bool, now: i64) -> bool {
@@ -14,7 +14,6 @@ pub(crate) fn is_scheduled(series: &Series, organizes: bool, now: i64) -> bool {
     if parties.any(|it| it.parameter(FORCE_SEND).is_some()) {
         return false;
     }
-    let time = |item: &Component, name: &str| item.time(name).map(|time| time.local().and_utc().timestamp());
     let is_older = |item: &Component, name: &str, age: i64| time(item, name).is_some_and(|time| time < now - age);
     let items = || series.items.values();
     // A copy, or the rest of a series that was split, may keep the answers and one date of the old meeting.
@@ -31,6 +30,17 @@ pub(crate) fn is_scheduled(series: &Series, organizes: bool, now: i64) -> bool {
     let may_answer = !organizes && items().any(|item| !is_older(item, "DTSTAMP", RECENT_SECONDS));
     (!may_answer && items().all(|item| is_older(item, "LAST-MODIFIED", UNCHANGED_SECONDS)))
         || (has_history && items().any(|item| is_older(item, "CREATED", RECENT_SECONDS)))
+}
+
+/// Whether a version was made from the stored one a moment ago, unlike one from an old export.
+pub(crate) fn is_fresh_edit(stored: &Series, new: &Series, now: i64) -> bool {
+    let modified = |it: &Series| it.items.values().filter_map(|item| time(item, "LAST-MODIFIED")).max();
+    let revision = |it: &Series| it.items.values().map(sequence).max();
+    revision(new) >= revision(stored) && modified(new) > modified(stored).max(Some(now - RECENT_SECONDS))
+}
+
+fn time(item: &Component, name: &str) -> Option<i64> {
+    item.time(name).map(|time| time.local().and_utc().timestamp())
 }
 
 /// Whether an attendee other than the organizer has answered.

@@ -3,17 +3,19 @@
 use std::time::Duration;
 
 use core_types::BoxFuture;
+use directory::Account;
 use groupware::{Collection, Condition, Kind, Object, ScheduleTag, Written};
 use mailstore::AccountMail;
 use serde::Deserialize;
 use state::records::{RecordChange, RecordKey};
 use vobject::{Format, Time};
 
+use crate::change::Change;
 use crate::job::{Job, Message};
-use crate::party::{self, Addresses, FORCE_SEND, STATUS};
+use crate::party::Addresses;
 use crate::people::parties;
 use crate::series::Series;
-use crate::{ATTENDEES_MAX, Error, Scheduling, attendee, cancellation, organizer, until_unchanged, upload};
+use crate::{Error, Scheduling, attendee, cancellation, groups, hosted, until_unchanged, upload};
 
 /// The result of a write.
 pub struct Stored {
@@ -46,12 +48,14 @@ impl Response {
 }
 
 /// Who writes an object, which decides whether messages follow.
-#[derive(Clone, Copy, PartialEq)]
-enum Writer {
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Writer {
     /// The user, at this moment.
     User,
     /// A client, which may be uploading the meetings of another server.
     Client,
+    /// Such a client, with its own way to answer an invitation.
+    Thunderbird,
     /// A client that has asked for no messages.
     SilentClient,
 }
@@ -68,36 +72,42 @@ impl Scheduling {
         self.put_by(Writer::User, collection, name, bytes, condition)
     }
 
-    /// The same for a CalDAV client. Nothing is sent unless `may_send`, or for a meeting that another server has
-    /// scheduled.
-    pub fn put_from_client<'a>(
-        &'a self,
-        collection: &'a Collection,
-        name: &'a str,
-        bytes: Vec<u8>,
-        condition: &'a Condition,
-        may_send: bool,
-    ) -> BoxFuture<'a, Result<Stored, Error>> {
-        let writer = if may_send { Writer::Client } else { Writer::SilentClient };
-        self.put_by(writer, collection, name, bytes, condition)
-    }
-
-    fn put_by<'a>(
+    /// The same for any writer. A client's object is repaired if it needs to be.
+    pub fn put_by<'a>(
         &'a self,
         writer: Writer,
         collection: &'a Collection,
         name: &'a str,
-        bytes: Vec<u8>,
+        mut bytes: Vec<u8>,
         condition: &'a Condition,
     ) -> BoxFuture<'a, Result<Stored, Error>> {
         Box::pin(async move {
-            if collection.kind != Kind::Calendar || !collection.is_writable() {
-                return Ok(unscheduled(
-                    collection.put(name, bytes, condition, ScheduleTag::New).await?,
-                ));
+            let mut is_repaired = false;
+            if writer != Writer::User && collection.is_writable() {
+                (bytes, is_repaired) = self.repair(collection, name, bytes).await?;
             }
-            until_unchanged(|| self.try_put(writer, collection, name, bytes.clone(), condition)).await
+            let mut stored = if collection.kind == Kind::Calendar && collection.is_writable() {
+                until_unchanged(|| self.try_put(writer, collection, name, bytes.clone(), condition)).await?
+            } else {
+                unscheduled(collection.put(name, bytes, condition, ScheduleTag::New).await?)
+            };
+            stored.is_modified |= is_repaired;
+            Ok(stored)
         })
+    }
+
+    async fn repair(&self, collection: &Collection, name: &str, bytes: Vec<u8>) -> Result<(Vec<u8>, bool), Error> {
+        let uid = collection
+            .entry(name)
+            .await?
+            .map(|entry| entry.summary.uid.clone())
+            .filter(|it| !it.is_empty());
+        let uid = uid.unwrap_or_else(|| self.store().new_message_guid().to_string());
+        let format = collection.kind.format();
+        let repair = move || {
+            vobject::repaired(format, &bytes, &uid).map(|it| it.map_or((bytes, false), |text| (text.into(), true)))
+        };
+        Ok(self.groupware.blocking(repair).await?)
     }
 
     /// Deletes an object. The organizer thereby cancels it, and an attendee declines it if `send_reply`.
@@ -155,6 +165,25 @@ impl Scheduling {
         bytes: Vec<u8>,
         condition: &Condition,
     ) -> Result<Stored, Error> {
+        let answer = match writer {
+            Writer::Thunderbird => Box::pin(self.thunderbirds_answer(collection, name, &bytes, condition)).await?,
+            _ => None,
+        };
+        let is_rewritten = answer.is_some();
+        let (bytes, condition) = answer.unwrap_or_else(|| (bytes, condition.clone()));
+        let mut stored = Box::pin(self.schedule(writer, collection, name, bytes, &condition)).await?;
+        stored.is_modified |= is_rewritten;
+        Ok(stored)
+    }
+
+    async fn schedule(
+        &self,
+        writer: Writer,
+        collection: &Collection,
+        name: &str,
+        bytes: Vec<u8>,
+        condition: &Condition,
+    ) -> Result<Stored, Error> {
         let current = current(collection, name, condition).await?;
         let (exact, is_new) = (unchanged(current.as_ref()), current.is_none());
         let parse = move || (versions(current, &bytes), bytes);
@@ -164,38 +193,41 @@ impl Scheduling {
                 collection.put(name, bytes, &exact, ScheduleTag::New).await?,
             ));
         };
-        let (uid, is_first) = (new.uid(), old.items.is_empty());
-        let mut change = self.change(collection, old, new).await?;
-        // RFC 6638 3.2.4.1. Otherwise whoever may write to one calendar could change the meetings of another.
-        let is_checked = is_first || collection.user().id != collection.owner().id;
-        if is_checked && change.involves_owner() && self.is_elsewhere(collection, &uid).await? {
-            let text = "another calendar of this account already has this meeting";
-            return Err(Error::Precondition(
-                "unique-scheduling-object-resource",
-                text.to_owned(),
-            ));
-        }
+        let (uid, owner) = (new.uid(), collection.owner());
+        let mut change = Box::pin(self.change(collection, old, new)).await?;
+        let is_move = Box::pin(self.check_unique(writer, collection, &mut change)).await?;
+        let (user, is_new) = (change.user.clone(), is_new && !is_move);
         // A client that undoes a deletion must also undo its cancellation.
         let undone = match is_new {
-            true => cancellation::undo(&self.store().account(collection.owner()), &uid, change.now).await?,
+            true => cancellation::undo(&self.store().account(owner), &uid, change.now).await?,
             false => None,
         };
-        let is_upload = (writer == Writer::Client && is_new && undone.is_none())
+        let hosting = match user.id == owner.id || user.id != collection.user().id {
+            true => None,
+            false => Some(self.note_host(owner, &user, &uid).await?),
+        };
+        let is_upload = (writer != Writer::User && is_new && undone.is_none())
             && upload::is_scheduled(&change.new, change.organizes(&change.new), change.now);
         if is_upload || (writer == Writer::SilentClient && is_new) {
-            return Ok(unscheduled(
-                collection.put(name, bytes, &exact, ScheduleTag::New).await?,
-            ));
+            let written = collection.put_with(name, bytes, &exact, ScheduleTag::New, Vec::from_iter(hosting));
+            return Ok(unscheduled(written.await?));
         }
         change.is_silent = writer == Writer::SilentClient;
-        let merges = matches!(condition, Condition::ScheduleTag(_));
+        let inviter = change.new.organizer().filter(|_| is_new && change.attends(&change.new));
+        let groups = Box::pin(self.new_groups(&change)).await?;
+        let merges = is_move || matches!(condition, Condition::ScheduleTag(_));
+        let hosted_writer = (user.id != owner.id).then(|| collection.user().clone());
         let plan = move || {
             let sent = change.new.items.clone();
+            hosted_writer.inspect(|it| change.name_writer(it));
+            if change.organizes(&change.new) {
+                groups::expand(&change.old, &mut change.new, &groups);
+            }
             if merges {
                 // RFC 6638 3.2.10.1.
-                change
-                    .new
-                    .copy_answers(&change.old, |address| !change.own.contains(address));
+                change.new.copy_answers(&change.old, |address| {
+                    !change.own.contains(address) && !change.guest.contains(address)
+                });
             }
             (
                 change.messages(),
@@ -203,14 +235,54 @@ impl Scheduling {
             )
         };
         let (messages, modified) = self.groupware.blocking(plan).await;
-        let mut job = self.prepare(collection, uid, messages?).await?;
-        let (is_modified, key) = (modified.is_some(), job.first().map(|it| it.key.clone()));
-        job.extend(undone);
+        let mut job = self.prepare(collection, &user, uid.clone(), messages?).await?;
+        let (mut is_modified, key) = (modified.is_some(), job.first().map(|it| it.key.clone()));
+        job.extend(undone.into_iter().chain(hosting));
         let written = collection
             .put_with(name, modified.unwrap_or(bytes), &exact, ScheduleTag::New, job)
             .await?;
+        if let Some(inviter) = inviter {
+            // The object is stored, so a failure must not reach the client.
+            is_modified |= Box::pin(self.catch_up(owner, &inviter, &uid)).await.unwrap_or(true);
+        }
         self.wait_for(collection, key).await;
         Ok(Stored { written, is_modified })
+    }
+
+    /// RFC 6638 3.2.4.1: a user has one copy of a meeting. Otherwise whoever may write to one calendar could change the
+    /// meetings of another. But a client may move its user's meeting by copying and then deleting it. The result tells
+    /// that, and the change then starts from the first copy.
+    async fn check_unique(&self, writer: Writer, collection: &Collection, change: &mut Change) -> Result<bool, Error> {
+        let (is_first, is_own) = (change.old.items.is_empty(), collection.user().id == change.user.id);
+        if is_first && self.takes_from_host(collection, change).await? {
+            let text = "only its organizer can move this meeting out of the shared calendar";
+            return Err(Error::Precondition(
+                "unique-scheduling-object-resource",
+                text.to_owned(),
+            ));
+        }
+        if (is_own && !is_first) || !change.involves_user() {
+            return Ok(false);
+        }
+        let Some((_, other)) = self.other_copy(&change.user, collection, &change.new.uid()).await? else {
+            return Ok(false);
+        };
+        let (first, new, now) = (self.parse(other.bytes).await?, change.new.clone(), change.now);
+        let check = move || {
+            // Thunderbird's editor saves other changes in the same step.
+            let may_move = (writer != Writer::User && first.is_same_meeting(&new))
+                || (writer == Writer::Thunderbird && upload::is_fresh_edit(&first, &new, now));
+            (is_own && may_move && first.organizer() == new.organizer()).then_some((first, new))
+        };
+        let Some((first, new)) = self.groupware.blocking(check).await else {
+            let text = "another calendar of this account already has this meeting";
+            return Err(Error::Precondition(
+                "unique-scheduling-object-resource",
+                text.to_owned(),
+            ));
+        };
+        *change = self.change_for(change.user.clone(), first, new).await?;
+        Ok(true)
     }
 
     async fn try_delete(
@@ -223,59 +295,81 @@ impl Scheduling {
         let object = current(collection, name, condition)
             .await?
             .ok_or(groupware::Error::NotFound)?;
-        let (exact, mut job) = (unchanged(Some(&object)), Vec::new());
-        if let Some(old) = self
+        let (exact, owner) = (unchanged(Some(&object)), collection.owner());
+        let Some(old) = self
             .parse(object.bytes)
             .await
             .ok()
             .filter(|old| old.organizer().is_some())
-        {
-            let (uid, none) = (old.uid(), old.with_items([]));
-            let mut change = self.change(collection, old, none).await?;
-            if (send_reply || change.organizes(&change.old)) && !self.is_elsewhere(collection, &uid).await? {
-                let now = change.now;
-                let plan = move || (change.messages(), has_ended(&change.old, now - PAST_SECONDS));
-                let (messages, is_past) = self.groupware.blocking(plan).await;
-                job = self.prepare(collection, uid.clone(), messages?).await?;
-                if !job.is_empty() && !is_past {
-                    job.extend(cancellation::mark(&self.store().account(collection.owner()), &uid, now).await?);
-                }
+        else {
+            return Ok(collection.delete(name, &exact).await?);
+        };
+        let (uid, none, mut job) = (old.uid(), old.with_items([]), Vec::new());
+        let mut change = Box::pin(self.change(collection, old, none)).await?;
+        let (user, now) = (change.user.clone(), change.now);
+        let next_holder = self
+            .other_copy(&user, collection, &uid)
+            .await?
+            .map(|(it, _)| it.owner().id);
+        let leaves_host = user.id != owner.id && next_holder != Some(owner.id);
+        if leaves_host {
+            change.name_writer(collection.user());
+        }
+        if (send_reply || change.organizes(&change.old)) && next_holder.is_none() {
+            let (messages, is_past) = self
+                .groupware
+                .blocking(move || (change.messages(), change.is_past()))
+                .await;
+            job = self.prepare(collection, &user, uid.clone(), messages?).await?;
+            if !job.is_empty() && !is_past {
+                job.extend(cancellation::mark(&self.store().account(owner), &uid, now).await?);
             }
         }
         let key = job.first().map(|it| it.key.clone());
+        job.extend(leaves_host.then(|| hosted::end_hosting(&uid)));
         collection.delete_with(name, &exact, job).await?;
+        if leaves_host {
+            self.forget_host(owner, &user, &uid).await;
+        }
         self.wait_for(collection, key).await;
         Ok(())
     }
 
     async fn change(&self, collection: &Collection, old: Series, new: Series) -> Result<Change, Error> {
-        let own = self.people(parties(&old, &new)).await?.addresses_of(collection.owner());
-        let organizer = old.organizer().unwrap_or_default();
-        let is_colleagues = self.colleague(collection.owner(), &organizer).await?.is_some();
+        let Some(organizer) = self.hosted_organizer(collection, &old, &new).await? else {
+            return self.change_for(collection.owner().clone(), old, new).await;
+        };
+        let writer = self
+            .people(old.addresses("ATTENDEE"))
+            .await?
+            .addresses_of(collection.user());
+        let mut change = self.change_for(organizer, old, new).await?;
+        change.guest = &writer - &change.own;
+        Ok(change)
+    }
+
+    async fn change_for(&self, user: Account, old: Series, new: Series) -> Result<Change, Error> {
+        let own = self.people(parties(&old, &new)).await?.addresses_of(&user);
+        let is_colleagues = self
+            .colleague(&user, &old.organizer().unwrap_or_default())
+            .await?
+            .is_some();
         Ok(Change {
             old,
             new,
+            user,
             own,
+            guest: Addresses::new(),
             is_colleagues,
             is_silent: false,
             now: self.now(),
         })
     }
 
-    /// Whether another of the owner's calendars has this UID, as after an import.
-    async fn is_elsewhere(&self, collection: &Collection, uid: &str) -> Result<bool, Error> {
-        let home = self.groupware.unchecked(collection.owner()).await?;
-        for other in home.collections(Kind::Calendar).await? {
-            if other.name != collection.name && other.find_uid(uid).await?.is_some() {
-                return Ok(true);
-            }
-        }
-        Ok(false)
-    }
-
     async fn prepare(
         &self,
         collection: &Collection,
+        sender: &Account,
         uid: String,
         messages: Vec<Message>,
     ) -> Result<Vec<RecordChange>, Error> {
@@ -283,7 +377,14 @@ impl Scheduling {
             .store()
             .may_send(collection.user(), mailstore::sending::Door::Calendar)
             .await?;
-        Job::prepare(&self.store().account(collection.owner()), uid, messages, is_restricted).await
+        Job::prepare(
+            &self.store().account(collection.owner()),
+            sender.id,
+            uid,
+            messages,
+            is_restricted,
+        )
+        .await
     }
 
     /// Gives a job a moment, so that a client that reads the event back sees its final status and ETag.
@@ -291,113 +392,6 @@ impl Scheduling {
         let Some(key) = job else { return };
         self.outbox.wake_itip(collection.owner().id);
         let _ = tokio::time::timeout(JOB_WAIT, until_gone(self.store().account(collection.owner()), key)).await;
-    }
-}
-
-/// Two versions of an object. One that does not exist has no components.
-struct Change {
-    old: Series,
-    new: Series,
-    /// The addresses of the calendar's owner.
-    own: Addresses,
-    /// The organizer is in the owner's tenant.
-    is_colleagues: bool,
-    /// The change is checked as usual, but nobody hears of it.
-    is_silent: bool,
-    now: i64,
-}
-
-impl Change {
-    fn organizes(&self, version: &Series) -> bool {
-        version.organizer().is_some_and(|it| self.own.contains(&it))
-    }
-
-    fn attends(&self, version: &Series) -> bool {
-        let is_served = version.all("ORGANIZER").any(party::is_served);
-        is_served && !self.organizes(version) && !version.addresses("ATTENDEE").is_disjoint(&self.own)
-    }
-
-    fn involves_owner(&self) -> bool {
-        self.attends(&self.new) || (self.organizes(&self.new) && self.new.all("ATTENDEE").next().is_some())
-    }
-
-    /// Checks and completes the new version.
-    fn messages(&mut self) -> Result<Vec<Message>, Error> {
-        let is_past = [&self.old, &self.new]
-            .iter()
-            .all(|it| has_ended(it, self.now - PAST_SECONDS));
-        if is_past && self.old.items.is_empty() && upload::has_answers(&self.new) {
-            // A client is uploading an old calendar.
-            return Ok(Vec::new());
-        }
-        let mut messages = match self.attends(&self.old) || !(self.organizes(&self.old) || self.organizes(&self.new)) {
-            true => self.as_attendee()?,
-            false => self.as_organizer()?,
-        };
-        if self.old.is_exhausted() || self.new.is_exhausted() {
-            return Err(vobject::Error::TooManyInstances.into());
-        }
-        messages.retain(|_| !self.is_silent);
-        let mut pending = Addresses::new();
-        for recipient in messages
-            .iter_mut()
-            .flat_map(|it| &mut it.recipients)
-            .filter(|it| it.needs_mail)
-        {
-            recipient.needs_mail = !is_past;
-            pending.insert(recipient.address.clone());
-        }
-        let role = if self.organizes(&self.new) {
-            "ATTENDEE"
-        } else {
-            "ORGANIZER"
-        };
-        for party in self.new.items.values_mut().flat_map(|item| item.all_mut(role)) {
-            party.remove_parameter(FORCE_SEND);
-            if party::is_served(party) && pending.contains(&party::address(party)) {
-                party.set_parameter(STATUS, crate::sending::PENDING);
-            }
-        }
-        Ok(messages)
-    }
-
-    fn as_organizer(&mut self) -> Result<Vec<Message>, Error> {
-        if self.new.addresses("ATTENDEE").len() > ATTENDEES_MAX {
-            let text = format!("an event has at most {ATTENDEES_MAX} attendees; invite a list instead");
-            return Err(Error::Precondition("max-attendees-per-instance", text));
-        }
-        let none = self.old.with_items([]);
-        let old = if self.organizes(&self.old) { &self.old } else { &none };
-        if !self.organizes(&self.new) {
-            if self.new.organizer().is_some() && old.all("ATTENDEE").next().is_some() {
-                let text = "a meeting cannot get another organizer";
-                return Err(Error::Precondition(
-                    "allowed-organizer-scheduling-object-change",
-                    text.to_owned(),
-                ));
-            }
-            return organizer::messages(old, &none, &self.own, self.now);
-        }
-        if old
-            .items
-            .values()
-            .any(|item| !organizer::invited(item, &self.own).is_empty())
-        {
-            organizer::revise(old, &mut self.new, &self.own);
-        }
-        organizer::messages(old, &self.new, &self.own, self.now)
-    }
-
-    fn as_attendee(&mut self) -> Result<Vec<Message>, Error> {
-        if self.attends(&self.old) && !self.new.items.is_empty() {
-            if self.new.organizer() != self.old.organizer() {
-                return Err(attendee::not_allowed());
-            }
-            attendee::revise(&self.old, &mut self.new, self.is_colleagues)?;
-        }
-        Ok(Vec::from_iter(attendee::reply(
-            &self.old, &self.new, &self.own, self.now,
-        )))
     }
 }
 
@@ -417,13 +411,6 @@ fn versions(current: Option<Object>, bytes: &[u8]) -> Result<Option<(Series, Ser
         return Err(Error::Precondition("same-organizer-in-all-components", text.to_owned()));
     }
     Ok(Some((old.unwrap_or_else(|| new.with_items([])), new)))
-}
-
-fn has_ended(series: &Series, time: i64) -> bool {
-    // An overdue task is not over.
-    series.first().is_none_or(|first| {
-        first.name == "VEVENT" && vobject::summarize(&series.to_calendar()).is_ok_and(|it| it.span.end < time)
-    })
 }
 
 async fn current(collection: &Collection, name: &str, condition: &Condition) -> Result<Option<Object>, Error> {
@@ -455,5 +442,3 @@ async fn until_gone(mail: AccountMail, key: RecordKey) {
 }
 
 const JOB_WAIT: Duration = Duration::from_secs(2);
-/// No mail is sent about an event that ended longer ago, so that tidying up a calendar disturbs nobody.
-const PAST_SECONDS: i64 = 24 * 3600;

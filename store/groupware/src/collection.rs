@@ -33,6 +33,8 @@ pub struct Collection {
     pub sync_token: String,
     /// The number of objects that the user sees. It may be 0 for the calendar of someone else.
     pub count: usize,
+    /// Whether the user has renamed someone else's collection.
+    pub(crate) has_own_name: bool,
     pub(crate) home: Home,
     pub(crate) path: Path,
     /// The cards of the global address book, by name.
@@ -42,7 +44,7 @@ pub struct Collection {
 /// The properties that a user has set on a collection of someone else.
 #[derive(Default, Serialize, Deserialize)]
 pub struct View {
-    display_name: Option<String>,
+    pub(crate) display_name: Option<String>,
     color: Option<String>,
     order: Option<String>,
     dead: BTreeMap<String, String>,
@@ -77,6 +79,7 @@ impl Collection {
             ctag: String::new(),
             sync_token: String::new(),
             count: 0,
+            has_own_name: false,
             home: home.clone(),
             path: path.clone(),
             global: None,
@@ -117,6 +120,7 @@ impl Collection {
                 .await?
                 .load::<View>(&collection.full_name())
                 .await?;
+            collection.has_own_name = view.value.display_name.is_some();
             collection.properties = view.value.over(collection.properties);
         }
         collection.ctag = format!(
@@ -152,6 +156,15 @@ impl Collection {
     #[must_use]
     pub fn display_name(&self) -> &str {
         self.properties.title(self.kind, &self.name)
+    }
+
+    /// What to call it in a client that does not show whose it is.
+    #[must_use]
+    pub fn name_with_owner(&self) -> String {
+        match self.has_own_name || self.user().id == self.owner().id {
+            true => self.display_name().to_owned(),
+            false => format!("{} ({})", self.display_name(), self.owner().address),
+        }
     }
 
     /// Whether the user may change its objects.
@@ -230,7 +243,7 @@ impl Collection {
             .index()
             .await?
             .entry(&self.path, name)
-            .filter(|entry| self.shows(entry)))
+            .and_then(|entry| self.visible(entry)))
     }
 
     /// An object.
@@ -246,7 +259,12 @@ impl Collection {
         Box::pin(async move {
             let entry = match self.global {
                 Some(_) => self.select(|entry| entry.summary.uid == uid).await?.pop(),
-                None => self.home.index().await?.find_uid(&self.path, uid),
+                None => self
+                    .home
+                    .index()
+                    .await?
+                    .find_uid(&self.path, uid)
+                    .filter(|entry| self.shows(entry)),
             };
             Ok(self.read(entry.as_slice()).await?.pop())
         })
@@ -264,9 +282,7 @@ impl Collection {
                     .collect());
             }
             crate::files::reserve_memory(entries, 1).await?;
-            let mut objects = self.home.read(&self.path, entries).await?;
-            objects.retain(|object| self.shows(&object.entry));
-            Ok(objects)
+            Ok(self.redact(self.home.read(&self.path, entries).await?).await)
         })
     }
 
@@ -294,9 +310,14 @@ impl Collection {
                 .collect());
         }
         let index = self.home.index().await?;
-        Ok(index.select(&self.path, |entry| self.shows(entry) && filter(entry)))
+        Ok(index
+            .select(&self.path, filter)
+            .into_iter()
+            .filter_map(|entry| self.visible(entry))
+            .collect())
     }
 
+    /// Whether the user may know what the object is about.
     pub(crate) fn shows(&self, entry: &Entry) -> bool {
         self.rights == Rights::Owner || !entry.is_private
     }

@@ -15,7 +15,7 @@ use tokio::sync::MutexGuard;
 
 use crate::index::{Index, SharedIndex};
 use crate::records::{COLLECTION, Path, SHARING, check_name};
-use crate::{Collection, Error, GLOBAL, Groupware, Kind, Object, Properties, Result, Rights};
+use crate::{Collection, DEFAULT, Error, GLOBAL, Groupware, Kind, Object, Properties, Result, Rights};
 
 /// An account's collections. It sees what was acknowledged before it was opened, and its own writes.
 #[derive(Clone)]
@@ -85,6 +85,21 @@ impl Home {
             let path = Path::new(kind, name);
             let rights = self.rights(&path).ok_or(Error::NotFound)?;
             Box::pin(Collection::open(self, path, rights)).await
+        })
+    }
+
+    /// The calendar for new invitations: the chosen one, if it still exists and takes such components.
+    pub fn default_calendar<'a>(&'a self, component: &'a str) -> BoxFuture<'a, Result<Collection>> {
+        Box::pin(async move {
+            let chosen = self.collection(Kind::Inbox, DEFAULT).await?.properties.default_calendar;
+            match self
+                .collection(Kind::Calendar, chosen.as_deref().unwrap_or(DEFAULT))
+                .await
+            {
+                Ok(calendar) if calendar.properties.takes(component) => Ok(calendar),
+                Ok(_) | Err(Error::NotFound) => self.collection(Kind::Calendar, DEFAULT).await,
+                Err(error) => Err(error),
+            }
         })
     }
 

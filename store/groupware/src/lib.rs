@@ -14,6 +14,7 @@ mod index;
 mod migration;
 mod object;
 pub mod records;
+mod redaction;
 mod replacement;
 mod shared_list;
 mod sharing;

@@ -21,8 +21,11 @@ pub struct Entry {
     pub size: u64,
     /// Its UID, type and time span.
     pub summary: Summary,
+    /// Whether the user sees only a part of it. The size is that of the whole.
+    pub is_redacted: bool,
     pub(crate) schedule_tag: Option<String>,
     pub(crate) is_private: bool,
+    pub(crate) has_alarms: bool,
     /// A contact's mail addresses in lower case, one on each line.
     pub(crate) addresses: Box<str>,
     /// Of its record. The default until it is read from the store.
@@ -52,6 +55,8 @@ impl Entry {
             }),
             schedule_tag: header.schedule_tag,
             is_private: parsed.as_ref().is_none_or(is_private),
+            is_redacted: false,
+            has_alarms: parsed.as_ref().is_some_and(has_alarms),
             addresses: parsed.as_ref().map(crate::addresses::of_card).unwrap_or_default(),
             version,
         }
@@ -129,6 +134,13 @@ pub(crate) fn chunks<T>(items: &[T], limit: usize, weight: impl Fn(&T) -> usize)
         fits
     };
     items.chunk_by(fits).collect()
+}
+
+fn has_alarms(calendar: &Component) -> bool {
+    calendar
+        .items()
+        .flat_map(|item| &item.components)
+        .any(|it| it.name == "VALARM")
 }
 
 /// RFC 5545 3.8.1.3: an unknown class is treated as PRIVATE.

@@ -135,6 +135,9 @@ pub struct Properties {
     pub transparent: bool,
     /// The XML of dead properties (RFC 4918 4.2), by `{namespace}name`.
     pub dead: BTreeMap<String, String>,
+    /// Of the scheduling inbox: the name of the calendar for new invitations (RFC 6638 9.2).
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub default_calendar: Option<String>,
 }
 
 impl RecordType for Properties {
@@ -160,6 +163,12 @@ impl Properties {
             (_, Kind::Inbox, _) => "Inbox",
             _ => name,
         }
+    }
+
+    /// Whether the calendar takes components of this name.
+    #[must_use]
+    pub fn takes(&self, component: &str) -> bool {
+        self.components.is_empty() || self.components.iter().any(|it| it.eq_ignore_ascii_case(component))
     }
 
     pub(crate) fn encode(&self) -> Vec<u8> {

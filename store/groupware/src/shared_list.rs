@@ -168,6 +168,7 @@ impl Groupware {
                 ctag: "unavailable".to_owned(),
                 sync_token: String::new(),
                 count: 0,
+                has_own_name: view.display_name.is_some(),
                 home: home.clone(),
                 path: path.clone(),
                 global: None,

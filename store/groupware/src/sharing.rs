@@ -150,7 +150,8 @@ impl Groupware {
         Ok(Home::new(self, mail, actor, access))
     }
 
-    pub(crate) async fn account(&self, id: AccountId) -> Result<Option<Account>> {
+    /// The active account with this id.
+    pub async fn account(&self, id: AccountId) -> Result<Option<Account>> {
         Ok(self
             .store()
             .directory()

@@ -83,7 +83,7 @@ impl Collection {
         if has_changes {
             let index = self.home.fresh_index().await?;
             for name in names {
-                match index.entry(&self.path, &name).filter(|entry| self.shows(entry)) {
+                match index.entry(&self.path, &name).and_then(|entry| self.visible(entry)) {
                     Some(entry) => changes.changed.push(entry),
                     None => changes.removed.push(name),
                 }
@@ -112,6 +112,9 @@ impl Collection {
         // The global address book has no history, so any change ends its tokens.
         let identity = if self.global.is_some() {
             self.ctag.clone()
+        } else if self.is_shared_calendar() {
+            // With other rights, the same objects look different.
+            format!("{} {}", self.full_name(), self.rights as u8)
         } else {
             self.full_name()
         };

@@ -152,6 +152,7 @@ impl Collection {
         allow_if(self.may_delete())?;
         let attempt = || async {
             let entry = self.entry(name).await?.ok_or(Error::NotFound)?;
+            allow_if(self.shows(&entry))?;
             condition.check(Some(&entry))?;
             let mut changes = self.home.discard(&self.path, &entry).await?;
             changes.extend_from_slice(&extra);
@@ -181,6 +182,7 @@ impl Collection {
             let free = if overwrite { Condition::Any } else { Condition::Absent };
             let attempt = || async {
                 let object = self.get(name).await?.ok_or(Error::NotFound)?;
+                allow_if(self.shows(&object.entry))?;
                 condition.check(Some(&object.entry))?;
                 target.check_takes(&object.entry)?;
                 if is_same_owner {
@@ -234,11 +236,9 @@ impl Collection {
         self.is_writable() && (self.kind == Kind::Inbox || !self.home.0.access.no_delete)
     }
 
-    /// Whether the user may store this object here. A grantee's private one would vanish from the grantee's view.
+    /// Whether the user may store this object here. A grantee could not read a private one again.
     pub(crate) fn check_takes(&self, entry: &Entry) -> Result<()> {
-        let (components, name) = (&self.properties.components, entry.summary.kind.name());
-        let is_listed = components.is_empty() || components.iter().any(|listed| listed.eq_ignore_ascii_case(name));
-        if self.kind == Kind::Calendar && !is_listed {
+        if self.kind == Kind::Calendar && !self.properties.takes(entry.summary.kind.name()) {
             return Err(Error::UnsupportedComponent);
         }
         allow_if(self.shows(entry))

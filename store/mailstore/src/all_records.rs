@@ -20,6 +20,8 @@ const KINDS: &[&str] = &[
     "groupware-sharing",
     "groupware-view",
     "import-state",
+    "itip-canceled",
+    "itip-received",
     "jmap-identity",
     "jmap-mailbox",
     "jmap-push",

@@ -31,6 +31,11 @@ pub(crate) async fn check(request: &Request, resource: &Resource) -> Result<Cond
     })
 }
 
+pub(crate) fn only_requires_absence(request: &Request) -> bool {
+    ["if-none-match", "if-match", "if", "if-schedule-tag-match"].map(|name| request.header(name))
+        == [Some("*"), None, None, None]
+}
+
 /// Fails unless `If-Match` holds, and returns whether `If-None-Match` names the entity tag.
 pub(crate) fn is_unmodified(headers: &HeaderMap, etag: Option<&str>) -> Result<bool> {
     let tags = |name: &'static str| {

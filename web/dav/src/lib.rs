@@ -5,6 +5,7 @@
 //! Not here: storage and rights (`groupware`), invitations (`scheduling`), iCalendar and vCard (`vobject`), locks.
 
 mod acl;
+mod compression;
 mod conditions;
 mod error;
 mod export;
@@ -60,6 +61,7 @@ pub fn router(groupware: Groupware, scheduling: Scheduling) -> Router {
         .route("/dav/{*path}", any(methods::serve))
         .route("/dav/feeds/{file}", get(export::feed))
         .route_layer(from_fn_with_state(context.clone(), if_enabled))
+        .route_layer(from_fn(compression::compress))
         .route_layer(map_response(add_headers))
         .route_layer(from_fn(web::discard_unread))
         .with_state(context)

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use groupware::{Entry, Kind, Object};
 use tokio::time::Instant;
-use vobject::{CompFilter, Component, Retrieval, Zone};
+use vobject::{CardVersion, CompFilter, Component, Retrieval, Zone};
 
 use crate::error::{Error, Result};
 use crate::multistatus::{self, Wanted};
@@ -22,6 +22,7 @@ pub(crate) struct Listing {
     wanted: Wanted,
     /// The name of `calendar-data` or `address-data`, and what it asks for.
     data: Option<(&'static str, Retrieval)>,
+    card_version: Option<CardVersion>,
     zone: Zone,
     pub(crate) filter: Option<CompFilter>,
     pub(crate) results_max: usize,
@@ -49,6 +50,9 @@ impl Listing {
                 .map(|data| filter::retrieval(kind, data))
                 .transpose()?
                 .map(|it| (name, it)),
+            card_version: data
+                .filter(|_| kind == Kind::AddressBook)
+                .and_then(|data| request.card_version(data.attribute("version"))),
             zone: filter::zone(&binding.collection, root)?,
             request,
             binding,
@@ -129,6 +133,9 @@ impl Listing {
             && filter.matches(&Component::parse(&object.bytes)?, &self.zone) == Ok(false)
         {
             return Ok(None);
+        }
+        if let Some(converted) = self.card_version.and_then(|version| version.convert(&object.bytes)) {
+            object.bytes = converted;
         }
         let data = match &self.data {
             Some((_, retrieval)) if retrieval.is_whole() => Some(xml::escape(&String::from_utf8_lossy(&object.bytes))),

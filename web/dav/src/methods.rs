@@ -47,6 +47,10 @@ pub(crate) async fn serve(
 
 async fn dispatch(request: Arc<Request>, method: &str, resource: Resource, body: Body) -> Result<Response> {
     let condition = match method {
+        // Scheduling decides whether this is an answer to an invitation that has the name already.
+        "PUT" if request.is_thunderbird() && conditions::only_requires_absence(&request) => {
+            groupware::Condition::Absent
+        }
         "PUT" | "DELETE" | "COPY" | "MOVE" | "PROPPATCH" | "ACL" => {
             conditions::check(&request, &resource).boxed().await?
         }

@@ -7,6 +7,7 @@ use axum::http::StatusCode;
 use axum::response::{AppendHeaders, IntoResponse, Response};
 use core_types::limits::VOBJECT_BYTES_MAX;
 use groupware::{Condition, Entry, Kind, Written};
+use scheduling::Writer;
 
 use crate::conditions::{is_unmodified, quoted};
 use crate::error::{Error, Result};
@@ -16,18 +17,27 @@ use crate::resource::{Binding, Resource};
 
 pub(crate) async fn get(request: Arc<Request>, binding: &Binding, name: &str) -> Result<Response> {
     let kind = binding.collection.kind;
-    let object = binding.collection.get(name).await?.ok_or_else(Error::not_found)?;
+    let mut object = binding.collection.get(name).await?.ok_or_else(Error::not_found)?;
     let tags = tags(kind, &object.entry, true);
     if is_unmodified(&request.headers, Some(&object.entry.etag))? {
         return Ok((StatusCode::NOT_MODIFIED, tags).into_response());
     }
+    let version = request.card_version(request.header("accept").and_then(preferred_card_version));
+    if let Some(version) = version.filter(|_| kind == Kind::AddressBook) {
+        let bytes = object.bytes;
+        object.bytes = request
+            .groupware()
+            .blocking(move || version.convert(&bytes).unwrap_or(bytes))
+            .await;
+    }
+    let varies = (kind == Kind::AddressBook).then_some([("vary", "accept, user-agent")]);
     let length = [("content-length", object.bytes.len())];
     let body = output::body(String::new(), "", |mut output| async move {
         output.write(object.bytes).await;
         drop(request);
         Ok(output)
     });
-    Ok((tags, download_headers(kind), length, body.await?).into_response())
+    Ok((tags, download_headers(kind), varies, length, body.await?).into_response())
 }
 
 /// The content decides whether an object is valid, whatever media type the client names.
@@ -47,9 +57,15 @@ pub(crate) async fn put(
     let bytes = request.read(body, VOBJECT_BYTES_MAX).await?;
     let bytes = bytes.ok_or_else(|| Error::invalid(collection.kind, &vobject::Error::TooLarge))?;
     // RFC 6638 8.1 defines the field for DELETE. Programs that copy calendars also send it with PUT.
-    let (scheduling, may_send) = (&request.context.scheduling, request.flag("schedule-reply"));
-    let stored = scheduling
-        .put_from_client(collection, name, bytes, condition, may_send)
+    let writer = match request.flag("schedule-reply") {
+        false => Writer::SilentClient,
+        true if request.is_thunderbird() => Writer::Thunderbird,
+        true => Writer::Client,
+    };
+    let stored = request
+        .context
+        .scheduling
+        .put_by(writer, collection, name, bytes, condition)
         .await;
     let stored = stored.map_err(|error| Error::of_write(collection.kind, &binding.href, error))?;
     // RFC 4791 5.3.4: without an ETag, the client fetches what the server has made of its object.
@@ -104,10 +120,11 @@ pub(crate) async fn copy_or_move(
     }
     check_writable(&to)?;
     let written = if method == "MOVE" {
-        source
-            .move_to(name, condition, target, &new_name, overwrites)
+        request
+            .context
+            .scheduling
+            .move_to(source, name, condition, target, &new_name, overwrites)
             .await
-            .map_err(scheduling::Error::from)
     } else {
         let object = source.get(name).await?.ok_or_else(Error::not_found)?;
         if !condition.holds(Some(&object.entry)) {
@@ -139,6 +156,24 @@ pub(crate) fn download_headers(kind: Kind) -> [(&'static str, &'static str); 2] 
         Kind::Calendar | Kind::Inbox => "attachment; filename=calendar.ics",
     };
     [("content-type", media_type(kind)), ("content-disposition", disposition)]
+}
+
+/// The `version` of the vCard type with the highest weight in an Accept field (RFC 9110 12.5.1).
+fn preferred_card_version(accept: &str) -> Option<&str> {
+    fn parameter<'a>(range: &'a str, name: &str) -> Option<&'a str> {
+        let mut pairs = range.split(';').filter_map(|it| it.split_once('='));
+        let (_, value) = pairs.find(|(key, _)| key.trim().eq_ignore_ascii_case(name))?;
+        Some(value.trim().trim_matches('"'))
+    }
+    let weight = |range: &str| parameter(range, "q").and_then(|it| it.parse().ok()).unwrap_or(1.0_f32);
+    let is_card = |range: &str| {
+        range
+            .split(';')
+            .next()
+            .is_some_and(|it| it.trim().eq_ignore_ascii_case("text/vcard"))
+    };
+    let cards = accept.rsplit(',').filter(|range| is_card(range) && weight(range) > 0.0);
+    parameter(cards.max_by(|a, b| weight(a).total_cmp(&weight(b)))?, "version")
 }
 
 /// Only the server puts messages into the scheduling inbox.

@@ -70,7 +70,9 @@ pub(crate) fn common<'a>(request: &Request, resource: &Resource, wanted: &'a Wan
 
 pub(crate) fn add_object(found: &mut Found<'_>, kind: Kind, entry: &Entry) {
     found.add("D:getetag", || quoted(&entry.etag));
-    found.add_text("D:getcontentlength", entry.size);
+    if !entry.is_redacted {
+        found.add_text("D:getcontentlength", entry.size);
+    }
     found.add_text("D:getcontenttype", object::media_type(kind));
     if kind == Kind::Calendar {
         found.add("C:schedule-tag", || quoted(entry.schedule_tag()));
@@ -103,7 +105,7 @@ fn resource_type(resource: &Resource) -> &'static str {
 /// RFC 4791 5.2, RFC 6352 6.2, and Apple's extensions.
 fn add_collection(found: &mut Found<'_>, collection: &Collection) {
     let (kind, properties) = (collection.kind, &collection.properties);
-    found.add_text("D:displayname", collection.display_name());
+    found.add_text("D:displayname", collection.name_with_owner());
     found.add_text("D:getetag", quoted(&collection.ctag));
     found.add_text("CS:getctag", &collection.ctag);
     if !collection.sync_token.is_empty() {
@@ -129,7 +131,7 @@ fn add_collection(found: &mut Found<'_>, collection: &Collection) {
         found.add_dead(name, whole);
     }
     if kind == Kind::AddressBook {
-        // vCard 4.0 is stored too. Cards are not converted, so clients that can choose should write what all can read.
+        // vCard 4.0 is stored too. Most clients ask for no version, so those that can choose should write 3.0.
         found.add("CR:supported-address-data", || {
             r#"<CR:address-data-type content-type="text/vcard" version="3.0"/>"#.to_owned()
         });
@@ -156,7 +158,8 @@ fn add_collection(found: &mut Found<'_>, collection: &Collection) {
 /// RFC 6638 9.2, and the property of its drafts that lists the opaque calendars.
 async fn add_inbox(found: &mut Found<'_>, home: &Home) -> Result<()> {
     let calendar = |name: &str| href(&path::child(&path::home(Kind::Calendar, home.owner()), name));
-    found.add("C:schedule-default-calendar-URL", || calendar(DEFAULT));
+    let default = home.default_calendar("VEVENT").await?;
+    found.add(DEFAULT_CALENDAR, || calendar(&default.name));
     if found.wants("C:calendar-free-busy-set") {
         let calendars = home.collections(Kind::Calendar).await?;
         let opaque = calendars.iter().filter(|it| !it.properties.transparent);
@@ -181,5 +184,6 @@ async fn add_quota(found: &mut Found<'_>, home: &Home) -> Result<()> {
 
 /// Marks a home's dead properties, such as Apple's default alarms, among those of its default collection.
 pub(crate) const OF_HOME: &str = "home ";
+pub(crate) const DEFAULT_CALENDAR: &str = "C:schedule-default-calendar-URL";
 pub(crate) const COMPONENTS: [&str; 3] = ["VEVENT", "VTODO", "VJOURNAL"];
 const COLLATIONS: [&str; 3] = ["i;ascii-casemap", "i;octet", "i;unicode-casemap"];

@@ -6,7 +6,7 @@ use axum::response::{IntoResponse, Response};
 use groupware::{DEFAULT, GLOBAL, Kind, Properties, Rights};
 
 use crate::error::{Error, Result};
-use crate::properties::{COMPONENTS, OF_HOME, description};
+use crate::properties::{COMPONENTS, DEFAULT_CALENDAR, OF_HOME, description};
 use crate::request::Request;
 use crate::resource::Resource;
 use crate::xml::{self, Element, element};
@@ -24,8 +24,10 @@ pub(crate) async fn serve(request: &Request, resource: &Resource, body: Body) ->
             "the body is not a DAV:propertyupdate with a property",
         ));
     }
+    let chosen = chosen_calendar(request, &changes).await?;
     let (target, collection) = match resource {
         Resource::Collection(binding) => match &binding.collection {
+            inbox if inbox.kind == Kind::Inbox => (Target::Inbox(chosen.as_deref()), Some(inbox.clone())),
             own if own.rights == Rights::Owner => (Target::Own(own.kind), Some(own.clone())),
             shared => (Target::Shared, Some(shared.clone())),
         },
@@ -91,16 +93,18 @@ type Change<'a> = (&'a str, Option<&'a Element>);
 
 /// Whose properties are set.
 #[derive(Clone, Copy)]
-enum Target {
+enum Target<'a> {
     New(Kind),
     Own(Kind),
+    /// The scheduling inbox, with the name of the default calendar that the request names, if that is valid.
+    Inbox(Option<&'a str>),
     /// The user's personal view of another's collection.
     Shared,
     Home,
     Fixed,
 }
 
-impl Target {
+impl Target<'_> {
     fn apply_all(self, properties: &mut Properties, changes: &[Change<'_>]) -> Vec<Result<()>> {
         changes.iter().map(|change| self.apply(properties, *change)).collect()
     }
@@ -111,6 +115,11 @@ impl Target {
             .filter(|text| !text.trim().is_empty());
         let has = |child| value.is_some_and(|value| value.child(child).is_some());
         match (self, name) {
+            (Self::Inbox(None), DEFAULT_CALENDAR) if has("D:href") => {
+                return Err(Error::forbidden("C:valid-schedule-default-calendar-URL"));
+            }
+            (Self::Inbox(chosen), DEFAULT_CALENDAR) => properties.default_calendar = chosen.map(str::to_owned),
+            (Self::Inbox(_), _) => Self::Own(Kind::Inbox).apply(properties, (name, value))?,
             (Self::New(_) | Self::Own(_) | Self::Shared, "D:displayname") => properties.display_name = text,
             (Self::New(_) | Self::Own(_) | Self::Shared, "I:calendar-color") => properties.color = text,
             (Self::New(_) | Self::Own(_) | Self::Shared, "I:calendar-order") => properties.order = text,
@@ -149,6 +158,23 @@ impl Target {
             }
         }
         Ok(())
+    }
+}
+
+/// The default calendar that the changes name, if it is the user's own and takes events (RFC 6638 9.2).
+async fn chosen_calendar(request: &Request, changes: &[Change<'_>]) -> Result<Option<String>> {
+    let change = changes.iter().rfind(|(name, _)| *name == DEFAULT_CALENDAR);
+    let Some(href) = change.and_then(|(_, value)| (*value)?.child("D:href")) else {
+        return Ok(None);
+    };
+    match Box::pin(Resource::at(request, href.text.trim())).await {
+        Ok(Resource::Collection(binding)) => {
+            let it = &binding.collection;
+            let is_valid = it.kind == Kind::Calendar && it.rights == Rights::Owner && it.properties.takes("VEVENT");
+            Ok(is_valid.then(|| it.name.clone()))
+        }
+        Err(error) if error.status.is_server_error() => Err(error),
+        _ => Ok(None),
     }
 }
 

@@ -15,6 +15,7 @@ use groupware::Groupware;
 use memory::BodyError;
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use vobject::CardVersion;
 
 use crate::Context;
 use crate::error::{Error, Result};
@@ -64,6 +65,15 @@ impl Request {
     pub(crate) fn is_macos_contacts(&self) -> bool {
         self.header("user-agent")
             .is_some_and(|agent| agent.contains(") AddressBook"))
+    }
+
+    /// The version of vCard to send (RFC 6352 5.1.1). Apple's programs ask for none, and read only 3.0.
+    pub(crate) fn card_version(&self, asked: Option<&str>) -> Option<CardVersion> {
+        let is_apple =
+            self.is_macos_contacts() || self.header("user-agent").is_some_and(|it| it.contains(" dataaccessd/"));
+        asked
+            .and_then(CardVersion::parse)
+            .or(is_apple.then_some(CardVersion::V3))
     }
 
     /// A field that is `T` or `F`, and `T` by default.

@@ -112,6 +112,7 @@ async fn save_event(State(context): State<Context>, user: User, Input(write): In
         write.spare_name.clone(),
         calendar.check_for(&destination),
     );
+    let uid = old.calendar.uid().unwrap_or_default();
     let edit = move |viewer: &Viewer| -> Result<_, Problem> {
         let (mut series, head) = event::edit(&old, write.target.occurrence, write.scope, &write.changes, viewer)?;
         check(&series, viewer)?;
@@ -130,8 +131,9 @@ async fn save_event(State(context): State<Context>, user: User, Input(write): In
     let Some(head) = head else {
         return calendar.store(&target, bytes, &destination).await;
     };
-    // A split truncates the old series.
-    if !calendar.collection.may_delete() {
+    // A split truncates the old series, and nobody can start a new one in the name of a colleague.
+    let organizer = context.scheduling.hosts_for(calendar.collection.owner(), &uid).await?;
+    if !calendar.collection.may_delete() || organizer.is_some_and(|it| it.id != user.account.id) {
         return Err(groupware::Error::Denied.into());
     }
     // The new series comes first, so that a failure in between loses nothing. A second attempt replaces it.

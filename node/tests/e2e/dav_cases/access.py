@@ -99,7 +99,13 @@ def each_right_gives_no_more_than_it_names(site):
 
     grant(owner, owner.calendar, user, "d:read").expect(200)
     equal((reads(user, shared), writes(user, shared)), ({200, 201, 207}, {403}))
-    equal(user.objects(shared), {shared + "a": event("a", "Plans")})
+    seen = user.objects(shared)
+    busy = seen.pop(shared + "p")
+    assert "20300107T090000Z" in busy and "Doctor" not in busy, busy
+    equal(seen, {shared + "a": event("a", "Plans")})
+    by_title = '<c:prop-filter name="SUMMARY"><c:text-match>Doctor</c:text-match></c:prop-filter>'
+    equal(query(user, by_title, path=shared).resources(), {})
+    equal(user.property(shared, "d:displayname").text, f"Calendar ({owner.address})")
     assert shared in user.members(user.calendars) and "d:write" not in privileges(user, shared)
     user.proppatch(shared, "<d:displayname>Theirs</d:displayname>").expect(207)
     equal(user.property(shared, "d:displayname").text, "Theirs")

@@ -50,7 +50,7 @@ def bad_paths_and_objects_change_nothing(site):
     for body, condition in {
         "": "c:valid-calendar-data",
         event("a")[:-30]: "c:valid-calendar-data",
-        event("a").replace("VERSION", "METHOD:REQUEST\r\nVERSION"): "c:valid-calendar-object-resource",
+        event("a", "Two", "END:VEVENT", "BEGIN:VEVENT", "UID:b"): "c:valid-calendar-object-resource",
         event("a", start="20300107T090000").replace("DTSTART", "DTSTART;TZID=Mars/Olympus"): "c:valid-timezone",
     }.items():
         refused(user.put(path, body), condition)

@@ -1,9 +1,10 @@
 """Reading, writing, copying and moving objects."""
 
+import gzip
 from concurrent.futures import ThreadPoolExecutor
 from urllib.parse import quote
 
-from davclient import card, event
+from davclient import card, document, event
 from jmapclient import equal
 
 from . import case, multiget, new_user, refused
@@ -30,6 +31,66 @@ def objects_keep_their_bytes_and_cannot_run(site):
         user.get(path, if_none_match=f'"x", W/{etag}').expect(304)
         user.delete(path).expect(204)
         equal([user.request(method, path).status for method in ("GET", "DELETE", "PROPFIND")], [404] * 3)
+
+
+@case
+def a_repaired_object_gets_no_etag(site):
+    user = new_user(site)
+    sent = event("a", "One\x0bTwo").replace("VERSION", "METHOD:PUBLISH\r\nVERSION")
+    assert "ETag" not in user.put(user.calendar + "a", sent).expect(201).headers
+    equal(user.get(user.calendar + "a").text, event("a", "One\\nTwo"))
+    for name, status in ("First", 201), ("Second", 204):
+        response = user.put(user.address_book + "a", card("a", name).replace("UID:a\r\n", "")).expect(status)
+        assert "ETag" not in response.headers and "\nUID:" in user.get(user.address_book + "a").text
+
+
+@case
+def cards_come_in_the_version_that_the_client_reads(site):
+    user = new_user(site)
+    path, old = user.address_book + "a", card("a", "Desk", "TEL:+1555")
+    new = old.replace("3.0", "4.0").replace("TEL:", "TEL;VALUE=uri:tel:")
+    user.put(path, new).expect(201)
+    for accept, wanted in {
+        "*/*": new,
+        'text/vcard; version="3.0"': old,
+        "text/vcard;version=4.0;q=0.5, text/vcard;version=3.0": old,
+        "text/vcard;version=4.0, text/vcard;version=3.0": new,
+    }.items():
+        equal(user.get(path, accept=accept).text, wanted, accept)
+    for attribute, agent, wanted in (
+        ("", "Any", new),
+        ('version="3.0"', "Any", old),
+        ("", "iOS/17 dataaccessd/1.0", old),
+    ):
+        body = document("a:addressbook-query", f"<d:prop><a:address-data {attribute}/></d:prop>")
+        found = user.request("REPORT", user.address_book, body, user_agent=agent).resources()
+        equal(found[path]["a:address-data"].text, wanted)
+
+
+@case
+def listings_are_compressed(site):
+    user = new_user(site)
+    body = document("a:addressbook-query", "<d:prop><a:address-data/></d:prop>")
+    for size in 5000, 600_000:
+        user.put(f"{user.address_book}{size}", card(size, "Desk", "NOTE:" + "x" * size)).expect(201)
+        plain, packed = (
+            user.request("REPORT", user.address_book, body, accept_encoding=it) for it in ("gzip;q=0", "gzip")
+        )
+        equal((packed.headers["Content-Encoding"], gzip.decompress(packed.body)), ("gzip", plain.body))
+
+
+@case
+def the_calendar_for_invitations_can_be_chosen(site):
+    user, name = new_user(site), "c:schedule-default-calendar-URL"
+    work = user.calendars + "work/"
+    user.request("MKCALENDAR", work).expect(201)
+    for path in work, user.address_book, user.inbox, user.calendars + "none/":
+        response = user.proppatch(user.inbox, f"<{name}><d:href>{path}</d:href></{name}>").expect(207)
+        equal(
+            ("valid-schedule-default" in response.text, user.property(user.inbox, name)[0].text), (path != work, work)
+        )
+    user.delete(work).expect(204)
+    equal(user.property(user.inbox, name)[0].text, user.calendar)
 
 
 @case

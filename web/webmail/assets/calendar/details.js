@@ -21,6 +21,7 @@ const TONES = new Map([["ACCEPTED", "good"], ["TENTATIVE", "warning"], ["DECLINE
  */
 export function showEvent(event, calendar, { edit, reload }) {
   const { period, repeat, location, description, reminders, attendees, isPrivate } = event.values;
+  const mayWrite = calendar.mayWrite && !(isPrivate && calendar.owner);
   const closing = (/** @type {() => unknown} */ action) => () => {
     dialog.close();
     return action();
@@ -34,8 +35,8 @@ export function showEvent(event, calendar, { edit, reload }) {
     "div",
     { class: "calendar-heading" },
     h("h2", { dir: "auto" }, titleOf(event.values)),
-    calendar.mayWrite && tool("edit", t("common.edit"), closing(edit)),
-    calendar.mayWrite && tool("trash", t("common.delete"), closing(() => remove(event).finally(reload))),
+    mayWrite && tool("edit", t("common.edit"), closing(edit)),
+    mayWrite && tool("trash", t("common.delete"), closing(() => remove(event).finally(reload))),
     tool("close", t("mail.close"), () => dialog.close()),
   );
   const content = h(

@@ -1,0 +1,153 @@
+//! The messages that follow from a user's change of an event, in either role (RFC 6638 3.2). No I/O.
+
+use directory::Account;
+
+use crate::job::Message;
+use crate::party::{self, Addresses, FORCE_SEND, STATUS};
+use crate::series::Series;
+use crate::{ATTENDEES_MAX, Error, attendee, organizer, upload};
+
+/// Two versions of an object. One that does not exist has no components.
+pub(crate) struct Change {
+    pub(crate) old: Series,
+    pub(crate) new: Series,
+    /// Whose messages follow: the calendar's owner, or the organizer of a [hosted](crate::hosted) meeting.
+    pub(crate) user: Account,
+    /// That user's addresses.
+    pub(crate) own: Addresses,
+    /// Those of the writer, who is an attendee of this hosted meeting.
+    pub(crate) guest: Addresses,
+    /// The organizer is in the owner's tenant.
+    pub(crate) is_colleagues: bool,
+    /// The change is checked as usual, but nobody hears of it.
+    pub(crate) is_silent: bool,
+    pub(crate) now: i64,
+}
+
+impl Change {
+    pub(crate) fn organizes(&self, version: &Series) -> bool {
+        version.organizer().is_some_and(|it| self.own.contains(&it))
+    }
+
+    pub(crate) fn attends(&self, version: &Series) -> bool {
+        let is_served = version.all("ORGANIZER").any(party::is_served);
+        is_served && !self.organizes(version) && !version.addresses("ATTENDEE").is_disjoint(&self.own)
+    }
+
+    pub(crate) fn involves_user(&self) -> bool {
+        self.attends(&self.new) || (self.organizes(&self.new) && self.new.all("ATTENDEE").next().is_some())
+    }
+
+    pub(crate) fn is_past(&self) -> bool {
+        [&self.old, &self.new]
+            .iter()
+            .all(|it| has_ended(it, self.now - PAST_SECONDS))
+    }
+
+    /// Tells the attendees who has changed or deleted a hosted meeting, unless its organizer has (RFC 5545 3.2.18).
+    pub(crate) fn name_writer(&mut self, writer: &Account) {
+        let items = self.old.items.values_mut().chain(self.new.items.values_mut());
+        for organizer in items.filter_map(|it| it.property_mut("ORGANIZER")) {
+            match writer.id == self.user.id {
+                true => organizer.remove_parameter("SENT-BY"),
+                false => organizer.set_parameter("SENT-BY", &format!("mailto:{}", writer.address)),
+            }
+        }
+    }
+
+    /// Checks and completes the new version.
+    pub(crate) fn messages(&mut self) -> Result<Vec<Message>, Error> {
+        let is_past = self.is_past();
+        if is_past && self.old.items.is_empty() && upload::has_answers(&self.new) {
+            // A client is uploading an old calendar.
+            return Ok(Vec::new());
+        }
+        let mut messages = match self.attends(&self.old) || !(self.organizes(&self.old) || self.organizes(&self.new)) {
+            true => self.as_attendee()?,
+            false => self.as_organizer()?,
+        };
+        if self.old.is_exhausted() || self.new.is_exhausted() {
+            return Err(vobject::Error::TooManyInstances.into());
+        }
+        messages.retain(|_| !self.is_silent);
+        let mut pending = Addresses::new();
+        for recipient in messages
+            .iter_mut()
+            .flat_map(|it| &mut it.recipients)
+            .filter(|it| it.needs_mail)
+        {
+            recipient.needs_mail = !is_past;
+            pending.insert(recipient.address.clone());
+        }
+        let role = if self.organizes(&self.new) {
+            "ATTENDEE"
+        } else {
+            "ORGANIZER"
+        };
+        for party in self.new.items.values_mut().flat_map(|item| item.all_mut(role)) {
+            party.remove_parameter(FORCE_SEND);
+            if party::is_served(party) && pending.contains(&party::address(party)) {
+                party.set_parameter(STATUS, crate::sending::PENDING);
+            }
+        }
+        Ok(messages)
+    }
+
+    fn as_organizer(&mut self) -> Result<Vec<Message>, Error> {
+        if self.new.addresses("ATTENDEE").len() > ATTENDEES_MAX {
+            let text = format!("an event has at most {ATTENDEES_MAX} attendees; invite a list instead");
+            return Err(Error::Precondition("max-attendees-per-instance", text));
+        }
+        // An attendee means to decline, which must not cancel anything for the others.
+        if !self.guest.is_empty() && (self.new.items.is_empty() || !self.new.excluded().is_subset(&self.old.excluded()))
+        {
+            let text = "deleting this meeting would cancel it for everyone: decline it instead";
+            return Err(Error::Precondition(
+                "allowed-attendee-scheduling-object-change",
+                text.to_owned(),
+            ));
+        }
+        let none = self.old.with_items([]);
+        let old = if self.organizes(&self.old) { &self.old } else { &none };
+        if !self.organizes(&self.new) {
+            if self.new.organizer().is_some() && old.all("ATTENDEE").next().is_some() {
+                let text = "a meeting cannot get another organizer";
+                return Err(Error::Precondition(
+                    "allowed-organizer-scheduling-object-change",
+                    text.to_owned(),
+                ));
+            }
+            return organizer::messages(old, &none, &self.own, self.now);
+        }
+        if old
+            .items
+            .values()
+            .any(|item| !organizer::invited(item, &self.own).is_empty())
+        {
+            organizer::revise(old, &mut self.new, &self.own);
+        }
+        organizer::messages(old, &self.new, &self.own, self.now)
+    }
+
+    fn as_attendee(&mut self) -> Result<Vec<Message>, Error> {
+        if self.attends(&self.old) && !self.new.items.is_empty() {
+            if self.new.organizer() != self.old.organizer() {
+                return Err(attendee::not_allowed());
+            }
+            attendee::revise(&self.old, &mut self.new, self.is_colleagues)?;
+        }
+        Ok(Vec::from_iter(attendee::reply(
+            &self.old, &self.new, &self.own, self.now,
+        )))
+    }
+}
+
+fn has_ended(series: &Series, time: i64) -> bool {
+    // An overdue task is not over.
+    series.first().is_none_or(|first| {
+        first.name == "VEVENT" && vobject::summarize(&series.to_calendar()).is_ok_and(|it| it.span.end < time)
+    })
+}
+
+/// No mail is sent about an event that ended longer ago, so that tidying up a calendar disturbs nobody.
+const PAST_SECONDS: i64 = 24 * 3600;

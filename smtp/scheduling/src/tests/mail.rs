@@ -1,0 +1,333 @@
+//! Mail from outside to user 1, on delivery and on its card.
+
+use core_types::Entropy;
+use groupware::ScheduleTag;
+use serde_json::{Value, json};
+use vobject::{TimeRange, Zone};
+
+use super::*;
+use crate::series::is_cancelled;
+use crate::{CalendarMail, Response};
+
+const SERVICE: &str = "robot@service.test";
+const DAILY: &str = "RRULE:FREQ=DAILY;COUNT=4";
+
+impl Office {
+    async fn deliver(&self, sender: &str, text: &str) -> CalendarMail {
+        let _ = self.scheduling.receive(self.user(1), sender, text, None).await.unwrap();
+        let header = format!("Return-Path: <{sender}>\r\nFrom: {sender}\r\n");
+        CalendarMail {
+            header,
+            calendar: text.to_owned(),
+            is_junk: false,
+        }
+    }
+
+    /// The state, the start, and whether there is a warning.
+    async fn card(&self, mail: &CalendarMail) -> Value {
+        let card = json!(self.scheduling.invitation(self.user(1), mail, Zone::UTC).await.unwrap());
+        json!([card["state"], card["period"][0], card["isUnverified"]])
+    }
+
+    async fn click(&self, mail: &CalendarMail, response: Option<Response>) -> Result<(), Error> {
+        self.scheduling.apply_invitation(self.user(1), mail, response).await
+    }
+
+    async fn add_contact(&self) {
+        let card = format!("BEGIN:VCARD\r\nVERSION:3.0\r\nUID:c\r\nEMAIL:{OUTSIDER}\r\nEND:VCARD\r\n");
+        let book = self.open(1, 1, Kind::AddressBook, DEFAULT).await;
+        book.put("c.vcf", card.into(), &Condition::Any, ScheduleTag::New)
+            .await
+            .unwrap();
+    }
+
+    /// The day, hour and title of each occurrence that is not canceled.
+    async fn agenda(&self) -> Vec<String> {
+        let Ok(calendar) = vobject::Component::parse(stored(self.own(1).await).await.as_bytes()) else {
+            return Vec::new();
+        };
+        let all = vobject::occurrences(&calendar, TimeRange::ALL, &Zone::UTC).unwrap();
+        let live = all.iter().filter(|it| !is_cancelled(it.component));
+        live.map(|it| {
+            vobject::Time::utc(it.start).to_string()[6..11].to_owned() + it.component.value("SUMMARY").unwrap_or("")
+        })
+        .collect()
+    }
+}
+
+fn message(method: &str, revision: u8, lines: &str) -> String {
+    let text = event(&format!(
+        "SEQUENCE:{revision}|DTSTAMP:20230101T00{revision:02}00Z|{lines}"
+    ));
+    text.replace("VERSION", &format!("METHOD:{method}\r\nVERSION"))
+}
+
+fn from_organizer(method: &str, revision: u8, lines: &str) -> String {
+    message(
+        method,
+        revision,
+        &format!("ORGANIZER:mailto:{OUTSIDER}|ATTENDEE:#user1|{lines}"),
+    )
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_known_organizers_own_mail_adds_an_event() {
+    let (office, text) = (Office::new().await, from_organizer("REQUEST", 0, START));
+    office.deliver(OUTSIDER, &text).await;
+    office.add_contact().await;
+    office.deliver(SERVICE, &text).await;
+    assert!(office.agenda().await.is_empty());
+    office
+        .deliver(OUTSIDER, &text.replace("ATTENDEE", "ATTENDEE;PARTSTAT=ACCEPTED"))
+        .await;
+    assert_eq!(answers(&stored(office.own(1).await).await), ["user1 NEEDS-ACTION"]);
+    assert_eq!(office.open(1, 1, Kind::Inbox, DEFAULT).await.count, 1);
+    assert!(office.sent().await.is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn accepting_the_first_mail_stores_the_newest_state() {
+    let daily = |start| format!("{start}|{DAILY}");
+    for (sender, method, lines, wanted) in [
+        (OUTSIDER, "CANCEL", daily(START), ""),
+        (OUTSIDER, "REQUEST", daily(LATER), "11T09 12T09 13T09 14T09"),
+        (
+            OUTSIDER,
+            "CANCEL",
+            "RECURRENCE-ID:20400110T090000Z".to_owned(),
+            "09T09 11T09 12T09",
+        ),
+        (SERVICE, "CANCEL", daily(START), "09T09 10T09 11T09 12T09"),
+    ] {
+        for uses_card in [true, false] {
+            let office = Office::new().await;
+            let first = office
+                .deliver(OUTSIDER, &from_organizer("REQUEST", 0, &daily(START)))
+                .await;
+            office.deliver(sender, &from_organizer(method, 1, &lines)).await;
+            if uses_card {
+                assert_eq!(
+                    office.click(&first, Some(Response::Accepted)).await.is_err(),
+                    wanted.is_empty()
+                );
+                assert_eq!(office.sent().await.len(), usize::from(!wanted.is_empty()));
+            } else {
+                office
+                    .save(
+                        office.own(1).await,
+                        &first.calendar.replace("ATTENDEE", "ATTENDEE;PARTSTAT=ACCEPTED"),
+                    )
+                    .await;
+            }
+            assert_eq!(office.agenda().await.join(" "), wanted, "{lines}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn every_order_of_updates_and_cancellations_ends_in_the_same_calendar() {
+    for seed in 0..40 {
+        let entropy: &dyn Entropy = &platform::SeededEntropy::new(seed);
+        let mut hour = 10;
+        let mut messages = Vec::from_iter((0..6).map(|revision| {
+            let [kind, day] = entropy.bytes().map(|it| if revision == 0 { 0 } else { it % 8 });
+            hour += u8::from(kind == 2);
+            let series = format!("DTSTART:20400110T{hour}0000Z|{DAILY}|SUMMARY:v{revision}");
+            let id = format!("RECURRENCE-ID:2040011{}T{hour}0000Z", day % 3);
+            let (method, lines) = match kind {
+                0..=2 => ("REQUEST", series),
+                3 | 4 => ("REQUEST", format!("{id}|DTSTART:2040012{revision}T090000Z")),
+                5 | 6 => ("CANCEL", id),
+                _ => ("CANCEL", series),
+            };
+            from_organizer(method, revision, &lines)
+        }));
+        let mut in_order = None;
+        for _ in 0..6 {
+            let office = Office::new().await;
+            office.add_contact().await;
+            for text in &messages {
+                office.deliver(OUTSIDER, text).await;
+            }
+            let agenda = office.agenda().await;
+            assert_eq!(
+                &agenda,
+                in_order.get_or_insert_with(|| agenda.clone()),
+                "seed {seed}: {messages:#?}"
+            );
+            messages.sort_by_cached_key(|_| entropy.bytes::<4>());
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_late_message_leaves_the_users_answer_and_alarm() {
+    let (office, series) = (Office::new().await, format!("{START}|{DAILY}"));
+    let first = office.deliver(OUTSIDER, &from_organizer("REQUEST", 0, &series)).await;
+    office.click(&first, Some(Response::Accepted)).await.unwrap();
+    let alarm = format!("{ALARM}|END:VEVENT").replace('|', "\r\n");
+    office
+        .save(
+            office.own(1).await,
+            &stored(office.own(1).await).await.replace("END:VEVENT", &alarm),
+        )
+        .await;
+    office
+        .deliver(OUTSIDER, &from_organizer("REQUEST", 2, &format!("{series}|SUMMARY:!")))
+        .await;
+    office
+        .deliver(OUTSIDER, &from_organizer("CANCEL", 1, "RECURRENCE-ID:20400110T090000Z"))
+        .await;
+    let copy = stored(office.own(1).await).await;
+    assert_eq!(office.agenda().await, ["09T09!", "11T09!", "12T09!"]);
+    assert!(
+        answers(&copy)[0] == "user1 ACCEPTED" && copy.contains("VALARM"),
+        "{copy}"
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_booking_is_added_changed_and_canceled_by_the_user_alone() {
+    for (method, parties) in [
+        ("PUBLISH", "LOCATION:Gate"),
+        ("REQUEST", "LOCATION:Gate"),
+        ("PUBLISH", "ORGANIZER:mailto:shop@partner.test|ATTENDEE:#user1"),
+        ("REQUEST", "ORGANIZER:#user1|ATTENDEE:mailto:client@partner.test"),
+        ("REQUEST", "ORGANIZER:#user2|ATTENDEE:#user1"),
+    ] {
+        let office = Office::new().await;
+        let first = office
+            .deliver(SERVICE, &message(method, 0, &format!("{START}|{parties}")))
+            .await;
+        office.click(&first, None).await.unwrap();
+        for (revision, method, before) in [(1, method, "09T09"), (2, "CANCEL", "11T09")] {
+            let mail = office
+                .deliver(SERVICE, &message(method, revision, &format!("{LATER}|{parties}")))
+                .await;
+            assert_eq!(office.agenda().await, [before], "{parties}");
+            assert_eq!(
+                office.card(&mail).await,
+                json!(["pending", "2040-01-11T09:00", true]),
+                "{parties}"
+            );
+            office.click(&mail, None).await.unwrap();
+            assert_eq!(
+                [&office.card(&first).await[0], &office.card(&mail).await[0]],
+                ["outdated", "current"],
+                "{parties}"
+            );
+        }
+        assert!(
+            office.agenda().await.is_empty() && office.sent().await.is_empty(),
+            "{parties}"
+        );
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_real_meeting_is_no_booking() {
+    for (organizer, attendee) in [(1, 2), (2, 1)] {
+        let (office, parties) = (
+            Office::new().await,
+            format!("ORGANIZER:#user{organizer}|ATTENDEE:#user{attendee}"),
+        );
+        office
+            .save(office.own(organizer).await, &event(&format!("{START}|{parties}")))
+            .await;
+        for method in ["PUBLISH", "REQUEST", "CANCEL"] {
+            for lines in [LATER, &format!("{LATER}|{parties}")] {
+                let _ = office
+                    .click(&office.deliver(SERVICE, &message(method, 9, lines)).await, None)
+                    .await;
+                assert_eq!(office.agenda().await, ["09T09"], "{method} {lines}");
+            }
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_organizer_decides_about_a_reply_from_another_address() {
+    let office = Office::new().await;
+    office
+        .save(
+            office.own(1).await,
+            &event(&format!("{START}|ORGANIZER:#user1|ATTENDEE:mailto:all@partner.test")),
+        )
+        .await;
+    let lines = format!("ORGANIZER:#user1|ATTENDEE;PARTSTAT=ACCEPTED:mailto:{OUTSIDER}");
+    let reply = office.deliver(OUTSIDER, &message("REPLY", 0, &lines)).await;
+    assert_eq!(office.card(&reply).await, json!(["pending", "2040-01-09T09:00", true]));
+    office.click(&reply, None).await.unwrap();
+    assert_eq!(
+        answers(&stored(office.own(1).await).await),
+        ["all NEEDS-ACTION", "host ACCEPTED"]
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_recipient_who_is_not_named_answers_and_keeps_that_answer() {
+    let office = Office::new().await;
+    let to_list = |revision| from_organizer("REQUEST", revision, START).replace("user1", "all");
+    office
+        .click(&office.deliver(OUTSIDER, &to_list(0)).await, Some(Response::Tentative))
+        .await
+        .unwrap();
+    assert_eq!(office.sent().await, ["user1 host Tentative"]);
+    office.deliver(OUTSIDER, &to_list(1)).await;
+    assert_eq!(
+        answers(&stored(office.own(1).await).await),
+        ["all NEEDS-ACTION", "user1 TENTATIVE"]
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_flawed_invitation_can_be_accepted() {
+    let good = from_organizer("REQUEST", 0, &format!("{START}|LOCATION:a b"));
+    for flawed in [
+        good.replace("VERSION:2.0\r\n", ""),
+        good.replace("a b", "a\x0bb"),
+        good.replace("a b", "a\r\nb"),
+        good.replace(START, "DTSTART;TZID=GMT+01:00:20400109T100000"),
+        format!("{good}Sent from a phone\r\n"),
+    ] {
+        let office = Office::new().await;
+        let mail = office.deliver(OUTSIDER, &flawed).await;
+        office.click(&mail, Some(Response::Accepted)).await.unwrap();
+        assert_eq!(
+            office.card(&mail).await,
+            json!(["current", "2040-01-09T09:00", false]),
+            "{flawed}"
+        );
+        assert_eq!(office.sent().await, ["user1 host Accepted"]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_occurrence_that_is_named_by_its_day_moves() {
+    for id in [
+        ";TZID=Europe/Berlin:20400110T000000",
+        ";VALUE=DATE:20400110",
+        ":20400110T100000",
+        ";TZID=America/Anchorage:20400110T000000",
+    ] {
+        let office = Office::new().await;
+        office.add_contact().await;
+        office
+            .deliver(
+                OUTSIDER,
+                &from_organizer(
+                    "REQUEST",
+                    0,
+                    &format!("DTSTART;TZID=Europe/Berlin:20400109T100000|{DAILY}"),
+                ),
+            )
+            .await;
+        office
+            .deliver(
+                OUTSIDER,
+                &from_organizer("REQUEST", 1, &format!("RECURRENCE-ID{id}|DTSTART:20400110T150000Z")),
+            )
+            .await;
+        assert_eq!(office.agenda().await, ["09T09", "10T15", "11T09", "12T09"], "{id}");
+    }
+}

@@ -1,0 +1,190 @@
+//! Meetings in team calendars, and with lists as attendees.
+
+use core_types::Address;
+use state::DirectoryOp;
+use state::rows::{ListRow, Posting};
+
+use super::*;
+use crate::Response;
+
+impl Office {
+    async fn add_list(&self, name: &str, posting: Posting, members: &[&str]) {
+        let address = |it: &&str| {
+            Address::parse(it)
+                .or_else(|_| Address::parse(&format!("{it}@example.test")))
+                .unwrap()
+        };
+        let list = ListRow {
+            address: address(&name),
+            owner: address(&"user4"),
+            posting,
+            members: members.iter().map(address).collect(),
+        };
+        self.test.directory_op(DirectoryOp::AddList(list)).await;
+    }
+
+    async fn accept(&self, user: usize) -> Vec<String> {
+        self.scheduling
+            .respond(&self.own(user).await, "u.ics", None, Response::Accepted)
+            .await
+            .unwrap();
+        self.sent().await
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_meeting_in_a_team_calendar_is_its_organizers() {
+    let office = Office::new().await;
+    office.add_team().await;
+    let text = event(&format!("{START}|ORGANIZER:#user1|ATTENDEE:#user2|ATTENDEE:#user4"));
+    assert_eq!(
+        office.save(office.team(1).await, &text).await,
+        ["user1 user2 Invitation", "user1 user4 Invitation"]
+    );
+    assert_eq!(office.accept(2).await, ["user2 user1 Accepted"]);
+    let text = stored(office.team(1).await).await;
+    assert_eq!(answers(&text), ["user2 ACCEPTED", "user4 NEEDS-ACTION"]);
+    assert_eq!((office.own(1).await.count, office.own(4).await.count), (0, 0));
+
+    let mail = office.save(office.team(3).await, &text.replace(START, LATER)).await;
+    assert_eq!(
+        mail,
+        ["user1 user2 Updated invitation", "user1 user4 Updated invitation"]
+    );
+    let copy = stored(office.own(2).await).await;
+    assert!(
+        copy.contains(LATER) && copy.contains("SENT-BY=\"mailto:user3@"),
+        "{copy}"
+    );
+    assert_eq!(
+        office.delete(office.team(3).await).await,
+        ["user1 user2 Canceled", "user1 user4 Canceled"]
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn nobody_sends_for_an_organizer_who_has_not_left_the_meeting_there() {
+    let (office, text) = (
+        Office::new().await,
+        event(&format!("{START}|ORGANIZER:#user1|ATTENDEE:#user2")),
+    );
+    office.add_team().await;
+    for _ in 0..2 {
+        assert!(office.save(office.team(3).await, &text).await.is_empty());
+        assert!(office.delete(office.team(3).await).await.is_empty());
+        assert_eq!(office.save(office.team(1).await, &text).await.len(), 1);
+        assert_eq!(office.delete(office.team(1).await).await.len(), 1);
+    }
+    office.save(office.team(1).await, &text).await;
+    office.team(4).await.unshare_all().await.unwrap();
+    assert!(
+        office
+            .save(office.team(4).await, &text.replace(START, LATER))
+            .await
+            .is_empty()
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn members_of_lists_are_invited_once_and_leave_with_their_last_list() {
+    let office = Office::new().await;
+    office
+        .add_list("sales", Posting::Members, &["user1", "user2", "user3"])
+        .await;
+    office.add_list("desk", Posting::Anyone, &["user3"]).await;
+    let text = event(&format!("{START}|ORGANIZER:#user1|ATTENDEE:#sales|ATTENDEE:#desk"));
+    assert_eq!(
+        office.save(office.own(1).await, &text).await,
+        ["user1 user2 Invitation", "user1 user3 Invitation"]
+    );
+    assert_eq!(office.accept(2).await, ["user2 user1 Accepted"]);
+    assert!(office.save(office.own(1).await, &text).await.is_empty());
+    let text = stored(office.own(1).await).await;
+    assert_eq!(answers(&text)[2..], ["user2 ACCEPTED", "user3 NEEDS-ACTION"]);
+    let rest = Vec::from_iter(text.lines().filter(|it| !it.ends_with(":sales@example.test")));
+    assert_eq!(
+        office.save(office.own(1).await, &rest.join("\r\n")).await,
+        ["user1 user2 Canceled"]
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_closed_list_and_one_with_outsiders_keep_their_members_to_themselves() {
+    let office = Office::new().await;
+    office.add_list("board", Posting::Members, &["user2"]).await;
+    office
+        .add_list("customers", Posting::Anyone, &["user3", OUTSIDER])
+        .await;
+    let text = event(&format!("{START}|ORGANIZER:#user1|ATTENDEE:#board|ATTENDEE:#customers"));
+    assert_eq!(
+        office.save(office.own(1).await, &text).await,
+        ["user1 board Invitation", "user1 customers Invitation"]
+    );
+    assert_eq!(answers(&stored(office.own(1).await).await).len(), 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_invited_host_answers_but_neither_cancels_nor_takes_the_meeting() {
+    let (office, text) = (
+        Office::new().await,
+        event(&format!("{START}|ORGANIZER:#user1|ATTENDEE:#user4")),
+    );
+    office.add_team().await;
+    office.save(office.team(1).await, &text).await;
+    let (team, accepted) = (
+        office.team(4).await,
+        text.replace("ATTENDEE", "ATTENDEE;PARTSTAT=ACCEPTED"),
+    );
+    assert!(
+        office
+            .scheduling
+            .delete(&team, "u.ics", &Condition::Any, false)
+            .await
+            .is_err()
+    );
+    for (user, copy) in [
+        (3, &text),
+        (4, &text),
+        (4, &accepted.replace("ORGANIZER", "ORGANIZER;SCHEDULE-AGENT=CLIENT")),
+    ] {
+        assert!(
+            office
+                .create(Writer::Thunderbird, office.own(user).await, "u.ics", copy)
+                .await
+                .is_err(),
+            "{copy}"
+        );
+    }
+    let (shared, own) = (office.team(3).await, office.own(3).await);
+    assert!(
+        office
+            .scheduling
+            .move_to(&shared, "u.ics", &Condition::Any, &own, "u.ics", true)
+            .await
+            .is_err()
+    );
+    let tag = Condition::ScheduleTag(team.entry("u.ics").await.unwrap().unwrap().schedule_tag().to_owned());
+    office
+        .scheduling
+        .put(&team, "u.ics", accepted.into(), &tag)
+        .await
+        .unwrap();
+    assert_eq!(answers(&stored(office.team(1).await).await), ["user4 ACCEPTED"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_meeting_under_a_false_name_is_not_adopted_in_passing() {
+    let (office, lines) = (Office::new().await, format!("{START}|ORGANIZER:#user1|ATTENDEE:#user2"));
+    office.add_team().await;
+    office.save(office.team(3).await, &event(&lines)).await;
+    office
+        .save(office.team(1).await, &event(&format!("{lines}|{ALARM}")))
+        .await;
+    assert!(
+        office
+            .save(office.team(3).await, &event(&lines.replace(START, LATER)))
+            .await
+            .is_empty()
+    );
+    assert!(office.delete(office.team(1).await).await.is_empty());
+}
