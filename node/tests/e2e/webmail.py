@@ -177,8 +177,6 @@ def folders_are_created_renamed_moved_emptied_and_deleted(page, user):
     page.confirm()
     page.shows(".toast", "Deleted permanently")
     equal((subjects(user, "Trash"), subjects(user)), ([], ["Kept"]))
-    # Firefox also logs the refusal that the toast has shown.
-    equal([error for error in page.errors() if "already exists" not in error], [])
 
 
 @case

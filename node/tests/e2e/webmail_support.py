@@ -6,6 +6,7 @@ firefox-esr with geckodriver.
 
 import base64
 import contextlib
+import re
 from pathlib import Path
 
 import firefox
@@ -154,7 +155,8 @@ class Page(Browser):
     def errors(self):
         """The script errors and policy violations since the last call."""
         if self.name == "firefox":
-            return self.firefox_script(firefox.TAKE_ERRORS)
+            # Unlike Chromium, it also logs a JmapError that the page has handled by showing a toast.
+            return [it for it in self.firefox_script(firefox.TAKE_ERRORS) if not re.search(r"/jmap.js \d+: Error:", it)]
         log = self.call("POST", "/se/log", type="browser")
         return [entry["message"] for entry in log if entry["source"] in ("javascript", "security", "console-api")]
 
