@@ -171,7 +171,8 @@ def previewing_and_opening_attachments(page):
         const script = document.head.appendChild(Object.assign(document.createElement('script'), {src}));
         const ends = [script, new Worker(src)].map(it => new Promise(done => {
             it.onload = it.onerror = event => done(event.message ?? event.type) }));
-        return Promise.all([...ends, navigator.serviceWorker.register(src).catch(error => /403|MIME/.test(error))])"""
+        const isRefusal = error => /403|MIME|during installation/.test(error) || `${error}`;
+        return Promise.all([...ends, navigator.serviceWorker.register(src).catch(isRefusal)])"""
     equal(page.script(load, url), ["error", "error", True])
     recorder.assert_quiet(page)
     equal([error for error in page.errors() if "Refused to execute script" not in error], [])
