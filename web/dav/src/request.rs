@@ -73,7 +73,7 @@ impl Request {
             self.is_macos_contacts() || self.header("user-agent").is_some_and(|it| it.contains(" dataaccessd/"));
         asked
             .and_then(CardVersion::parse)
-            .or(is_apple.then_some(CardVersion::V3))
+            .or_else(|| is_apple.then_some(CardVersion::V3))
     }
 
     /// A field that is `T` or `F`, and `T` by default.
