@@ -4,6 +4,7 @@
 //! One op stores a message with its queue entries, so it is submitted entirely or not at all. One compare-and-set
 //! decides between sending and canceling. Not here: the checks (crate `smtp`), and JMAP's objects (crate `jmap`).
 
+mod agenda;
 pub mod backup;
 mod decision;
 mod deposit;
@@ -27,6 +28,7 @@ pub use filing::Filing;
 pub use history::{Changes, History, RecipientStatus, Status, Submission, UndoStatus};
 pub use overdue::overdue_entries;
 pub use records::{ITIP, list as list_records};
+pub use scheduler::{BoxedPass, NeedsPass, SCAN_INTERVAL, STANDBY};
 pub use smtp_proto::{Enhanced, Reply};
 pub use snooze::{Snooze, return_times, snoozed_in};
 pub use submitter::{Envelope, EnvelopeAddress, Rejection, Submitter, Transaction};
@@ -50,6 +52,8 @@ pub struct Outbox {
     sole: Arc<decision::SoleMessages>,
     wakeups: Arc<scheduler::Wakeups>,
     itip_wakeups: Arc<scheduler::Wakeups>,
+    reminder_wakeups: Arc<scheduler::Wakeups>,
+    has_reminders: Option<NeedsPass>,
 }
 
 impl Outbox {
@@ -62,6 +66,15 @@ impl Outbox {
             sole: Arc::default(),
             wakeups: Arc::default(),
             itip_wakeups: Arc::default(),
+            reminder_wakeups: Arc::default(),
+            has_reminders: None,
         }
+    }
+
+    /// The same, whose scans also find the accounts for [`Self::run_reminders`].
+    #[must_use]
+    pub fn with_reminders(mut self, needs_pass: NeedsPass) -> Self {
+        self.has_reminders = Some(needs_pass);
+        self
     }
 }

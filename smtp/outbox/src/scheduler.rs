@@ -3,13 +3,13 @@
 //! Every node watches the accounts of its groups, and those that submitted through it. The leader of an account's group
 //! acts first. The others step in after [`STANDBY`], since the leader may be of a version without an outbox.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use core_types::{AccountId, BoxFuture, GroupId, KvRead, Leads};
 use directory::Account;
-use mailstore::{AccountMail, StoreError};
+use mailstore::{AccountMail, CalendarNotice, StoreError};
 use parking_lot::Mutex;
 use state::mailbox::Reader;
 use state::records::Record;
@@ -20,12 +20,14 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout_at};
 use worker::Worker;
 
+use crate::agenda::Agenda;
 use crate::filing::{self, FILING};
 use crate::records::{self, ITIP, PROGRESS, Progress, Stage, from_json};
 use crate::snooze::{self, SNOOZE};
 use crate::{Outbox, release, tracking};
 
-const STANDBY: Duration = Duration::from_secs(3);
+/// How much later than the leader of an account's group the other nodes act.
+pub const STANDBY: Duration = Duration::from_secs(3);
 const RETRY_AFTER: Duration = Duration::from_secs(2);
 /// The shortest time between two looks at a message in the queue. The time grows with the message's age.
 const TRACKING_INTERVAL_MIN: Duration = Duration::from_millis(500);
@@ -33,10 +35,14 @@ const TRACKING_INTERVAL_MIN: Duration = Duration::from_millis(500);
 const WAIT_MAX: Duration = Duration::from_secs(60);
 /// How often new groups are noticed, and the shortest time between two scans of a group.
 const GROUPS_INTERVAL: Duration = Duration::from_secs(1);
-const SCAN_INTERVAL: Duration = Duration::from_secs(600);
+/// The longest time between two scans of a group.
+pub const SCAN_INTERVAL: Duration = Duration::from_secs(600);
 pub(crate) const ACCOUNTS_PER_PAGE: usize = 200;
-/// Accounts of one group that are worked on at a time. A group without a quorum delays no other.
-const CONCURRENCY: usize = 8;
+
+/// Tells from an account's records whether it needs a pass. It is asked at each scan, and when they change.
+pub type NeedsPass = Arc<dyn Fn(AccountId, state::records::Reader<'_>) -> Result<bool, ReadError> + Send + Sync>;
+/// Works on an account, and returns the time until it wants to again. The flag tells whether this node acts first.
+pub type BoxedPass<'a> = dyn Fn(AccountMail, bool) -> BoxFuture<'static, Option<Duration>> + Sync + 'a;
 
 /// The accounts whose outbox may have changed.
 #[derive(Default)]
@@ -61,21 +67,24 @@ impl Outbox {
     pub fn run(self, leads: Leads, worker: Worker) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             let worker = Arc::new(worker);
-            let pass = |mail: AccountMail, is_first: bool| {
+            let pass = |mail: AccountMail, is_first: bool| -> BoxFuture<'static, Option<Duration>> {
                 let (outbox, worker) = (self.clone(), Arc::clone(&worker));
-                async move { outbox.pass(&mail, is_first, &worker).await }
+                Box::pin(async move { outbox.pass(&mail, is_first, &worker).await })
             };
-            tokio::join!(self.watch_groups(), self.work(&self.wakeups, leads, pass));
+            tokio::join!(self.watch_groups(), self.work(&self.wakeups, leads, &pass));
         })
     }
 
-    /// Calls `pass` for the accounts in which [`Self::run`] finds [`ITIP`] records, and again after the time that it
-    /// returns. Its second argument tells whether this node is the one to act first. It never returns.
-    pub async fn run_itip<Pass>(&self, leads: Leads, pass: impl Fn(AccountMail, bool) -> Pass)
+    /// Calls `pass` for the accounts in which [`Self::run`] finds [`ITIP`] records or a [`CalendarNotice`], and again
+    /// after the time that it returns. Its second argument tells whether this node acts first. It never returns.
+    pub async fn run_itip<Pass>(&self, leads: Leads, pass: impl Fn(AccountMail, bool) -> Pass + Sync)
     where
         Pass: Future<Output = Option<Duration>> + Send + 'static,
     {
-        self.work(&self.itip_wakeups, leads, pass).await;
+        let boxed = |mail: AccountMail, is_first: bool| -> BoxFuture<'static, Option<Duration>> {
+            Box::pin(pass(mail, is_first))
+        };
+        self.work(&self.itip_wakeups, leads, &boxed).await;
     }
 
     /// Has this node look after an account's [`ITIP`] records, even if it has no replica of the account's group.
@@ -83,44 +92,37 @@ impl Outbox {
         self.itip_wakeups.add(account);
     }
 
-    async fn work<Pass>(&self, wakeups: &Wakeups, leads: Leads, pass: impl Fn(AccountMail, bool) -> Pass)
-    where
-        Pass: Future<Output = Option<Duration>> + Send + 'static,
-    {
-        let mut due: BTreeMap<AccountId, Instant> = BTreeMap::new();
-        let mut busy: BTreeMap<AccountId, GroupId> = BTreeMap::new();
-        let mut passes = JoinSet::new();
+    /// As [`Self::run_itip`], for the accounts that the function of [`Self::with_reminders`] chooses.
+    pub fn run_reminders<'a>(&'a self, leads: Leads, pass: &'a BoxedPass<'a>) -> BoxFuture<'a, ()> {
+        Box::pin(self.work(&self.reminder_wakeups, leads, pass))
+    }
+
+    async fn work(&self, wakeups: &Wakeups, leads: Leads, pass: &BoxedPass<'_>) {
+        let (mut agenda, mut passes) = (Agenda::default(), JoinSet::new());
         loop {
             let now = Instant::now();
-            due.extend(wakeups.take().into_iter().map(|account| (account, now)));
-            let ready = due.iter().filter(|(id, at)| **at <= now && !busy.contains_key(id));
-            for id in ready.map(|(id, _)| *id).collect::<Vec<_>>() {
-                let Ok(Some(row)) = self.store.directory().query(|reader| reader.account(id)).await else {
-                    // If the account exists, the next scan finds it.
-                    due.remove(&id);
-                    continue;
-                };
-                let (address, group) = (row.address, row.group);
-                if busy.values().filter(|other| **other == group).count() >= CONCURRENCY {
-                    continue;
+            wakeups.take().into_iter().for_each(|account| agenda.plan(account, now));
+            while let Some(id) = agenda.pop_due(now) {
+                // If this fails and the account exists, the next scan finds it.
+                if let Ok(Some(row)) = self.store.directory().query(|reader| reader.account(id)).await {
+                    let (address, group) = (row.address, row.group);
+                    agenda.enqueue(Account { id, address, group });
                 }
-                due.remove(&id);
-                busy.insert(id, group);
-                let is_first = leads(group) || self.store.groups().alone(group).is_some_and(|it| it.takes_changes);
-                let pass = pass(self.store.account(&Account { id, address, group }), is_first);
-                passes.spawn(async move { (id, pass.await) });
             }
-            let next = due.values().copied().filter(|at| *at > now).min();
+            while let Some(account) = agenda.start() {
+                let (id, group) = (account.id, account.group);
+                let is_first = leads(group) || self.store.groups().alone(group).is_some_and(|it| it.takes_changes);
+                let pass = pass(self.store.account(&account), is_first);
+                passes.spawn(async move { (id, group, pass.await) });
+            }
+            let next = agenda.next_time().unwrap_or(now + WAIT_MAX);
             tokio::select! {
                 biased;
-                Some(Ok((id, wait))) = passes.join_next() => {
-                    busy.remove(&id);
-                    if let Some(wait) = wait {
-                        due.entry(id).or_insert_with(|| Instant::now() + wait.min(WAIT_MAX));
-                    }
+                Some(Ok((id, group, wait))) = passes.join_next() => {
+                    agenda.finish(id, group, wait.map(|wait| Instant::now() + wait.min(WAIT_MAX)));
                 }
                 () = wakeups.added.notified() => {}
-                () = sleep_until(next.unwrap_or(now + WAIT_MAX)) => {}
+                () = sleep_until(next) => {}
             }
         }
     }
@@ -239,12 +241,19 @@ impl Outbox {
     }
 
     fn wake_if_used(&self, view: &dyn KvRead, account: AccountId) -> Result<(), ReadError> {
-        let timed = [PROGRESS, FILING, SNOOZE].map(|kind| (kind, &self.wakeups));
-        for (kind, wakeups) in timed.into_iter().chain([(ITIP, &self.itip_wakeups)]) {
-            let page = Reader::new(view).records(account).list(kind, "", None, 1)?;
+        let timed = [PROGRESS, FILING, SNOOZE].map(|kind| (kind, "", &self.wakeups));
+        let itip = [(ITIP, ""), (CalendarNotice::KIND, CalendarNotice::PREFIX)];
+        let itip = itip.map(|(kind, prefix)| (kind, prefix, &self.itip_wakeups));
+        for (kind, prefix, wakeups) in timed.into_iter().chain(itip) {
+            let page = Reader::new(view).records(account).list(kind, prefix, None, 1)?;
             if !page.records.is_empty() {
                 wakeups.add(account);
             }
+        }
+        if let Some(needs_pass) = &self.has_reminders
+            && needs_pass(account, Reader::new(view).records(account))?
+        {
+            self.reminder_wakeups.add(account);
         }
         Ok(())
     }
