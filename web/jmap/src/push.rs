@@ -1,13 +1,14 @@
 //! Push (RFC 8620 7, RFC 8887). See `docs/guides/jmap-push.md`.
 //!
 //! All three transports send what a [`feed::Feed`] yields. It compares states instead of queueing events, so a slow
-//! client costs no memory. The webmail's notifications follow [`new_mail::Arrivals`] instead.
+//! client costs no memory. The webmail's notifications follow [`new_mail::Arrivals`] and [`reminder`] instead.
 
 mod encryption;
 pub(crate) mod event_source;
 mod feed;
 mod new_mail;
 pub(crate) mod record;
+mod reminder;
 mod sender;
 pub(crate) mod subscription;
 pub(crate) mod supervisor;

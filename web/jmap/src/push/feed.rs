@@ -40,6 +40,8 @@ struct Source {
     reported: States,
     /// The Email state and the number of messages when `current` was read.
     baseline: Option<(String, u64)>,
+    /// The record version up to which [`CALENDAR_TYPE`] is known.
+    calendar: Option<Version>,
 }
 
 impl Feed {
@@ -50,7 +52,10 @@ impl Feed {
         wanted: Option<&[String]>,
         position: Option<&str>,
     ) -> Result<Self, StoreError> {
-        let all = MAIL_TYPES.into_iter().chain(SENDING_TYPES);
+        let all = MAIL_TYPES
+            .into_iter()
+            .chain(SENDING_TYPES)
+            .chain(wanted.map(|_| CALENDAR_TYPE));
         let mut feed = Self {
             context: context.clone(),
             own: own.clone(),
@@ -149,6 +154,7 @@ impl Feed {
                 current: States::new(),
                 reported: States::new(),
                 baseline: None,
+                calendar: None,
             });
             source
                 .synced
@@ -229,6 +235,11 @@ impl Source {
         if wants(&SENDING_TYPES) && !mail.is_shared() && (with_records || synced.is_none()) {
             states.extend(sending::states(mail).await?);
         }
+        if wants(&[CALENDAR_TYPE]) && !mail.is_shared() && (with_records || synced.is_none()) {
+            let (version, has_changed) = reminders::push::calendar_changes(mail, self.calendar).await?;
+            self.calendar = Some(version);
+            states.extend(has_changed.then(|| (CALENDAR_TYPE, version.to_string())));
+        }
         // RFC 8621 1.5: a move should not wake a device that only waits for new mail.
         let [old, reported, new] = [&self.current, &self.reported, &states].map(|it| it.get("EmailDelivery").cloned());
         if old.is_some() && old == reported && old != new && self.has_no_new_email(context, message_count).await {
@@ -261,6 +272,8 @@ impl Source {
 
 const MAIL_TYPES: [&str; 5] = ["Mailbox", "Email", "Thread", "EmailDelivery", "Quota"];
 const SENDING_TYPES: [&str; 4] = ["Identity", "EmailSubmission", "VacationResponse", "SieveScript"];
+/// Changes with the user's own events and tasks. Only a client that names it gets it.
+const CALENDAR_TYPE: &str = "everpost:Calendar";
 /// Makes one notification of a burst of changes.
 const COALESCING_DELAY: Duration = Duration::from_millis(100);
 const POLL_INTERVAL: Duration = Duration::from_secs(3);

@@ -9,8 +9,8 @@ use serde::{Deserialize, Serialize};
 use state::records::MergePolicy;
 
 use super::encryption::Keys;
-use super::new_mail;
 use super::vapid::KeyId;
+use super::{new_mail, reminder};
 use crate::{Context, Error, User};
 
 /// The push subscriptions of an account.
@@ -44,9 +44,14 @@ pub(super) struct Subscription {
 }
 
 impl Subscription {
-    /// Whether it asks for [`new_mail::TYPE`], which cannot be combined with other types.
-    pub(super) fn is_for_new_mail(&self) -> bool {
-        matches!(self.types.as_deref(), Some([only]) if only == new_mail::TYPE)
+    /// Whether it asks for the types that a browser shows, which cannot be combined with others.
+    pub(super) fn is_for_notifications(&self) -> bool {
+        let types = self.types.as_deref().unwrap_or_default();
+        !types.is_empty() && types.iter().all(|it| it == new_mail::TYPE || it == reminder::TYPE)
+    }
+
+    pub(super) fn names(&self, wanted: &str) -> bool {
+        self.types.iter().flatten().any(|it| it == wanted)
     }
 }
 

@@ -16,7 +16,7 @@ use super::encryption::PLAINTEXT_BYTES_MAX;
 use super::feed::{Feed, States};
 use super::new_mail::{self, Arrivals};
 use super::record::{Subscription, Subscriptions, now};
-use super::vapid;
+use super::{reminder, vapid};
 use crate::small_state::hash;
 use crate::{Context, Error, account_id, is_enabled};
 
@@ -25,6 +25,14 @@ pub(super) enum Failure {
     Gone,
     /// With the least time to wait.
     Temporary(Duration),
+}
+
+/// What a push is about. RFC 8030 5.4: a device that comes online gets only the last one of each topic.
+#[derive(Clone, Copy)]
+pub(super) enum Topic {
+    None,
+    Mail,
+    Reminder,
 }
 
 #[derive(Clone)]
@@ -57,9 +65,13 @@ impl Sender {
 
     /// Returns when the push service has dropped the subscription.
     async fn push(&self) -> Result<(), Error> {
-        match self.subscription.is_for_new_mail() {
-            true => self.push_new_mail().await,
-            false => self.push_changes().await,
+        if !self.subscription.is_for_notifications() {
+            return self.push_changes().await;
+        }
+        tokio::select! {
+            biased;
+            gone = self.push_reminders(), if self.subscription.names(reminder::TYPE) => gone,
+            gone = self.push_new_mail(), if self.subscription.names(new_mail::TYPE) => gone,
         }
     }
 
@@ -70,7 +82,10 @@ impl Sender {
             watch.take();
             let mut arrivals = self.arrivals.lock().clone();
             let result = match arrivals.advance(&self.mail).await? {
-                Some(email) => self.attempt(self.new_mail_state(emails::email_id(email))).await?,
+                Some(email) => {
+                    self.attempt(self.new_mail_state(emails::email_id(email)), Topic::Mail)
+                        .await?
+                }
                 None => Ok(()),
             };
             match result {
@@ -101,7 +116,7 @@ impl Sender {
         loop {
             let (mut changes, mut next_pause) = (feed.next().await, PAUSE_MIN);
             while let Some((account, states)) = changes.first_key_value() {
-                match self.attempt(state_change(account, states.clone())).await? {
+                match self.attempt(state_change(account, states.clone()), Topic::None).await? {
                     Ok(()) => _ = changes.pop_first(),
                     Err(Failure::Gone) => return Ok(()),
                     Err(Failure::Temporary(asked)) => {
@@ -116,9 +131,9 @@ impl Sender {
         }
     }
 
-    async fn attempt(&self, json: String) -> Result<Result<(), Failure>, Error> {
+    pub(super) async fn attempt(&self, json: String, topic: Topic) -> Result<Result<(), Failure>, Error> {
         Ok(match self.is_current().await? && self.is_switched_on().await? {
-            true => post(&self.context, &self.mail, &self.subscription, json).await,
+            true => post(&self.context, &self.mail, &self.subscription, json, topic).await,
             false => Err(Failure::Temporary(CHECK_INTERVAL)),
         })
     }
@@ -153,15 +168,19 @@ impl Sender {
         self.mail.save(record).await?;
         // The browser learns that its session has ended, deletes the stored mail and tells the user.
         let is_logged_out = has_lapsed && subscription.expires > now(&self.context);
-        if is_logged_out && subscription.is_verified && subscription.is_for_new_mail() {
+        if is_logged_out
+            && subscription.is_verified
+            && subscription.is_for_notifications()
+            && subscription.names(new_mail::TYPE)
+        {
             let last = self.new_mail_state("ended".to_owned());
-            _ = post(&self.context, &self.mail, subscription, last).await;
+            _ = post(&self.context, &self.mail, subscription, last, Topic::Mail).await;
         }
         Ok(())
     }
 }
 
-fn longer(pause: Duration, asked: Duration) -> Duration {
+pub(super) fn longer(pause: Duration, asked: Duration) -> Duration {
     (pause * 2).max(asked).min(PAUSE_MAX)
 }
 
@@ -171,8 +190,9 @@ pub(super) async fn post(
     mail: &AccountMail,
     to: &Subscription,
     json: String,
+    topic: Topic,
 ) -> Result<(), Failure> {
-    let (failure, reason) = match exchange(context, mail, to, json).await {
+    let (failure, reason) = match exchange(context, mail, to, json, topic).await {
         Ok(response) if response.status().is_success() => return Ok(()),
         Ok(response) => {
             let seconds =
@@ -202,18 +222,22 @@ async fn exchange(
     mail: &AccountMail,
     to: &Subscription,
     json: String,
+    topic: Topic,
 ) -> Result<Response<Bytes>, Box<dyn std::error::Error + Send + Sync>> {
     let url: Uri = to.url.parse()?;
     let key = vapid::Key::load(context.store.directory(), to.vapid_key.as_deref()).await?;
     let authorization = key.authorization(&url, &mail.account().address.domain, now(context));
     let mut request = Request::post(url)
         .header(header::AUTHORIZATION, authorization.ok_or("cannot sign the request")?)
-        .header(header::CONTENT_TYPE, "application/json")
-        .header("ttl", TTL_SECONDS);
-    if to.is_for_new_mail() {
-        // RFC 8030 5.4: a device that comes online gets only the last one.
-        request = request.header("topic", "mail");
-    }
+        .header(header::CONTENT_TYPE, "application/json");
+    request = match topic {
+        Topic::None => request.header("ttl", TTL_SECONDS),
+        Topic::Mail => request.header("ttl", TTL_SECONDS).header("topic", "mail"),
+        // RFC 8030 5.3: it also wakes a device that saves its battery.
+        Topic::Reminder => (request.header("ttl", REMINDER_TTL_SECONDS))
+            .header("topic", "reminder")
+            .header("urgency", "high"),
+    };
     let mut body = json.into_bytes();
     if let Some(keys) = &to.keys {
         request = request.header(header::CONTENT_ENCODING, "aes128gcm");
@@ -227,7 +251,7 @@ async fn exchange(
 }
 
 /// A state that does not fit is replaced by its hash. It differs from the client's state too, and so has the same effect.
-fn state_change(account: &str, mut states: States) -> String {
+pub(super) fn state_change(account: &str, mut states: States) -> String {
     loop {
         let text = json!({"@type": "StateChange", "changed": {account: states}}).to_string();
         match states.values_mut().max_by_key(|state| state.len()) {
@@ -238,8 +262,9 @@ fn state_change(account: &str, mut states: States) -> String {
 }
 
 /// The time between two pushes. It doubles with each failure.
-const PAUSE_MIN: Duration = Duration::from_secs(1);
+pub(super) const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(3600);
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 /// How long a push service keeps a message for a device that is offline.
 const TTL_SECONDS: u32 = 24 * 3600;
+const REMINDER_TTL_SECONDS: u32 = 3600;

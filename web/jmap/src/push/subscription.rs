@@ -74,7 +74,9 @@ pub(crate) async fn set(call: &mut Call, arguments: Object) -> Reply {
             let verification =
                 json!({"@type": "PushVerification", "pushSubscriptionId": id, "verificationCode": new.code});
             let (context, mail) = (context.clone(), mail.clone());
-            tokio::spawn(async move { sender::post(&context, &mail, &new, verification.to_string()).await });
+            tokio::spawn(async move {
+                sender::post(&context, &mail, &new, verification.to_string(), sender::Topic::None).await
+            });
         }
         return Ok(without_account(response.into_value()));
     }
