@@ -116,6 +116,7 @@ watch(changed);
 loadReader();
 loadLayout();
 loadLater();
+import("./reminders/index.js").catch(() => {});
 loadDevice()?.then((device) => device.start());
 welcome();
 startComposer();

@@ -16,6 +16,7 @@
  * @property {number} undoSeconds
  * @property {string} swipeLeft One of `CHOICES.swipeLeft`.
  * @property {string} swipeRight
+ * @property {boolean} remindByMail The server reads it too.
  * @property {boolean} welcomed Whether the first login's question was asked.
  */
 
@@ -37,6 +38,7 @@ const DEFAULTS = {
   undoSeconds: 10,
   swipeLeft: "delete",
   swipeRight: "archive",
+  remindByMail: false,
   welcomed: false,
 };
 
@@ -68,7 +70,7 @@ export function withDefaults(stored) {
 }
 
 /** @param {string} timeZone */
-function isTimeZone(timeZone) {
+export function isTimeZone(timeZone) {
   try {
     return Boolean(new Intl.DateTimeFormat("en", { timeZone }));
   } catch {

@@ -1,18 +1,27 @@
 // Notices of changes (RFC 8620 7.3). A browser opens six connections to a host, so all tabs share one stream.
 
 import { boot } from "./boot.js";
+import { emit } from "./jmap.js";
 
-const NAME = `push:${boot.accountId}`;
+const NAME = `changes:${boot.accountId}`;
+const CALENDAR = "everpost:Calendar";
 const PING_SECONDS = 20;
 const PAUSE_MS_MAX = 10_000;
 
-/** @param {(accountIds: string[] | null) => void} onChange Gets null if any account may have changed. */
+/** @typedef {Record<string, Record<string, string>> | null} Changes By account and type. Null if unknown. */
+
+/** @param {(accountIds: string[] | null) => void} onChange For mail. A change of the calendar fires "calendar". */
 export function watch(onChange) {
   const channel = new BroadcastChannel(NAME);
-  channel.onmessage = ({ data }) => onChange(data);
-  const announce = (/** @type {string[] | null} */ accountIds) => {
-    channel.postMessage(accountIds);
-    onChange(accountIds);
+  const receive = (/** @type {Changes} */ changes) => {
+    if (!changes || changes[boot.accountId]?.[CALENDAR]) emit("calendar");
+    const ids = changes && Object.keys(changes).filter((id) => `${Object.keys(changes[id])}` !== CALENDAR);
+    if (ids?.length !== 0) onChange(ids);
+  };
+  channel.onmessage = ({ data }) => receive(data);
+  const announce = (/** @type {Changes} */ changes) => {
+    channel.postMessage(changes);
+    receive(changes);
   };
   let stop = new AbortController();
   const lead = (/** @type {boolean} */ steal) => {
@@ -29,12 +38,13 @@ export function watch(onChange) {
 }
 
 /**
- * @param {(accountIds: string[] | null) => void} announce
+ * @param {(changes: Changes) => void} announce
  * @param {AbortSignal} signal
  */
 async function listen(announce, signal) {
   for (let pause = 500; !signal.aborted; pause = Math.min(pause * 2, PAUSE_MS_MAX)) {
-    const source = new EventSource(`/jmap/eventsource?types=Email,Mailbox,Quota&closeafter=no&ping=${PING_SECONDS}`);
+    const types = `Email,Mailbox,Quota,${CALENDAR}`;
+    const source = new EventSource(`/jmap/eventsource?types=${types}&closeafter=no&ping=${PING_SECONDS}`);
     let timer = 0;
     await new Promise((end) => {
       // A machine that loses power closes no connection.
@@ -51,7 +61,7 @@ async function listen(announce, signal) {
       source.addEventListener("ping", expectPing);
       source.addEventListener("state", ({ data }) => {
         expectPing();
-        announce(Object.keys(JSON.parse(data).changed));
+        announce(JSON.parse(data).changed);
       });
     });
     clearTimeout(timer);

@@ -2,45 +2,68 @@
 
 import { h } from "../dom.js";
 import { t } from "../i18n.js";
-import { DAY } from "./dates.js";
+import { choices, defaults, describe, readDefaults } from "../reminders/defaults.js";
 import { options } from "./widgets.js";
 
-const USUAL = [0, 5, 10, 15, 30, 60, 120, DAY / 2, DAY, 2 * DAY, 7 * DAY];
+/** @import {Kind} from "../reminders/defaults.js" */
+
+// The calendar does not wait for them, and works without them.
+readDefaults().catch(() => {});
 
 /** @param {number[]} reminders */
 export function describeReminders(reminders) {
   return reminders.map(describe).join(", ");
 }
 
-/** There is always one empty list, which adds a reminder. @returns {import("./form.js").Field<number[]>} */
-export function remindersField() {
+/** Those of a new event. @param {{start: string}} period */
+export function defaultReminders(period) {
+  return defaultsOf(kindOf(period));
+}
+
+/**
+ * There is always one empty list, which adds a reminder.
+ * @param {boolean} isNew Whether a default gives way to the other one when the event gains or loses its time.
+ * @returns {import("./form.js").Field<number[]> & {follow: (period: {start: string}) => void}}
+ */
+export function remindersField(isNew = false) {
   const label = t("calendar_reminder.title");
   const lists = h("div", { class: "calendar-reminders" });
+  /** @type {Kind} */
+  let kind = "timed";
   const chosen = () => [...lists.querySelectorAll("select")].map((select) => select.value);
   const add = (/** @type {number | undefined} */ minutes) => {
-    const all = [...new Set([...USUAL, minutes ?? 0])].sort((one, other) => one - other);
-    const select = h("select", { name: "reminder", "aria-label": label }, ...options([["", t("common.none")]]));
-    select.append(...options(all.map((value) => [value, describe(value)])));
+    const select = h("select", { name: "reminder", "aria-label": label }, ...options(choices(kind, minutes)));
     select.value = String(minutes ?? "");
     lists.append(select);
+  };
+  const get = () => [...new Set(chosen().filter(Boolean).map(Number))];
+  const set = (/** @type {number[]} */ reminders) => {
+    lists.replaceChildren();
+    [...reminders, undefined].forEach(add);
   };
   lists.addEventListener("change", () => chosen().includes("") || add(undefined));
   return {
     label,
     element: h("fieldset", {}, h("legend", {}, label), lists),
-    get: () => [...new Set(chosen().filter(Boolean).map(Number))],
-    set(reminders) {
-      lists.replaceChildren();
-      [...reminders, undefined].forEach(add);
-    },
+    get,
+    set,
     describe: describeReminders,
+    follow(period) {
+      if (!period.start || kindOf(period) === kind) return;
+      const isDefault = isNew && `${get()}` === `${defaultsOf(kind)}`;
+      kind = kindOf(period);
+      set(isDefault ? defaultsOf(kind) : get());
+    },
   };
 }
 
-/** @param {number} minutes */
-function describe(minutes) {
-  if (!minutes) return t("calendar_reminder.at_start");
-  const [unit, size] = minutes % DAY === 0 ? ["days", DAY] : minutes % 60 === 0 ? ["hours", 60] : ["minutes", 1];
-  const time = t(`calendar_reminder.${unit}`, { count: Math.abs(minutes / size) });
-  return t(minutes > 0 ? "calendar_reminder.before" : "calendar_reminder.after", { time });
+/** @param {{start: string}} period @returns {Kind} */
+function kindOf({ start }) {
+  return start.includes("T") ? "timed" : "allDay";
+}
+
+/** @param {Kind} kind */
+function defaultsOf(kind) {
+  const minutes = defaults[kind];
+  return minutes === null ? [] : [minutes];
 }

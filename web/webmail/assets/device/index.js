@@ -2,14 +2,14 @@
 
 import { boot } from "../boot.js";
 import { loadStyle } from "../dom.js";
-import { t } from "../i18n.js";
+import { locale, t } from "../i18n.js";
 import { USING, connection, emit, events } from "../jmap.js";
 import { confirm, toast } from "../overlays.js";
 import { SUMMARY, WHOLE } from "../reader/email.js";
 import { navigate } from "../route.js";
 import { storeApp } from "./app.js";
 import { attempt, endNotifications, endSession } from "./cleanup.js";
-import { showNewMail } from "./notifications.js";
+import { showNewMail, showReminders } from "./notifications.js";
 import { goOffline, goOnline, isOffline, placeBanner } from "./offline.js";
 import { ask } from "./server.js";
 import { APP, DEVICE, MAIL, announceProgress, note, read, readSettings } from "./store.js";
@@ -75,8 +75,8 @@ export async function start() {
   if (boot.isStored && earlier?.isOwn === isOwn && earlier.notifies === notifies) return isOffline() || update();
   const texts = Object.fromEntries(Object.entries(boot.texts).filter(([key]) => key.startsWith("mail_notify.")));
   const shape = { using: USING, summary: [...new Set([...SUMMARY, ...ROW])], content: WHOLE };
-  const language = document.documentElement.lang;
-  await note("settings", { accountId: boot.accountId, notifies, isOwn, version: VERSION, language, texts, shape });
+  const wording = { language: document.documentElement.lang, locale, timeZone: boot.timeZone, texts };
+  await note("settings", { accountId: boot.accountId, notifies, isOwn, version: VERSION, ...wording, shape });
   if (!isOwn) await deleteStored();
   if (!notifies) await endNotifications(registration);
   await register(isOwn);
@@ -174,6 +174,10 @@ function coalesced(task, pause = 0) {
 const tell = coalesced(async (settings, worker) => {
   if (settings.notifies && Notification.permission === "granted") await showNewMail(worker, settings);
 });
+const remind = coalesced(async (settings, worker) => {
+  if (settings.timeZone !== boot.timeZone) await note("settings", Object.assign(settings, { timeZone: boot.timeZone }));
+  if (settings.notifies && Notification.permission === "granted") await showReminders(worker, settings);
+});
 const renew = coalesced(async (settings, worker) => settings.notifies && subscribe(worker, settings));
 
 let isPageDue = true;
@@ -211,6 +215,7 @@ async function replaceOldPage() {
 function update() {
   isPageDue = true;
   tell();
+  remind();
   renew();
   store();
 }
@@ -251,8 +256,10 @@ events.addEventListener("mailboxes", () => {
   tell();
   store();
 });
+events.addEventListener("reminders", remind);
 events.addEventListener("preferences", () => {
   isPageDue = true;
+  remind();
   store();
 });
 events.addEventListener("connection", async () => {

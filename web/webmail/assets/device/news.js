@@ -76,7 +76,7 @@ export function text({ language, texts }, name, count = 0) {
  * One line, without the characters that reverse what follows.
  * @param {string | null | undefined} value
  */
-function line(value) {
+export function line(value) {
   const plain = (value ?? "").slice(0, 10 * LINE_LENGTH_MAX).replace(/[\u202a-\u202e\u2066-\u2069]/g, "");
   const letters = [...plain.replace(/[\p{Cc}\s]+/gu, " ").trim()];
   return letters.length > LINE_LENGTH_MAX ? `${letters.slice(0, LINE_LENGTH_MAX).join("")}…` : letters.join("");

@@ -1,6 +1,8 @@
-// Shows new mail. Tabs call it when the event stream reports a change, and the worker at a push; the first one tells.
+// Shows new mail and reminders. Tabs call it after a change, and the worker at a push; the first one tells.
 
-import { findNews, notices, text } from "./news.js";
+import { ringing } from "../reminders/server.js";
+import { details, routeOf } from "../reminders/words.js";
+import { findNews, line, notices, text } from "./news.js";
 import { ask, foundBy } from "./server.js";
 import { DEVICE, alone, note, read } from "./store.js";
 
@@ -35,13 +37,37 @@ export function showNewMail(registration, settings) {
     const unread = new Set(emails.filter(({ keywords }) => !keywords.$seen).map(({ id }) => id));
     for (const shown of await registration.getNotifications()) {
       const ids = /** @type {string[] | undefined} */ (shown.data?.ids);
-      if (ids ? !ids.some((id) => unread.has(id)) : fresh.length) shown.close();
+      if (ids ? !ids.some((id) => unread.has(id)) : fresh.length && !shown.data?.reminder) shown.close();
     }
     for (const { title, ...options } of notices(fresh, settings)) {
       await registration.showNotification(title, { ...options, icon: ICON });
     }
     await note("news", memory);
     showBadge(inbox.unreadEmails);
+    return fresh.length > 0;
+  });
+}
+
+/**
+ * Also closes the notifications of reminders that no longer ring. Returns whether it showed any.
+ * @param {ServiceWorkerRegistration} registration
+ * @param {Settings} settings
+ */
+export function showReminders(registration, settings) {
+  return alone("reminders", async () => {
+    const { reminders } = await ringing(settings.accountId);
+    const [ids, told] = [reminders.map(({ id }) => id), (await read(DEVICE, "reminders")) ?? []];
+    for (const shown of await registration.getNotifications()) {
+      if (shown.data?.reminder && !ids.includes(shown.data.reminder)) shown.close();
+    }
+    const fresh = reminders.filter(({ id }) => !told.includes(id));
+    for (const reminder of fresh) {
+      const body = line(details(reminder, settings.locale ?? settings.language, settings.timeZone));
+      const data = { reminder: reminder.id, route: routeOf(reminder) };
+      const options = { body, data, tag: reminder.id, icon: ICON, requireInteraction: true };
+      await registration.showNotification(line(reminder.title) || text(settings, "reminder"), options);
+    }
+    await note("reminders", ids.length ? ids : undefined);
     return fresh.length > 0;
   });
 }
@@ -67,8 +93,8 @@ export function showStatus(registration, settings, name, silent = false) {
 export async function showQuietly(registration, settings, name, isInUse) {
   const last = (await registration.getNotifications()).at(-1);
   if (last) {
-    const { title, body, tag, data } = last;
-    return registration.showNotification(title, { body, tag, data, icon: ICON, silent: true });
+    const { title, body, tag, data, requireInteraction } = last;
+    return registration.showNotification(title, { body, tag, data, requireInteraction, icon: ICON, silent: true });
   }
   await showStatus(registration, settings, name, true);
   if (isInUse) for (const shown of await registration.getNotifications({ tag: STATUS })) shown.close();

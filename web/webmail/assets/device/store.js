@@ -7,6 +7,8 @@
  * @property {boolean} isOwn
  * @property {string} version The path of the page's assets.
  * @property {string} language
+ * @property {string} [locale] For dates.
+ * @property {string} [timeZone] Empty for the device's.
  * @property {Record<string, string>} texts
  * @property {{using: string[], summary: string[], content: Record<string, any>}} shape How the page asks for mail.
  */

@@ -9,6 +9,7 @@ import { DEVICE, alone, announceProgress, note, read } from "./store.js";
  */
 
 const VAPID = "urn:ietf:params:jmap:webpush-vapid";
+const TYPES = ["everpost:NewMail", "everpost:Reminder"];
 /** The server ends a subscription 12 hours after its last update, with the cookie that made the update. */
 export const RENEWAL_MS = 30 * 60_000;
 /** The server sends its code once. After this long without it, the subscription is made anew. */
@@ -28,7 +29,7 @@ export function subscribe({ pushManager }, settings) {
     const old = await pushManager.getSubscription().catch(unavailable);
     const isAlive = saved && (saved.isVerified || Date.now() - saved.createdAt < VERIFICATION_MS);
     if (isAlive && saved.endpoint === old?.endpoint && saved.key === key) {
-      const { updated } = await set(settings, { update: { [saved.id]: { expires: null } } });
+      const { updated } = await set(settings, { update: { [saved.id]: { expires: null, types: TYPES } } });
       if (updated) return save({ ...saved, renewedAt: Date.now() });
     }
     // Always a new address, because an earlier session may still push to the old one.
@@ -37,7 +38,7 @@ export function subscribe({ pushManager }, settings) {
     await old?.unsubscribe().catch(unavailable);
     const options = { userVisibleOnly: true, applicationServerKey: key };
     const { endpoint = "", keys } = (await pushManager.subscribe(options).catch(unavailable)).toJSON();
-    const wanted = { deviceClientId: crypto.randomUUID(), url: endpoint, keys, types: ["everpost:NewMail"] };
+    const wanted = { deviceClientId: crypto.randomUUID(), url: endpoint, keys, types: TYPES };
     const { created } = await set(settings, { create: { wanted } });
     if (created) await save({ id: created.wanted.id, endpoint, key, createdAt: Date.now(), renewedAt: Date.now() });
   });

@@ -1,7 +1,7 @@
 // The service worker. It is registered for notifications or offline reading, and sees requests only for the latter.
 
 import { attempt, endSession } from "./cleanup.js";
-import { showNewMail, showQuietly, showStatus } from "./notifications.js";
+import { showNewMail, showQuietly, showReminders, showStatus } from "./notifications.js";
 import { session } from "./server.js";
 import { APP, DEVICE, MAIL, blobKey, read, readSettings } from "./store.js";
 import { RENEWAL_MS, subscribe, unsubscribe, verify } from "./subscription.js";
@@ -43,18 +43,20 @@ async function receive(pushed) {
   const settings = await readSettings();
   if (!settings?.notifies) return unsubscribe(registration);
   const isVerification = pushed?.["@type"] === "PushVerification";
+  const isReminder = Boolean(pushed?.changed?.[settings.accountId]?.["everpost:Reminder"]);
+  const [unknown, nothing] = isReminder ? ["reminder", "reminder"] : ["unknown", "nothing"];
   let isShown = false;
   const work = attempt(registration, settings, async () => {
     if (isVerification) await verify(settings, pushed);
-    else isShown = await showNewMail(registration, settings);
+    else isShown = await (isReminder ? showReminders : showNewMail)(registration, settings);
   });
   const result = await Promise.race([work, after(PUSH_PATIENCE_MS)]);
   if (result === "ended") return showStatus(registration, settings, "logged_out", true);
   const isLast = pushed?.changed?.[settings.accountId]?.["everpost:NewMail"] === "ended";
-  if (result !== "done" && !isVerification) await showStatus(registration, settings, isLast ? "logged_out" : "unknown");
+  if (result !== "done" && !isVerification) await showStatus(registration, settings, isLast ? "logged_out" : unknown);
   else if (!isShown) {
     const isInUse = (await tabs()).some((tab) => tab.visibilityState === "visible");
-    await showQuietly(registration, settings, isVerification || isLast ? "on" : "nothing", isInUse);
+    await showQuietly(registration, settings, isVerification || isLast ? "on" : nothing, isInUse);
   }
   // The server says so only once its session has ended, and it may be out of reach.
   if (isLast && result !== "done") await caches.delete(MAIL);
@@ -73,10 +75,10 @@ async function renew(age) {
 /** @param {Notification} notification */
 async function open(notification) {
   notification.close();
-  const { thread, email } = notification.data ?? {};
-  const to = thread ? { thread, email } : {};
+  const { thread, email, route: view } = notification.data ?? {};
+  const to = view ?? (thread ? { thread, email } : {});
   const [tab] = await tabs();
-  if (!tab) return worker.clients.openWindow(thread ? `/?${new URLSearchParams({ thread, email })}` : "/");
+  if (!tab) return worker.clients.openWindow(view || thread ? `/?${new URLSearchParams(to)}` : "/");
   // A message, since loading the page again would close what the user is writing.
   tab.postMessage({ open: to });
   await tab.focus();

@@ -24,6 +24,7 @@ const GROUPS = {
     ["writing", "edit", () => sectionOf(import("../compose/settings.js"))],
     ["labels", "label", async () => card("", await sectionOf(import("../labels/settings.js")))],
     ["images", "image", imagesSection],
+    ["reminders", "clock", () => sectionOf(import("./reminders.js"))],
     ["device", "device", () => sectionOf(import("../device/settings.js"))],
   ],
   incoming: [
