@@ -1,5 +1,6 @@
 //! Splits an `.ics` or `.vcf` file into objects that a collection accepts. Only one of them is a tree at a time.
 
+mod feed;
 mod repair;
 mod scan;
 mod single;
@@ -10,6 +11,7 @@ use std::fmt;
 
 use core_types::limits::{VOBJECT_BYTES_MAX, VOBJECT_IMPORT_BYTES_MAX};
 
+pub use self::feed::split_feed;
 use self::repair::Inherited;
 use self::scan::Piece;
 pub(crate) use self::scan::decode;

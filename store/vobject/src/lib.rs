@@ -4,6 +4,7 @@
 //! content lines is ours, because calcard's drops what it cannot read and normalises the rest.
 //! Not here: storage, XML, scheduling, the clock. The work for any one object is bounded.
 
+mod birthday;
 mod budget;
 mod busy;
 mod card_version;
@@ -18,6 +19,7 @@ mod parse;
 mod property;
 mod recurrence;
 mod retrieval;
+mod revision;
 mod rule;
 #[cfg(test)]
 mod tests;
@@ -26,6 +28,7 @@ mod truncation;
 mod validate;
 mod zone;
 
+pub use birthday::{APPLE_NO_YEAR, Birthday, card_date};
 pub use busy::{Busy, BusyType, busy, free_busy, merge_busy};
 pub use card_version::CardVersion;
 pub use chrono;
@@ -34,11 +37,12 @@ pub use error::Error;
 pub use export::Export;
 pub use file::{Part, Unpacked, is_archive, is_importable, unpack, unpack_archive, unpacked_bytes_max};
 pub use filter::{Collation, CompFilter, MatchType, ParamFilter, PropFilter, TextMatch};
-pub use import::{Effort, Import, Imported, Rejected, read, repaired, split};
+pub use import::{Effort, Import, Imported, Rejected, read, repaired, split, split_feed};
 pub use property::{Parameter, Property};
 pub use recurrence::{Occurrence, instance, occurrences};
 pub use retrieval::{Retrieval, Selection};
+pub use revision::{is_edited, restored};
 pub use time::{Time, TimeRange};
 pub use truncation::deletes_occurrences;
 pub use validate::{Format, Kind, Summary, summarize, validate};
-pub use zone::{Zone, Zones};
+pub use zone::{Zone, Zones, follow_zone_database};

@@ -4,6 +4,7 @@ mod files;
 mod objects;
 mod queries;
 mod repairs;
+mod system_zones;
 mod tables;
 mod times;
 

@@ -3,6 +3,8 @@
 //! An IANA name wins over its definition, which clients shorten and which goes out of date. For any other name the
 //! definition wins.
 
+mod system;
+
 use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
 
@@ -10,6 +12,8 @@ use calcard::common::timezone::Tz;
 use calcard::icalendar::{ICalendar, ICalendarComponent, ICalendarComponentType};
 use chrono::{Datelike, FixedOffset, NaiveDate, NaiveDateTime, Offset, TimeZone};
 
+use self::system::SystemZone;
+pub use self::system::follow_zone_database;
 use crate::budget::{Budget, CONVERSION_STEPS};
 use crate::error::excerpt;
 use crate::rule::Rule;
@@ -23,6 +27,7 @@ pub struct Zone(Source);
 #[derive(Clone, Debug)]
 enum Source {
     Database(Tz),
+    System(Arc<SystemZone>),
     Defined(Arc<Definition>),
 }
 
@@ -33,6 +38,12 @@ impl Zone {
     /// The zone with an IANA or Windows name, or with an offset such as `UTC+01`.
     #[must_use]
     pub fn named(name: &str) -> Option<Self> {
+        let built_in = Self::built_in(name);
+        let newer = system::find(name).or_else(|| system::find(built_in.as_ref()?.iana_name()?));
+        newer.map(|zone| Self(Source::System(zone))).or(built_in)
+    }
+
+    fn built_in(name: &str) -> Option<Self> {
         let zone = Self(Source::Database(
             name.parse()
                 .ok()
@@ -61,6 +72,7 @@ impl Zone {
     pub fn iana_name(&self) -> Option<&'static str> {
         match &self.0 {
             Source::Database(Tz::Tz(zone)) => Some(zone.name()),
+            Source::System(zone) => Some(zone.name),
             _ => None,
         }
     }
@@ -99,6 +111,7 @@ impl Zone {
         let utc = from_seconds(instant);
         match &self.0 {
             Source::Database(zone) => zone.offset_from_utc_datetime(&utc).fix().local_minus_utc().into(),
+            Source::System(zone) => zone.offset(to_seconds(utc)),
             Source::Defined(definition) => definition.offset(to_seconds(utc)),
         }
     }
@@ -212,7 +225,8 @@ impl Component {
 
 /// The VTIMEZONE of a known zone, valid from the year before `year`.
 pub(crate) fn generate(tzid: &str, year: i32) -> Option<Component> {
-    if let Source::Database(Tz::Fixed(offset)) = Zone::named(tzid)?.0 {
+    let known = Zone::named(tzid)?;
+    if let Source::Database(Tz::Fixed(offset)) = &known.0 {
         let (mut zone, mut always) = (Component::new("VTIMEZONE"), Component::new("STANDARD"));
         let offset = offset.to_string().replace(':', "");
         always.push(Property::new("DTSTART", "16010101T000000"));
@@ -224,11 +238,22 @@ pub(crate) fn generate(tzid: &str, year: i32) -> Option<Component> {
         return Some(zone);
     }
     let new_year = |year| Some(to_seconds(NaiveDate::from_yo_opt(year, 1)?.into()));
-    let from = new_year(year.clamp(1901, GENERATED_UNTIL_YEAR - 2) - 1)?;
+    let range = TimeRange {
+        start: new_year(year.clamp(1901, GENERATED_UNTIL_YEAR - 2) - 1)?,
+        end: new_year(GENERATED_UNTIL_YEAR)?,
+    };
+    // calcard writes only the built-in rules.
+    if let Source::System(newer) = &known.0
+        && !Zone::built_in(newer.name).is_some_and(|old| newer.agrees(&|at| old.offset(at), range))
+    {
+        let mut zone = newer.definition(range);
+        zone.set_text("TZID", tzid);
+        return Some(zone);
+    }
     let mut calendar = ICalendar {
         components: vec![ICalendarComponent::new(ICalendarComponentType::VCalendar)],
     };
-    calendar.add_timezone(Zone::named(tzid)?.iana_name()?, from, new_year(GENERATED_UNTIL_YEAR)?)?;
+    calendar.add_timezone(known.iana_name()?, range.start, range.end)?;
     let mut zone = Component::parse(calendar.to_string().as_bytes())
         .ok()?
         .components

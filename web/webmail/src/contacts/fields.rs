@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
-use vobject::{Component, Property};
+use vobject::{APPLE_NO_YEAR, Component, Property, card_date};
 
 use crate::api::Problem;
 
@@ -94,7 +94,7 @@ pub(super) fn values(property: &Property) -> Vec<String> {
         "N" | "ADR" | "ORG" => property.parts(';'),
         "TEL" => vec![text.trim_start_matches("tel:").to_owned()],
         "EMAIL" => vec![text.trim_start_matches("mailto:").to_owned()],
-        "BDAY" => vec![date(&text, property.parameter(APPLE_NO_YEAR).as_deref()).unwrap_or(text)],
+        "BDAY" => vec![card_date(&text, property.parameter(APPLE_NO_YEAR).as_deref()).unwrap_or(text)],
         _ => vec![text],
     }
 }
@@ -114,7 +114,7 @@ fn set_values(property: &mut Property, values: &[String], is_v4: bool) {
         property.remove_parameter(parameter);
     }
     let text = values.first().map_or("", |it| it.trim());
-    match (property.name.as_str(), date(text, None)) {
+    match (property.name.as_str(), card_date(text, None)) {
         ("N" | "ADR" | "ORG", _) => set_parts(property, values),
         ("NICKNAME", _) => property.value = Property::from_parts("N", &text.split(',').collect::<Vec<_>>(), ',').value,
         ("URL", _) => property.value = text.replace(char::is_control, ""),
@@ -153,19 +153,6 @@ fn set_label(property: &mut Property, label: &str) {
     }
 }
 
-/// A date as `YYYY-MM-DD`, or as `--MM-DD` if it has no year.
-fn date(text: &str, placeholder_year: Option<&str>) -> Option<String> {
-    let digits = text.split('T').next()?.replace('-', "");
-    let (year, rest) = digits.split_at_checked(if text.starts_with("--") { 0 } else { 4 })?;
-    let (month, day) = rest.split_at_checked(2)?;
-    let year = if year.is_empty() || Some(year) == placeholder_year {
-        "-"
-    } else {
-        year
-    };
-    (day.len() == 2 && digits.bytes().all(|it| it.is_ascii_digit())).then(|| format!("{year}-{month}-{day}"))
-}
-
 fn has_type(property: &Property, name: &str) -> bool {
     property
         .parameter_values("TYPE")
@@ -187,7 +174,6 @@ const EDITABLE: [&str; 11] = [
 /// The first that a property has is its label.
 const TYPES: [&str; 4] = ["fax", "cell", "work", "home"];
 const APPLE_LABEL: &str = "X-ABLABEL";
-const APPLE_NO_YEAR: &str = "X-APPLE-OMIT-YEAR";
 const LABEL_CHARS_MAX: usize = 100;
 /// Further properties are kept, but not shown.
 const FIELDS_MAX: usize = 1000;
