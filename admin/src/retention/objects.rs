@@ -35,7 +35,9 @@ pub(super) async fn search(
     let (found, next) = home.deleted(cursor(search)).await?;
     page.next = next.map(|id| format!("{OBJECT_PREFIX}{id}"));
     for deleted in found.into_iter().filter(|deleted| matches(search, deleted)) {
-        if deleted.is_version && !search.finds_preserved(page.legal_hold) {
+        // Undeleting skips the versions of an object that exists, so they are listed only for a hold or a purge.
+        let wants_versions = search.finds_preserved(page.legal_hold) && (page.legal_hold || !search.restorable);
+        if deleted.is_version && !wants_versions {
             continue;
         }
         if search.restorable && deleted.is_present && !deleted.is_version {

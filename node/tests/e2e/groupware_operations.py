@@ -127,14 +127,14 @@ def deleting_makes_room_in_the_quota(site):
         user.put(book + uid, portrait(uid, 40_000)).expect(201)
     user.put(book + "c", portrait("c", 40_000)).expect(507)
     for uid in "ab":
+        user.put(book + uid, portrait(uid, 41_000)).expect(204)
         user.delete(book + uid).expect(204)
+    assert used(user) < 1000
     user.put(book + "c", portrait("c", 200_000)).expect(507)
-    site.ask(1, "legal-hold", "add", user.address)
-    user.put(book + "c", portrait("c", 40_000)).expect(507)
-    equal(deleted(user), ["Portrait b", "Portrait a"])
-    site.ask(1, "legal-hold", "remove", user.address, "--yes")
     user.put(book + "c", portrait("c", 40_000)).expect(201)
-    equal(deleted(user), ["Portrait b"])
+    equal(deleted(user), ["Portrait b", "Portrait a"])
+    # A purge takes the earlier versions too.
+    equal(admin(site, "purge", user.address, "--mailbox", "Contacts", "--yes", "--wait", 0)["messages"], 4)
 
 
 def an_export_has_a_file_for_each_collection(site):

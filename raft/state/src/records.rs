@@ -58,6 +58,8 @@ pub struct RecordKey {
 
 /// The kind of deleted events, tasks and contacts. A record's name starts with an id and a slash.
 pub const DELETED_OBJECT: &str = "groupware-deleted-object";
+/// The same for calendars and address books.
+pub const DELETED_COLLECTION: &str = "groupware-deleted-collection";
 
 /// The kind that holds what imports last saw at their sources.
 pub const IMPORT_STATE: &str = "import-state";
@@ -66,14 +68,9 @@ impl RecordKey {
     /// Whether the record counts towards no quota. Below level 7 an op with such a key cannot be proposed.
     #[must_use]
     pub fn is_exempt_from_quota(&self) -> bool {
-        self.kind == IMPORT_STATE || self.is_preserved()
-    }
-
-    /// Whether a legal hold made this record. Its id has a suffix after a hyphen. Below level 7 every id consists of 32
-    /// hexadecimal digits.
-    #[must_use]
-    pub fn is_preserved(&self) -> bool {
-        self.kind == DELETED_OBJECT && self.name.split_once('/').is_some_and(|(id, _)| id.contains('-'))
+        // Below level 7 the id of what is deleted consists of 32 hexadecimal digits, and has no suffix.
+        let has_suffix = || self.name.split_once('/').is_some_and(|(id, _)| id.contains('-'));
+        self.kind == IMPORT_STATE || (matches!(self.kind.as_str(), DELETED_OBJECT | DELETED_COLLECTION) && has_suffix())
     }
 
     /// The key of this kind and name.

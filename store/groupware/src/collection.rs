@@ -37,8 +37,8 @@ pub struct Collection {
     pub(crate) has_own_name: bool,
     pub(crate) home: Home,
     pub(crate) path: Path,
-    /// The cards of the global address book, by name.
-    pub(crate) global: Option<Arc<Vec<Object>>>,
+    /// The objects of the global address book or the birthday calendar, by name.
+    pub(crate) computed: Option<Arc<Vec<Object>>>,
 }
 
 /// The properties that a user has set on a collection of someone else.
@@ -70,8 +70,9 @@ impl View {
 }
 
 impl Collection {
-    pub(crate) async fn open(home: &Home, path: Path, rights: Rights) -> Result<Self> {
-        let mut collection = Self {
+    /// Without its state.
+    pub(crate) fn new(home: &Home, path: Path, rights: Rights) -> Self {
+        Self {
             kind: path.kind,
             name: path.name.clone(),
             properties: Properties::default(),
@@ -81,20 +82,29 @@ impl Collection {
             count: 0,
             has_own_name: false,
             home: home.clone(),
-            path: path.clone(),
-            global: None,
-        };
+            path,
+            computed: None,
+        }
+    }
+
+    pub(crate) async fn open(home: &Home, path: Path, mut rights: Rights) -> Result<Self> {
+        let mut collection = Self::new(home, path.clone(), rights);
         let (mut fingerprint, mut version) = (0, Version::default());
         if path.is_global() {
-            let cards = global::cards(&home.0.groupware, home.owner())
-                .await?
-                .ok_or(Error::NotFound)?;
-            // Each card has its own UID, so the ETags differ.
-            let etags = cards
+            let cards = global::cards(&home.0.groupware, home.owner()).await?;
+            collection.computed = Some(cards.ok_or(Error::NotFound)?);
+        } else if let Some(events) = home.birthdays(&path).await?.filter(|it| !it.is_empty()) {
+            rights = Rights::Read;
+            (collection.rights, collection.computed) = (rights, Some(events));
+            collection.properties.transparent = true;
+            collection.properties.components = vec!["VEVENT".to_owned()];
+        }
+        if let Some(objects) = &collection.computed {
+            // Each has its own UID, so the ETags differ.
+            let etags = objects
                 .iter()
-                .filter_map(|card| u128::from_str_radix(&card.entry.etag, 16).ok());
-            fingerprint = etags.fold(0, |all, etag| all ^ etag);
-            (collection.count, collection.global) = (cards.len(), Some(cards));
+                .filter_map(|object| u128::from_str_radix(&object.entry.etag, 16).ok());
+            (fingerprint, collection.count) = (etags.fold(0, |all, etag| all ^ etag), objects.len());
         } else if let Some(found) = home.shared_calendar(&path).await? {
             (version, collection.properties) = found;
             fingerprint = hash(version.to_string().as_bytes());
@@ -170,7 +180,26 @@ impl Collection {
     /// Whether the user may change its objects.
     #[must_use]
     pub fn is_writable(&self) -> bool {
+        self.is_unrestricted() && !self.is_subscribed()
+    }
+
+    /// Whether the user has the right to write, and no restriction forbids it.
+    #[must_use]
+    pub fn is_unrestricted(&self) -> bool {
         self.rights >= Rights::Write && !self.home.0.access.read_only
+    }
+
+    /// Whether it can be its owner's default calendar for components of this name.
+    #[must_use]
+    pub fn takes_invitations(&self, component: &str) -> bool {
+        let is_stored = self.computed.is_none() && !self.is_subscribed();
+        self.kind == Kind::Calendar && is_stored && self.properties.takes(component)
+    }
+
+    /// Whether it is the birthday calendar.
+    #[must_use]
+    pub fn is_birthdays(&self) -> bool {
+        self.kind == Kind::Calendar && self.computed.is_some()
     }
 
     /// Changes its properties. Anyone but the owner changes only an own name, color, order and dead properties.
@@ -191,8 +220,11 @@ impl Collection {
         if !self.home.fresh_index().await?.has(&self.path) {
             return Err(Error::NotFound);
         }
+        let is_subscribed = record.value.source.is_some();
         edit(&mut record.value);
-        record.value.check_size()?;
+        // A feed would replace the user's own objects.
+        allow_if(record.value.source.is_some() == is_subscribed)?;
+        record.value.check()?;
         Ok(mail.save(record).await.map(drop)?)
     }
 
@@ -209,7 +241,7 @@ impl Collection {
         let mut record = mail.load::<View>(&self.full_name()).await?;
         let mut edited = record.value.over(base.clone());
         edit(&mut edited);
-        edited.check_size()?;
+        edited.check()?;
         let own = |edited: Option<String>, base: Option<String>| if edited == base { None } else { edited };
         record.value = View {
             display_name: own(edited.display_name, base.display_name),
@@ -235,8 +267,8 @@ impl Collection {
     /// An object without its bytes.
     pub async fn entry(&self, name: &str) -> Result<Option<Arc<Entry>>> {
         allow_if(self.rights >= Rights::Read)?;
-        if self.global.is_some() {
-            return Ok(self.global_card(name).map(|card| Arc::clone(&card.entry)));
+        if self.computed.is_some() {
+            return Ok(self.computed_object(name).map(|it| Arc::clone(&it.entry)));
         }
         Ok(self
             .home
@@ -257,7 +289,7 @@ impl Collection {
     /// The object with a UID.
     pub fn find_uid<'a>(&'a self, uid: &'a str) -> BoxFuture<'a, Result<Option<Object>>> {
         Box::pin(async move {
-            let entry = match self.global {
+            let entry = match self.computed {
                 Some(_) => self.select(|entry| entry.summary.uid == uid).await?.pop(),
                 None => self
                     .home
@@ -274,10 +306,10 @@ impl Collection {
     pub fn read<'a>(&'a self, entries: &'a [Arc<Entry>]) -> BoxFuture<'a, Result<Vec<Object>>> {
         Box::pin(async move {
             allow_if(self.rights >= Rights::Read)?;
-            if self.global.is_some() {
+            if self.computed.is_some() {
                 return Ok(entries
                     .iter()
-                    .filter_map(|entry| self.global_card(&entry.name))
+                    .filter_map(|entry| self.computed_object(&entry.name))
                     .cloned()
                     .collect());
             }
@@ -301,10 +333,10 @@ impl Collection {
 
     pub(crate) async fn select(&self, filter: impl Fn(&Entry) -> bool + Send) -> Result<Vec<Arc<Entry>>> {
         allow_if(self.rights >= Rights::Read)?;
-        if let Some(cards) = &self.global {
-            return Ok(cards
+        if let Some(objects) = &self.computed {
+            return Ok(objects
                 .iter()
-                .map(|card| &card.entry)
+                .map(|object| &object.entry)
                 .filter(|entry| filter(entry))
                 .cloned()
                 .collect());
@@ -319,7 +351,9 @@ impl Collection {
 
     /// Whether the user may know what the object is about.
     pub(crate) fn shows(&self, entry: &Entry) -> bool {
-        self.rights == Rights::Owner || !entry.is_private
+        let is_author = entry.author.is_some() && entry.author == self.home.grantee();
+        // A scheduling message may quote a private event without saying so.
+        self.rights == Rights::Owner || (self.kind != Kind::Inbox && (!entry.is_private || is_author))
     }
 
     /// `OWNER-ID/PATH`.
@@ -327,9 +361,9 @@ impl Collection {
         format!("{}/{}", self.owner().id, self.path)
     }
 
-    fn global_card(&self, name: &str) -> Option<&Object> {
-        let cards = self.global.as_ref()?;
-        cards.get(cards.binary_search_by(|card| card.entry.name.as_str().cmp(name)).ok()?)
+    fn computed_object(&self, name: &str) -> Option<&Object> {
+        let objects = self.computed.as_ref()?;
+        objects.get(objects.binary_search_by(|it| it.entry.name.as_str().cmp(name)).ok()?)
     }
 
     async fn user_mail(&self) -> Result<AccountMail> {

@@ -1,13 +1,15 @@
 //! Deleted objects and collections: keeping, listing, undeleting and purging them. `mailstore` expires them.
 //!
-//! The op that deletes a record stores its value under `ID/NAME`. The id is the time and a random number. Under a
-//! legal hold it has a suffix, which exempts the record from the quota.
+//! The op that deletes a record stores its value under `ID/NAME`. The id is the time and a random number. From
+//! feature level 7 it has a suffix, which exempts the record from the quota.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use core_types::{BlobId, BoxFuture, UnixMillis};
+use core_types::{BlobId, BoxFuture, UnixMillis, feature_level};
+use directory::RecordType;
 use futures_util::future::try_join_all;
+use mailstore::StoreError;
 use mailstore::retention::{DELETED_COLLECTION, DELETED_OBJECT, deletion_stamp, deletion_time};
 use state::records::{Expected, MergePolicy, Record, RecordChange, RecordKey, Version};
 use vobject::Component;
@@ -17,7 +19,8 @@ use crate::files::{Addition, Mode, OP_BYTES, OP_BYTES_PER_OBJECT};
 use crate::home::{Actor, allow_if, unshare};
 use crate::object::{READ_BYTES, chunks};
 use crate::records::{COLLECTION, OBJECT, Path, inline, scan, split_value};
-use crate::{Collection, DEFAULT, Entry, Error, Home, Kind, Object, Properties, Result};
+use crate::versions::object_key;
+use crate::{Collection, DEFAULT, Entry, Error, FeedStatus, Home, Kind, Object, Properties, Result};
 
 /// A deleted object or collection.
 #[derive(Clone, Debug)]
@@ -38,7 +41,7 @@ pub struct Deleted {
     pub size: u64,
     /// Whether it exists again, so that undeleting skips it.
     pub is_present: bool,
-    /// Whether it is an earlier version that a legal hold has kept.
+    /// Whether it is an earlier version of an object.
     pub is_version: bool,
 }
 
@@ -49,7 +52,7 @@ impl Collection {
             if let Actor::Grantee(user, _) = &self.home.0.actor {
                 return Box::pin(self.leave(user)).await;
             }
-            allow_if(self.may_delete() && self.name != DEFAULT)?;
+            allow_if(self.is_unrestricted() && !self.home.0.access.no_delete && self.name != DEFAULT)?;
             self.unshare_all().await?;
             let time = self.home.now();
             self.home.retry(|| self.try_remove(time)).await?;
@@ -76,19 +79,23 @@ impl Collection {
                 for record in records {
                     let (key, expected) = (RecordKey::new(OBJECT, &record.name), Expected::Version(record.version));
                     changes.push(RecordChange::delete(key, expected, self.kind.policy()));
-                    changes.push(home.keep(DELETED_OBJECT, record.clone(), time, suffix));
+                    // An undeleted subscription gets its objects from the feed.
+                    if !self.is_subscribed() {
+                        changes.push(home.keep(DELETED_OBJECT, record.clone(), time, suffix));
+                    }
                 }
                 home.commit(changes).await?;
             }
         }
-        let (key, mut changes) = (self.path.key(COLLECTION), vec![unshare(&self.path)]);
+        let status = forget(FeedStatus::KIND, &self.path.to_string());
+        let (key, mut changes) = (self.path.key(COLLECTION), vec![unshare(&self.path), status]);
         if let Some(record) = home.0.mail.record(&key).await? {
             changes.push(RecordChange::delete(
                 key,
                 Expected::Version(record.version),
                 MergePolicy::IslandWins,
             ));
-            changes.push(home.keep(DELETED_COLLECTION, record, time, ""));
+            changes.push(home.keep(DELETED_COLLECTION, record, time, suffix));
         }
         home.commit(changes).await
     }
@@ -180,7 +187,7 @@ impl Home {
                 .await?;
             (after, more) = (page.records.last().map(|last| last.name.clone()), page.more);
             page.records
-                .retain(|object| parse(object).is_some_and(|(from, ..)| from == path));
+                .retain(|object| parse(object).is_some_and(|(from, _, it)| from == path && !it.is_version));
             count += self.undelete_objects(&page.records).await?;
         }
         self.commit(vec![forget(DELETED_COLLECTION, &record.name)]).await?;
@@ -230,7 +237,7 @@ impl Home {
         Ok((changes.len(), blobs))
     }
 
-    /// Makes `bytes` fit the quota. Deleted objects count towards it, so the owner's own writes displace the oldest.
+    /// Makes `bytes` fit the quota. What was deleted below level 7 counts, so the owner's writes displace the oldest.
     pub(crate) async fn make_room(&self, bytes: u64) -> Result<()> {
         let mail = &self.0.mail;
         let quota = mail.quota().await?;
@@ -243,7 +250,7 @@ impl Home {
         }
         let (mut deleted, mut changes) = (Vec::new(), Vec::new());
         scan(mail, DELETED_OBJECT, |record| {
-            if !RecordKey::new(DELETED_OBJECT, &record.name).is_preserved() {
+            if !RecordKey::new(DELETED_OBJECT, &record.name).is_exempt_from_quota() {
                 deleted.push((record.value.size(), record.name));
             }
         })
@@ -253,8 +260,7 @@ impl Home {
             excess = excess.saturating_sub(size + (DELETED_OBJECT.len() + name.len()) as u64);
             changes.push(forget(DELETED_OBJECT, &name));
         }
-        let store = mail.store();
-        if store.directory().confirm().await.is_err() || store.held_accounts().await?.contains(&self.owner().id) {
+        if !self.is_surely_not_held().await? {
             return Err(Error::OverQuota);
         }
         for op in changes.chunks(PAGE_OBJECTS) {
@@ -287,15 +293,23 @@ impl Home {
     }
 
     async fn deletion_suffix(&self) -> Result<&'static str> {
-        let is_held = self.0.mail.store().must_preserve(self.owner()).await?;
-        Ok(if is_held { "-held" } else { "" })
+        Ok(if self.retains_without_quota().await? {
+            "-deleted"
+        } else {
+            ""
+        })
+    }
+
+    pub(crate) async fn retains_without_quota(&self) -> Result<bool> {
+        let level = self.0.mail.store().groups().level().await.map_err(StoreError::from)?;
+        Ok(level >= feature_level::QUOTA_EXEMPT_RECORDS)
     }
 
     pub(crate) fn now(&self) -> UnixMillis {
         self.0.mail.store().clock().now()
     }
 
-    pub(crate) fn keep(&self, kind: &str, record: Record, time: UnixMillis, suffix: &str) -> RecordChange {
+    fn keep(&self, kind: &str, record: Record, time: UnixMillis, suffix: &str) -> RecordChange {
         let store = self.0.mail.store();
         let (stamp, random) = (deletion_stamp(time), u64::from_le_bytes(store.entropy().bytes()));
         let name = format!("{stamp}{random:016x}{suffix}/{}", record.name);
@@ -332,7 +346,7 @@ impl Home {
     }
 }
 
-fn forget(kind: &str, name: &str) -> RecordChange {
+pub(crate) fn forget(kind: &str, name: &str) -> RecordChange {
     RecordChange::delete(RecordKey::new(kind, name), Expected::Any, MergePolicy::IslandWins)
 }
 
@@ -349,7 +363,7 @@ fn parse(record: &Record) -> Option<(Path, String, Deleted)> {
         uid: String::new(),
         size: record.value.size(),
         is_present: false,
-        is_version: id.ends_with(VERSION_SUFFIX),
+        is_version: object_key(&record.name).is_some(),
     };
     Some((path, name.to_owned(), deleted))
 }
@@ -369,7 +383,5 @@ pub(crate) fn uid_and_title(value: &[u8]) -> (String, String) {
 }
 
 /// Deleted objects in one page, and in one op that drops them.
-const PAGE_OBJECTS: usize = 500;
-/// Ends the id of an earlier version.
-pub(crate) const VERSION_SUFFIX: &str = "-version";
+pub(crate) const PAGE_OBJECTS: usize = 500;
 const TITLE_CHARS_MAX: usize = 120;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use core_types::BoxFuture;
 use core_types::limits::{RECORD_INLINE_BYTES_MAX, VOBJECT_IMPORT_BYTES_MAX};
-use state::records::{RecordChange, RecordKey, Version};
+use state::records::{RecordChange, RecordKey, Value, Version};
 use vobject::Format;
 
 use crate::home::allow_if;
@@ -45,6 +45,8 @@ pub(crate) enum Mode<'a> {
     Restore,
     /// Only those whose UID has this ETag, or is missing if it has none here, whatever the quota.
     Follow(&'a BTreeMap<String, String>),
+    /// Replacing those with the same UID without keeping them, whatever the quota.
+    Mirror,
 }
 
 /// An object to add, and a change that is committed if it is.
@@ -103,7 +105,11 @@ impl Collection {
         let (mut count, mut weight, mut bytes) = (0, 0, 0);
         objects.retain(|(Object { entry, .. }, _)| {
             let current = index.find_uid(&self.path, &entry.summary.uid);
-            let is_visible = current.as_ref().is_none_or(|current| self.shows(current));
+            let stored = Entry {
+                author: home.author(current.as_deref(), entry),
+                ..Entry::clone(entry)
+            };
+            let is_visible = self.shows(&stored) && current.as_ref().is_none_or(|current| self.shows(current));
             if let Err(error) = self.check_takes(entry).and_then(|()| allow_if(is_visible)) {
                 skipped.push(format!("{}: {error}", entry.summary.uid));
                 return false;
@@ -205,8 +211,8 @@ impl Home {
         let mut total = Imported::default();
         let ops = chunks(objects, OP_BYTES, |(object, _)| {
             match object.entry.value(&object.bytes).len() {
-                // An op brings one blob.
-                bytes if bytes > RECORD_INLINE_BYTES_MAX => OP_BYTES,
+                // An op brings one blob. The object may yet get a header.
+                bytes if bytes + HEADER_BYTES_MAX > RECORD_INLINE_BYTES_MAX => OP_BYTES,
                 bytes => bytes + OP_BYTES_PER_OBJECT,
             }
         });
@@ -232,7 +238,7 @@ impl Home {
             let (mut entry, current) = (Entry::clone(&object.entry), index.find_uid(path, uid));
             let etag = current.as_ref().map(|current| &current.etag);
             let stays = match mode {
-                Mode::Import => etag == Some(&entry.etag),
+                Mode::Import | Mode::Mirror => etag == Some(&entry.etag),
                 Mode::Restore => etag.is_some(),
                 Mode::Follow(expected) => etag != expected.get(uid),
             };
@@ -240,10 +246,13 @@ impl Home {
                 added.unchanged += 1;
                 continue;
             }
+            if mode != Mode::Restore {
+                entry.author = self.author(current.as_deref(), &entry);
+            }
             if let Some(current) = &current {
                 entry.name.clone_from(&current.name);
                 added.updated += 1;
-                replaced.push((Arc::clone(current), object));
+                replaced.extend((mode != Mode::Mirror).then(|| (Arc::clone(current), object)));
             } else {
                 while check_name(&entry.name).is_err()
                     || index.entry(path, &entry.name).is_some()
@@ -268,7 +277,11 @@ impl Home {
             versions.extend(self.before_replacing(path, &old, new).await?);
         }
         // The earlier versions may not fit the same op, so they are stored first.
-        for op in versions.chunks(OP_BYTES / (RECORD_INLINE_BYTES_MAX + OP_BYTES_PER_OBJECT)) {
+        let ops = chunks(&versions, OP_BYTES, |change| match &change.value {
+            Some(Value::Bytes(bytes)) => bytes.len() + OP_BYTES_PER_OBJECT,
+            _ => OP_BYTES_PER_OBJECT,
+        });
+        for op in ops {
             self.commit(op.to_vec()).await?;
         }
         if added.created > 0 {
@@ -342,3 +355,4 @@ pub(crate) fn check_total(entries: &[Arc<Entry>]) -> Result<()> {
 pub(crate) const OP_BYTES: usize = 768 * 1024;
 /// What an object weighs besides its bytes: two of the longest keys. It also keeps an op below `RECORDS_PER_OP_MAX`.
 pub(crate) const OP_BYTES_PER_OBJECT: usize = 2400;
+const HEADER_BYTES_MAX: usize = 128;

@@ -5,17 +5,19 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use core_types::BoxFuture;
 use core_types::limits::GROUPWARE_COLLECTIONS_MAX;
+use core_types::{AccountId, BoxFuture, GroupId};
 use directory::{Access, Account};
 use mailstore::{AccountMail, StoreError};
 use state::mailbox::Quota;
 use state::records::{Expected, MergePolicy, RecordChange, Value};
 use tokio::sync::MutexGuard;
 
-use crate::index::{Index, SharedIndex};
+use crate::index::{Index, Shared};
 use crate::records::{COLLECTION, Path, SHARING, check_name};
-use crate::{Collection, DEFAULT, Error, GLOBAL, Groupware, Kind, Object, Properties, Result, Rights};
+use crate::{
+    BIRTHDAYS, Collection, DEFAULT, Entry, Error, GLOBAL, Groupware, Kind, Object, Properties, Result, Rights,
+};
 
 /// An account's collections. It sees what was acknowledged before it was opened, and its own writes.
 #[derive(Clone)]
@@ -27,7 +29,7 @@ pub(crate) struct Inner {
     pub(crate) actor: Actor,
     /// The restrictions of the user and of the owner.
     pub(crate) access: Access,
-    index: OnceLock<SharedIndex>,
+    index: OnceLock<Shared<Index>>,
     /// Starts at 1, and rises with each write.
     writes: AtomicU64,
     /// Its value before the last refresh of the index.
@@ -68,7 +70,13 @@ impl Home {
             Actor::Grantee(_, grants) => grants.keys().filter(|path| path.kind == kind).cloned().collect(),
             _ => self.index().await?.paths(kind),
         };
-        paths.extend((kind == Kind::AddressBook).then(|| Path::new(kind, GLOBAL)));
+        let computed = match kind {
+            Kind::Calendar => Some(Path::new(kind, BIRTHDAYS)),
+            Kind::AddressBook => Some(Path::new(kind, GLOBAL)),
+            Kind::Inbox => None,
+        };
+        let computed = computed.filter(|path| matches!(self.0.actor, Actor::Owner) && !paths.contains(path));
+        paths.extend(computed);
         let mut collections = Vec::new();
         for path in paths {
             match self.collection(kind, &path.name).await {
@@ -96,34 +104,42 @@ impl Home {
                 .collection(Kind::Calendar, chosen.as_deref().unwrap_or(DEFAULT))
                 .await
             {
-                Ok(calendar) if calendar.properties.takes(component) => Ok(calendar),
+                Ok(calendar) if calendar.takes_invitations(component) => Ok(calendar),
                 Ok(_) | Err(Error::NotFound) => self.collection(Kind::Calendar, DEFAULT).await,
                 Err(error) => Err(error),
             }
         })
     }
 
-    /// Creates a calendar or an address book. Only the owner may.
+    /// Creates a calendar or an address book. Only the owner may. A subscribed calendar starts out transparent.
     pub fn create<'a>(
         &'a self,
         kind: Kind,
         name: &'a str,
-        properties: Properties,
+        mut properties: Properties,
     ) -> BoxFuture<'a, Result<Collection>> {
         Box::pin(async move {
             allow_if(self.is_own() && !self.0.access.read_only && kind != Kind::Inbox)?;
-            properties.check_size()?;
+            properties.check()?;
+            if kind == Kind::Calendar && name == BIRTHDAYS {
+                return Err(Error::InvalidName);
+            }
+            if properties.source.is_some() {
+                self.check_subscription(kind).await?;
+                properties.transparent = true;
+            }
             self.add_collection(&Path::new(kind, name), properties.encode(), true)
                 .await?;
             self.collection(kind, name).await
         })
     }
 
-    /// The first readable object with a UID in the collections of a type, other than the global address book.
+    /// The first readable object with a UID in the collections of a type that are neither computed nor subscribed.
     pub async fn find_uid(&self, kind: Kind, uid: &str) -> Result<Option<(Collection, Object)>> {
         let index = self.index().await?;
         let mut paths = index.paths(kind);
         paths.retain(|path| self.rights(path) >= Some(Rights::Read) && index.find_uid(path, uid).is_some());
+        paths.retain(|path| !index.is_subscribed(path));
         drop(index);
         for path in paths {
             let collection = self.collection(kind, &path.name).await?;
@@ -165,6 +181,31 @@ impl Home {
         matches!(self.0.actor, Actor::Server | Actor::Owner)
     }
 
+    pub(crate) fn grantee(&self) -> Option<AccountId> {
+        match &self.0.actor {
+            Actor::Grantee(user, _) => Some(user.id),
+            _ => None,
+        }
+    }
+
+    /// The author of what the user stores in place of `current`. If someone else makes it private, it has none.
+    pub(crate) fn author(&self, current: Option<&Entry>, new: &Entry) -> Option<AccountId> {
+        match current {
+            None => self.grantee().filter(|_| new.summary.kind != vobject::Kind::Card),
+            Some(old) if new.is_private && !old.is_private && old.author != self.grantee() => None,
+            Some(old) => old.author,
+        }
+    }
+
+    /// Fails while older nodes may be in the cluster.
+    pub(crate) async fn require_level(&self, level: u32) -> Result<()> {
+        let gate = self.0.mail.store().groups().check_level(GroupId::DIRECTORY, level);
+        match gate.await.map_err(StoreError::from)? {
+            Some(refusal) => Err(StoreError::Refused(refusal).into()),
+            None => Ok(()),
+        }
+    }
+
     fn rights(&self, path: &Path) -> Option<Rights> {
         match &self.0.actor {
             actor if path.is_global() => matches!(actor, Actor::Owner).then_some(Rights::Read),
@@ -174,7 +215,7 @@ impl Home {
         }
     }
 
-    fn shared_index(&self) -> &SharedIndex {
+    fn shared_index(&self) -> &Shared<Index> {
         let indexes = &self.0.groupware.inner.indexes;
         self.0.index.get_or_init(|| indexes.open(self.owner().id))
     }
@@ -208,7 +249,8 @@ impl Home {
                 mail.sync().await?;
                 index.refresh(groupware, mail).await?;
             }
-            groupware.inner.indexes.charge(self.owner().id, index.weight());
+            let weight = index.weight() + index.birthdays.weight();
+            groupware.inner.indexes.charge(self.owner().id, weight);
             self.0.refreshed.fetch_max(writes, Ordering::SeqCst);
             Ok(index)
         })
@@ -236,12 +278,18 @@ impl Home {
                     break;
                 }
             }
+            let retains = (changes.iter()).any(|it| it.value.is_some() && it.key.is_exempt_from_quota());
             let committed = match &ingested {
                 Some(blob) => mail.change_records_with_blob(changes, blob).await,
                 None => mail.change_records(changes).await,
             };
             self.note_write();
-            Ok(committed.map(drop)?)
+            committed?;
+            if retains && let Err(error) = self.trim().await {
+                let account = self.owner().address.to_string();
+                tracing::warn!(account, %error, "cannot drop old versions and deleted objects now");
+            }
+            Ok(())
         })
     }
 

@@ -11,6 +11,7 @@ use parking_lot::Mutex;
 use state::records::{ChangedRecord, Version};
 use tokio::time::Instant;
 
+use crate::birthdays::Birthdays;
 use crate::object::{READ_BYTES, chunks};
 use crate::records::{COLLECTION, OBJECT, Path, conflict_original, hash, inline, scan};
 use crate::{DEFAULT, Entry, Error, Groupware, Kind, Properties, Result};
@@ -23,6 +24,7 @@ pub(crate) struct Index {
     pub(crate) properties: BTreeMap<Path, Properties>,
     /// Only collections that have objects.
     pub(crate) objects: BTreeMap<Path, Objects>,
+    pub(crate) birthdays: Birthdays,
     properties_version: Option<Version>,
     properties_weight: usize,
     listing: Listing,
@@ -111,9 +113,14 @@ impl Index {
             .collect()
     }
 
-    /// Those of them with a display name, whatever its letter case.
+    pub(crate) fn is_subscribed(&self, path: &Path) -> bool {
+        self.properties.get(path).is_some_and(|it| it.source.is_some())
+    }
+
+    /// Those of them with a display name, whatever its letter case, that can be imported into.
     pub(crate) fn titled(&self, kind: Kind, title: &str) -> Vec<Path> {
         let (mut paths, unset, title) = (self.paths(kind), Properties::default(), title.to_lowercase());
+        paths.retain(|path| !self.is_subscribed(path));
         paths.retain(|path| {
             self.properties
                 .get(path)
@@ -274,22 +281,22 @@ impl Index {
     }
 }
 
-pub(crate) type SharedIndex = Arc<tokio::sync::Mutex<Index>>;
+pub(crate) type Shared<T> = Arc<tokio::sync::Mutex<T>>;
 
 /// The indexes of the accounts that were used last.
-pub(crate) struct Cache(Mutex<LruCache<AccountId, SharedIndex>>);
+pub(crate) struct Cache<T>(Mutex<LruCache<AccountId, Shared<T>>>);
 
-impl Cache {
+impl<T: Default> Cache<T> {
     pub(crate) fn new(budget_bytes: usize) -> Self {
         Self(Mutex::new(LruCache::new(budget_bytes)))
     }
 
-    pub(crate) fn open(&self, account: AccountId) -> SharedIndex {
+    pub(crate) fn open(&self, account: AccountId) -> Shared<T> {
         let mut indexes = self.0.lock();
         if let Some(index) = indexes.get(&account) {
             return Arc::clone(index);
         }
-        let index = SharedIndex::default();
+        let index = Shared::<T>::default();
         indexes.insert(account, Arc::clone(&index), EMPTY_BYTES);
         index
     }
@@ -298,7 +305,7 @@ impl Cache {
     pub(crate) fn charge(&self, account: AccountId, weight: usize) {
         let mut indexes = self.0.lock();
         if let Some(index) = indexes.remove(&account) {
-            indexes.insert(account, index, weight);
+            indexes.insert(account, index, weight.max(EMPTY_BYTES));
         }
     }
 }

@@ -3,8 +3,10 @@
 //! Rights are enforced here, and a change is durable before its call returns. Not here: WebDAV, and invitations.
 
 mod addresses;
+mod birthdays;
 mod collection;
 mod conflicts;
+mod default_alarms;
 mod deleted;
 mod error;
 mod files;
@@ -15,10 +17,14 @@ mod migration;
 mod object;
 pub mod records;
 mod redaction;
-mod replacement;
+mod retained;
 mod shared_list;
 mod sharing;
+mod subscription;
 mod sync;
+#[cfg(test)]
+mod tests;
+mod versions;
 mod write;
 
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
@@ -30,6 +36,7 @@ use mailstore::{AccountMail, MailStore};
 use state::records::Scope;
 
 pub use self::collection::Collection;
+pub use self::default_alarms::DefaultAlarms;
 pub use self::deleted::Deleted;
 pub use self::error::Error;
 use self::error::Result;
@@ -39,7 +46,9 @@ use self::home::Actor;
 pub use self::home::Home;
 pub use self::object::{Entry, Object, batches};
 pub use self::records::{Kind, Properties, Rights, object_name};
+pub use self::subscription::{FeedStatus, feed_url};
 pub use self::sync::Changes;
+pub use self::versions::EarlierVersion;
 pub use self::write::{Condition, ScheduleTag, Written};
 
 /// The types of stored records, for the test of released formats.
@@ -48,12 +57,15 @@ pub mod record_types {
     pub use crate::collection::View;
     pub use crate::migration::{ImportedCollection, ImportedObject};
     pub use crate::records::{Header, Properties, Sharing};
+    pub use crate::subscription::FeedStatus;
 }
 
 /// The name of the calendar, address book and scheduling inbox that every account has.
 pub const DEFAULT: &str = "default";
 /// The name of the global address book in every user's home.
 pub const GLOBAL: &str = "global";
+/// The name of the calendar with the birthdays of a user's contacts.
+pub const BIRTHDAYS: &str = "contact-birthdays";
 
 /// All accounts' calendars and address books, as this node sees them. Clones share the index.
 #[derive(Clone)]
@@ -75,8 +87,10 @@ impl WeakGroupware {
 struct Inner {
     store: MailStore,
     pool: Arc<dyn BlockingPool>,
-    indexes: index::Cache,
+    indexes: index::Cache<index::Index>,
+    retained: index::Cache<retained::Retained>,
     global: global::Cache,
+    downloads: subscription::Downloads,
 }
 
 impl Groupware {
@@ -89,13 +103,14 @@ impl Groupware {
     /// The same with another budget for the index. The account that was used last is always kept.
     #[must_use]
     pub fn with_cache(store: MailStore, pool: Arc<dyn BlockingPool>, index_bytes: usize) -> Self {
-        let (indexes, global) = (index::Cache::new(index_bytes), global::Cache::default());
         Self {
             inner: Arc::new(Inner {
                 store,
                 pool,
-                indexes,
-                global,
+                indexes: index::Cache::new(index_bytes),
+                retained: index::Cache::new(index_bytes / 4),
+                global: global::Cache::default(),
+                downloads: subscription::Downloads::default(),
             }),
         }
     }

@@ -271,7 +271,7 @@ impl Importer<'_> {
             ..Properties::default()
         };
         edit(&mut properties);
-        properties.check_size()?;
+        properties.check()?;
         self.home.ensure_collection(&self.path, properties.encode()).await?;
         self.home
             .collection(self.path.kind, &self.path.name)

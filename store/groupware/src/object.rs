@@ -3,9 +3,10 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
+use core_types::AccountId;
 use core_types::limits::VOBJECT_BYTES_MAX;
 use state::records::Version;
-use vobject::{Component, Summary, TimeRange};
+use vobject::{Birthday, Component, Summary, TimeRange};
 
 use crate::records::{Header, digest, hash, split_value};
 use crate::{Error, Kind, Result};
@@ -25,7 +26,10 @@ pub struct Entry {
     pub is_redacted: bool,
     pub(crate) schedule_tag: Option<String>,
     pub(crate) is_private: bool,
+    /// See [`Header::author`].
+    pub(crate) author: Option<AccountId>,
     pub(crate) has_alarms: bool,
+    pub(crate) birthday: Option<Box<Birthday>>,
     /// A contact's mail addresses in lower case, one on each line.
     pub(crate) addresses: Box<str>,
     /// Of its record. The default until it is read from the store.
@@ -55,7 +59,9 @@ impl Entry {
             }),
             schedule_tag: header.schedule_tag,
             is_private: parsed.as_ref().is_none_or(is_private),
+            author: header.author.as_deref().and_then(AccountId::parse_hex),
             is_redacted: false,
+            birthday: parsed.as_ref().and_then(Birthday::of).map(Box::new),
             has_alarms: parsed.as_ref().is_some_and(has_alarms),
             addresses: parsed.as_ref().map(crate::addresses::of_card).unwrap_or_default(),
             version,
@@ -64,11 +70,11 @@ impl Entry {
 
     /// The record's value for the object's bytes.
     pub(crate) fn value<'a>(&self, bytes: &'a [u8]) -> Cow<'a, [u8]> {
-        if self.schedule_tag() == self.etag {
+        if self.schedule_tag() == self.etag && self.author.is_none() {
             return Cow::Borrowed(bytes);
         }
-        let schedule_tag = self.schedule_tag.clone();
-        let header = serde_json::to_vec(&Header { schedule_tag }).unwrap_or_default();
+        let (schedule_tag, author) = (self.schedule_tag.clone(), self.author.map(|id| id.to_string()));
+        let header = serde_json::to_vec(&Header { schedule_tag, author }).unwrap_or_default();
         Cow::Owned([header.as_slice(), b"\n", bytes].concat())
     }
 
@@ -79,7 +85,8 @@ impl Entry {
 
     /// About the memory that it takes in the index.
     pub(crate) fn weight(&self) -> usize {
-        350 + 2 * self.name.len() + self.summary.uid.len() + self.addresses.len()
+        let birthday = self.birthday.as_ref().map_or(0, |it| 32 + it.title.len());
+        350 + 2 * self.name.len() + self.summary.uid.len() + self.addresses.len() + birthday
     }
 }
 

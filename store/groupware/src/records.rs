@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use state::records::{MergePolicy, Record, RecordKey, Version};
 use vobject::Format;
 
-use crate::{DEFAULT, Error, GLOBAL, Result};
+use crate::{BIRTHDAYS, DEFAULT, Error, GLOBAL, Result};
 
 /// A collection's [`Properties`], under its [`Path`].
 pub const COLLECTION: &str = "groupware-collection";
@@ -87,6 +87,11 @@ impl Path {
         Self { kind, name }
     }
 
+    /// Stands for all calendars of an account in its delegates' share.
+    pub(crate) fn all_calendars() -> Self {
+        Self::new(Kind::Calendar, "")
+    }
+
     /// The path that a record's name starts with, and the object's name, which is empty for a collection.
     #[must_use]
     pub fn parse(record_name: &str) -> Option<(Self, &str)> {
@@ -138,6 +143,9 @@ pub struct Properties {
     /// Of the scheduling inbox: the name of the calendar for new invitations (RFC 6638 9.2).
     #[serde(skip_serializing_if = "Option::is_none")]
     pub default_calendar: Option<String>,
+    /// Of a subscribed calendar: the URL of its feed, as [`crate::feed_url`] gives it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub source: Option<String>,
 }
 
 impl RecordType for Properties {
@@ -160,8 +168,9 @@ impl Properties {
             (_, Kind::Calendar, DEFAULT) => "Calendar",
             (_, Kind::AddressBook, DEFAULT) => "Contacts",
             (_, Kind::AddressBook, GLOBAL) => "Directory",
+            (_, Kind::Calendar, BIRTHDAYS) => "Birthdays",
             (_, Kind::Inbox, _) => "Inbox",
-            _ => name,
+            _ => self.feed_host().unwrap_or(name),
         }
     }
 
@@ -171,11 +180,18 @@ impl Properties {
         self.components.is_empty() || self.components.iter().any(|it| it.eq_ignore_ascii_case(component))
     }
 
+    pub(crate) fn feed_host(&self) -> Option<&str> {
+        self.source.as_deref()?.split(['/', '?', '#']).nth(2)
+    }
+
     pub(crate) fn encode(&self) -> Vec<u8> {
         serde_json::to_vec(self).unwrap_or_default()
     }
 
-    pub(crate) fn check_size(&self) -> Result<()> {
+    pub(crate) fn check(&self) -> Result<()> {
+        if self.source.as_deref().is_some_and(|it| crate::feed_url(it).is_none()) {
+            return Err(vobject::Error::Invalid("the feed's URL is not valid".to_owned()).into());
+        }
         (self.encode().len() <= PROPERTIES_BYTES_MAX)
             .then_some(())
             .ok_or(Error::TooLarge)
@@ -218,6 +234,9 @@ impl RecordType for Sharing {
 pub struct Header {
     /// The schedule tag, if it is not the ETag.
     pub schedule_tag: Option<String>,
+    /// The id of the grantee who created the event or task, and so sees it while it is private.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub author: Option<String>,
 }
 
 /// Splits an object's value: an optional line of JSON, and the bytes as the client sent them.

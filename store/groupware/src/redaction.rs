@@ -12,15 +12,17 @@ use crate::{Collection, Entry, Kind, Object, Rights};
 impl Collection {
     /// An entry as the user sees it, if at all. A redacted one has its own ETag, so it is never written back.
     pub(crate) fn visible(&self, entry: Arc<Entry>) -> Option<Arc<Entry>> {
-        let is_withheld = entry.is_private || (entry.has_alarms && self.rights < Rights::Write);
+        let is_hidden = !self.shows(&entry);
+        let is_withheld = is_hidden || (entry.has_alarms && self.rights < Rights::Write);
         if !self.is_shared_calendar() || !is_withheld {
-            return self.shows(&entry).then_some(entry);
+            return (!is_hidden).then_some(entry);
         }
         if entry.is_redacted {
             return Some(entry);
         }
         let mut entry = Entry::clone(&entry);
-        if entry.is_private {
+        entry.is_private = is_hidden;
+        if is_hidden {
             if entry.summary.kind != vobject::Kind::Event || entry.summary.uid.is_empty() {
                 return None;
             }

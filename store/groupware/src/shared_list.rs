@@ -15,8 +15,8 @@ use tokio::time::timeout;
 
 use crate::collection::{CONCURRENT_READS, View};
 use crate::home::Actor;
-use crate::records::{Path, SHARED_BY, inline};
-use crate::{Collection, Error, Groupware, Home, Kind, Properties, Result, Rights};
+use crate::records::{Path, SHARED_BY, VIEW, inline};
+use crate::{Collection, DEFAULT, Error, Groupware, Home, Kind, Properties, Result, Rights};
 
 /// What a listing shows of a shared collection.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -33,6 +33,8 @@ impl Summary {
             description: None,
             time_zone: None,
             dead: BTreeMap::new(),
+            // The rest of the URL may be a secret.
+            source: properties.feed_host().map(|host| format!("https://{host}")),
             ..properties.clone()
         };
         let is_kept = rights >= Rights::Read && properties.encode().len() <= SUMMARY_BYTES_MAX;
@@ -69,6 +71,49 @@ impl Groupware {
             }
             Ok(collections)
         })
+    }
+
+    /// The accounts whose delegate a user is, with the user's rights. It does not need their groups.
+    pub fn delegators<'a>(&'a self, user: &'a Account) -> BoxFuture<'a, Result<Vec<(Account, Rights)>>> {
+        Box::pin(async move {
+            let mut found = Vec::new();
+            for (owner, pointers) in self.pointers(user, Kind::Calendar).await? {
+                if let Some(rights) = pointers.get(&Path::all_calendars()).and_then(|it| it.rights)
+                    && let Some(owner) = self.account(owner).await?
+                    && self.may_share(user, &owner).await?
+                {
+                    found.push((owner, rights));
+                }
+            }
+            Ok(found)
+        })
+    }
+
+    /// A delegate has one pointer for all calendars. This adds one for each that is current or was listed before.
+    async fn expand(
+        &self,
+        user: &Account,
+        owner: &Account,
+        pointers: &Pointers,
+        current: &[Collection],
+    ) -> Result<Pointers> {
+        let mut pointers = pointers.clone();
+        let Some(rights) = pointers.remove(&Path::all_calendars()).and_then(|it| it.rights) else {
+            return Ok(pointers);
+        };
+        let default = Summary::new(rights, &Properties::default());
+        pointers.entry(Path::new(Kind::Calendar, DEFAULT)).or_insert(default);
+        let (own, prefix) = (
+            self.store().account(user),
+            format!("{}/{}", owner.id, Path::all_calendars()),
+        );
+        let views = own.records(VIEW, &prefix, None, usize::MAX).await?.records;
+        let listed = views.iter().filter_map(|view| view.name.strip_prefix(&prefix));
+        for name in listed.chain(current.iter().map(|it| it.name.as_str())) {
+            let unlisted = || Summary::new(Rights::FreeBusy, &Properties::default());
+            pointers.entry(Path::new(Kind::Calendar, name)).or_insert_with(unlisted);
+        }
+        Ok(pointers)
     }
 
     async fn pointers(&self, user: &Account, kind: Kind) -> Result<BTreeMap<AccountId, Pointers>> {
@@ -135,8 +180,11 @@ impl Groupware {
         pointers: &Pointers,
         current: &[Collection],
     ) -> Result<()> {
-        let own = self.store().account(user);
-        for (path, pointer) in pointers {
+        let (own, pointers) = (
+            self.store().account(user),
+            self.expand(user, owner, pointers, current).await?,
+        );
+        for (path, pointer) in &pointers {
             let summary = match current.iter().find(|collection| collection.path == *path) {
                 Some(collection) => Summary::new(collection.rights, &collection.properties),
                 // The pointer has outlived its share. Nothing is listed with this right.
@@ -157,21 +205,16 @@ impl Groupware {
         let actor = Actor::Grantee(user.clone(), BTreeMap::new());
         let home = Home::new(self, self.store().account(owner), actor, access);
         let (own, mut collections) = (self.store().account(user), Vec::new());
-        for (path, pointer) in pointers {
+        let pointers = self.expand(user, owner, pointers, &[]).await?;
+        for (path, pointer) in &pointers {
             let view = own.load::<View>(&format!("{}/{path}", owner.id)).await?.value;
             let summary = view.listed.as_ref().unwrap_or(pointer);
+            let rights = summary.rights.unwrap_or(Rights::Read).min(Rights::Write);
             collections.push(Collection {
-                kind: path.kind,
-                name: path.name.clone(),
                 properties: view.over(summary.properties.clone()),
-                rights: summary.rights.unwrap_or(Rights::Read).min(Rights::Write),
                 ctag: "unavailable".to_owned(),
-                sync_token: String::new(),
-                count: 0,
                 has_own_name: view.display_name.is_some(),
-                home: home.clone(),
-                path: path.clone(),
-                global: None,
+                ..Collection::new(&home, path.clone(), rights)
             });
         }
         Ok(collections)

@@ -2,14 +2,14 @@
 //!
 //! The owner's `Sharing` record alone decides, and the tenant is checked at every use. A directory record of the grantee
 //! points at it, so that a user finds the shares without asking every account. A successor's rights on all
-//! collections follow from the share of the mail instead, and end with it.
+//! collections follow from the share of the mail instead, and end with it. A delegate has a share of all calendars.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use admin_types::values::clean_address;
 use core_types::limits::RECORDS_PER_OP_MAX;
-use core_types::{AccountId, Address, BoxFuture, Domain, hex};
+use core_types::{AccountId, Address, BoxFuture, Domain, feature_level, hex};
 use directory::cluster_keys::link_key;
 use directory::{Access, Account, PendingChanges};
 use identity::tenants;
@@ -19,9 +19,9 @@ use state::records::{DirectoryChange, Expected, RecordKey, Scope};
 use state::rows::DirectoryAccountRow;
 
 use crate::home::{Actor, allow_if, unshare};
-use crate::records::{Path, SHARED_BY, SHARING, Sharing, inline, scan};
+use crate::records::{COLLECTION, Path, SHARED_BY, SHARING, Sharing, inline, scan};
 use crate::shared_list::Summary;
-use crate::{Collection, Error, Groupware, Home, Kind, Result, Rights};
+use crate::{Collection, DEFAULT, Error, Groupware, Home, Kind, Result, Rights};
 
 impl Groupware {
     /// The account with this current or former address, if it is in the user's tenant or handed over to the user.
@@ -121,7 +121,7 @@ impl Groupware {
     }
 
     /// Whether the owner's own shares hold for the user.
-    async fn may_share(&self, user: &Account, owner: &Account) -> Result<bool> {
+    pub(crate) async fn may_share(&self, user: &Account, owner: &Account) -> Result<bool> {
         Ok(
             !self.access(owner).await?.disabled
                 && self.same_tenant(&user.address.domain, &owner.address.domain).await?,
@@ -138,13 +138,26 @@ impl Groupware {
             true => select(&mail, granted).await?,
             false => BTreeMap::new(),
         };
+        let mut implied = Vec::new();
+        if let Some(rights) = grants.remove(&Path::all_calendars()) {
+            implied.push((Path::new(Kind::Calendar, DEFAULT), rights));
+            // Apple's clients expect it of a delegate who can schedule.
+            implied.extend((rights == Rights::Write).then(|| (Path::new(Kind::Inbox, DEFAULT), Rights::Read)));
+            let read = scan(&mail, COLLECTION, |record| {
+                let path = Path::parse(&record.name).filter(|(path, _)| path.kind == Kind::Calendar);
+                implied.extend(path.map(|(path, _)| (path, rights)));
+            });
+            read.await?;
+        }
         if let Some(rights) = self.successors_rights(user, owner).await? {
             let all = Home::new(self, mail.clone(), Actor::Server, Access::default());
             let index = all.index().await?;
-            for path in HANDED_OVER.into_iter().flat_map(|kind| index.paths(kind)) {
-                let known = grants.entry(path).or_insert(rights);
-                *known = rights.max(*known);
-            }
+            let paths = HANDED_OVER.into_iter().flat_map(|kind| index.paths(kind));
+            implied.extend(paths.map(|path| (path, rights)));
+        }
+        for (path, rights) in implied {
+            let known = grants.entry(path).or_insert(rights);
+            *known = rights.max(*known);
         }
         let actor = Actor::Grantee(user.clone(), grants);
         Ok(Home::new(self, mail, actor, access))
@@ -158,6 +171,16 @@ impl Groupware {
             .query(|reader| reader.account(id))
             .await?
             .and_then(active))
+    }
+}
+
+impl Home {
+    /// Stands for all calendars, also future ones, and has no objects. Its grantees are the owner's delegates.
+    pub fn all_calendars(&self) -> Result<Collection> {
+        allow_if(self.is_own())?;
+        let mut all = Collection::new(self, Path::all_calendars(), Rights::Owner);
+        all.properties.display_name = Some("All calendars".to_owned());
+        Ok(all)
     }
 }
 
@@ -187,16 +210,20 @@ impl Collection {
     /// Sets the rights of an address or of `@DOMAIN`. `None` revokes them.
     pub fn share<'a>(&'a self, grantee: &'a str, rights: Option<Rights>) -> BoxFuture<'a, Result<()>> {
         Box::pin(async move {
+            let is_delegation = self.path == Path::all_calendars();
             let is_grantable = match rights {
-                Some(Rights::FreeBusy) => self.kind == Kind::Calendar,
+                Some(Rights::FreeBusy) => self.kind == Kind::Calendar && !is_delegation,
                 rights => rights != Some(Rights::Owner) && self.kind != Kind::Inbox,
             };
-            allow_if(self.rights == Rights::Owner && self.is_writable() && is_grantable)?;
+            allow_if(self.rights == Rights::Owner && self.is_unrestricted() && is_grantable)?;
             let key = Box::pin(self.find_grantee(grantee, rights.is_none())).await?;
             let key = key.ok_or_else(|| Error::UnknownGrantee(grantee.to_owned()))?;
             let Some(rights) = rights else {
                 return Box::pin(self.revoke(key)).await;
             };
+            if is_delegation {
+                self.home.require_level(feature_level::CALENDAR_DELEGATION).await?;
+            }
             if !self.sharing().await?.grants.contains_key(&key) && self.shares().await?.len() >= GRANTEES_MAX {
                 return Err(Error::Limit("shares"));
             }
@@ -221,7 +248,7 @@ impl Collection {
 
     /// Revokes a calendar's feed link, and makes a new one if `enabled`.
     pub async fn set_feed(&self, enabled: bool) -> Result<Option<String>> {
-        allow_if(self.rights == Rights::Owner && self.is_writable() && self.kind == Kind::Calendar)?;
+        allow_if(self.rights == Rights::Owner && self.is_unrestricted() && self.kind == Kind::Calendar)?;
         let random: [u8; 16] = self.home.0.mail.store().entropy().bytes();
         self.edit_sharing(&|sharing| sharing.feed = enabled.then(|| hex::encode(&random)))
             .await?;
@@ -231,7 +258,7 @@ impl Collection {
     /// Revokes all shares and the feed link. That also works in survivor mode.
     pub fn unshare_all(&self) -> BoxFuture<'_, Result<()>> {
         Box::pin(async move {
-            allow_if(self.is_writable())?;
+            allow_if(self.is_unrestricted())?;
             let before = self.sharing().await?;
             if before.grants.is_empty() && before.feed.is_none() {
                 return Ok(());
@@ -364,7 +391,7 @@ async fn select<T: Send>(
     Ok(found)
 }
 
-fn active(row: DirectoryAccountRow) -> Option<Account> {
+pub(crate) fn active(row: DirectoryAccountRow) -> Option<Account> {
     row.active.then_some(Account {
         id: row.account,
         address: row.address,

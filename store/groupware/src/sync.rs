@@ -52,7 +52,7 @@ impl Collection {
     }
 
     async fn changes_since(&self, mut version: Version, limit: usize) -> Result<Changes> {
-        let (prefix, mut names, mut more) = (self.path.object("").name, BTreeSet::new(), self.global.is_none());
+        let (prefix, mut names, mut more) = (self.path.object("").name, BTreeSet::new(), self.computed.is_none());
         let mut has_changes = false;
         while more {
             // With no room left, it only finds out whether the further changes are of this collection.
@@ -109,8 +109,8 @@ impl Collection {
     }
 
     fn token_prefix(&self) -> String {
-        // The global address book has no history, so any change ends its tokens.
-        let identity = if self.global.is_some() {
+        // A computed collection has no history, so any change ends its tokens.
+        let identity = if self.computed.is_some() {
             self.ctag.clone()
         } else if self.is_shared_calendar() {
             // With other rights, the same objects look different.

@@ -106,6 +106,8 @@ impl Collection {
         let locks = home.locks(&[&entry.summary.uid]).await?;
         let index = home.fresh_index().await?;
         let current = self.replaceable(&index, &entry.name, condition)?;
+        entry.author = home.author(current.as_deref(), &entry);
+        allow_if(self.shows(&entry))?;
         let mut changes = Vec::new();
         if self.kind == Kind::Inbox {
             let mut others = index.select(path, |other| other.name != entry.name);
@@ -236,12 +238,12 @@ impl Collection {
         self.is_writable() && (self.kind == Kind::Inbox || !self.home.0.access.no_delete)
     }
 
-    /// Whether the user may store this object here. A grantee could not read a private one again.
+    /// Whether the collection takes objects of this type.
     pub(crate) fn check_takes(&self, entry: &Entry) -> Result<()> {
         if self.kind == Kind::Calendar && !self.properties.takes(entry.summary.kind.name()) {
             return Err(Error::UnsupportedComponent);
         }
-        allow_if(self.shows(entry))
+        Ok(())
     }
 
     /// The object that a write under this name would replace.
