@@ -16,7 +16,7 @@ use crate::xml::{Element, element, href};
 
 /// RFC 3744 5.
 pub(crate) fn add_properties(found: &mut Found<'_>, request: &Request, resource: &Resource) {
-    let owner = resource.owner(&request.user);
+    let owner = resource.owner();
     found.add("D:owner", || {
         owner.map(|owner| href(&path::principal(owner))).unwrap_or_default()
     });
@@ -60,7 +60,7 @@ pub(crate) async fn add_list(found: &mut Found<'_>, collection: &Collection) -> 
 pub(crate) async fn serve(request: &Request, resource: &Resource, body: Body) -> Result<Response> {
     let collection = match resource {
         Resource::Collection(binding) if held(request, resource).contains(&"D:write-acl") => &binding.collection,
-        _ => return Err(Error::needs("D:write-acl", &resource.href(&request.user))),
+        _ => return Err(Error::needs("D:write-acl", &resource.href())),
     };
     let root = request.read_xml(body).await?.filter(|root| root.name == "D:acl");
     let root = root.ok_or_else(|| Error::bad_request("the body is not a DAV:acl"))?;
@@ -123,12 +123,20 @@ fn held(request: &Request, resource: &Resource) -> Vec<&'static str> {
             match (binding.collection.kind, binding.collection.rights) {
                 (_, Rights::FreeBusy) => held.retain(|name| *name != "D:read"),
                 _ if access.read_only => {}
-                (Kind::Inbox, _) => held.extend([with_parts("C:schedule-deliver"), vec!["D:unbind"]].concat()),
+                (Kind::Inbox, Rights::Owner) => {
+                    held.extend([with_parts("C:schedule-deliver"), vec!["D:unbind"]].concat())
+                }
                 // A reader has a personal name and colour. Thunderbird would take that for the right to write events.
                 (Kind::Calendar, Rights::Read) if is_collection && !request.is_thunderbird() => {
                     held.push("D:write-properties")
                 }
                 (_, Rights::Read) => {}
+                _ if binding.collection.is_subscribed() => {
+                    held.extend((is_collection && !request.is_thunderbird()).then_some("D:write-properties"));
+                    if is_collection && binding.collection.rights == Rights::Owner {
+                        held.extend(["D:read-acl", "D:write-acl"]);
+                    }
+                }
                 (_, Rights::Owner) if is_collection => {
                     held.extend([with_parts("D:write"), vec!["D:read-acl", "D:write-acl"]].concat())
                 }
@@ -138,8 +146,11 @@ fn held(request: &Request, resource: &Resource) -> Vec<&'static str> {
         Resource::Home(_, home) if home.owner().id == request.user.id && !access.read_only => {
             held.extend(with_parts("D:write"))
         }
-        Resource::Outbox if access.no_send => held.push("C:schedule-send-freebusy"),
-        Resource::Outbox => held.extend(with_parts("C:schedule-send")),
+        Resource::Delegates(owner, _) if owner.id == request.user.id && !access.read_only => {
+            held.push("D:write-properties")
+        }
+        Resource::Outbox(_) if access.no_send => held.push("C:schedule-send-freebusy"),
+        Resource::Outbox(_) => held.extend(with_parts("C:schedule-send")),
         _ => {}
     }
     held.retain(|name| !(access.no_delete && matches!(*name, "D:write" | "D:unbind")));

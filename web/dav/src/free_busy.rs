@@ -3,6 +3,7 @@
 use axum::body::Body;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
+use directory::Account;
 use groupware::{Collection, Kind};
 use vobject::Component;
 
@@ -26,7 +27,7 @@ pub(crate) async fn query(request: &Request, calendar: &Collection, root: &Eleme
         .into_response())
 }
 
-pub(crate) async fn post(request: &Request, body: Body) -> Result<Response> {
+pub(crate) async fn post(request: &Request, owner: &Account, body: Body) -> Result<Response> {
     // A form on another site cannot send this type.
     if !request
         .header("content-type")
@@ -39,7 +40,7 @@ pub(crate) async fn post(request: &Request, body: Body) -> Result<Response> {
         .await?
         .ok_or_else(|| Error::forbidden("C:max-resource-size"))?;
     let mut responses = String::new();
-    for reply in request.context.scheduling.free_busy(&request.user, &bytes).await? {
+    for reply in request.context.scheduling.free_busy(owner, &bytes).await? {
         let mut content =
             element("C:recipient", &xml::href(&reply.recipient)) + &xml::text("C:request-status", reply.status);
         content.extend(reply.calendar.map(|text| xml::text("C:calendar-data", &text)));

@@ -7,6 +7,7 @@
 mod acl;
 mod compression;
 mod conditions;
+mod delegation;
 mod error;
 mod export;
 mod filter;
@@ -26,6 +27,8 @@ mod proppatch;
 mod report;
 mod request;
 mod resource;
+#[cfg(test)]
+mod tests;
 mod xml;
 
 use std::sync::Arc;
@@ -122,7 +125,8 @@ const REDIRECTED_BODY_BYTES_MAX: usize = 64 * 1024;
 const HEADERS: [(&str, &str); 4] = [
     (
         "dav",
-        "1, 3, access-control, calendar-access, calendar-auto-schedule, addressbook, extended-mkcol",
+        "1, 3, access-control, calendar-access, calendar-auto-schedule, addressbook, extended-mkcol, calendar-proxy, \
+         calendarserver-subscribed",
     ),
     ("cache-control", "private, no-cache, no-transform"),
     (

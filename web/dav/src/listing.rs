@@ -159,7 +159,7 @@ impl Listing {
         }
         match self.hrefs.get(&entry.name) {
             Some(href) => found.into_response(href),
-            None => found.into_response(&resource.href(&self.request.user)),
+            None => found.into_response(&resource.href()),
         }
     }
 }

@@ -62,7 +62,7 @@ async fn dispatch(request: Arc<Request>, method: &str, resource: Resource, body:
         ("PROPPATCH", _) => proppatch::serve(&request, &resource, body).boxed().await,
         ("REPORT", _) => report::serve(request, resource, body).boxed().await,
         ("ACL", _) => acl::serve(&request, &resource, body).boxed().await,
-        ("POST", Resource::Outbox) => free_busy::post(&request, body).boxed().await,
+        ("POST", Resource::Outbox(owner)) => free_busy::post(&request, owner, body).boxed().await,
         ("GET" | "HEAD", Resource::Object(binding, name)) => object::get(request, binding, name).boxed().await,
         ("GET" | "HEAD", Resource::Collection(binding)) => {
             export::serve(
@@ -108,7 +108,7 @@ fn allowed(resource: &Resource) -> &'static str {
         Resource::Object(..) => "OPTIONS, GET, HEAD, PROPFIND, PROPPATCH, REPORT, PUT, DELETE, COPY, MOVE",
         Resource::Collection(_) => "OPTIONS, GET, HEAD, PROPFIND, PROPPATCH, REPORT, PUT, DELETE, ACL",
         Resource::Home(..) => "OPTIONS, GET, HEAD, PROPFIND, PROPPATCH, REPORT, MKCOL, MKCALENDAR",
-        Resource::Outbox => "OPTIONS, GET, HEAD, PROPFIND, PROPPATCH, REPORT, POST",
+        Resource::Outbox(_) => "OPTIONS, GET, HEAD, PROPFIND, PROPPATCH, REPORT, POST",
         _ => "OPTIONS, GET, HEAD, PROPFIND, PROPPATCH, REPORT",
     }
 }

@@ -1,5 +1,6 @@
 //! Principals: their properties (RFC 3744 4) and the reports that find them (RFC 3744 9).
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::http::StatusCode;
@@ -12,7 +13,7 @@ use crate::multistatus::{self, Found, Wanted};
 use crate::request::Request;
 use crate::resource::Resource;
 use crate::xml::{self, Element, element, href};
-use crate::{path, properties};
+use crate::{delegation, path, properties};
 
 pub(crate) async fn add_properties(found: &mut Found<'_>, request: &Request, account: &Account) -> Result<()> {
     let (address, is_own) = (account.address.to_string(), account.id == request.user.id);
@@ -20,7 +21,7 @@ pub(crate) async fn add_properties(found: &mut Found<'_>, request: &Request, acc
     found.add_text("D:displayname", if name.is_empty() { &address } else { &name });
     found.add("D:principal-URL", || href(&path::principal(account)));
     found.add("D:alternate-URI-set", || href(&format!("mailto:{address}")));
-    found.add("D:group-membership", String::new);
+    delegation::add_memberships(found, request, account).await?;
     found.add("CS:email-address-set", || xml::text("CS:email-address", &address));
     // RFC 4791 6.2.1, RFC 6352 7.1.1.
     let (calendars, books) = (
@@ -32,7 +33,9 @@ pub(crate) async fn add_properties(found: &mut Found<'_>, request: &Request, acc
     // RFC 6638 2.
     found.add("C:schedule-inbox-URL", || href(&path::child(&calendars, path::INBOX)));
     found.add("C:schedule-outbox-URL", || href(&path::child(&calendars, path::OUTBOX)));
-    found.add_text("C:calendar-user-type", "INDIVIDUAL");
+    if found.wants(USER_TYPE) {
+        found.add_text(USER_TYPE, request.context.scheduling.user_type(account).await?);
+    }
     let addresses = match is_own && found.wants("C:calendar-user-address-set") {
         true => request.context.scheduling.addresses(account).await?,
         false => vec![address],
@@ -51,19 +54,29 @@ pub(crate) async fn add_properties(found: &mut Found<'_>, request: &Request, acc
     Ok(())
 }
 
-/// RFC 3744 9.3. There are no groups, so only the user's own principal matches.
+/// RFC 3744 9.3. The user's own principal matches, and the groups of delegates that it is in.
 pub(crate) async fn own(request: &Request, root: &Element) -> Result<Response> {
     root.child("D:self")
         .ok_or_else(|| Error::forbidden("D:supported-report"))?;
-    let principal = Resource::Principal(request.user.clone());
-    Ok(multistatus::respond(
-        &properties::response(request, &principal, &Wanted::parse(root)).await?,
-    ))
+    let mut principals = vec![Resource::Principal(request.user.clone())];
+    for (owner, rights) in request.groupware().delegators(&request.user).await? {
+        principals.push(Resource::Delegates(owner, rights));
+    }
+    let (wanted, mut responses) = (Wanted::parse(root), String::new());
+    for principal in &principals {
+        responses += &properties::response(request, principal, &wanted).await?;
+    }
+    Ok(multistatus::respond(&responses))
 }
 
 /// RFC 3744 9.4. It finds whom the global address book shows.
 pub(crate) async fn search(request: Arc<Request>, root: Element) -> Result<Response> {
-    let (wanted, search) = (wanted_by_search(&root), Search::parse(&root));
+    let (wanted, mut search) = (wanted_by_search(&root), Search::parse(&root));
+    if search.terms.iter().any(|(property, _)| property == USER_TYPE) {
+        for resource in request.context.scheduling.resources(&request.user).await? {
+            search.user_types.insert(resource.address, resource.kind.user_type());
+        }
+    }
     let mut contacts = global_contacts(&request).await?;
     let matching = move || {
         contacts.retain(|contact| search.matches(contact));
@@ -98,6 +111,7 @@ pub(crate) fn searchable_properties() -> Response {
         ("D:displayname", "Name"),
         ("C:calendar-user-address-set", "Calendar address"),
         ("CS:email-address-set", "Email address"),
+        (USER_TYPE, "Calendar user type"),
     ];
     let describe = |(name, text)| {
         let content = format!("<D:prop><{name}/></D:prop><D:description xml:lang=\"en\">{text}</D:description>");
@@ -131,6 +145,8 @@ struct Search {
     terms: Vec<(String, Arc<str>)>,
     /// Apple's `test="anyof"`.
     is_any_of: bool,
+    /// Those of rooms and equipment, by address.
+    user_types: BTreeMap<String, &'static str>,
 }
 
 impl Search {
@@ -148,6 +164,7 @@ impl Search {
         Self {
             is_any_of: root.attribute("test") == Some("anyof") && !terms.is_empty(),
             terms,
+            user_types: BTreeMap::new(),
         }
     }
 
@@ -158,7 +175,10 @@ impl Search {
             "C:calendar-user-address-set" | "CS:email-address-set" => {
                 email.contains(text.strip_prefix("mailto:").unwrap_or(text))
             }
-            "C:calendar-user-type" => &**text == "individual",
+            USER_TYPE => {
+                let known = self.user_types.get(&contact.address).copied();
+                text.eq_ignore_ascii_case(known.unwrap_or("INDIVIDUAL"))
+            }
             _ => false,
         });
         if self.is_any_of {
@@ -169,4 +189,5 @@ impl Search {
     }
 }
 
+const USER_TYPE: &str = "C:calendar-user-type";
 const MATCHES_MAX: usize = 1000;

@@ -9,19 +9,18 @@ use crate::multistatus::{Found, Wanted};
 use crate::request::Request;
 use crate::resource::Resource;
 use crate::xml::{self, element, href};
-use crate::{acl, object, path, principal, report};
+use crate::{acl, delegation, object, path, principal, report};
 
 /// The `DAV:response` of a resource.
 pub(crate) async fn response(request: &Request, resource: &Resource, wanted: &Wanted) -> Result<String> {
-    Ok(find(request, resource, wanted)
-        .await?
-        .into_response(&resource.href(&request.user)))
+    Ok(find(request, resource, wanted).await?.into_response(&resource.href()))
 }
 
 pub(crate) async fn find<'a>(request: &Request, resource: &Resource, wanted: &'a Wanted) -> Result<Found<'a>> {
     let mut found = common(request, resource, wanted);
     match resource {
         Resource::Principal(account) => principal::add_properties(&mut found, request, account).await?,
+        Resource::Delegates(owner, rights) => delegation::add_group(&mut found, request, owner, *rights).await?,
         Resource::Home(kind, home) if home.owner().id == request.user.id => {
             add_quota(&mut found, home).await?;
             for (key, whole) in &home.collection(*kind, DEFAULT).await?.properties.dead {
@@ -56,7 +55,7 @@ pub(crate) async fn find<'a>(request: &Request, resource: &Resource, wanted: &'a
 /// The properties that every resource has.
 pub(crate) fn common<'a>(request: &Request, resource: &Resource, wanted: &'a Wanted) -> Found<'a> {
     let mut found = Found::new(wanted);
-    found.add("D:resourcetype", || resource_type(resource).to_owned());
+    found.add("D:resourcetype", || resource_type(request, resource).to_owned());
     // RFC 5397 3.
     found.add("D:current-user-principal", || href(&path::principal(&request.user)));
     // RFC 3253 3.1.5.
@@ -87,12 +86,19 @@ pub(crate) fn description(kind: Kind) -> &'static str {
     }
 }
 
-fn resource_type(resource: &Resource) -> &'static str {
+fn resource_type(request: &Request, resource: &Resource) -> &'static str {
     match resource {
         Resource::Object(..) => "",
         Resource::Principal(_) => "<D:collection/><D:principal/>",
-        Resource::Outbox => "<D:collection/><C:schedule-outbox/>",
+        Resource::Delegates(_, Rights::Write) => "<D:principal/><CS:calendar-proxy-write/>",
+        Resource::Delegates(..) => "<D:principal/><CS:calendar-proxy-read/>",
+        Resource::Outbox(_) => "<D:collection/><C:schedule-outbox/>",
         Resource::Collection(binding) => match binding.collection.kind {
+            // Apple's clients download the feed themselves. Most others know only calendars, and read our copy.
+            Kind::Calendar if binding.collection.source().is_some() => match request.is_apple() {
+                true => "<D:collection/><CS:subscribed/>",
+                false => "<D:collection/><C:calendar/><CS:subscribed/>",
+            },
             Kind::Calendar => "<D:collection/><C:calendar/>",
             Kind::Inbox => "<D:collection/><C:schedule-inbox/>",
             Kind::AddressBook if binding.collection.name == GLOBAL => "<D:collection/><CR:addressbook/><CR:directory/>",
@@ -126,6 +132,9 @@ fn add_collection(found: &mut Found<'_>, collection: &Collection) {
         if let Some(value) = value {
             found.add_text(name, value);
         }
+    }
+    if let Some(source) = collection.source() {
+        found.add(SOURCE, || href(source));
     }
     for (name, whole) in properties.dead.iter().filter(|(name, _)| !name.starts_with(OF_HOME)) {
         found.add_dead(name, whole);
@@ -182,8 +191,8 @@ async fn add_quota(found: &mut Found<'_>, home: &Home) -> Result<()> {
     Ok(())
 }
 
-/// Marks a home's dead properties, such as Apple's default alarms, among those of its default collection.
-pub(crate) const OF_HOME: &str = "home ";
+pub(crate) const OF_HOME: &str = Home::DEAD_PREFIX;
 pub(crate) const DEFAULT_CALENDAR: &str = "C:schedule-default-calendar-URL";
+pub(crate) const SOURCE: &str = "CS:source";
 pub(crate) const COMPONENTS: [&str; 3] = ["VEVENT", "VTODO", "VJOURNAL"];
 const COLLATIONS: [&str; 3] = ["i;ascii-casemap", "i;octet", "i;unicode-casemap"];

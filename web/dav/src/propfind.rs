@@ -99,7 +99,7 @@ fn expand<'a>(
                 *whole = xml::element(&name, &responses);
             }
         }
-        Ok(found.into_response(&resource.href(&request.user)))
+        Ok(found.into_response(&resource.href()))
     };
     expanding.boxed()
 }

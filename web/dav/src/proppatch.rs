@@ -6,11 +6,11 @@ use axum::response::{IntoResponse, Response};
 use groupware::{DEFAULT, GLOBAL, Kind, Properties, Rights};
 
 use crate::error::{Error, Result};
-use crate::properties::{COMPONENTS, DEFAULT_CALENDAR, OF_HOME, description};
+use crate::properties::{COMPONENTS, DEFAULT_CALENDAR, OF_HOME, SOURCE, description};
 use crate::request::Request;
 use crate::resource::Resource;
 use crate::xml::{self, Element, element};
-use crate::{filter, multistatus, path};
+use crate::{delegation, filter, multistatus, path};
 
 pub(crate) async fn serve(request: &Request, resource: &Resource, body: Body) -> Result<Response> {
     let root = request
@@ -18,18 +18,29 @@ pub(crate) async fn serve(request: &Request, resource: &Resource, body: Body) ->
         .await?
         .filter(|root| root.name == "D:propertyupdate")
         .unwrap_or_default();
-    let (changes, href) = (changes(&root), resource.href(&request.user));
+    let (changes, href) = (changes(&root), resource.href());
     if changes.is_empty() {
         return Err(Error::bad_request(
             "the body is not a DAV:propertyupdate with a property",
         ));
     }
+    if let Resource::Delegates(owner, rights) = resource
+        && owner.id == request.user.id
+        && let [(delegation::MEMBERS, value)] = changes.as_slice()
+    {
+        let outcome = match delegation::set_members(request, *rights, *value).await {
+            Err(error) if error.status.is_server_error() => return Err(error),
+            outcome => outcome,
+        };
+        return Ok(respond(&href, &changes, &[outcome]));
+    }
     let chosen = chosen_calendar(request, &changes).await?;
     let (target, collection) = match resource {
         Resource::Collection(binding) => match &binding.collection {
+            shared if shared.rights != Rights::Owner => (Target::Shared, Some(shared.clone())),
             inbox if inbox.kind == Kind::Inbox => (Target::Inbox(chosen.as_deref()), Some(inbox.clone())),
-            own if own.rights == Rights::Owner => (Target::Own(own.kind), Some(own.clone())),
-            shared => (Target::Shared, Some(shared.clone())),
+            own if own.is_subscribed() => (Target::Subscribed { is_new: false }, Some(own.clone())),
+            own => (Target::Own(own.kind), Some(own.clone())),
         },
         Resource::Home(kind, home) if home.owner().id == request.user.id => {
             (Target::Home, Some(home.collection(*kind, DEFAULT).await?))
@@ -44,12 +55,21 @@ pub(crate) async fn serve(request: &Request, resource: &Resource, body: Body) ->
         collection
             .update(|properties| drop(target.apply_all(properties, &changes)))
             .await?;
+        if collection.source().is_some() && names_source(&changes) {
+            drop(collection.refresh()?);
+        }
     }
-    let content = xml::href(&href) + &propstats(&changes, &outcomes);
-    Ok(multistatus::respond(&element("D:response", &content)))
+    Ok(respond(&href, &changes, &outcomes))
 }
 
-/// A MKCOL without a resource type makes what the home holds.
+fn respond(href: &str, changes: &[Change<'_>], outcomes: &[Result<()>]) -> Response {
+    multistatus::respond(&element(
+        "D:response",
+        &(xml::href(href) + &propstats(changes, outcomes)),
+    ))
+}
+
+/// A MKCOL without a resource type makes what the home holds. Either method with a source makes a subscription.
 pub(crate) async fn create(request: &Request, method: &str, segments: &[String], body: Body) -> Result<Response> {
     let (name, parent) = segments.split_last().ok_or(groupware::Error::Exists)?;
     let (root_name, misplaced) = match method {
@@ -76,7 +96,11 @@ pub(crate) async fn create(request: &Request, method: &str, segments: &[String],
         root => root.unwrap_or_default(),
     };
     let (changes, mut properties) = (changes(&root), Properties::default());
-    let outcomes = Target::New(kind).apply_all(&mut properties, &changes);
+    let target = match kind == Kind::Calendar && names_source(&changes) {
+        true => Target::Subscribed { is_new: true },
+        false => Target::New(kind),
+    };
+    let outcomes = target.apply_all(&mut properties, &changes);
     if outcomes.iter().any(Result::is_err) {
         return Ok(xml::respond(
             StatusCode::FORBIDDEN,
@@ -84,7 +108,10 @@ pub(crate) async fn create(request: &Request, method: &str, segments: &[String],
             &propstats(&changes, &outcomes),
         ));
     }
-    home.create(kind, name, properties).await?;
+    let created = home.create(kind, name, properties).await?;
+    if created.is_subscribed() {
+        drop(created.refresh()?);
+    }
     Ok(StatusCode::CREATED.into_response())
 }
 
@@ -96,6 +123,9 @@ type Change<'a> = (&'a str, Option<&'a Element>);
 enum Target<'a> {
     New(Kind),
     Own(Kind),
+    Subscribed {
+        is_new: bool,
+    },
     /// The scheduling inbox, with the name of the default calendar that the request names, if that is valid.
     Inbox(Option<&'a str>),
     /// The user's personal view of another's collection.
@@ -115,6 +145,14 @@ impl Target<'_> {
             .filter(|text| !text.trim().is_empty());
         let has = |child| value.is_some_and(|value| value.child(child).is_some());
         match (self, name) {
+            (Self::Subscribed { .. }, SOURCE) => {
+                let url = value.map(|value| value.child("D:href").unwrap_or(value));
+                let url = url.and_then(|url| groupware::feed_url(&url.text));
+                properties.source = Some(url.ok_or_else(|| Error::new(StatusCode::CONFLICT, "not a feed's URL"))?);
+            }
+            (Self::Subscribed { is_new: true }, "D:resourcetype") if has("CS:subscribed") => {}
+            (Self::Subscribed { is_new: true }, _) => Self::New(Kind::Calendar).apply(properties, (name, value))?,
+            (Self::Subscribed { .. }, _) => Self::Own(Kind::Calendar).apply(properties, (name, value))?,
             (Self::Inbox(None), DEFAULT_CALENDAR) if has("D:href") => {
                 return Err(Error::forbidden("C:valid-schedule-default-calendar-URL"));
             }
@@ -170,12 +208,19 @@ async fn chosen_calendar(request: &Request, changes: &[Change<'_>]) -> Result<Op
     match Box::pin(Resource::at(request, href.text.trim())).await {
         Ok(Resource::Collection(binding)) => {
             let it = &binding.collection;
-            let is_valid = it.kind == Kind::Calendar && it.rights == Rights::Owner && it.properties.takes("VEVENT");
+            let is_valid = it.rights == Rights::Owner && it.takes_invitations("VEVENT");
             Ok(is_valid.then(|| it.name.clone()))
         }
         Err(error) if error.status.is_server_error() => Err(error),
         _ => Ok(None),
     }
+}
+
+fn names_source(changes: &[Change<'_>]) -> bool {
+    let is_filled = |it: &Element| !it.children.is_empty() || !it.text.trim().is_empty();
+    changes
+        .iter()
+        .any(|(name, value)| *name == SOURCE && value.is_some_and(is_filled))
 }
 
 fn changes(root: &Element) -> Vec<Change<'_>> {

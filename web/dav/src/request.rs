@@ -67,13 +67,17 @@ impl Request {
             .is_some_and(|agent| agent.contains(") AddressBook"))
     }
 
+    /// Whether it is Contacts or Calendar on one of Apple's systems.
+    pub(crate) fn is_apple(&self) -> bool {
+        let agent = self.header("user-agent").unwrap_or_default();
+        self.is_macos_contacts() || agent.contains(" dataaccessd/") || agent.contains(" CalendarAgent/")
+    }
+
     /// The version of vCard to send (RFC 6352 5.1.1). Apple's programs ask for none, and read only 3.0.
     pub(crate) fn card_version(&self, asked: Option<&str>) -> Option<CardVersion> {
-        let is_apple =
-            self.is_macos_contacts() || self.header("user-agent").is_some_and(|it| it.contains(" dataaccessd/"));
         asked
             .and_then(CardVersion::parse)
-            .or_else(|| is_apple.then_some(CardVersion::V3))
+            .or_else(|| self.is_apple().then_some(CardVersion::V3))
     }
 
     /// A field that is `T` or `F`, and `T` by default.

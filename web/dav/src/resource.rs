@@ -5,6 +5,7 @@ use std::sync::Arc;
 use directory::Account;
 use groupware::{Collection, DEFAULT, GLOBAL, Home, Kind, Rights};
 
+use crate::delegation;
 use crate::error::{Error, Result};
 use crate::path::{self, INBOX, OUTBOX, SHARED};
 use crate::request::Request;
@@ -13,9 +14,11 @@ pub(crate) enum Resource {
     Root,
     Principals,
     Principal(Account),
+    /// The group of an account's delegates who have these rights.
+    Delegates(Account, Rights),
     Homes(Kind),
     Home(Kind, Box<Home>),
-    Outbox,
+    Outbox(Account),
     Collection(Arc<Binding>),
     /// A name in a collection. The object need not exist.
     Object(Arc<Binding>, String),
@@ -48,7 +51,7 @@ impl Binding {
             .map_or(address, |(owner, _)| owner);
         let (owner, kind, name) = match name.rsplit_once(SHARED) {
             Some((owner, name)) if is_own => (self::account(request, owner).await?, kind, name),
-            _ if is_own && kind == Kind::Calendar && name == INBOX => (account.clone(), Kind::Inbox, DEFAULT),
+            _ if kind == Kind::Calendar && name == INBOX => (account.clone(), Kind::Inbox, DEFAULT),
             _ => (account.clone(), kind, name),
         };
         let home = request.groupware().home(&request.user, &owner).await?;
@@ -68,6 +71,12 @@ impl Resource {
             None => return Ok(Self::Root),
             Some(("principals", [])) => return Ok(Self::Principals),
             Some(("principals", [address])) => return Ok(Self::Principal(account(request, address).await?)),
+            Some(("principals", [address, name])) => {
+                let mut groups = delegation::GROUPS.into_iter();
+                let rights = groups.find(|it| delegation::group_name(*it) == name.as_str());
+                let rights = rights.ok_or_else(Error::not_found)?;
+                return Ok(Self::Delegates(account(request, address).await?, rights));
+            }
             Some(("calendars", rest)) => (Kind::Calendar, rest),
             Some(("addressbooks", rest)) => (Kind::AddressBook, rest),
             _ => return Err(Error::not_found()),
@@ -76,8 +85,12 @@ impl Resource {
             [] => Ok(Self::Homes(kind)),
             [address] => Self::home(request, kind, &account(request, address).await?).await,
             [address, name] if kind == Kind::Calendar && name == OUTBOX => {
-                let is_own = account(request, address).await?.id == request.user.id;
-                is_own.then_some(Self::Outbox).ok_or_else(Error::not_found)
+                let owner = account(request, address).await?;
+                if owner.id != request.user.id {
+                    // A delegate has both the inbox and the outbox, or neither.
+                    Binding::open(request, kind, address, INBOX).await?;
+                }
+                Ok(Self::Outbox(owner))
             }
             [address, name] => Ok(Self::Collection(Binding::open(request, kind, address, name).await?)),
             [address, name, object] => Ok(Self::Object(
@@ -92,25 +105,25 @@ impl Resource {
         Self::find(request, &path::segments(url)?).await
     }
 
-    pub(crate) fn href(&self, user: &Account) -> String {
+    pub(crate) fn href(&self) -> String {
         match self {
             Self::Root => path::ROOT.to_owned(),
             Self::Principals => path::PRINCIPALS.to_owned(),
             Self::Principal(account) => path::principal(account),
+            Self::Delegates(owner, rights) => delegation::group_path(owner, *rights),
             Self::Homes(kind) => path::homes(*kind).to_owned(),
             Self::Home(kind, home) => path::home(*kind, home.owner()),
-            Self::Outbox => path::child(&path::home(Kind::Calendar, user), OUTBOX),
+            Self::Outbox(owner) => path::child(&path::home(Kind::Calendar, owner), OUTBOX),
             Self::Collection(binding) => binding.href.clone(),
             Self::Object(binding, name) => path::member(&binding.href, name),
         }
     }
 
-    pub(crate) fn owner<'a>(&'a self, user: &'a Account) -> Option<&'a Account> {
+    pub(crate) fn owner(&self) -> Option<&Account> {
         match self {
             Self::Root | Self::Principals | Self::Homes(_) => None,
-            Self::Principal(account) => Some(account),
+            Self::Principal(account) | Self::Delegates(account, _) | Self::Outbox(account) => Some(account),
             Self::Home(_, home) => Some(home.owner()),
-            Self::Outbox => Some(user),
             Self::Collection(binding) | Self::Object(binding, _) => Some(binding.collection.owner()),
         }
     }
@@ -127,6 +140,9 @@ impl Resource {
                 ]);
             }
             Self::Principals => return Ok(vec![Self::Principal(user.clone())]),
+            Self::Principal(owner) => {
+                return Ok(delegation::GROUPS.map(|it| Self::Delegates(owner.clone(), it)).into());
+            }
             Self::Homes(kind) => return Ok(vec![Self::home(request, *kind, user).await?]),
             Self::Home(kind, home) => (*kind, home),
             _ => return Ok(Vec::new()),
@@ -137,10 +153,11 @@ impl Resource {
             collections.retain(|collection| [DEFAULT, GLOBAL].contains(&collection.name.as_str()));
         } else if home.owner().id == user.id {
             collections.extend(request.groupware().shared_with(user, kind).await?);
-            if kind == Kind::Calendar {
-                collections.push(home.collection(Kind::Inbox, DEFAULT).await?);
-                outbox = Some(Self::Outbox);
-            }
+        }
+        if kind == Kind::Calendar {
+            let inbox = home.collections(Kind::Inbox).await?;
+            outbox = (!inbox.is_empty()).then(|| Self::Outbox(home.owner().clone()));
+            collections.extend(inbox);
         }
         let readable = collections
             .into_iter()
