@@ -336,7 +336,7 @@ def an_address_book_is_created_shared_and_deleted(page, dav):
     equal(dav.members(path), [path + "cy.vcf"])
     page.menu("Clients", "share")
     page.type("[name=grantee]", "nobody@example.net" + ENTER)
-    page.shows("dialog [role=alert]", "nobody@example.net")
+    page.shows("dialog [role=alert]", "not another person")
     page.replace("[name=grantee]", bob.address + ENTER)
     page.shows(".shares", bob.address)
     page.audit("collection-share")
@@ -392,6 +392,75 @@ def a_calendar_is_renamed_imported_and_published(page, dav):
     page.click(".feed .danger")
     page.shows(".feed .primary")
     dav.get(feed, authorization=None).expect(404)
+
+
+@case
+def an_earlier_version_of_a_contact_is_restored(page: Contacts, dav: DavClient) -> None:
+    page.start({"cy": CARDS["cy"]})
+    page.choose("Cy Okafor")
+    page.click("[data-key=versions]")
+    page.shows("dialog", "no earlier versions")
+    page.dismiss()
+    for name in "Cy <b>Phone</b>", "Cy":
+        dav.put(f"{dav.address_book}cy.vcf", card("cy", name)).expect(204)
+    page.click("[data-key=versions]")
+    page.has(".versions strong", "Cy <b>Phone</b>", "Cy Okafor")
+    page.shows(".versions", "cy@example.net")
+    page.audit("collection-versions")
+    page.click(".versions label:last-child input")
+    page.accept()
+    page.shows("#contact", "cy@example.net")
+    assert {"FN:Cy Okafor", "CATEGORIES:Choir,myContacts"} < set(page.stored("cy"))
+    page.click("[data-key=versions]")
+    page.has(".versions strong", "Cy", "Cy <b>Phone</b>", "Cy Okafor")
+    dav.put(f"{dav.address_book}cy.vcf", card("cy", "Meanwhile")).expect(204)
+    page.click("dialog button[value=yes]")
+    page.shows("dialog [role=alert]:not([hidden])")
+    page.dismiss()
+    assert "FN:Meanwhile" in page.stored("cy")
+
+
+@case
+def restoring_a_meeting_reaches_its_attendee(page: Contacts, dav: DavClient) -> None:
+    guest = DavClient(page.server.site, page.server.user().address)
+    parties = f"ORGANIZER:mailto:{dav.address}", f"ATTENDEE:mailto:{guest.address}"
+
+    def wait_for_guest(*wanted: str) -> None:
+        until(lambda: set(wanted) < set(lines("".join(guest.objects(guest.calendar).values()))), "the guest's copy")
+
+    for start in "20400107T090000Z", "20400108T090000Z":
+        assert dav.put(dav.calendar + "m.ics", event("m", "Review", *parties, start=start)).status < 300
+        wait_for_guest(f"DTSTART:{start}")
+    page.open_app("calendar")
+    source = """const base = document.querySelector("script[type=module]").src;
+        import(new URL("collections/versions.js", base)).then((it) => it.showVersions(arguments[0]));"""
+    page.script(source, {"kind": "calendar", "id": f"{dav.address}/default", "name": "m.ics"})
+    page.has(".versions strong", "Review")
+    page.shows(".versions label", "2040")
+    page.shows("dialog .warning", "participants are notified")
+    page.accept()
+    wait_for_guest("DTSTART:20400107T090000Z", "SEQUENCE:2")
+
+
+@case
+def birthdays_are_listed_and_a_delegate_is_named(page: Contacts, dav: DavClient) -> None:
+    assistant = DavClient(page.server.site, page.server.user().address)
+    dav.put(dav.address_book + "bat.vcf", CARDS["bat"]).expect(201)
+    page.open_app("calendar", "&view=day&date=2040-01-05")
+    page.has(".collection", "Calendar", "Birthdays")
+    page.shows("body", "Бат Дорж (1990)")
+    page.menu("Calendar", "share")
+    page.click("dialog [name=delegate]")
+    page.type("[name=grantee]", assistant.address + ENTER)
+    page.click(f"[data-delegate='{assistant.address}'] [value=write]")
+    page.shows("[data-delegate] [value=write][selected]")
+    page.audit("collection-delegate")
+    equal(assistant.property(assistant.principal, "cs:calendar-proxy-write-for")[0].text, dav.principal)
+    assistant.put(dav.calendar + "a", event("a")).expect(201)
+    page.click("[data-delegate] [data-tool=close]")
+    page.lacks("[data-delegate]")
+    page.dismiss()
+    assistant.get(dav.calendar + "a").expect(404)
 
 
 @case

@@ -1,9 +1,14 @@
-//! The routes of the sidebar: a user's calendars and address books, their sharing, import and export.
+//! The routes of the sidebar: a user's calendars and address books, their sharing, feeds, import and export.
+
+mod versions;
+
+use std::time::Duration;
 
 use axum::extract::State;
 use axum::response::Response;
 use axum::routing::{get, post};
 use axum::{Json, Router};
+use core_types::limits::SUBSCRIPTION_BYTES_MAX;
 use groupware::{Collection, DEFAULT, GLOBAL, Kind, Properties, Rights};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
@@ -20,6 +25,9 @@ pub(crate) fn routes() -> Router<Context> {
         .route("/collections/sharing", get(sharing))
         .route("/collections/share", post(share))
         .route("/collections/feed", post(feed))
+        .route("/collections/refresh", post(refresh))
+        .route("/collections/versions", get(versions::list))
+        .route("/collections/restore", post(versions::restore))
         .route("/collections/import", post(import))
         .route("/collections/export", get(export))
 }
@@ -46,7 +54,11 @@ struct Form {
     id: String,
     name: Option<String>,
     color: String,
+    /// The URL of a subscribed calendar's feed, if it is new.
+    source: Option<String>,
     grantee: String,
+    /// Whether the grantee gets the rights on all calendars.
+    delegate: bool,
     rights: Option<Rights>,
     enabled: bool,
 }
@@ -65,35 +77,56 @@ async fn list(State(context): State<Context>, user: User) -> Answer {
     all.extend(shared.into_iter().filter(|it| it.rights >= Rights::Read));
     all.sort_by_cached_key(|it| {
         let name = title(&user, it).to_lowercase();
-        (other_owner(it), is_global(it), it.name != DEFAULT, name)
+        let is_derived = is_global(it) || it.is_birthdays() || it.is_subscribed();
+        (other_owner(it), is_derived, it.name != DEFAULT, name)
     });
-    let collections: Vec<_> = all.iter().map(|it| describe(&user, it)).collect();
+    let mut collections = Vec::new();
+    for collection in &all {
+        collections.push(describe(&user, collection, describe_subscription(collection).await?));
+    }
     Ok(Json(json!({"collections": collections})))
 }
 
 async fn save(State(context): State<Context>, user: User, Input(form): Input<Form>) -> Answer {
     let name = form.name.as_deref().map(str::trim);
     let is_bad = |name: &str| !(1..=NAME_CHARS_MAX).contains(&name.chars().count()) || name.contains(char::is_control);
-    if name.map_or(form.id.is_empty(), is_bad) {
+    if name.map_or(form.id.is_empty() && form.source.is_none(), is_bad) {
         let count = NAME_CHARS_MAX.to_string();
         return Err(Problem::invalid(user.cx.tf("collection.bad_name", &[("count", &count)])).translated());
     }
     let color = parse_color(&form.color).ok_or_else(|| Problem::invalid("a colour has the form #rrggbb"))?;
+    let bad_source = || Problem::invalid(user.cx.t("collection.bad_source")).translated();
+    let source = form.source.as_deref().map(groupware::feed_url);
+    let source = source.map(|url| url.ok_or_else(bad_source)).transpose()?;
     let edit = |properties: &mut Properties| {
         properties.color = Some(color.clone());
         if let Some(name) = name {
             properties.display_name = Some(name.to_owned());
         }
+        if source.is_some() {
+            properties.source.clone_from(&source);
+        }
     };
-    if form.id.is_empty() {
+    let collection = if form.id.is_empty() {
         let (mut properties, segment) = (Properties::default(), context.store.new_message_guid().to_string());
         edit(&mut properties);
         let home = context.groupware.home(&user.account, &user.account).await?;
-        home.create(parse_kind(&form.kind)?, &segment, properties).await?;
+        home.create(parse_kind(&form.kind)?, &segment, properties).await?
     } else {
-        form.open(&context, &user).await?.update(edit).await?;
+        let collection = form.open(&context, &user).await?;
+        collection.update(edit).await?;
+        collection
+    };
+    if source.is_some() {
+        let _ = tokio::time::timeout(REFRESH_WAIT, collection.refresh()?).await;
     }
     Ok(Json(json!({})))
+}
+
+async fn refresh(State(context): State<Context>, user: User, Input(form): Input<Form>) -> Answer {
+    let running = form.open(&context, &user).await?.refresh()?;
+    let _ = tokio::time::timeout(REFRESH_WAIT, running).await;
+    Ok(Json(describe_subscription(&form.open(&context, &user).await?).await?))
 }
 
 async fn delete(State(context): State<Context>, user: User, Input(form): Input<Form>) -> Answer {
@@ -107,7 +140,11 @@ async fn sharing(State(context): State<Context>, user: User) -> Answer {
 
 async fn share(State(context): State<Context>, user: User, Input(form): Input<Form>) -> Answer {
     let collection = form.open(&context, &user).await?;
-    collection.share(form.grantee.trim(), form.rights).await?;
+    let shared = match form.delegate {
+        true => collection.home().all_calendars()?,
+        false => collection.clone(),
+    };
+    shared.share(form.grantee.trim(), form.rights).await?;
     describe_sharing(&collection).await
 }
 
@@ -148,10 +185,30 @@ async fn open_from_query(context: &Context, user: &User) -> Result<Collection, P
 
 async fn describe_sharing(collection: &Collection) -> Answer {
     let (shares, token) = (collection.shares().await?, collection.feed_token().await?);
-    Ok(Json(json!({"shares": shares, "feed": token.as_deref().map(feed_path)})))
+    let delegates = match collection.kind {
+        Kind::Calendar => collection.home().all_calendars()?.shares().await?,
+        _ => Vec::new(),
+    };
+    let feed = token.as_deref().map(feed_path);
+    Ok(Json(json!({"shares": shares, "delegates": delegates, "feed": feed})))
 }
 
-fn describe(user: &User, collection: &Collection) -> Value {
+/// Null unless it is the user's own subscription.
+async fn describe_subscription(collection: &Collection) -> Result<Value, Problem> {
+    let Some(status) = collection.feed_status().await? else {
+        return Ok(Value::Null);
+    };
+    Ok(json!({
+        "source": collection.source(),
+        "updated": status.updated,
+        "failure": status.failure,
+        "detail": status.detail,
+        "skipped": status.skipped,
+        "bytesMax": SUBSCRIPTION_BYTES_MAX,
+    }))
+}
+
+fn describe(user: &User, collection: &Collection, subscription: Value) -> Value {
     let (kind, owner) = (kind_name(collection.kind), other_owner(collection));
     let encode = |segment: &str| utf8_percent_encode(segment, ESCAPED).to_string();
     let prefix = owner.as_deref().map(|it| encode(it) + "~").unwrap_or_default();
@@ -164,7 +221,10 @@ fn describe(user: &User, collection: &Collection) -> Value {
         "owner": owner,
         "mayWrite": collection.is_writable(),
         "isDefault": owner.is_none() && collection.name == DEFAULT,
+        "mayManage": owner.is_none() && collection.is_unrestricted(),
         "isGlobal": is_global(collection),
+        "isBirthdays": collection.is_birthdays(),
+        "subscription": subscription,
         "components": collection.properties.components,
         "path": format!("/dav/{kind}s/{home}/{prefix}{}/", encode(&collection.name)),
         "state": collection.ctag,
@@ -176,8 +236,9 @@ fn title(user: &User, collection: &Collection) -> String {
     match &collection.properties.display_name {
         Some(name) if !name.trim().is_empty() => name.clone(),
         _ if is_global(collection) => user.cx.t("collection.global"),
+        _ if collection.is_birthdays() => user.cx.t("collection.birthdays"),
         _ if collection.name == DEFAULT => user.cx.t(&format!("collection_{}.default", kind_name(collection.kind))),
-        _ => collection.name.clone(),
+        _ => collection.display_name().to_owned(),
     }
 }
 
@@ -217,6 +278,8 @@ fn parse_color(text: &str) -> Option<String> {
 }
 
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'@').remove(b'.').remove(b'-').remove(b'_');
+/// Less than the scripts wait. A slower refresh goes on, and the list shows its result later.
+const REFRESH_WAIT: Duration = Duration::from_secs(15);
 const NAME_CHARS_MAX: usize = 200;
 /// Objects that an import names. It counts them all.
 const REASONS_MAX: usize = 100;

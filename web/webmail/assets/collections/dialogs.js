@@ -17,9 +17,15 @@ export const COLORS = Object.values(PALETTE);
 /** `VOBJECT_IMPORT_BYTES_MAX`. A browser shows the refusal of an unfinished upload as a network error. */
 const IMPORT_BYTES_MAX = 50 * 1024 * 1024;
 
-/** @param {{kind: Kind, id?: string, name: string, color: string}} collection Without an id, it is created. */
-export function edit({ kind, id, name, color }) {
-  const input = h("input", { name: "name", value: name, required: true, maxlength: 200, autocomplete: "off" });
+/**
+ * Without an id, it is created. A new subscription without a name takes that of its feed.
+ * @param {{kind: Kind, id?: string, name: string, color: string, subscription?: {source: string} | null}} collection
+ */
+export function edit({ kind, id, name, color, subscription }) {
+  const required = Boolean(id) || !subscription;
+  const input = h("input", { name: "name", value: name, required, maxlength: 200, autocomplete: "off" });
+  const address = { name: "source", required: true, inputmode: "url", autocomplete: "off", autocapitalize: "none" };
+  const source = subscription && h("input", { ...address, value: subscription.source });
   let chosen = color;
   const choices = Object.entries(COLORS.includes(color) ? PALETTE : { ...PALETTE, current: color });
   const swatches = choices.map(([key, value]) => {
@@ -29,10 +35,20 @@ export function edit({ kind, id, name, color }) {
     return swatch;
   });
   const colors = h("fieldset", { class: "swatches" }, h("legend", {}, t("collection.color")), ...swatches);
-  const save = () =>
-    write("collections/save", { kind, id, name: input.value === name ? null : input.value, color: chosen });
+  const save = () => write("collections/save", {
+    kind,
+    id,
+    name: input.value === name ? null : input.value,
+    color: chosen,
+    source: source && source.value !== subscription.source ? source.value : null,
+  });
+  /** @type {Node[]} */
   const content = [h("label", {}, t("collection.name"), input), colors];
-  return formDialog(id ? name : t(`collection_${kind}.new`), content, save);
+  if (source) {
+    const help = h("p", { class: "muted" }, t("collection.subscribe_help"));
+    content.unshift(h("label", {}, t("collection.source"), source), help);
+  }
+  return formDialog(id ? name : t(source ? "collection.subscribe" : `collection_${kind}.new`), content, save);
 }
 
 /** @param {Collection} collection */

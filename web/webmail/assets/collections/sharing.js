@@ -8,7 +8,7 @@ import { dialog } from "../overlays.js";
 import { read, write } from "../shared/api.js";
 import { attempts, copyField } from "./forms.js";
 
-/** @import {Collection, Kind} from "./sidebar.js" */
+/** @import {Collection} from "./sidebar.js" */
 
 const EVERYONE = boot.address.slice(boot.address.lastIndexOf("@"));
 
@@ -16,38 +16,50 @@ const EVERYONE = boot.address.slice(boot.address.lastIndexOf("@"));
 export async function share({ kind, id, name }) {
   const { problem, attempt } = attempts();
   const list = h("div", { class: "shares" });
-  /** @type {{shares: [string, string][]}} */
-  let { shares } = await read("collections/sharing", { kind, id });
-  /** @type {(grantee: string, rights: string | null) => Promise<void>} */
-  const grant = async (grantee, rights) => {
-    ({ shares } = await write("collections/share", { kind, id, grantee, rights }));
+  /** @type {{shares: [string, string][], delegates: [string, string][]}} */
+  let { shares, delegates } = await read("collections/sharing", { kind, id });
+  /** @type {(grantee: string, rights: string | null, delegate: boolean) => Promise<void>} */
+  const grant = async (grantee, rights, delegate) => {
+    ({ shares, delegates } = await write("collections/share", { kind, id, grantee, rights, delegate }));
   };
-  const draw = () => {
-    const rows = [...new Map([[EVERYONE, ""], ...shares])].map(([grantee, rights]) => {
-      const who = grantee.startsWith("@") ? t("collection.everyone", { domain: grantee.slice(1) }) : grantee;
-      const select = rightsSelect(kind, t("collection.rights_of", { name: who }), rights, grantee === EVERYONE);
-      select.dataset.key = grantee;
-      select.addEventListener("change", async () => {
-        if (!(await attempt(() => grant(grantee, select.value || null)))) select.value = rights;
-        draw();
-      });
-      const revoke = () => attempt(() => grant(grantee, null)).then(draw).then(() => input.focus());
-      const button = grantee !== EVERYONE && tool("close", t("collection.unshare", { name: who }), revoke);
-      return h("div", { "data-grantee": grantee }, h("bdi", {}, who), select, button);
+  /** @type {(share: [string, string], isDelegate: boolean) => HTMLElement} */
+  const row = ([grantee, rights], isDelegate) => {
+    const who = grantee.startsWith("@") ? t("collection.everyone", { domain: grantee.slice(1) }) : grantee;
+    const isFixed = grantee === EVERYONE && !isDelegate;
+    const offers = { none: isFixed, freeBusy: kind === "calendar" && !isDelegate };
+    const select = rightsSelect(t("collection.rights_of", { name: who }), rights, offers);
+    select.dataset.key = isDelegate ? `delegate ${grantee}` : grantee;
+    select.addEventListener("change", async () => {
+      if (!(await attempt(() => grant(grantee, select.value || null, isDelegate)))) select.value = rights;
+      draw();
     });
-    redraw(list, ...rows);
+    const revoke = () => attempt(() => grant(grantee, null, isDelegate)).then(draw).then(() => input.focus());
+    const button = !isFixed && tool("close", t("collection.unshare", { name: who }), revoke);
+    return h("div", { [isDelegate ? "data-delegate" : "data-grantee"]: grantee }, h("bdi", {}, who), select, button);
   };
+  const draw = () => redraw(
+    list,
+    ...[...new Map([[EVERYONE, ""], ...shares])].map((it) => row(it, false)),
+    delegates.length > 0 && h("h3", {}, t("collection.delegates")),
+    ...delegates.map((it) => row(it, true)),
+  );
   const { input, options } = colleagueInput();
-  const offered = rightsSelect(kind, t("collection.rights"), "read", false);
+  const offered = rightsSelect(t("collection.rights"), "read", { none: false, freeBusy: kind === "calendar" });
   const add = h("div", { class: "field-row" }, h("label", {}, t("collection.share_with"), input), offered);
   add.append(h("button", { class: "primary" }, t("collection.share")));
+  const asDelegate = h("input", { type: "checkbox", name: "delegate" });
+  asDelegate.addEventListener("change", () => {
+    if (offered.value === "free-busy") offered.value = "read";
+    offered.options[0].disabled = asDelegate.checked;
+  });
+  if (kind === "calendar") add.append(h("label", { class: "delegate" }, asDelegate, t("collection.as_delegate")));
   draw();
   const closed = dialog(t("collection.share_title", { name }), [add, options, problem, list]);
   input.form?.addEventListener("submit", async (event) => {
     event.preventDefault();
     await attempt(async () => {
       for (const { email } of parseAddresses(input.value)) {
-        await grant(email.includes("@") ? toAscii(email) : email + EVERYONE, offered.value);
+        await grant(email.includes("@") ? toAscii(email) : email + EVERYONE, offered.value, asDelegate.checked);
       }
       input.value = "";
     });
@@ -72,13 +84,12 @@ export async function showFeed({ kind, id, name }) {
 }
 
 /**
- * @param {Kind} kind
  * @param {string} label
  * @param {string} rights
- * @param {boolean} offersNone
+ * @param {{none: boolean, freeBusy: boolean}} offers
  */
-function rightsSelect(kind, label, rights, offersNone) {
-  const values = [...(offersNone ? [""] : []), ...(kind === "calendar" ? ["free-busy"] : []), "read", "write"];
+function rightsSelect(label, rights, { none, freeBusy }) {
+  const values = [...(none ? [""] : []), ...(freeBusy ? ["free-busy"] : []), "read", "write"];
   const options = values.map((value) =>
     h("option", { value, selected: value === rights }, t(`collection_rights.${value.replace("-", "_") || "none"}`)));
   return h("select", { "aria-label": label }, ...options);

@@ -7,6 +7,7 @@ import { openMenu } from "../overlays.js";
 import { apiUrl, read } from "../shared/api.js";
 import { COLORS, edit, importFile, remove, showAddress } from "./dialogs.js";
 import { share, showFeed } from "./sharing.js";
+import { failureText, showSubscription } from "./subscription.js";
 
 /**
  * @typedef {"calendar" | "addressbook"} Kind
@@ -17,8 +18,11 @@ import { share, showFeed } from "./sharing.js";
  * @property {string} color As `#rrggbb`.
  * @property {string | null} owner Null for the user's own.
  * @property {boolean} mayWrite
+ * @property {boolean} mayManage Whether the user may rename and share it.
  * @property {boolean} isDefault
  * @property {boolean} isGlobal
+ * @property {boolean} isBirthdays
+ * @property {import("./subscription.js").Subscription | null} subscription Of the user's own subscribed calendar.
  * @property {string[]} components Empty for all.
  * @property {string} path Where DAV clients find it.
  * @property {string} state Changes with its objects.
@@ -103,16 +107,20 @@ export class Sidebar {
   };
 
   #draw() {
-    const add = tool("add", t(`collection_${this.kind}.new`), async () => {
+    /** @param {{source: string}} [subscription] */
+    const create = async (subscription) => {
       const color = COLORS.find((free) => this.all.every((it) => it.color !== free)) ?? COLORS[0];
-      if (await edit({ kind: this.kind, name: "", color })) await this.#changed();
-    });
-    add.dataset.key = "add";
+      if (await edit({ kind: this.kind, name: "", color, subscription })) await this.#changed();
+    };
+    const add = tool("add", t(`collection_${this.kind}.new`), () => create());
+    const subscribe = tool("link", t("collection.subscribe"), () => create({ source: "" }));
+    [add.dataset.key, subscribe.dataset.key] = ["add", "subscribe"];
+    const tools = this.kind === "calendar" ? h("div", { class: "collection-tools" }, subscribe, add) : add;
     const [own, shared] = [false, true].map((isShared) =>
       this.all.filter((it) => Boolean(it.owner) === isShared).map((it) => this.#row(it)));
     redraw(
       this.element,
-      h("div", { class: "tree-heading" }, h("span", {}, t(`collection_${this.kind}.title`)), add),
+      h("div", { class: "tree-heading" }, h("span", {}, t(`collection_${this.kind}.title`)), tools),
       ...own,
       shared.length > 0 && h("div", { class: "tree-heading" }, h("span", {}, t("collection.shared"))),
       ...shared,
@@ -131,24 +139,27 @@ export class Sidebar {
     const more = tool("more", t("collection.actions", { name }), ({ currentTarget }) =>
       openMenu(currentTarget, this.#menu(this.get(id) ?? collection)));
     more.dataset.key = `more-${id}`;
-    const text = h("span", {}, h("bdi", {}, name), owner && h("bdi", { class: "muted" }, owner));
+    const note = owner ?? failureText(collection.subscription);
+    const noteLine = note && h("bdi", { class: owner ? "muted" : "muted failure" }, note);
+    const text = h("span", {}, h("bdi", {}, name), noteLine);
     return h("div", { class: "folder collection", "data-id": id }, h("label", { title: name }, box, text), more);
   }
 
   /** @param {Collection} collection */
   #menu(collection) {
-    const { kind, id, owner, mayWrite, isDefault, isGlobal } = collection;
-    const isManaged = !owner && mayWrite;
+    const { kind, id, owner, mayWrite, mayManage, isDefault, isGlobal, isBirthdays, subscription } = collection;
+    const mayRemove = !isDefault && !isGlobal && !isBirthdays;
     const href = apiUrl("collections/export", { kind, id });
     /** @type {[name: string, icon: string, run: () => unknown, isOffered: boolean][]} */
     const items = [
-      ["edit", "edit", () => edit(collection).then(this.#changed), isManaged || Boolean(owner)],
-      ["share", "person", () => share(collection), isManaged],
-      ["feed", "link", () => showFeed(collection), isManaged && kind === "calendar"],
+      ["edit", "edit", () => edit(collection).then(this.#changed), mayManage || isBirthdays || Boolean(owner)],
+      ["subscription", "cloud", () => showSubscription(collection).then(this.#changed), Boolean(subscription)],
+      ["share", "person", () => share(collection), mayManage],
+      ["feed", "link", () => showFeed(collection), mayManage && kind === "calendar"],
       ["address", "settings", () => showAddress(collection), true],
       ["import", "upload", () => importFile(collection, this.#changed), mayWrite],
       ["export", "download", () => h("a", { href, download: true }).click(), true],
-      [owner ? "leave" : "delete", "trash", () => remove(collection).then(this.#changed), !isDefault && !isGlobal],
+      [owner ? "leave" : "delete", "trash", () => remove(collection).then(this.#changed), mayRemove],
     ];
     return items.map(([name, icon, run, isOffered]) =>
       isOffered && { name, icon, run, label: t(`collection.${name}`) });

@@ -2,6 +2,7 @@
 // Its route has `q`, `group`, and the `book` and `card` of the open contact.
 
 import { Sidebar } from "../collections/sidebar.js";
+import { showVersions } from "../collections/versions.js";
 import { h, icon, redraw, tool } from "../dom.js";
 import { formatNumber, t } from "../i18n.js";
 import { confirm, openMenu } from "../overlays.js";
@@ -172,6 +173,7 @@ async function drawCard() {
     hasEmail && keyedTool("unread", "write", () => opened && writeTo(addressesOf(opened.contact).slice(0, 1))),
     book.mayWrite && keyedTool("edit", "edit_title", edit),
     book.mayWrite && sidebar.writable.length > 1 && keyedTool("move", "move", (event) => move(event.currentTarget)),
+    book.mayWrite && keyedTool("clock", "versions", restore),
     book.mayWrite && keyedTool("trash", "delete", remove),
     !book.mayWrite && hasEmail && keyedTool("add", "keep", keep),
     h("bdi", { class: "muted" }, bookName(book)),
@@ -203,6 +205,12 @@ async function keep() {
 async function edit() {
   const book = opened && sidebar.get(opened.contact.book);
   if (opened && book?.mayWrite) await editContact([book], opened).finally(refresh);
+}
+
+async function restore() {
+  if (!opened) return;
+  const { book, name } = opened.contact;
+  if (await showVersions({ kind: "addressbook", id: book, name })) await refresh();
 }
 
 /** @param {HTMLElement} anchor */
