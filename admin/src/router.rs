@@ -79,6 +79,7 @@ fn account_routes() -> Router<Context> {
         .serve(endpoints::SECURE_ACCOUNT, accounts::stolen::secure)
         .serve(endpoints::SET_QUOTA, accounts::update::set_quota)
         .serve(endpoints::SET_PROFILE, accounts::update::set_profile)
+        .serve(endpoints::SET_RESOURCE, accounts::update::set_resource)
         .serve(endpoints::RENAME_ACCOUNT, accounts::rename::rename)
         .serve(endpoints::HAND_OVER, accounts::handover::hand_over)
         .serve(endpoints::ADD_SHARED_MAILBOX, accounts::shares::add_mailbox)

@@ -36,6 +36,18 @@ pub struct ProfileChange {
     pub mobile: Option<String>,
 }
 
+/// Makes an account a room, equipment or a person. It replaces the earlier rules.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct NewResource {
+    /// `null` for a person, who has no rules.
+    pub kind: Option<crate::resources::ResourceKind>,
+    /// The longest booking; `null` for any length.
+    pub max_minutes: Option<u64>,
+    /// Whether senders outside its tenant may book it.
+    pub outsiders: bool,
+}
+
 /// An account's new address.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]

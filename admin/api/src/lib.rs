@@ -93,6 +93,9 @@ pub struct Account {
     /// Its name and phone numbers.
     #[serde(default)]
     pub profile: accounts::Profile,
+    /// Whether it is a room or equipment.
+    #[serde(default)]
+    pub resource: resources::Resource,
     /// Its last login in milliseconds since 1970, up to a day early; `null` if there was none in 180 days.
     #[serde(default)]
     pub last_login: Option<u64>,

@@ -142,6 +142,7 @@ pub(crate) async fn describe_accounts(
         let last_login = store.directory().known_logins().last_login(row.account);
         accounts.push(Account {
             profile: api::accounts::Profile { name, phone, mobile },
+            resource: store.directory().resource(row.account).await?,
             last_login: last_login.map(|time| time.0),
             address: row.address.to_string(),
             id: row.account.to_string(),

@@ -1,12 +1,14 @@
-//! Sets an account's password, quota and profile.
+//! Sets an account's password, quota and profile, and whether it is a room or equipment.
 
 use admin_api as api;
-use admin_api::accounts::ProfileChange;
+use admin_api::accounts::{NewResource, ProfileChange};
 use admin_api::values::{clean_password, trim};
 use admin_error::{AdminError, Kind};
 use axum::Json;
 use axum::extract::{Path, State};
-use directory::{LoginEdit, Profile};
+use core_types::{GroupId, feature_level};
+use directory::{LoginEdit, Profile, Resource};
+use mailstore::StoreError;
 use state::DirectoryOp;
 use state::rows::Credential;
 
@@ -80,6 +82,36 @@ fn profile_field(label: &str, text: &str) -> Result<String, AdminError> {
         return Err(AdminError::new(Kind::Usage, text));
     }
     Ok(kept)
+}
+
+pub(crate) async fn set_resource(
+    State(context): State<Context>,
+    Path(address): Path<String>,
+    Body(request): Body<NewResource>,
+) -> Answer<()> {
+    let directory = context.store.directory();
+    directory.confirm().await?;
+    let row = find_account(&context, &stored_address(&context, &address).await?).await?;
+    let max_minutes = request.max_minutes.map(|it| u32::try_from(it).unwrap_or(u32::MAX));
+    if max_minutes == Some(0) {
+        let text = "the longest booking must be at least a minute; leave it out for any length";
+        return Err(AdminError::new(Kind::Usage, text));
+    }
+    let mut resource = Resource::default();
+    if request.kind.is_some() {
+        let groups = context.store.groups();
+        let level = groups.check_level(GroupId::DIRECTORY, feature_level::RESOURCES).await;
+        if let Some(refusal) = level.map_err(StoreError::from)? {
+            return Err(refusal.into());
+        }
+        resource = Resource {
+            kind: request.kind,
+            max_minutes,
+            outsiders: request.outsiders,
+        };
+    }
+    notes::set_unchanged(!directory.set_resource(row.account, resource).await?);
+    Ok(Json(()))
 }
 
 pub(crate) async fn set_quota(

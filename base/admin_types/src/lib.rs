@@ -27,6 +27,7 @@ mod mirrors;
 pub mod oidc;
 mod queue;
 pub mod reports;
+pub mod resources;
 pub mod restart;
 pub mod retention;
 pub mod route_url;

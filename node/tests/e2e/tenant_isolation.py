@@ -151,6 +151,7 @@ def changes(it):
     yield "set_password", USERS, it.bob, {"password": "another password"}
     yield "set_quota", USERS, it.ann, {"quota_bytes": 10**9}
     yield "set_profile", USERS, it.ann, {"name": "Ann"}
+    yield "set_resource", USERS, it.ann, {"kind": "room"}
     yield "add_shared_mailbox", USERS, None, {"address": it.at("desk")}
     yield "rename_account", USERS, it.at("desk"), {"to": it.at("front-desk")}
     yield "hand_over", OWNER, it.at("front-desk"), {"successor": it.ann, "rights": "lr"}

@@ -30,6 +30,7 @@ mod password;
 mod profile;
 mod recipients;
 mod records;
+mod resource;
 mod scram;
 pub mod sending;
 mod session_count;
@@ -40,6 +41,7 @@ mod web_login;
 pub use access::{Access, CHECK_FROM_SETTING, SendAs};
 pub use account_changes::{AccountChange, ChangeLog, Client, PendingChanges};
 pub use admin_types::login_policy::LoginProtocol;
+pub use admin_types::resources::{Resource, ResourceKind};
 pub use app_passwords::AppPassword;
 pub use expired_password::credential_fingerprint;
 pub use footer::Footer;
@@ -75,6 +77,7 @@ use state::{Command, DirectoryOp, Op, Outcome};
 /// The types of stored records, for the test of released formats.
 #[doc(hidden)]
 pub mod record_types {
+    pub use crate::Resource;
     pub use crate::access::{Access, SendAs};
     pub use crate::app_passwords::AppPassword;
     pub use crate::cluster_keys::{AuthorityKey, LinkKey, MemberKey, SessionKey};

@@ -32,6 +32,9 @@ endpoints! {
     /// Set the name or phone numbers (`account set`).
     SET_PROFILE = Put "/v1/accounts/{address}/profile", str, crate::accounts::ProfileChange => (),
         policy: (USERS, Address), audit: act("account.profile").hosted();
+    /// Make an account a room or equipment that answers invitations by itself (`account resource`).
+    SET_RESOURCE = Put "/v1/accounts/{address}/resource", str, crate::accounts::NewResource => (),
+        policy: (USERS, Address), audit: act("account.resource").hosted();
     /// Give an account a new address (`account rename`).
     RENAME_ACCOUNT = Post "/v1/accounts/{address}/rename", str, crate::accounts::Rename => (),
         policy: (USERS, Address), audit: act("account.rename").hosted();

@@ -52,6 +52,20 @@ pub enum Account {
         #[arg(long, group = "what", value_name = "NUMBER")]
         mobile: Option<String>,
     },
+    /// Make an account a room or equipment, which accepts an invitation if it is free. It replaces the earlier rules.
+    Resource {
+        /// The address.
+        address: String,
+        /// What the account stands for; `none` makes it a person again.
+        #[arg(value_parser = ["room", "equipment", "none"])]
+        kind: String,
+        /// Decline longer bookings, such as 90m or 8h (default: any length).
+        #[arg(long, value_name = "TIME", value_parser = admin_api::values::parse_duration)]
+        max_length: Option<std::time::Duration>,
+        /// Also answer senders outside its tenant.
+        #[arg(long)]
+        outsiders: bool,
+    },
     /// Give an account a new address. Its mail, UIDs and shares stay, and the old address becomes an alias.
     Rename {
         /// The current address.

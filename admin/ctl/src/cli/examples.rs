@@ -43,6 +43,7 @@ pub(super) const EXAMPLES: &[&str] = &[
     "account expire-password ann@example.org",
     "account show ann@example.org",
     "account set ann@example.org --name Ann --phone +12025550100",
+    "account resource hall@example.org room --max-length 8h",
     "account rename ann@example.org ann.lee@example.org",
     "account hand-over ann@example.org bob@example.org",
     "account passwd ann@example.org",

@@ -1,8 +1,11 @@
-//! `everpost account set`, `rename` and `hand-over`.
+//! `everpost account set`, `resource`, `rename` and `hand-over`.
 
-use admin_api::accounts::{Handover, ProfileChange, Rename};
+use std::time::Duration;
+
+use admin_api::accounts::{Handover, NewResource, ProfileChange, Rename};
 use admin_api::endpoints;
-use admin_api::values::clean_address;
+use admin_api::resources::{Resource, ResourceKind};
+use admin_api::values::{clean_address, format_duration};
 
 use super::Session;
 use crate::Failure;
@@ -13,6 +16,25 @@ impl Session {
     pub(super) async fn set_profile(&self, address: &str, change: ProfileChange) -> Result<(), Failure> {
         let done = format!("account {} changed", visible(address));
         self.change(endpoints::SET_PROFILE.at(address), &change, &done).await
+    }
+
+    pub(super) async fn set_resource(
+        &self,
+        address: &str,
+        kind: &str,
+        max_length: Option<Duration>,
+        outsiders: bool,
+    ) -> Result<(), Failure> {
+        let request = NewResource {
+            kind: ResourceKind::parse(kind),
+            max_minutes: max_length.map(|it| it.as_secs() / 60),
+            outsiders,
+        };
+        let done = match request.kind {
+            Some(_) => format!("account {} now answers invitations by itself", visible(address)),
+            None => format!("account {} does not answer invitations by itself", visible(address)),
+        };
+        self.change(endpoints::SET_RESOURCE.at(address), &request, &done).await
     }
 
     pub(super) async fn rename_account(&self, address: &str, to: &str) -> Result<(), Failure> {
@@ -45,4 +67,15 @@ impl Session {
         }
         self.show_changed_shares(&changed)
     }
+}
+
+/// For `account show`. It is empty for a person.
+pub(super) fn describe_resource(resource: &Resource) -> String {
+    let length = |minutes: u32| format!("for up to {}", format_duration(u64::from(minutes) * 60));
+    let parts = [
+        resource.kind.map(|it| it.as_str().to_owned()),
+        resource.max_minutes.map(length),
+        resource.outsiders.then(|| "also for outsiders".to_owned()),
+    ];
+    Vec::from_iter(parts.into_iter().flatten()).join(", ")
 }

@@ -29,6 +29,12 @@ impl Session {
                 phone,
                 mobile,
             } => self.set_profile(&address, ProfileChange { name, phone, mobile }).await,
+            Account::Resource {
+                address,
+                kind,
+                max_length,
+                outsiders,
+            } => self.set_resource(&address, &kind, max_length, outsiders).await,
             Account::Rename { address, new_address } => self.rename_account(&address, &new_address).await,
             Account::HandOver {
                 address,
@@ -220,6 +226,7 @@ impl Session {
             ("Name", account.profile.name),
             ("Phone", account.profile.phone),
             ("Mobile", account.profile.mobile),
+            ("Resource", super::account_changes::describe_resource(&account.resource)),
             ("State", account.state),
             (
                 "Last login",

@@ -1,7 +1,8 @@
-//! The person behind an account: name, phone numbers, address and departure.
+//! The person behind an account: name, phone numbers, address and departure. It may also be a room or equipment.
 
-use admin_api::accounts::{Handover, ProfileChange, Rename};
+use admin_api::accounts::{Handover, NewResource, ProfileChange, Rename};
 use admin_api::endpoints;
+use admin_api::resources::ResourceKind;
 use axum::Router;
 use ui::{Card, Cx, Field, Form, Reply, row};
 
@@ -11,6 +12,7 @@ use crate::{may, shares};
 pub(super) fn routes() -> Router {
     Router::new()
         .route("/accounts/person", get_post(show, set_profile))
+        .route("/accounts/resource", post(set_resource))
         .route("/accounts/rename", post(rename))
         .route("/accounts/hand-over", post(hand_over))
 }
@@ -29,6 +31,22 @@ async fn show(cx: Cx) -> Reply {
         .field(Field::text("phone", cx.t("accounts.phone")).value(&profile.phone))
         .field(Field::text("mobile", cx.t("accounts.mobile")).value(&profile.mobile))
         .enabled(may(&cx, &endpoints::SET_PROFILE));
+    let rules = &account.resource;
+    let kind = Field::select("kind", cx.t("resource.kind"))
+        .option("", cx.t("resource.person"))
+        .option("room", cx.t("resource.room"))
+        .option("equipment", cx.t("resource.equipment"))
+        .value(rules.kind.map_or("", ResourceKind::as_str));
+    let minutes = rules.max_minutes.map(|it| it.to_string()).unwrap_or_default();
+    let resource = form("/accounts/resource", "common.save")
+        .field(kind)
+        .field(Field::number("max_minutes", cx.t("resource.max_minutes")).value(minutes))
+        .field(Field::checkbox(
+            "outsiders",
+            cx.t("resource.outsiders"),
+            rules.outsiders,
+        ))
+        .enabled(may(&cx, &endpoints::SET_RESOURCE));
     let rename =
         form("/accounts/rename", "accounts.rename").field(Field::email("to", cx.t("accounts.new_address")).required());
     let hand_over = form("/accounts/hand-over", "accounts.hand_over")
@@ -38,6 +56,7 @@ async fn show(cx: Cx) -> Reply {
         .confirm(cx.tf("accounts.confirm_hand_over", &[("address", address)]));
     super::edit::page(&cx, address)
         .with(card("accounts.profile", "accounts.profile_intro", profile))
+        .with(card("resource.title", "resource.intro", resource))
         .with(ui::columns(row![
             card("accounts.rename", "accounts.rename_intro", rename).when(may(&cx, &endpoints::RENAME_ACCOUNT)),
             card("accounts.hand_over", "accounts.hand_over_intro", hand_over).when(may(&cx, &endpoints::HAND_OVER))
@@ -49,6 +68,17 @@ async fn set_profile(cx: Cx) -> Reply {
     let [name, phone, mobile] = ["name", "phone", "mobile"].map(|field| Some(cx.value(field).to_owned()));
     let change = ProfileChange { name, phone, mobile };
     cx.send(endpoints::SET_PROFILE.at(&cx.required("address")?), &change)
+        .await?;
+    cx.back("common.saved")
+}
+
+async fn set_resource(cx: Cx) -> Reply {
+    let request = NewResource {
+        kind: ResourceKind::parse(cx.value("kind")),
+        max_minutes: cx.number("max_minutes")?,
+        outsiders: cx.checked("outsiders"),
+    };
+    cx.send(endpoints::SET_RESOURCE.at(&cx.required("address")?), &request)
         .await?;
     cx.back("common.saved")
 }
