@@ -1,10 +1,13 @@
 """Invitations outlast the absence of the attendee's site and the death of the nodes that acknowledged them."""
 
+from dav_cases.access import grant
 from davclient import DavClient
-from invitation_support import LATER, Person, answered, has, meeting
+from invitation_support import LATER, Person, answered, has, imip, meeting, parameters, unfold
 from jmapclient import Server, equal, until
 from outside import OutsideSite
 from testsite import Run
+
+OLGA = "olga@outside.test"
 
 
 def across_sites(site, ann, bob, cat):
@@ -16,8 +19,17 @@ def across_sites(site, ann, bob, cat):
     bob.mail("Invitation: First")
 
 
-def a_survivor_delivers_them_in_order(site, ann, bob, cat):
+def a_meeting_in_the_other_sites_calendar(_site, dan, host):
+    grant(host, host.calendar, dan, "d:write").expect(200)
+    text = meeting("h", dan, [("SCHEDULE-AGENT=CLIENT", OLGA)])
+    dan.put(f"{dan.calendars}{host}~default/h.ics", text).expect(201)
+
+
+def a_survivor_delivers_them_in_order(site, ann, bob, cat, dan):
     site.kill(4, 5, 6)
+    # The meeting is out of reach until this node is dead.
+    with site.smtp(1) as client:
+        client.sendmail(OLGA, dan.address, imip(OLGA, "REPLY", meeting("h", dan, [("PARTSTAT=ACCEPTED", OLGA)])))
     first = ann.on(1)
     first.put(ann.calendar + "b.ics", meeting("b", ann, [bob, cat])).expect(201)
     first.put(ann.calendar + "b.ics", meeting("b", ann, [bob, cat], start=LATER)).expect(204)
@@ -31,6 +43,13 @@ def a_survivor_delivers_them_in_order(site, ann, bob, cat):
         site.restart(node)
     until(lambda: bob.get(bob.calendar + "none.ics").status == 404, "the attendee's site", 120)
     has(bob.sees("b", "STATUS:CANCELLED"), LATER)
+
+
+def a_survivor_applies_the_reply_that_a_dead_node_has_delivered(_site, _dan, host):
+    def answers():
+        return parameters(unfold(host.get(host.calendar + "h.ics").text), OLGA)
+
+    until(lambda: answers() == ["ACCEPTED"], "the outsider's answer", 180)
 
 
 def nothing_arrives_twice(site, _ann, bob, cat):
@@ -51,9 +70,16 @@ def main():
     with run.site(OutsideSite, sites=2, nodes=3, users=1) as site:
         if site:
             server = Server(site)
-            people = [Person(server, "--site", f"site-{home}", node=node) for home, node in ((1, 3), (2, 4), (1, 3))]
-            for test in across_sites, a_survivor_delivers_them_in_order, nothing_arrives_twice:
-                run.case(test.__name__, test, site, *people)
+            homes = (1, 3), (2, 4), (1, 3), (1, 3), (2, 4)
+            *people, dan, host = (Person(server, "--site", f"site-{home}", node=node) for home, node in homes)
+            for test, *arguments in (
+                (across_sites, *people),
+                (a_meeting_in_the_other_sites_calendar, dan, host),
+                (a_survivor_delivers_them_in_order, *people, dan),
+                (a_survivor_applies_the_reply_that_a_dead_node_has_delivered, dan, host),
+                (nothing_arrives_twice, *people),
+            ):
+                run.case(test.__name__, test, site, *arguments)
     run.finish()
 
 

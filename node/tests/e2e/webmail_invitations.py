@@ -132,6 +132,38 @@ def between_two_accounts(page):
 
 
 @case
+def another_time_is_proposed_declined_and_accepted(page):
+    bob, ann = log_in(page), Person(page.server)
+    ann.save(meeting("p", ann, [bob]))
+    read(page, "Invitation")
+    page.click(".invitation [data-key=propose]")
+    page.shows("dialog [name=start]")
+    page.audit("invitation-propose")
+    page.script(
+        """const form = document.querySelector("dialog[open] form");
+        form.start.value = "2090-01-03T14:00";
+        form.start.dispatchEvent(new Event("change"));
+        form.comment.value = "After <b>lunch</b>";"""
+    )
+    page.click("dialog[open] [value=yes]")
+    page.shows(STATUS, "maybe")
+    ann.sees_answers("p", bob, "TENTATIVE")
+
+    page.log_in(ann.user)
+    read(page, "proposed")
+    has(page.texts(".invitation")[0], "Proposed change", "Instead of", "After <b>lunch</b>", without=["not certain"])
+    page.audit("invitation-counter")
+    press(page, "decline_proposal", "You have declined this proposal")
+    has(calendar_of(bob.mail("Proposal declined: Planning")), "METHOD:DECLINECOUNTER")
+    has(bob.read("p"), START)
+    press(page, "accept_proposal", "at the proposed time")
+    has(bob.sees("p", "SEQUENCE:1"), "DTSTART:20900103T", "DTEND:20900103T")
+    page.log_in(bob.user)
+    read(page, "declined")
+    page.shows(STATUS, "has changed since")
+
+
+@case
 def to_an_outside_address(page):
     site, ann = page.server.site, log_in(page)
     create_event(page, "Visit", f"{DAY}T10:00", f"{DAY}T11:00", [OLGA])

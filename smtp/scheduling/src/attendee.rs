@@ -2,16 +2,18 @@
 
 use std::collections::BTreeSet;
 
+use vobject::{Component, Property};
+
 use crate::Error;
 use crate::job::{Message, Purpose};
-use crate::party::{self, Addresses, DECLINED, FORCE_SEND, NEEDS_ACTION};
+use crate::party::{self, Addresses, DECLINED, DELETED, FORCE_SEND, NEEDS_ACTION};
 use crate::series::{Key, Series, is_cancelled, sequence, set_sequence};
 
 /// Refuses what only the organizer may change, and undoes a client's increase of SEQUENCE, after which the
 /// organizer's next message would look stale. An outsider's event may change, since mail clients apply its updates.
 pub(crate) fn revise(old: &Series, new: &mut Series, is_colleagues: bool) -> Result<(), Error> {
     for (key, mut item) in std::mem::take(&mut new.items) {
-        let title = |item: &vobject::Component| item.text("SUMMARY").unwrap_or_default().trim().to_owned();
+        let title = |item: &Component| item.text("SUMMARY").unwrap_or_default().trim().to_owned();
         let before = old.instance(key);
         match before.filter(|it| old.timing(it).period == new.timing(&item).period && title(it) == title(&item)) {
             Some(before) => set_sequence(&mut item, sequence(&before)),
@@ -19,6 +21,10 @@ pub(crate) fn revise(old: &Series, new: &mut Series, is_colleagues: bool) -> Res
             None => {}
         }
         new.items.insert(key, item);
+    }
+    if !is_colleagues {
+        let (before, after) = (old.excluded(), new.excluded());
+        set_deleted(new, &(&(&after - &before) | &(&after & &deleted(old))));
     }
     Ok(())
 }
@@ -28,8 +34,45 @@ pub(crate) fn not_allowed() -> Error {
     Error::Precondition("allowed-attendee-scheduling-object-change", text.to_owned())
 }
 
-/// The answers that have changed. To remove an occurrence is to decline it.
+/// The occurrences that the attendee has deleted, unlike those that the organizer has.
+pub(crate) fn deleted(copy: &Series) -> BTreeSet<i64> {
+    let organizer = copy.master().and_then(|it| it.property("ORGANIZER"));
+    let values = organizer.map_or_else(Vec::new, |it| it.parameter_values(DELETED));
+    values.iter().filter_map(|it| it.parse().ok()).collect()
+}
+
+pub(crate) fn set_deleted(copy: &mut Series, instants: &BTreeSet<i64>) {
+    if let Some(organizer) = copy.items.get_mut(&None).and_then(|it| it.property_mut("ORGANIZER")) {
+        match instants.is_empty() {
+            true => organizer.remove_parameter(DELETED),
+            false => organizer.set_parameter_values(DELETED, &Vec::from_iter(instants.iter().map(i64::to_string))),
+        }
+    }
+}
+
+/// The reply with the answers that have changed.
 pub(crate) fn reply(old: &Series, new: &Series, own: &Addresses, now: i64) -> Option<Message> {
+    to_organizer("REPLY", &changed_answers(old, new, own)?, now)
+}
+
+/// The message with components that name only their sender as attendee.
+pub(crate) fn to_organizer(method: &str, content: &Series, now: i64) -> Option<Message> {
+    let sender = party::address(content.all("ATTENDEE").last()?);
+    let to = [party::address(content.all("ORGANIZER").next()?)].into();
+    Some(Message::of_method(method, Purpose::Reply, content, sender, &to, now))
+}
+
+/// Leaves what names the event, and one attendee. `None` if that attendee is not invited.
+pub(crate) fn reduce_to_reply(item: &mut Component, organizer: &Property, attendee: &Addresses) -> Option<()> {
+    let attendee = party::attendee(item, attendee)?.clone();
+    item.properties
+        .retain(|it| REPLY_PROPERTIES.contains(&it.name.as_str()));
+    item.properties.extend([organizer.clone(), attendee]);
+    Some(())
+}
+
+/// The components of a reply. To remove an occurrence is to decline it.
+pub(crate) fn changed_answers(old: &Series, new: &Series, own: &Addresses) -> Option<Series> {
     let current = if new.items.is_empty() { old } else { new };
     let organizer = current.all("ORGANIZER").next().filter(|it| party::is_served(it))?;
     let is_forced = organizer
@@ -37,7 +80,7 @@ pub(crate) fn reply(old: &Series, new: &Series, own: &Addresses, now: i64) -> Op
         .is_some_and(|it| it.eq_ignore_ascii_case("REPLY"));
     let mut keys: BTreeSet<Key> = old.items.keys().chain(new.items.keys()).copied().collect();
     keys.extend(new.excluded().difference(&old.excluded()).copied().map(Some));
-    let (mut reply, mut sender) = (current.with_items([]), None);
+    let mut reply = current.with_items([]);
     for key in keys {
         let (before, after) = (old.instance(key), new.instance(key));
         if before.as_ref().or(after.as_ref()).is_some_and(is_cancelled) {
@@ -54,21 +97,11 @@ pub(crate) fn reply(old: &Series, new: &Series, own: &Addresses, now: i64) -> Op
         let Some(mut item) = after.or(before) else { continue };
         party::set_answer(&mut item, own, &answer);
         let is_news = is_forced || answer != earlier.as_deref().unwrap_or(NEEDS_ACTION);
-        if let Some(attendee) = party::attendee(&item, own).filter(|_| is_news).cloned() {
-            sender = Some(party::address(&attendee));
-            item.properties
-                .retain(|it| REPLY_PROPERTIES.contains(&it.name.as_str()));
-            item.properties.extend([organizer.clone(), attendee]);
+        if is_news && reduce_to_reply(&mut item, organizer, own).is_some() {
             reply.items.insert(key, item);
         }
     }
-    Some(Message::new(
-        Purpose::Reply,
-        &reply,
-        sender?,
-        &[party::address(organizer)].into(),
-        now,
-    ))
+    Some(reply)
 }
 
 /// Answers one occurrence, or all but those that have an answer of their own. `None` if the user is not invited.

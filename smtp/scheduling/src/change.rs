@@ -1,6 +1,8 @@
 //! The messages that follow from a user's change of an event, in either role (RFC 6638 3.2). No I/O.
 
 use directory::Account;
+use groupware::DefaultAlarms;
+use vobject::Component;
 
 use crate::job::Message;
 use crate::party::{self, Addresses, FORCE_SEND, STATUS};
@@ -44,13 +46,31 @@ impl Change {
             .all(|it| has_ended(it, self.now - PAST_SECONDS))
     }
 
-    /// Tells the attendees who has changed or deleted a hosted meeting, unless its organizer has (RFC 5545 3.2.18).
+    /// Tells the recipients who has acted for the user, unless the user has (RFC 5545 3.2.18).
     pub(crate) fn name_writer(&mut self, writer: &Account) {
+        let role = match self.organizes(&self.old) || self.organizes(&self.new) {
+            true => "ORGANIZER",
+            false => "ATTENDEE",
+        };
         let items = self.old.items.values_mut().chain(self.new.items.values_mut());
-        for organizer in items.filter_map(|it| it.property_mut("ORGANIZER")) {
+        let parties = items.flat_map(|it| it.all_mut(role));
+        for party in parties.filter(|it| self.own.contains(&party::address(it))) {
             match writer.id == self.user.id {
-                true => organizer.remove_parameter("SENT-BY"),
-                false => organizer.set_parameter("SENT-BY", &format!("mailto:{}", writer.address)),
+                true => party.remove_parameter("SENT-BY"),
+                false => party.set_parameter("SENT-BY", &format!("mailto:{}", writer.address)),
+            }
+        }
+    }
+
+    /// Gives the user's default reminder to what the user has just accepted.
+    pub(crate) fn add_default_alarms(&mut self, alarms: &DefaultAlarms) {
+        let own = &self.own;
+        let comes =
+            |item: &Component| party::answer_of(item, own).is_some_and(|it| it == "ACCEPTED" || it == "TENTATIVE");
+        for (key, item) in &mut self.new.items {
+            // An occurrence without a component of its own had the answer to its series.
+            if comes(item) && !self.old.items.get(key).or_else(|| self.old.master()).is_some_and(comes) {
+                alarms.add_to(item);
             }
         }
     }

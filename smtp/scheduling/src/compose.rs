@@ -1,6 +1,7 @@
 //! The mail around an iTIP message (RFC 6047 2), and the report of a failure. No I/O.
 
 use core_types::UnixMillis;
+use mailstore::SCHEDULED_FIELD;
 use mime::compose::{Body, Composer};
 use vobject::chrono::{NaiveDateTime, TimeDelta};
 use vobject::{Component, Time};
@@ -9,8 +10,8 @@ use crate::job::Purpose;
 use crate::series::Series;
 use crate::{Error, party};
 
-/// Marks a mail whose recipient's calendar gets the change without it.
-pub(crate) const COPIED: &str = "X-Everpost-Scheduled";
+/// Marks the reply in which a room reports a double booking.
+pub(crate) const DOUBLE_BOOKED: &str = "X-EVERPOST-DOUBLE-BOOKED";
 
 /// What every mail needs.
 pub(crate) struct Letter {
@@ -24,16 +25,7 @@ pub(crate) struct Letter {
 impl Letter {
     pub(crate) fn imip(&self, name: &str, purpose: Purpose, calendar: &str, is_copied: bool) -> Result<Vec<u8>, Error> {
         let event = Series::parse(calendar.as_bytes())?;
-        let answer = event.all("ATTENDEE").next().map(party::answer);
-        let (topic, verb) = match (purpose, answer.as_deref()) {
-            (Purpose::Invite, _) => ("Invitation", "invites you to"),
-            (Purpose::Cancel, _) => ("Canceled", "has canceled"),
-            (Purpose::Reply, Some("ACCEPTED")) => ("Accepted", "has accepted"),
-            (Purpose::Reply, Some("TENTATIVE")) => ("Tentative", "has tentatively accepted"),
-            (Purpose::Reply, Some("DECLINED")) => ("Declined", "has declined"),
-            (Purpose::Reply, _) => ("Reply", "has replied to"),
-            (Purpose::Update | Purpose::Refresh | Purpose::Answers, _) => ("Updated invitation", "has changed"),
-        };
+        let (topic, verb) = headline(purpose, &event);
         let who = if name.is_empty() { &self.from } else { name };
         let details: Vec<_> = event
             .items
@@ -44,7 +36,7 @@ impl Letter {
         let text = format!("{who} {verb}: {}\n\n{}", title(&event), details.join("\n"));
         let mut header = self.header(Composer::new(), name, &format!("{topic}: {}", title(&event)));
         if is_copied {
-            header = header.field(COPIED, "yes");
+            header = header.field(SCHEDULED_FIELD, "yes");
         }
         let parts = vec![
             Body::text(&text),
@@ -72,6 +64,25 @@ impl Letter {
     }
 }
 
+/// The start of the subject, and what the sender does.
+fn headline(purpose: Purpose, event: &Series) -> (&'static str, &'static str) {
+    let answers = Vec::from_iter(event.all("ATTENDEE").map(party::answer));
+    let is_partial = answers.iter().any(|it| it == party::DECLINED);
+    match (purpose, event.method().as_str(), answers.first().map(String::as_str)) {
+        (_, "COUNTER", _) => ("New time proposed", "proposes a new time for"),
+        (_, "DECLINECOUNTER", _) => ("Proposal declined", "keeps the time of"),
+        (Purpose::Invite, ..) => ("Invitation", "invites you to"),
+        (Purpose::Cancel, ..) => ("Canceled", "has canceled"),
+        (Purpose::Update | Purpose::Refresh | Purpose::Answers, ..) => ("Updated invitation", "has changed"),
+        _ if event.all(DOUBLE_BOOKED).next().is_some() => ("Double booking", "is booked twice during"),
+        (.., Some("ACCEPTED")) if is_partial => ("Partly accepted", "has accepted some occurrences of"),
+        (.., Some("ACCEPTED")) => ("Accepted", "has accepted"),
+        (.., Some("TENTATIVE")) => ("Tentative", "has tentatively accepted"),
+        (.., Some("DECLINED")) => ("Declined", "has declined"),
+        _ => ("Reply", "has replied to"),
+    }
+}
+
 fn title(event: &Series) -> String {
     let summary = event.first().and_then(|it| it.text("SUMMARY"));
     let letters = summary.as_deref().unwrap_or("(no title)").chars().take(TITLE_CHARS_MAX);
@@ -83,6 +94,13 @@ fn title(event: &Series) -> String {
 fn describe(item: &Component, purpose: Purpose) -> String {
     let is_request = matches!(purpose, Purpose::Invite | Purpose::Update);
     let attendees: Vec<_> = item.all("ATTENDEE").map(party::label).collect();
+    // An organizer's messages name all attendees, and a reply only its sender.
+    let sender = item.property(if purpose == Purpose::Reply {
+        "ATTENDEE"
+    } else {
+        "ORGANIZER"
+    });
+    let agent = sender.and_then(|it| it.parameter("SENT-BY"));
     let lines = [
         ("When: ", when(item)),
         ("Repeats: ", item.value("RRULE").and_then(frequency)),
@@ -94,6 +112,8 @@ fn describe(item: &Component, purpose: Purpose) -> String {
         ("Where: ", item.text("LOCATION")),
         ("Link: ", item.text("URL")),
         ("Organizer: ", item.property("ORGANIZER").map(party::label)),
+        ("Sent by: ", agent.map(|it| party::normalize(&it))),
+        ("Comment: ", item.text("COMMENT").filter(|_| purpose == Purpose::Reply)),
         ("Attendees: ", is_request.then(|| attendees.join(", "))),
         ("\n", item.text("DESCRIPTION").filter(|_| is_request)),
     ];

@@ -162,11 +162,7 @@ impl Scheduling {
         own: &Addresses,
         found: &mut Vec<Commitment>,
     ) -> Result<(), Error> {
-        let defined = calendar
-            .properties
-            .time_zone
-            .as_ref()
-            .and_then(|it| Zone::parse(it.as_bytes()).ok());
+        let defined = zone_of(calendar);
         let mut objects = calendar.for_free_busy(range.start, range.end).await?;
         while !objects.is_empty() {
             let step = objects.split_off(objects.len().saturating_sub(OBJECTS_PER_STEP));
@@ -179,6 +175,11 @@ impl Scheduling {
         }
         Ok(())
     }
+}
+
+/// The zone of a calendar's whole days and floating times, if it has one.
+pub(crate) fn zone_of(calendar: &Collection) -> Option<Zone> {
+    Zone::parse(calendar.properties.time_zone.as_ref()?.as_bytes()).ok()
 }
 
 fn merged(commitments: Vec<Commitment>) -> Vec<Busy> {

@@ -85,14 +85,48 @@ impl Scheduling {
         overwrite: bool,
     ) -> BoxFuture<'a, Result<Written, Error>> {
         Box::pin(async move {
+            let mut hosted = None;
             if source.owner().id != target.owner().id
                 && let Some(entry) = source.entry(name).await?
-                && self.hosts_for(source.owner(), &entry.summary.uid).await?.is_some()
             {
-                return Err(groupware::Error::Denied.into());
+                if self.hosts_for(source.owner(), &entry.summary.uid).await?.is_some() {
+                    return Err(groupware::Error::Denied.into());
+                }
+                let is_hosted = Box::pin(self.becomes_hosted(source, name, target)).await?;
+                hosted = is_hosted.then(|| entry.summary.uid.clone());
             }
-            Ok(source.move_to(name, condition, target, new_name, overwrite).await?)
+            let written = source.move_to(name, condition, target, new_name, overwrite).await?;
+            if let Some(uid) = hosted {
+                let proof = self.note_host(target.owner(), target.user(), &uid).await?;
+                self.store().account(target.owner()).change_records(vec![proof]).await?;
+            }
+            Ok(written)
         })
+    }
+
+    /// Whether a move takes the user's own meeting into someone else's calendar.
+    async fn becomes_hosted(&self, source: &Collection, name: &str, target: &Collection) -> Result<bool, Error> {
+        let (user, host) = (target.user(), target.owner());
+        let is_leaving = source.kind == Kind::Calendar && source.owner().id == user.id && target.is_writable();
+        let Some(object) = source.get(name).await?.filter(|_| is_leaving) else {
+            return Ok(false);
+        };
+        let Ok(meeting) = self.parse(object.bytes).await else {
+            return Ok(false);
+        };
+        let organizer = self.colleague(user, &meeting.organizer().unwrap_or_default()).await?;
+        if organizer.is_none_or(|it| it.id != user.id) {
+            return Ok(false);
+        }
+        if self.other_copy(host, target, &meeting.uid()).await?.is_some() {
+            let text = "another calendar of this account already has this meeting";
+            return Err(Error::Precondition(
+                "unique-scheduling-object-resource",
+                text.to_owned(),
+            ));
+        }
+        let none = meeting.with_items([]);
+        Ok(self.hosted_organizer(target, &none, &meeting).await?.is_some())
     }
 
     /// Whether a new object would take a hosted meeting out of its organizer's reach. Deleting the original would then

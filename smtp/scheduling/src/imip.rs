@@ -1,15 +1,11 @@
 //! Applies delivered mail to its recipient's calendar, and judges who wrote it (RFC 6047 2.2, 3).
 
-use std::time::Duration;
-
 use core_types::{AccountId, Address, MessageGuid};
-use futures_util::StreamExt;
 use mailauth::is_within;
+use mailstore::SCHEDULED_FIELD;
 use mime::{Part, Structure};
 use state::rows::SpecialUse;
-use worker::Worker;
 
-use crate::compose::COPIED;
 use crate::{Error, Scheduling};
 
 /// Whether a mail comes from the address in its From field.
@@ -23,29 +19,17 @@ pub(crate) enum Trust {
 }
 
 impl Scheduling {
-    pub(crate) async fn follow_mail(&self, worker: &Worker) {
-        let mut notices = self.store().watch_calendar_mail();
-        let notices = futures_util::stream::poll_fn(move |context| notices.poll_recv(context));
-        notices
-            .for_each_concurrent(CONCURRENCY, |(account, guid)| self.handle_mail(account, guid, worker))
-            .await;
-    }
-
-    async fn handle_mail(&self, account: AccountId, guid: MessageGuid, worker: &Worker) {
-        for attempt in 0..ATTEMPTS {
-            match Box::pin(self.apply_mail(account, guid)).await {
-                Err(error) if error.is_temporary() => {
-                    worker
-                        .start()
-                        .fail(&format!("cannot apply message {guid} to a calendar: {error}"));
-                    tokio::time::sleep(Duration::from_secs(1 << attempt)).await;
-                }
-                result => {
-                    let result = result.unwrap_or_else(|error| error.to_string());
-                    return tracing::info!(%account, %guid, result, "calendar mail processed");
-                }
-            }
-        }
+    /// Applies the delivered message with this GUID. It fails only for a reason that may pass.
+    pub(crate) async fn handle_mail(&self, account: AccountId, guid: &str) -> Result<(), Error> {
+        let Some(guid) = MessageGuid::parse_hex(guid) else {
+            return Ok(());
+        };
+        let result = match Box::pin(self.apply_mail(account, guid)).await {
+            Err(error) if error.is_temporary() => return Err(error),
+            result => result.unwrap_or_else(|error| error.to_string()),
+        };
+        tracing::info!(%account, %guid, result, "calendar mail processed");
+        Ok(())
     }
 
     /// Returns a word for the log.
@@ -73,7 +57,7 @@ impl Scheduling {
             return Ok("skipped".to_owned());
         };
         let header = bytes.read_all(0..root.body_start).await?;
-        if field(&header, COPIED).is_some() {
+        if field(&header, SCHEDULED_FIELD).is_some() {
             return Ok("skipped".to_owned());
         }
         let (sender, Trust::Genuine) = self.author(&header).await? else {
@@ -186,8 +170,5 @@ fn calendar_part(structure: &Structure) -> Option<&Part> {
     parts.find(|part| part.content_type.is("text", "calendar") && part.body_bytes() <= PART_BYTES_MAX)
 }
 
-/// Messages that are applied at once, and the size of a header or calendar part.
-const CONCURRENCY: usize = 4;
+/// The size of a header or calendar part.
 const PART_BYTES_MAX: u64 = 1 << 20;
-/// With their pauses, they outlast an election and the start of survivor mode.
-const ATTEMPTS: u32 = 6;

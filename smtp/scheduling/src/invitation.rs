@@ -1,13 +1,16 @@
 //! What a user sees of the calendar part of a mail, and can do with it.
 
+mod counter;
+
 use core_types::BoxFuture;
 use directory::Account;
 use groupware::Home;
+use mailstore::SCHEDULED_FIELD;
 use serde::{Deserialize, Serialize};
-use vobject::{Component, Format, TimeRange, Zone};
+use vobject::{Component, Format, Occurrence, TimeRange, Zone};
 
+pub use self::counter::Proposal;
 use crate::booking::File;
-use crate::compose::COPIED;
 use crate::imip::{Trust, field};
 use crate::itip::{Incoming, Refusal};
 use crate::receiving::Place;
@@ -39,6 +42,8 @@ pub struct Invitation {
     location: String,
     /// The next occurrence, or else the first, as local dates or times in the form of ISO 8601.
     period: Option<[String; 2]>,
+    /// The present time of a meeting for which another is proposed.
+    previous: Option<[String; 2]>,
     is_recurring: bool,
     is_occurrence: bool,
     organizer: Option<String>,
@@ -47,6 +52,10 @@ pub struct Invitation {
     comment: String,
     /// The user's answer, if one can be given.
     answer: Option<String>,
+    /// The user may propose another time.
+    may_propose: bool,
+    /// The user may accept the proposed time.
+    may_accept: bool,
     /// The titles of overlapping events.
     conflicts: Vec<String>,
 }
@@ -64,6 +73,10 @@ enum State {
     Outdated,
     /// It is about an event that the calendar lacks.
     Missing,
+    /// It proposes another time for the user's meeting.
+    Proposed,
+    /// The user has declined that.
+    Refused,
     Unsupported,
     Forged,
     Junk,
@@ -92,7 +105,8 @@ impl Scheduling {
             let review = self.review(&home, mail).await?;
             let (uid, now, floating) = (review.incoming.message.uid(), self.now(), zone.clone());
             let (mut invitation, range) = self.groupware.blocking(move || review.describe(now, &floating)).await;
-            if let Some(range) = range.filter(|_| invitation.answer.is_some() || invitation.state == State::New) {
+            let is_open = invitation.answer.is_some() || matches!(invitation.state, State::New | State::Proposed);
+            if let Some(range) = range.filter(|_| is_open) {
                 let others = self.commitments(&home, range, &zone).await.unwrap_or_default();
                 let titles = others.into_iter().filter(|it| it.uid != uid).map(|it| it.title);
                 invitation.conflicts = titles.take(CONFLICTS_MAX).collect();
@@ -168,6 +182,13 @@ impl Scheduling {
     async fn review(&self, home: &Home, mail: &CalendarMail) -> Result<Review, Error> {
         let (sender, trust) = self.author(mail.header.as_bytes()).await?;
         let (mut review, is_booked_for_user) = Box::pin(self.read_mail(home, &sender, &mail.calendar)).await?;
+        if matches!(review.incoming.message.method().as_str(), "COUNTER" | "DECLINECOUNTER") {
+            let is_junk = mail.is_junk;
+            return Ok(self
+                .groupware
+                .blocking(move || counter::judge(review, trust, is_junk))
+                .await);
+        }
         let Review { stored, incoming, .. } = &mut review;
         let (method, originator) = (
             incoming.message.method(),
@@ -192,7 +213,7 @@ impl Scheduling {
             _ => false,
         };
         let history = self.history(home.owner(), &sender, &incoming.message.uid()).await?;
-        let (is_junk, is_copied) = (mail.is_junk, field(mail.header.as_bytes(), COPIED).is_some());
+        let (is_junk, is_copied) = (mail.is_junk, field(mail.header.as_bytes(), SCHEDULED_FIELD).is_some());
         let judge = move || {
             let Review {
                 stored, incoming, file, ..
@@ -289,25 +310,31 @@ impl Review {
         } else {
             source.with_items([(*key, item.clone())]).to_calendar()
         };
-        let first = source.timing(item).period;
-        let first = first.0.or(first.1).unwrap_or(now).saturating_sub(24 * 3600);
-        let next_after = |start: i64| {
-            let range = TimeRange {
-                start,
-                end: start.saturating_add(370 * 24 * 3600),
-            };
-            vobject::occurrences(&shown, range, zone).ok()?.into_iter().next()
+        let next = upcoming(&shown, now, zone);
+        let period = next.as_ref().map(|next| local_period(next, zone));
+        let is_proposed = matches!(invitation.state, State::Proposed | State::Refused);
+        let present = stored.instance(*key).filter(|_| is_proposed);
+        let present = present.map(|it| stored.with_items([(*key, it)]).to_calendar());
+        let previous = present.and_then(|it| Some(local_period(&upcoming(&it, now, zone)?, zone)));
+        let method = invitation.method.as_str();
+        let answer = party::answer_of(item, &incoming.own).filter(|_| matches!(method, "REQUEST" | "DECLINECOUNTER"));
+        let answer = match invitation.state {
+            State::Current => answer.filter(|_| incoming.check_organizer(&stored).is_ok()),
+            State::New | State::Pending => answer.map(|_| party::NEEDS_ACTION.to_owned()),
+            _ => None,
         };
-        let next = next_after(now.max(first)).or_else(|| next_after(first));
-        let period = next.as_ref().map(|next| {
-            let length = if next.all_day { "2030-01-07" } else { "2030-01-07T09:00" }.len();
-            [next.start, next.end].map(|it| format!("{:.length$}", zone.local(it).to_string().replace(' ', "T")))
-        });
-        let answer = party::answer_of(item, &incoming.own).filter(|_| invitation.method == "REQUEST");
-        let attendees = if invitation.method == "REPLY" { sent } else { item }.all("ATTENDEE");
+        let may_propose = method == "REQUEST" && answer.is_some() && counter::is_negotiable(sent);
+        let attendees = if matches!(method, "REPLY" | "COUNTER") {
+            sent
+        } else {
+            item
+        }
+        .all("ATTENDEE");
         let text = |item: &Component, name: &str| item.text(name).unwrap_or_default();
         let invitation = Invitation {
             period,
+            previous,
+            may_propose,
             title: text(item, "SUMMARY"),
             location: text(item, "LOCATION"),
             comment: text(sent, "COMMENT"),
@@ -318,11 +345,7 @@ impl Review {
                 .take(ATTENDEES_MAX)
                 .map(|it| (party::label(it), party::answer(it)))
                 .collect(),
-            answer: match invitation.state {
-                State::Current => answer.filter(|_| incoming.check_organizer(&stored).is_ok()),
-                State::New | State::Pending => answer.map(|_| party::NEEDS_ACTION.to_owned()),
-                _ => None,
-            },
+            answer,
             ..invitation
         };
         (
@@ -333,6 +356,34 @@ impl Review {
             }),
         )
     }
+}
+
+/// The next occurrence, or else the first.
+fn upcoming<'a>(calendar: &'a Component, now: i64, zone: &Zone) -> Option<Occurrence<'a>> {
+    let times = calendar
+        .items()
+        .filter_map(|it| it.time("DTSTART").or_else(|| it.time("DUE")));
+    let first = times.map(|it| it.local().and_utc().timestamp()).next();
+    // That covers every zone.
+    let first = first.unwrap_or(now).saturating_sub(2 * 24 * 3600);
+    let next_after = |start: i64| {
+        let range = TimeRange {
+            start,
+            end: start.saturating_add(370 * 24 * 3600),
+        };
+        vobject::occurrences(calendar, range, zone).ok()?.into_iter().next()
+    };
+    next_after(now.max(first)).or_else(|| next_after(first))
+}
+
+fn local_period(occurrence: &Occurrence<'_>, zone: &Zone) -> [String; 2] {
+    let length = if occurrence.all_day {
+        "2030-01-07"
+    } else {
+        "2030-01-07T09:00"
+    }
+    .len();
+    [occurrence.start, occurrence.end].map(|it| format!("{:.length$}", zone.local(it).to_string().replace(' ', "T")))
 }
 
 /// The party for which a message speaks, if there is exactly one.

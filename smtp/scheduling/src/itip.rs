@@ -2,7 +2,8 @@
 
 use vobject::{Component, Property};
 
-use crate::party::{self, Addresses, DECLINED, NEEDS_ACTION, STAMP, STATUS};
+use crate::attendee;
+use crate::party::{self, Addresses, DECLINED, NEEDS_ACTION, OWN_ANSWER, STAMP, STATUS};
 use crate::series::{Key, Series, is_cancelled, remove_personal, reply_sequence, sequence, set_sequence};
 
 /// Why a message changes nothing.
@@ -78,6 +79,7 @@ impl Incoming {
                 .and_then(|()| self.cancel(&message, stored)),
             "REPLY" if self.is_users_choice => self.reply(&message, &self.with_sender_invited(&message, stored)),
             "REPLY" => self.reply(&message, stored),
+            "COUNTER" => self.counter(&message, stored),
             _ => Err(Refusal::Unknown),
         };
         if stored.is_exhausted() || message.is_exhausted() {
@@ -155,6 +157,13 @@ impl Incoming {
                     .into_iter()
                     .filter(|(_, it)| !self.is_direct && is_exception(it)),
             );
+            // An outsider's program need not remember that the user has declined an occurrence by deleting it.
+            let mut deleted = attendee::deleted(stored);
+            deleted.retain(|it| !copy.items.contains_key(&Some(*it)));
+            for instant in &deleted - &copy.excluded() {
+                copy.exclude(instant);
+            }
+            attendee::set_deleted(&mut copy, &deleted);
         }
         result.map(|()| copy)
     }
@@ -232,31 +241,73 @@ impl Incoming {
         for (key, sent) in &message.items {
             let answer = party::answer_of(sent, &self.sender).filter(|it| ANSWERS.contains(&it.as_str()));
             let answer = answer.ok_or(Refusal::Forged)?;
-            let Some(known) = stored.instance(*key) else { continue };
-            let earlier = party::answer_of(&known, &self.sender).ok_or(Refusal::Uninvited)?;
-            let is_current = |item: &Component| {
-                let last = party::attendee(item, &self.sender).and_then(|it| it.parameter(STAMP));
-                sequence(sent) >= reply_sequence(item) && (self.is_direct || stamp(sent) >= last)
-            };
-            if !is_current(&known) {
+            let Some(known) = copy.instance(*key) else { continue };
+            let attendee = party::attendee(&known, &self.sender).ok_or(Refusal::Uninvited)?;
+            let general = copy.master().and_then(|it| party::attendee(it, &self.sender)).cloned();
+            // An occurrence that has only followed its series has no earlier reply of its own.
+            let has_replied = key.is_none() || own_answer(attendee, general.as_ref()).is_some();
+            let last = attendee.parameter(STAMP).filter(|_| has_replied && !self.is_direct);
+            if sequence(sent) < reply_sequence(&known) || stamp(sent) < last {
                 continue;
             }
-            copy.instance_mut(*key);
-            // The attendee may not know the components that only hold the answers of others.
-            let follows =
-                |it: &Component| is_current(it) && party::answer_of(it, &self.sender).as_ref() == Some(&earlier);
-            for (other, item) in copy.items.range_mut(*key..=key.or(Some(i64::MAX))) {
-                if other == key || follows(item) {
-                    party::set_answer(item, &self.sender, &answer);
-                    party::set(item, &self.sender, STATUS, "2.0");
-                    if let Some(stamp) = stamp(sent) {
-                        party::set(item, &self.sender, STAMP, &stamp);
-                    }
-                }
+            if key.is_none() {
+                self.answer_series(&mut copy, sent, &answer, general.as_ref());
+            } else {
+                let item = copy.items.entry(*key).or_insert(known);
+                self.note_answer(item, sent, &answer);
+                self.keep_answer(item, &answer, general.as_ref());
             }
             result = Ok(());
         }
         result.map(|()| copy)
+    }
+
+    /// A proposal changes nothing but its sender's answer, if it has one.
+    fn counter(&self, message: &Series, stored: &Series) -> Result<Series, Refusal> {
+        let mut reply = message.clone();
+        let has_answer = |sent: &Component| party::answer_of(sent, &self.sender).is_some_and(|it| it != NEEDS_ACTION);
+        reply.items.retain(|_, sent| has_answer(sent));
+        match reply.items.is_empty() {
+            true => Err(Refusal::Unknown),
+            false => self.reply(&reply, stored),
+        }
+    }
+
+    /// The attendee may not know the components that only hold the answers of others, so these follow the series.
+    fn answer_series(&self, copy: &mut Series, sent: &Component, answer: &str, earlier: Option<&Property>) {
+        let mut general = None;
+        for (key, item) in &mut copy.items {
+            let attendee = party::attendee(item, &self.sender).filter(|_| key.is_some());
+            match attendee.and_then(|it| own_answer(it, earlier)) {
+                Some(own) => self.keep_answer(item, &own, general.as_ref()),
+                None if sequence(sent) >= reply_sequence(item) => self.note_answer(item, sent, answer),
+                None => {}
+            }
+            if key.is_none() {
+                general = party::attendee(item, &self.sender).cloned();
+            }
+        }
+    }
+
+    fn note_answer(&self, item: &mut Component, sent: &Component, answer: &str) {
+        party::set_answer(item, &self.sender, answer);
+        party::set(item, &self.sender, STATUS, "2.0");
+        if let Some(stamp) = stamp(sent) {
+            party::set(item, &self.sender, STAMP, &stamp);
+        }
+    }
+
+    /// The answer to an occurrence holds against that to its series, unless the whole series was declined later. So
+    /// the result depends only on the latest of each. A colleague's calendar names every occurrence that it means.
+    fn keep_answer(&self, item: &mut Component, own: &str, general: Option<&Property>) {
+        let last = party::attendee(item, &self.sender).and_then(|it| it.parameter(STAMP));
+        let overrules = |it: &Property| !self.is_direct && party::answer(it) == DECLINED && it.parameter(STAMP) > last;
+        party::set_answer(
+            item,
+            &self.sender,
+            if general.is_some_and(overrules) { DECLINED } else { own },
+        );
+        party::set(item, &self.sender, OWN_ANSWER, own);
     }
 
     /// RFC 5546 2.1.5.
@@ -276,6 +327,13 @@ impl Incoming {
             is_lower && (last.is_none() || stamp(sent) <= last)
         }
     }
+}
+
+/// An attendee's answer to an occurrence, unless it only repeats the `general` one to the series.
+fn own_answer(attendee: &Property, general: Option<&Property>) -> Option<String> {
+    let differs = |it: &String| it != NEEDS_ACTION && general.is_none_or(|general| party::answer(general) != *it);
+    let shown = || Some(party::answer(attendee)).filter(differs);
+    attendee.parameter(OWN_ANSWER).or_else(shown)
 }
 
 /// Carries the user's alarms and marks over to another version of a component.

@@ -46,6 +46,7 @@ pub(crate) enum Purpose {
     Invite,
     Update,
     Cancel,
+    /// Also a counter-proposal and its refusal, which the method tells apart. Older nodes know no other purpose.
     Reply,
     /// A minor change. It updates the copies that colleagues have, and notifies nobody.
     Refresh,
@@ -75,6 +76,17 @@ impl Message {
             Purpose::Reply => "REPLY",
             Purpose::Invite | Purpose::Update | Purpose::Refresh | Purpose::Answers => "REQUEST",
         };
+        Self::of_method(method, purpose, content, sender, recipients, now)
+    }
+
+    pub(crate) fn of_method(
+        method: &str,
+        purpose: Purpose,
+        content: &Series,
+        sender: String,
+        recipients: &Addresses,
+        now: i64,
+    ) -> Self {
         let recipient = |address: &String| Recipient {
             address: address.clone(),
             needs_copy: true,
@@ -88,6 +100,12 @@ impl Message {
             calendar: content.to_message(method, now),
             recipients: recipients.iter().map(recipient).collect(),
         }
+    }
+
+    /// For a message that changes no calendar.
+    pub(crate) fn by_mail_only(mut self) -> Self {
+        self.recipients.iter_mut().for_each(|it| it.needs_copy = false);
+        self
     }
 }
 

@@ -18,11 +18,14 @@ mod imip;
 mod invitation;
 mod itip;
 mod job;
+mod notices;
+mod occupancy;
 mod organizer;
 mod party;
 mod people;
 mod receiving;
 mod records;
+mod rooms;
 mod sending;
 mod series;
 #[cfg(test)]
@@ -32,17 +35,20 @@ mod upload;
 mod write;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use core_types::{BoxFuture, Leads};
 use groupware::Groupware;
-use mailstore::{AccountMail, MailStore};
+use mailstore::{AccountMail, MailStore, StoreError};
 use outbox::Outbox;
+use state::Refusal::RecordConflict;
 use worker::Worker;
 
 /// An event or a free-busy request has as many attendees as a message has recipients.
 pub use core_types::limits::SMTP_RECIPIENTS_MAX as ATTENDEES_MAX;
 pub use free_busy::FreeBusyReply;
-pub use invitation::{CalendarMail, Invitation};
+pub use invitation::{CalendarMail, Invitation, Proposal};
+pub use rooms::Bookable;
 pub use write::{Response, Stored, Writer};
 
 use crate::series::Series;
@@ -84,6 +90,14 @@ impl Error {
             Self::Groupware(groupware::Error::Store(_) | groupware::Error::PreconditionFailed)
         )
     }
+
+    /// Whether another node has done the work first.
+    fn is_conflict(&self) -> bool {
+        matches!(
+            self,
+            Self::Groupware(groupware::Error::Store(StoreError::Refused(RecordConflict(_))))
+        )
+    }
 }
 
 impl Scheduling {
@@ -102,8 +116,15 @@ impl Scheduling {
                 let (scheduling, worker) = (self.clone(), Arc::clone(&worker));
                 async move { scheduling.pass(&mail, is_first, &worker).await }
             };
-            tokio::join!(self.follow_mail(&worker), self.outbox.run_itip(leads, pass));
+            tokio::join!(self.follow_mail(), self.outbox.run_itip(leads, pass));
         })
+    }
+
+    /// Advances an account's jobs and notices. Returns the time until the next pass, if one is needed.
+    async fn pass(&self, mail: &AccountMail, is_first: bool, worker: &Worker) -> Option<Duration> {
+        let jobs = Box::pin(self.pass_jobs(mail, is_first, worker));
+        let (jobs, notices) = tokio::join!(jobs, Box::pin(self.pass_notices(mail, is_first, worker)));
+        jobs.into_iter().chain(notices).min()
     }
 
     fn store(&self) -> &MailStore {

@@ -12,6 +12,7 @@ use crate::series::{Key, Series, is_cancelled, remove_personal, reply_sequence, 
 /// Raises SEQUENCE where the client has not, and asks again for the answers to a new time (RFC 6638 3.2.5, 3.2.8).
 pub(crate) fn revise(old: &Series, new: &mut Series, own: &Addresses) {
     let has_new_exclusions = old.excluded() != new.excluded();
+    let highest = old.items.values().map(sequence).max().unwrap_or(0);
     for (key, mut item) in std::mem::take(&mut new.items) {
         if let Some(before) = old
             .instance(key)
@@ -22,18 +23,20 @@ pub(crate) fn revise(old: &Series, new: &mut Series, own: &Addresses) {
                 || is_cancelled(&item) != is_cancelled(&before)
                 || (key.is_none() && has_new_exclusions)
                 || !invited(&before, own).is_subset(&invited(&item, own));
-            let number = sequence(&item).max(sequence(&before).saturating_add(is_revised.into()));
+            // No reply to an earlier time may pass for one to the new time, whichever component it names.
+            let keeps_answers = timing.is_within(&earlier);
+            let base = if keeps_answers { sequence(&before) } else { highest };
+            let number = sequence(&item).max(base.saturating_add(is_revised.into()));
             set_sequence(&mut item, number);
-            if !timing.is_within(&earlier) {
+            if !keeps_answers {
                 let invited = invited(&item, own);
                 party::set_answer(&mut item, &invited, NEEDS_ACTION);
                 party::set(&mut item, &invited, "RSVP", "TRUE");
             }
-            // Outsiders do not hear of a minor change, and go on replying with the SEQUENCE that they know.
-            let is_minor = new.essentials(&item) == old.essentials(&before);
+            // Where the answers stay, so do those that are on their way, or whose senders do not hear of the change.
             if let Some(organizer) = item.property_mut("ORGANIZER") {
                 organizer.remove_parameter(REPLY_SEQUENCE);
-                if is_minor && reply_sequence(&before) < number {
+                if keeps_answers && !is_cancelled(&before) && reply_sequence(&before) < number {
                     organizer.set_parameter(REPLY_SEQUENCE, &reply_sequence(&before).to_string());
                 }
             }

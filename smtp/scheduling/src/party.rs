@@ -9,6 +9,7 @@ use vobject::{Component, Property};
 pub(crate) type Addresses = BTreeSet<String>;
 
 pub(crate) const NEEDS_ACTION: &str = "NEEDS-ACTION";
+pub(crate) const ACCEPTED: &str = "ACCEPTED";
 pub(crate) const DECLINED: &str = "DECLINED";
 pub(crate) const AGENT: &str = "SCHEDULE-AGENT";
 pub(crate) const STATUS: &str = "SCHEDULE-STATUS";
@@ -17,6 +18,12 @@ pub(crate) const FORCE_SEND: &str = "SCHEDULE-FORCE-SEND";
 pub(crate) const STAMP: &str = "X-EVERPOST-DTSTAMP";
 /// On the organizer's own ORGANIZER: the lowest SEQUENCE of a valid reply, if that is below the component's.
 pub(crate) const REPLY_SEQUENCE: &str = "X-EVERPOST-SEQUENCE";
+/// On an ATTENDEE in the organizer's copy of an occurrence: the answer to this occurrence, apart from its series.
+pub(crate) const OWN_ANSWER: &str = "X-EVERPOST-PARTSTAT";
+/// On the organizer's own ORGANIZER: the counter-proposals that were declined.
+pub(crate) const DECLINED_COUNTERS: &str = "X-EVERPOST-DECLINED";
+/// On the ORGANIZER in an attendee's copy: the occurrences that the attendee has deleted, in Unix seconds.
+pub(crate) const DELETED: &str = "X-EVERPOST-DELETED";
 
 /// A mail address without `mailto:` and folded, or any other URI in lower case.
 pub(crate) fn normalize(uri: &str) -> String {
@@ -91,6 +98,7 @@ pub(crate) fn set(item: &mut Component, addresses: &Addresses, parameter: &str, 
 pub(crate) fn set_answer(item: &mut Component, addresses: &Addresses, answer: &str) {
     for attendee in item.all_mut("ATTENDEE").filter(|it| addresses.contains(&address(it))) {
         attendee.set_parameter("PARTSTAT", answer);
+        attendee.remove_parameter(OWN_ANSWER);
         if answer != NEEDS_ACTION {
             attendee.remove_parameter("RSVP");
         }

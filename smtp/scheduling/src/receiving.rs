@@ -56,7 +56,8 @@ impl Scheduling {
         if result == Ok(Receipt::Added) && purpose.is_none() {
             self.catch_up(account, sender, &message.uid()).await?;
         }
-        if result.is_ok() && !purpose.is_some_and(Purpose::is_silent) {
+        // CalDAV clients expect no proposals in the inbox.
+        if result.is_ok() && !purpose.is_some_and(Purpose::is_silent) && message.method() != "COUNTER" {
             let (inbox, name) = (
                 home.collection(Kind::Inbox, DEFAULT).await?,
                 format!("{}.ics", digest(&text)),
@@ -173,9 +174,11 @@ impl Scheduling {
         Ok(applied.map(|()| if is_new { Receipt::Added } else { Receipt::Changed }))
     }
 
-    /// Whether an address is that of a colleague or a contact. Strangers could fill a calendar with spam.
+    /// Whether an address is that of a colleague or a contact, or the user is a room that anyone may book. Strangers
+    /// could fill a calendar with spam.
     async fn knows(&self, user: &Account, address: &str) -> Result<bool, Error> {
         Ok(self.colleague(user, address).await?.is_some()
+            || self.store().directory().resource(user.id).await?.outsiders
             || self.groupware.contact_addresses(user).await?.contains(address))
     }
 
@@ -186,7 +189,8 @@ impl Scheduling {
         incoming: Incoming,
         only_answers: bool,
     ) -> Result<Result<(), Refusal>, Error> {
-        let (uid, now, is_reply) = (stored.uid(), self.now(), incoming.message.method() == "REPLY");
+        let (uid, now, method) = (incoming.message.uid(), self.now(), incoming.message.method());
+        let is_reply = method == "REPLY" || method == "COUNTER";
         let compute = move || -> Result<_, Refusal> {
             let copy = if only_answers {
                 with_answers(&incoming, &stored)?
@@ -201,10 +205,15 @@ impl Scheduling {
             other => return Ok(other.map(drop)),
         };
         let mail = self.store().account(place.calendar.owner());
+        let booking = match method == "REQUEST" && !only_answers {
+            true => self.booking_notice(place.calendar.owner(), &uid).await?,
+            false => None,
+        };
         // The organizer gets the answer even if the others cannot be told.
-        let job = Job::prepare(&mail, place.calendar.user().id, uid, Vec::from_iter(news), false)
+        let mut job = Job::prepare(&mail, place.calendar.user().id, uid, Vec::from_iter(news), false)
             .await
             .unwrap_or_default();
+        job.extend(booking);
         // RFC 6638 3.2.10.
         let tag = if is_reply || only_answers {
             ScheduleTag::Keep

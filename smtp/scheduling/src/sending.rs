@@ -55,13 +55,10 @@ struct Attempt {
 
 impl Scheduling {
     /// Advances each job once. Returns the time until the next pass, if one is needed.
-    pub(crate) async fn pass(&self, mail: &AccountMail, is_first: bool, worker: &Worker) -> Option<Duration> {
+    pub(crate) async fn pass_jobs(&self, mail: &AccountMail, is_first: bool, worker: &Worker) -> Option<Duration> {
         let run = worker.start();
         let fail = |error: Error| {
-            if !matches!(
-                error,
-                Error::Groupware(groupware::Error::Store(StoreError::Refused(RecordConflict(_))))
-            ) {
+            if !error.is_conflict() {
                 run.fail(&format!(
                     "cannot send the invitations of {}: {error}",
                     mail.account().address
@@ -238,7 +235,7 @@ impl Scheduling {
     }
 
     /// The account's login, unless it was removed.
-    async fn login(&self, account: &Account) -> Result<Option<Login>, Error> {
+    pub(crate) async fn login(&self, account: &Account) -> Result<Option<Login>, Error> {
         let found = self.store().directory().web_account(account.id).await?;
         Ok(found.map(|it| Login {
             account: it.account,
@@ -462,13 +459,13 @@ fn next_attempts(job: &Job, waiting: &mut Waiting) -> Vec<Attempt> {
     attempts
 }
 
-const RETRY_AFTER: Duration = Duration::from_secs(2);
+pub(crate) const RETRY_AFTER: Duration = Duration::from_secs(2);
 /// How long the other nodes leave a job to the leader of its group.
-const STANDBY_MILLIS: u64 = 3000;
+pub(crate) const STANDBY_MILLIS: u64 = 3000;
 /// The time for a copy or a mail. Later attempts get more.
 const STEP_MILLIS: u64 = 10_000;
 /// How long a recipient is tried: five days.
-const LIFETIME_MILLIS: u64 = 5 * 24 * 3600 * 1000;
+pub(crate) const LIFETIME_MILLIS: u64 = 5 * 24 * 3600 * 1000;
 /// After this time, the change of a staged blob has failed.
 const STAGED_MILLIS: u64 = 5 * 60 * 1000;
 /// The recipients that are tried at once, and the size of their messages together.

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use vobject::{Component, Property, Time, Zone, Zones};
 
-use crate::party::{self, Addresses, FORCE_SEND, REPLY_SEQUENCE, STAMP, STATUS};
+use crate::party::{self, Addresses, FORCE_SEND, OWN_ANSWER, REPLY_SEQUENCE, STAMP, STATUS};
 
 /// The instant of a RECURRENCE-ID; `None` for the master component.
 pub(crate) type Key = Option<i64>;
@@ -164,6 +164,11 @@ impl Series {
         Some(self.zones.instant(id))
     }
 
+    /// An instant in the value type and zone of another time.
+    pub(crate) fn time_like(&self, like: &Time, instant: i64) -> Time {
+        self.zones.time_like(like, instant)
+    }
+
     /// The component of an occurrence, which is made from the master if it has none.
     pub(crate) fn instance(&self, key: Key) -> Option<Component> {
         self.items.get(&key).cloned().or_else(|| self.generate(key))
@@ -301,7 +306,7 @@ impl Series {
                     continue;
                 };
                 is_needed |= party::answer(known) != party::answer(attendee);
-                for name in ["PARTSTAT", STATUS, STAMP] {
+                for name in ["PARTSTAT", STATUS, STAMP, OWN_ANSWER] {
                     if let Some(value) = known.parameter(name) {
                         attendee.set_parameter(name, &value);
                     }
@@ -355,7 +360,14 @@ pub(crate) fn remove_personal(item: &mut Component) {
     item.properties
         .retain(|it| !it.name.starts_with("X-MOZ-") && !it.name.starts_with("X-APPLE-TRAVEL"));
     for party in party::parties_mut(item) {
-        for name in [party::AGENT, STATUS, FORCE_SEND, STAMP, REPLY_SEQUENCE] {
+        let notes = [
+            STAMP,
+            REPLY_SEQUENCE,
+            OWN_ANSWER,
+            party::DECLINED_COUNTERS,
+            party::DELETED,
+        ];
+        for name in [party::AGENT, STATUS, FORCE_SEND].into_iter().chain(notes) {
             party.remove_parameter(name);
         }
     }

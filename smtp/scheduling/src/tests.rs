@@ -2,6 +2,9 @@
 
 mod clients;
 mod mail;
+mod orders;
+mod proposals;
+mod rooms;
 mod teams;
 
 use std::sync::Arc;
@@ -27,7 +30,8 @@ struct Office {
     post: Arc<Post>,
 }
 
-struct Post(MailStore, Mutex<Vec<String>>);
+/// It notes the parties and topic of each mail, and its sender and calendar part.
+struct Post(MailStore, Mutex<Vec<String>>, Mutex<Vec<(String, String)>>);
 
 #[async_trait::async_trait]
 impl Submitter for Post {
@@ -51,7 +55,12 @@ impl Submitter for Post {
             .push(words.map(|it| it.split(['@', ':']).next().unwrap().trim()).join(" "));
         let mut ingest = self.0.ingest();
         ingest.write(&bytes).await?;
-        deposit.commit(&self.0.finish_ingest(ingest).await?, Vec::new()).await?;
+        let ingested = self.0.finish_ingest(ingest).await?;
+        let part = ingested.cached_structure().unwrap().parts.pop().unwrap();
+        let body = message.read_all(part.body_start..part.end).await?;
+        let calendar = mime::decode_body(&body, &part.encoding, part.charset()).replace("\r\n ", "");
+        self.2.lock().await.push((envelope.mail_from.email.clone(), calendar));
+        deposit.commit(&ingested, Vec::new()).await?;
         Ok(())
     }
 }
@@ -59,7 +68,7 @@ impl Submitter for Post {
 impl Office {
     async fn new() -> Self {
         let test = TestStore::new(4).await;
-        let post = Arc::new(Post(test.store.clone(), Mutex::default()));
+        let post = Arc::new(Post(test.store.clone(), Mutex::default(), Mutex::default()));
         let groupware = Groupware::new(test.store.clone(), Arc::new(platform::InlinePool));
         let scheduling = Scheduling::new(groupware, Outbox::new(test.store.clone(), Arc::<Post>::clone(&post)));
         Self { test, scheduling, post }
@@ -150,6 +159,13 @@ fn event(lines: &str) -> String {
         }
     };
     Vec::from_iter(text.split('|').map(line)).join("\r\n")
+}
+
+fn message(method: &str, revision: u8, lines: &str) -> String {
+    let text = event(&format!(
+        "SEQUENCE:{revision}|DTSTAMP:20230101T00{revision:02}00Z|{lines}"
+    ));
+    text.replace("VERSION", &format!("METHOD:{method}\r\nVERSION"))
 }
 
 /// The unfolded text of that event, or an empty one.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use core_types::BoxFuture;
 use directory::Account;
-use groupware::{Collection, Condition, Kind, Object, ScheduleTag, Written};
+use groupware::{Collection, Condition, DefaultAlarms, Kind, Object, ScheduleTag, Written};
 use mailstore::AccountMail;
 use serde::Deserialize;
 use state::records::{RecordChange, RecordKey};
@@ -216,10 +216,15 @@ impl Scheduling {
         let inviter = change.new.organizer().filter(|_| is_new && change.attends(&change.new));
         let groups = Box::pin(self.new_groups(&change)).await?;
         let merges = is_move || matches!(condition, Condition::ScheduleTag(_));
-        let hosted_writer = (user.id != owner.id).then(|| collection.user().clone());
+        let author = collection.user().clone();
+        let alarms = match change.attends(&change.new) {
+            true => self.groupware.default_alarms(owner, &collection.name).await?,
+            false => DefaultAlarms::default(),
+        };
         let plan = move || {
             let sent = change.new.items.clone();
-            hosted_writer.inspect(|it| change.name_writer(it));
+            change.name_writer(&author);
+            change.add_default_alarms(&alarms);
             if change.organizes(&change.new) {
                 groups::expand(&change.old, &mut change.new, &groups);
             }
@@ -312,9 +317,7 @@ impl Scheduling {
             .await?
             .map(|(it, _)| it.owner().id);
         let leaves_host = user.id != owner.id && next_holder != Some(owner.id);
-        if leaves_host {
-            change.name_writer(collection.user());
-        }
+        change.name_writer(collection.user());
         if (send_reply || change.organizes(&change.old)) && next_holder.is_none() {
             let (messages, is_past) = self
                 .groupware
@@ -366,7 +369,7 @@ impl Scheduling {
         })
     }
 
-    async fn prepare(
+    pub(crate) async fn prepare(
         &self,
         collection: &Collection,
         sender: &Account,
@@ -388,7 +391,7 @@ impl Scheduling {
     }
 
     /// Gives a job a moment, so that a client that reads the event back sees its final status and ETag.
-    async fn wait_for(&self, collection: &Collection, job: Option<RecordKey>) {
+    pub(crate) async fn wait_for(&self, collection: &Collection, job: Option<RecordKey>) {
         let Some(key) = job else { return };
         self.outbox.wake_itip(collection.owner().id);
         let _ = tokio::time::timeout(JOB_WAIT, until_gone(self.store().account(collection.owner()), key)).await;

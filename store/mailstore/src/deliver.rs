@@ -317,6 +317,7 @@ impl MailStore {
         // Only APPEND has a client that waits for another site. Its trace fields are the client's, and prove nothing.
         let is_append = may_be_far && terms.enforce_quota;
         let is_calendar_mail = !is_append && message.has_calendar_part();
+        let mut calendar_copies = Vec::new();
         for (placed, target) in placed.iter_mut().zip(targets) {
             let (mut home, mut following) = (group, Redirects::default());
             while let Err(refusal) = placed {
@@ -336,8 +337,11 @@ impl MailStore {
                 *placed = again.pop().unwrap_or(Err(Refusal::NoSuchAccount));
             }
             if is_calendar_mail && placed.is_ok() {
-                self.notify_calendar_mail(&target);
+                calendar_copies.push((target.account, target.guid));
             }
+        }
+        if !calendar_copies.is_empty() {
+            Box::pin(self.note_calendar_mail(message, calendar_copies)).await?;
         }
         Ok(placed)
     }

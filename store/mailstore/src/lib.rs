@@ -65,6 +65,7 @@ pub use acl::Rights;
 pub use auditing::audited;
 pub use batch::Batch;
 pub use cache::{Column, Value};
+pub use calendar_mail::{CalendarNotice, SCHEDULED_FIELD};
 pub use deliver::{DeliverTo, Delivered, EnvelopeFrom};
 pub use error::StoreError;
 pub use expiry::Expiry;

@@ -13,7 +13,7 @@ const SERVICE: &str = "robot@service.test";
 const DAILY: &str = "RRULE:FREQ=DAILY;COUNT=4";
 
 impl Office {
-    async fn deliver(&self, sender: &str, text: &str) -> CalendarMail {
+    pub(super) async fn deliver(&self, sender: &str, text: &str) -> CalendarMail {
         let _ = self.scheduling.receive(self.user(1), sender, text, None).await.unwrap();
         let header = format!("Return-Path: <{sender}>\r\nFrom: {sender}\r\n");
         CalendarMail {
@@ -24,12 +24,12 @@ impl Office {
     }
 
     /// The state, the start, and whether there is a warning.
-    async fn card(&self, mail: &CalendarMail) -> Value {
+    pub(super) async fn card(&self, mail: &CalendarMail) -> Value {
         let card = json!(self.scheduling.invitation(self.user(1), mail, Zone::UTC).await.unwrap());
         json!([card["state"], card["period"][0], card["isUnverified"]])
     }
 
-    async fn click(&self, mail: &CalendarMail, response: Option<Response>) -> Result<(), Error> {
+    pub(super) async fn click(&self, mail: &CalendarMail, response: Option<Response>) -> Result<(), Error> {
         self.scheduling.apply_invitation(self.user(1), mail, response).await
     }
 
@@ -42,7 +42,7 @@ impl Office {
     }
 
     /// The day, hour and title of each occurrence that is not canceled.
-    async fn agenda(&self) -> Vec<String> {
+    pub(super) async fn agenda(&self) -> Vec<String> {
         let Ok(calendar) = vobject::Component::parse(stored(self.own(1).await).await.as_bytes()) else {
             return Vec::new();
         };
@@ -53,13 +53,6 @@ impl Office {
         })
         .collect()
     }
-}
-
-fn message(method: &str, revision: u8, lines: &str) -> String {
-    let text = event(&format!(
-        "SEQUENCE:{revision}|DTSTAMP:20230101T00{revision:02}00Z|{lines}"
-    ));
-    text.replace("VERSION", &format!("METHOD:{method}\r\nVERSION"))
 }
 
 fn from_organizer(method: &str, revision: u8, lines: &str) -> String {
@@ -330,4 +323,60 @@ async fn an_occurrence_that_is_named_by_its_day_moves() {
             .await;
         assert_eq!(office.agenda().await, ["09T09", "10T15", "11T09", "12T09"], "{id}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn delivered_mail_is_applied_by_a_node_that_has_not_seen_its_delivery() {
+    let office = Office::new().await;
+    office.add_contact().await;
+    let (mail, worker) = (
+        office.test.store.account(office.user(1)),
+        worker::Workers::default().register("scheduling"),
+    );
+    let notices = async || {
+        outbox::list_records(&mail, mailstore::CalendarNotice::KIND, "")
+            .await
+            .unwrap()
+            .len()
+    };
+    let deliver = async |fields: &str| {
+        let header = format!("Return-Path: <{OUTSIDER}>\r\nFrom: {OUTSIDER}\r\n{fields}\r\n\r\n");
+        let text = header + &from_organizer("REQUEST", 0, START);
+        office.test.deliver(office.user(1), text.as_bytes()).await;
+    };
+    deliver("Content-Type: text/plain").await;
+    deliver("Content-Type: text/calendar\r\nX-Everpost-Scheduled: yes").await;
+    assert_eq!(notices().await, 0);
+    deliver("Content-Type: text/calendar").await;
+    assert_eq!(notices().await, 1);
+    // A node that does not lead the group waits for its leader.
+    let wait = office.scheduling.pass(&mail, false, &worker).await.unwrap();
+    assert!(!wait.is_zero() && office.agenda().await.is_empty());
+    office.test.clock.advance(wait.as_millis().try_into().unwrap());
+    office.scheduling.pass(&mail, false, &worker).await;
+    assert_eq!(
+        (office.agenda().await.join(" ").as_str(), notices().await),
+        ("09T09", 0)
+    );
+    assert_eq!(office.scheduling.pass(&mail, true, &worker).await, None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_occurrence_that_the_user_deleted_stays_away_until_the_series_moves() {
+    let (office, series) = (Office::new().await, format!("{START}|{DAILY}"));
+    let first = from_organizer("REQUEST", 0, &format!("{series}|EXDATE:20400112T090000Z"));
+    let first = office.deliver(OUTSIDER, &first).await;
+    office.click(&first, Some(Response::Accepted)).await.unwrap();
+    let copy = stored(office.own(1).await).await;
+    let copy = copy.replace("EXDATE", "EXDATE:20400110T090000Z\r\nEXDATE");
+    office.save(office.own(1).await, &copy).await;
+    for revision in [1, 2] {
+        office
+            .deliver(OUTSIDER, &from_organizer("REQUEST", revision, &series))
+            .await;
+        assert_eq!(office.agenda().await, ["09T09", "11T09", "12T09"]);
+    }
+    let moved = format!("DTSTART:20400108T090000Z|{DAILY}");
+    office.deliver(OUTSIDER, &from_organizer("REQUEST", 3, &moved)).await;
+    assert_eq!(office.agenda().await, ["08T09", "09T09", "10T09", "11T09"]);
 }

@@ -188,3 +188,56 @@ async fn a_meeting_under_a_false_name_is_not_adopted_in_passing() {
     );
     assert!(office.delete(office.team(1).await).await.is_empty());
 }
+
+#[tokio::test(start_paused = true)]
+async fn mail_names_whoever_has_acted_for_the_owner() {
+    let office = Office::new().await;
+    office.add_team().await;
+    let agent = async || {
+        let (_, calendar) = office.post.2.lock().await.pop().unwrap();
+        let line = calendar.lines().find(|it| it.contains("SENT-BY")).unwrap_or_default();
+        line.replace(";PARTSTAT=DECLINED", "").replace("@example.test", "")
+    };
+    let as_organizer = "ORGANIZER;SENT-BY=\"mailto:user3\":mailto:user4";
+    let text = event(&format!("{START}|ORGANIZER:#user4|ATTENDEE:#user2"));
+    assert_eq!(
+        office.save(office.team(3).await, &text).await,
+        ["user4 user2 Invitation"]
+    );
+    assert_eq!(agent().await, as_organizer);
+    let text = stored(office.team(4).await).await.replace(START, LATER);
+    office.save(office.team(4).await, &text).await;
+    assert_eq!(agent().await, "");
+    assert_eq!(office.delete(office.team(3).await).await, ["user4 user2 Canceled"]);
+    assert_eq!(agent().await, as_organizer);
+
+    let text = event(&format!("{START}|ORGANIZER:mailto:{OUTSIDER}|ATTENDEE:#user4"));
+    office.save(office.team(4).await, &text).await;
+    let team = office.team(3).await;
+    let declined = office.scheduling.respond(&team, "u.ics", None, Response::Declined);
+    declined.await.unwrap();
+    assert_eq!(office.sent().await, ["user4 host Declined"]);
+    assert_eq!(agent().await, "ATTENDEE;SENT-BY=\"mailto:user3\":mailto:user4");
+}
+
+#[tokio::test(start_paused = true)]
+async fn replies_follow_a_meeting_that_moves_into_a_team_calendar() {
+    for (attendee, may_move) in [(2, true), (4, false)] {
+        let office = Office::new().await;
+        office.add_team().await;
+        let text = event(&format!("{START}|ORGANIZER:#user1|ATTENDEE:#user{attendee}"));
+        office.save(office.own(1).await, &text).await;
+        let (own, team) = (office.own(1).await, office.team(1).await);
+        let moved = office
+            .scheduling
+            .move_to(&own, "u.ics", &Condition::Any, &team, "u.ics", false);
+        assert_eq!(moved.await.is_ok(), may_move);
+        office.accept(attendee).await;
+        let place = if may_move {
+            office.team(1).await
+        } else {
+            office.own(1).await
+        };
+        assert_eq!(answers(&stored(place).await), [format!("user{attendee} ACCEPTED")]);
+    }
+}

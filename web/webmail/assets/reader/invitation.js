@@ -1,10 +1,13 @@
 // The card for a message's calendar part: what, when and who, and the buttons to answer it or add it.
 
-import { dateOf, formatPeriod, zoneNames } from "../calendar/dates.js";
+import {
+  addDays, addMinutes, dateOf, formatPeriod, isDate, lastDay, minutesBetween, zoneNames,
+} from "../calendar/dates.js";
 import { h, icon, loadStyle, redraw } from "../dom.js";
 import { t } from "../i18n.js";
 import { call } from "../jmap.js";
 import { mailboxOf } from "../mailboxes.js";
+import { dialog, toast } from "../overlays.js";
 import { navigate } from "../route.js";
 import { write } from "../shared/api.js";
 import { blobUrl, decode, readBlob } from "./email.js";
@@ -13,11 +16,15 @@ import { notice } from "./widgets.js";
 
 /**
  * @typedef {Record<"method" | "state" | "title" | "location" | "comment", string> &
- *   Record<"isUnverified" | "isRecurring" | "isOccurrence", boolean> & {count: number, period: string[] | null,
- *   organizer: string | null, attendees: string[][], answer: string | null, conflicts: string[]}} Invitation
+ *   Record<"isUnverified" | "isRecurring" | "isOccurrence" | "mayPropose" | "mayAccept", boolean> &
+ *   Record<"period" | "previous", string[] | null> & {count: number, organizer: string | null,
+ *   attendees: string[][], answer: string | null, conflicts: string[]}} Invitation
+ * @typedef {(route: string, fields?: object) => Promise<boolean>} Act False if the card is still busy.
  */
 
 const RESPONSES = ["ACCEPTED", "TENTATIVE", "DECLINED"];
+const METHODS = ["REQUEST", "CANCEL", "REPLY", "COUNTER", "DECLINECOUNTER"];
+const COMMENT_LENGTH_MAX = 2000;
 const PART_BYTES_MAX = 3 << 20;
 const HEADER_BYTES_MAX = 128 << 10;
 const ATTENDEES_SHOWN = 6;
@@ -42,14 +49,15 @@ export async function invitationCard(accountId, emailId, part) {
     status.className = ["forged", "junk"].includes(invitation.state) ? "notice bad" : "muted";
     status.textContent = statusText(invitation);
     redraw(details, ...describe(invitation));
-    redraw(actions, ...buttons(invitation, apply));
+    redraw(actions, ...buttons(invitation, act));
   };
-  /** @param {string} [response] */
-  const apply = async (response) => {
-    if (card.ariaBusy) return;
+  /** @type {Act} */
+  const act = async (route, fields) => {
+    if (card.ariaBusy) return false;
     card.ariaBusy = "true";
-    show(await write("invitation/apply", { ...form, response }).finally(() => (card.ariaBusy = null)));
+    show(await write(`invitation/${route}`, { ...form, ...fields }).finally(() => (card.ariaBusy = null)));
     if (document.activeElement === document.body) status.focus();
+    return true;
   };
   try {
     show(await write("invitation/describe", form));
@@ -82,8 +90,8 @@ async function loadMail(accountId, emailId, part) {
 
 /** @param {Invitation} invitation */
 function describe(invitation) {
-  const { method, count, period, attendees, conflicts } = invitation;
-  const kind = !count && ["REQUEST", "CANCEL", "REPLY", "COUNTER"].includes(method) ? method.toLowerCase() : "file";
+  const { method, count, period, previous, attendees, conflicts } = invitation;
+  const kind = !count && METHODS.includes(method) ? method.toLowerCase() : "file";
   const when = [
     period && formatPeriod({ start: period[0], end: period[1] }),
     invitation.isRecurring && t("invitation.recurring"),
@@ -91,6 +99,7 @@ function describe(invitation) {
   ];
   const rows = Object.entries({
     when: when.filter(Boolean).join(" · "),
+    previous: previous && formatPeriod({ start: previous[0], end: previous[1] }),
     where: invitation.location,
     organizer: withoutBidi(invitation.organizer ?? ""),
     who: attendees.length > 0 && method !== "CANCEL" && people(attendees),
@@ -121,22 +130,56 @@ function people(attendees) {
 /** @param {Invitation} invitation */
 function statusText({ state, method, answer }) {
   if (answer && RESPONSES.includes(answer)) return t(`invitation_state.${answer.toLowerCase()}`);
+  if (state === "current" && method === "COUNTER") return t("invitation_state.moved");
   return t(`invitation_state.${state === "current" && ["CANCEL", "REPLY"].includes(method) ? "applied" : state}`);
 }
 
 /**
  * @param {Invitation} invitation
- * @param {(response?: string) => unknown} apply
+ * @param {Act} act
  */
-function buttons({ state, answer, period }, apply) {
+function buttons({ state, answer, period, mayPropose, mayAccept }, act) {
+  /** @param {string} [response] */
+  const apply = (response) => act("apply", { response });
   /** @param {string} key @param {() => unknown} onclick @param {string} [pressed] */
   const button = (key, onclick, pressed) =>
     h("button", { type: "button", "data-key": key, "aria-pressed": pressed, onclick }, t(`invitation_action.${key}`));
   const open = period && (() => navigate({ app: "calendar", view: "week", date: dateOf(period[0]) }));
   return [
     ...(answer ? RESPONSES : []).map((it) => button(it.toLowerCase(), () => apply(it), String(it === answer))),
+    mayPropose && period && button("propose", () => propose({ start: period[0], end: period[1] }, act)),
+    mayAccept && button("accept_proposal", () => act("decide", { accept: true })),
+    state === "proposed" && button("decline_proposal", () => act("decide", { accept: false })),
     state === "new" && !answer && button("add", () => apply()),
     state === "pending" && button("update", () => apply()),
     open && !["forged", "junk"].includes(state) && button("open", open),
   ];
+}
+
+/**
+ * Asks for another time, and sends it to the organizer. For whole days, the form has the last day.
+ * @param {{start: string, end: string}} period
+ * @param {Act} act
+ */
+async function propose(period, act) {
+  const isAllDay = isDate(period.start);
+  const type = isAllDay ? "date" : "datetime-local";
+  const start = h("input", { type, name: "start", value: period.start, required: true });
+  const end = h("input", { type, name: "end", value: isAllDay ? lastDay(period) : period.end, required: true });
+  const comment = h("textarea", { name: "comment", rows: 3, maxlength: COMMENT_LENGTH_MAX });
+  let length = minutesBetween(start.value, end.value);
+  /** @param {number} minutes */
+  const afterStart = (minutes) => addMinutes(start.value, minutes).slice(0, start.value.length);
+  end.min = afterStart(isAllDay ? 0 : 1);
+  start.addEventListener("change", () => {
+    if (start.value.length === period.start.length) [end.min, end.value] = [isAllDay ? 0 : 1, length].map(afterStart);
+  });
+  end.addEventListener("change", () => {
+    if (start.value && end.validity.valid) length = minutesBetween(start.value, end.value);
+  });
+  const fields = Object.entries({ start, end, comment });
+  const labels = fields.map(([name, input]) => h("label", {}, t(`invitation.${name}`), input));
+  if (!(await dialog(t("invitation_action.propose"), labels, t("invitation_action.send")))) return;
+  const proposal = { start: start.value, end: isAllDay ? addDays(end.value, 1) : end.value, comment: comment.value };
+  if (await act("propose", { proposal })) toast(t("invitation.proposal_sent"));
 }

@@ -1,0 +1,196 @@
+//! When a room is taken, and what it therefore answers. No I/O.
+
+use std::collections::BTreeMap;
+
+use directory::Resource;
+use groupware::Object;
+use vobject::{Component, Property, TimeRange, Zone};
+
+use crate::attendee;
+use crate::compose::DOUBLE_BOOKED;
+use crate::job::Message;
+use crate::party::{self, ACCEPTED, Addresses, DECLINED, NEEDS_ACTION};
+use crate::series::{Key, Series, is_cancelled};
+
+/// An object in a room's calendar.
+pub(crate) struct Event {
+    pub(crate) series: Series,
+    calendar: Component,
+    span: TimeRange,
+    /// It places whole days and floating times.
+    zone: Zone,
+}
+
+/// One occurrence.
+type Slot = (TimeRange, Key);
+/// Why something is declined, for its organizer.
+type Reason = &'static str;
+
+impl Event {
+    pub(crate) fn new(object: &Object, zone: Option<Zone>) -> Result<Self, vobject::Error> {
+        let series = Series::parse(&object.bytes)?;
+        Ok(Self {
+            calendar: series.to_calendar(),
+            series,
+            span: object.entry.summary.span,
+            zone: zone.unwrap_or(Zone::UTC),
+        })
+    }
+
+    /// Whether it can keep a booking out. A conflict copy would keep out its own original.
+    pub(crate) fn counts(&self, is_in_opaque_calendar: bool) -> bool {
+        let has = |name| self.series.all(name).next().is_some();
+        (is_in_opaque_calendar || has("ORGANIZER")) && !has("X-ORIGINAL-ORGANIZER")
+    }
+
+    /// The occurrences of the selected components, by their start.
+    fn slots(&self, range: TimeRange, is_selected: &dyn Fn(&Component) -> bool) -> Result<Vec<Slot>, Reason> {
+        if range.start >= range.end || !self.series.items.values().any(is_selected) {
+            return Ok(Vec::new());
+        }
+        let mut all = vobject::occurrences(&self.calendar, range, &self.zone).map_err(|_| UNCHECKED)?;
+        all.retain(|it| it.start < it.end && is_selected(it.component));
+        let slots = all.iter().map(|it| {
+            let (start, end) = (it.start, it.end);
+            let key = it.recurrence_id.as_ref().and_then(|id| self.series.key_of(id));
+            (TimeRange { start, end }, key)
+        });
+        Ok(slots.collect())
+    }
+}
+
+/// The room's new copy and its reply, unless its answers stand. What it has declined stays declined until it moves.
+pub(crate) fn answer(
+    event: &Event,
+    others: &[Event],
+    own: &Addresses,
+    rules: &Resource,
+    now: i64,
+) -> Option<(Vec<u8>, Message)> {
+    let is_open = |item: &Component| {
+        item.name == "VEVENT" && !is_cancelled(item) && party::answer_of(item, own).is_some_and(|it| it != DECLINED)
+    };
+    let (refused, mut new) = (refusals(event, others, own, &is_open, rules, now), event.series.clone());
+    for item in new.items.values_mut().filter(|it| is_open(it)) {
+        party::set_answer(item, own, if refused.is_ok() { ACCEPTED } else { DECLINED });
+        // An organizer who stays free, as on a whole day, still takes the room.
+        item.set(Property::new("TRANSP", "OPAQUE"));
+    }
+    for key in refused.iter().flat_map(BTreeMap::keys) {
+        party::set_answer(new.instance_mut(*key)?, own, DECLINED);
+    }
+    let mut reply = attendee::changed_answers(&event.series, &new, own)?;
+    for (key, item) in &mut reply.items {
+        let comment = match &refused {
+            Err(reason) => Some(*reason),
+            Ok(refused) if key.is_none() && !refused.is_empty() => Some(PARTLY),
+            Ok(refused) => refused.get(key).copied(),
+        };
+        comment.inspect(|it| item.set_text("COMMENT", it));
+    }
+    Some((new.to_bytes(), attendee::to_organizer("REPLY", &reply, now)?))
+}
+
+/// The occurrences to decline, or the reason to decline them all.
+fn refusals(
+    event: &Event,
+    others: &[Event],
+    own: &Addresses,
+    is_open: &dyn Fn(&Component) -> bool,
+    rules: &Resource,
+    now: i64,
+) -> Result<BTreeMap<Key, Reason>, Reason> {
+    let (wanted, uid) = (event.slots(window(event, event, now), is_open)?, event.series.uid());
+    // A whole day can have 25 hours.
+    let slack = |range: &TimeRange| if range.end - range.start > DAY { 3600 } else { 0 };
+    let is_long = |range: &TimeRange| {
+        let longest = rules.max_minutes.map(|it| i64::from(it) * 60);
+        longest.is_some_and(|it| range.end - range.start > it + slack(range))
+    };
+    let mut refused = BTreeMap::from_iter(wanted.iter().filter(|it| is_long(&it.0)).map(|it| (it.1, TOO_LONG)));
+    for other in others.iter().filter(|it| it.series.uid() != uid) {
+        let range = window(event, other, now);
+        let taken = other.slots(range, &|item| holds(item, own))?;
+        let mine = if taken.is_empty() {
+            Vec::new()
+        } else {
+            event.slots(range, is_open)?
+        };
+        for (_, key) in mine.iter().filter(|mine| taken.iter().any(|it| it.0.overlaps(mine.0))) {
+            refused.insert(*key, TAKEN);
+            // Both series go on, and would meet again.
+            if range.end < event.span.end.min(other.span.end) || refused.len() > DECLINED_MAX {
+                return Err(TAKEN);
+            }
+        }
+    }
+    match refused.values().next().copied() {
+        Some(reason) if refused.len() > DECLINED_MAX || wanted.iter().all(|it| refused.contains_key(&it.1)) => {
+            Err(reason)
+        }
+        _ => Ok(refused),
+    }
+}
+
+/// A report for the organizer of each booking that overlaps another, by UID.
+pub(crate) fn double_bookings(events: &[Event], own: &Addresses, now: i64) -> BTreeMap<String, Message> {
+    let mut slots = Vec::new();
+    for (index, event) in events.iter().enumerate() {
+        let held = event.slots(window(event, event, now), &|item| holds(item, own));
+        slots.extend(
+            held.unwrap_or_default()
+                .into_iter()
+                .map(|(range, key)| (range, key, index)),
+        );
+    }
+    slots.sort_unstable();
+    let (mut doubled, mut longest) = (BTreeMap::new(), None::<(TimeRange, Key, usize)>);
+    for slot @ (range, key, index) in slots {
+        if let Some((_, other_key, other)) = longest.filter(|it| it.0.overlaps(range) && it.2 != index) {
+            doubled.entry(other).or_insert(other_key);
+            doubled.entry(index).or_insert(key);
+        }
+        if longest.is_none_or(|it| it.0.end < range.end) {
+            longest = Some(slot);
+        }
+    }
+    let report = |(index, key): (usize, Key)| {
+        let series = &events.get(index)?.series;
+        let mut item = series.instance(key)?;
+        attendee::reduce_to_reply(&mut item, series.all("ORGANIZER").next()?, own)?;
+        item.set_text("COMMENT", DOUBLED);
+        item.set(Property::new(DOUBLE_BOOKED, "TRUE"));
+        let message = attendee::to_organizer("REPLY", &series.with_items([(key, item)]), now)?;
+        Some((series.uid(), message.by_mail_only()))
+    };
+    doubled.into_iter().filter_map(report).collect()
+}
+
+/// Whether a component takes the room: the room has accepted it, or someone has put it into the room's calendar.
+fn holds(item: &Component, own: &Addresses) -> bool {
+    let is_held = match party::answer_of(item, own) {
+        Some(answer) => answer != DECLINED && answer != NEEDS_ACTION,
+        None => !item.has("TRANSP", "TRANSPARENT"),
+    };
+    is_held && item.name == "VEVENT" && !is_cancelled(item)
+}
+
+/// The time from now on in which both events go on, up to the horizon.
+fn window(one: &Event, other: &Event, now: i64) -> TimeRange {
+    let start = one.span.start.max(other.span.start).max(now);
+    let end = one.span.end.min(other.span.end).min(start.saturating_add(HORIZON));
+    TimeRange { start, end }
+}
+
+const TAKEN: Reason = "It is already booked at this time.";
+const TOO_LONG: Reason = "It cannot be booked for so long.";
+const UNCHECKED: Reason = "There are too many occurrences to check.";
+const PARTLY: Reason = "Some occurrences are declined.";
+const DOUBLED: Reason = "It is booked twice at this time, because two servers could not reach each other. \
+                         The other organizer has been told too. One of the two meetings has to move.";
+
+const DAY: i64 = 24 * 3600;
+/// How long two series are compared.
+const HORIZON: i64 = 2 * 366 * DAY;
+/// The occurrences that are declined one by one. Each adds a component to everybody's copy.
+const DECLINED_MAX: usize = 50;
