@@ -5,6 +5,7 @@ Needs chromium, chromium-driver and `npm install --prefix target/clients axe-cor
 """
 
 import re
+import time
 
 from calendar_support import (
     FORM,
@@ -21,6 +22,7 @@ from calendar_support import (
 )
 from davclient import DavClient, icalendar, task
 from jmapclient import case, equal
+from webdriver import ENTER
 from webmail_support import ESCAPE, Page, main
 
 BERLIN, NEW_YORK = ";TZID=Europe/Berlin:", ";TZID=America/New_York:"
@@ -28,24 +30,44 @@ YEAR = 'start="20300101T000000Z" end="20310101T000000Z"'
 REQUEST = """const base = document.querySelector('script[src*="main.js"]').src;
     return import(new URL('calendar/server.js', base))
         .then(server => server[arguments[0]](arguments[1], arguments[2])).catch(error => error.type)"""
+PREFER = """const base = document.querySelector('script[src*="main.js"]').src;
+    return import(new URL('preferences.js', base)).then(it => it.setPreferences(arguments[0]))"""
+# A column of the week, or a cell of the month.
+DAY_BOX = """const days = [...document.querySelectorAll('[data-open]')].map(it => it.dataset.open);
+    return document.querySelectorAll('.ec-body .ec-day')[days.indexOf(arguments[0])].getBoundingClientRect().toJSON()"""
+# The visible events of a day in the month, and those of its link.
+COUNT = """const link = document.querySelector(`[data-open='${arguments[0]}']`).closest('.ec-day').querySelector('a');
+    const events = [...document.querySelectorAll(`[title*='March ${Number(arguments[0].slice(8))},'].calendar-event`)];
+    return events.filter(it => it.checkVisibility({visibilityProperty: true})).length + parseInt(link.textContent)"""
+POLLS = "return performance.getEntriesByType('resource').filter(it => it.name.includes('/mail/api/')).length"
 BOX = "return document.querySelector(arguments[0]).getBoundingClientRect().toJSON()"
+UP = {"type": "pointerUp", "button": 0}
+TUESDAY, THURSDAY = "2030-03-05", "2030-03-07"
 
 
 class Calendar(Page):
-    def run(self, test):
-        self.travel("Europe/Berlin")
-        test(self)
-
     @property
     def dav(self):
-        return DavClient(self.server.site, self.user.address)
+        return self.dav_of(self.user)
+
+    def log_in(self, user, skip_welcome=True):
+        super().log_in(user, skip_welcome)
+        self.travel("Europe/Berlin")
 
     def travel(self, zone):
-        self.devtools("Emulation.setTimezoneOverride", timezoneId=zone)
+        """Firefox's own zone cannot be changed."""
+        if self.name == "firefox":
+            self.prefer(timeZone=zone)
+        else:
+            self.devtools("Emulation.setTimezoneOverride", timezoneId=zone)
 
-    def put(self, *items, name="a", calendar="default"):
+    def prefer(self, **preferences):
+        self.script(PREFER, preferences)
+
+    def put(self, *items, name="a", calendar="default", dav=None):
         lines = [it for item in items for it in ("BEGIN:VEVENT", f"UID:{name}", *item, "END:VEVENT")]
-        response = self.dav.put(f"{self.dav.calendars}{calendar}/{name}.ics", icalendar(*lines))
+        dav = dav or self.dav
+        response = dav.put(f"{dav.calendars}{calendar}/{name}.ics", icalendar(*lines))
         assert response.status in (201, 204), response.text
 
     def stored(self, calendar="default"):
@@ -82,18 +104,41 @@ class Calendar(Page):
         return self.script("return document.querySelector(arguments[0]).value", f"{FORM} [name={name}]")
 
     def point(self, day, hour):
-        box = self.script(BOX, f'.calendar-column[data-day="{day}"]')
+        box = self.script(DAY_BOX, day)
         return {"type": "pointerMove", "x": int(box["x"] + 30), "y": int(box["y"] + box["height"] * hour / 24)}
 
-    def press(self, first, *moves):
-        actions = [first, {"type": "pointerDown", "button": 0}, *moves, {"type": "pointerUp", "button": 0}]
-        self.call("POST", "/actions", actions=[{"type": "pointer", "id": "mouse", "actions": actions}])
+    def press(self, first, *moves, pointer="mouse", release=True):
+        actions = [first, {"type": "pointerDown", "button": 0}, *moves, *([UP] if release else [])]
+        self.act_with(pointer, *actions)
+
+    def act_with(self, pointer, *actions):
+        source = {"type": "pointer", "id": pointer, "parameters": {"pointerType": pointer}, "actions": actions}
+        self.call("POST", "/actions", actions=[source])
+
+    def pull(self, day, hour, to_day, to_hour, pointer="mouse"):
+        """Drags in the week, once it is current. A finger first rests."""
+        self.shows(".calendar-body[aria-busy=false]")
+        rest = [{"type": "pause", "duration": 700}] if pointer == "touch" else []
+        moves = [self.point(to_day, it) | {"duration": 50} for it in ((hour + to_hour) / 2, to_hour)]
+        self.press(self.point(day, hour), *rest, *moves, pointer=pointer)
+
+    def share(self, grantee, rights):
+        calendar = f"{self.user.address}/default"
+        grant = {"kind": "calendar", "id": calendar, "grantee": grantee.address, "rights": rights}
+        assert isinstance(self.request("post", "../collections/share", **grant), dict)
+
+    def dav_of(self, user):
+        return DavClient(self.server.site, user.address)
 
 
 def item(title, start, *lines, zone=BERLIN, length="PT1H"):
     """`start` is "MMDDThhmm" or "MMDD" in 2030."""
     start = f"{zone}2030{start}00" if "T" in start else f";VALUE=DATE:2030{start}"
     return ["DTSTAMP:20260101T000000Z", f"SUMMARY:{title}", f"DTSTART{start}", f"DURATION:{length}", *lines]
+
+
+def meeting(organizer, *guests):
+    return [f"ORGANIZER:mailto:{organizer.address}", *(f"ATTENDEE;RSVP=TRUE:mailto:{it.address}" for it in guests)]
 
 
 @case
@@ -108,7 +153,7 @@ def an_event_is_created_dragged_moved_and_deleted(page):
     page.shows(".calendar-event", "<b>Plan</b>; A, B")
     page.has(r"SUMMARY:<b>Plan</b>\; A\, B", r"DESCRIPTION:one\nEND:VEVENT", "LOCATION:Өрөө 4", "TRIGGER:-PT15M")
     page.has(f"DTSTART{BERLIN}20300305T103000", f"DTEND{BERLIN}20300305T113000", "TZID:Europe/Berlin")
-    page.press(page.point("2030-03-05", 10.85), *(page.point("2030-03-07", hour) for hour in (12, 13.8, 13.85)))
+    page.pull(TUESDAY, 10.85, THURSDAY, 13.85)
     page.has(f"DTSTART{BERLIN}20300307T133000", f"DTEND{BERLIN}20300307T143000")
     page.change("<b>", "2030-03-07", calendar=f"{page.user.address}/work", title="Work")
     page.has("SUMMARY:Work", "TRIGGER:-PT15M", calendar="work")
@@ -118,6 +163,286 @@ def an_event_is_created_dragged_moved_and_deleted(page):
     page.shows(".calendar-details", "1:30")
     delete_event(page)
     equal(page.stored("work"), [])
+
+
+@case
+def the_mouse_selects_resizes_and_undoes(page):
+    show(page, "week", TUESDAY)
+    page.pull(TUESDAY, 9.3, TUESDAY, 11.6)
+    page.shows(FORM)
+    equal([page.value("startTime"), page.value("endTime")], ["09:15", "11:45"])
+    page.keys("Plan")
+    save(page)
+    page.shows(".timed", "Plan")
+    page.pull(TUESDAY, 11.65, TUESDAY, 12.9)
+    page.has(f"DTSTART{BERLIN}20300305T091500", f"DTEND{BERLIN}20300305T130000")
+    page.shows(".timed", "1:00")
+    page.pull(TUESDAY, 9.3, TUESDAY, 10.1)
+    page.has(f"DTSTART{BERLIN}20300305T100000", f"DTEND{BERLIN}20300305T130000")
+    page.shows(".timed", "10:00")
+    page.click(".toast .undo")
+    page.shows(".timed", "9:15")
+    page.has(f"DTSTART{BERLIN}20300305T091500")
+
+    show(page, "month", TUESDAY)
+    page.press(page.point("2030-03-12", 20), page.point("2030-03-13", 20), page.point("2030-03-14", 20))
+    page.shows(FORM)
+    page.keys("Fair")
+    save(page)
+    page.has("DTSTART;VALUE=DATE:20300312", "DTEND;VALUE=DATE:20300315")
+    page.shows("[aria-busy=false] .long", "Fair")
+    # Across the change of the clocks.
+    cell, target = (page.script(DAY_BOX, day) for day in (TUESDAY, "2030-04-02"))
+    page.drag("[title^=Plan]", 0, round(target["y"] - cell["y"]))
+    page.has(f"DTSTART{BERLIN}20300402T091500", f"DTEND{BERLIN}20300402T130000")
+    page.shows("[aria-busy=false] [title*='April 2']")
+    page.drag("[data-edge=end]", round(cell["width"]), 0)
+    page.has("DTSTART;VALUE=DATE:20300312", "DTEND;VALUE=DATE:20300316")
+    show(page, "week", "2030-03-12")
+    width = round(page.script(DAY_BOX, "2030-03-12")["width"])
+    page.drag("[data-edge=start]", width, 0)
+    page.has("DTSTART;VALUE=DATE:20300313", "DTEND;VALUE=DATE:20300316")
+    page.shows("[aria-busy=false] [title*='13']")
+    page.drag("[data-edge=end]", -4 * width, 0, "touch")
+    page.has("DTSTART;VALUE=DATE:20300313", "DTEND;VALUE=DATE:20300314")
+
+
+@case
+def a_finger_scrolls_taps_selects_moves_and_resizes(page):
+    page.put(item("Plan", "0305T1000", length="PT2H"))
+    page.resize(390)
+    show(page, "day", TUESDAY)
+    before = page.stored(), page.point(TUESDAY, 0)["y"]
+    swipe = [page.point(TUESDAY, hour) | {"duration": 50} for hour in (11, 10.5, 10)]
+    page.press(*swipe, {"type": "pause", "duration": 200}, pointer="touch")
+    page.wait("scrolling", lambda: page.point(TUESDAY, 0)["y"] < before[1], True)
+    equal((page.stored(), page.texts("dialog")), (before[0], []))
+    show(page, "day", TUESDAY)
+    page.pull(TUESDAY, 10.6, TUESDAY, 12.6, "touch")
+    page.has(f"DTSTART{BERLIN}20300305T120000", f"DTEND{BERLIN}20300305T140000")
+    page.shows(".timed", "12:00")
+    page.pull(TUESDAY, 13.9, TUESDAY, 14.9, "touch")
+    page.has(f"DTSTART{BERLIN}20300305T120000", f"DTEND{BERLIN}20300305T150000")
+    page.pull(TUESDAY, 9.1, TUESDAY, 10.9, "touch")
+    page.shows(FORM)
+    equal([page.value("startTime"), page.value("endTime")], ["09:00", "11:00"])
+    page.click("[data-action=cancel]")
+    page.lacks(FORM)
+    page.press(page.point(TUESDAY, 9.8), pointer="touch")
+    page.shows(FORM)
+    equal([page.value("startTime"), page.value("endTime")], ["09:30", "10:30"])
+    page.click("[data-action=cancel]")
+    page.lacks(FORM)
+    page.press(page.point(TUESDAY, 13), pointer="touch")
+    page.shows(".calendar-details h2", "Plan")
+
+
+@case
+def attendees_are_mailed_only_after_a_question(page):
+    guest = page.server.user()
+
+    def mails():
+        return len(guest.call("Email/query")["ids"])
+
+    page.put(item("Review", "0305T1300", *meeting(page.user, guest)))
+    page.wait("the invitation", mails, 1)
+    show(page, "week", TUESDAY)
+    before, box = page.stored(), page.script(BOX, ".timed")
+    for hour, day in (13.9, TUESDAY), (13.4, THURSDAY):
+        page.pull(TUESDAY, hour, day, hour + 1)
+        page.shows("dialog h2", "Send the new time")
+        page.audit("calendar-question")
+        page.keys(ESCAPE)
+        page.wait("its old place", lambda: page.script(BOX, ".timed"), box)
+    equal((page.stored(), mails()), (before, 1))
+    page.pull(TUESDAY, 13.9, TUESDAY, 14.9)
+    page.shows("dialog p", "3:00")
+    confirm(page)
+    page.has(f"DTSTART{BERLIN}20300305T130000", f"DTEND{BERLIN}20300305T150000")
+    page.wait("the update", mails, 2)
+    equal(page.texts(".toast .undo"), [])
+
+    page.put(item("Daily", "0306T0900", "RRULE:FREQ=DAILY;COUNT=2", *meeting(page.user, guest)), name="b")
+    page.shows(".timed", "Daily")
+    page.pull(THURSDAY, 9.4, THURSDAY, 10.4)
+    page.shows("dialog h2", "Send the new time")
+    confirm(page, "this")
+    page.wait("one moved", lambda: page.occurrences()[1:], ["0306T0800 Daily", "0307T0900 Daily"])
+    page.log_in(guest)
+    show(page, "week", TUESDAY)
+    page.shows(".timed", "Review")
+    equal(page.texts(".ec-draggable, .ec-resizer"), [])
+
+
+@case
+def the_form_chooses_a_zone_and_the_view_follows_the_preference(page):
+    begin_event(page, "Call", "2030-03-05T09:00", "2030-03-05T10:00")
+    equal(page.value("timeZone"), "Europe/Berlin")
+    fill(page, timeZone="America/New_York", frequency="weekly", ending="count", count=2)
+    page.shows(".calendar-at-home", "3:00")
+    save(page)
+    page.has(f"DTSTART{NEW_YORK}20300305T090000", "TZID:America/New_York")
+    page.change("Call", "2030-03-12", "this", title="Own")
+    equal(page.occurrences(), ["0305T1400 Call", "0312T1300 Own"])
+    # There it is Tuesday, while it is still Monday in Berlin.
+    page.change("Call", TUESDAY, "all", timeZone="Asia/Tokyo", startTime="07:00")
+    equal(page.occurrences(), ["0304T2200 Call", "0311T2200 Own"])
+    edit_event(page, "Call", "2030-03-04")
+    equal([page.value(it) for it in ("timeZone", "startDate", "startTime")], ["Asia/Tokyo", TUESDAY, "07:00"])
+    page.click("[name=weekday][value='3']")
+    save(page)
+    equal(page.occurrences(), ["0304T2200 Call", "0306T2200 Call"])
+    page.change("Call", "2030-03-04", "all", timeZone="Europe/Berlin")
+    page.has(f"DTSTART{BERLIN}20300305T070000")
+    changes = {"period": {"start": "2030-03-05T09:00", "end": "2030-03-05T10:00"}, "zone": ["Nowhere/Land"]}
+    blank = {"calendar": f"{page.user.address}/default", "name": "n.ics"}
+    equal(page.request("post", "event", target=blank, changes=changes), "invalid")
+
+    # Berlin's clocks skip this hour, and those of the preference do not.
+    page.put(item("Night", "0331T0230", zone=";TZID=Asia/Ulaanbaatar:"))
+    show(page, "day", "2030-03-31")
+    equal(page.texts(".calendar-event"), [])
+    page.prefer(timeZone="Asia/Ulaanbaatar")
+    page.shows(".calendar-zone", "Asia/Ulaanbaatar")
+    page.shows(".timed", "2:30")
+    page.script("document.querySelector('.ec-main').scrollTop = 0")
+    page.pull("2030-03-31", 2.9, "2030-03-31", 2.4)
+    page.has("DTSTART;TZID=Asia/Ulaanbaatar:20300331T020000")
+    for zone, hours in ("UTC", 0), ("Pacific/Honolulu", -10):
+        page.prefer(timeZone=zone)
+        show(page, "day", "")
+        column, mark = (page.script(BOX, it) for it in (".ec-body .ec-day", ".ec-now-indicator"))
+        error = (mark["y"] - column["y"]) / column["height"] * 24 - time.time() / 3600 - hours
+        assert abs((error + 12) % 24 - 12) < 0.2, (zone, error)
+
+
+@case
+def changes_of_others_appear_without_a_reload(page):
+    owner, reader = page.dav, page.server.user()
+    page.share(reader, "read")
+    page.log_in(reader)
+    show(page, "week", TUESDAY)
+    page.put(item("Own", "0305T0900"))
+    page.shows(".timed", "Own")
+    page.script("document.querySelector('.timed').focus()")
+    page.put(item("Theirs", "0307T0900"), dav=owner)
+    page.shows(".timed", "Theirs")
+    page.wait("the focus", lambda: page.script("return document.activeElement.title.slice(0, 3)"), "Own")
+
+    page.press(page.point(TUESDAY, 9.4), page.point(TUESDAY, 10), page.point(TUESDAY, 11.4), release=False)
+    owner.delete(owner.calendar + "a.ics").expect(204)
+    time.sleep(2)
+    page.act_with("mouse", UP)
+    page.has(f"DTSTART{BERLIN}20300305T110000")
+    page.lacks("[title^=Theirs]")
+
+    def is_idle():
+        before = page.script(POLLS)
+        time.sleep(3)
+        return page.script(POLLS) == before
+
+    page.wait("no requests", is_idle, True)
+    page.click("#apps [data-app=tasks]")
+    page.shows(".task-groups .blank")
+    owner.put(owner.calendar + "t.ics", task("t", "Order chairs")).expect(201)
+    page.shows(".task", "Order chairs")
+
+
+@case
+def the_form_finds_a_free_time_and_a_room(page):
+    guest, room = page.server.user(), page.server.user()
+    page.server.admin("account", "resource", room.address, "room")
+    page.put(item("Mine", "0305T1300", length="PT3H"))
+    page.put(item("Theirs", "0305T1000", length="PT2H"), dav=page.dav_of(guest))
+    page.put(item("Booked", "0305T1600"), dav=page.dav_of(room))
+
+    def offered():
+        return page.script("return [...document.querySelectorAll('[data-start]')].map(it => it.dataset.start)")
+
+    begin_event(page, "Review", "2030-03-05T10:00", "2030-03-05T11:00", [guest.address])
+    page.wait("suggestions", lambda: [it[8:] for it in offered()[:4]], ["05T12:00", "05T16:00", "05T17:00", "06T08:00"])
+    page.shows(f"[name=room] [value='{room.address}']", "Free")
+    page.click(f"[name=room] [value='{room.address}']")
+    page.wait("suggestions", lambda: [it[8:] for it in offered()[:3]], ["05T12:00", "05T17:00", "06T08:00"])
+    page.audit("calendar-suggestions")
+    equal(page.value("location"), room.address)
+    fill(page, timeZone="Europe/London")
+    page.click("[data-start='2030-03-05T17:00']")
+    page.wait("all to be free", lambda: page.texts(".calendar-availability .badge"), ["Free", "Free"])
+    page.click("[data-action=find-time]")
+    page.wait("later times", lambda: offered()[:1], ["2030-03-06T08:00"])
+    save(page)
+    page.has("DTSTART;TZID=Europe/London:20300305T160000")
+    parts = "CUTYPE=ROOM", "PARTSTAT=ACCEPTED", room.address
+    page.wait("the room's answer", lambda: any(all(it in line for it in parts) for line in page.stored()), True)
+
+
+@case
+def a_meeting_in_a_shared_calendar_belongs_to_its_organizer(page):
+    host, organizer = page.user, page.server.user()
+    page.share(organizer, "write")
+    page.log_in(organizer)
+    page.put(item("Hosted", "0305T1000", *meeting(organizer, host)), calendar=f"{host.address}~default")
+    page.put(item("Copy", "0307T1000", *meeting(organizer, host)), name="b")
+    show(page, "week", TUESDAY)
+    # The host's copy of the other meeting is the host's invitation.
+    page.wait("invitations", lambda: page.texts(".unanswered .calendar-title"), ["Copy"])
+    page.pull(TUESDAY, 10.4, TUESDAY, 11.4)
+    confirm(page)
+    page.shows(".toast", "Saved")
+    page.change("Hosted", TUESDAY, title="Renamed")
+    page.log_in(host)
+    page.has("SUMMARY:Renamed", f"DTSTART{BERLIN}20300305T110000")
+    open_event(page, "Renamed", TUESDAY)
+    page.shows("[data-action=ACCEPTED]")
+
+
+@case
+def a_colleague_makes_only_own_events_private(page):
+    writer = page.server.user()
+    page.put(item("Open", "0305T0900"))
+    page.put(item("Secret", "0305T1200", "CLASS:PRIVATE"), name="b")
+    shared = page.target()["calendar"]
+    page.share(writer, "write")
+    page.log_in(writer)
+    begin_event(page, "Mine", "2030-03-05T15:00", "2030-03-05T16:00")
+    fill(page, calendar=shared)
+    page.click("[name=private]")
+    save(page)
+    page.change("Mine", TUESDAY, title="Still mine")
+    show(page, "day", TUESDAY)
+    equal(page.texts(".ec-draggable .calendar-title"), ["Open", "Still mine"])
+    edit_event(page, "Open", TUESDAY)
+    page.click("[name=private]")
+    page.click("[data-action=save]")
+    page.shows(f"{FORM} .notice", "only your own entries")
+    page.type("[name=private]", " ")
+    save(page)
+
+
+@case
+def one_occurrence_of_a_range_changes_alone(page):
+    ranged = f"RECURRENCE-ID;RANGE=THISANDFUTURE{BERLIN}20300305T100000"
+    series = item("A", "0304T1000", "RRULE:FREQ=DAILY;COUNT=5", f"EXDATE{BERLIN}20300306T100000")
+    page.put(series, item("B", "0305T1200", ranged))
+    page.change("B", TUESDAY, "this", title="C", startTime="15:00")
+    equal(page.occurrences(), ["0304T0900 A", "0305T1400 C", "0307T1100 B", "0308T1100 B"])
+    open_event(page, "B", THURSDAY)
+    delete_event(page, "this")
+    equal(page.occurrences(), ["0304T0900 A", "0305T1400 C", "0308T1100 B"])
+    page.change("B", "2030-03-08", "this", title="D")
+    equal(page.occurrences(), ["0304T0900 A", "0305T1400 C", "0308T1100 D"])
+
+
+@case
+def an_earlier_version_is_restored(page):
+    page.put(item("First", "0305T0900"))
+    page.change("First", TUESDAY, title="Second")
+    open_event(page, "Second", TUESDAY)
+    page.click("dialog [data-tool=clock]")
+    page.shows(".versions", "First")
+    page.click("dialog .primary")
+    page.shows(".calendar-event", "First")
 
 
 @case
@@ -213,7 +538,9 @@ def an_edit_keeps_the_zone_and_what_the_form_does_not_know(page):
     page.put(item("Call", "0305T0900", "DESCRIPTION:old", "X-ALT-DESC:<p>old", *kept, zone=NEW_YORK))
     show(page, "agenda", "2030-03-01")
     equal([it[:4] for it in page.texts(".calendar-event time")], ["3:00", "2:00"])
-    page.change("Call", "2030-03-12", "all", startTime="15:00", description="new", reminder=60)
+    open_event(page, "Call", "2030-03-12")
+    page.shows(".calendar-details", "(America/New York)")
+    page.change("Call", "2030-03-12", "all", startTime="10:00", description="new", reminder=60)
     page.has(*kept, f"DTSTART{NEW_YORK}20300305T100000", "DESCRIPTION:new", "TRIGGER:-PT60M")
     assert "X-ALT-DESC:<p>old" not in page.stored()
 
@@ -323,8 +650,7 @@ def bad_requests_and_strangers_change_nothing(page):
     equal(page.request("post", "event", target={**target, "occurrence": 2**53 - 1}, changes={}), "notFound")
     equal(page.request("post", "delete", target={**target, "etag": None}), "conflict")
     reader, stranger = page.server.user(), page.server.user()
-    grant = {"kind": "calendar", "id": target["calendar"], "grantee": reader.address, "rights": "read"}
-    page.request("post", "../collections/share", **grant)
+    page.share(reader, "read")
     for user, titles, error in (stranger, [], "notFound"), (reader, ["A", "Busy"], "forbidden"):
         page.log_in(user)
         found = page.request("get", "events", calendar=target["calendar"], start="2030-03-01", end="2030-04-01")
@@ -408,8 +734,16 @@ def add_samples(page):
 def views_place_events_and_follow_keys_and_searches(page):
     add_samples(page)
     show(page, "month", "2030-03-12")
-    page.click("[data-agenda='2030-03-21']")
+    page.type(".ec-day-foot a", ENTER)
     page.wait("a full day", lambda: len(page.texts("[data-date='2030-03-21'] li")), 6)
+    page.keys("m")
+    page.shows("[aria-busy=false] .short", "Budget")
+    page.type("[data-open='2030-03-21']", ENTER)
+    page.wait("that day", lambda: len(page.texts("[aria-busy=false] .timed")), 6)
+    page.type(".timed", ENTER)
+    page.shows(".calendar-details h2", "Customer call")
+    page.keys(ESCAPE)
+    page.lacks("dialog")
     page.keys("wk")
     page.shows("[aria-busy=false] .timed", "Budget")
     left, right = (page.script(BOX, f"[title^={title}]") for title in ("Budget", "Interview"))
@@ -422,6 +756,18 @@ def views_place_events_and_follow_keys_and_searches(page):
 
 
 @case
+def a_full_month_counts_what_it_leaves_out(page):
+    page.put(item("Hourly", "0301T0000", "RRULE:FREQ=HOURLY;COUNT=672", length="PT30M"))
+    show(page, "month", TUESDAY)
+    for count in 24, 25:
+        page.wait("a day's events", lambda: page.script(COUNT, TUESDAY), count)
+        page.put(item("Late", "0305T2300"), name="b")
+    assert len(page.texts(".calendar-event")) < 250
+    page.click(".ec-day-foot a")
+    page.wait("a full day", lambda: len(page.texts("[data-date='2030-03-01'] li")), 24)
+
+
+@case
 def each_look_is_accessible(page):
     add_samples(page)
     for width, theme, language in (1280, "light", "en"), (1280, "dark", "mn"), (360, "light", "ru"):
@@ -429,6 +775,8 @@ def each_look_is_accessible(page):
         for view in "month", "week", "agenda":
             show(page, view, "2030-03-12")
             page.audit(f"calendar-{view}-{language}")
+            if view == "week":
+                equal(page.texts(".ec-slot")[13].split()[0], "1:00" if language == "en" else "13:00")
         page.click("[title^=Budget]")
         page.shows(".calendar-details a", "example.net")
         page.audit(f"calendar-event-{language}")

@@ -2,6 +2,7 @@
 //!
 //! A write names the ETag that the user saw, and only the fields that were changed. The rest of the object stays.
 
+mod changes;
 mod event;
 mod listing;
 mod people;
@@ -17,7 +18,7 @@ use axum::{Json, Router};
 use event::Scope;
 use groupware::{Collection, Condition, Object, Rights};
 use listing::Listing;
-use scheduling::Response;
+use scheduling::{Bookable, Response};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use series::Series;
@@ -36,16 +37,22 @@ pub(crate) fn routes() -> Router<Context> {
         .route("/calendar/delete", post(delete))
         .route("/calendar/answer", post(answer))
         .route("/calendar/busy", get(busy))
+        .route("/calendar/rooms", get(rooms))
+        .route("/calendar/changes", get(changes::wait))
 }
 
 /// An object, or one of its occurrences.
 #[derive(Clone, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
 struct Target {
     calendar: String,
     name: String,
     /// `None` for a new object.
     etag: Option<String>,
     occurrence: Option<i64>,
+    /// Whether the user sees only a part of it.
+    #[serde(skip_deserializing)]
+    is_redacted: bool,
 }
 
 /// The body of each write.
@@ -95,7 +102,7 @@ async fn show<T: Send + 'static>(
     user: &User,
     describe: fn(&Series, Target, &Viewer) -> Result<T, Problem>,
 ) -> Answer<T> {
-    let calendar = Calendar::open(context, user, user.cx.raw("calendar"), &user.cx.values("zone")).await?;
+    let mut calendar = Calendar::open(context, user, user.cx.raw("calendar"), &user.cx.values("zone")).await?;
     let (mut target, series) = calendar.read(user.cx.raw("name")).await?;
     target.occurrence = user.cx.value("occurrence").parse().ok();
     calendar
@@ -113,6 +120,7 @@ async fn save_event(State(context): State<Context>, user: User, Input(write): In
         calendar.check_for(&destination),
     );
     let uid = old.calendar.uid().unwrap_or_default();
+    let hides_from_others = write.changes.is_private == Some(true) && calendar.collection.rights != Rights::Owner;
     let edit = move |viewer: &Viewer| -> Result<_, Problem> {
         let (mut series, head) = event::edit(&old, write.target.occurrence, write.scope, &write.changes, viewer)?;
         check(&series, viewer)?;
@@ -129,7 +137,12 @@ async fn save_event(State(context): State<Context>, user: User, Input(write): In
     };
     let (bytes, head) = calendar.compute(edit).await?;
     let Some(head) = head else {
-        return calendar.store(&target, bytes, &destination).await;
+        return match calendar.store(&target, bytes, &destination).await {
+            Err(problem) if hides_from_others && problem.kind == Problem::forbidden().kind => {
+                Err(calendar.viewer.refuse("calendar.private_elsewhere"))
+            }
+            stored => stored,
+        };
     };
     // A split truncates the old series, and nobody can start a new one in the name of a colleague.
     let organizer = context.scheduling.hosts_for(calendar.collection.owner(), &uid).await?;
@@ -215,6 +228,10 @@ async fn busy(State(context): State<Context>, user: User) -> Answer<Vec<Option<V
     ))
 }
 
+async fn rooms(State(context): State<Context>, user: User) -> Answer<Vec<Bookable>> {
+    Ok(Json(context.scheduling.resources(&user.account).await?))
+}
+
 impl Target {
     fn of(calendar: &str, object: &Object) -> Self {
         let (name, etag) = (object.entry.name.clone(), Some(object.entry.etag.clone()));
@@ -223,6 +240,7 @@ impl Target {
             name,
             etag,
             occurrence: None,
+            is_redacted: object.entry.is_redacted,
         }
     }
 
@@ -234,7 +252,7 @@ impl Target {
 impl<T> Write<T> {
     /// The object as the user saw it, or a blank one of this kind.
     async fn open<'a>(&self, context: &'a Context, user: &User, kind: Kind) -> Result<(Calendar<'a>, Series), Problem> {
-        let calendar = Calendar::open(context, user, &self.target.calendar, &self.zone).await?;
+        let mut calendar = Calendar::open(context, user, &self.target.calendar, &self.zone).await?;
         if !calendar.collection.is_writable() {
             return Err(Problem::forbidden());
         }
@@ -273,8 +291,29 @@ impl<'a> Calendar<'a> {
         self.context.groupware.blocking(move || job(&viewer)).await
     }
 
-    async fn read(&self, name: &str) -> Result<(Target, Series), Problem> {
+    /// Notes which of these objects are meetings that the user organizes in a colleague's calendar.
+    async fn note_hosted(&mut self, objects: &[Object]) -> Result<(), Problem> {
+        let (owner, user) = (self.collection.owner(), self.collection.user());
+        if owner.id == user.id || !self.collection.is_writable() {
+            return Ok(());
+        }
+        for object in objects {
+            // Saves most events the read. Programs fold long lines only, so a property's name is whole.
+            if !object.bytes.windows(9).any(|it| it.eq_ignore_ascii_case(b"ORGANIZER")) {
+                continue;
+            }
+            let uid = &object.entry.summary.uid;
+            let organizer = self.context.scheduling.hosts_for(owner, uid).await?;
+            if organizer.is_some_and(|it| it.id == user.id) {
+                self.viewer.hosted.insert(uid.clone());
+            }
+        }
+        Ok(())
+    }
+
+    async fn read(&mut self, name: &str) -> Result<(Target, Series), Problem> {
         let object = self.collection.get(name).await?.ok_or_else(Problem::not_found)?;
+        self.note_hosted(std::slice::from_ref(&object)).await?;
         let target = Target::of(&self.id, &object);
         let series = self.compute(move |viewer| Series::new(Component::parse(&object.bytes)?, &viewer.zone));
         Ok((target, series.await?))
@@ -294,18 +333,12 @@ impl<'a> Calendar<'a> {
             .ok_or_else(Problem::forbidden)
     }
 
-    /// Refuses an object that the user could no longer see there, or that replies would no longer find.
+    /// Refuses an object that replies would no longer find.
     fn check_for(&self, destination: &Self) -> impl Fn(&Series, &Viewer) -> Result<(), Problem> + Send + use<> {
         let changes_owner = self.collection.owner().id != destination.collection.owner().id;
-        let is_own = [self, destination]
-            .iter()
-            .all(|calendar| calendar.collection.rights == Rights::Owner);
         move |series, viewer| {
             if changes_owner && series.calendar.items().any(|item| item.property("ATTENDEE").is_some()) {
                 return Err(viewer.refuse("calendar.other_owner"));
-            }
-            if !is_own && series.calendar.items().any(event::is_private) {
-                return Err(viewer.refuse("calendar.private_elsewhere"));
             }
             Ok(())
         }

@@ -1,4 +1,4 @@
-// The field for an event's attendees, with their busy times on the days of the event.
+// The field for an event's attendees and rooms, with their busy times on the days of the event.
 
 import { formatAddress, isValid, toAscii } from "../compose/addresses.js";
 import { Recipients } from "../compose/recipients.js";
@@ -6,7 +6,8 @@ import { h, loadStyle } from "../dom.js";
 import { t } from "../i18n.js";
 import { addDays, dateOf, formatPeriod, lastDay, minutesBetween } from "./dates.js";
 import { get, latest } from "./server.js";
-import { styled } from "./widgets.js";
+import { Suggestions } from "./suggestions.js";
+import { options, styled } from "./widgets.js";
 
 /** @typedef {import("./dates.js").Period} Period @typedef {import("./server.js").Person} Person */
 
@@ -21,12 +22,36 @@ export class AttendeesField {
   #timer = 0;
   #recipients = new Recipients("attendees", this.label, [], () => this.follow(this.#period));
   #rows = h("ul", { class: "calendar-availability", "aria-label": t("calendar_busy.title") });
-  element = h("div", {}, this.#recipients.element, this.#rows);
+  /** @type {{address: string, name: string, kind: string}[]} */
+  #rooms = [];
+  #roomList = h("select", { name: "room", "aria-label": t("calendar_busy.add_room"), hidden: true });
+  #suggestions;
 
-  /** @param {import("./server.js").EventValues} stored */
-  constructor(stored) {
+  /**
+   * @param {import("./server.js").EventValues} stored
+   * @param {{onTime: (period: Period) => void, onRoom: (name: string) => void}} listeners For what the user picks.
+   */
+  constructor(stored, { onTime, onRoom }) {
     this.#stored = stored;
     this.#period = stored.period;
+    this.#suggestions = new Suggestions(onTime);
+    const tools = h("div", { class: "calendar-planning" }, this.#roomList, this.#suggestions.button);
+    this.element = h("div", {}, this.#recipients.element, this.#rows, tools, this.#suggestions.element);
+    this.#roomList.addEventListener("change", () => {
+      const room = this.#roomOf(this.#roomList.value);
+      if (!room) return;
+      this.#recipients.value = [...this.#recipients.value, { name: room.name, email: room.address }];
+      if (room.kind === "room") onRoom(room.name);
+      this.#offerRooms([]);
+      this.follow(this.#period);
+    });
+    // The form works without them.
+    get("rooms", {}).catch(() => []).then((rooms) => {
+      this.#rooms = rooms;
+      if (!rooms.length) return;
+      this.#offerRooms([]);
+      this.follow(this.#period);
+    });
   }
 
   get() {
@@ -43,6 +68,8 @@ export class AttendeesField {
     return people.map(formatAddress).join(", ");
   }
 
+  withKind = (/** @type {Person} */ person) => ({ ...person, kind: this.#roomOf(person.email)?.kind });
+
   /** @param {Period} period */
   follow(period) {
     this.#period = period;
@@ -54,10 +81,33 @@ export class AttendeesField {
     const people = this.get().filter(isValid).slice(0, LOOKUPS_MAX);
     const days = { start: dateOf(this.#period.start), end: addDays(lastDay(this.#period), 1) };
     const address = people.map(({ email }) => email);
-    const busy = people.length ? await get("busy", { ...days, address }, signal).catch(() => []) : [];
+    const rooms = this.#rooms.slice(0, LOOKUPS_MAX).map((room) => room.address);
+    const ask = (/** @type {string[]} */ address) =>
+      address.length ? get("busy", { ...days, address }, signal).catch(() => []) : [];
+    const [busy, booked] = await Promise.all([ask(address), ask(rooms)]);
     signal.throwIfAborted();
     this.#rows.replaceChildren(...people.map((person, index) => this.#row(person, busy[index], days)));
+    this.#offerRooms(booked);
+    const hasClash = address.some((email, index) => busy[index] && this.#state(email, busy[index]) === "busy");
+    await this.#suggestions.follow(address.filter((_, index) => busy[index]), this.#period, hasClash);
   });
+
+  /** @param {string} email */
+  #roomOf(email) {
+    return this.#rooms.find(({ address }) => address.toLowerCase() === email.toLowerCase());
+  }
+
+  /** @param {(Period[] | null)[]} booked In the order of the rooms. */
+  #offerRooms(booked) {
+    const chosen = this.get().map(({ email }) => this.#roomOf(email));
+    const choices = this.#rooms.flatMap((room, index) => {
+      const busy = booked[index];
+      const label = busy ? `${room.name} · ${t(`calendar_busy.${this.#state(room.address, busy)}`)}` : room.name;
+      return chosen.includes(room) ? [] : options([[room.address, label]]);
+    });
+    this.#roomList.replaceChildren(...options([["", t("calendar_busy.add_room")]]), ...choices);
+    this.#roomList.hidden = !this.#rooms.length;
+  }
 
   /** @param {Person} person @param {Period[] | undefined} busy @param {Period} days */
   #row({ name, email }, busy, days) {

@@ -1,9 +1,12 @@
-// Dates and times on the browser's wall clock, as "2030-03-05" or "2030-03-05T10:00". The server converts between time
+// Dates and times on the user's wall clock, as "2030-03-05" or "2030-03-05T10:00". The server converts between time
 // zones, so every day here has 24 hours.
 
-import { locale, t, timeZone, wallClock } from "../i18n.js";
+import { fromWallClock, locale, t, timeZone, wallClock } from "../i18n.js";
 
-/** @typedef {{start: string, end: string}} Period The end is exclusive. All-day events have dates. */
+/**
+ * @typedef {{start: string, end: string, zone?: string}} Period
+ *   The end is exclusive. All-day events have dates. Only in a form can the zone be another than the user's.
+ */
 
 export const DAY = 24 * 60;
 const HAS_FORMATS = Intl.DateTimeFormat.supportedLocalesOf(locale).length > 0;
@@ -23,8 +26,26 @@ export const WEEKDAYS = sequence(7).map((index) => (firstWeekday + index) % 7);
 
 /** The user's time zone, and a substitute in case the server does not know it. */
 export function zoneNames() {
-  const hours = Math.round((Date.now() - parse(now()).getTime()) / 3_600_000);
+  const hours = Math.round(-offsetMinutes() / 60);
   return [timeZone(), `Etc/GMT${hours < 0 ? "" : "+"}${hours}`];
+}
+
+/** How far the user's clock is ahead of UTC now. */
+export function offsetMinutes() {
+  const date = new Date();
+  return minutesBetween(date.toISOString().slice(0, 16), wallClock(date));
+}
+
+/** The same period on the clock of another zone. @param {Period} period @returns {Period} */
+export function inZone({ start, end, zone = timeZone() }, to = timeZone()) {
+  if (isDate(start) || zone === to) return { start, end };
+  const convert = (/** @type {string} */ time) => wallClock(fromWallClock(time, zone), to);
+  return { start: convert(start), end: convert(end) };
+}
+
+/** @param {string} zone */
+export function zoneLabel(zone) {
+  return zone.replaceAll("_", " ");
 }
 
 /** @param {number} length */

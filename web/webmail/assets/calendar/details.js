@@ -1,10 +1,12 @@
 // The dialog that shows an event, and answers or deletes it.
 
+import { showVersions } from "../collections/versions.js";
 import { h, icon, tool } from "../dom.js";
 import { t } from "../i18n.js";
 import { confirm, toast } from "../overlays.js";
 import { plainText } from "../reader/text.js";
 import { formatPeriod } from "./dates.js";
+import { describeInZone } from "./period.js";
 import { describeReminders } from "./reminders.js";
 import { describeRepeat } from "./repeat.js";
 import { post } from "./server.js";
@@ -21,7 +23,8 @@ const TONES = new Map([["ACCEPTED", "good"], ["TENTATIVE", "warning"], ["DECLINE
  */
 export function showEvent(event, calendar, { edit, reload }) {
   const { period, repeat, location, description, reminders, attendees, isPrivate } = event.values;
-  const mayWrite = calendar.mayWrite && !(isPrivate && calendar.owner);
+  const mayWrite = calendar.mayWrite && !event.target.isRedacted;
+  const elsewhere = event.inOwnZone && describeInZone({ ...event.inOwnZone.period, zone: event.inOwnZone.zone });
   const closing = (/** @type {() => unknown} */ action) => () => {
     dialog.close();
     return action();
@@ -36,6 +39,7 @@ export function showEvent(event, calendar, { edit, reload }) {
     { class: "calendar-heading" },
     h("h2", { dir: "auto" }, titleOf(event.values)),
     mayWrite && tool("edit", t("common.edit"), closing(edit)),
+    mayWrite && tool("clock", t("collection.versions"), closing(() => restore(event.target, reload))),
     mayWrite && tool("trash", t("common.delete"), closing(() => remove(event).finally(reload))),
     tool("close", t("mail.close"), () => dialog.close()),
   );
@@ -44,7 +48,7 @@ export function showEvent(event, calendar, { edit, reload }) {
     { class: "stack calendar-details" },
     styled(heading, { color: calendar.color }),
     event.isCancelled && h("p", { class: "notice bad" }, t("calendar.cancelled")),
-    fact("clock", formatPeriod(period)),
+    fact("clock", h("div", {}, formatPeriod(period), elsewhere && h("div", { class: "muted" }, elsewhere))),
     repeat.frequency !== "never" && fact("repeat", describeRepeat(repeat)),
     location && fact("place", plainText(location, "")),
     attendees.length > 0 && fact("person", people(event)),
@@ -54,6 +58,11 @@ export function showEvent(event, calendar, { edit, reload }) {
     event.answer && calendar.mayWrite && !event.isCancelled && h("div", { class: "inline" }, ...replies),
   );
   const dialog = showDialog(titleOf(event.values), content);
+}
+
+/** @param {import("./server.js").Target} target @param {() => unknown} reload */
+export async function restore({ calendar, name }, reload) {
+  if (await showVersions({ kind: "calendar", id: calendar, name })) await reload();
 }
 
 /** @param {string} name @param {Node | string} content */

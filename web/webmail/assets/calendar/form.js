@@ -27,6 +27,8 @@ import { button, options, showDialog } from "./widgets.js";
  * @property {Record<string, Field<any>>} fields
  * @property {import("../dom.js").Child[]} layout
  * @property {(scopes: string[], changes: Record<string, unknown>) => Promise<string | undefined>} [chooseScope]
+ * @property {(item: any) => Record<string, unknown>} [valuesOf] If the fields show other values than the item's.
+ * @property {(changes: Record<string, any>) => object} [complete] Adds what the server needs beside the changes.
  * @property {(values: any) => unknown} onSaved
  */
 
@@ -43,7 +45,7 @@ export class Form {
   constructor(item, options) {
     this.#item = item;
     this.#options = options;
-    this.#base = this.#fill(item.values);
+    this.#base = this.#fill(options.valuesOf?.(item) ?? item.values);
   }
 
   open() {
@@ -102,7 +104,8 @@ export class Form {
     const changes = target.etag ? this.#changes() : this.#values();
     if (!target.etag) target.calendar = changes.calendar;
     try {
-      await post(this.#options.kind, { target, scope, changes, spareName: this.#spareName });
+      const { kind, complete } = this.#options;
+      await post(kind, { target, scope, changes: complete?.(changes) ?? changes, spareName: this.#spareName });
       return true;
     } catch (error) {
       if (!(error instanceof JmapError && ["conflict", "notFound"].includes(error.type))) throw error;
@@ -134,8 +137,9 @@ export class Form {
   #rebase(current) {
     const [mine, typed, old] = [this.#changes(), this.#values(), this.#base];
     this.#item = current;
-    this.#base = this.#fill(current.values);
-    this.#fill({ ...current.values, ...mine });
+    const values = this.#options.valuesOf?.(current) ?? current.values;
+    this.#base = this.#fill(values);
+    this.#fill({ ...values, ...mine });
     const theirs = Object.keys(difference(this.#base, old)).filter((name) => name in difference(this.#base, typed));
     const lines = theirs.map((name) => {
       const { label, describe } = this.#options.fields[name];

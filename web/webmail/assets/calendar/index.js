@@ -2,32 +2,39 @@
 
 import { Sidebar } from "../collections/sidebar.js";
 import { h, redraw, tool } from "../dom.js";
-import { t } from "../i18n.js";
+import { t, timeZone } from "../i18n.js";
+import { events as notices } from "../jmap.js";
 import { toast } from "../overlays.js";
 import { navigate, route } from "../route.js";
-import { DAY, addDays, addMinutes, dateOf, daysOf, format, formatDays, isDate, lastDay } from "./dates.js";
-import { minutesBetween, now, startOfMonth, startOfWeek, today, zoneNames } from "./dates.js";
+import { drawAgenda } from "./agenda.js";
+import { addDays, addMinutes, dateOf, daysOf, format, formatDays, formatPeriod, isDate, lastDay } from "./dates.js";
+import { inZone, minutesBetween, now, startOfMonth, startOfWeek, today, zoneLabel } from "./dates.js";
 import { showEvent } from "./details.js";
 import { blankEvent, editEvent } from "./editor.js";
+import { Grid, VIEWS } from "./grid.js";
+import { keepCurrent } from "./live.js";
 import { get, latest, load, newName, post } from "./server.js";
-import { drawAgenda, drawMonth, drawWeek } from "./views.js";
-import { button, chooseScope } from "./widgets.js";
+import { button, chooseScope, titleOf } from "./widgets.js";
 
-/** @typedef {import("./views.js").Shown} Shown */
+/** @typedef {import("./entry.js").Shown} Shown @typedef {import("./dates.js").Period} Period */
 
 const MODES = ["day", "week", "month", "agenda"];
 /** @type {Record<string, number>} */
 const LENGTHS = { day: 1, week: 7, agenda: 30, search: 730 };
 const LAST_MODE = "calendar-view";
-const FIRST_HOUR = 7.5;
 
 /** @type {Shown[]} */
 let events = [];
-/** @type {{event: Shown, from: string} | undefined} */
-let dragged;
+const zone = h("span", { class: "calendar-zone" });
 const heading = h("h2", { "aria-live": "polite" });
 const notice = h("p", { class: "notice warning", hidden: true }, t("calendar.incomplete"));
 const body = h("div", { class: "calendar-body", onclick: clicked });
+const grid = new Grid({
+  clicked: (time) => create(usualPeriod(shown().mode === "month" ? nextHour(time) : time)),
+  selected: create,
+  listed: (date) => go({ view: "agenda", date }),
+  moved: (event, period) => move(event, period).finally(reload),
+});
 const switches = MODES.map((mode) => button(mode, t(`calendar_view.${mode}`), () => switchTo(mode)));
 
 const reload = latest(async (signal) => {
@@ -37,9 +44,10 @@ const reload = latest(async (signal) => {
   /** @type {{items: import("./server.js").Listed[], isIncomplete: boolean}} */
   const found = await get("events", { ...shown().range, calendar, q: route().q ?? "" }, signal);
   events = found.items.map((event) => {
-    const { calendar, name, occurrence } = event.target;
+    const { calendar, name, occurrence, isRedacted } = event.target;
     const { color, mayWrite = false } = sidebar.get(calendar) ?? {};
-    return { ...event, key: `${calendar}/${name}/${occurrence}`, color, mayMove: mayWrite && !event.answer };
+    const mayMove = mayWrite && !isRedacted && !event.answer;
+    return { ...event, key: `${calendar}/${name}/${occurrence}`, color, mayMove };
   });
   events.sort((one, other) => minutesBetween(other.period.start, one.period.start));
   notice.hidden = !found.isIncomplete;
@@ -56,13 +64,13 @@ const toolbar = h(
   tool("left", t("calendar.earlier"), () => step(-1)),
   tool("right", t("calendar.later"), () => step(1)),
   heading,
-  h("span", { class: "calendar-zone" }, zoneNames()[0].replaceAll("_", " ")),
+  zone,
   h("div", { class: "calendar-switch", role: "group", "aria-label": t("calendar_view.title") }, ...switches),
 );
 
 /** @type {import("../shared/views.js").View} */
 export const view = {
-  create: { label: t("calendar.create"), run: () => create(nextHour(shown().date)) },
+  create: { label: t("calendar.create"), run: () => create(usualPeriod(nextHour(shown().date))) },
   side: sidebar.element,
   main: h("div", { class: "calendar" }, toolbar, notice, body),
   search: t("calendar.search"),
@@ -75,11 +83,12 @@ export const view = {
   show() {
     body.ariaBusy = "true";
     draw();
-    body.scrollTop = ((body.querySelector(".calendar-hours")?.clientHeight ?? 0) * FIRST_HOUR) / 24;
-    return refresh();
+    body.scrollTop = 0;
+    return refresh().finally(follow);
   },
   refresh,
 };
+const follow = keepCurrent(view.main, sidebar, reload);
 
 async function refresh() {
   await sidebar.load();
@@ -102,9 +111,14 @@ function draw() {
   const title = mode === "month" ? format(date, "month") : formatDays(range.start, lastDay(range));
   redraw(heading, mode === "day" ? format(date, "day") : title);
   for (const element of switches) element.ariaPressed = String(element.dataset.action === mode);
-  const rem = parseFloat(getComputedStyle(document.documentElement).fontSize);
-  const drawDays = mode === "month" ? drawMonth : LENGTHS[mode] > 7 ? drawAgenda : drawWeek;
-  redraw(body, drawDays(daysOf(range), events, body.clientHeight / rem));
+  zone.textContent = zoneLabel(timeZone());
+  if (!body.isConnected) return;
+  if (mode in VIEWS) {
+    if (grid.element.parentNode !== body) body.replaceChildren(grid.element);
+    return grid.show(mode, date, events);
+  }
+  grid.close();
+  redraw(body, drawAgenda(daysOf(range), events));
 }
 
 /** @param {Record<string, string>} changes */
@@ -130,16 +144,21 @@ function nextHour(date) {
 }
 
 /** @param {string} start */
-async function create(start) {
+function usualPeriod(start) {
+  return { start, end: isDate(start) ? addDays(start, 1) : addMinutes(start, 60) };
+}
+
+/** @param {Period} period */
+async function create(period) {
   if (!sidebar.all.length) await sidebar.load();
   const calendar = sidebar.writable.find((it) => sidebar.visible.includes(it)) ?? sidebar.writable[0];
   if (!calendar) return toast(t("mail_error.forbidden"));
-  const end = isDate(start) ? addDays(start, 1) : addMinutes(start, 60);
-  editEvent(blankEvent(calendar.id, { start, end }), sidebar.writable, saved);
+  editEvent(blankEvent(calendar.id, period), sidebar.writable, saved);
 }
 
 /** @param {import("./server.js").EventValues} values */
-function saved({ calendar, period }) {
+function saved({ calendar, period: chosen }) {
+  const period = inZone(chosen);
   const { start, end } = shown().range;
   sidebar.reveal(calendar);
   toast(t("common.saved"));
@@ -157,59 +176,35 @@ async function open({ target }) {
   showEvent(event, calendar, { edit: () => editEvent(event, sidebar.writable, saved), reload });
 }
 
-/** @param {Shown} event @param {number} minutes */
-async function move({ target, period: { start, end } }, minutes) {
-  const scope = await chooseScope((await load("event", target)).scopes, t("common.save"));
+/** Asks before attendees are mailed. @param {Shown} listed @param {Period} period */
+async function move(listed, period) {
+  /** @type {import("./server.js").CalendarEvent} */
+  const event = await load("event", listed.target);
+  const { start, end } = event.values.period;
+  // An attendee's answer is no reason to fail, but another time is.
+  const target = start === listed.period.start && end === listed.period.end ? event.target : listed.target;
+  const text = `${titleOf(listed)}: ${formatPeriod(period)}`;
+  const mails = event.hasAttendees || event.values.attendees.length > 0;
+  const question = mails ? { title: t("calendar.confirm_move"), text } : undefined;
+  const scope = await chooseScope(event.scopes, t(question ? "calendar.send_update" : "common.save"), question);
   if (!scope) return;
-  const shift = (/** @type {string} */ time) => addMinutes(time, minutes).slice(0, time.length);
-  const period = { start: shift(start), end: shift(end) };
-  await post("event", { target, scope, changes: { period }, spareName: newName() });
-  toast(t("common.saved"));
+  const { etag } = await post("event", { target, scope, changes: { period }, spareName: newName() });
+  const back = { target: { ...target, etag }, scope, changes: { period: listed.period } };
+  const canUndo = !question && (scope === "this" || !event.scopes.length);
+  toast(t("common.saved"), canUndo ? () => post("event", back).finally(reload) : undefined);
 }
 
 /** @param {MouseEvent} click */
-function clicked(click) {
-  const [data, event, time] = [dataAt(click), eventAt(click), timeAt(click, 30)];
+function clicked({ target }) {
+  if (!(target instanceof Element)) return;
+  // An event's edges lie beside its button.
+  const data = (target.closest("button") ?? target.closest(".ec-event")?.querySelector("button"))?.dataset ?? {};
+  const event = events.find(({ key }) => key === data.key);
   if (event) return open(event);
   if (data.open) return go({ view: "day", date: data.open });
-  if (data.agenda) return go({ view: "agenda", date: data.agenda });
-  if (time) return create(shown().mode === "month" ? nextHour(time) : time);
 }
 
-/** @param {MouseEvent} pointer */
-function dataAt({ target }) {
-  return (target instanceof Element && target.closest("button")?.dataset) || {};
-}
-
-/** @param {MouseEvent} pointer */
-function eventAt(pointer) {
-  const { key } = dataAt(pointer);
-  return events.find((event) => event.key === key);
-}
-
-/** The date or time under the pointer. @param {MouseEvent} pointer @param {number} minutes The size of a slot. */
-function timeAt({ clientX, clientY }, minutes) {
-  const cell = document.elementsFromPoint(clientX, clientY).find((element) => element.hasAttribute("data-day"));
-  const day = cell?.getAttribute("data-day") ?? "";
-  if (!cell?.matches(".calendar-column")) return day;
-  const { top, height } = cell.getBoundingClientRect();
-  return addMinutes(day, Math.floor((((clientY - top) / height) * DAY) / minutes) * minutes);
-}
-
-/** The minutes by which a drop here would move the dragged event. @param {DragEvent} drag */
-function distance(drag) {
-  const to = timeAt(drag, 15);
-  return to && to.length === dragged?.from.length ? minutesBetween(dragged.from, to) : 0;
-}
-
-body.addEventListener("dragstart", (drag) => {
-  const event = eventAt(drag);
-  dragged = event && { event, from: timeAt(drag, 15) };
-  if (event) drag.dataTransfer?.setData("application/x-everpost-event", event.key);
-});
-body.addEventListener("dragover", (drag) => distance(drag) && drag.preventDefault());
-body.addEventListener("drop", (drag) => dragged && move(dragged.event, distance(drag)).finally(reload));
-body.addEventListener("dragend", () => (dragged = undefined));
-new ResizeObserver(() => body.clientHeight && draw()).observe(body);
-// Moves the marks for today and now.
-setInterval(() => body.clientHeight && !dragged && draw(), 60_000);
+notices.addEventListener("view", () => body.isConnected || grid.close());
+notices.addEventListener("preferences", () => body.isConnected && reload());
+// Moves the mark for today, and follows a change of the clocks.
+setInterval(() => body.isConnected && draw(), 60_000);

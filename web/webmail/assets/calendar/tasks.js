@@ -6,7 +6,9 @@ import { t } from "../i18n.js";
 import { confirm, dialog, toast } from "../overlays.js";
 import { route } from "../route.js";
 import { dateOf, formatMoment, now, today } from "./dates.js";
+import { restore } from "./details.js";
 import { Form, calendarField, selectField, textField } from "./form.js";
+import { keepCurrent } from "./live.js";
 import { get, latest, load, newName, post } from "./server.js";
 import { button, dateInput, styled, titleOf } from "./widgets.js";
 
@@ -47,9 +49,10 @@ export const view = {
   side: sidebar.element,
   main: h("div", { class: "calendar" }, toolbar, notice, h("div", { class: "calendar-body task-list" }, adder, list)),
   search: t("task.search"),
-  show: refresh,
+  show: () => refresh().finally(follow),
   refresh,
 };
+const follow = keepCurrent(view.main, sidebar, reload);
 
 async function refresh() {
   await sidebar.load();
@@ -92,9 +95,10 @@ function row(task) {
     values.due && h("time", { datetime: values.due }, formatMoment(values.due)),
   );
   const trash = mayWrite && tool("trash", `${t("common.delete")}: ${title}`, () => remove(task));
+  const versions = mayWrite && tool("clock", `${t("collection.versions")}: ${title}`, () => restore(target, reload));
   // The ETag makes `redraw` replace a row whose listeners hold an older one.
   const attributes = { class: "task", title: name, "data-etag": target.etag };
-  return styled(h("li", attributes, h("label", {}, box), summary, trash), { color });
+  return styled(h("li", attributes, h("label", {}, box), summary, versions, trash), { color });
 }
 
 /** @param {string} title @returns {Promise<Task>} */

@@ -44,12 +44,17 @@ export function showDialog(label, content) {
  * Asks which events of a series are meant. Resolves to nothing if the user cancels.
  * @param {string[]} scopes
  * @param {string} label Of the button that accepts.
+ * @param {{title: string, text: string}} [question] It is asked even if there is nothing to choose.
  */
-export async function chooseScope(scopes, label) {
-  if (scopes.length < 2) return scopes[0] ?? "all";
+export async function chooseScope(scopes, label, question) {
+  const text = question ? [h("p", {}, question.text)] : [];
+  if (scopes.length < 2) {
+    return !question || (await dialog(question.title, text, label)) ? (scopes[0] ?? "all") : undefined;
+  }
   const radios = scopes.map((value, index) => h("input", { type: "radio", name: "scope", value, checked: !index }));
   const labels = radios.map((radio) => h("label", { class: "choice" }, radio, t(`calendar_scope.${radio.value}`)));
-  const isAccepted = await dialog(t("calendar.recurring"), [h("div", {}, ...labels)], label);
+  const title = question?.title ?? t("calendar.recurring");
+  const isAccepted = await dialog(title, [...text, h("div", {}, ...labels)], label);
   return isAccepted ? radios.find((radio) => radio.checked)?.value : undefined;
 }
 

@@ -33,13 +33,16 @@ pub(super) struct Changes {
     title: Option<String>,
     location: Option<String>,
     description: Option<String>,
+    /// The zone of the form's times and days, with its substitutes. Without it, they are in the viewer's.
+    #[serde(default)]
+    zone: Vec<String>,
     period: Option<Period>,
     repeat: Option<Repeat>,
     /// In minutes before the start.
     reminders: Option<BTreeSet<i32>>,
     attendees: Option<Vec<Person>>,
     is_free: Option<bool>,
-    is_private: Option<bool>,
+    pub(super) is_private: Option<bool>,
 }
 
 /// An occurrence in a view.
@@ -94,12 +97,23 @@ pub(super) fn describe(series: &Series, mut target: Target, viewer: &Viewer) -> 
     }
     let item = series.item(target.occurrence)?;
     let (start, end) = series.period(&item)?;
+    let period = |viewer: &Viewer| {
+        viewer.show_period(
+            series.zones.instant(&start),
+            series.zones.instant(&end),
+            start.is_date(),
+        )
+    };
+    let there = viewer.in_zone_of(&item);
+    let zone = there.zone.iana_name();
+    let in_own_zone = (zone != viewer.zone.iana_name())
+        .then(|| json!({"zone": zone, "period": period(&there), "repeat": timing::repeat_of(series, &item, &there)}));
     let values = json!({
         "calendar": target.calendar,
         "title": item.text("SUMMARY").unwrap_or_default(),
         "location": item.text("LOCATION").unwrap_or_default(),
         "description": item.text("DESCRIPTION").unwrap_or_default(),
-        "period": viewer.show_period(series.zones.instant(&start), series.zones.instant(&end), start.is_date()),
+        "period": period(viewer),
         "repeat": timing::repeat_of(series, &item, viewer),
         "reminders": reminders(&item),
         "attendees": people::attendees(&item),
@@ -109,6 +123,8 @@ pub(super) fn describe(series: &Series, mut target: Target, viewer: &Viewer) -> 
     Ok(json!({
         "target": target,
         "values": values,
+        "inOwnZone": in_own_zone,
+        "hasAttendees": series.calendar.items().any(|item| !people::attendees(item).is_empty()),
         "scopes": scopes(series, &item, viewer),
         "organizer": people::organizer(&item),
         "answers": people::answers(&item),
@@ -126,6 +142,7 @@ pub(super) fn edit(
     viewer: &Viewer,
 ) -> Result<(Series, Option<Series>), Problem> {
     let shown = checked_item(old, occurrence, scope, viewer)?;
+    let viewer = &changes.viewer(&shown, viewer)?;
     if changes.reminders.as_ref().is_some_and(|all| all.len() > REMINDERS_MAX) {
         return Err(Problem::too_large(format!("the limit is {REMINDERS_MAX} reminders")));
     }
@@ -140,6 +157,7 @@ pub(super) fn edit(
     let people = people.transpose()?.unwrap_or_default();
     people.add_organizer(&mut series.calendar, viewer);
     let Some(master) = old.calendar.master().filter(|_| scope != Scope::This) else {
+        series.pass_on_range(occurrence)?;
         let mut item = series.item(occurrence)?;
         changes.apply(&mut item, &shown, &shown);
         people.apply(&mut item);
@@ -195,15 +213,25 @@ pub(super) fn without(old: &Series, occurrence: i64, scope: Scope, viewer: &View
         return old.head(occurrence);
     }
     let mut rest = old.clone();
+    rest.pass_on_range(Some(occurrence))?;
     rest.exclude(occurrence);
     Ok((!rest.is_empty()).then_some(rest))
 }
 
-pub(super) fn is_private(item: &Component) -> bool {
+fn is_private(item: &Component) -> bool {
     item.has("CLASS", "PRIVATE") || item.has("CLASS", "CONFIDENTIAL")
 }
 
 impl Changes {
+    /// Dates are in no zone.
+    fn viewer(&self, shown: &Component, viewer: &Viewer) -> Result<Viewer, Problem> {
+        let had_dates = || shown.time("DTSTART").is_some_and(|start| start.is_date());
+        if self.period.as_ref().map_or_else(had_dates, Period::has_dates) {
+            return Ok(viewer.clone());
+        }
+        viewer.in_chosen_zone(shown, &self.zone)
+    }
+
     /// An override keeps the texts in which it differs from `usual`.
     fn apply(&self, item: &mut Component, shown: &Component, usual: &Component) {
         for (name, text) in [

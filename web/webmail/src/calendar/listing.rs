@@ -38,7 +38,7 @@ impl<T: Send + 'static> Listing<T> {
             let opens: Vec<_> = ids.iter().map(|id| Calendar::open(context, user, id, &zones)).collect();
             for opened in join_all(opens).await {
                 let added = match opened {
-                    Ok(calendar) => listing.add(&calendar, kind, range, list).await,
+                    Ok(mut calendar) => listing.add(&mut calendar, kind, range, list).await,
                     Err(problem) => Err(problem),
                 };
                 listing.is_incomplete |= added.is_err();
@@ -49,7 +49,7 @@ impl<T: Send + 'static> Listing<T> {
 
     async fn add(
         &mut self,
-        calendar: &Calendar<'_>,
+        calendar: &mut Calendar<'_>,
         kind: Kind,
         range: TimeRange,
         list: Lister<T>,
@@ -65,6 +65,7 @@ impl<T: Send + 'static> Listing<T> {
                 break;
             }
             let (objects, id) = (calendar.collection.read(batch).await?, calendar.id.clone());
+            calendar.note_hosted(&objects).await?;
             let part = calendar.compute(move |viewer| {
                 Self::of(&objects, room, |object| {
                     let series = Series::new(Component::parse(&object.bytes)?, &viewer.zone)?;

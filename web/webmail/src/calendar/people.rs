@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use core_types::Address;
+use directory::ResourceKind;
 use serde::{Deserialize, Serialize};
 use vobject::{Component, Property};
 
@@ -13,6 +14,8 @@ use crate::api::Problem;
 pub(super) struct Person {
     name: Option<String>,
     email: String,
+    #[serde(default, skip_serializing)]
+    kind: Option<ResourceKind>,
 }
 
 /// Whom the form adds and removes. Other attendees keep their answers and roles.
@@ -41,8 +44,11 @@ pub(super) fn answers(item: &Component) -> BTreeMap<String, String> {
         .collect()
 }
 
-/// The answer of the calendar's owner, if the event is someone else's invitation.
+/// The answer of the calendar's owner, if the event is an invitation from someone other than the user.
 pub(super) fn own_answer(item: &Component, viewer: &Viewer) -> Option<String> {
+    if !viewer.hosted.is_empty() && item.uid().is_some_and(|uid| viewer.hosted.contains(&uid)) {
+        return None;
+    }
     let is_owner = |property: &&Property| viewer.addresses.contains(&email(property));
     item.property("ORGANIZER").filter(|organizer| !is_owner(organizer))?;
     item.all("ATTENDEE").find(is_owner).map(answer)
@@ -64,7 +70,7 @@ impl Difference {
     pub(super) fn new(shown: &Component, wanted: &[Person], viewer: &Viewer) -> Result<Self, Problem> {
         let mut removed: BTreeSet<_> = attendees(shown).into_iter().map(|person| person.email).collect();
         let mut added = BTreeMap::new();
-        for Person { name, email } in wanted
+        for Person { name, email, kind } in wanted
             .iter()
             .filter(|person| !removed.remove(&person.email.to_lowercase()))
         {
@@ -74,6 +80,9 @@ impl Difference {
             let mut attendee = Property::new("ATTENDEE", format!("mailto:{email}"));
             if let Some(name) = name {
                 attendee.set_parameter("CN", name);
+            }
+            if let Some(kind) = kind {
+                attendee.set_parameter("CUTYPE", kind.user_type());
             }
             added.insert(
                 email.to_lowercase(),
@@ -125,6 +134,7 @@ fn person(property: &Property) -> Person {
     Person {
         name: property.parameter("CN").filter(|name| name.to_lowercase() != email),
         email,
+        kind: None,
     }
 }
 

@@ -95,6 +95,42 @@ impl Series {
         }
     }
 
+    /// Lets an override with RANGE=THISANDFUTURE (RFC 5545 3.8.4.4) stand for its own occurrence alone. The next
+    /// occurrence that it describes gets an override with the range.
+    pub(super) fn pass_on_range(&mut self, occurrence: Option<i64>) -> Result<(), Problem> {
+        let mut item = self.item(occurrence)?;
+        let Some(range) = item.property("RECURRENCE-ID").and_then(|id| id.parameter("RANGE")) else {
+            return Ok(());
+        };
+        if let Some(next) = self.next_described_by(&item)? {
+            let mut heir = self.item(Some(next))?;
+            heir.all_mut("RECURRENCE-ID")
+                .for_each(|id| id.set_parameter("RANGE", &range));
+            self.store(heir);
+        }
+        item.all_mut("RECURRENCE-ID")
+            .for_each(|id| id.remove_parameter("RANGE"));
+        self.store(item);
+        Ok(())
+    }
+
+    /// The spans grow, since a dense series has too many occurrences in a long one.
+    fn next_described_by(&self, item: &Component) -> Result<Option<i64>, Problem> {
+        let (start, own) = (self.zones.instant(&self.period(item)?.0), self.occurrence_of(item));
+        for days in [1, 32, 366, 100 * 366] {
+            let end = start + days * DAY_SECONDS;
+            let next = vobject::occurrences(&self.calendar, TimeRange { start, end }, &self.floating)?
+                .iter()
+                .filter(|found| self.occurrence_of(found.component) == own)
+                .filter_map(|found| Some(self.named(found.recurrence_id.as_ref()?)))
+                .find(|at| Some(*at) > own);
+            if next.is_some() {
+                return Ok(next);
+            }
+        }
+        Ok(None)
+    }
+
     /// An event's start and end (RFC 5545 3.6.1).
     pub(super) fn period(&self, item: &Component) -> Result<(Time, Time), Problem> {
         let start = item

@@ -23,7 +23,7 @@ pub(super) fn repeat_of(series: &Series, item: &Component, viewer: &Viewer) -> R
     repeat.unwrap_or_else(Repeat::custom)
 }
 
-/// The form's times. An event keeps its zone, so that a series goes on following that zone's clock changes.
+/// The form's times. Unless another is chosen, an event keeps its zone, whose clock changes a series follows.
 pub(super) fn parse_period(
     series: &Series,
     like: Option<Time>,
@@ -32,7 +32,7 @@ pub(super) fn parse_period(
 ) -> Result<(Time, Time), Problem> {
     let (start, end) = viewer.parse_period(period)?;
     let like = like
-        .filter(|like| !like.is_date() && !start.is_date())
+        .filter(|like| !like.is_date() && !start.is_date() && !viewer.sets_zone)
         .unwrap_or_else(|| start.clone());
     let [start, end] = [start, end].map(|time| viewer.zone.instant(time.local()));
     Ok((
@@ -142,7 +142,7 @@ impl<'a> Change<'a> {
             None => old.period(&old.without_exceptions().item(occurrence)?)?,
         };
         let (length, mut start) = (old.length(&times), times.0);
-        // The user means the days and the clock changes of the browser's zone.
+        // The user means the days and the clock changes of the form's zone.
         let is_foreign = |repeat: &Repeat| repeat.names_days() && date_for(viewer, old, &start) != start.local().date();
         if chosen.is_some_and(|repeat| occurrence.is_none() || is_foreign(repeat)) {
             start = viewer.parse(&viewer.show(old.zones.instant(&start), start.is_date()))?;

@@ -1,9 +1,11 @@
 //! The user who looks at a calendar. The scripts get and send times on this user's wall clock.
 
+use std::collections::BTreeSet;
+
 use serde::{Deserialize, Serialize};
 use ui::Cx;
 use vobject::chrono::{Datelike, Timelike};
-use vobject::{Time, TimeRange, Zone};
+use vobject::{Component, Time, TimeRange, Zone};
 
 use crate::api::Problem;
 
@@ -15,6 +17,10 @@ pub(super) struct Viewer {
     pub(super) now: i64,
     /// Those of the calendar's owner, in lower case, the main one first.
     pub(super) addresses: Vec<String>,
+    /// The UIDs of meetings that the user organizes in this calendar of a colleague.
+    pub(super) hosted: BTreeSet<String>,
+    /// Whether an event whose times are changed is given `zone` instead of keeping its own.
+    pub(super) sets_zone: bool,
 }
 
 /// Two dates or two times. The end is exclusive.
@@ -22,6 +28,12 @@ pub(super) struct Viewer {
 pub(super) struct Period {
     start: String,
     end: String,
+}
+
+impl Period {
+    pub(super) fn has_dates(&self) -> bool {
+        Time::parse(&self.start, None).is_some_and(|start| start.is_date())
+    }
 }
 
 impl Viewer {
@@ -33,6 +45,37 @@ impl Viewer {
             zone: zone.ok_or_else(|| Problem::invalid("the browser's time zone is not known"))?,
             now,
             addresses: Vec::new(),
+            hosted: BTreeSet::new(),
+            sets_zone: false,
+        })
+    }
+
+    /// The user as the form of an event sees the clock. UTC says nothing about where an event is, so it is left out.
+    pub(super) fn in_zone_of(&self, item: &Component) -> Self {
+        let zone = match item.time("DTSTART") {
+            Some(Time::Zoned(_, tzid)) => Zone::named(&tzid).filter(|zone| zone.iana_name().is_some()),
+            _ => None,
+        };
+        Self {
+            zone: zone.unwrap_or_else(|| self.zone.clone()),
+            ..self.clone()
+        }
+    }
+
+    /// The same after the user has chosen a zone in that form. Takes the first of the names that is known.
+    pub(super) fn in_chosen_zone(&self, item: &Component, names: &[String]) -> Result<Self, Problem> {
+        let Some(first) = names.first() else {
+            return Ok(self.clone());
+        };
+        let zone = names
+            .iter()
+            .find_map(|name| Zone::named(name).filter(|zone| zone.iana_name().is_some()))
+            .ok_or_else(|| vobject::Error::UnknownZone(first.chars().take(ZONE_CHARACTERS_MAX).collect()))?;
+        let shown = self.in_zone_of(item);
+        Ok(Self {
+            sets_zone: zone.iana_name() != shown.zone.iana_name(),
+            zone,
+            ..shown
         })
     }
 
@@ -81,6 +124,7 @@ impl Viewer {
     }
 }
 
+const ZONE_CHARACTERS_MAX: usize = 60;
 /// 30 December 9999. The scripts expect years of four digits.
 pub(super) const INSTANT_MAX: i64 = 253_402_128_000;
 pub(super) const DAY_SECONDS: i64 = 86_400;
