@@ -16,7 +16,8 @@ pub(crate) struct Alarm {
     pub(crate) expires: i64,
     pub(crate) is_shown: bool,
     pub(crate) is_mailed: bool,
-    pub(crate) is_snooze: bool,
+    /// Whether it is a snooze or a repetition.
+    pub(crate) is_repeat: bool,
     /// The position of its event or task among the object's components.
     pub(crate) item: usize,
     /// `None` for a task without dates.
@@ -107,7 +108,7 @@ impl Alarms {
             expires,
             is_shown: false,
             is_mailed: false,
-            is_snooze: trigger.is_snooze,
+            is_repeat: trigger.is_snooze || count > 0,
             item: item.position,
             period,
         });
@@ -349,12 +350,14 @@ fn trigger(alarm: &Component, zones: &Zones, last_ack: Option<i64>) -> Option<Tr
     let repeats = repeats
         .zip(pause)
         .map(|(count, pause)| i64::from(count).min(YEAR / pause));
+    let is_mailed = is_mailed(alarm)?;
     Some(Trigger {
         when,
-        repeats: repeats.unwrap_or(0).min(REPEATS_MAX),
+        // A mail stays in the Inbox, so one is enough.
+        repeats: repeats.filter(|_| !is_mailed).unwrap_or(0).min(REPEATS_MAX),
         pause: pause.unwrap_or(1),
         acknowledged: instant(alarm, "ACKNOWLEDGED", zones).max(last_ack),
-        is_mailed: is_mailed(alarm)?,
+        is_mailed,
         is_snooze: is_snooze(alarm),
     })
 }

@@ -34,8 +34,12 @@ pub(crate) struct Object {
 impl Object {
     /// The same on every node, and in each calendar that has the event.
     pub(crate) fn id_of(&self, alarm: &Alarm) -> String {
-        let uid = self.calendar.uid().unwrap_or_default();
-        format!("{:032x}", hash(format!("{} {uid}", alarm.time).as_bytes()))
+        format!("{}{:x}", self.id_prefix(), alarm.time)
+    }
+
+    /// What the ids of all its alarms start with.
+    pub(crate) fn id_prefix(&self) -> String {
+        format!("{:032x}", hash(self.calendar.uid().unwrap_or_default().as_bytes()))
     }
 
     fn silent(next: Option<i64>) -> Self {

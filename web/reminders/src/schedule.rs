@@ -136,7 +136,14 @@ impl Schedule {
     }
 
     pub(crate) fn is_unsent(&self, object: &Object, alarm: &Alarm, now: i64) -> bool {
-        is_timely(alarm.time, now) && self.sent.len() < SENT_MAX && !self.sent.contains_key(&object.id_of(alarm))
+        let has_room = self.sent.len() < SENT_MAX && self.sent_count(object) < OBJECT_SENT_MAX;
+        has_room && is_timely(alarm.time, now) && !self.sent.contains_key(&object.id_of(alarm))
+    }
+
+    /// The alarms of an object that were sent within the last hour.
+    pub(crate) fn sent_count(&self, object: &Object) -> usize {
+        let prefix = object.id_prefix();
+        self.sent.keys().filter(|id| id.starts_with(&prefix)).count()
     }
 
     /// The names of the objects whose time has come, the earliest first.
@@ -236,5 +243,7 @@ const MAP_BYTES_MAX: usize = 8 * 1024;
 const ENTRY_BYTES: usize = 16;
 /// The reminders that an account gets within an hour.
 pub(crate) const SENT_MAX: usize = 200;
+/// Of these, those of one object, so that it cannot crowd out the others. Enough for snoozes of 5 minutes.
+const OBJECT_SENT_MAX: usize = 12;
 /// With more, a schedule is stored at once.
 const DRAFTS_MAX: usize = 500;

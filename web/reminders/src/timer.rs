@@ -118,6 +118,7 @@ async fn send(Current { record, owner, .. }: &mut Current) -> Result<(), StoreEr
     let (schedule, now) = (&mut record.value, owner.now);
     for name in schedule.due_by(now) {
         let (object, mut mailed) = (owner.object(&name).await?, None);
+        let may_mail = schedule.sent_count(&object) < OBJECT_MAILS_MAX;
         for alarm in object.alarms.ringing.values() {
             if !schedule.is_unsent(&object, alarm, now) {
                 continue;
@@ -127,12 +128,12 @@ async fn send(Current { record, owner, .. }: &mut Current) -> Result<(), StoreEr
                 schedule.last_shown = Some(object.id_of(alarm));
                 schedule.pushed.clear();
             }
-            if alarm.is_mailed || (owner.wants_mail && !alarm.is_snooze) {
+            if alarm.is_mailed || (owner.wants_mail && !alarm.is_repeat) {
                 mailed = Some(alarm);
             }
         }
         // Of several that are late, the last says it all.
-        if let Some(alarm) = mailed {
+        if let Some(alarm) = mailed.filter(|_| may_mail) {
             mail::deliver(owner, &schedule.locale.language, &object, alarm).await?;
         }
         schedule.note(&name, &object, now);
@@ -147,4 +148,6 @@ const LOOKAHEAD: i64 = 2 * SCAN_INTERVAL.as_secs().cast_signed();
 pub(crate) const DRAFT_AGE: i64 = 600;
 /// Changes of other records that each look at an account may have to pass over.
 const LAG_MAX: u64 = 100;
+/// An object that has had this many reminders within the hour gets no further mail.
+const OBJECT_MAILS_MAX: usize = 4;
 const RETRY_AFTER: Duration = Duration::from_secs(2);

@@ -159,6 +159,26 @@ async fn alarms_beyond_the_schedules_room_are_sent() {
 }
 
 #[tokio::test]
+async fn one_event_cannot_flood_the_inbox_or_silence_the_others() {
+    let rig = Rig::new().await;
+    rig.prefer("remindByMail", json!(true)).await;
+    let repeated = |action, minutes| alarm(action, &format!(":-PT{minutes}M|REPEAT:100|DURATION:PT61S"));
+    for action in ["EMAIL", "DISPLAY"] {
+        rig.put(action, &format!("{MEETING}|{}", repeated(action, 50))).await;
+    }
+    let many = Vec::from_iter((30..50).map(|minutes| repeated("DISPLAY", minutes)));
+    rig.put("many", &format!("{MEETING}|{}", many.join("|"))).await;
+    rig.put("real", &meeting("EMAIL")).await;
+    for minute in 10..=45 {
+        rig.work_at(&format!("20300107T08{minute}00")).await;
+    }
+    let mailed = rig.mailed().await;
+    let count = |title: &str| mailed.iter().filter(|it| *it == title).count();
+    assert_eq!(["EMAIL", "DISPLAY", "real"].map(count), [1, 1, 1]);
+    assert!((1..=4).contains(&count("many")), "{mailed:?}");
+}
+
+#[tokio::test]
 async fn a_follower_waits_for_the_leader() {
     let rig = Rig::new().await;
     rig.put("a", &meeting("EMAIL")).await;
