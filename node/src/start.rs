@@ -19,6 +19,7 @@ mod screening;
 mod search;
 mod sieve;
 mod storage;
+mod time_zones;
 mod training;
 
 use std::net::SocketAddr;
@@ -74,6 +75,7 @@ impl Node {
             let api = admin::Api::new(cluster.store.clone(), Arc::<Backend>::clone(&backend));
             let api: Arc<dyn admin_api::local::Service> = Arc::new(api);
             auditing::start(&backend, &mut node.tasks);
+            time_zones::start(&cluster, &mut node.tasks).await;
             let _ = backend.saml.set(saml::Saml::new(
                 cluster.store.directory().clone(),
                 acme::https_client(&cluster)?,

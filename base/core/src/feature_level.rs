@@ -100,6 +100,10 @@ pub const DOMAIN_ROUTING: u32 = 7;
 pub const CLUSTER_KEYS: u32 = 7;
 /// Journal reports, and the copies that a legal hold preserves. Older nodes would deliver those to INBOX.
 pub const ARCHIVING: u32 = 7;
+/// Subscribed calendars, which older nodes would let users change.
+pub const SUBSCRIBED_CALENDARS: u32 = 7;
+/// The share of all calendars with a delegate, which older nodes would ignore.
+pub const CALENDAR_DELEGATION: u32 = 7;
 /// Records that count towards no quota. Older nodes would count them.
 pub const QUOTA_EXEMPT_RECORDS: u32 = 7;
 /// The replicas of a group divide the reading of messages for the full-text index, and send each other the documents.
@@ -140,3 +144,11 @@ pub const SHARED_RECENT: u32 = 7;
 pub const TIMED_MAILBOXES: u32 = 7;
 /// Meetings that a user organizes in someone else's calendar. Older nodes would send their messages as its owner.
 pub const HOSTED_MEETINGS: u32 = 7;
+/// Rooms and equipment. Older nodes would leave their invitations unanswered.
+pub const RESOURCES: u32 = 7;
+/// Counter-proposals, which older nodes would send as answers.
+pub const COUNTER_PROPOSALS: u32 = 7;
+/// The birthday calendar, which older nodes would not find.
+pub const BIRTHDAY_CALENDAR: u32 = 7;
+/// The author of a calendar object, which older nodes would drop when they rewrite it.
+pub const OBJECT_AUTHORS: u32 = 7;

@@ -711,6 +711,14 @@ pub const PREFERENCES_BYTES_MAX: usize = 256 * 1024;
 pub const GROUPWARE_OBJECTS_MAX: usize = 100_000;
 /// Calendars and address books of one account. Reason: clients list them all in one request.
 pub const GROUPWARE_COLLECTIONS_MAX: usize = 500;
+/// Earlier versions of one event, task or contact. Reason: a user reads through them in one list.
+pub const GROUPWARE_VERSIONS_MAX: usize = 20;
+/// Bytes of the earlier versions of one account. Reason: they count towards no quota.
+pub const GROUPWARE_VERSIONS_BYTES_MAX: u64 = 64 * 1024 * 1024;
+/// Subscribed calendars of one account. Cost: four downloads a day for each.
+pub const GROUPWARE_SUBSCRIPTIONS_MAX: usize = 50;
+/// Bytes of the feed of a subscribed calendar. Cost: about five times as much memory during a refresh.
+pub const SUBSCRIPTION_BYTES_MAX: usize = 10 * 1024 * 1024;
 
 // iCalendar and vCard.
 

@@ -5,6 +5,7 @@
 pub mod https;
 mod network;
 pub mod oauth;
+pub mod public_web;
 mod reach;
 pub mod tls;
 

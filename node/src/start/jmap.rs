@@ -11,19 +11,22 @@ use filter::Filter;
 use groupware::Groupware;
 use login::Login;
 use outbox::Outbox;
+use reminders::Reminders;
 use scheduling::Scheduling;
 
 use super::Node;
 
 pub(super) fn start(node: &mut Node, login: Login, filter: &Filter) -> Router {
-    let (context, groupware, scheduling) = start_workers(node, login.clone(), filter);
+    let (context, groupware, scheduling, reminders) = start_workers(node, login.clone(), filter);
     let protocols = jmap::router(context).merge(dav::router(groupware.clone(), scheduling.clone()));
     let store = &node.cluster.store;
     let webmail = webmail::router(webmail::Context {
         login,
         store: store.clone(),
+        shutdown: node.cluster.shutdown.clone(),
         groupware,
         scheduling,
+        reminders,
         https: node.backend.egress.https(PUSH_TIMEOUT, PUSH_RESPONSE_BYTES_MAX),
     })
     .layer(from_fn_with_state(store.clone(), if_enabled))
@@ -32,11 +35,20 @@ pub(super) fn start(node: &mut Node, login: Login, filter: &Filter) -> Router {
     webmail::PATHS.into_iter().fold(protocols, mount)
 }
 
-pub(super) fn start_workers(node: &mut Node, login: Login, filter: &Filter) -> (jmap::Context, Groupware, Scheduling) {
-    let outbox = start_outbox(node, filter);
+pub(super) fn start_workers(
+    node: &mut Node,
+    login: Login,
+    filter: &Filter,
+) -> (jmap::Context, Groupware, Scheduling, Reminders) {
+    let reminders = Reminders::new(node.groupware.clone());
+    let outbox = start_outbox(node, filter, &reminders);
     let groupware = node.groupware.clone();
     let scheduling = start_scheduling(node, groupware.clone(), outbox.clone());
     let cluster = &node.cluster;
+    let (groups, worker) = (cluster.groups.clone(), cluster.workers.register("subscriptions"));
+    let leads = Arc::new(move |group| cluster::leads(&groups, group));
+    let https = node.backend.egress.https(PUSH_TIMEOUT, PUSH_RESPONSE_BYTES_MAX);
+    node.tasks.spawn(groupware.run_subscriptions(https, leads, worker));
     let (groups, worker) = (cluster.groups.clone(), cluster.workers.register("uploads"));
     let leads = Arc::new(move |group| cluster::leads(&groups, group));
     node.tasks
@@ -54,7 +66,7 @@ pub(super) fn start_workers(node: &mut Node, login: Login, filter: &Filter) -> (
     let (groups, worker) = (cluster.groups.clone(), cluster.workers.register("push"));
     let leads = Arc::new(move |group| cluster::leads(&groups, group));
     node.tasks.spawn(jmap::send_pushes(context.clone(), leads, worker));
-    (context, groupware, scheduling)
+    (context, groupware, scheduling, reminders)
 }
 
 fn start_scheduling(node: &mut Node, groupware: Groupware, outbox: Outbox) -> Scheduling {
@@ -72,14 +84,17 @@ async fn if_enabled(State(store): State<mailstore::MailStore>, request: Request,
     }
 }
 
-fn start_outbox(node: &mut Node, filter: &Filter) -> Outbox {
+fn start_outbox(node: &mut Node, filter: &Filter, reminders: &Reminders) -> Outbox {
     let cluster = &node.cluster;
     let submission = node.submission(filter);
-    let outbox = Outbox::new(cluster.store.clone(), Arc::new(submission));
+    let outbox = Outbox::new(cluster.store.clone(), Arc::new(submission)).with_reminders(reminders.probe());
     let (groups, worker) = (cluster.groups.clone(), cluster.workers.register("outbox"));
     let leads = Arc::new(move |group| cluster::leads(&groups, group));
     node.backend.outbox.get_or_init(|| outbox.clone());
     node.tasks.spawn(outbox.clone().run(leads, worker));
+    let (groups, worker) = (cluster.groups.clone(), cluster.workers.register("reminders"));
+    let leads = Arc::new(move |group| cluster::leads(&groups, group));
+    node.tasks.spawn(reminders.clone().run(outbox.clone(), leads, worker));
     outbox
 }
 

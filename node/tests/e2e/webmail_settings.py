@@ -16,6 +16,7 @@ SECTIONS = {
     "writing": "Writing",
     "labels": "Labels",
     "images": "Images",
+    "reminders": "Reminders",
     "device": "This device",
     "rules": "Filter rules",
     "vacation": "Out of office",

@@ -56,6 +56,7 @@ fn check_typed(records: &mut Records) {
     records.typed::<directory::record_types::DisplayName>();
     records.typed::<directory::record_types::FormerAddresses>();
     records.typed::<directory::record_types::Profile>();
+    records.typed::<directory::record_types::Resource>();
     records.typed::<directory::record_types::FirstDomain>();
     records.typed::<directory::record_types::Footer>();
     records.typed::<directory::record_types::ExpiredPassword>();
@@ -74,6 +75,7 @@ fn check_typed(records: &mut Records) {
     records.typed::<groupware::record_types::Properties>();
     records.typed::<groupware::record_types::Sharing>();
     records.typed::<groupware::record_types::View>();
+    records.typed::<groupware::record_types::FeedStatus>();
     records.typed::<groupware::record_types::ImportedCollection>();
     records.typed::<groupware::record_types::ImportedObject>();
     records.typed::<scripts::record_types::Imported>();
@@ -109,6 +111,7 @@ fn check_typed(records: &mut Records) {
     records.typed::<mailstore::record_types::SharedNames>();
     records.typed::<management::record_types::QuotaWarning>();
     records.typed::<oidc::record_types::Stored>();
+    records.typed::<reminders::record_types::Schedule>();
     records.typed::<saml::record_types::EncryptionKey>();
     records.typed::<saml::record_types::SpentAssertions>();
     records.typed::<saml::record_types::Stored>();

@@ -18,6 +18,7 @@ const KINDS: &[&str] = &[
     "groupware-lock",
     "groupware-object",
     "groupware-sharing",
+    "groupware-subscription",
     "groupware-view",
     "import-state",
     "itip-canceled",

@@ -98,6 +98,7 @@ const LAYERS: &[(&str, u32)] = &[
     ("vobject", 2),
     ("groupware", 4),
     ("scheduling", 6),
+    ("reminders", 6),
     ("dav", 7),
     ("oidc_provider", 7),
     ("management", 9),

@@ -55,6 +55,12 @@ pub(crate) fn find(language: &str, key: &str) -> Option<&'static str> {
     catalogues(language).find_map(|messages| messages.get(key).map(String::as_str))
 }
 
+/// A message with its `{{placeholders}}` filled, for a text that no request causes.
+#[must_use]
+pub fn translate(language: &str, key: &str, values: &[(&str, &str)]) -> String {
+    fill(find(language, key).unwrap_or(key), values)
+}
+
 /// None if the message has no plural forms.
 pub(crate) fn find_plural(language: &str, key: &str, count: Option<u64>) -> Option<&'static str> {
     let category = count.map_or("other", |count| plural_category(language, count));

@@ -22,6 +22,7 @@ mod site;
 mod table;
 
 pub use branding::Brand;
+pub use catalogue::translate;
 pub use chart::Chart;
 pub use context::{Cx, cookie};
 pub use elements::*;

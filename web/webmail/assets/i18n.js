@@ -66,13 +66,14 @@ export function timeZone() {
 }
 
 /**
- * What clocks in the user's time zone show at a time, as `2031-05-17T08:30`.
+ * What clocks in a time zone show at a time, as `2031-05-17T08:30`.
  * @param {Date} date
+ * @param {string} [zone] The user's by default.
  */
-export function wallClock(date) {
-  if (!boot.timeZone) return new Date(date.getTime() - date.getTimezoneOffset() * 60_000).toISOString().slice(0, 16);
-  const options = { ...DATE_STYLES.clock, timeZone: boot.timeZone };
-  const clock = (dateFormats[`clock ${boot.timeZone}`] ??= new Intl.DateTimeFormat("en", options));
+export function wallClock(date, zone = boot.timeZone) {
+  if (!zone) return new Date(date.getTime() - date.getTimezoneOffset() * 60_000).toISOString().slice(0, 16);
+  const options = { ...DATE_STYLES.clock, timeZone: zone };
+  const clock = (dateFormats[`clock ${zone}`] ??= new Intl.DateTimeFormat("en", options));
   const parts = Object.fromEntries(clock.formatToParts(date).map(({ type, value }) => [type, value]));
   return `${parts.year.padStart(4, "0")}-${parts.month}-${parts.day}T${parts.hour}:${parts.minute}`;
 }
@@ -80,10 +81,11 @@ export function wallClock(date) {
 /**
  * The reverse of `wallClock`. A day alone stands for its start.
  * @param {string} text
+ * @param {string} [zone]
  */
-export function fromWallClock(text) {
+export function fromWallClock(text, zone) {
   const asUtc = (/** @type {string} */ time) => Date.parse(time.includes("T") ? `${time}Z` : time);
-  const offset = (/** @type {number} */ time) => asUtc(wallClock(new Date(time))) - (time - (time % 60_000));
+  const offset = (/** @type {number} */ time) => asUtc(wallClock(new Date(time), zone)) - (time - (time % 60_000));
   const local = asUtc(text);
   return new Date(Number.isNaN(local) ? local : local - offset(local - offset(local)));
 }

@@ -10,6 +10,7 @@ mod contacts;
 mod files;
 mod invitation;
 mod preferences;
+mod reminders;
 mod senders;
 
 use std::collections::BTreeMap;
@@ -51,8 +52,12 @@ pub struct Context {
     pub groupware: Groupware,
     /// Stores calendar objects, and sends their invitations.
     pub scheduling: Scheduling,
+    /// The alarms of events and tasks.
+    pub reminders: ::reminders::Reminders,
     /// Connects to WebDAV servers.
     pub https: outbound::https::Client,
+    /// Ends the requests that wait for a change.
+    pub shutdown: listener::Shutdown,
 }
 
 /// The webmail, as a service for [`PATHS`].
@@ -78,6 +83,7 @@ fn api_routes() -> Router<Context> {
         .merge(files::routes())
         .merge(invitation::routes())
         .merge(preferences::routes())
+        .merge(reminders::routes())
         .merge(senders::routes())
 }
 

@@ -78,7 +78,11 @@ impl Step {
     pub(super) async fn collection_shares(&mut self) -> Done {
         let home = self.context.groupware.unchecked(self.mail.account()).await?;
         for kind in [groupware::Kind::Calendar, groupware::Kind::AddressBook] {
-            for collection in home.collections(kind).await? {
+            let mut collections = home.collections(kind).await?;
+            if kind == groupware::Kind::Calendar {
+                collections.push(home.all_calendars()?);
+            }
+            for collection in collections {
                 let mut users = Vec::from_iter(collection.shares().await?.into_iter().map(|(grantee, _)| grantee));
                 users.extend(collection.feed_token().await?.map(|_| "/dav/feeds/***".to_owned()));
                 let name = collection.display_name();

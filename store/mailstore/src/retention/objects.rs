@@ -11,7 +11,7 @@ use crate::{MailStore, StoreError};
 /// The kind of a deleted object's record. Its name starts with a [`deletion_stamp`].
 pub const DELETED_OBJECT: &str = state::records::DELETED_OBJECT;
 /// The same for a collection.
-pub const DELETED_COLLECTION: &str = "groupware-deleted-collection";
+pub const DELETED_COLLECTION: &str = state::records::DELETED_COLLECTION;
 
 /// A time as 16 hexadecimal digits, inverted so that the newest sorts first.
 #[must_use]

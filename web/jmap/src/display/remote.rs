@@ -5,7 +5,7 @@
 use std::fmt::Display;
 
 use axum::http::StatusCode;
-use axum::http::request::Builder;
+pub(super) use outbound::public_web::{request, target};
 use url::Url;
 
 use crate::{Context, Problem};
@@ -16,20 +16,6 @@ pub(super) fn client(context: &Context) -> outbound::https::Client {
         allow_private: false,
         ..context.https.clone()
     }
-}
-
-/// The URL without a user and a fragment, if it may be requested.
-pub(super) fn target(mut url: Url) -> Option<Url> {
-    // The other well-known ports speak other protocols.
-    let is_web = matches!(url.scheme(), "http" | "https") && matches!(url.port(), None | Some(80 | 443 | 1024..));
-    url.set_fragment(None);
-    (is_web && url.set_username("").is_ok() && url.set_password(None).is_ok()).then_some(url)
-}
-
-pub(super) fn request(method: &str, url: &Url) -> Builder {
-    // Browsers send these as they are, but `Uri` refuses some.
-    let escaped = percent_encoding::utf8_percent_encode(url.as_str(), ESCAPED);
-    Builder::new().method(method).uri(escaped.to_string())
 }
 
 /// The cause may name internal addresses, so only the log has it.
@@ -44,5 +30,3 @@ pub(super) fn failure(url: &Url, cause: impl Display) -> Problem {
         "the other server was not reached, or refused",
     )
 }
-
-const ESCAPED: &percent_encoding::AsciiSet = &percent_encoding::CONTROLS.add(b'`').add(b'^').add(b'\\');
