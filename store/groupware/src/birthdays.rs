@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use core_types::feature_level;
 use state::records::Version;
 
 use crate::home::Actor;
@@ -29,6 +30,9 @@ impl Home {
     /// The events, if this path is the birthday calendar. A stored calendar of that name takes its place.
     pub(crate) async fn birthdays(&self, path: &Path) -> Result<Option<Arc<Vec<Object>>>> {
         if path.kind != Kind::Calendar || path.name != BIRTHDAYS || !matches!(self.0.actor, Actor::Owner) {
+            return Ok(None);
+        }
+        if !self.has_level(feature_level::BIRTHDAY_CALENDAR).await? {
             return Ok(None);
         }
         let mut index = self.index().await?;

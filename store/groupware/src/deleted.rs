@@ -9,7 +9,6 @@ use std::sync::Arc;
 use core_types::{BlobId, BoxFuture, UnixMillis, feature_level};
 use directory::RecordType;
 use futures_util::future::try_join_all;
-use mailstore::StoreError;
 use mailstore::retention::{DELETED_COLLECTION, DELETED_OBJECT, deletion_stamp, deletion_time};
 use state::records::{Expected, MergePolicy, Record, RecordChange, RecordKey, Version};
 use vobject::Component;
@@ -301,8 +300,7 @@ impl Home {
     }
 
     pub(crate) async fn retains_without_quota(&self) -> Result<bool> {
-        let level = self.0.mail.store().groups().level().await.map_err(StoreError::from)?;
-        Ok(level >= feature_level::QUOTA_EXEMPT_RECORDS)
+        self.has_level(feature_level::QUOTA_EXEMPT_RECORDS).await
     }
 
     pub(crate) fn now(&self) -> UnixMillis {

@@ -101,12 +101,13 @@ impl Collection {
 
     async fn import_objects(&self, mut objects: Vec<Addition>) -> Result<Imported> {
         let (home, mut skipped) = (&self.home, Vec::new());
+        let keeps_authors = home.has_level(core_types::feature_level::OBJECT_AUTHORS).await?;
         let index = home.index().await?;
         let (mut count, mut weight, mut bytes) = (0, 0, 0);
         objects.retain(|(Object { entry, .. }, _)| {
             let current = index.find_uid(&self.path, &entry.summary.uid);
             let stored = Entry {
-                author: home.author(current.as_deref(), entry),
+                author: home.author(current.as_deref(), entry, keeps_authors),
                 ..Entry::clone(entry)
             };
             let is_visible = self.shows(&stored) && current.as_ref().is_none_or(|current| self.shows(current));
@@ -228,6 +229,7 @@ impl Home {
             .map(|(object, _)| object.entry.summary.uid.as_str())
             .collect();
         let locks = self.locks(&uids).await?;
+        let keeps_authors = self.has_level(core_types::feature_level::OBJECT_AUTHORS).await?;
         let index = self.fresh_index().await?;
         if !index.has(path) {
             return Err(Error::NotFound);
@@ -247,7 +249,7 @@ impl Home {
                 continue;
             }
             if mode != Mode::Restore {
-                entry.author = self.author(current.as_deref(), &entry);
+                entry.author = self.author(current.as_deref(), &entry, keeps_authors);
             }
             if let Some(current) = &current {
                 entry.name.clone_from(&current.name);

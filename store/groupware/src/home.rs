@@ -189,16 +189,22 @@ impl Home {
     }
 
     /// The author of what the user stores in place of `current`. If someone else makes it private, it has none.
-    pub(crate) fn author(&self, current: Option<&Entry>, new: &Entry) -> Option<AccountId> {
+    /// A new object gets one only if the cluster `keeps_authors`.
+    pub(crate) fn author(&self, current: Option<&Entry>, new: &Entry, keeps_authors: bool) -> Option<AccountId> {
         match current {
-            None => self.grantee().filter(|_| new.summary.kind != vobject::Kind::Card),
+            None => (self.grantee()).filter(|_| keeps_authors && new.summary.kind != vobject::Kind::Card),
             Some(old) if new.is_private && !old.is_private && old.author != self.grantee() => None,
             Some(old) => old.author,
         }
     }
 
+    /// Whether the cluster has this feature level.
+    pub(crate) async fn has_level(&self, level: u32) -> Result<bool> {
+        Ok(self.0.mail.store().groups().level().await.map_err(StoreError::from)? >= level)
+    }
+
     /// Fails while older nodes may be in the cluster.
-    pub(crate) async fn require_level(&self, level: u32) -> Result<()> {
+    pub async fn require_level(&self, level: u32) -> Result<()> {
         let gate = self.0.mail.store().groups().check_level(GroupId::DIRECTORY, level);
         match gate.await.map_err(StoreError::from)? {
             Some(refusal) => Err(StoreError::Refused(refusal).into()),

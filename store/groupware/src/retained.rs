@@ -32,6 +32,10 @@ struct Sizes {
     version: Option<Version>,
     /// The newest is first.
     by_name: BTreeMap<String, u64>,
+    /// The memory of `by_name`.
+    weight: usize,
+    /// The records and bytes that were added since the limits were last checked.
+    unchecked: (usize, u64),
 }
 
 /// What is left of a limit.
@@ -44,7 +48,7 @@ impl Home {
     /// The names of an object's earlier versions, from the newest.
     pub(crate) async fn version_names(&self, key: &str) -> Result<Vec<String>> {
         let mut names = Vec::new();
-        let mut collect = |retained: &Retained| {
+        let mut collect = |retained: &mut Retained| {
             let all = retained.objects.by_name.keys();
             names.extend(all.filter(|name| object_key(name) == Some(key)).cloned());
         };
@@ -56,8 +60,12 @@ impl Home {
     pub(crate) fn trim(&self) -> Boxed<'_, ()> {
         Box::pin(async move {
             let (mail, mut excess) = (&self.0.mail, Vec::new());
-            self.with_retained(&mut |it| excess = it.excess(DELETED_BYTES_MIN))
-                .await?;
+            let mut check = |it: &mut Retained| {
+                if it.start_check() {
+                    excess = it.excess(DELETED_BYTES_MIN);
+                }
+            };
+            self.with_retained(&mut check).await?;
             if excess.is_empty() || mail.store().must_preserve(self.owner()).await? {
                 return Ok(());
             }
@@ -81,25 +89,31 @@ impl Home {
         Ok(is_current && !store.held_accounts().await?.contains(&self.owner().id))
     }
 
-    async fn with_retained(&self, visit: &mut (dyn FnMut(&Retained) + Send)) -> Result<()> {
+    async fn with_retained(&self, visit: &mut (dyn FnMut(&mut Retained) + Send)) -> Result<()> {
         let (cache, mail) = (&self.0.groupware.inner.retained, &self.0.mail);
         let shared = cache.open(self.owner().id);
         let mut retained = shared.lock().await;
         retained.objects.refresh(mail, DELETED_OBJECT).await?;
         retained.collections.refresh(mail, DELETED_COLLECTION).await?;
-        let names = retained
-            .objects
-            .by_name
-            .keys()
-            .chain(retained.collections.by_name.keys());
-        let weight: usize = names.map(|name| name.len() + ENTRY_BYTES).sum();
-        cache.charge(self.owner().id, weight);
-        visit(&retained);
+        cache.charge(self.owner().id, retained.objects.weight + retained.collections.weight);
+        visit(&mut retained);
         Ok(())
     }
 }
 
 impl Retained {
+    /// Whether enough was added to check the limits. A check reads all names, so with many it follows only some writes.
+    fn start_check(&mut self) -> bool {
+        let is_due = [&self.objects, &self.collections].into_iter().any(|sizes| {
+            let (count, bytes) = sizes.unchecked;
+            count > sizes.by_name.len() / NAMES_PER_WRITE || bytes >= SLACK_BYTES
+        });
+        if is_due {
+            (self.objects.unchecked, self.collections.unchecked) = Default::default();
+        }
+        is_due
+    }
+
     /// The changes that drop what exceeds the limits, once that is worth an op.
     fn excess(&self, deleted_bytes: u64) -> Vec<RecordChange> {
         let room = |count, bytes| Room { count, bytes };
@@ -146,23 +160,32 @@ impl Sizes {
             && let Some(page) = mail.record_changes(kind, "", version, usize::MAX).await?
         {
             for change in page.changes {
-                match change.value {
-                    Some(value) => self.by_name.insert(change.name, value.size()),
-                    None => self.by_name.remove(&change.name),
-                };
+                self.set(change.name, change.value.map(|value| value.size()));
             }
             self.version = Some(page.version);
             if !page.more {
                 return Ok(());
             }
         }
-        let (version, mut by_name) = (mail.records(kind, "", None, 1).await?.version, BTreeMap::new());
-        scan(mail, kind, |record| {
-            by_name.extend([(record.name, record.value.size())])
-        })
-        .await?;
-        (self.version, self.by_name) = (Some(version), by_name);
+        let mut all = Self {
+            version: Some(mail.records(kind, "", None, 1).await?.version),
+            ..Self::default()
+        };
+        scan(mail, kind, |record| all.set(record.name, Some(record.value.size()))).await?;
+        *self = all;
         Ok(())
+    }
+
+    fn set(&mut self, name: String, size: Option<u64>) {
+        let weight = name.len() + ENTRY_BYTES;
+        if self.by_name.remove(&name).is_some() {
+            self.weight -= weight;
+        }
+        if let Some(size) = size {
+            self.by_name.insert(name, size);
+            self.weight += weight;
+            self.unchecked = (self.unchecked.0 + 1, self.unchecked.1 + size);
+        }
     }
 }
 
@@ -174,6 +197,8 @@ const DELETED_BYTES_DEFAULT: u64 = 1 << 30;
 /// A smaller excess waits, so that few edits cost a second op.
 const SLACK_RECORDS: usize = 10;
 const SLACK_BYTES: u64 = 1 << 20;
+/// The names that checks read for each write, on average.
+const NAMES_PER_WRITE: usize = 500;
 /// The memory for a record besides its name.
 const ENTRY_BYTES: usize = 64;
 /// A client waits meanwhile.

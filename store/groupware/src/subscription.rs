@@ -18,6 +18,7 @@ use serde::{Deserialize, Serialize};
 use state::records::{Expected, MergePolicy, RecordChange, Version};
 use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
+use tokio::time::Instant;
 use worker::Worker;
 
 pub use self::download::feed_url;
@@ -165,7 +166,17 @@ impl Groupware {
             }
         });
         read.await?;
+        if names.is_empty() {
+            return Ok(());
+        }
+        // Each sweep starts elsewhere, so that slow feeds do not always use up the account's time.
+        let start = usize::from(u16::from_le_bytes(self.store().entropy().bytes())) % names.len();
+        names.rotate_left(start);
+        let end = Instant::now() + ACCOUNT_TIME;
         for names in names.chunks(DOWNLOADS_MAX / 2) {
+            if Instant::now() >= end {
+                break;
+            }
             let refreshes: Vec<_> = names.iter().map(|name| self.refresh(owner, name, false)).collect();
             join_all(refreshes).await.into_iter().collect::<Result<()>>()?;
         }
@@ -190,6 +201,10 @@ impl Groupware {
                 claimed => claimed?,
             };
             let _permit = downloads.permits.acquire().await;
+            // A user who keeps changing the URL gets only the last one downloaded.
+            if mail.load::<Properties>(&path.to_string()).await?.value.source.as_ref() != Some(&source) {
+                return Ok(());
+            }
             let feed = match download(client, &source).await {
                 Ok(file) => self.blocking(move || parse(&file)).await,
                 Err(failure) => Err(failure),
@@ -311,6 +326,8 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(3600);
 const REQUESTED_INTERVAL: Duration = Duration::from_secs(60);
 /// Long enough for the groups to elect their leaders.
 const START_DELAY: Duration = Duration::from_secs(60);
+/// After this time a sweep starts no further download for an account.
+const ACCOUNT_TIME: Duration = Duration::from_secs(60);
 /// For a feed with its redirects.
 const DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(30);
 /// Feeds that a node works on at a time. Cost: up to 50 MB each.

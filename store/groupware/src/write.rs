@@ -104,9 +104,10 @@ impl Collection {
     ) -> Result<Written> {
         let (home, path, mut entry) = (&self.home, &self.path, Entry::clone(&object.entry));
         let locks = home.locks(&[&entry.summary.uid]).await?;
+        let keeps_authors = home.has_level(core_types::feature_level::OBJECT_AUTHORS).await?;
         let index = home.fresh_index().await?;
         let current = self.replaceable(&index, &entry.name, condition)?;
-        entry.author = home.author(current.as_deref(), &entry);
+        entry.author = home.author(current.as_deref(), &entry, keeps_authors);
         allow_if(self.shows(&entry))?;
         let mut changes = Vec::new();
         if self.kind == Kind::Inbox {

@@ -7,6 +7,7 @@ use core_types::{AccountId, MessageGuid, UnixMillis};
 use directory::Account;
 use futures_util::stream::{self, StreamExt};
 use parking_lot::RwLock;
+use state::Refusal;
 use state::records::{Expected, MergePolicy, RecordChange, RecordKey, Value};
 use tokio::sync::mpsc;
 
@@ -110,8 +111,9 @@ impl MailStore {
         let change = notice.put(&CalendarNotice::name(received, guid), Expected::Any);
         let mail = self.account(&Account { id, address, group });
         match mail.change_records(vec![change]).await {
-            // Repeating the delivery would not help, and the message's card still offers the change.
-            Err(StoreError::Refused(refusal)) => {
+            // Repeating the delivery helps only against too many ops in doubt. The message's card still offers the change.
+            Err(StoreError::Refused(refusal)) if !matches!(&refusal, Refusal::Limit(it) if it == "UNSETTLED_OPS_MAX") =>
+            {
                 tracing::debug!(account = %id, %refusal, "cannot note a message for the calendar");
             }
             result => drop(result?),

@@ -11,7 +11,8 @@ pub fn is_edited(old: &[u8], new: &[u8]) -> bool {
     content(old) != content(new)
 }
 
-/// An earlier version as an edit of the current one at the instant `now`. Attendees keep their current answers.
+/// An earlier version as an edit of the current one at the instant `now`. Attendees keep their current answers, and a
+/// private event stays private.
 ///
 /// # Errors
 /// One of them is malformed.
@@ -22,7 +23,12 @@ pub fn restored(earlier: &[u8], current: &[u8], now: i64) -> Result<Vec<u8>, Err
         object.set(stamp("REV"));
     }
     let by_id: BTreeMap<_, _> = current.items().map(|it| (it.time("RECURRENCE-ID"), it)).collect();
+    let is_private = |it: &&Property| !["", "PUBLIC"].contains(&it.value.trim().to_ascii_uppercase().as_str());
+    let class = current.items().filter_map(|it| it.property("CLASS")).find(is_private);
     for item in object.items_mut() {
+        if let Some(class) = class {
+            item.set(class.clone());
+        }
         item.set(stamp("DTSTAMP"));
         item.set(stamp("LAST-MODIFIED"));
         let Some(latest) = by_id.get(&item.time("RECURRENCE-ID")).or_else(|| by_id.get(&None)) else {

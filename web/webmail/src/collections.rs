@@ -90,7 +90,8 @@ async fn list(State(context): State<Context>, user: User) -> Answer {
 async fn save(State(context): State<Context>, user: User, Input(form): Input<Form>) -> Answer {
     let name = form.name.as_deref().map(str::trim);
     let is_bad = |name: &str| !(1..=NAME_CHARS_MAX).contains(&name.chars().count()) || name.contains(char::is_control);
-    if name.map_or(form.id.is_empty() && form.source.is_none(), is_bad) {
+    let needs_name = form.id.is_empty() && form.source.is_none();
+    if name.map_or(needs_name, is_bad) {
         let count = NAME_CHARS_MAX.to_string();
         return Err(Problem::invalid(user.cx.tf("collection.bad_name", &[("count", &count)])).translated());
     }

@@ -2,7 +2,7 @@
 //!
 //! Only the time is taken from a proposal, and only for a single event or occurrence.
 
-use core_types::BoxFuture;
+use core_types::{BoxFuture, feature_level};
 use directory::Account;
 use groupware::{Home, ScheduleTag};
 use serde::Deserialize;
@@ -109,6 +109,7 @@ impl Scheduling {
         bytes: Vec<u8>,
         message: Message,
     ) -> Result<(), Error> {
+        home.require_level(feature_level::COUNTER_PROPOSALS).await?;
         let job = self.prepare(&place.calendar, home.owner(), uid, vec![message]).await?;
         let key = job.first().map(|it| it.key.clone());
         place

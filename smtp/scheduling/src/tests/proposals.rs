@@ -211,3 +211,17 @@ async fn a_strangers_proposal_has_a_warning_and_an_old_one_no_effect() {
     assert!(office.decide(&counter, true).await.is_err());
     assert_eq!(answers(&stored(office.own(1).await).await), ["host NEEDS-ACTION"]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn beside_older_nodes_no_proposal_is_sent() {
+    let office = Office::new().await;
+    office.test.groups.set_level(6);
+    let text = event(&format!("{START}|ORGANIZER:#user1|ATTENDEE:#user2"));
+    office.save(office.own(1).await, &text).await;
+    let request = office.last_mail("REQUEST").await;
+    let refused = office
+        .propose(2, &request, "2040-01-10T10:00", "2040-01-10T11:00")
+        .await;
+    assert!(refused.unwrap_err().to_string().contains("cluster upgrade"));
+    assert!(office.sent().await.iter().all(|it| !it.contains("COUNTER")));
+}

@@ -99,3 +99,14 @@ async fn a_stored_calendar_of_that_name_stays_the_users() {
     assert_eq!(titles(&calendar).await, ["Mine"]);
     assert_eq!(names(&home).await, [DEFAULT, BIRTHDAYS]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn beside_older_nodes_there_is_no_birthday_calendar() {
+    let office = Office::new().await;
+    office.test.groups.set_level(6);
+    let ann = card("a", "FN:Ann|BDAY:1990-01-05");
+    put(&office.book().await, "a", &ann).await.unwrap();
+    assert_eq!(names(&office.home(1).await).await, [DEFAULT]);
+    office.test.groups.set_level(7);
+    assert!(names(&office.home(1).await).await.contains(&BIRTHDAYS.to_owned()));
+}

@@ -142,3 +142,15 @@ async fn a_grantees_private_event_is_seen_by_its_author_and_the_owner() {
     assert_eq!([seen(2).await, seen(3).await], ["Busy Busy", "Busy Gym"]);
     calendar.delete("b.ics", &Condition::Any).await.unwrap();
 }
+
+#[tokio::test(start_paused = true)]
+async fn beside_older_nodes_a_grantee_adds_no_private_event() {
+    let office = Office::new().await;
+    office.test.groups.set_level(6);
+    office.share(DEFAULT, 2, Rights::Write).await;
+    let calendar = office.calendar(2, DEFAULT).await;
+    let private = put(&calendar, "a", &event("a", "SUMMARY:Doctor|CLASS:PRIVATE")).await;
+    assert!(matches!(private, Err(Error::Denied)));
+    put(&calendar, "a", &event("a", "SUMMARY:Open")).await.unwrap();
+    assert_eq!(calendar.entries().await.unwrap()[0].author, None);
+}

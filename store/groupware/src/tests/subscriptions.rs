@@ -262,3 +262,19 @@ fn only_web_addresses_are_feeds() {
         assert_eq!(feed_url(typed), None, "{typed}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn slow_feeds_take_a_bounded_share_of_a_sweep() {
+    let (office, _web) = subscribed().await;
+    for number in 0..20 {
+        let properties = Properties {
+            source: feed_url("http://feeds.test/silent"),
+            ..Properties::default()
+        };
+        let (home, name) = (office.home(1).await, number.to_string());
+        home.create(Kind::Calendar, &name, properties).await.unwrap();
+    }
+    let start = tokio::time::Instant::now();
+    later(&office, 7).await;
+    assert!((30..=120).contains(&start.elapsed().as_secs()), "{:?}", start.elapsed());
+}

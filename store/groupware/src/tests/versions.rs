@@ -147,3 +147,14 @@ async fn beside_older_nodes_no_version_is_kept_and_writes_displace_what_was_dele
     let (deleted, _) = office.home(1).await.deleted(None).await.unwrap();
     assert_eq!(Vec::from_iter(deleted.into_iter().map(|it| it.title)), ["b"]);
 }
+
+#[test]
+fn a_restored_version_of_a_private_event_stays_private() {
+    let restore = |earlier: &str, current: &str| {
+        let bytes = vobject::restored(event("a", earlier).as_bytes(), event("a", current).as_bytes(), 0);
+        String::from_utf8(bytes.unwrap()).unwrap()
+    };
+    let text = restore("SUMMARY:Old|CLASS:PUBLIC", "SUMMARY:New|CLASS:CONFIDENTIAL");
+    assert!(text.contains("SUMMARY:Old") && text.contains("CLASS:CONFIDENTIAL") && !text.contains("PUBLIC"));
+    assert!(restore("SUMMARY:Old|CLASS:PRIVATE", "SUMMARY:New|CLASS:PUBLIC").contains("CLASS:PRIVATE"));
+}
