@@ -377,6 +377,25 @@ pub struct History {
 }
 
 impl History {
+    /// The same, in which each retried APPEND begins with its first attempt of unknown outcome. The server may answer a
+    /// retry with the UID that this attempt has stored.
+    #[must_use]
+    pub fn with_retries_backdated(&self) -> Self {
+        let (mut ops, mut attempts) = (self.ops.clone(), std::collections::BTreeMap::new());
+        for op in &mut ops {
+            let Action::Append { to, token, .. } = &op.action else {
+                continue;
+            };
+            let key = (to.clone(), *token);
+            if op.outcome == Outcome::Unknown {
+                attempts.entry(key).or_insert(op.invoked);
+            } else if op.is_ok() {
+                op.invoked = attempts.remove(&key).unwrap_or(op.invoked);
+            }
+        }
+        Self { ops }
+    }
+
     /// No operation yet.
     #[must_use]
     pub fn new() -> Self {

@@ -57,6 +57,7 @@ impl Judgement {
 /// take about a second).
 #[must_use]
 pub fn judge(history: &History, budget: usize) -> Judgement {
+    let history = &history.with_retries_backdated();
     let mut judgement = Judgement::default();
     let (tokens, conflicts) = Tokens::of(history);
     judgement.violations.extend(conflicts);

@@ -332,3 +332,23 @@ fn operations_that_do_not_end_are_named() {
     assert_eq!(history.overdue(Time(9_000_000), Duration::from_secs(4)).len(), 2);
     assert_eq!(history.overdue(Time(9_000_000), Duration::from_secs(9)), []);
 }
+
+#[test]
+fn a_retried_append_may_be_told_the_uid_of_its_first_attempt() {
+    let judged = |first_token, first_outcome, times| {
+        let mut history = History::new();
+        let mut first = append(first_token, 1);
+        if let Action::Append { uid, .. } = &mut first {
+            *uid = None;
+        }
+        op(&mut history, times, first_outcome, first);
+        op(&mut history, (5, 6), Outcome::Ok, read(&[(1, FlagSet::default())]));
+        op(&mut history, (9, 10), Outcome::Ok, append(7, 1));
+        ids(&history)
+    };
+    assert!(judged(7, Outcome::Unknown, (1, 2)).is_empty());
+    // The first attempt was of another message, was refused, or began after the read.
+    assert_eq!(judged(8, Outcome::Unknown, (1, 2)), ["I13", "I12"]);
+    assert_eq!(judged(7, Outcome::Failed, (1, 2)), ["I13", "I12"]);
+    assert_eq!(judged(7, Outcome::Unknown, (7, 8)), ["I13", "I12"]);
+}
