@@ -72,7 +72,7 @@ impl Server {
     }
 
     pub(crate) async fn connect(&self) -> io::Result<Connection> {
-        let stream = within(CONNECT_TIMEOUT, TcpStream::connect((self.host.as_str(), self.port))).await?;
+        let stream = within(CONNECT_TIMEOUT, listener::connect_host(&self.host, self.port)).await?;
         stream.set_nodelay(true)?;
         let connection = Connection::new(Box::new(stream));
         match self.tls {

@@ -5,7 +5,7 @@ use std::{fmt, io};
 
 use async_trait::async_trait;
 use listener::{BoxStream, Listener};
-use tokio::net::{TcpListener, TcpStream, UnixStream};
+use tokio::net::{TcpListener, UnixStream};
 
 /// Where a scanner listens.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -35,7 +35,7 @@ impl Sockets for SystemSockets {
         match endpoint {
             Endpoint::Unix(path) => Ok((Box::new(UnixStream::connect(path).await?), None)),
             Endpoint::Tcp(host, port) => {
-                let stream = TcpStream::connect((host.as_str(), *port)).await?;
+                let stream = listener::connect_host(host, *port).await?;
                 stream.set_nodelay(true)?;
                 let local = stream.local_addr()?.ip();
                 Ok((Box::new(stream), Some(local)))

@@ -9,7 +9,6 @@ use admin_api::values::{decode_text, trim};
 use hyper::Uri;
 use listener::BoxStream;
 use rustls::pki_types::ServerName;
-use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
 use crate::cli::RemoteOptions;
@@ -40,7 +39,7 @@ impl Remote {
 
     pub(super) async fn connect(&self) -> io::Result<BoxStream> {
         let connecting = async {
-            let stream = TcpStream::connect((self.name.to_str().into_owned(), self.port)).await?;
+            let stream = listener::connect_host(&self.name.to_str(), self.port).await?;
             stream.set_nodelay(true)?;
             self.connector.connect(self.name.clone(), stream).await
         };
