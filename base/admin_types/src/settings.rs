@@ -16,6 +16,7 @@ pub use self::transport::{ENFORCE_TLS_POLICIES, REPORTS_ADDRESS, SEND_REPORTS, T
 
 /// Every setting.
 pub const ALL: &[Definition] = &[
+    ACTIVESYNC_GATEWAY,
     crate::alerts::HEARTBEAT,
     crate::alerts::IGNORE,
     crate::alerts::REMIND_AFTER,
@@ -54,12 +55,14 @@ pub const ALL: &[Definition] = &[
     ALLOWED_NETWORKS,
     DEFAULT_DOMAIN,
     crate::login_policy::LDAP_CACHE,
+    REFERRALS,
     crate::login_policy::REFUSE_WEAK_ON_WEB,
     crate::access::SCRAM,
     crate::certificates::MTA_STS_MODE,
     DAV,
     DNS_CHECK,
     DNS_PROBE,
+    FILES,
     crate::senders::DNS_LISTS,
     crate::senders::GREYLIST,
     crate::senders::GREYLIST_DELAY,
@@ -187,6 +190,17 @@ pub const DEFAULT_DOMAIN: Definition = Definition {
     guide: "guides/domains-and-accounts.md#accounts",
 };
 
+/// The sites to which IMAP logins are referred.
+pub const REFERRALS: Definition = Definition {
+    name: "login.referrals",
+    scope: Scope::Cluster,
+    value: ValueType::Text("pairs such as `berlin=imap.berlin.example.org`, separated by commas"),
+    default: Unset::Means("none"),
+    secret: false,
+    help: "The sites whose users are referred there when they log in to IMAP elsewhere, each with its host name.",
+    guide: "guides/sites.md#login-referrals",
+};
+
 /// The daily check of DNS records.
 pub const DNS_CHECK: Definition = Definition {
     name: "dns.check",
@@ -243,11 +257,30 @@ pub const WEB_HOSTNAME: Definition = Definition {
     ..ACCESS_HOSTNAME
 };
 
+/// The host name of the ActiveSync gateway.
+pub const ACTIVESYNC_GATEWAY: Definition = Definition {
+    name: "activesync.gateway",
+    default: Unset::Means("none"),
+    help: "The host name of the ActiveSync gateway that Autodiscover announces. Devices send their passwords to it.",
+    guide: "guides/activesync.md#autodiscover",
+    ..HOSTNAME
+};
+
 /// The switch for CalDAV and CardDAV clients.
 pub const DAV: Definition = Definition {
     name: "dav.enabled",
     help: "Whether the HTTPS listener serves CalDAV, CardDAV and calendar feeds. The webmail has its own switch.",
     guide: "guides/calendars-and-contacts.md#restricting-access",
+    ..JMAP
+};
+
+/// The switch for file storage.
+pub const FILES: Definition = Definition {
+    name: "files.enabled",
+    default: Unset::InitiallyOn,
+    help: "Whether users can store files, by WebDAV and in the webmail, and whether their links work. Stored files \
+           are kept while it is off.",
+    guide: "guides/files.md#switching-files-on-and-off",
     ..JMAP
 };
 

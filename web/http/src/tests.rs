@@ -131,6 +131,27 @@ async fn autodiscover_refuses_what_it_cannot_answer() {
 }
 
 #[tokio::test]
+async fn the_activesync_gateway_is_announced_only_to_devices_of_local_domains() {
+    let (test, context) = site(&PORTS).await;
+    let router = https_router(context);
+    let (name, value) = ("activesync.gateway".to_owned(), Some("sync.test".to_owned()));
+    test.directory_op(DirectoryOp::SetSetting { name, value }).await;
+    let url = "https://sync.test/Microsoft-Server-ActiveSync";
+    for (schema, domain, element, expected) in [
+        ("mobilesync", DOMAIN, "Url", url),
+        ("mobilesync", DOMAIN, "EMailAddress", "a&amp;b@example.test"),
+        ("mobilesync", "other.test", "ErrorCode", "500"),
+        ("outlook", DOMAIN, "AccountType", "email"),
+        ("unknown", DOMAIN, "ErrorCode", "601"),
+    ] {
+        let address = format!("<EMailAddress>a&amp;b@{domain}</EMailAddress>");
+        let body = format!("{address}<AcceptableResponseSchema>/{schema}/</AcceptableResponseSchema>");
+        let response = request(&router, AUTODISCOVER, DOMAIN, &body).await;
+        assert_eq!(elements(&response, element), [expected], "{response}");
+    }
+}
+
+#[tokio::test]
 async fn the_mta_sts_id_follows_the_policy() {
     let (test, context) = site(&PORTS).await;
     let (source, domain) = (MtaStsRecord(context.directory.clone()), Domain::parse(DOMAIN).unwrap());

@@ -1,5 +1,6 @@
-//! Outlook's Autodiscover (MS-OXDSCLI), and the JSON request by which newer versions find it.
+//! Autodiscover for Outlook (MS-OXDSCLI) and ActiveSync devices (MS-ASCMD), and the JSON request of newer clients.
 
+use admin_types::settings::ACTIVESYNC_GATEWAY;
 use axum::Json;
 use axum::body::Bytes;
 use axum::extract::State;
@@ -16,13 +17,17 @@ use crate::{Context, Refusal, host};
 pub(super) async fn serve(State(context): State<Context>, body: Bytes) -> Result<Response, Refusal> {
     let request = admin_types::values::decode_text(&body).unwrap_or_default();
     let schema = text_of(&request, "AcceptableResponseSchema");
+    let gateway = match &schema {
+        Some(schema) if schema.contains("/mobilesync/") => gateway_url(&context).await?,
+        _ => None,
+    };
     let response = match text_of(&request, "EMailAddress") {
         None => error(600, "Invalid Request"),
-        Some(_) if schema.is_some_and(|schema| !schema.contains("/outlook/")) => {
+        Some(_) if gateway.is_none() && schema.is_some_and(|schema| !schema.contains("/outlook/")) => {
             error(601, "Only IMAP, POP3 and SMTP are offered")
         }
         Some(address) => match Settings::of_address(&context, &address).await {
-            Ok(settings) => account(&settings),
+            Ok(settings) => gateway.map_or_else(|| account(&settings), |url| mobile_sync(&settings, &url)),
             Err(Refusal::Unavailable) => return Err(Refusal::Unavailable),
             Err(_) => error(500, "The address is not in a domain of this server"),
         },
@@ -38,12 +43,26 @@ pub(super) async fn serve(State(context): State<Context>, body: Bytes) -> Result
 }
 
 pub(super) async fn locate(State(context): State<Context>, uri: Uri, headers: HeaderMap) -> Result<Response, Refusal> {
-    if !parameter(&uri, "Protocol").is_some_and(|protocol| protocol.eq_ignore_ascii_case("AutodiscoverV1")) {
-        let error = json!({ "ErrorCode": "InvalidProtocol", "ErrorMessage": "Only AutodiscoverV1 is supported" });
+    let protocol = parameter(&uri, "Protocol").unwrap_or_default();
+    if protocol.eq_ignore_ascii_case("ActiveSync")
+        && let Some(url) = gateway_url(&context).await?
+    {
+        return Ok(Json(json!({ "Protocol": "ActiveSync", "Url": url })).into_response());
+    }
+    if !protocol.eq_ignore_ascii_case("AutodiscoverV1") {
+        let error = json!({ "ErrorCode": "InvalidProtocol", "ErrorMessage": "This protocol is not offered" });
         return Ok((StatusCode::BAD_REQUEST, Json(error)).into_response());
     }
     let url = context.https_url(&host(&headers)?, "/autodiscover/autodiscover.xml");
     Ok(Json(json!({ "Protocol": "AutodiscoverV1", "Url": url.ok_or(Refusal::NotFound)? })).into_response())
+}
+
+async fn gateway_url(context: &Context) -> Result<Option<String>, Refusal> {
+    let directory = &context.directory;
+    let host = directory
+        .query(|reader| reader.setting(ACTIVESYNC_GATEWAY.name))
+        .await?;
+    Ok(host.map(|host| format!("https://{host}/Microsoft-Server-ActiveSync")))
 }
 
 /// The text of the first element with this name, in any case and namespace. Only predefined entities are expanded.
@@ -78,6 +97,28 @@ fn account(settings: &Settings) -> String {
       <AccountType>email</AccountType>
       <Action>settings</Action>
 {protocols}    </Account>
+  </Response>"#
+    )
+}
+
+/// The response of MS-ASCMD 2.2.1.1.
+fn mobile_sync(settings: &Settings, url: &str) -> String {
+    let (address, url) = (settings.address.as_ref().map(escape).unwrap_or_default(), escape(&url));
+    format!(
+        r#"  <Response xmlns="{SCHEMAS}/mobilesync/responseschema/2006">
+    <Culture>en:us</Culture>
+    <User>
+      <EMailAddress>{address}</EMailAddress>
+    </User>
+    <Action>
+      <Settings>
+        <Server>
+          <Type>MobileSync</Type>
+          <Url>{url}</Url>
+          <Name>{url}</Name>
+        </Server>
+      </Settings>
+    </Action>
   </Response>"#
     )
 }
