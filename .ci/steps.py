@@ -32,6 +32,8 @@ SLOW_SEEDS = CAMPAIGN_SEEDS // 30 + 1
 E2E_BUILD = os.environ.get("E2E_BUILD", "debug")
 # These use failpoints, or the load generator beside the binary.
 DEBUG_ONLY = {"bench_smoke", "damage_matrix", "kill_alone", "kill_points", "large_site"}
+# These change the version number in a copy of the binary.
+DEBUG_ONLY |= {"console_update", "playbook"}
 
 ALONE = Load.ALONE
 SEED = "--seed $((16#${COMMIT:0:7}))"
@@ -98,6 +100,7 @@ def campaign(name: str, options: str, seeds: int = CAMPAIGN_SEEDS) -> Step:
 DEFAULT = {
     "e2e": [
         e2e("sites", 15, load=ALONE),
+        e2e("referrals", 10, needs=["alpine"]),
         e2e("postfix", 15),
         e2e("smart_hosts", 60),
         e2e("split_delivery", 15),
@@ -244,6 +247,7 @@ DEFAULT = {
         *in_both_browsers("webmail_formats"),
         *in_both_browsers("webmail_compose"),
         *in_both_browsers("webmail_editor"),
+        *in_both_browsers("webmail_files"),
         *in_both_browsers("webmail_later"),
         *in_both_browsers("webmail_settings"),
         *in_both_browsers("webmail_device"),
@@ -271,6 +275,19 @@ DEFAULT = {
         e2e("webmail_suite", 20, needs=["browser"]),
         e2e("applications", 20, python="python_with_clients", needs=["browser"]),
         e2e("dav_clients", 20, python="target/caldav/bin/python", needs=["caldav"]),
+    ],
+    "office": [
+        e2e("files_webdav", 15, needs=["litmus"]),
+        e2e("files_survivor", 20),
+        e2e("files_rclone", 30, needs=["rclone"], load=ALONE, build="release", python="python_with_rclone"),
+        e2e("libreoffice", 15, needs=["libreoffice"], python="/usr/bin/python3"),
+        e2e("files_operations", 20, needs=["namespace", "scanners"]),
+        e2e("chat", 15, needs=["namespace", "synapse"]),
+        e2e("activesync", 15, needs=["namespace", "horde"]),
+        e2e("vpn", 10, needs=["namespace", "wireguard"]),
+        e2e("console_update", 20, needs=["namespace"], load=ALONE),
+        upgrade("console_update", 20, "33f21abf"),
+        e2e("playbook", 30, needs=["ansible"], load=ALONE),
     ],
     "scale": [
         e2e("small_sites", 20),

@@ -150,12 +150,37 @@ need_roundcube() {
     )
 }
 
+need_horde() {
+    debian $(
+        for package in apache2 libapache2-mod-php php-{sqlite3,mbstring} php-horde-{imp,activesync,db,smtp}; do
+            dpkg -s "$package" >/dev/null 2>&1 || echo "$package"
+        done
+        not_installed libwbxml2-utils:xml2wbxml
+    )
+}
+
+need_synapse() {
+    debian $(not_installed jq:jq) && install_once target/synapse venv target/synapse 'matrix-synapse[oidc]==1.163.2'
+}
+
+need_wireguard() {
+    debian $(not_installed wireguard-tools:wg-quick wireguard-go:wireguard-go curl:curl)
+}
+
 need_sieve() {
     debian $(not_installed dovecot-sieve:sieve-test)
 }
 
 need_debootstrap() {
     debian $(not_installed debootstrap:debootstrap dpkg-dev:dpkg-shlibdeps systemd:systemd-analyze iproute2:ip)
+}
+
+# Ansible, and the Debian system that its test machines boot.
+need_ansible() {
+    need_namespace && need_debootstrap && debian $(not_installed ansible-core:ansible-playbook openssh-client:ssh) &&
+        install_once target/debian-system unshare --mount debootstrap --variant=minbase \
+            --include=systemd,dbus,openssh-server,python3-apt,ca-certificates,procps,iproute2,xz-utils \
+            "$(sed -n 's/^VERSION_CODENAME=//p' /etc/os-release)" target/debian-system
 }
 
 need_namespace() {
@@ -172,6 +197,26 @@ need_browser() {
 need_firefox() {
     debian $(not_installed firefox-esr:firefox-esr) &&
         { command -v geckodriver >/dev/null || conda_forge target/geckodriver geckodriver; }
+}
+
+need_litmus() {
+    debian $(not_installed litmus:litmus)
+}
+
+need_libreoffice() {
+    need_namespace && debian $(
+        [ -e /usr/lib/libreoffice/program/libswlo.so ] || echo libreoffice-writer-nogui
+        /usr/bin/python3 -c 'import uno' 2>/dev/null || echo python3-uno
+    )
+}
+
+# Debian 12's rclone cannot send more than 100 requests a second.
+need_rclone() {
+    need_namespace && conda_forge target/rclone rclone
+}
+
+python_with_rclone() {
+    PATH=$PWD/target/rclone/bin:$PATH python3 "$@"
 }
 
 need_thunderbird() {
@@ -200,6 +245,10 @@ need_caldav() {
 }
 
 # SeaweedFS, an S3 server that Debian does not package.
+need_alpine() {
+    debian $(not_installed alpine:alpine)
+}
+
 need_s3() {
     [ -x "$WEED" ] || conda_forge target/s3 seaweedfs
 }
