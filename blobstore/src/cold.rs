@@ -39,7 +39,7 @@ pub trait ColdTier: Send + Sync {
     /// [`BlobError::Tier`].
     async fn put(&self, stub: &Stub, file: Bytes) -> Result<(), BlobError>;
 
-    /// Finds the object of a blob that another node of the site has moved to the tier.
+    /// Finds the object of a blob that another node of the site has moved to the tier, unless it may be being deleted.
     async fn locate(&self, _id: BlobId) -> Option<Stub> {
         None
     }
@@ -147,7 +147,7 @@ impl BlobStore {
                 let (target, size) = (target.clone(), files.open_stored(id).ok()?.table.raw_len);
                 Some((id, Stub { target, name, size }))
             };
-            files.write_stubs(names.into_iter().filter_map(stub).collect(), true)
+            files.write_stubs(names.into_iter().filter_map(stub).collect())
         })
         .await
     }
@@ -267,17 +267,29 @@ impl BlobStore {
     }
 
     /// Repairs a missing blob with a stub, if another node has moved it to the tier and its object is correct.
+    ///
+    /// The others may release the object before they can see this stub. So the blob has a file until the object is found
+    /// again with the stub on disk, and keeps the file otherwise.
     pub(crate) async fn adopt(&self, id: BlobId) -> Result<bool, BlobError> {
         let Ok(tier) = self.cold().tier() else { return Ok(false) };
         let Some(stub) = tier.locate(id).await else {
             return Ok(false);
         };
         let _memory = self.cold().reserve(stub.size).await?;
-        if !matches!(self.download(id, &stub).await, Ok(Some(_))) {
+        let Ok(Some(stored)) = self.download(id, &stub).await else {
             return Ok(false);
+        };
+        let stubs = vec![(id, stub.clone())];
+        let bytes = self.on_files(move |files| files.write_download(&stored)).await?;
+        self.health().added(0, bytes);
+        self.on_files(move |files| files.write_stubs(stubs)).await?;
+        if tier.locate(id).await.as_ref() == Some(&stub) {
+            match self.on_files(move |files| files.remove_if_stubbed(id, &stub)).await {
+                // A pass has released the stub, and kept the file.
+                Err(BlobError::NotFound(_)) => {}
+                removed => self.health().removed(0, removed?),
+            }
         }
-        self.on_files(move |files| files.write_stubs(vec![(id, stub)], false))
-            .await?;
         Ok(true)
     }
 

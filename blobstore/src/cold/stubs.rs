@@ -98,12 +98,22 @@ impl Files {
         self.read_stub_at(id, &stub_path(id))
     }
 
-    /// Writes stubs durably, and returns those that it wrote. With `needs_file`, a blob without a file gets none.
-    pub(super) fn write_stubs(
-        &self,
-        stubs: Vec<(BlobId, Stub)>,
-        needs_file: bool,
-    ) -> Result<Vec<(BlobId, Stub)>, BlobError> {
+    /// Gives a missing blob a durable file. Returns its size.
+    pub(super) fn write_download(&self, stored: &Stored) -> Result<u64, BlobError> {
+        let (id, temp, file) = (stored.id, self.create_temp()?, compressed_file(stored)?);
+        temp.file.write_at(0, &file)?;
+        temp.file.sync_data()?;
+        self.disk.create_dir_all(&directory(id))?;
+        {
+            let _naming = self.naming.lock();
+            temp.name(&compressed_path(id))?;
+        }
+        self.disk.sync_dir(&directory(id))?;
+        Ok(file.len() as u64)
+    }
+
+    /// Writes stubs durably, and returns those that it wrote. A blob without a file gets none.
+    pub(super) fn write_stubs(&self, stubs: Vec<(BlobId, Stub)>) -> Result<Vec<(BlobId, Stub)>, BlobError> {
         self.disk.create_dir_all(RELEASED_DIR)?;
         let mut temps = Vec::new();
         for (_, stub) in &stubs {
@@ -115,11 +125,8 @@ impl Files {
         self.disk.sync_many(BLOB_DIR, &files, &[])?;
         let (mut written, mut directories) = (Vec::new(), BTreeSet::new());
         for ((id, stub), temp) in stubs.into_iter().zip(&temps) {
-            if !needs_file {
-                self.disk.create_dir_all(&directory(id))?;
-            }
             let _naming = self.naming.lock();
-            if needs_file && !self.is_named(id) {
+            if !self.is_named(id) {
                 continue;
             }
             if !self.read_stub(id).is_ok_and(|old| old.as_ref() == Some(&stub)) {

@@ -11,10 +11,16 @@ use crate::testing::{file_bytes, get, message, open, put};
 struct Memory {
     objects: Mutex<BTreeMap<String, Bytes>>,
     corrupts_writes: AtomicBool,
+    /// The answers to `locate`.
+    located: Mutex<Vec<Stub>>,
 }
 
 #[async_trait]
 impl ColdTier for Memory {
+    async fn locate(&self, _: BlobId) -> Option<Stub> {
+        self.located.lock().pop()
+    }
+
     async fn get(&self, stub: &Stub) -> Result<Option<Bytes>, BlobError> {
         Ok(self.objects.lock().get(&stub.name).cloned())
     }
@@ -116,4 +122,24 @@ async fn a_stub_is_text_and_a_corrupt_one_does_not_count() {
     assert_eq!(store.stub(id).await.unwrap(), None);
     assert!(!store.has(id).await.unwrap());
     assert_eq!(store.status().corrupt, 1);
+}
+
+#[tokio::test]
+async fn a_new_replica_keeps_the_file_of_an_object_that_is_released_meanwhile() {
+    let raw = message(3000, 1);
+    let (holder, tier, id, stub) = stubbed(&FaultyDisk::new(), &raw).await;
+    holder.evict(id, &stub, false).await.unwrap();
+    for is_released in [false, true] {
+        let disk = FaultyDisk::new();
+        let replica = open(&disk).await;
+        replica.set_tier(Arc::<Memory>::clone(&tier));
+        *tier.located.lock() = vec![stub.clone(); if is_released { 1 } else { 2 }];
+        assert!(replica.adopt(id).await.unwrap());
+        if is_released {
+            tier.objects.lock().clear();
+        } else {
+            assert_eq!(suffixes(&disk), ["cold"]);
+        }
+        assert_eq!(get(&replica, id).await.unwrap(), raw);
+    }
 }

@@ -7,6 +7,9 @@
 //!
 //! Of a move and a deletion that overlap, at least one therefore sees the other. No clock is involved, and the nodes need
 //! not agree on what is referenced. Both wait while a node of the site is unreachable.
+//!
+//! A new replica cannot wait for a dead node. It writes its stub, and goes on if another node still has one. A deletion
+//! may ask the new replica before that and the other node after its release, so it asks all nodes a second time.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -82,6 +85,7 @@ impl Mover {
             let _turn = self.turn.lock().await;
             let objects = objects_of(batch);
             let mut claims = self.peers.claims(&objects).await?;
+            claims.extend(self.peers.claims(&objects).await?);
             claims.push(self.blobs.claims(objects).await?);
             let mut deletions = Vec::new();
             for (index, (id, stub)) in batch.iter().cloned().enumerate() {
@@ -211,6 +215,30 @@ mod tests {
         pair.nodes[1].blobs.verify(pair.id).await.unwrap();
         pair.nodes[0].sweep().await.unwrap();
         assert!(pair.evict(1).await);
+    }
+
+    /// A new replica whose stub appears after its first answer.
+    struct Late(std::sync::atomic::AtomicBool);
+
+    #[async_trait]
+    impl Peers for Late {
+        async fn claims(&self, _: &Objects) -> Result<Vec<Vec<Claim>>, BlobError> {
+            let stub_size = self.0.swap(true, std::sync::atomic::Ordering::Relaxed).then_some(1);
+            Ok(vec![vec![Claim {
+                stub_size,
+                ..Claim::default()
+            }]])
+        }
+    }
+
+    #[tokio::test]
+    async fn a_deletion_sees_a_stub_that_passes_to_a_new_replica_while_it_asks() {
+        let mut pair = Pair::new().await;
+        assert!(pair.evict(0).await);
+        pair.recall(0).await;
+        pair.nodes[0].peers = Arc::new(Late(false.into()));
+        pair.nodes[0].sweep().await.unwrap();
+        assert!(pair.has_object());
     }
 
     #[tokio::test]

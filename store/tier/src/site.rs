@@ -9,7 +9,7 @@ use blobstore::{BlobError, BlobStore, Claim, ColdTier, Stub};
 use bytes::Bytes;
 use core_types::{BlobId, NodeId, SiteId};
 use directory::Directory;
-use futures_util::future::try_join_all;
+use futures_util::future::{join_all, try_join_all};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use transport::{Class, Handler, NodeIdentity, Protocol, Refused, Rpc, ServiceId};
@@ -108,16 +108,15 @@ impl ColdTier for Site {
         if objects.is_empty() {
             return None;
         }
-        for node in self.others().await.ok()? {
-            if !self.rpc.is_reachable(node) {
-                continue;
-            }
-            let claims = self.ask(node, &objects).await.unwrap_or_default();
-            for (target, claim) in targets.iter().zip(claims) {
-                if let Some(size) = claim.stub_size.filter(|_| !claim.has_file) {
-                    let (target, name) = (target.clone(), self.name(target, id));
-                    return Some(Stub { target, name, size });
-                }
+        let mut nodes = self.others().await.ok()?;
+        nodes.retain(|node| self.rpc.is_reachable(*node));
+        let answers = join_all(nodes.into_iter().map(|node| self.ask(node, &objects))).await;
+        for (index, (target, (_, name))) in targets.into_iter().zip(objects).enumerate() {
+            let claims = || answers.iter().flatten().filter_map(|claims| claims.get(index));
+            if let Some(size) = claims().find_map(|claim| claim.stub_size.filter(|_| !claim.has_file))
+                && !claims().any(|claim| claim.is_released)
+            {
+                return Some(Stub { target, name, size });
             }
         }
         None
