@@ -44,19 +44,36 @@ pub(crate) async fn set(
     State(context): State<Context>,
     Body(api::Setting { name, value }): Body<api::Setting>,
 ) -> Answer<()> {
+    let value = accepted(&context, &name, value).await?;
+    let op = DirectoryOp::SetSetting {
+        name: name.clone(),
+        value: value.clone(),
+    };
+    let Json(()) = change(&context, op).await?;
+    routes::follow_setting(&context, &name, value.is_some()).await;
+    scram::follow_setting(&context, &name, value.as_deref()).await
+}
+
+pub(crate) async fn check(State(context): State<Context>, Body(setting): Body<api::Setting>) -> Answer<()> {
+    accepted(&context, &setting.name, setting.value).await?;
+    Ok(Json(()))
+}
+
+/// The value to store, if the cluster takes it.
+async fn accepted(context: &Context, name: &str, value: Option<String>) -> Result<Option<String>, AdminError> {
     if let Some(text) = &value
-        && RETENTION_TIMES.contains(&name.as_str())
+        && RETENTION_TIMES.contains(&name)
         && parse_duration(text).is_ok()
     {
         parse_retention(text).map_err(|error| AdminError::new(Kind::Usage, format!("{name}: {error}")))?;
     }
     let warning = value
         .as_deref()
-        .and_then(|text| api::values::short_lifetime_warning(&name, text));
+        .and_then(|text| api::values::short_lifetime_warning(name, text));
     crate::request::notes::set_warning(warning);
-    let value = value.map(|text| stored_form(&name, text));
-    validate(&name, value.as_deref())?;
-    if let (Some((setting, _)), Some(text)) = (settings::find(&name), &value)
+    let value = value.map(|text| stored_form(name, text));
+    validate(name, value.as_deref())?;
+    if let (Some((setting, _)), Some(text)) = (settings::find(name), &value)
         && setting.value == ValueType::LocalDomain
     {
         let directory = context.store.directory();
@@ -66,33 +83,45 @@ pub(crate) async fn set(
             return Err(AdminError::new(Kind::NoSuchObject, text));
         }
     }
-    if value.is_some() && ENFORCED_BY_EVERY_NODE.contains(&name.as_str()) {
-        access::check_level(&context).await?;
+    if value.is_some() && ENFORCED_BY_EVERY_NODE.contains(&name) {
+        access::check_level(context).await?;
     }
     if [
         api::login_policy::LDAP_CACHE.name,
         api::login_policy::REFUSE_WEAK_ON_WEB.name,
     ]
-    .contains(&name.as_str())
+    .contains(&name)
     {
-        crate::logins::policy::check_level(&context).await?;
+        crate::logins::policy::check_level(context).await?;
     }
     if name == directory::sending::SAFE_DEFAULTS_SETTING && value.as_deref() == Some(ON) {
-        crate::filtering::policy::check_sending_level(&context).await?;
+        crate::filtering::policy::check_sending_level(context).await?;
     }
     // A leader of an older version would prune after the default time.
     if value.is_some() && name == api::retention::KEEP_DELETED.name {
         retention::level::check_level(&context.store).await?;
     }
-    crate::alerts::check_setting(&context, &name, value.as_deref()).await?;
-    routes::check_level(&context, &name, value.as_deref()).await?;
-    let op = DirectoryOp::SetSetting {
-        name: name.clone(),
-        value: value.clone(),
-    };
-    let Json(()) = change(&context, op).await?;
-    routes::follow_setting(&context, &name, value.is_some()).await;
-    scram::follow_setting(&context, &name, value.as_deref()).await
+    if let Some(text) = value.as_deref().filter(|_| name == settings::REFERRALS.name) {
+        check_referrals(context, text).await?;
+    }
+    crate::alerts::check_setting(context, name, value.as_deref()).await?;
+    routes::check_level(context, name, value.as_deref()).await?;
+    Ok(value)
+}
+
+async fn check_referrals(context: &Context, text: &str) -> Result<(), AdminError> {
+    let refuse = |kind, why: String| AdminError::new(kind, format!("{}: {why}", settings::REFERRALS.name));
+    let servers = directory::referrals::parse(text).map_err(|why| refuse(Kind::Usage, why))?;
+    let directory = context.store.directory();
+    directory.confirm().await?;
+    let sites = directory.query(|reader| reader.sites()).await?;
+    match servers.keys().find(|name| sites.iter().all(|site| site.name != **name)) {
+        Some(name) => Err(refuse(
+            Kind::NoSuchObject,
+            format!("there is no site {name:?}: see `everpost site list`"),
+        )),
+        None => Ok(()),
+    }
 }
 
 /// The one spelling of a value that nodes of every version read.

@@ -34,6 +34,7 @@ mod namespace;
 mod notify;
 mod progress;
 mod quota;
+mod referral;
 mod row_key;
 mod search;
 mod select;

@@ -14,6 +14,11 @@ pub(crate) fn login(client: IpAddr, account: &Account) {
     tracing::info!(protocol = "imap", %client, outcome = "ok", user, "login");
 }
 
+pub(crate) fn login_referred(client: IpAddr, account: &Account, server: &str) {
+    let (client, user) = (client.to_canonical(), account.address.to_string());
+    tracing::info!(protocol = "imap", %client, server, user, "login referred");
+}
+
 /// `name` is what the client sent; it is cut at the length of an address.
 pub(crate) fn login_failed(client: IpAddr, name: &str, outcome: &'static str) {
     let client = client.to_canonical();

@@ -10,8 +10,8 @@ use imap_proto::{Code, CommandReader, Tag};
 use sasl::{ErrorKind, Exchange, Mechanism, Step};
 
 use crate::errors::{Answer, End, Failure, login_failure};
-use crate::log;
 use crate::session::{Login, Session, UnderWay};
+use crate::{log, referral};
 
 /// The message that a SASL exchange waits for.
 pub(crate) enum Sasl {
@@ -25,6 +25,7 @@ impl Session {
     pub(crate) fn capabilities(&self) -> Vec<&'static str> {
         let mut capabilities = vec!["IMAP4rev1", "IMAP4rev2", "LITERAL+", "SASL-IR", "ID", "ENABLE"];
         if self.login.is_none() {
+            capabilities.extend(self.offers_referrals.then_some("LOGIN-REFERRALS"));
             if self.tls.is_some() {
                 capabilities.push("STARTTLS");
             }
@@ -45,10 +46,12 @@ impl Session {
         capabilities
     }
 
-    /// Looks up the mechanisms for the connection as it is now.
+    /// Looks up the mechanisms for the connection as it is now, and whether logins are referred.
     pub(crate) async fn offer_mechanisms(&mut self) {
         let bindings = self.client.channel_bindings();
         self.sasl = self.context.mail.directory().sasl_server(bindings).await;
+        let are_enabled = self.context.mail.directory().query(directory::referrals::are_enabled);
+        self.offers_referrals = are_enabled.await.unwrap_or(false);
     }
 
     pub(crate) async fn starttls(&mut self, tag: &Tag, nothing_follows: bool) -> Result<Answer, Failure> {
@@ -107,7 +110,7 @@ impl Session {
             (Sasl::Response(exchange), None) => Ok(Step::Continue(exchange)),
             (Sasl::Completion(login), Some(message)) if message.0.is_empty() => {
                 let name = login.account.address.to_string();
-                return self.begin_session(&name, *login);
+                return self.begin_session(&name, *login).await;
             }
             (Sasl::Completion(_), _) => return Err(Answer::bad("Expected an empty response").into()),
         };
@@ -129,7 +132,7 @@ impl Session {
             Step::Bearer(bearer) => {
                 let directory = self.context.mail.directory().clone();
                 match Box::pin(directory.log_in_by_token(&bearer, self.peer, directory::LoginProtocol::Imap)).await {
-                    Ok(login) => return self.begin_session(&bearer.name, login),
+                    Ok(login) => return self.begin_session(&bearer.name, login).await,
                     Err(error @ LoginError::Wrong) => self.count_failed_login(&bearer.name, error.outcome())?,
                     Err(error) => return Err(self.refuse_login(&bearer.name, &error)),
                 }
@@ -167,11 +170,17 @@ impl Session {
         let directory = self.context.mail.directory().clone();
         let login = Box::pin(directory.log_in(&name, &password.0, self.peer, directory::LoginProtocol::Imap)).await;
         let login = login.map_err(|error| self.refuse_login(&name, &error))?;
-        self.begin_session(&name, login)
+        self.begin_session(&name, login).await
     }
 
-    fn begin_session(&mut self, name: &str, login: directory::Login) -> Result<Answer, Failure> {
+    async fn begin_session(&mut self, name: &str, login: directory::Login) -> Result<Answer, Failure> {
         let account = login.account;
+        if self.offers_referrals
+            && let Some(url) = Box::pin(referral::find(&self.context, &account, self.peer, self.was_referred)).await
+        {
+            self.was_referred = true;
+            return Err(Answer::no(Code::Referral(url), "Log in at your home site").into());
+        }
         let Some(permit) = self.context.shared.admit(account.id) else {
             log::login_failed(self.peer, name, "too_many_sessions");
             return Err(Answer::no(Code::Limit, "The account has too many sessions here").into());

@@ -36,6 +36,8 @@ pub(crate) struct Session {
     pub(crate) tls: Option<Arc<ServerTls>>,
     pub(crate) plain_login: bool,
     pub(crate) sasl: sasl::Server,
+    pub(crate) offers_referrals: bool,
+    pub(crate) was_referred: bool,
     pub(crate) login: Option<Login>,
     pub(crate) failed_logins: u32,
     /// The cluster's feature level when the session began.
@@ -90,6 +92,8 @@ impl Session {
             tls,
             plain_login,
             sasl: sasl::Server::default(),
+            offers_referrals: false,
+            was_referred: false,
             login: None,
             failed_logins: 0,
             level: 1,

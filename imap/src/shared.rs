@@ -1,4 +1,4 @@
-//! What the sessions of one node share: how many each account has.
+//! What the sessions of one node share: how many each account has, and the recent referrals.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,6 +11,7 @@ use parking_lot::Mutex;
 #[derive(Default)]
 pub(crate) struct Shared {
     sessions: Mutex<BTreeMap<AccountId, usize>>,
+    pub(crate) referred: crate::referral::Recent,
 }
 
 /// One counted session, until it is dropped.

@@ -30,6 +30,7 @@ mod password;
 mod profile;
 mod recipients;
 mod records;
+pub mod referrals;
 mod resource;
 mod scram;
 pub mod sending;

@@ -18,6 +18,8 @@ pub enum Code {
     AppendUids(UidValidity, Vec<Uid>),
     /// This URL of a CATENATE names nothing (RFC 4469 4.1).
     BadUrl(Vec<u8>),
+    /// The URL of the user's home server (RFC 2221 4).
+    Referral(String),
     /// The mechanisms of URLAUTH (RFC 4467 8).
     UrlMech,
     /// Credentials were wrong, or may have been.
@@ -108,6 +110,7 @@ impl Code {
             Self::AppendUid(validity, uid) => format!("APPENDUID {validity} {uid}"),
             Self::AppendUids(validity, uids) => format!("APPENDUID {validity} {}", uid_set(uids)),
             Self::BadUrl(url) => super::url::bad_url(url),
+            Self::Referral(url) => format!("REFERRAL {url}"),
             Self::Capability(capabilities) => format!("CAPABILITY {}", capabilities.join(" ")),
             Self::CopyUid(validity, from, to) => format!("COPYUID {validity} {} {}", uid_set(from), uid_set(to)),
             Self::PermanentFlags(flags, new_keywords) => {
@@ -133,6 +136,7 @@ impl Code {
             Self::AlreadyExists => "ALREADYEXISTS",
             Self::AppendUid(..) | Self::AppendUids(..) => "APPENDUID",
             Self::BadUrl(_) => "BADURL",
+            Self::Referral(_) => "REFERRAL",
             Self::UrlMech => "URLMECH INTERNAL",
             Self::AuthenticationFailed => "AUTHENTICATIONFAILED",
             Self::AuthorizationFailed => "AUTHORIZATIONFAILED",
