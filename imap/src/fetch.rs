@@ -286,6 +286,9 @@ async fn fetch_page(
             if needs.bytes {
                 content.bytes = Some(Box::pin(reader.open(row)).await?);
             }
+            if request.reads_body {
+                mail.note_read(message.entry.blob, message.entry.internal_date);
+            }
             let shown_marks = marks.as_ref().filter(|_| !client.enabled.condstore);
             let response = Response::begin(client, &mut out, message);
             page.respond(response, at, shown_marks, &content).await

@@ -4,18 +4,20 @@ use admin_api::system_state::{
     AccountRecords, AccountState, AliasState, DelayedMessage, DomainState, GroupMessage, HeldAccount, ListState,
     Outages, QueuedMessage, RecordValue, StoredRecord, SystemCursor, SystemPage, SystemState,
 };
+use admin_api::transfer::FilePage;
 use admin_error::{AdminError, Kind};
 use axum::Json;
 use axum::extract::{Path, State};
 use core_types::{AccountId, BlobId, GroupId, QueueId, feature_level, hex};
+use files::backup::{SEPARATE_KINDS, is_saved};
 use futures_util::{StreamExt, stream};
-use groupware::records::{COLLECTION, LOCK, OBJECT};
+use groupware::records::{COLLECTION, LOCK, OBJECT, hash};
 use mailstore::retention::{DELETED_COLLECTION, DELETED_OBJECT, Held, read_holds};
 use mailstore::{AccountMail, MessageBytes, StoreError};
 use serde::{Deserialize, Serialize};
 use state::ReadError;
 use state::directory::Reader;
-use state::records::{DirectoryChange, Scope};
+use state::records::{DirectoryChange, Record, Scope, Value};
 use state::rows::{Credential, DirectoryAccountRow, QueueEntry};
 
 use crate::accounts::addresses::POSTINGS;
@@ -243,9 +245,31 @@ pub(super) async fn read_records(
 }
 
 /// Whether account records of a kind are backed up and restored as they are. A restored outbox would send mail that
-/// has since been sent. Uploads are temporary, and too large for one response.
+/// has since been sent. Uploads are temporary, and too large for one response. Files are read in pages.
 pub(super) fn is_backed_up(kind: &str) -> bool {
-    !kind.starts_with("outbox") && !["jmap-state", "jmap-upload", LOCK].contains(&kind)
+    !kind.starts_with("outbox")
+        && !["jmap-state", "jmap-upload", state::records::MESSAGE_READS, LOCK].contains(&kind)
+        && !SEPARATE_KINDS.contains(&kind)
+}
+
+/// What a backup holds of the first of these records of files. Only an empty list gives no cursor.
+pub(super) fn file_page(kind: &str, records: Vec<Record>) -> FilePage {
+    let mut page = FilePage::default();
+    for record in records {
+        page.next = Some(record.name.clone());
+        if is_saved(kind, &record)
+            && let Value::Bytes(bytes) = record.value
+        {
+            let (kind, name, value) = (kind.to_owned(), record.name, RecordValue::new(bytes));
+            // Certain names end a page, so that a change leaves a backup's other pages as they are.
+            let is_last = hash(name.as_bytes()).is_multiple_of(PAGE_FILES_MEAN);
+            page.records.push(StoredRecord { kind, name, value });
+            if is_last {
+                break;
+            }
+        }
+    }
+    page
 }
 
 /// Whether records of a kind are deleted events, contacts or their collections.
@@ -387,4 +411,5 @@ fn bad_cursor(text: &str) -> AdminError {
 /// The quota of each may take a round trip to another site.
 const ACCOUNTS_PER_PAGE: usize = 100;
 const ENTRIES_PER_PAGE: usize = 200;
+const PAGE_FILES_MEAN: u128 = 512;
 const ACCOUNTS_AT_ONCE: usize = 8;

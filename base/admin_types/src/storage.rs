@@ -14,6 +14,9 @@ pub struct StoragePolicy {
     pub tier: Option<String>,
     /// The age at which a message moves there.
     pub after_seconds: u64,
+    /// The event from which that age counts.
+    #[serde(default)]
+    pub since: AgeSince,
     /// What happens to new mail while fewer than three nodes can store it.
     #[serde(default)]
     pub durability: Durability,
@@ -30,12 +33,24 @@ pub enum Durability {
     Strict,
 }
 
+/// The event from which a message's age counts.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum AgeSince {
+    /// Its internal date.
+    #[default]
+    Arrival,
+    /// The last time that a user read it, or else its internal date.
+    Access,
+}
+
 impl Default for StoragePolicy {
     fn default() -> Self {
         Self {
             compression: true,
             tier: None,
             after_seconds: 90 * 86_400,
+            since: AgeSince::Arrival,
             durability: Durability::Normal,
         }
     }
@@ -60,6 +75,9 @@ pub struct StorageChange {
     pub tier: Option<String>,
     /// The age at which a message moves there.
     pub after_seconds: Option<u64>,
+    /// The event from which that age counts.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub since: Option<AgeSince>,
     /// What happens to new mail while fewer than three nodes can store it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub durability: Option<Durability>,

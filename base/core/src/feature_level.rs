@@ -148,7 +148,13 @@ pub const HOSTED_MEETINGS: u32 = 7;
 pub const RESOURCES: u32 = 7;
 /// Counter-proposals, which older nodes would send as answers.
 pub const COUNTER_PROPOSALS: u32 = 7;
+/// Cancellations that wait for the second half of a move, which older nodes would not withdraw.
+pub const DEFERRED_CANCELLATIONS: u32 = 7;
 /// The birthday calendar, which older nodes would not find.
 pub const BIRTHDAY_CALENDAR: u32 = 7;
 /// The author of a calendar object, which older nodes would drop when they rewrite it.
 pub const OBJECT_AUTHORS: u32 = 7;
+/// File storage. Older nodes would count deleted files towards the quota, and could not back files up.
+pub const FILES: u32 = 7;
+/// A cold tier by last access. Older nodes would neither record reads nor heed them.
+pub const TIER_BY_ACCESS: u32 = 7;

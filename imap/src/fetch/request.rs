@@ -19,6 +19,8 @@ pub(super) struct Request<'a> {
     pub(super) flags_before: Option<usize>,
     /// Whether more than flags and UIDs is asked for.
     pub(super) has_content: bool,
+    /// Whether it counts as a read for the cold tier. Clients fetch header fields and sizes for their lists.
+    pub(super) reads_body: bool,
 }
 
 /// One item.
@@ -50,6 +52,7 @@ impl<'a> Request<'a> {
         }
         let first_seen = asked.iter().position(FetchItem::sets_seen);
         Self {
+            reads_body: items.iter().any(Item::is_body),
             items,
             sets_seen: first_seen.is_some() && mailbox.may(mailstore::Rights::SEEN),
             flags_before: first_seen.filter(|_| !asked.contains(&FetchItem::Flags)),
@@ -117,6 +120,12 @@ impl<'a> Item<'a> {
             needs: Needs { structure, bytes },
             column: None,
         }
+    }
+
+    fn is_body(&self) -> bool {
+        self.needs.bytes
+            && matches!(self.section.text, SectionText::All | SectionText::Text)
+            && !matches!(self.asked, FetchItem::BinarySize(_))
     }
 
     /// The octets of a section that a partial fetch asks for.

@@ -21,6 +21,7 @@ pub(super) fn start(backend: &Backend, tasks: &mut JoinSet<()>) -> Result<(), St
     cluster.transport.register(ServiceId::TIER, tier.service());
     tasks.spawn(Arc::clone(&tier).apply_policies(cluster.workers.register("storage-policy")));
     tasks.spawn(Arc::clone(&tier).delete_released(cluster.workers.register("tier-gc")));
+    tasks.spawn(Arc::clone(&tier).record_reads(cluster.workers.register("tier-reads")));
     backend.tier.get_or_init(|| tier);
     Ok(())
 }

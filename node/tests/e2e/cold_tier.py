@@ -1,11 +1,13 @@
 """Storage policies: plain files, and a cold tier in a folder (three nodes) and in SeaweedFS (one encrypted node)."""
 
 import contextlib
+import poplib
 import re
 import shutil
 import signal
 
 from cluster import Cluster, run_steps
+from jmapclient import serve
 from seaweed import BUCKET, CREDENTIALS, HOST, Seaweed
 from testsite import DOMAIN, PASSWORD, Run, fetch_all, message, need, ok, run_program, wait_for
 
@@ -130,7 +132,8 @@ def a_wiped_node_gets_stubs(site):
     site.end(2, signal.SIGTERM)
     site.start(3)
     wait_for("stubs on node 3", lambda: len(files(site, 3, "cold")) == len(COLD), 90, 0.5)
-    assert len(files(site, 3, "zst")) <= 2
+    # Each has a file until its stub is confirmed.
+    wait_for("their confirmation", lambda: len(files(site, 3, "zst")) <= 2, 10, 0.5)
     site.start(2)
     site.wait_clean(timeout=120)
     assert_readable(site, 3)
@@ -258,6 +261,51 @@ def s3_with_encryption(binary):
         assert_readable(site, 1)
 
 
+def by_last_access(binary):
+    with serve(binary, nodes=2, front_nodes=1) as server:
+        site, user = server.site, server.user()
+        site.tier = site.dir / "tier"
+        site.tier.mkdir()
+        mail = [message(name, subject=name) for name in ("imap", "pop3", "values", "download", "listed")]
+        for each in mail:
+            ok(user.imap().append("INBOX", None, OLD, each))
+
+        def settle(cold):
+            apply_until(site, (1, 2), "the stubs", lambda node: len(files(site, node, "cold")) == len(cold))
+            wait_for("the objects", lambda: len(objects(site)) == len(cold), 60, 0.5)
+            assert {run_program("zstd", "-dc", path) for path in objects(site)} == set(cold)
+
+        refused(site, 2, "needs a tier", "set", DOMAIN, "--since", "access")
+        assert "access" in site.ask(1, "storage", "set", DOMAIN, "--tier", site.tier, "--since", "access")
+        settle(mail)
+        # None of these is a read.
+        site.ask(1, "backup", "create", "--to", site.dir / "backup")
+        site.ask(1, "search", "rebuild")
+        site.ask(1, "storage", "apply", "--verify")
+        front = user.on(3).imap()
+        ok(front.select())
+        ok(front.fetch("1:*", "(BODYSTRUCTURE PREVIEW BODY.PEEK[HEADER] BINARY.SIZE[1])"))
+        assert ok(front.search(None, "TEXT", "listed")) == [b"5"]
+        emails = {it["subject"]: it for it in user.call("Email/get", ids=user.call("Email/query")["ids"])["list"]}
+        with contextlib.closing(poplib.POP3(*site.address(2, "pop3"), timeout=60)) as client:
+            client.user(user.address)
+            client.pass_(PASSWORD)
+            client.top(5, 0)
+            # From here on they are.
+            client.retr(2)
+        ok(front.fetch("1", "(BODY.PEEK[1])"))
+        user.get("Email", emails["values"]["id"], fetchTextBodyValues=True)
+        user.download(emails["download"]["blobId"]).expect(200)
+        settle(mail[4:])
+        site.kill(2)
+        site.restart(2)
+        site.wait_equal()
+        site.ask(2, "storage", "apply")
+        settle(mail[4:])
+        site.ask(1, "storage", "set", DOMAIN, "--since", "arrival")
+        settle(mail)
+
+
 def main():
     run = Run(__doc__)
     args = run.parse()
@@ -267,6 +315,7 @@ def main():
     steps += [purge_deletes_the_object, switching_off_brings_mail_back]
     with run.site(Cluster) as site:
         run_steps(run, [(f"folder: {step.__name__.replace('_', ' ')}", step, site) for step in steps])
+    run.case("by last access", by_last_access, args.binary)
     run.case("s3 with encryption", s3_with_encryption, args.binary)
     run.finish()
 

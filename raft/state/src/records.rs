@@ -61,8 +61,19 @@ pub const DELETED_OBJECT: &str = "groupware-deleted-object";
 /// The same for calendars and address books.
 pub const DELETED_COLLECTION: &str = "groupware-deleted-collection";
 
+/// The kind of files and folders.
+pub const FILE_ENTRY: &str = "file-entry";
+/// The kind of the blobs of an upload in progress. A record's name starts with its time, as those of the next two do.
+pub const FILE_UPLOAD: &str = "file-upload";
+/// The kind of the deletion of a file or folder.
+pub const DELETED_FILE: &str = "file-deleted";
+/// The kind of the files, folders and blobs of such a deletion.
+pub const DELETED_FILE_ITEM: &str = "file-deleted-item";
+
 /// The kind that holds what imports last saw at their sources.
 pub const IMPORT_STATE: &str = "import-state";
+/// The kind that lists the messages that users have read, for the cold tier.
+pub const MESSAGE_READS: &str = "message-reads";
 
 impl RecordKey {
     /// Whether the record counts towards no quota. Below level 7 an op with such a key cannot be proposed.
@@ -70,7 +81,11 @@ impl RecordKey {
     pub fn is_exempt_from_quota(&self) -> bool {
         // Below level 7 the id of what is deleted consists of 32 hexadecimal digits, and has no suffix.
         let has_suffix = || self.name.split_once('/').is_some_and(|(id, _)| id.contains('-'));
-        self.kind == IMPORT_STATE || (matches!(self.kind.as_str(), DELETED_OBJECT | DELETED_COLLECTION) && has_suffix())
+        match self.kind.as_str() {
+            IMPORT_STATE | MESSAGE_READS | FILE_UPLOAD | DELETED_FILE | DELETED_FILE_ITEM => true,
+            DELETED_OBJECT | DELETED_COLLECTION => has_suffix(),
+            _ => false,
+        }
     }
 
     /// The key of this kind and name.

@@ -41,6 +41,7 @@ mod preferences;
 mod prepared;
 mod proposal;
 mod read_ahead;
+pub mod reads;
 mod records;
 mod redeliver;
 mod references;
@@ -135,6 +136,7 @@ struct Inner {
     op_ids: Arc<OpIds>,
     watchers: Arc<watch::Watchers>,
     filed: filed::Subscriber,
+    reads: reads::Pending,
     calendar_mail: calendar_mail::Subscriber,
     cache: Arc<cache::Cache>,
     columns: columns::Backlog,
@@ -220,6 +222,7 @@ impl MailStore {
             op_ids,
             watchers,
             filed: filed::Subscriber::default(),
+            reads: reads::Pending::default(),
             calendar_mail: calendar_mail::Subscriber::default(),
             cache: cache::Cache::new(cache_bytes),
             columns: columns::Backlog::default(),

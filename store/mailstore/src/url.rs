@@ -172,6 +172,7 @@ impl AccountMail {
             range = found.ok_or(UrlError::Invalid("The message has no such section"))?;
         }
         let mut bytes = self.open(message).await?;
+        self.note_read(message.blob, message.internal_date);
         if let SectionText::Fields { not, names } = &url.text {
             range.end = range.end.min(range.start.saturating_add(HEADER_BLOCK_BYTES_MAX as u64));
             let fields = mime::header_fields(&bytes.read_all(range).await?, names, *not);

@@ -8,6 +8,7 @@ mod mover;
 mod old_key;
 mod pass;
 mod policy;
+mod reads;
 mod site;
 mod wishes;
 
@@ -223,6 +224,19 @@ impl Tier {
         })
     }
 
+    /// Records what users have read on this node, for the domains whose tier goes by last access.
+    pub fn record_reads(self: Arc<Self>, worker: Worker) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            loop {
+                worker.tick(READS_INTERVAL).await;
+                let run = worker.start();
+                if let Err(error) = reads::record(&self.store, self.site.node()).await {
+                    run.fail(&error);
+                }
+            }
+        })
+    }
+
     async fn save_lost(&self) {
         let level = self.store.groups().level().await;
         if level.is_ok_and(|level| level >= feature_level::NODE_HEALTH)
@@ -239,6 +253,8 @@ fn failed(error: impl std::fmt::Display) -> BlobError {
 
 /// Between two looks at the policies, and at the released stubs.
 const POLL: Duration = Duration::from_secs(3);
+/// Reads are batched for this long. A node that stops forgets its last batch.
+const READS_INTERVAL: Duration = Duration::from_secs(10);
 /// A pass is followed by a pause of this many times its length.
 const PAUSE_FACTOR: u32 = 50;
 const PAUSE_MIN: Duration = Duration::from_secs(60);

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use admin_types::storage::{DomainStorage, Durability, StorageChange, StoragePolicy};
+use admin_types::storage::{AgeSince, DomainStorage, Durability, StorageChange, StoragePolicy};
 use blobstore::BlobError;
 use core_types::limits::{BLOB_COPIES, TIER_AGE_MIN};
 use core_types::{BoxFuture, Domain, GroupId, feature_level};
@@ -21,7 +21,7 @@ pub(crate) type Policies = BTreeMap<Domain, StoragePolicy>;
 /// The storage policy of a domain.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(transparent)]
-pub struct PolicyRecord(StoragePolicy);
+pub struct PolicyRecord(pub(crate) StoragePolicy);
 
 impl RecordType for PolicyRecord {
     const KIND: &'static str = "storage";
@@ -55,7 +55,9 @@ impl Tier {
             let (directory, scope) = (self.store.directory(), Scope::Domain(domain.clone()));
             directory.confirm().await?;
             let is_strict = change.durability == Some(Durability::Strict);
-            let level = if change.tier.as_deref().is_some_and(objects::has_versions_option) {
+            let level = if change.since == Some(AgeSince::Access) {
+                feature_level::TIER_BY_ACCESS
+            } else if change.tier.as_deref().is_some_and(objects::has_versions_option) {
                 feature_level::S3_VERSIONS
             } else if is_strict {
                 feature_level::STRICT_DURABILITY
@@ -142,6 +144,7 @@ impl Tier {
 fn changed(mut policy: StoragePolicy, change: &StorageChange) -> Result<StoragePolicy, String> {
     policy.compression = change.compression.unwrap_or(policy.compression);
     policy.after_seconds = change.after_seconds.unwrap_or(policy.after_seconds);
+    policy.since = change.since.unwrap_or(policy.since);
     policy.durability = change.durability.unwrap_or(policy.durability);
     if let Some(text) = &change.tier {
         policy.tier = parse_target(text)?;
@@ -149,7 +152,7 @@ fn changed(mut policy: StoragePolicy, change: &StorageChange) -> Result<StorageP
     if policy.after_seconds < TIER_AGE_MIN.as_secs() {
         return Err("the age must be at least one day; write a unit, as in 90d".to_owned());
     }
-    if change.after_seconds.is_some() && policy.tier.is_none() {
+    if (change.after_seconds.is_some() || change.since == Some(AgeSince::Access)) && policy.tier.is_none() {
         return Err("an age needs a tier; add --tier".to_owned());
     }
     Ok(policy)
@@ -214,6 +217,7 @@ mod tests {
             compression: false,
             tier: Some("/mnt/cold".to_owned()),
             after_seconds: 86_400,
+            since: AgeSince::Arrival,
             durability: Durability::Normal,
         };
         assert_eq!((PolicyRecord::KIND, record.unwrap().value.0), ("storage", expected));
@@ -225,6 +229,7 @@ mod tests {
             let change = StorageChange {
                 compression: None,
                 durability: None,
+                since: None,
                 tier: Some(tier.to_owned()),
                 after_seconds,
             };

@@ -4,13 +4,14 @@ use std::collections::BTreeMap;
 
 use admin_types::storage::StoragePolicy;
 use blobstore::BlobError;
-use core_types::{BlobId, GroupId, Uid, UnixMillis};
+use core_types::{AccountId, BlobId, GroupId, Uid, UnixMillis};
 use mailstore::MailStore;
+use mailstore::reads::BlobPrefix;
 use state::mailbox::Reader;
 use state::rows::MailboxRow;
 
-use crate::failed;
 use crate::policy::Policies;
+use crate::{failed, reads};
 
 /// Where and how a blob should be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,6 +38,8 @@ pub(crate) struct Wishes<'a> {
     pub(crate) last: u8,
     capacity: usize,
     pub(crate) of: BTreeMap<BlobId, Wish<'a>>,
+    /// The accounts that were seen and have a policy, each with the group in which it was seen.
+    accounts: BTreeMap<(GroupId, AccountId), &'a StoragePolicy>,
 }
 
 impl<'a> Wishes<'a> {
@@ -59,6 +62,12 @@ impl<'a> Wishes<'a> {
                 }
             }
         }
+        let mut prunes = true;
+        for ((group, account), policy) in std::mem::take(&mut wishes.accounts) {
+            let expired = reads::visit(store, group, account, policy, &mut |blob| wishes.keep_local(blob)).await?;
+            // Each failure may take a timeout, and the next pass tries again.
+            prunes = prunes && reads::prune(store, account, expired).await.is_ok();
+        }
         Ok(wishes)
     }
 
@@ -68,6 +77,7 @@ impl<'a> Wishes<'a> {
             last: u8::MAX,
             capacity,
             of: BTreeMap::new(),
+            accounts: BTreeMap::new(),
         }
     }
 
@@ -83,6 +93,8 @@ impl<'a> Wishes<'a> {
             return Ok(());
         };
         let (policy, now) = (policies.get(&account.address.domain), store.clock().now());
+        self.accounts
+            .extend(policy.map(|policy| ((group, mailbox.account), policy)));
         let mut next = Some(Uid(0));
         while let Some(from) = next {
             let page = store
@@ -97,6 +109,13 @@ impl<'a> Wishes<'a> {
             tokio::task::yield_now().await;
         }
         Ok(())
+    }
+
+    fn keep_local(&mut self, prefix: BlobPrefix) {
+        let padded = |fill| BlobId(std::array::from_fn(|at| prefix.get(at).copied().unwrap_or(fill)));
+        for (_, wish) in self.of.range_mut(padded(0)..=padded(u8::MAX)) {
+            wish.tier = None;
+        }
     }
 
     /// A shared blob is cold only if all its messages agree on the tier, and plain if one wants that.

@@ -235,7 +235,10 @@ async fn locate(
     let mut message = None;
     let root = match steps.next().and_then(|root| root.split_at_checked(1)) {
         Some(("M", id)) => match find_message(context, mail, id).await? {
-            Some(row) => Some(mail.open(message.insert(row)).await?.into()),
+            Some(row) => {
+                mail.note_read(row.blob, row.internal_date);
+                Some(mail.open(message.insert(row)).await?.into())
+            }
             None => None,
         },
         Some(("U", name)) => open_value(user, upload::find(user, name).await?).await?,

@@ -24,6 +24,9 @@ pub enum Storage {
         /// The age at which a message moves, such as 180d. A new policy has 90 days.
         #[arg(long, group = "change", value_name = "DURATION", value_parser = parse_duration)]
         after: Option<Duration>,
+        /// With `access`, the age counts from the last time that a user read the message.
+        #[arg(long, group = "change", value_parser = ["arrival", "access"], ignore_case = true)]
+        since: Option<String>,
         /// With `strict`, new mail gets a temporary error while fewer than three nodes can store it.
         #[arg(long, group = "change", value_parser = ["normal", "strict"], ignore_case = true)]
         durability: Option<String>,

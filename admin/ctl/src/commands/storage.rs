@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use admin_api::endpoints;
-use admin_api::storage::{DomainStorage, Durability, StorageApply, StorageChange, StoragePass};
+use admin_api::storage::{AgeSince, DomainStorage, Durability, StorageApply, StorageChange, StoragePass};
 use admin_api::values::clean_address;
 
 use super::Session;
@@ -20,12 +20,17 @@ impl Session {
                 compression,
                 tier,
                 after,
+                since,
                 durability,
             } => {
                 let change = StorageChange {
                     compression: compression.map(|value| value.eq_ignore_ascii_case("on")),
                     tier,
                     after_seconds: after.map(|after| after.as_secs()),
+                    since: since.map(|value| match value.eq_ignore_ascii_case("access") {
+                        true => AgeSince::Access,
+                        false => AgeSince::Arrival,
+                    }),
                     durability: durability.map(|value| match value.eq_ignore_ascii_case("strict") {
                         true => Durability::Strict,
                         false => Durability::Normal,
@@ -97,18 +102,23 @@ fn print_policies(domains: &[DomainStorage]) {
             (_, seconds) if seconds.is_multiple_of(86_400) => format!("{}d", seconds / 86_400),
             (_, seconds) => format!("{}h", seconds / 3600),
         };
+        let since = match (&policy.tier, policy.since) {
+            (None, _) => "-",
+            (_, AgeSince::Arrival) => "arrival",
+            (_, AgeSince::Access) => "access",
+        };
         let tier = policy.tier.as_deref().unwrap_or("off");
         let durability = match policy.durability {
             Durability::Normal => "normal",
             Durability::Strict => "strict",
         };
-        [domain, compression, tier, &after, durability]
+        [domain, compression, tier, &after, since, durability]
             .map(str::to_owned)
             .to_vec()
     };
     let rows: Vec<_> = domains.iter().map(row).collect();
     output::table(
-        &["DOMAIN", "COMPRESSION", "TIER", "AFTER", "DURABILITY"],
+        &["DOMAIN", "COMPRESSION", "TIER", "AFTER", "SINCE", "DURABILITY"],
         &rows,
         "no domains",
     );

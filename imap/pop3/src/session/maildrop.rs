@@ -69,6 +69,7 @@ impl MaildropSource {
         &mut self,
         guid: MessageGuid,
         next: [Option<MessageGuid>; 2],
+        is_whole: bool,
     ) -> Result<OpenMessage, Refusal> {
         let ahead = self.ahead.remove(&guid);
         let opened = async {
@@ -84,6 +85,9 @@ impl MaildropSource {
                 None => self.mail.open(&row).await?,
             };
             let first = bytes.read(0..PIECE_BYTES as u64).await?;
+            if is_whole {
+                self.mail.note_read(row.blob, row.internal_date);
+            }
             let message = OpenMessage {
                 bytes,
                 position: 0,

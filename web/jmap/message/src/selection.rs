@@ -51,6 +51,12 @@ impl Selection {
         names.iter().any(|name| self.wants(name))
     }
 
+    /// Whether the text of any part is wanted.
+    #[must_use]
+    pub fn wants_body_values(&self) -> bool {
+        self.wants("bodyValues") && (self.text_values || self.html_values || self.all_values)
+    }
+
     /// Whether a property that comes from the message is wanted.
     #[must_use]
     pub fn wants(&self, property: &str) -> bool {

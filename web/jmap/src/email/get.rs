@@ -76,6 +76,9 @@ pub(super) async fn objects(
     for (index, (position, email)) in emails.into_iter().enumerate() {
         let mut object = metadata(selection, email);
         object.extend(threads.next().map(thread_property));
+        if selection.wants_body_values() {
+            snapshot.mail().note_read(email.row.blob, email.row.internal_date);
+        }
         if selection.needs_message() || with_verdict {
             let (mut structure, blob_id) = (messages.structure(index).await?, blob::message_blob_id(&email.row));
             let (held_bytes, mut unwrapped) = (RESPONSE_BYTES_MAX - room, None);
