@@ -28,6 +28,7 @@ pub(crate) fn router(context: Context) -> Router {
         .merge(tenant_routes())
         .merge(system_routes())
         .merge(backup::transfer::binary_routes())
+        .route(&endpoints::LOAD_FILES.path, axum::routing::post(backup::files::load))
         .fallback(not_found)
         .method_not_allowed_fallback(wrong_method)
         .with_state(context)
@@ -228,6 +229,8 @@ fn filtering_routes() -> Router<Context> {
         .serve(endpoints::REPUTATION, filtering::senders::reputation)
         .serve(endpoints::RESET_REPUTATION, filtering::senders::reset_reputation)
         .serve(endpoints::TEST_DNS_LISTS, filtering::senders::test_dns_lists)
+        .serve(endpoints::LARGE_SENDERS, filtering::senders::large)
+        .serve(endpoints::LOAD_LARGE_SENDERS, filtering::senders::load_large)
         .serve(endpoints::SIEVE_SCRIPTS, filtering::sieve::list)
         .serve(endpoints::SIEVE_SCRIPT, filtering::sieve::show)
         .serve(endpoints::CHANGE_SIEVE_SCRIPT, filtering::sieve::change)
@@ -316,6 +319,7 @@ fn setting_routes() -> Router<Context> {
         .serve(endpoints::TEST_ALERTS, crate::alerts::test)
         .serve(endpoints::SETTINGS, settings::list)
         .serve(endpoints::SET_SETTING, settings::set)
+        .serve(endpoints::CHECK_SETTING, settings::check)
         .0
 }
 
@@ -344,6 +348,7 @@ fn system_routes() -> Router<Context> {
         .serve(endpoints::SYSTEM_AUDIT, backup::system_state::audit_log)
         .serve(endpoints::READ_LEGAL_HOLD, backup::legal_hold::read)
         .serve(endpoints::ACCOUNT_RECORDS, backup::system_state::account_records)
+        .serve(endpoints::LIST_FILES, backup::files::list)
         .serve(endpoints::READ_GROUPWARE, backup::collections::read)
         .serve(endpoints::LOAD_GROUPWARE, backup::collections::load)
         .serve(endpoints::IMPORT_GROUPWARE, backup::collections::import)

@@ -29,6 +29,19 @@ pub(crate) fn account_file(data: &[u8]) -> bool {
     contents.is_some_and(|contents| check_entries(&contents))
 }
 
+/// The printed list loads as the same list.
+pub(crate) fn large_senders(data: &[u8]) -> bool {
+    let parse = |text| {
+        let name = String::new();
+        filter::screening::large_senders::parse(&[admin_types::senders::SenderFile { name, text }])
+    };
+    let Ok(entries) = decode_text(data).and_then(parse) else {
+        return false;
+    };
+    assert_eq!(parse(entries.join("\n")), Ok(entries));
+    true
+}
+
 /// The XML of a workbook's only sheet.
 pub(crate) fn account_sheet(sheet: &[u8]) -> bool {
     let mut archive = zip::ZipWriter::new(Cursor::new(Vec::new()));

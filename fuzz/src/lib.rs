@@ -60,6 +60,7 @@ targets! {
         forged_results, 1000: authentication::forged_results;
         from, 500: authentication::from;
         html, 200: html::html;
+        large_senders, 300: import::large_senders;
         itip, 200: scheduling::fuzzing::run;
         jmap_patch, 1000: jmap::patch;
         jmap_reference, 2000: jmap::reference;

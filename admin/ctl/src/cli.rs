@@ -80,7 +80,7 @@ pub use retention::{DeletedFilter, Journal, LegalHold, Purge, Undelete};
 pub use saml::{Saml, SamlOptions};
 pub use scanners::{Scanner, ScannerOptions};
 pub use search::Search;
-pub use senders::{Sender, SenderEntries, SenderScope, SenderSwitch};
+pub use senders::{LargeSenders, Sender, SenderEntries, SenderScope, SenderSwitch};
 pub use shares::{Share, ShareAccess};
 pub use sieve::{Sieve, SieveScope, SieveScript, SieveStage, VacationOptions};
 pub use sites::{Mirror, Site, Whose};

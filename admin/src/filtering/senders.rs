@@ -1,14 +1,15 @@
-//! Requests about the allow and block lists, the DNS lists and senders' reputation.
+//! Requests about the allow and block lists, large senders, the DNS lists and senders' reputation.
 
 use admin_api::senders::{
-    Action, DNS_LISTS, DnsListTested, ReputationQuery, SenderChange, SenderReputation, SenderScope, Senders, URI_LISTS,
+    Action, DNS_LISTS, DnsListTested, ReputationQuery, SenderChange, SenderFiles, SenderReputation, SenderScope,
+    Senders, URI_LISTS,
 };
 use admin_api::values::clean_address;
 use admin_error::{AdminError, Kind};
 use axum::Json;
 use axum::extract::State;
 use filter::screening::lists::{self, Change, ChangeError, Sender};
-use filter::screening::{ReputationKey, Screening};
+use filter::screening::{ReputationKey, Screening, large_senders};
 use state::records::Scope;
 
 use crate::request::account::{find_account, stored_address};
@@ -54,6 +55,20 @@ pub(crate) async fn change(State(context): State<Context>, Body(request): Body<S
         Err(error @ ChangeError::Missing(_)) => Err(AdminError::new(Kind::NoSuchObject, error.to_string())),
         Err(error @ ChangeError::TooMany) => Err(AdminError::new(Kind::Usage, error.to_string())),
     }
+}
+
+pub(crate) async fn large(State(context): State<Context>) -> Answer<Vec<String>> {
+    replica::catch_up(&context.store).await;
+    Ok(Json(large_senders::list(context.store.directory()).await?))
+}
+
+pub(crate) async fn load_large(
+    State(context): State<Context>,
+    Body(request): Body<SenderFiles>,
+) -> Answer<Vec<String>> {
+    let entries = large_senders::parse(&request.files).map_err(|why| AdminError::new(Kind::Usage, why))?;
+    large_senders::replace(context.store.directory(), &entries).await?;
+    Ok(Json(entries))
 }
 
 pub(crate) async fn test_dns_lists(State(context): State<Context>) -> Answer<Vec<DnsListTested>> {

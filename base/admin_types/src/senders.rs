@@ -90,6 +90,24 @@ pub enum Rating {
     Bad,
 }
 
+/// For `endpoints::LOAD_LARGE_SENDERS`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct SenderFiles {
+    /// The files whose entries replace the list. Without any, it is cleared.
+    pub files: Vec<SenderFile>,
+}
+
+/// A file of large senders, such as postgrey's `whitelist_clients`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct SenderFile {
+    /// Its name, for error messages.
+    pub name: String,
+    /// Its content.
+    pub text: String,
+}
+
 /// One result of `endpoints::TEST_DNS_LISTS`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct DnsListTested {

@@ -90,6 +90,14 @@ def senders(site, web):
     web.get("/filter/senders/reputation?sender=a+b").expect(200, "neither an IP address nor a domain")
     web.get("/filter/senders/reputation?sender=2001:db8::1").expect(200, "2001:db8::/64")
     web.submit("/filter/senders/reputation/reset").expect(200, "Neutral")
+    large = "/filter/senders/large"
+    form = dict(web.get(large).forms)[large]
+    assert "line 2" in web.upload(large, form, "file", b"pool.test\nnonsense\n").text
+    web.upload(large, form, "file", b"# pools\r\n192.0.2\r\n/<b>/\r\n").expect()
+    assert ask(site, "sender", "large", "list") == ["/<b>/", "192.0.2.0/24"]
+    assert "/<b>/" in web.get(large).expect(200, "192.0.2.0/24").text
+    web.submit(f"{large}/clear").expect()
+    assert ask(site, "sender", "large", "list") == []
 
 
 def scanners(site, web):

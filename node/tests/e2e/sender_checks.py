@@ -209,6 +209,23 @@ def large_senders_and_exempt_accounts_are_not_greylisted(site):
         delivered("INBOX", site, "127.0.35.1", "ann@new.test", user=3)
 
 
+def large_senders_are_loaded_from_files(site):
+    names, networks = site.dir / "whitelist_clients", site.dir / "networks.txt"
+    names.write_text("# pools\nslow.test\nlarge.test\n/^MX\\d+\\.pool\\.test$/\n")
+    networks.write_text("127.0.37\r\n", encoding="utf-16")
+    change(site, "sender", "large", "load", names, networks)
+    networks.write_text("127.0.38\n127.0.39.0/24 REJECT\n")
+    code, _, error = site.ask(1, "sender", "large", "load", networks, check=False)
+    assert code == 2 and "networks.txt, line 2" in error, error
+    assert site.ask(3, "sender", "large", "list").split()[1:] == ["127.0.37.0/24", "large.test", "slow.test"]
+    with setting(site, "filter.greylist", "on"):
+        delivered("INBOX", site, "127.0.37.9", "ann@customer.test", node=2)
+        delivered("INBOX", site, "127.0.33.1", "ann@large.test")
+        refused("451 4.7.1 Greylisted", site, "127.0.38.1", "ann@large.test", node=2)
+        change(site, "sender", "large", "clear")
+        refused("451 4.7.1 Greylisted", site, "127.0.37.9", "ann@customer.test", node=2)
+
+
 def main():
     run = Run(__doc__)
     run.parse()
@@ -232,6 +249,7 @@ def main():
                     a_greylisted_sender_that_retries_at_another_node_is_accepted,
                     a_restarted_node_knows_who_was_greylisted,
                     large_senders_and_exempt_accounts_are_not_greylisted,
+                    large_senders_are_loaded_from_files,
                 ):
                     run.case(case.__name__.replace("_", " "), case, site)
     run.finish()

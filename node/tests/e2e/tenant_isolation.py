@@ -23,12 +23,13 @@ CLUSTER_VIEWS = """status check versions workers backups resources history accou
     keys purge_status legal_holds scanners routes"""
 CLUSTER_DUTIES = {"clear_bans": USERS, "show_daily_report": READER, "send_daily_report": READER, "send_reports": MAIL}
 CLUSTER_DUTIES |= {"reputation": ANY, "reset_reputation": MAIL, "test_dns_lists": MAIL}
+CLUSTER_DUTIES |= {"large_senders": ANY, "load_large_senders": MAIL}
 CLUSTER_OWNERS = """upgrade record_backup set_target remove_target set_domain_site set_update_server stop_updates
     abandon_account start_account_move stop_account_move add_site remove_site close_site fail_back rotate_seal_key
     change_mirrors fail_over drain_uplink test_uplinks add_node drain_node remove_node restart_node move_voter pin_group
-    rotate_keys test_alerts
+    rotate_keys test_alerts check_setting
     confirm_recovery recover_group renew_certificates set_setting rebuild_search apply_storage system_directory
-    group_message verify_audit system_audit read_legal_hold load_legal_hold test_backup_target
+    load_files group_message verify_audit system_audit read_legal_hold load_legal_hold test_backup_target
     system_queue queued_message account_records restore add_legal_hold remove_legal_hold oidc_providers
     saml_providers set_saml_provider saml_metadata test_saml_provider remove_saml_provider
     set_oidc_provider test_oidc_provider remove_oidc_provider add_scanner test_scanner remove_scanner set_route
@@ -93,6 +94,7 @@ def reads(it):
     yield "show_held", READER, it.held["id"], None
     yield "sieve_script", READER, None, {"scope": {"account": it.ann}, "name": it.tag}
     yield "account_contents", READER, it.ann, None
+    yield "list_files", READER, it.ann, {}
     yield "read_groupware", READER, it.ann, {}
     yield "list_messages", READER, it.ann, {"mailbox": it.inbox["mailbox"]["guid"], "after_uid": 0}
     yield "find_messages", READER, it.ann, {"messages": ["00" * 16]}
@@ -219,6 +221,7 @@ def overreaches(own, other):
         yield name, None, {"domain": own.domain, "account": other.ann}
     yield "change_filter", None, {"key": "junk", "values": ["1"]}
     yield "change_filter", None, {"domain": own.domain, "key": " Stop_After", "values": ["never"]}
+    yield "change_filter", None, {"domain": own.domain, "key": "junk", "values": [], "more": {"stop-after": ["never"]}}
     yield "change_senders", None, {"scope": {}, "block": ["outside.test"]}
     yield "change_sieve_script", None, {"scope": {}, "name": "all", "source": "discard;"}
     yield "train_classifier", None, {"account": own.ann, "shared": True}
@@ -287,7 +290,10 @@ def example(site, schema):
 def cluster_request(site, name, it):
     _, path, operation = site.operations[name]
     content = operation.get("requestBody", {}).get("content")
-    body = content and json.dumps(example(site, content["application/json"]["schema"])).encode()
+    if name == "load_files":
+        body = struct.pack(">I", 2) + b"{}"
+    else:
+        body = content and json.dumps(example(site, content["application/json"]["schema"])).encode()
     return name, it.ann if "{address}" in path else it.domain if "{domain}" in path else "1", body
 
 

@@ -9,6 +9,7 @@ mod dns_list_syntax;
 mod dns_lists;
 mod greylist;
 mod identity;
+pub mod large_senders;
 pub mod lists;
 mod memo;
 mod origin;

@@ -1,5 +1,7 @@
 //! The allow and block list of the cluster, a domain or an account, and the switches of its sender checks.
 
+mod large;
+
 use admin_api::filter::FilterScope;
 use admin_api::objects::ObjectKind;
 use admin_api::senders::{
@@ -24,6 +26,7 @@ pub(crate) fn routes() -> Router {
         .route("/filter/senders/lists/test", post(test_lists))
         .route("/filter/senders/reputation", get(show_reputation))
         .route("/filter/senders/reputation/reset", post(reset_reputation))
+        .merge(large::routes())
 }
 
 async fn show(cx: Cx) -> Reply {
@@ -80,6 +83,10 @@ fn checks(cx: &Cx, scope: &Scope, senders: &Senders, version: String) -> Html {
             .fact(
                 dns_lists,
                 ui::link("/filter/senders/lists", cx.t("filter_senders.choose_lists")),
+            )
+            .fact(
+                cx.t("filter_senders.large"),
+                ui::link(large::PAGE, cx.t("filter_senders.load")),
             )
             .fact(
                 cx.t("filter_senders.reputation"),

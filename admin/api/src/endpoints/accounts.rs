@@ -102,6 +102,12 @@ endpoints! {
     /// Reset a sender's reputation at this node's site; returns the old one (`sender reputation --reset`).
     RESET_REPUTATION = Post "/v1/reputation/reset", (), senders::ReputationQuery => senders::SenderReputation,
         policy: (MAIL, Cluster), audit: act("reputation.reset").named(&["/sender"]);
+    /// List the large senders that were loaded from files (`sender large list`).
+    LARGE_SENDERS = Get "/v1/large-senders", (), () => Vec<String>,
+        policy: (ANY, Cluster), audit: READ;
+    /// Replace them; returns the new entries (`sender large load`, `clear`).
+    LOAD_LARGE_SENDERS = Put "/v1/large-senders", (), senders::SenderFiles => Vec<String>,
+        policy: (MAIL, Cluster), audit: act("sender.load");
     /// Test the configured DNS and URI lists from this node (`sender test-lists`).
     TEST_DNS_LISTS = Post "/v1/dns-lists/test", (), () => Vec<senders::DnsListTested>,
         policy: (MAIL, Cluster), audit: READ;

@@ -86,6 +86,7 @@ pub(super) const EXAMPLES: &[&str] = &[
     "sender allow ann@example.net --account bob@example.org",
     "sender block spam.example 198.51.100.0/24",
     "sender set --account sales@example.org --greylist off",
+    "sender large load /etc/postgrey/whitelist_clients",
     "sieve put lists lists.sieve --domain example.org --after",
     "sieve put main ann.sieve --account ann@example.org --activate",
     "sieve list --account ann@example.org",

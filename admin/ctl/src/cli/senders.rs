@@ -1,5 +1,7 @@
 //! The grammar of `everpost sender`.
 
+use std::path::PathBuf;
+
 use clap::{Args, Subcommand, ValueEnum};
 
 /// `everpost sender VERB`
@@ -36,6 +38,24 @@ pub enum Sender {
     },
     /// Test the configured DNS and URI lists from this node.
     TestLists,
+    /// Load a list of large senders, which are not greylisted.
+    #[command(subcommand)]
+    Large(LargeSenders),
+}
+
+/// `everpost sender large VERB`
+#[derive(Debug, Subcommand)]
+pub enum LargeSenders {
+    /// Replace the loaded list with the entries of these files. The setting `filter.large_senders` still applies.
+    Load {
+        /// Files of domains, networks and /patterns/, such as those of postgrey and sqlgrey.
+        #[arg(required = true)]
+        files: Vec<PathBuf>,
+    },
+    /// Print the loaded list, in a form that can be loaded again.
+    List,
+    /// Empty the loaded list.
+    Clear,
 }
 
 /// Entries of one list.

@@ -272,10 +272,14 @@ fn request(options: &MigrationStart) -> Result<NewMigration, Failure> {
 
 /// A file's text, which goes to the cluster so that any node can use it.
 fn read_text(path: &Path) -> Result<String, Failure> {
+    read_text_up_to(path, FILE_BYTES_MAX)
+}
+
+pub(super) fn read_text_up_to(path: &Path, bytes_max: u64) -> Result<String, Failure> {
     let mut bytes = Vec::new();
-    let read = std::fs::File::open(path).and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes));
+    let read = std::fs::File::open(path).and_then(|file| file.take(bytes_max + 1).read_to_end(&mut bytes));
     let text = match read {
-        Ok(size) if size as u64 > FILE_BYTES_MAX => Err(format!("it has more than {}", octets(FILE_BYTES_MAX))),
+        Ok(size) if size as u64 > bytes_max => Err(format!("it has more than {}", octets(bytes_max))),
         Ok(_) => decode_text(&bytes),
         Err(error) => Err(error.to_string()),
     };

@@ -4,7 +4,7 @@ use admin_api::endpoints;
 use admin_api::senders::{self as api, Rating, ReputationQuery, SenderChange, Senders, Switch};
 
 use super::Session;
-use crate::cli::{Sender, SenderScope, SenderSwitch};
+use crate::cli::{LargeSenders, Sender, SenderScope, SenderSwitch};
 use crate::{Exit, Failure, output};
 
 impl Session {
@@ -14,6 +14,7 @@ impl Session {
             Sender::List(scope) => return self.list_senders(scope.into()).await,
             Sender::Reputation { sender, reset } => return self.reputation(ReputationQuery { sender }, reset).await,
             Sender::TestLists => return self.test_dns_lists().await,
+            Sender::Large(command) => return self.large_senders(command).await,
             Sender::Allow(entries) => {
                 change.allow = entries.senders;
                 (entries.scope, "allowed")
@@ -46,6 +47,35 @@ impl Session {
         }
         if changed.entries.is_empty() {
             output::line(&switches(&changed));
+        }
+        Ok(())
+    }
+
+    async fn large_senders(&self, command: LargeSenders) -> Result<(), Failure> {
+        let mut files = Vec::new();
+        if let LargeSenders::Load { files: paths } = &command {
+            for path in paths {
+                let text = super::migration::read_text_up_to(path, FILE_BYTES_MAX)?;
+                let name = path.display().to_string();
+                files.push(api::SenderFile { name, text });
+            }
+        }
+        let entries = match command {
+            LargeSenders::List => self.client.call(endpoints::LARGE_SENDERS).await?,
+            _ => {
+                self.client
+                    .send(endpoints::LOAD_LARGE_SENDERS, &api::SenderFiles { files })
+                    .await?
+            }
+        };
+        match command {
+            _ if self.json => output::json(&entries)?,
+            LargeSenders::List if entries.is_empty() => output::note("no list is loaded"),
+            LargeSenders::List => entries.iter().for_each(|entry| output::line(entry)),
+            _ => output::line(&format!(
+                "the list has {}",
+                output::count(entries.len() as u64, "large sender")
+            )),
         }
         Ok(())
     }
@@ -139,3 +169,6 @@ impl From<SenderSwitch> for Switch {
         }
     }
 }
+
+/// A file of large senders, with its comments.
+const FILE_BYTES_MAX: u64 = 1 << 20;

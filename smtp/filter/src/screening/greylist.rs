@@ -15,6 +15,7 @@ use mailauth::{Authors, DnsVerifier, Request, Results, Scan, Verdict, Verifier a
 use smtp_proto::{Enhanced, Reply};
 
 use super::identity::{is_among, is_proven, network, proven_domains};
+use super::large_senders::{Cache, Matcher};
 use super::memo::Memo;
 use super::reputation::Reputation;
 use super::soft_state::{Kind, SoftState, id_of};
@@ -28,6 +29,7 @@ pub(super) struct Greylist {
     state: Arc<SoftState>,
     verifier: DnsVerifier,
     envelopes: Memo<Results>,
+    loaded: Cache,
 }
 
 impl Greylist {
@@ -37,6 +39,7 @@ impl Greylist {
             state,
             verifier: DnsVerifier::new(dns),
             envelopes: Memo::new(),
+            loaded: Cache::default(),
         }
     }
 
@@ -63,9 +66,15 @@ impl Greylist {
             .duration(delay.as_deref())
             .unwrap_or_default()
             .min(DELAY_MAX);
+        let Some(loaded) = self.loaded.current(&self.directory).await else {
+            return Ok(());
+        };
+        if loaded.has_address(client.address) {
+            return Ok(());
+        }
         // The message may prove a known sender by DKIM. The null sender also verifies addresses, and sends no message then.
         if matches!(phase, Phase::Rcpt)
-            && (domain.is_empty() || self.is_correspondent(client) || self.is_known(domain, large))
+            && (domain.is_empty() || self.is_correspondent(client) || self.is_known(domain, large, &loaded))
         {
             return Ok(());
         }
@@ -76,7 +85,7 @@ impl Greylist {
         // For a bounce SPF checks the HELO name, which differs between the servers of a pool.
         let passes_spf = results.spf.verdict == Verdict::Pass && !results.spf.is_helo;
         let source = if passes_spf { &results.spf.domain } else { &network };
-        if self.is_skipped(client, &results, large) || self.has_passed(source, domain) {
+        if self.is_skipped(client, &results, large, &loaded) || self.has_passed(source, domain) {
             return Ok(());
         }
         let attempt = id_of(&[domain, &to.folded().to_string()]);
@@ -107,16 +116,18 @@ impl Greylist {
     }
 
     /// Whether SPF or DKIM proves a sender that is known or large, or SPF passes for a large provider's server.
-    fn is_skipped(&self, client: &Client, results: &Results, large: &str) -> bool {
+    /// A server on the loaded list needs only its confirmed name, as with postgrey.
+    fn is_skipped(&self, client: &Client, results: &Results, large: &str, loaded: &Matcher) -> bool {
         let sender = client.sender.as_ref();
         let server = results.client_name.as_deref();
-        proven_domains(results).any(|domain| self.is_known(domain, large))
+        proven_domains(results).any(|domain| self.is_known(domain, large, loaded))
+            || server.is_some_and(|name| loaded.has_server(name))
             || (self.is_correspondent(client) && sender.is_some_and(|it| is_proven(results, it.domain.as_str())))
             || (results.spf.verdict == Verdict::Pass && server.is_some_and(|name| is_among(name, large)))
     }
 
-    fn is_known(&self, domain: &str, large: &str) -> bool {
-        is_among(domain, large) || Reputation::of_domain(&self.state, domain).is_good()
+    fn is_known(&self, domain: &str, large: &str, loaded: &Matcher) -> bool {
+        is_among(domain, large) || loaded.has_domain(domain) || Reputation::of_domain(&self.state, domain).is_good()
     }
 
     fn is_correspondent(&self, client: &Client) -> bool {

@@ -34,7 +34,7 @@ const ENTRY_KIND: &str = "sender";
 /// Whom an entry is about, in its stored form: an address, a domain with its subdomains, or a network.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Sender {
-    name: String,
+    pub(super) name: String,
     network: Option<IpNet>,
 }
 

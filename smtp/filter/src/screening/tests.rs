@@ -509,6 +509,29 @@ async fn known_and_large_senders_skip_greylisting_only_with_proof() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_loaded_name_exempts_only_a_client_whose_name_is_confirmed() {
+    let records = [
+        "1.2.0.192.in-addr.arpa PTR mx7.pool.example",
+        "mx7.pool.example A 192.0.2.1",
+        "2.2.0.192.in-addr.arpa PTR out.slow.example",
+        "out.slow.example A 192.0.2.2",
+        "3.2.0.192.in-addr.arpa PTR dsl.pool.example",
+        "dsl.pool.example A 192.0.2.3",
+        "4.2.0.192.in-addr.arpa PTR out.slow.example",
+    ];
+    let world = World::new(&records, &[("filter.greylist", "on")]).await;
+    assert_eq!(world.rcpt(&client("192.0.2.1", "x@a.example"), 0).await, "greylist");
+    let entries = ["slow.example", r"/^MX\d+\.pool\.example$/"].map(str::to_owned);
+    large_senders::replace(world.test.store.directory(), &entries)
+        .await
+        .unwrap();
+    for (host, expected) in [(1, "ok"), (2, "ok"), (3, "greylist"), (4, "greylist")] {
+        let client = client(&format!("192.0.2.{host}"), "x@a.example");
+        assert_eq!(world.rcpt(&client, 0).await, expected, "{host}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_flood_displaces_no_waiting_sender_and_defers_no_new_one() {
     let world = World::new(&[], &[("filter.greylist", "on")]).await;
     let (state, waiting) = (&world.node.state, client("192.0.2.1", "x@a.example"));
