@@ -86,13 +86,13 @@ class Daemon:
             wait_for(f"the end of {self.name}", lambda: not self.accepts(), 10)
 
 
-def clamd(root):
+def clamd(root, limit="1M"):
     it = Daemon(root, "clamd")
     it.write("test.hdb", f"{hashlib.md5(EICAR).hexdigest()}:{len(EICAR)}:{VIRUS}\n")
     config = it.write(
         "clamd.conf",
         f"Foreground yes\nDatabaseDirectory {it.dir}\nTemporaryDirectory {it.dir}\nLocalSocket {it.address}\n"
-        "LocalSocketMode 666\nStreamMaxLength 1M\nSelfCheck 0\n",
+        f"LocalSocketMode 666\nStreamMaxLength {limit}\nSelfCheck 0\n",
     )
     return it.run("clamd", "--config-file", config)
 

@@ -1,9 +1,10 @@
 //! The client of ClamAV's daemon: `INSTREAM` and `PING` of clamd(8).
 
+use futures_util::TryStreamExt;
 use tokio::io::AsyncWriteExt;
 
 use crate::Verdict;
-use crate::wire::{Connection, Failure, Job, ignore_close, printable, read_line, send};
+use crate::wire::{Body, Connection, Failure, ignore_close, printable, read_line, send};
 
 const CHUNK_BYTES: usize = 64 * 1024;
 
@@ -15,8 +16,8 @@ pub(crate) async fn ping(connection: &mut Connection) -> Result<(), Failure> {
     }
 }
 
-pub(crate) async fn scan(connection: &mut Connection, job: Job<'_>) -> Result<Verdict, Failure> {
-    let sent = stream(connection, job).await;
+pub(crate) async fn scan(connection: &mut Connection, body: Body) -> Result<Verdict, Failure> {
+    let sent = stream(connection, body).await;
     let is_complete = sent.is_ok();
     ignore_close(sent)?;
     let line = read_line(connection, 0).await?;
@@ -34,11 +35,10 @@ pub(crate) async fn scan(connection: &mut Connection, job: Job<'_>) -> Result<Ve
     }
 }
 
-async fn stream(connection: &mut Connection, job: Job<'_>) -> Result<(), Failure> {
+async fn stream(connection: &mut Connection, mut body: Body) -> Result<(), Failure> {
     connection.write_all(b"zINSTREAM\0").await?;
-    let mut pieces = job.pieces(0);
-    while let Some(piece) = pieces.next().await? {
-        for chunk in piece.as_ref().chunks(CHUNK_BYTES) {
+    while let Some(piece) = body.try_next().await? {
+        for chunk in piece.chunks(CHUNK_BYTES) {
             connection.write_u32(chunk.len() as u32).await?;
             connection.write_all(chunk).await?;
         }

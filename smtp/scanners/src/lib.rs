@@ -17,6 +17,7 @@ mod sockets;
 mod spamd;
 #[cfg(test)]
 mod tests;
+mod uploads;
 mod wire;
 
 use std::net::IpAddr;
@@ -28,6 +29,7 @@ pub use header::spam_verdict;
 pub use manager::{ManageError, Manager};
 pub use scan::Scanners;
 pub use sockets::{Endpoint, Sockets, SystemSockets};
+pub use wire::Body;
 
 /// A message to scan, with its envelope.
 #[derive(Clone, Copy)]

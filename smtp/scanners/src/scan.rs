@@ -24,7 +24,7 @@ use crate::{Outcome, Request, Sockets, Verdict, clamd, milter, rspamd, spamd};
 /// Marks a message that a scanner did not scan. Its value is the scanner's name.
 const UNSCANNED_FIELD: &str = "X-Everpost-Unscanned";
 /// All scanners of one message together. A client waits ten minutes for the reply (RFC 5321 4.5.3.2.6).
-const TOTAL_TIMEOUT: Duration = Duration::from_secs(300);
+pub(crate) const TOTAL_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// The scanners that the cluster's directory lists. Clones share everything.
 #[derive(Clone)]
@@ -50,6 +50,8 @@ pub(crate) struct Entry {
     pub(crate) definition: Definition,
     pub(crate) status: Mutex<Status>,
     permits: Semaphore,
+    /// Apart from those for mail, which large files would delay.
+    pub(crate) upload_permits: Semaphore,
 }
 
 impl Scanners {
@@ -143,7 +145,7 @@ impl Scanners {
     pub(crate) async fn run(&self, definition: &Definition, job: Job<'_>, time: Duration) -> Result<Scanned, Failure> {
         let (mut connection, local) = self.connect(definition).await?;
         match definition.scanner.protocol {
-            Protocol::Clamd => clamd::scan(&mut connection, job).await.map(Scanned::from),
+            Protocol::Clamd => clamd::scan(&mut connection, job.body()).await.map(Scanned::from),
             Protocol::Spamd => spamd::scan(&mut connection, job).await.map(Scanned::from),
             Protocol::Rspamd => rspamd::scan(&mut connection, job).await,
             Protocol::Milter => milter::scan(&mut connection, job).await,
@@ -171,7 +173,7 @@ impl Scanners {
         }
     }
 
-    async fn connect(&self, definition: &Definition) -> Result<(Connection, Option<IpAddr>), Failure> {
+    pub(crate) async fn connect(&self, definition: &Definition) -> Result<(Connection, Option<IpAddr>), Failure> {
         let connected = self.0.sockets.connect(&definition.endpoint).await;
         let (stream, local) = connected.map_err(Failure::Connect)?;
         Ok((BufStream::new(stream), local))
@@ -214,6 +216,7 @@ fn decode(record: &Record) -> Option<Arc<Entry>> {
     let definition = Definition::new(serde_json::from_slice(bytes).ok()?).ok()?;
     Some(Arc::new(Entry {
         permits: Semaphore::new(definition.scanner.connections as usize),
+        upload_permits: Semaphore::new(definition.scanner.connections.div_ceil(2) as usize),
         status: Mutex::default(),
         definition,
     }))

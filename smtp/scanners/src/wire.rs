@@ -2,6 +2,8 @@
 
 use std::io;
 
+use bytes::Bytes;
+use futures_util::stream;
 use listener::BoxStream;
 use mailstore::{Ingested, MailStore, MessageBytes, StoreError};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufStream};
@@ -20,6 +22,9 @@ const LINE_BYTES_MAX: u64 = 4096;
 const REPLY_FIELDS_MAX: usize = 64;
 
 pub(crate) type Connection = BufStream<BoxStream>;
+
+/// The bytes of a message or file.
+pub type Body = stream::BoxStream<'static, Result<Bytes, StoreError>>;
 
 /// One message for one scanner.
 #[derive(Clone, Copy)]
@@ -104,6 +109,11 @@ impl Job<'_> {
         }
     }
 
+    pub(crate) fn body(&self) -> Body {
+        let next = |mut pieces: Pieces| async move { Ok(pieces.next().await?.map(|piece| (piece, pieces))) };
+        Box::pin(stream::try_unfold(self.pieces(0), next))
+    }
+
     /// Sends a request header and the whole message.
     pub(crate) async fn send(&self, connection: &mut Connection, head: &str) -> Result<(), Failure> {
         connection.write_all(head.as_bytes()).await?;
@@ -116,7 +126,7 @@ impl Job<'_> {
 }
 
 impl Pieces {
-    pub(crate) async fn next(&mut self) -> Result<Option<impl AsRef<[u8]> + use<>>, StoreError> {
+    pub(crate) async fn next(&mut self) -> Result<Option<Bytes>, StoreError> {
         if self.offset >= self.bytes.size() {
             return Ok(None);
         }
