@@ -2,6 +2,7 @@
 
 pub(crate) mod collections;
 mod failure;
+pub(crate) mod files;
 pub(crate) mod history;
 pub(crate) mod import;
 pub(crate) mod legal_hold;

@@ -2,6 +2,7 @@
 
 pub(crate) mod account;
 pub(crate) mod context;
+pub(crate) mod drive;
 pub(crate) mod group_requests;
 pub(crate) mod json;
 pub(crate) mod names;

@@ -1,5 +1,7 @@
 //! Requests about deleted mail and legal holds. Those on an account's mail run on a node of the account's site.
 
+mod erasure;
+mod files;
 pub(crate) mod journals;
 pub(crate) mod level;
 mod mail;
@@ -147,7 +149,7 @@ pub(crate) async fn undelete(State(context): State<Context>, Body(mut batch): Bo
     let Json(mut done) = answer::<BatchDone>(&context, Request::Undelete(batch.clone())).await?;
     if !ids.is_empty() {
         let home = objects::open(&context, &batch.address, &batch.account_id).await?;
-        done.messages += Box::pin(home.undelete(&ids)).await? as u64;
+        done.messages += Box::pin(objects::undelete(&context, &home, &ids)).await?;
     }
     Ok(Json(done))
 }

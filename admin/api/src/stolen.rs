@@ -27,6 +27,8 @@ pub enum ExposureKind {
     MailboxShares,
     /// Shares and feed links of calendars and address books.
     CollectionShares,
+    /// Shares of folders of files, and links to files.
+    FileShares,
     /// URLs with URLAUTH.
     MessageLinks,
     /// JMAP push subscriptions.
@@ -45,7 +47,7 @@ pub enum ExposureKind {
 
 impl ExposureKind {
     /// Every kind, in the order of revocation.
-    pub const ALL: [Self; 17] = [
+    pub const ALL: [Self; 18] = [
         Self::AppPasswords,
         Self::Password,
         Self::ExternalLogin,
@@ -56,6 +58,7 @@ impl ExposureKind {
         Self::Vacation,
         Self::MailboxShares,
         Self::CollectionShares,
+        Self::FileShares,
         Self::MessageLinks,
         Self::PushSubscriptions,
         Self::Identities,
@@ -79,6 +82,7 @@ impl ExposureKind {
             Self::Vacation => "vacation",
             Self::MailboxShares => "mailbox-shares",
             Self::CollectionShares => "collection-shares",
+            Self::FileShares => "file-shares",
             Self::MessageLinks => "message-links",
             Self::PushSubscriptions => "push-subscriptions",
             Self::Identities => "identities",

@@ -22,6 +22,35 @@ pub struct AccountContents {
     /// Whether it has stored a calendar, an address book or an object.
     #[serde(default)]
     pub has_groupware: bool,
+    /// Whether it has stored a file or a folder of files.
+    #[serde(default)]
+    pub has_files: bool,
+}
+
+/// A part of an account's files and their folders. A file's record names its blobs, which are read like messages.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct FilePage {
+    /// The records, by name.
+    pub records: Vec<StoredRecord>,
+    /// The cursor of the next page, if there is one.
+    pub next: Option<String>,
+}
+
+/// The first part of a request that loads files. Blobs follow as further parts. The response says for each record
+/// whether the account lacked it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct LoadFiles {
+    /// The records whose blobs have all been sent, in this request or in earlier ones of the same load.
+    pub records: Vec<StoredRecord>,
+    /// When the load began, which identifies it.
+    pub started: u64,
+    /// Whether the restore creates the account, so that its shares come back too.
+    pub is_new: bool,
+    /// The account, if the records are what its legal hold kept.
+    pub held: Option<HeldAccount>,
+    /// Change nothing.
+    pub dry_run: bool,
 }
 
 /// A part of an account's calendars and address books. All collections come before the first object.
@@ -119,6 +148,9 @@ pub struct HeldPage {
     pub messages: Vec<(HeldMailbox, MessageInfo)>,
     /// On the first page: deleted events and contacts, and all records of a removed account.
     pub records: Vec<StoredRecord>,
+    /// On the pages after the messages: deleted files, and all files of a removed account.
+    #[serde(default)]
+    pub files: Vec<StoredRecord>,
     /// The cursor of the next page, if there is one.
     pub next: Option<String>,
 }

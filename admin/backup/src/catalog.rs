@@ -166,6 +166,9 @@ pub struct Account {
     /// The hashes of the pages of its calendars and address books. Each is an array of `StoredRecord`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub groupware: Vec<String>,
+    /// The hashes of the pages of its files and their folders, likewise.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub files: Vec<String>,
 }
 
 /// A mailbox in a backup.

@@ -5,6 +5,7 @@
 
 mod accounts;
 mod earlier;
+mod files;
 mod legal_hold;
 mod system;
 
@@ -226,11 +227,14 @@ impl Backup<'_> {
         account: &mut Account,
     ) -> Result<bool, Failure> {
         let mut is_exact = true;
-        // An earlier backup may have no pages of calendars and address books.
-        let lacks_groupware = contents.has_groupware && account.groupware.is_empty();
-        if account.records.is_empty() || lacks_groupware || account.records_stamp != contents.records_stamp {
+        // An earlier backup may have no pages of calendars, address books or files.
+        let lacks_pages = (contents.has_groupware && account.groupware.is_empty())
+            || (contents.has_files && account.files.is_empty());
+        if account.records.is_empty() || lacks_pages || account.records_stamp != contents.records_stamp {
             account.records_stamp.clear();
-            if self.copy_records(address, contents.has_groupware, account).await? {
+            account.files.clear();
+            let has_all_files = !contents.has_files || self.copy_files(address, &mut account.files).await?;
+            if self.copy_records(address, contents.has_groupware, account).await? && has_all_files {
                 is_exact = self.transfer.contents(address).await?.records_stamp == contents.records_stamp;
                 account.records_stamp = contents.records_stamp;
             }

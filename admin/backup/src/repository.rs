@@ -46,6 +46,10 @@ pub(crate) enum Kind {
     Groupware,
     /// Pages of the audit log, likewise.
     Audit,
+    /// Pages of the records of files.
+    FileList,
+    /// The blobs of files.
+    FileData,
     Message,
 }
 
@@ -212,6 +216,12 @@ impl Repository {
         self.parse(&self.name(Kind::Groupware, hash), &bytes)
     }
 
+    /// A page of an account's files.
+    pub(crate) async fn files(&self, hash: &str) -> Result<Vec<StoredRecord>, Failure> {
+        let bytes = self.read(Kind::FileList, hash).await?;
+        self.parse(&self.name(Kind::FileList, hash), &bytes)
+    }
+
     /// A page of the audit log.
     pub(crate) async fn audit(&self, hash: &str) -> Result<Vec<StoredRecord>, Failure> {
         let bytes = self.read(Kind::Audit, hash).await?;
@@ -324,7 +334,8 @@ impl Repository {
     fn suffix(&self, kind: Kind) -> &'static str {
         match (&self.key, kind) {
             (Some(_), _) => ".enc",
-            (None, Kind::Catalog | Kind::Groupware | Kind::Audit) => ".json",
+            (None, Kind::Catalog | Kind::Groupware | Kind::Audit | Kind::FileList) => ".json",
+            (None, Kind::FileData) => ".zst",
             (None, Kind::Message) => ".eml.zst",
         }
     }
@@ -358,7 +369,7 @@ impl Repository {
     }
 
     fn encode(&self, kind: Kind, name: &str, bytes: Bytes) -> Result<Bytes, Failure> {
-        if self.key.is_none() && kind != Kind::Message {
+        if self.key.is_none() && !kind.is_blob() {
             return Ok(bytes);
         }
         let compressed = zstd::bulk::compress(&bytes, zstd::DEFAULT_COMPRESSION_LEVEL).ok();
@@ -372,7 +383,7 @@ impl Repository {
 
     fn decode(&self, kind: Kind, name: &str, encoded: Bytes) -> Result<Bytes, Failure> {
         let compressed = match &self.key {
-            None if kind != Kind::Message => return Ok(encoded),
+            None if !kind.is_blob() => return Ok(encoded),
             None => encoded,
             Some(key) => match key.decrypt(name, &encoded) {
                 Some(bytes) => bytes.into(),
@@ -380,11 +391,7 @@ impl Repository {
             },
         };
         // An encrypted catalog is authenticated already.
-        let limit = if kind == Kind::Message {
-            BLOB_BYTES_MAX + 1
-        } else {
-            u64::MAX
-        };
+        let limit = if kind.is_blob() { BLOB_BYTES_MAX + 1 } else { u64::MAX };
         let mut bytes = Vec::new();
         zstd::stream::read::Decoder::with_buffer(&*compressed)
             .and_then(|decoder| decoder.take(limit).read_to_end(&mut bytes))
@@ -402,13 +409,26 @@ impl Repository {
 }
 
 impl Kind {
-    pub(crate) const ALL: [Self; 4] = [Self::Catalog, Self::Groupware, Self::Audit, Self::Message];
+    pub(crate) const ALL: [Self; 6] = [
+        Self::Catalog,
+        Self::Groupware,
+        Self::Audit,
+        Self::FileList,
+        Self::FileData,
+        Self::Message,
+    ];
+
+    const fn is_blob(self) -> bool {
+        matches!(self, Self::FileData | Self::Message)
+    }
 
     pub(crate) const fn folder(self) -> &'static str {
         match self {
             Self::Catalog => "catalog",
             Self::Groupware => "groupware",
             Self::Audit => "audit",
+            Self::FileList => "file-lists",
+            Self::FileData => "files",
             Self::Message => "messages",
         }
     }

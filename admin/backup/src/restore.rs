@@ -6,6 +6,7 @@
 mod choice;
 mod credentials;
 pub(crate) mod directory;
+mod files;
 mod legal_hold;
 mod mail;
 mod missing;
@@ -48,6 +49,7 @@ struct Report {
     present: u64,
     /// Events, tasks and contacts.
     objects: u64,
+    files: u64,
     queued: usize,
     /// Messages that wait in outboxes.
     delayed: usize,
@@ -91,6 +93,7 @@ pub(crate) fn run(
                 .sum(),
             notes: plan.notes.clone(),
             objects,
+            files: files::count(&job, &plan).await?,
             problems,
         };
         show_plan(&plan, &report);
@@ -98,7 +101,8 @@ pub(crate) fn run(
             return Err(Failure::new(Exit::NotAllowed, "nothing was restored"));
         }
         output::note("Checking the backup's files; nothing is changed until that ends.");
-        let corrupt = mail::verify(&job, &plan, options.skip_corrupt, &mut report.problems).await?;
+        let mut corrupt = mail::verify(&job, &plan, options.skip_corrupt, &mut report.problems).await?;
+        corrupt.extend(files::verify(&job, &plan, options.skip_corrupt, &mut report.problems).await?);
         if !report.dry_run {
             let restored = restore(&job, &plan, &corrupt, &mut report).await;
             restored.map_err(|failure| {
@@ -112,7 +116,7 @@ pub(crate) fn run(
 
 async fn restore(job: &Job, plan: &Plan, corrupt: &BTreeSet<String>, report: &mut Report) -> Result<(), Failure> {
     let ids = directory::begin(job, plan).await?;
-    (report.messages, report.objects) = (0, 0);
+    (report.messages, report.objects, report.files) = (0, 0, 0);
     let mut loads = Vec::new();
     for account in &plan.accounts {
         let ids = &ids;
@@ -121,6 +125,9 @@ async fn restore(job: &Job, plan: &Plan, corrupt: &BTreeSet<String>, report: &mu
             let named = |failure: Failure| Failure::new(failure.exit, format!("{address}: {failure}"));
             let loaded = mail::load(job, account, corrupt).await.map_err(named)?;
             let objects = objects::load(job, plan, account).await.map_err(named)?;
+            let files = files::load(job, files::Target::of(account), corrupt)
+                .await
+                .map_err(named)?;
             if account.is_new {
                 let finished = directory::finish_account(job, plan, account, ids, &loaded.guids);
                 // It removes the mailboxes that only deleted mail needs.
@@ -133,12 +140,13 @@ async fn restore(job: &Job, plan: &Plan, corrupt: &BTreeSet<String>, report: &mu
                 directory::step(job, activation).await.map_err(named)?;
             }
             output::note(&format!("{address}: {}", count(loaded.messages, "message")));
-            Ok::<_, Failure>((loaded, objects))
+            Ok::<_, Failure>((loaded, objects, files))
         });
     }
     let mut loads = stream::iter(loads).buffer_unordered(ACCOUNTS_AT_ONCE);
     while let Some(loaded) = loads.next().await {
-        let (loaded, objects) = loaded?;
+        let (loaded, objects, files) = loaded?;
+        report.files += files;
         report.objects += objects;
         report.messages += loaded.messages;
         report.problems.extend(loaded.problems);
@@ -166,6 +174,9 @@ fn show_plan(plan: &Plan, report: &Report) {
     ));
     if report.objects > 0 {
         output::note(&format!("Events, tasks and contacts to restore: {}", report.objects));
+    }
+    if report.files > 0 {
+        output::note(&format!("Files to restore: {}", report.files));
     }
     if report.legal_hold > 0 {
         output::note(&format!("Deleted messages under a legal hold: {}", report.legal_hold));
@@ -200,6 +211,9 @@ fn show_result(report: &Report, json: bool) -> Result<(), Failure> {
         }
         if report.objects > 0 {
             text += &format!("; events, tasks and contacts: {}", report.objects);
+        }
+        if report.files > 0 {
+            text += &format!("; files: {}", report.files);
         }
         output::line(&text);
         if report.queued > 0 && !report.dry_run {

@@ -6,6 +6,7 @@ use admin_api::transfer::MessageInfo;
 use ctl::transfer::BATCH_BYTES;
 use ctl::{Exit, Failure};
 use futures_util::future::join_all;
+use migrate::file_reader::blobs_of;
 use serde::Serialize;
 
 use crate::catalog::Snapshot;
@@ -61,7 +62,7 @@ impl Walk {
                 blob,
                 ..MessageInfo::default()
             };
-            self.visit_messages(vec![message]).await;
+            self.visit_blobs(Kind::Message, vec![message]).await;
         }
     }
 
@@ -82,20 +83,29 @@ impl Walk {
                 self.note(page);
             }
         }
+        for hash in &account.files {
+            if self.is_new(Kind::FileList, hash) {
+                let page = self.repository.files(hash).await;
+                let blobs = self.note(page).iter().flatten().flat_map(blobs_of).collect();
+                self.visit_blobs(Kind::FileData, blobs).await;
+            }
+        }
         for mailbox in &account.mailboxes {
             for hash in &mailbox.pages {
                 if self.is_new(Kind::Catalog, hash) {
                     let page = self.repository.page(hash).await;
                     let page = self.note(page).unwrap_or_default();
-                    self.visit_messages(page).await;
+                    self.visit_blobs(Kind::Message, page).await;
                 }
             }
         }
     }
 
-    async fn visit_messages(&mut self, mut messages: Vec<MessageInfo>) {
-        messages.retain(|message| self.is_new(Kind::Message, &message.blob));
-        self.messages += messages.len() as u64;
+    async fn visit_blobs(&mut self, kind: Kind, mut messages: Vec<MessageInfo>) {
+        messages.retain(|message| self.is_new(kind, &message.blob));
+        if kind == Kind::Message {
+            self.messages += messages.len() as u64;
+        }
         if !self.reads_messages {
             return;
         }
@@ -104,7 +114,10 @@ impl Walk {
             if self.problems.len() >= PROBLEMS_MAX {
                 return;
             }
-            let reads: Vec<_> = batch.iter().map(|message| repository.message(&message.blob)).collect();
+            let reads: Vec<_> = batch
+                .iter()
+                .map(|message| repository.read(kind, &message.blob))
+                .collect();
             for result in join_all(reads).await {
                 self.note(result);
             }

@@ -7,8 +7,9 @@ use admin_api::groupware_import::{GroupwareImport, ImportResult, SieveImport};
 use admin_api::import::{FindMessages, FoundMessage, MailChange, ReadState, StatePage};
 use admin_api::system_state::{StoredRecord, SystemCursor};
 use admin_api::transfer::{
-    AccountContents, Binary, FinishLoad, GroupwarePage, ListMessages, LoadBatch, LoadGroupware, LoadMailbox,
-    LoadMessage, LoadTarget, Loaded, MailboxNumbers, MessageInfo, MessagePage, ReadMessages, Subscriptions,
+    AccountContents, Binary, FilePage, FinishLoad, GroupwarePage, ListMessages, LoadBatch, LoadFiles, LoadGroupware,
+    LoadMailbox, LoadMessage, LoadTarget, Loaded, MailboxNumbers, MessageInfo, MessagePage, ReadMessages,
+    Subscriptions,
 };
 pub use admin_api::transfer::{BATCH_BYTES, BATCH_MESSAGES};
 use bytes::Bytes;
@@ -229,6 +230,29 @@ impl Transfer {
                     .send_bytes(endpoints::LOAD_GROUPWARE.at(address), request)
                     .await?,
             )
+        })
+    }
+
+    /// The page of an account's files that follows a cursor.
+    pub fn list_files<'a>(&'a self, address: &'a str, after: Option<String>) -> Pending<'a, FilePage> {
+        let cursor = SystemCursor { after, outages: None };
+        self.client.send_idempotent(endpoints::LIST_FILES.at(address), &cursor)
+    }
+
+    /// Stores a batch of blobs, and then the files that the account lacks. Returns which records these are.
+    pub fn load_files<'a>(
+        &'a self,
+        address: &'a str,
+        request: &'a LoadFiles,
+        blobs: Vec<Bytes>,
+    ) -> Pending<'a, Vec<bool>> {
+        Box::pin(async move {
+            let mut body = Vec::new();
+            Binary::push(&mut body, Some(&json(request)?));
+            for bytes in blobs {
+                Binary::push(&mut body, Some(&bytes));
+            }
+            decode(&self.client.send_bytes(endpoints::LOAD_FILES.at(address), body).await?)
         })
     }
 }

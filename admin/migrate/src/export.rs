@@ -1,8 +1,9 @@
-//! Writes accounts of a running cluster as Maildirs or mbox files, with their calendars and address books.
+//! Writes accounts of a running cluster as Maildirs or mbox files, with their calendars, address books and files.
 //!
 //! An account is written under a temporary name, and gets its own when all of it is durable.
 
 mod collections;
+mod files;
 mod legal_hold;
 mod writer;
 
@@ -92,6 +93,13 @@ async fn export_account(
     if let Some(partial) = &groupware {
         collections::export(transfer, partial, report).await?;
     }
+    let files = contents
+        .has_files
+        .then(|| begin(&to.join("files"), &name))
+        .transpose()?;
+    if let Some(partial) = &files {
+        files::export(transfer, partial, report).await?;
+    }
     for mailbox in &contents.mailboxes {
         export_mailbox(transfer, &partial, format, mailbox, report).await?;
     }
@@ -105,6 +113,9 @@ async fn export_account(
     write_subscriptions(&partial, format, &contents.subscriptions).map_err(|error| cannot_write(&partial, &error))?;
     if let Some(partial) = &groupware {
         commit(partial, &beside, &name)?;
+    }
+    if let Some(partial) = &files {
+        commit(partial, &to.join("files"), &name)?;
     }
     commit(&partial, to, &name)
 }

@@ -5,6 +5,7 @@
 mod account_list;
 mod connection;
 mod export;
+pub mod file_reader;
 #[doc(hidden)]
 pub mod fuzzing;
 mod groupware;

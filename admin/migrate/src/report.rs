@@ -20,6 +20,8 @@ pub(crate) struct AccountReport {
     pub(crate) mailboxes: Vec<MailboxReport>,
     /// The events, tasks and contacts that an export copied.
     pub(crate) objects: usize,
+    /// The files that it copied.
+    pub(crate) files: usize,
     /// Messages and mailboxes that were not copied.
     pub(crate) skipped: Vec<Skipped>,
     /// What was copied with a change or a loss.
@@ -142,6 +144,10 @@ impl Report {
             output::line(&format!(
                 "Events, tasks and contacts copied to the folder groupware: {objects}."
             ));
+        }
+        let files: usize = self.accounts.iter().map(|account| account.files).sum();
+        if files > 0 {
+            output::line(&format!("Files copied: {files}."));
         }
         let sum = |count: fn(&MailboxReport) -> usize| -> usize {
             let mailboxes = self.accounts.iter().flat_map(|account| &account.mailboxes);

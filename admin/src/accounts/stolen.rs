@@ -120,6 +120,7 @@ impl Step {
             ExposureKind::Vacation => Box::pin(self.vacation()),
             ExposureKind::MailboxShares => Box::pin(self.mailbox_shares()),
             ExposureKind::CollectionShares => Box::pin(self.collection_shares()),
+            ExposureKind::FileShares => Box::pin(self.file_shares()),
             ExposureKind::MessageLinks => Box::pin(self.message_links()),
             ExposureKind::PushSubscriptions => Box::pin(self.push_subscriptions()),
             ExposureKind::Identities => Box::pin(self.identities()),

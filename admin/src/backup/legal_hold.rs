@@ -10,6 +10,7 @@ use admin_error::AdminError;
 use axum::Json;
 use axum::extract::State;
 use core_types::{AccountId, GroupId, MailboxGuid, UnixMillis, feature_level};
+use files::records::{DELETED, DELETED_ITEM, ENTRY};
 use mailstore::archive::{is_preserved, preserved_guid};
 use mailstore::retention::{RemovedAccount, removal_time};
 use mailstore::{AccountMail, MailStore, StoreError};
@@ -21,7 +22,7 @@ use state::{MailboxOp, Refusal};
 use crate::backup::failure::failed;
 use crate::backup::outages::sync_replica;
 use crate::backup::restore::{address, decode_records, group_for, malformed, write_mail_records};
-use crate::backup::system_state::{is_backed_up, is_deleted, read_records};
+use crate::backup::system_state::{file_page, is_backed_up, is_deleted, read_records};
 use crate::backup::transfer::{
     check_batch, mailbox_info, message_info, parse_id, parse_name, parse_special_use, source_of,
 };
@@ -39,6 +40,18 @@ pub(crate) async fn read(State(context): State<Context>, Body(list): Body<ListHe
     // The account may have moved since the directory was read.
     let row = context.store.directory().query(|reader| reader.account(id)).await?;
     let group = row.map_or(GroupId(list.account.group), |row| row.group);
+    if let Some((kind, name)) = list
+        .after
+        .as_deref()
+        .and_then(|it| it.strip_prefix(FILES)?.split_once('/'))
+    {
+        let request = ExportHeldFiles {
+            account: id,
+            is_removed: list.account.removed.is_some(),
+            after: RecordKey::new(kind, name),
+        };
+        return ask_or_read(&context, group, &request, list.from_mirror).await.map(Json);
+    }
     let request = ExportHeld {
         account: id,
         is_removed: list.account.removed.is_some(),
@@ -59,6 +72,9 @@ pub(crate) async fn read(State(context): State<Context>, Body(list): Body<ListHe
             true => retained_records(&context, &mail, list.from_mirror).await?,
             false => read_records(&mail, is_deleted).await?,
         };
+    }
+    if page.next.is_none() && context.store.directory().level().await? >= feature_level::FILES {
+        page.next = Some(format!("{FILES}{DELETED}/"));
     }
     Ok(Json(page))
 }
@@ -126,6 +142,46 @@ impl GroupRequest for ExportRetained {
         let mut records: Self::Response = read.await.map_err(StoreError::from)?;
         fit_response(&mut records);
         Ok(records)
+    }
+}
+
+/// Asks for the next deleted files, and then for the other files of a removed account.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct ExportHeldFiles {
+    account: AccountId,
+    is_removed: bool,
+    after: RecordKey,
+}
+
+impl GroupRequest for ExportHeldFiles {
+    type Response = HeldPage;
+    const NAME: &'static str = "export_held_files";
+
+    async fn answer(&self, context: &Context, group: GroupId) -> Result<HeldPage, AdminError> {
+        sync_replica(&context.store, group).await?;
+        let read = context.store.groups().query(group, |view| {
+            let kinds = [DELETED, DELETED_ITEM]
+                .into_iter()
+                .chain(self.is_removed.then_some(ENTRY));
+            let mut after = Some(self.after.name.as_str());
+            for kind in kinds.skip_while(|kind| *kind != self.after.kind) {
+                let records = Reader::new(view, self.account)
+                    .list_retained(kind, after.take(), usize::MAX)?
+                    .records;
+                if !records.is_empty() {
+                    return Ok((kind, records));
+                }
+            }
+            Ok((ENTRY, Vec::new()))
+        });
+        let (kind, mut records) = read.await.map_err(StoreError::from)?;
+        fit_response(&mut records);
+        let page = file_page(kind, records);
+        Ok(HeldPage {
+            files: page.records,
+            next: page.next.map(|name| format!("{FILES}{kind}/{name}")),
+            ..HeldPage::default()
+        })
     }
 }
 
@@ -223,7 +279,10 @@ pub(crate) async fn load(State(context): State<Context>, Body(request): Body<Loa
 }
 
 /// The entry of a removed account with its group in this cluster, and whether it is saved already.
-async fn removed_account(store: &MailStore, held: &HeldAccount) -> Result<Option<(RemovedAccount, bool)>, AdminError> {
+pub(super) async fn removed_account(
+    store: &MailStore,
+    held: &HeldAccount,
+) -> Result<Option<(RemovedAccount, bool)>, AdminError> {
     let Some(json) = &held.removed else { return Ok(None) };
     let mut removed: RemovedAccount = serde_json::from_str(json).map_err(|_| malformed("a removed account"))?;
     let id = removed.row.account;
@@ -295,5 +354,7 @@ async fn load_messages(
     Ok(())
 }
 
+/// Starts a cursor that is past the messages. `KIND/NAME` of the last record follows.
+const FILES: &str = "files:";
 /// With the longest names and keywords, a page fits a frame between nodes.
 const PAGE_MESSAGES: usize = 500;

@@ -28,6 +28,7 @@ use crate::backup::{collections, system_state};
 use crate::cluster::sites;
 use crate::request::account::{find_account, login_of, mail_of};
 use crate::request::context::Context;
+use crate::request::drive::has_files;
 use crate::request::json::{Answer, Body};
 use crate::request::names::parse_domain;
 use crate::request::{group_requests, proposal, site};
@@ -159,11 +160,11 @@ async fn add_account(context: &Context, state: &AccountState, inbox: Option<&str
 async fn remove_if_empty(context: &Context, row: &DirectoryAccountRow) -> Result<(), AdminError> {
     let mail = context.store.account(&login_of(row));
     mail.sync().await?;
-    let has_groupware = collections::is_used(&mail).await?;
+    let is_used = collections::is_used(&mail).await? || has_files(&mail).await?;
     match mail.quota().await {
-        Ok(quota) if quota.message_count > 0 || has_groupware => {
+        Ok(quota) if quota.message_count > 0 || is_used => {
             let text = format!(
-                "account {} exists and holds mail, events or contacts, so it is not replaced",
+                "account {} exists and holds mail, events, contacts or files, so it is not replaced",
                 row.address
             );
             return Err(AdminError::new(Kind::Exists, text));

@@ -32,6 +32,7 @@ use crate::backup::failure::failed;
 use crate::error::invalid;
 use crate::request::account::mail_of;
 use crate::request::context::Context;
+use crate::request::drive::has_files;
 use crate::request::json::{Answer, Body};
 
 /// The endpoints with a body that is not JSON.
@@ -53,6 +54,7 @@ pub(crate) async fn contents(State(context): State<Context>, Path(address): Path
         mailboxes: mailboxes.iter().map(mailbox_info).collect(),
         subscriptions: subscriptions.iter().map(ToString::to_string).collect(),
         records_stamp: records.version.to_string(),
+        has_files: has_files(&mail).await.map_err(failed)?,
         has_groupware: collections::is_used(&mail).await.map_err(failed)?,
     }))
 }
@@ -162,14 +164,11 @@ async fn load(
     body: axum::body::Body,
 ) -> Answer<Vec<Loaded>> {
     let body = axum::body::to_bytes(body, LOAD_BODY_BYTES_MAX).await.map_err(invalid)?;
-    let parts = Binary::split(&body, BATCH_MESSAGES + 1).and_then(|parts| parts.into_iter().collect());
-    let parts: Vec<&[u8]> = parts.ok_or_else(|| invalid("it is truncated or has too many messages"))?;
-    let (batch, contents) = parts.split_first().ok_or_else(|| invalid("it is empty"))?;
+    let (batch, contents) = split_load(&body)?;
     let LoadBatch { target, messages } = serde_json::from_slice(batch).map_err(invalid)?;
     if messages.len() != contents.len() {
         return Err(invalid("each message needs its bytes"));
     }
-    check_batch(contents.len(), contents.iter().map(|bytes| bytes.len() as u64).sum())?;
     let mailbox = parse_id(&target.mailbox.guid, MailboxGuid::parse_hex)?;
     let mut sources = Vec::with_capacity(messages.len());
     for (message, bytes) in messages.into_iter().zip(contents) {
@@ -219,6 +218,15 @@ pub(crate) async fn subscribe(
         }
     }
     Ok(Json(()))
+}
+
+/// The JSON of a request that loads blobs, and the blobs.
+pub(super) fn split_load(body: &[u8]) -> Result<(&[u8], Vec<&[u8]>), AdminError> {
+    let parts = Binary::split(body, BATCH_MESSAGES + 1).and_then(|parts| parts.into_iter().collect());
+    let parts: Vec<&[u8]> = parts.ok_or_else(|| invalid("it is truncated or has too many messages"))?;
+    let (batch, contents) = parts.split_first().ok_or_else(|| invalid("it is empty"))?;
+    check_batch(contents.len(), contents.iter().map(|bytes| bytes.len() as u64).sum())?;
+    Ok((batch, contents.to_vec()))
 }
 
 pub(super) fn check_batch(count: usize, bytes: u64) -> Result<(), AdminError> {

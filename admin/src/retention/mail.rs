@@ -10,7 +10,7 @@ use admin_api::values::trim;
 use admin_error::{AdminError, Kind};
 use core_types::{AccountId, Address, BlobId, GroupId, KvRead, MailboxGuid, MailboxName, MessageGuid, Uid, UnixMillis};
 use mailstore::archive::is_preserved;
-use mailstore::retention::{PurgeJob, RemovedAccount, removal_time, subject_of};
+use mailstore::retention::{RemovedAccount, removal_time, subject_of};
 use mailstore::{AccountMail, HeaderKeys, MailStore, StoreError};
 use state::mailbox::Reader;
 use state::retention::{self, Found, Location, Retention};
@@ -21,6 +21,7 @@ use crate::request::account::login_of;
 use crate::request::names::parse_address;
 use crate::request::proposal::settle;
 use crate::request::replica::catch_up_briefly;
+use crate::retention::erasure::erase;
 use crate::retention::rights;
 
 const SYNC_TIMEOUT: Duration = Duration::from_secs(14);
@@ -408,16 +409,16 @@ impl<'a> Mail<'a> {
             .change_retained(group, Retention::Drop { account, messages })
             .await?;
         tracing::info!(account = address.to_string(), messages, "messages were purged");
-        let blobs: BTreeSet<String> = found.iter().map(|found| found.message.blob.to_string()).collect();
-        let blobs = blobs.into_iter().collect();
+        let mut blobs: BTreeSet<BlobId> = found.iter().map(|found| found.message.blob).collect();
         if let Some(removed) = self
             .removed
             .as_ref()
             .filter(|_| batch.forget_account && self.live.is_empty())
         {
+            self.add_blobs_of_records(&mut blobs).await?;
             self.store.drop_removed_account(removed).await?;
         }
-        let job = self.store.add_purge_job(&PurgeJob { group, blobs }).await.map_err(|error| {
+        let job = erase(self.store, group, blobs).await.map_err(|error| {
             let text = format!(
                 "the messages are dropped, but the nodes could not be told to erase them ({error}). Garbage collection \
                  deletes their files within hours, and the next purge rewrites the logs"
@@ -428,6 +429,25 @@ impl<'a> Mail<'a> {
             messages,
             job: Some(job),
         })
+    }
+
+    /// Collects the blobs of a removed account's files, contacts and other records.
+    async fn add_blobs_of_records(&self, blobs: &mut BTreeSet<BlobId>) -> Result<(), StoreError> {
+        let id = self.owner.id;
+        for kind in self.read(|view| Reader::new(view).records(id).kinds()).await? {
+            let (mut after, mut more) = (None::<String>, true);
+            while more {
+                let read = self.read(|view| {
+                    Reader::new(view)
+                        .records(id)
+                        .list_retained(&kind, after.as_deref(), READ_ROWS)
+                });
+                let mut page = read.await?;
+                blobs.extend(page.records.iter().filter_map(|record| record.value.blob()));
+                (after, more) = (page.records.pop().map(|last| last.name), page.more);
+            }
+        }
+        Ok(())
     }
 
     async fn find_all(&self, ids: &[String]) -> Result<Vec<Found>, AdminError> {

@@ -1,20 +1,20 @@
 //! Presents deleted events, tasks and contacts as messages of the folders `Calendars/NAME` and `Contacts/NAME`.
 //!
-//! They are records, which any node can read and write, so these requests are not forwarded.
+//! They are records, which any node can read and write, so these requests are not forwarded. Files follow them.
 
 use admin_api::retention::{BATCH_MESSAGES, BatchDone, DeletedMessage, DeletedPage, DeletedSearch, OBJECT_PREFIX};
 use admin_api::values::trim;
 use admin_error::{AdminError, Kind};
 use groupware::{Deleted, Home};
-use mailstore::retention::PurgeJob;
 
 use crate::request::context::Context;
-use crate::retention::level;
+use crate::retention::erasure::erase;
 use crate::retention::mail::Owner;
+use crate::retention::{files, level};
 
-/// Whether a folder's name may be that of collections.
+/// Whether a folder's name may be that of collections or files.
 pub(super) fn is_folder(name: &str) -> bool {
-    matches!(name.split('/').next(), Some(CALENDARS | CONTACTS))
+    matches!(name.split('/').next(), Some(CALENDARS | CONTACTS | files::FOLDER))
 }
 
 /// The cursor of a search that is past the mail.
@@ -32,6 +32,9 @@ pub(super) async fn search(
         return Ok(());
     }
     let home = open(context, &search.address, &page.account_id).await?;
+    if let Some(after) = cursor(search).and_then(|id| id.strip_prefix(files::PREFIX)) {
+        return files::search(context, home.owner(), search, Some(after), page).await;
+    }
     let (found, next) = home.deleted(cursor(search)).await?;
     page.next = next.map(|id| format!("{OBJECT_PREFIX}{id}"));
     for deleted in found.into_iter().filter(|deleted| matches(search, deleted)) {
@@ -57,7 +60,10 @@ pub(super) async fn search(
             ..DeletedMessage::default()
         });
     }
-    Ok(())
+    match page.next {
+        Some(_) => Ok(()),
+        None => files::search(context, home.owner(), search, None, page).await,
+    }
 }
 
 /// Takes the objects' ids out of those of a batch.
@@ -75,6 +81,11 @@ pub(super) fn take_ids(ids: &mut Vec<String>) -> Vec<String> {
     objects
 }
 
+pub(super) async fn undelete(context: &Context, home: &Home, ids: &[String]) -> Result<u64, AdminError> {
+    let (of_files, ids) = files::split_ids(ids);
+    Ok(home.undelete(&ids).await? as u64 + files::undelete(context, home.owner(), &of_files).await?)
+}
+
 pub(super) async fn purge(context: &Context, home: &Home, ids: &[String]) -> Result<BatchDone, AdminError> {
     let owner = home.owner();
     // The holds must be current.
@@ -83,14 +94,15 @@ pub(super) async fn purge(context: &Context, home: &Home, ids: &[String]) -> Res
         let text = format!("{} is under a legal hold: nothing can be purged", owner.address);
         return Err(AdminError::new(Kind::NotAllowed, text));
     }
-    let (objects, blobs) = home.purge(ids).await?;
+    let (of_files, ids) = files::split_ids(ids);
+    let (mut objects, mut blobs) = home.purge(&ids).await?;
+    objects += files::purge(context, owner, &of_files, &mut blobs).await?;
     tracing::info!(
         account = owner.address.to_string(),
         objects,
-        "calendar objects or contacts were purged"
+        "calendar objects, contacts or files were purged"
     );
-    let (group, blobs) = (owner.group, blobs.iter().map(ToString::to_string).collect());
-    let job = context.store.add_purge_job(&PurgeJob { group, blobs }).await?;
+    let job = erase(&context.store, owner.group, blobs.into_iter().collect()).await?;
     Ok(BatchDone {
         messages: objects as u64,
         job: Some(job),

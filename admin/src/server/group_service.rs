@@ -12,7 +12,7 @@ use transport::{Handler, Protocol, Refused, ServiceId};
 
 use crate::accounts::stolen::QueuedByAccount;
 use crate::backend::Node;
-use crate::backup::legal_hold::{ExportHeld, ExportRetained};
+use crate::backup::legal_hold::{ExportHeld, ExportHeldFiles, ExportRetained};
 use crate::backup::system_state::ExportQueue;
 use crate::changes::audit_log;
 use crate::cluster::account_sizes::ListSizes;
@@ -85,6 +85,7 @@ impl Handler<GroupProtocol> for GroupService {
             ControlQueue::NAME => self.answer::<ControlQueue>(group, &json).await,
             ExportQueue::NAME => self.answer::<ExportQueue>(group, &json).await,
             ExportHeld::NAME => self.answer::<ExportHeld>(group, &json).await,
+            ExportHeldFiles::NAME => self.answer::<ExportHeldFiles>(group, &json).await,
             ExportRetained::NAME => self.answer::<ExportRetained>(group, &json).await,
             ListSizes::NAME => self.answer::<ListSizes>(group, &json).await,
             CheckFormed::NAME => self.answer::<CheckFormed>(group, &json).await,

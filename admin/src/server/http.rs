@@ -114,12 +114,13 @@ pub fn forward<'a>(
 
 fn body_limit(authority: &Authority, endpoint: &Description) -> usize {
     let is_restore = endpoint.is(&endpoints::RESTORE) || endpoint.is(&endpoints::LOAD_LEGAL_HOLD);
+    let is_load = endpoint.is(&endpoints::LOAD_MESSAGES) || endpoint.is(&endpoints::LOAD_FILES);
     let is_groupware = endpoint.is(&endpoints::LOAD_GROUPWARE)
         || endpoint.is(&endpoints::IMPORT_GROUPWARE)
         || endpoint.is(&endpoints::IMPORT_SIEVE);
     if is_restore && policy::allows(authority, &endpoints::RESTORE) {
         restore::BODY_BYTES_MAX
-    } else if endpoint.is(&endpoints::LOAD_MESSAGES) && policy::allows(authority, &endpoints::LOAD_MESSAGES) {
+    } else if is_load && policy::allows(authority, &endpoints::LOAD_MESSAGES) {
         transfer::LOAD_BODY_BYTES_MAX
     } else if is_groupware && policy::allows(authority, &endpoints::LOAD_GROUPWARE) {
         collections::LOAD_BODY_BYTES_MAX

@@ -34,6 +34,12 @@ impl Client {
         Self { user, protocol, peer }
     }
 
+    /// The client that this task serves.
+    #[must_use]
+    pub fn current() -> Option<Self> {
+        CLIENT.try_with(Self::clone).ok()
+    }
+
     /// Attributes the changes that `request` makes to this client. Tasks that it spawns are not covered.
     pub fn scope<F: Future>(self, request: F) -> impl Future<Output = F::Output> {
         CLIENT.scope(self, request)
@@ -75,7 +81,7 @@ impl PendingChanges {
     pub fn with(mut self, action: &'static str, old: Value, new: Value) -> Self {
         if old != new {
             self.changes.push(AccountChange {
-                client: CLIENT.try_with(Client::clone).ok(),
+                client: Client::current(),
                 owner: self.owner.clone(),
                 action,
                 old,

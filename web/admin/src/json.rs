@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
-use admin_api::{Description, endpoints};
+use admin_api::Description;
 use serde::de::{DeserializeSeed, Deserializer, Error, MapAccess, SeqAccess, Visitor};
 use serde_json::Value;
 
@@ -11,7 +11,7 @@ use crate::openapi;
 
 /// Checks a request body against the endpoint's schema, without building its value.
 pub(crate) fn check(endpoint: &Description, body: &[u8]) -> Result<(), String> {
-    if body.is_empty() || endpoint.is(&endpoints::LOAD_MESSAGES) {
+    if body.is_empty() || openapi::has_binary_request(endpoint) {
         return Ok(());
     }
     let Some(schema) = openapi::request_schema(endpoint) else {

@@ -87,10 +87,14 @@ fn operation(endpoint: &Description, generator: &mut SchemaGenerator) -> Value {
     if request != generator.subschema_for::<()>()
         && let Some(members) = operation.as_object_mut()
     {
-        let body = content(request, endpoint.is(&endpoints::LOAD_MESSAGES));
+        let body = content(request, has_binary_request(endpoint));
         members.insert("requestBody".to_owned(), json!({ "required": true, "content": body }));
     }
     operation
+}
+
+pub(crate) fn has_binary_request(endpoint: &Description) -> bool {
+    endpoint.is(&endpoints::LOAD_MESSAGES) || endpoint.is(&endpoints::LOAD_FILES)
 }
 
 fn content(schema: Schema, is_binary: bool) -> Value {

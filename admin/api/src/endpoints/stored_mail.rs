@@ -123,6 +123,12 @@ endpoints! {
     /// Add the events, tasks and contacts that an account lacks (`backup restore`).
     LOAD_GROUPWARE = Post "/v1/accounts/{address}/groupware/load", str, transfer::LoadGroupware => u64,
         policy: (OWNER, Address), audit: step("mail.load").hosted();
+    /// List a page of an account's files (`backup create`, `export`).
+    LIST_FILES = Post "/v1/accounts/{address}/files/list", str, system_state::SystemCursor => transfer::FilePage,
+        policy: (READER, Address), audit: step("mail.read").hosted();
+    /// Add missing files: a JSON `LoadFiles`, then blobs, each after its 32-bit length (`backup restore`).
+    LOAD_FILES = Post "/v1/accounts/{address}/files/load", str, transfer::Binary => Vec<bool>,
+        policy: (OWNER, Cluster), audit: step("mail.load").hosted();
 
     /// List an account's deleted messages, one page at a time (`undelete`, `purge`).
     SEARCH_DELETED = Post "/v1/deleted/search", (), retention::DeletedSearch => retention::DeletedPage,

@@ -1,4 +1,4 @@
-//! Copies the deleted mail that a legal hold keeps. Exclusions by folder and age do not apply to it.
+//! Copies the deleted mail and files that a legal hold keeps. Exclusions by folder and age do not apply to them.
 
 use std::collections::BTreeMap;
 
@@ -6,6 +6,7 @@ use admin_api::system_state::{AccountRecords, HeldAccount};
 use admin_api::transfer::{HeldMailbox, ListHeld, MailboxInfo, MessageInfo};
 use ctl::Failure;
 use ctl::system_state::read_held;
+use migrate::file_reader::Origin;
 
 use super::Backup;
 use crate::catalog::{Account, Mailbox, held_key};
@@ -49,9 +50,12 @@ impl Backup<'_> {
             from_mirror: self.outages.of(held.group).is_some(),
         };
         let (mut found, mut records, mut lost) = (BTreeMap::<_, Vec<_>>::new(), Vec::new(), 0);
+        let (origin, mut files) = (Origin::Group(self.client, held.group), Vec::new());
         loop {
             let page = read_held(self.client, &request).await?;
             records.extend(page.records);
+            self.copy_file_page(&held.address, origin, page.files, &mut files)
+                .await?;
             for (mailbox, message) in page.messages {
                 match self.copy_message(held.group, &message.blob).await? {
                     true => found.entry(mailbox).or_default().push(message),
@@ -72,6 +76,7 @@ impl Backup<'_> {
         let mut account = Account {
             address,
             id: held.id.clone(),
+            files,
             records: self.writer.add_catalog(&AccountRecords { records }).await?,
             ..Account::default()
         };

@@ -72,10 +72,15 @@ impl Writer {
 
     /// Returns false, and adds nothing, if the bytes do not have this hash.
     pub(crate) async fn add_message(&mut self, blob: &str, bytes: Bytes) -> Result<bool, Failure> {
+        self.add_blob(Kind::Message, blob, bytes).await
+    }
+
+    /// The same for any kind.
+    pub(crate) async fn add_blob(&mut self, kind: Kind, blob: &str, bytes: Bytes) -> Result<bool, Failure> {
         if hash_of(&bytes) != blob {
             return Ok(false);
         }
-        self.add(Kind::Message, blob, bytes).await.map(|()| true)
+        self.add(kind, blob, bytes).await.map(|()| true)
     }
 
     /// Reads a part of the catalog, which may still be pending.

@@ -8,6 +8,7 @@ use admin_api::system_state::{
 use ctl::output::visible;
 use ctl::system_state::write;
 use ctl::{Exit, Failure};
+use files::records::{GRANT, LINK};
 use groupware::records::{self, SHARING, Sharing, VIEW};
 use serde::{Deserialize, Serialize};
 
@@ -137,19 +138,18 @@ pub(super) async fn finish_account(
             let pointer = record(SHARED_BY, id, b"{}".to_vec());
             step(job, RestoreStep::Records(grantee, vec![pointer])).await?;
         }
-        for sharing in in_group.iter().filter(|record| record.kind == SHARING) {
-            let value = serde_json::from_slice::<Sharing>(&sharing.value.bytes().unwrap_or_default());
-            for grantee in value.unwrap_or_default().grants.into_keys() {
-                let is_used = |domain: &str| identities.values().any(|it| domain_of(&it.address) == domain);
-                let grantee = match (identities.get(&grantee), grantee.strip_prefix('@')) {
-                    (Some(grantee), _) => RecordOwner::Account(grantee.address.clone()),
-                    (None, Some(domain)) if is_used(domain) => RecordOwner::Domain(domain.to_owned()),
-                    _ => continue,
-                };
-                let pointer = record(records::SHARED_BY, &format!("{id}/{}", sharing.name), b"{}".to_vec());
-                step(job, RestoreStep::Records(grantee, vec![pointer])).await?;
-            }
+        for (grantee, shared) in BTreeSet::from_iter(in_group.iter().flat_map(grants)) {
+            let is_used = |domain: &str| identities.values().any(|it| domain_of(&it.address) == domain);
+            let grantee = match (identities.get(&grantee), grantee.strip_prefix('@')) {
+                (Some(grantee), _) => RecordOwner::Account(grantee.address.clone()),
+                (None, Some(domain)) if is_used(domain) => RecordOwner::Domain(domain.to_owned()),
+                _ => continue,
+            };
+            let pointer = record(records::SHARED_BY, &format!("{id}/{shared}"), b"{}".to_vec());
+            step(job, RestoreStep::Records(grantee, vec![pointer])).await?;
         }
+        // The URL of a link has the account's old id.
+        in_group.retain(|record| record.kind != LINK);
         for record in in_directory.iter_mut().chain(&mut in_group) {
             renumber(record, identities, mailbox_guids);
         }
@@ -235,6 +235,19 @@ pub(super) fn record_batches(records: Vec<StoredRecord>) -> Vec<Vec<StoredRecord
     batches
 }
 
+/// The grantees of a collection or of a folder of files, each with the name of the pointer that it needs.
+fn grants(record: &StoredRecord) -> Vec<(String, &str)> {
+    match (record.kind.as_str(), record.name.split_once('/')) {
+        (GRANT, Some((grantee, _))) => vec![(grantee.to_owned(), files::POINTER)],
+        (SHARING, _) => {
+            let value = serde_json::from_slice::<Sharing>(&record.value.bytes().unwrap_or_default());
+            let grantees = value.unwrap_or_default().grants.into_keys();
+            grantees.map(|grantee| (grantee, record.name.as_str())).collect()
+        }
+        _ => Vec::new(),
+    }
+}
+
 /// Replaces the ids of accounts and mailboxes in the kinds of records that name them.
 fn renumber(record: &mut StoredRecord, identities: &Identities, mailbox_guids: &BTreeMap<String, String>) {
     let replace = |text: &str| {
@@ -250,7 +263,7 @@ fn renumber(record: &mut StoredRecord, identities: &Identities, mailbox_guids: &
         }
         replaced
     };
-    if [SHARE, VIEW, "metadata", "urlauth-key"].contains(&record.kind.as_str()) {
+    if [SHARE, VIEW, GRANT, "metadata", "urlauth-key"].contains(&record.kind.as_str()) {
         record.name = replace(&record.name);
     }
     if let (SHARE | SHARING, RecordValue::Text(json)) = (record.kind.as_str(), &mut record.value) {

@@ -7,9 +7,9 @@ use admin_api::transfer::{BATCH_MESSAGES, HeldMailbox, HeldStep, LoadHeld};
 use ctl::Failure;
 use ctl::system_state::write_held;
 
-use super::Job;
 use super::directory::{record_batches, step};
 use super::mail::to_load;
+use super::{Job, files};
 use crate::catalog::Account;
 use crate::verify::batches;
 
@@ -29,6 +29,7 @@ pub(super) async fn load(
     for records in record_batches(job.repository.records(mail).await?.records) {
         send(job, held, HeldStep::Records(records)).await?;
     }
+    files::load(job, files::Target::held(held, mail), corrupt).await?;
     for mailbox in &mail.mailboxes {
         let target = HeldMailbox {
             name: mailbox.info.name.clone(),

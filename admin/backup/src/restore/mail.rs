@@ -75,11 +75,12 @@ pub(super) async fn verify(
     Ok(check.corrupt)
 }
 
-struct Check<'a> {
-    job: &'a Job,
-    skips_corrupt: bool,
-    problems: &'a mut Vec<String>,
-    corrupt: BTreeSet<String>,
+/// What a verification has found so far.
+pub(super) struct Check<'a> {
+    pub(super) job: &'a Job,
+    pub(super) skips_corrupt: bool,
+    pub(super) problems: &'a mut Vec<String>,
+    pub(super) corrupt: BTreeSet<String>,
 }
 
 impl Check<'_> {
@@ -96,7 +97,7 @@ impl Check<'_> {
         Ok(())
     }
 
-    fn skip(&mut self, what: &str, hash: &str, failure: &Failure) -> Result<(), Failure> {
+    pub(super) fn skip(&mut self, what: &str, hash: &str, failure: &Failure) -> Result<(), Failure> {
         let problem = format!("{what}: {failure}");
         if !self.skips_corrupt {
             let advice = "choose another backup with --at, or leave such files out with --skip-corrupt";
@@ -185,4 +186,4 @@ pub(super) fn to_load(message: &MessageInfo, keeps_identity: bool) -> Result<Loa
     Ok(load)
 }
 
-const CONCURRENT_READS: usize = 16;
+pub(super) const CONCURRENT_READS: usize = 16;

@@ -118,12 +118,10 @@ pub(super) async fn plan(
         });
     }
     let is_whole_account = is_new || (selection.mailbox.is_none() && selection.into.is_none());
-    let groupware = mail
-        .iter()
-        .filter(|_| is_whole_account)
-        .flat_map(|mail| mail.groupware.clone());
+    let whole = mail.as_ref().filter(|_| is_whole_account);
     let mut plan = AccountPlan {
-        groupware: groupware.collect(),
+        groupware: whole.map(|mail| mail.groupware.clone()).unwrap_or_default(),
+        files: whole.map(|mail| mail.files.clone()).unwrap_or_default(),
         state,
         mail,
         is_new,

@@ -53,12 +53,14 @@ pub(super) struct AccountPlan {
     pub(super) state: AccountState,
     /// `None` if the backup has none of its mail.
     pub(super) mail: Option<Account>,
-    /// Whether the restore creates it. Otherwise it gets only messages, events and contacts.
+    /// Whether the restore creates it. Otherwise it gets only messages, events, contacts and files.
     pub(super) is_new: bool,
     pub(super) mailboxes: Vec<MailboxPlan>,
     pub(super) subscriptions: Vec<String>,
     /// The pages of calendars and address books to load.
     pub(super) groupware: Vec<String>,
+    /// The pages of files to load.
+    pub(super) files: Vec<String>,
     /// The number of selected messages that it has already.
     pub(super) present: u64,
 }
@@ -217,6 +219,7 @@ impl Plan {
                 mailboxes: mailboxes.map(|source| unchanged(source, age_millis)).collect(),
                 subscriptions: mail.iter().flat_map(|mail| mail.subscriptions.clone()).collect(),
                 groupware: mail.iter().flat_map(|mail| mail.groupware.clone()).collect(),
+                files: mail.iter().flat_map(|mail| mail.files.clone()).collect(),
                 is_new: true,
                 present: 0,
                 state,
@@ -263,12 +266,15 @@ impl Plan {
                 continue;
             }
             let contents = job.transfer.contents(&account.address).await?;
-            if !contents.has_groupware && contents.mailboxes.iter().all(|mailbox| mailbox.messages == 0) {
+            if !contents.has_groupware
+                && !contents.has_files
+                && contents.mailboxes.iter().all(|mailbox| mailbox.messages == 0)
+            {
                 continue;
             }
             let text = format!(
-                "account {} exists in this cluster and holds mail, events or contacts, so nothing was restored: \
-                 remove it with `everpost account remove`, or add what is missing with --domain or --account",
+                "account {} exists in this cluster and holds mail, events, contacts or files, so nothing was \
+                 restored: remove it with `everpost account remove`, or add what is missing with --domain or --account",
                 visible(&account.address)
             );
             return Err(Failure::new(Exit::Exists, text));

@@ -1,4 +1,4 @@
-//! Writes what legal holds keep apart from the live mailboxes: deleted and preserved mail, events and contacts.
+//! Writes what legal holds keep apart from the live mailboxes: deleted and preserved mail, events, contacts and files.
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};
@@ -18,7 +18,8 @@ use mailstore::archive::is_preserved;
 use mailstore::retention::{DELETED_OBJECT, deletion_time};
 
 use super::writer::{create_directory, create_file};
-use super::{Format, Writer, begin, cannot_write, commit, directory_name, with_delivered_to};
+use super::{Format, Writer, begin, cannot_write, commit, directory_name, files, with_delivered_to};
+use crate::file_reader::Origin;
 use crate::report::{AccountReport, MailboxReport, Report};
 
 pub(super) async fn run(client: &Client, options: &ExportOptions) -> Result<Report, Failure> {
@@ -68,6 +69,8 @@ async fn export_account(
         for record in &page.records {
             write_object(&partial, record, report).map_err(|error| cannot_write(&partial, &error))?;
         }
+        let origin = Origin::Group(client, held.group);
+        files::write_page(origin, &page.files, &partial.join("files"), report).await?;
         for (mailbox, message) in page.messages {
             let folder = match MessageGuid::parse_hex(&message.guid).is_some_and(is_preserved) {
                 true => PRESERVED_FOLDER.to_owned(),

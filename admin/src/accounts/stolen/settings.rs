@@ -11,6 +11,7 @@ use state::records::{Expected, MergePolicy, Record, RecordChange, RecordKey};
 use super::{Done, Step};
 use crate::accounts::shares;
 use crate::filtering::{senders, sieve};
+use crate::request::drive::{files_of, from_files};
 use crate::request::json::Body;
 use crate::request::proposal::change;
 
@@ -90,6 +91,23 @@ impl Step {
                     collection.unshare_all().await?;
                 }
             }
+        }
+        Ok(())
+    }
+
+    pub(super) async fn file_shares(&mut self) -> Done {
+        let drive = files_of(&self.context).unchecked(self.mail.account());
+        let mut items = Vec::new();
+        for (path, grantee, _) in drive.shares().await.map_err(from_files)? {
+            items.push(format!("{path} → {grantee}"));
+        }
+        for (path, ..) in drive.links(None).await.map_err(from_files)? {
+            items.push(format!("{path} → https://***"));
+        }
+        self.found(items);
+        // Also without items: the share of a removed account is not listed, and would come back with it.
+        if self.revokes {
+            drive.unshare_all().await.map_err(from_files)?;
         }
         Ok(())
     }

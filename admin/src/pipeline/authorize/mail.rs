@@ -6,6 +6,7 @@ use admin_api::values::trim;
 use admin_api::{endpoints, policy};
 use admin_error::{AdminError, Kind};
 use core_types::{BlobId, MailboxGuid, Uid};
+use files::records::CHUNK;
 use mailstore::AccountMail;
 
 use crate::error::denied;
@@ -90,7 +91,7 @@ async fn open(call: &Call) -> Result<AccountMail, AdminError> {
     Ok(mail)
 }
 
-/// The blobs that no message of the account has.
+/// The blobs that no message or file of the account has.
 async fn missing_from(mail: &AccountMail, mut blobs: BTreeSet<BlobId>) -> Result<BTreeSet<BlobId>, AdminError> {
     for mailbox in mail.mailboxes().await? {
         let mut next = Some(1);
@@ -101,6 +102,14 @@ async fn missing_from(mail: &AccountMail, mut blobs: BTreeSet<BlobId>) -> Result
             }
             next = rows.last().and_then(|row| row.uid.0.checked_add(1));
         }
+    }
+    let (mut after, mut more) = (None::<String>, true);
+    while more && !blobs.is_empty() {
+        let mut page = mail.records(CHUNK, "", after.as_deref(), READ_ROWS).await?;
+        for blob in page.records.iter().filter_map(|record| record.value.blob()) {
+            blobs.remove(&blob);
+        }
+        (after, more) = (page.records.pop().map(|last| last.name), page.more);
     }
     Ok(blobs)
 }
