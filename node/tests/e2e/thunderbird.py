@@ -92,7 +92,9 @@ def a_meeting_invites_once_and_moves_without_mail(desk):
         desk.call("sees", first, uid, "PARTSTAT=TENTATIVE")
         desk.call("move", first, uid, second, 0)
         desk.call("sees", second, uid, "PARTSTAT=TENTATIVE")
-        desk.call("move", second, uid, second, 2)
+        desk.call("undo")
+        desk.call("sees", first, uid, "PARTSTAT=TENTATIVE")
+        desk.call("move", first, uid, first, 2)
         guests[0].sees(uid, "T110000Z")
         received(guests, f"Invitation: {uid}", f"Updated invitation: {uid}")
 

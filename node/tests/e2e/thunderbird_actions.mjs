@@ -102,6 +102,11 @@ export async function move(from, uid, to, hours) {
   await main.doTransaction("modify", event, event.calendar, old, null, AUTOMATIC);
 }
 
+/** Undoes the last change. After a move, Thunderbird first deletes the event and then stores its old version. */
+export async function undo() {
+  await main.gCalTransactionMgr.undo();
+}
+
 /** Opens an invitation in the Inbox, and accepts it into the user's default calendar. */
 export async function accept(subject, uid) {
   const inbox = MailServices.accounts.defaultAccount.incomingServer.rootFolder.getChildNamed("Inbox");

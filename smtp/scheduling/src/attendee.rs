@@ -11,10 +11,14 @@ use crate::series::{Key, Series, is_cancelled, sequence, set_sequence};
 
 /// Refuses what only the organizer may change, and undoes a client's increase of SEQUENCE, after which the
 /// organizer's next message would look stale. An outsider's event may change, since mail clients apply its updates.
-pub(crate) fn revise(old: &Series, new: &mut Series, is_colleagues: bool) -> Result<(), Error> {
+pub(crate) fn revise(old: &Series, new: &mut Series, own: &Addresses, is_colleagues: bool) -> Result<(), Error> {
     for (key, mut item) in std::mem::take(&mut new.items) {
         let title = |item: &Component| item.text("SUMMARY").unwrap_or_default().trim().to_owned();
         let before = old.instance(key);
+        if before.as_ref().and_then(|it| party::answer_of(it, own)) != party::answer_of(&item, own) {
+            item.all_mut("ORGANIZER")
+                .for_each(|it| it.remove_parameter(party::ANSWERED));
+        }
         match before.filter(|it| old.timing(it).period == new.timing(&item).period && title(it) == title(&item)) {
             Some(before) => set_sequence(&mut item, sequence(&before)),
             None if is_colleagues => return Err(not_allowed()),

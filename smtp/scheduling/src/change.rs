@@ -23,6 +23,8 @@ pub(crate) struct Change {
     pub(crate) is_colleagues: bool,
     /// The change is checked as usual, but nobody hears of it.
     pub(crate) is_silent: bool,
+    /// The SEQUENCE of a cancellation, if the other parties have heard that this new object was deleted.
+    pub(crate) canceled_sequence: Option<u32>,
     pub(crate) now: i64,
 }
 
@@ -146,6 +148,9 @@ impl Change {
         {
             organizer::revise(old, &mut self.new, &self.own);
         }
+        if let Some(canceled) = self.canceled_sequence {
+            organizer::reinstate(&mut self.new, &self.own, canceled);
+        }
         organizer::messages(old, &self.new, &self.own, self.now)
     }
 
@@ -154,7 +159,13 @@ impl Change {
             if self.new.organizer() != self.old.organizer() {
                 return Err(attendee::not_allowed());
             }
-            attendee::revise(&self.old, &mut self.new, self.is_colleagues)?;
+            attendee::revise(&self.old, &mut self.new, &self.own, self.is_colleagues)?;
+        }
+        if self.canceled_sequence.is_some() {
+            // The organizer has a refusal, so even NEEDS-ACTION is news.
+            for organizer in self.new.items.values_mut().flat_map(|it| it.all_mut("ORGANIZER")) {
+                organizer.set_parameter(FORCE_SEND, "REPLY");
+            }
         }
         Ok(Vec::from_iter(attendee::reply(
             &self.old, &self.new, &self.own, self.now,

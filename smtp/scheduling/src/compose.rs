@@ -84,7 +84,10 @@ fn headline(purpose: Purpose, event: &Series) -> (&'static str, &'static str) {
 }
 
 fn title(event: &Series) -> String {
-    let summary = event.first().and_then(|it| it.text("SUMMARY"));
+    let summary = event
+        .first()
+        .and_then(|it| it.text("SUMMARY"))
+        .filter(|it| !it.is_empty());
     let letters = summary.as_deref().unwrap_or("(no title)").chars().take(TITLE_CHARS_MAX);
     letters
         .map(|letter| if letter.is_control() { ' ' } else { letter })

@@ -13,10 +13,11 @@ use state::Refusal::OverQuota;
 use state::records::{Record, RecordChange};
 use vobject::{Component, Property};
 
-use crate::itip::{Incoming, Refusal, last_stamp, stamp};
+use crate::itip::{Incoming, Refusal, answered_stamp, asks_again, last_stamp, stamp};
 use crate::job::digest;
+use crate::party::ASKED;
 use crate::records::{put, removal, text_of};
-use crate::series::{Series, is_cancelled, sequence};
+use crate::series::{Key, Series, is_cancelled, sequence};
 use crate::{Error, Scheduling};
 
 const KIND: &str = "itip-received";
@@ -91,9 +92,11 @@ impl History {
         let Some(result) = self.replay(&incoming).filter(|result| self.explains(stored, result)) else {
             return Ok(incoming);
         };
+        let ends_answer =
+            |(key, sent): (&Key, &Component)| stored.instance(*key).is_some_and(|it| asks_again(sent, &it));
         let is_obsolete = match is_new {
             true => result.items.values().all(is_cancelled),
-            false => result.has_same_content(stored),
+            false => result.has_same_content(stored) && !result.items.iter().any(ends_answer),
         };
         if is_obsolete {
             return Err(Refusal::Stale);
@@ -143,7 +146,15 @@ impl History {
                 copy = Series::parse(&next.to_bytes()).ok()?;
             }
         }
-        for item in copy.items.values_mut() {
+        for (key, item) in &mut copy.items {
+            // The first message that is kept need not be the first that was sent, so it ends no answer.
+            let oldest = messages
+                .iter()
+                .find_map(|it| it.items.get(key).or_else(|| it.master()))
+                .and_then(stamp);
+            if let Some(asked) = answered_stamp(item).filter(|it| Some(it) > oldest.as_ref()) {
+                item.all_mut("ORGANIZER").for_each(|it| it.set_parameter(ASKED, &asked));
+            }
             if let Some(last) = last_stamp(item) {
                 item.set(Property::new("DTSTAMP", last));
             }

@@ -3,7 +3,7 @@
 use vobject::{Component, Property};
 
 use crate::attendee;
-use crate::party::{self, Addresses, DECLINED, NEEDS_ACTION, OWN_ANSWER, STAMP, STATUS};
+use crate::party::{self, ANSWERED, ASKED, Addresses, DECLINED, NEEDS_ACTION, OWN_ANSWER, STAMP, STATUS};
 use crate::series::{Key, Series, is_cancelled, remove_personal, reply_sequence, sequence, set_sequence};
 
 /// Why a message changes nothing.
@@ -130,7 +130,7 @@ impl Incoming {
                 let holds = |it: &Component| !is_cancelled(it) && message.timing(item).is_within(&stored.timing(it));
                 let answer = known
                     .as_ref()
-                    .filter(|it| holds(it))
+                    .filter(|it| holds(it) && !asks_again(item, it))
                     .and_then(|it| party::answer_of(it, &self.own));
                 copy.items.insert(*key, self.personalize(item, known.as_ref(), answer));
                 result = Ok(());
@@ -145,9 +145,9 @@ impl Incoming {
             && message.timing(new).is_within(&stored.timing(old))
         {
             let mut others = stored.clone();
-            others
-                .items
-                .retain(|key, _| !message.items.contains_key(key) && copy.instance(*key).is_some());
+            others.items.retain(|key, it| {
+                !message.items.contains_key(key) && copy.instance(*key).is_some() && !asks_again(new, it)
+            });
             copy.copy_answers(&others, |address| self.own.contains(address));
             // Other servers send each changed occurrence in a mail of its own, and not again with the series.
             let is_exception = |it: &Component| last_stamp(it) != last_stamp(old) || sequence(it) != sequence(old);
@@ -172,6 +172,11 @@ impl Incoming {
     fn personalize(&self, sent: &Component, known: Option<&Component>, answer: Option<String>) -> Component {
         let mut item = sent.clone();
         remove_personal(&mut item);
+        let carried = known.filter(|_| answer.is_some()).and_then(answered_stamp);
+        if let Some(earlier) = carried.filter(|it| Some(it) < stamp(sent).as_ref()) {
+            item.all_mut("ORGANIZER")
+                .for_each(|it| it.set_parameter(ANSWERED, &earlier));
+        }
         let answer = answer.or_else(|| party::answer_of(sent, &self.own).filter(|it| it == DECLINED));
         party::set_answer(&mut item, &self.own, answer.as_deref().unwrap_or(NEEDS_ACTION));
         if let Some(known) = known {
@@ -365,6 +370,19 @@ pub(crate) fn stamp(sent: &Component) -> Option<String> {
 
 pub(crate) fn last_stamp(known: &Component) -> Option<String> {
     known.property("ORGANIZER")?.parameter(STAMP)
+}
+
+/// The DTSTAMP of the organizer's message to which the attendee's answer belongs.
+pub(crate) fn answered_stamp(known: &Component) -> Option<String> {
+    known
+        .property("ORGANIZER")?
+        .parameter(ANSWERED)
+        .or_else(|| last_stamp(known))
+}
+
+/// Whether a replayed request has found a cancellation or another time since the attendee answered.
+pub(crate) fn asks_again(sent: &Component, known: &Component) -> bool {
+    sent.property("ORGANIZER").and_then(|it| it.parameter(ASKED)) > answered_stamp(known)
 }
 
 fn note_revision(item: &mut Component, sent: &Component) {

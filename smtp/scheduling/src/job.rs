@@ -16,12 +16,15 @@ use crate::series::Series;
 /// Begins the name of a large job's blob until its change commits. The time follows.
 pub(crate) const STAGED: &str = "~staged/";
 
+/// Ends the name of a job that was deferred.
+pub(crate) const DEFERRED: &str = "-deferred";
+
 /// The invitations that one change has yet to send.
 #[derive(Serialize, Deserialize)]
 pub struct Job {
     pub(crate) uid: String,
     pub(crate) created: UnixMillis,
-    /// Until then, a node is working on it.
+    /// Until then, a node is working on it, or it is deferred.
     pub(crate) lease: UnixMillis,
     /// The user who made the change may not send mail.
     pub(crate) is_restricted: bool,
@@ -29,6 +32,17 @@ pub struct Job {
     /// The organizer of a [hosted](crate::hosted) meeting, who sends in place of the account that has the job.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) sender: Option<AccountId>,
+    /// It is set while the job is [deferred](crate::cancellation), and nothing has been sent.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) deletion: Option<Deletion>,
+}
+
+/// A client's deletion of a meeting.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Deletion {
+    pub(crate) writer: AccountId,
+    /// The deleted object.
+    pub(crate) calendar: String,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -117,6 +131,7 @@ impl Job {
         uid: String,
         mut messages: Vec<Message>,
         is_restricted: bool,
+        deletion: Option<Deletion>,
     ) -> Result<Vec<RecordChange>, Error> {
         messages.retain(|message| !message.recipients.is_empty());
         if messages.is_empty() {
@@ -124,7 +139,8 @@ impl Job {
         }
         let (store, prefix) = (mail.store(), format!("{}/", digest(&uid)));
         let waiting = outbox::list_records(mail, ITIP, "").await?;
-        if waiting.len() >= JOBS_MAX || waiting.iter().map(|it| it.value.size()).sum::<u64>() >= JOBS_BYTES_MAX {
+        let waiting_bytes: u64 = waiting.iter().map(|it| it.value.size()).sum();
+        if waiting.len() >= JOBS_MAX || waiting_bytes >= JOBS_BYTES_MAX {
             return Err(StoreError::Unavailable("too many invitations wait to be sent".to_owned()).into());
         }
         // This node's clock may be behind that of the last change.
@@ -138,14 +154,22 @@ impl Job {
             created.0.max(last.unwrap_or(0) + 1),
             store.new_message_guid()
         );
-        let name = format!("{prefix}{id}");
+        // A client that empties a calendar must not reach the limits.
+        let deletion = deletion.filter(|_| waiting.len() < JOBS_MAX / 10 && waiting_bytes < JOBS_BYTES_MAX / 10);
+        let (suffix, delay) = if deletion.is_some() {
+            (DEFERRED, DEFERRAL_MILLIS)
+        } else {
+            ("", 0)
+        };
+        let name = format!("{prefix}{id}{suffix}");
         let bytes = Self {
             uid,
             created,
-            lease: created,
+            lease: created.saturating_add(delay),
             is_restricted,
             messages,
             sender: (sender != mail.account().id).then_some(sender),
+            deletion,
         }
         .encode()?;
         if bytes.len() <= RECORD_INLINE_BYTES_MAX {
@@ -165,11 +189,9 @@ impl Job {
         serde_json::from_slice(&mail.read_value(value).await?).map_err(|error| StoreError::Internal(error.to_string()))
     }
 
-    pub(crate) async fn save(&self, mail: &AccountMail, name: &str, version: Version) -> Result<Version, StoreError> {
-        mail.put_bytes(&self.encode()?, |value| {
-            change(name, Expected::Version(version), Some(value))
-        })
-        .await
+    pub(crate) async fn save(&self, mail: &AccountMail, name: &str, expected: Expected) -> Result<Version, StoreError> {
+        mail.put_bytes(&self.encode()?, |value| change(name, expected, Some(value)))
+            .await
     }
 
     fn encode(&self) -> Result<Vec<u8>, StoreError> {
@@ -194,7 +216,7 @@ pub(crate) fn digest(text: &str) -> String {
 }
 
 /// It waives the quota, so that a full account can still cancel and decline.
-fn change(name: &str, expected: Expected, value: Option<Value>) -> RecordChange {
+pub(crate) fn change(name: &str, expected: Expected, value: Option<Value>) -> RecordChange {
     RecordChange {
         value,
         ..RecordChange::delete(RecordKey::new(ITIP, name), expected, MergePolicy::IslandWins)
@@ -204,3 +226,5 @@ fn change(name: &str, expected: Expected, value: Option<Value>) -> RecordChange 
 /// The waiting jobs of an account, and their size. Cost: each pass reads them all.
 const JOBS_MAX: usize = 2000;
 const JOBS_BYTES_MAX: u64 = 16 << 20;
+/// The time that a client has to store a deleted meeting again. Cost: a real cancellation is this much later.
+pub(crate) const DEFERRAL_MILLIS: u64 = 15_000;

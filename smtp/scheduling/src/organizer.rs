@@ -29,9 +29,7 @@ pub(crate) fn revise(old: &Series, new: &mut Series, own: &Addresses) {
             let number = sequence(&item).max(base.saturating_add(is_revised.into()));
             set_sequence(&mut item, number);
             if !keeps_answers {
-                let invited = invited(&item, own);
-                party::set_answer(&mut item, &invited, NEEDS_ACTION);
-                party::set(&mut item, &invited, "RSVP", "TRUE");
+                ask_again(&mut item, own);
             }
             // Where the answers stay, so do those that are on their way, or whose senders do not hear of the change.
             if let Some(organizer) = item.property_mut("ORGANIZER") {
@@ -43,6 +41,22 @@ pub(crate) fn revise(old: &Series, new: &mut Series, own: &Addresses) {
         }
         new.items.insert(key, item);
     }
+}
+
+/// Makes a meeting newer than its cancellation (RFC 5546 2.1.5), which has ended the answers.
+pub(crate) fn reinstate(new: &mut Series, own: &Addresses, canceled_sequence: u32) {
+    for item in new.items.values_mut() {
+        set_sequence(item, sequence(item).max(canceled_sequence.saturating_add(1)));
+        ask_again(item, own);
+        item.all_mut("ORGANIZER")
+            .for_each(|it| it.remove_parameter(REPLY_SEQUENCE));
+    }
+}
+
+fn ask_again(item: &mut Component, own: &Addresses) {
+    let invited = invited(item, own);
+    party::set_answer(item, &invited, NEEDS_ACTION);
+    party::set(item, &invited, "RSVP", "TRUE");
 }
 
 /// The messages for all attendees. Those who are invited to the same components share them.

@@ -24,6 +24,10 @@ pub(crate) const OWN_ANSWER: &str = "X-EVERPOST-PARTSTAT";
 pub(crate) const DECLINED_COUNTERS: &str = "X-EVERPOST-DECLINED";
 /// On the ORGANIZER in an attendee's copy: the occurrences that the attendee has deleted, in Unix seconds.
 pub(crate) const DELETED: &str = "X-EVERPOST-DELETED";
+/// On the ORGANIZER in an attendee's copy: the DTSTAMP of the earlier message from which the answer was carried over.
+pub(crate) const ANSWERED: &str = "X-EVERPOST-ANSWERED";
+/// On the ORGANIZER in a replayed request: answers to messages before this DTSTAMP no longer hold. It is never stored.
+pub(crate) const ASKED: &str = "X-EVERPOST-ASKED";
 
 /// A mail address without `mailto:` and folded, or any other URI in lower case.
 pub(crate) fn normalize(uri: &str) -> String {

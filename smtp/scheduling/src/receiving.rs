@@ -210,7 +210,7 @@ impl Scheduling {
             false => None,
         };
         // The organizer gets the answer even if the others cannot be told.
-        let mut job = Job::prepare(&mail, place.calendar.user().id, uid, Vec::from_iter(news), false)
+        let mut job = Job::prepare(&mail, place.calendar.user().id, uid, Vec::from_iter(news), false, None)
             .await
             .unwrap_or_default();
         job.extend(booking);

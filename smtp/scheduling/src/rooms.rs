@@ -133,7 +133,7 @@ impl Scheduling {
             mail.change_records(vec![lock]).await?;
             return Ok(());
         };
-        let mut changes = Job::prepare(&mail, room.id, uid.to_owned(), vec![reply], false).await?;
+        let mut changes = Job::prepare(&mail, room.id, uid.to_owned(), vec![reply], false, None).await?;
         changes.push(lock);
         calendar
             .put_with(&name, bytes, &condition, ScheduleTag::New, changes)
@@ -156,7 +156,7 @@ impl Scheduling {
             return Ok(());
         };
         let (mail, count) = (self.store().account(room), reports.len());
-        let mut changes = Job::prepare(&mail, room.id, uid, reports.into_values().collect(), false).await?;
+        let mut changes = Job::prepare(&mail, room.id, uid, reports.into_values().collect(), false, None).await?;
         changes.push(RecordChange {
             expected: Expected::Version(notice.version),
             ..removal(CalendarNotice::KIND, &notice.name)

@@ -15,7 +15,7 @@ use mailstore::sending::{Denial, Door, Forbidden, Outgoing, Sender};
 use mailstore::{AccountMail, DeliverTo, EnvelopeFrom, Filing, Ingested, StoreError};
 use outbox::{Envelope, EnvelopeAddress, ITIP, Rejection, Transaction};
 use state::Refusal::RecordConflict;
-use state::records::Record;
+use state::records::{Expected, Record};
 use tokio::time::timeout;
 use worker::Worker;
 
@@ -110,7 +110,8 @@ impl Scheduling {
         let tries = attempts.iter().map(|it| it.recipient.attempts).min().unwrap_or(0);
         let step_millis = STEP_MILLIS * u64::from(1 + (tries / 4).min(5));
         job.lease = now.saturating_add(2 * step_millis + STANDBY_MILLIS);
-        let version = job.save(mail, &record.name, record.version).await?;
+        job.deletion = None;
+        let version = job.save(mail, &record.name, Expected::Version(record.version)).await?;
         let sender = match job.sender {
             Some(sender) => self.groupware.account(sender).await?,
             None => Some(mail.account().clone()),
@@ -130,7 +131,7 @@ impl Scheduling {
         if job.messages.iter().all(|it| it.recipients.is_empty()) {
             job::remove(mail, &record.name).await?;
         } else {
-            job.save(mail, &record.name, version).await?;
+            job.save(mail, &record.name, Expected::Version(version)).await?;
         }
         Ok(Some(Duration::ZERO))
     }
@@ -426,7 +427,7 @@ impl From<Denial> for Failure {
 }
 
 /// The account itself, without its forwarding.
-fn only(account: &Account) -> DeliverTo {
+pub(crate) fn only(account: &Account) -> DeliverTo {
     DeliverTo {
         address: account.address.clone(),
         accounts: vec![account.clone()],

@@ -366,6 +366,8 @@ pub(crate) fn remove_personal(item: &mut Component) {
             OWN_ANSWER,
             party::DECLINED_COUNTERS,
             party::DELETED,
+            party::ANSWERED,
+            party::ASKED,
         ];
         for name in [party::AGENT, STATUS, FORCE_SEND].into_iter().chain(notes) {
             party.remove_parameter(name);

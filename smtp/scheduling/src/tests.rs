@@ -2,6 +2,7 @@
 
 mod clients;
 mod mail;
+mod moves;
 mod orders;
 mod proposals;
 mod rooms;

@@ -10,12 +10,13 @@ use serde::Deserialize;
 use state::records::{RecordChange, RecordKey};
 use vobject::{Format, Time};
 
+use crate::cancellation::Undo;
 use crate::change::Change;
-use crate::job::{Job, Message};
+use crate::job::{DEFERRED, Deletion, Job, Message};
 use crate::party::Addresses;
 use crate::people::parties;
 use crate::series::Series;
-use crate::{Error, Scheduling, attendee, cancellation, groups, hosted, until_unchanged, upload};
+use crate::{Error, Scheduling, attendee, groups, hosted, until_unchanged, upload};
 
 /// The result of a write.
 pub struct Stored {
@@ -118,11 +119,23 @@ impl Scheduling {
         condition: &'a Condition,
         send_reply: bool,
     ) -> BoxFuture<'a, Result<(), Error>> {
+        self.delete_by(Writer::User, collection, name, condition, send_reply)
+    }
+
+    /// The same for any writer. A client may be moving the meeting, so its messages are deferred.
+    pub fn delete_by<'a>(
+        &'a self,
+        writer: Writer,
+        collection: &'a Collection,
+        name: &'a str,
+        condition: &'a Condition,
+        send_reply: bool,
+    ) -> BoxFuture<'a, Result<(), Error>> {
         Box::pin(async move {
             if collection.kind != Kind::Calendar || !collection.is_writable() {
                 return Ok(collection.delete(name, condition).await?);
             }
-            until_unchanged(|| self.try_delete(collection, name, condition, send_reply)).await
+            until_unchanged(|| self.try_delete(writer, collection, name, condition, send_reply)).await
         })
     }
 
@@ -196,24 +209,28 @@ impl Scheduling {
         let (uid, owner) = (new.uid(), collection.owner());
         let mut change = Box::pin(self.change(collection, old, new)).await?;
         let is_move = Box::pin(self.check_unique(writer, collection, &mut change)).await?;
-        let (user, is_new) = (change.user.clone(), is_new && !is_move);
-        // A client that undoes a deletion must also undo its cancellation.
-        let undone = match is_new {
-            true => cancellation::undo(&self.store().account(owner), &uid, change.now).await?,
-            false => None,
+        let undo = match is_new && !is_move {
+            true => Box::pin(self.plan_undo(collection.user(), &mut change)).await?,
+            false => Undo::default(),
         };
+        let is_move = is_move || undo.is_move();
+        let (user, is_new) = (change.user.clone(), is_new && !is_move);
         let hosting = match user.id == owner.id || user.id != collection.user().id {
             true => None,
             false => Some(self.note_host(owner, &user, &uid).await?),
         };
-        let is_upload = (writer != Writer::User && is_new && undone.is_none())
+        let is_upload = (writer != Writer::User && is_new && !undo.is_needed())
             && upload::is_scheduled(&change.new, change.organizes(&change.new), change.now);
         if is_upload || (writer == Writer::SilentClient && is_new) {
             let written = collection.put_with(name, bytes, &exact, ScheduleTag::New, Vec::from_iter(hosting));
             return Ok(unscheduled(written.await?));
         }
         change.is_silent = writer == Writer::SilentClient;
-        let inviter = change.new.organizer().filter(|_| is_new && change.attends(&change.new));
+        let was_missing = is_new || undo.is_move();
+        let inviter = change
+            .new
+            .organizer()
+            .filter(|_| was_missing && change.attends(&change.new));
         let groups = Box::pin(self.new_groups(&change)).await?;
         let merges = is_move || matches!(condition, Condition::ScheduleTag(_));
         let author = collection.user().clone();
@@ -240,12 +257,16 @@ impl Scheduling {
             )
         };
         let (messages, modified) = self.groupware.blocking(plan).await;
-        let mut job = self.prepare(collection, &user, uid.clone(), messages?).await?;
+        let messages = messages?;
+        Box::pin(self.flush_deferred(collection, &uid, &messages)).await?;
+        let mut job = self.prepare(collection, &user, uid.clone(), messages, None).await?;
         let (mut is_modified, key) = (modified.is_some(), job.first().map(|it| it.key.clone()));
-        job.extend(undone.into_iter().chain(hosting));
+        job.extend(undo.begin(owner).await?.into_iter().chain(hosting));
         let written = collection
             .put_with(name, modified.unwrap_or(bytes), &exact, ScheduleTag::New, job)
-            .await?;
+            .await;
+        Box::pin(undo.end(collection, name, written.as_ref().err())).await?;
+        let written = written?;
         if let Some(inviter) = inviter {
             // The object is stored, so a failure must not reach the client.
             is_modified |= Box::pin(self.catch_up(owner, &inviter, &uid)).await.unwrap_or(true);
@@ -292,6 +313,7 @@ impl Scheduling {
 
     async fn try_delete(
         &self,
+        writer: Writer,
         collection: &Collection,
         name: &str,
         condition: &Condition,
@@ -311,7 +333,7 @@ impl Scheduling {
         };
         let (uid, none, mut job) = (old.uid(), old.with_items([]), Vec::new());
         let mut change = Box::pin(self.change(collection, old, none)).await?;
-        let (user, now) = (change.user.clone(), change.now);
+        let user = change.user.clone();
         let next_holder = self
             .other_copy(&user, collection, &uid)
             .await?
@@ -319,13 +341,19 @@ impl Scheduling {
         let leaves_host = user.id != owner.id && next_holder != Some(owner.id);
         change.name_writer(collection.user());
         if (send_reply || change.organizes(&change.old)) && next_holder.is_none() {
-            let (messages, is_past) = self
-                .groupware
-                .blocking(move || (change.messages(), change.is_past()))
-                .await;
-            job = self.prepare(collection, &user, uid.clone(), messages?).await?;
-            if !job.is_empty() && !is_past {
-                job.extend(cancellation::mark(&self.store().account(owner), &uid, now).await?);
+            let defers = writer != Writer::User && self.defers_cancellations().await?;
+            let writer = collection.user().id;
+            let plan = move || {
+                let calendar = defers.then(|| change.old.to_calendar().to_string());
+                let deletion = calendar.map(|calendar| Deletion { writer, calendar });
+                (change.messages(), change.is_past(), deletion, change)
+            };
+            let (messages, is_past, deletion, change) = self.groupware.blocking(plan).await;
+            job = self
+                .prepare(collection, &user, uid.clone(), messages?, deletion)
+                .await?;
+            if !job.is_empty() && (!is_past || leaves_host) {
+                job.extend(self.mark(owner, &change).await?);
             }
         }
         let key = job.first().map(|it| it.key.clone());
@@ -334,7 +362,10 @@ impl Scheduling {
         if leaves_host {
             self.forget_host(owner, &user, &uid).await;
         }
-        self.wait_for(collection, key).await;
+        match key {
+            Some(key) if key.name.ends_with(DEFERRED) => self.outbox.wake_itip(owner.id),
+            key => self.wait_for(collection, key).await,
+        }
         Ok(())
     }
 
@@ -351,7 +382,7 @@ impl Scheduling {
         Ok(change)
     }
 
-    async fn change_for(&self, user: Account, old: Series, new: Series) -> Result<Change, Error> {
+    pub(crate) async fn change_for(&self, user: Account, old: Series, new: Series) -> Result<Change, Error> {
         let own = self.people(parties(&old, &new)).await?.addresses_of(&user);
         let is_colleagues = self
             .colleague(&user, &old.organizer().unwrap_or_default())
@@ -365,6 +396,7 @@ impl Scheduling {
             guest: Addresses::new(),
             is_colleagues,
             is_silent: false,
+            canceled_sequence: None,
             now: self.now(),
         })
     }
@@ -375,6 +407,7 @@ impl Scheduling {
         sender: &Account,
         uid: String,
         messages: Vec<Message>,
+        deletion: Option<Deletion>,
     ) -> Result<Vec<RecordChange>, Error> {
         let is_restricted = !self
             .store()
@@ -386,6 +419,7 @@ impl Scheduling {
             uid,
             messages,
             is_restricted,
+            deletion,
         )
         .await
     }

@@ -84,7 +84,7 @@ pub(crate) async fn delete(
     let deleted = request
         .context
         .scheduling
-        .delete(collection, name, condition, sends_reply)
+        .delete_by(Writer::Client, collection, name, condition, sends_reply)
         .await;
     deleted.map_err(|error| Error::of_write(collection.kind, &binding.href, error))?;
     Ok(StatusCode::NO_CONTENT.into_response())

@@ -14,7 +14,7 @@ use crate::itip::{Incoming, stamp};
 use crate::job::{Message, Purpose, digest};
 use crate::party::{self, DECLINED_COUNTERS, NEEDS_ACTION};
 use crate::receiving::Place;
-use crate::series::{Key, Series, is_cancelled, reply_sequence, sequence, set_sequence};
+use crate::series::{Key, Series, is_cancelled, reply_sequence, sequence};
 use crate::{Error, Response, Scheduling, attendee, until_unchanged};
 
 /// Another time for a meeting.
@@ -110,7 +110,9 @@ impl Scheduling {
         message: Message,
     ) -> Result<(), Error> {
         home.require_level(feature_level::COUNTER_PROPOSALS).await?;
-        let job = self.prepare(&place.calendar, home.owner(), uid, vec![message]).await?;
+        let job = self
+            .prepare(&place.calendar, home.owner(), uid, vec![message], None)
+            .await?;
         let key = job.first().map(|it| it.key.clone());
         place
             .calendar
@@ -228,7 +230,11 @@ fn counter(
         item.remove(name);
     }
     item.push(party::attendee(&stored.instance(*key)?, own)?.clone());
-    set_sequence(&mut item, sequence(&known));
+    // RFC 5546 3.2.7 requires both, even if they are zero or empty.
+    item.set(Property::new("SEQUENCE", sequence(&known).to_string()));
+    if item.property("SUMMARY").is_none() {
+        item.push(Property::new("SUMMARY", ""));
+    }
     let (like, (start, end)) = (sent.time("DTSTART")?, request.timing(sent).period);
     // MS-OXCICAL 2.1.3.1.1.20.8, 2.1.3.1.1.20.10: Outlook has the present time in these.
     for (name, instant) in [("X-MS-OLK-ORIGINALSTART", start), ("X-MS-OLK-ORIGINALEND", end)] {
@@ -269,6 +275,8 @@ fn decline(stored: Series, incoming: &Incoming, now: i64) -> Option<(Vec<u8>, Me
         item.push(party::invitee(incoming.sender.first()?));
     }
     attendee::reduce_to_reply(&mut item, &organizer, &incoming.sender)?;
+    // RFC 5546 3.2.8 requires it, even if it is zero.
+    item.set(Property::new("SEQUENCE", sequence(&item).to_string()));
     let to = party::address(item.property("ATTENDEE")?);
     let content = stored.with_items([(key, item)]);
     let message = Message::of_method(

@@ -380,3 +380,34 @@ async fn an_occurrence_that_the_user_deleted_stays_away_until_the_series_moves()
     office.deliver(OUTSIDER, &from_organizer("REQUEST", 3, &moved)).await;
     assert_eq!(office.agenda().await, ["08T09", "09T09", "10T09", "11T09"]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_delivery_is_repeated_if_its_notice_is_refused_for_a_moment() {
+    let test = TestStore::new(1).await;
+    let user = &test.accounts[0];
+    let (mail, op) = (test.store.account(user), || vec![crate::records::removal("test", "")]);
+    // One op stays in doubt, so the group remembers all later ones. It has room for the message alone.
+    test.groups.hang(user.group);
+    let mut pending = Box::pin(mail.change_records(op()));
+    assert!(
+        tokio::time::timeout(std::time::Duration::from_millis(1), &mut pending)
+            .await
+            .is_err()
+    );
+    test.groups.go_on(user.group).unwrap();
+    for _ in 2..core_types::limits::UNSETTLED_OPS_MAX {
+        mail.change_records(op()).await.unwrap();
+    }
+    let text = format!(
+        "Content-Type: text/calendar\r\n\r\n{}",
+        from_organizer("REQUEST", 0, START)
+    );
+    let (message, to) = (test.ingest(text.as_bytes()).await, [crate::sending::only(user)]);
+    let results = test.store.deliver(&message, &Default::default(), &to, false).await;
+    let inbox = mail.mailbox_by_name(&core_types::MailboxName::inbox()).await.unwrap();
+    assert_eq!(inbox.unwrap().uid_next.0, 2);
+    assert!(
+        matches!(results[..], [Ok(mailstore::Delivered::Queued(_))]),
+        "{results:?}"
+    );
+}

@@ -166,13 +166,14 @@ async fn the_answer_to_an_occurrence_holds_unless_the_series_is_declined_later()
 
 #[tokio::test(start_paused = true)]
 async fn an_attendees_answer_ends_the_same_in_every_order_of_the_later_mail() {
-    for seed in 0..12 {
+    for seed in 0..24 {
         let entropy: &dyn Entropy = &platform::SeededEntropy::new(seed);
         let parties = format!("ORGANIZER:mailto:{OUTSIDER}|ATTENDEE:#user1");
         let mut hour = 10;
         let mut messages = Vec::from_iter((0..6).map(|revision| {
-            let [kind, day] = entropy.bytes().map(|it| if revision == 0 { 0 } else { it % 8 });
-            hour += u8::from(kind == 2);
+            let [kind, day] = entropy.bytes().map(|it| if revision == 0 { 0 } else { it % 10 });
+            // The series may also return to an earlier time.
+            hour = if kind == 2 { 10 + day % 3 } else { hour };
             let id = format!("RECURRENCE-ID:2040011{}T{hour}0000Z", day % 3);
             let (method, lines) = match kind {
                 0..=2 => (
@@ -180,7 +181,8 @@ async fn an_attendees_answer_ends_the_same_in_every_order_of_the_later_mail() {
                     format!("DTSTART:20400110T{hour}0000Z|{DAILY}|SUMMARY:v{revision}"),
                 ),
                 3..=5 => ("REQUEST", format!("{id}|DTSTART:2040012{revision}T090000Z")),
-                _ => ("CANCEL", id),
+                6 | 7 => ("CANCEL", id),
+                _ => ("CANCEL", "STATUS:CANCELLED".to_owned()),
             };
             message(method, revision, &format!("{parties}|{lines}"))
         }));
@@ -197,5 +199,20 @@ async fn an_attendees_answer_ends_the_same_in_every_order_of_the_later_mail() {
             assert_eq!(&outcome, wanted, "seed {seed}: {messages:#?}");
             messages.sort_by_cached_key(|_| entropy.bytes::<4>());
         }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_late_cancellation_ends_only_an_answer_that_is_older() {
+    let lines = format!("ORGANIZER:mailto:{OUTSIDER}|ATTENDEE:#user1|{START}");
+    for (answered, wanted) in [(0, "user1 NEEDS-ACTION"), (2, "user1 ACCEPTED")] {
+        let office = Office::new().await;
+        for revision in [0, 2, 3] {
+            let mail = office.deliver(OUTSIDER, &message("REQUEST", revision, &lines)).await;
+            let answer = (revision == answered).then_some(crate::Response::Accepted);
+            office.click(&mail, answer).await.unwrap();
+        }
+        office.deliver(OUTSIDER, &message("CANCEL", 1, &lines)).await;
+        assert_eq!(answers(&stored(office.own(1).await).await), [wanted]);
     }
 }

@@ -106,7 +106,15 @@ async fn a_colleague_proposes_and_the_organizer_declines_and_then_accepts() {
     );
     assert!(office.decide(&counter, false).await.unwrap().is_empty());
     assert_eq!(office.shown(1, &counter).await["state"], "refused");
-    let card = office.shown(2, &office.last_mail("DECLINECOUNTER").await).await;
+    let refusal = office.last_mail("DECLINECOUNTER").await;
+    // RFC 5546 3.2.7, 3.2.8.
+    for (mail, names) in [(&counter, "DTSTART SUMMARY"), (&refusal, "ATTENDEE")] {
+        let sent = Series::parse(mail.calendar.as_bytes()).unwrap();
+        for name in names.split(' ').chain(["DTSTAMP", "ORGANIZER", "SEQUENCE", "UID"]) {
+            assert_eq!(sent.all(name).count(), 1, "{name} in {}", mail.calendar);
+        }
+    }
+    let card = office.shown(2, &refusal).await;
     assert_eq!(
         json!([card["state"], card["period"][0], card["answer"]]),
         json!(["current", "2040-01-09T09:00", "TENTATIVE"])

@@ -211,3 +211,13 @@ async fn colleagues_find_a_room_and_its_type() {
     let stranger = office.test.add_account("zoe@other.test", None).await;
     assert!(office.scheduling.resources(&stranger).await.unwrap().is_empty());
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_deferred_cancellation_frees_the_room_for_the_meeting_that_replaces_it() {
+    let office = Office::with_room(None, false).await;
+    office.book(1, START).await;
+    office.cut(office.own(1).await).await;
+    let text = event(&format!("{START}|ORGANIZER:#user1|ATTENDEE:#user3"));
+    office.save(office.own(1).await, &text).await;
+    assert_eq!(office.booked(1).await, "ACCEPTED");
+}
