@@ -39,8 +39,8 @@ pub struct FeedStatus {
     attempted: u64,
     /// When the last successful one began.
     pub updated: Option<u64>,
-    /// Why the last one failed: `unreachable`, `private`, `certificate`, `slow`, `refused`, `too_large`, `invalid` or
-    /// `no_room`.
+    /// Why the last one failed: `unreachable`, `private`, `certificate`, `slow`, `refused`, `too_large`, `invalid`,
+    /// `no_room` or `interrupted`.
     pub failure: Option<String>,
     /// The HTTP status or the parser's message.
     pub detail: String,
@@ -99,10 +99,14 @@ impl Collection {
     /// How the last refresh went, if the user has the [`Self::source`].
     pub fn feed_status(&self) -> Boxed<'_, Option<FeedStatus>> {
         Box::pin(async move {
-            match self.source() {
-                Some(source) => Ok(Some(self.home.load_status(&self.path, source).await?.value)),
-                None => Ok(None),
+            let Some(source) = self.source() else { return Ok(None) };
+            let mut status = self.home.load_status(&self.path, source).await?.value;
+            // A node that has died or lost the store cannot note the cause.
+            let age = Duration::from_millis(self.home.now().0.saturating_sub(status.attempted));
+            if status.attempted > status.updated.unwrap_or(0) && age >= REFRESH_TIME {
+                status.failure.get_or_insert_with(|| INTERRUPTED.to_owned());
             }
+            Ok(Some(status))
         })
     }
 
@@ -205,34 +209,56 @@ impl Groupware {
             if mail.load::<Properties>(&path.to_string()).await?.value.source.as_ref() != Some(&source) {
                 return Ok(());
             }
-            let feed = match download(client, &source).await {
+            let mut feed = match download(client, &source).await {
                 Ok(file) => self.blocking(move || parse(&file)).await,
                 Err(failure) => Err(failure),
             };
-            let calendar = match self.unchecked(owner).await?.collection(Kind::Calendar, name).await {
-                Ok(calendar) if calendar.source() == Some(source.as_str()) => calendar,
-                Ok(_) | Err(Error::NotFound) => return Ok(()),
-                Err(error) => return Err(error),
-            };
-            let outcome = match feed {
-                Ok(feed) => match calendar.mirror(feed).await {
-                    Err(Error::OverQuota | Error::Limit(_)) => Err(Failure::new("no_room", "")),
-                    mirrored => Ok(mirrored?),
-                },
-                Err(failure) => Err(failure),
-            };
-            mail.sync().await?;
-            let mut status = home.load_status(&path, &source).await?;
-            let value = &mut status.value;
-            match outcome {
-                Ok(skipped) => {
-                    (value.updated, value.skipped) = (Some(now.0), skipped);
-                    (value.failure, value.detail) = (None, String::new());
+            // A failover must not leave half of the changes until the next sweep.
+            let end = Instant::now() + STORE_TIME;
+            loop {
+                match self.finish_refresh(owner, name, &source, now, &mut feed).await {
+                    Err(Error::Store(_)) if Instant::now() < end => tokio::time::sleep(STORE_PAUSE).await,
+                    result => return result,
                 }
-                Err(failure) => (value.failure, value.detail) = (Some(failure.cause.to_owned()), failure.detail),
             }
-            Ok(mail.save(status).await.map(drop)?)
         })
+    }
+
+    /// Stores a downloaded feed and how the refresh went. It can be repeated.
+    async fn finish_refresh(
+        &self,
+        owner: &Account,
+        name: &str,
+        source: &str,
+        began: UnixMillis,
+        feed: &mut std::result::Result<Feed, Failure>,
+    ) -> Result<()> {
+        let (mail, home) = (self.store().account(owner), self.unchecked(owner).await?);
+        let calendar = match home.collection(Kind::Calendar, name).await {
+            Ok(calendar) if calendar.source() == Some(source) => calendar,
+            Ok(_) | Err(Error::NotFound) => return Ok(()),
+            Err(error) => return Err(error),
+        };
+        let (outcome, result) = match feed {
+            Ok(feed) => match calendar.mirror(feed).await {
+                Ok(()) => (Ok(feed.skipped), Ok(())),
+                Err(Error::OverQuota | Error::Limit(_)) => (Err(("no_room", "")), Ok(())),
+                Err(error) => (Err((INTERRUPTED, "")), Err(error)),
+            },
+            Err(failure) => (Err((failure.cause, failure.detail.as_str())), Ok(())),
+        };
+        mail.sync().await?;
+        let mut status = home.load_status(&calendar.path, source).await?;
+        let value = &mut status.value;
+        match outcome {
+            Ok(skipped) => {
+                (value.updated, value.skipped) = (Some(began.0), skipped);
+                (value.failure, value.detail) = (None, String::new());
+            }
+            Err((cause, detail)) => (value.failure, value.detail) = (Some(cause.to_owned()), detail.to_owned()),
+        }
+        mail.save(status).await?;
+        result
     }
 }
 
@@ -269,8 +295,8 @@ struct Feed {
 }
 
 impl Collection {
-    /// Makes the calendar equal to a feed, if that fits the account. Returns the number of its invalid entries.
-    async fn mirror(&self, mut feed: Feed) -> Result<usize> {
+    /// Makes the calendar equal to a feed, if that fits the account.
+    async fn mirror(&self, feed: &mut Feed) -> Result<()> {
         let (home, path) = (&self.home, &self.path);
         feed.objects.retain(|(it, _)| self.check_takes(&it.entry).is_ok());
         let new: Vec<_> = feed.objects.iter().map(|(it, _)| Arc::clone(&it.entry)).collect();
@@ -298,7 +324,7 @@ impl Collection {
         if self.properties.display_name.is_none() && feed.title.is_some() {
             self.update(|it| it.display_name.clone_from(&feed.title)).await?;
         }
-        Ok(feed.skipped)
+        Ok(())
     }
 }
 
@@ -319,6 +345,7 @@ fn parse(file: &[u8]) -> std::result::Result<Feed, Failure> {
     })
 }
 
+const INTERRUPTED: &str = "interrupted";
 /// The intervals end a little before a sweep.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(6 * 3600 - 600);
 const RETRY_INTERVAL: Duration = Duration::from_secs(3600 - 600);
@@ -330,6 +357,11 @@ const START_DELAY: Duration = Duration::from_secs(60);
 const ACCOUNT_TIME: Duration = Duration::from_secs(60);
 /// For a feed with its redirects.
 const DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long a downloaded feed waits for the store, and the pause between the attempts.
+const STORE_TIME: Duration = Duration::from_secs(60);
+const STORE_PAUSE: Duration = Duration::from_secs(5);
+/// A refresh that has no result after this time counts as interrupted.
+const REFRESH_TIME: Duration = Duration::from_secs(120);
 /// Feeds that a node works on at a time. Cost: up to 50 MB each.
 const DOWNLOADS_MAX: usize = 4;
 const PAGE_ACCOUNTS: usize = 100;

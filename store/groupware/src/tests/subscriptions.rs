@@ -21,6 +21,8 @@ struct Web {
     /// The response for each path. Other requests get none.
     pages: Arc<Mutex<BTreeMap<String, String>>>,
     connections: Mutex<Vec<SocketAddr>>,
+    /// It runs at the next connection.
+    fault: Mutex<Option<Box<dyn FnOnce() + Send>>>,
 }
 
 #[async_trait::async_trait]
@@ -42,6 +44,9 @@ impl Dns for Web {
 impl Outbound for Web {
     async fn connect(&self, address: SocketAddr) -> io::Result<listener::BoxStream> {
         self.connections.lock().push(address);
+        if let Some(fault) = self.fault.lock().take() {
+            fault();
+        }
         if address.port() == 443 {
             return Err(io::ErrorKind::ConnectionRefused.into());
         }
@@ -277,4 +282,51 @@ async fn slow_feeds_take_a_bounded_share_of_a_sweep() {
     let start = tokio::time::Instant::now();
     later(&office, 7).await;
     assert!((30..=120).contains(&start.elapsed().as_secs()), "{:?}", start.elapsed());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_refresh_outlasts_a_failover_and_a_longer_outage_shows_as_its_cause() {
+    for (seconds, wanted, cause) in [
+        (20, &["Easter", "Naadam"][..], None),
+        (3000, &["Easter"], Some("interrupted")),
+    ] {
+        let (office, web) = subscribed().await;
+        web.serve(
+            "/feed",
+            "200 OK",
+            &feed("20400202", &[("a", "Easter"), ("c", "Naadam")]),
+        );
+        let (groups, group) = (Arc::clone(&office.test.groups), office.user(1).group);
+        *web.fault.lock() = Some(Box::new(move || groups.lose_leader_at_next(group)));
+        office.test.clock.advance(HOUR);
+        let refresh = office.calendar(1, "feed").await.refresh().unwrap();
+        tokio::time::sleep(Duration::from_secs(seconds)).await;
+        office.test.clock.advance(1000 * seconds);
+        office.test.set_available(group, true);
+        refresh.await.unwrap();
+        let calendar = office.calendar(1, "feed").await;
+        assert_eq!(titles(&calendar).await, wanted);
+        assert_eq!(calendar.feed_status().await.unwrap().unwrap().failure.as_deref(), cause);
+        let calendar = later(&office, 1).await;
+        assert_eq!(titles(&calendar).await, ["Easter", "Naadam"]);
+        assert_eq!(calendar.feed_status().await.unwrap().unwrap().failure, None);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_url_that_was_replaced_while_it_waited_is_not_downloaded() {
+    let ((office, web), mut refreshes) = (subscribed().await, Vec::new());
+    web.connections.lock().clear();
+    for port in 2000..2010 {
+        let (calendar, url) = (
+            office.calendar(1, "feed").await,
+            format!("http://feeds.test:{port}/silent"),
+        );
+        calendar.update(|it| it.source = feed_url(&url)).await.unwrap();
+        refreshes.push(calendar.refresh().unwrap());
+        tokio::time::sleep(Duration::from_secs(1)).await;
+    }
+    futures_util::future::join_all(refreshes).await;
+    let ports = Vec::from_iter(web.connections.lock().iter().map(SocketAddr::port));
+    assert_eq!(ports, [2000, 2001, 2002, 2003, 2009]);
 }
