@@ -19,7 +19,7 @@ SET, GET = "PushSubscription/set", "PushSubscription/get"
 
 
 class Device:
-    """A subscription. `statuses` are the next answers of its push service."""
+    """A subscription. `statuses` are the next answers of its push service, or functions that give them."""
 
     def __init__(self, service, user, **properties):
         self.user, self.posts, self.statuses = user, queue.Queue(), collections.deque()
@@ -198,6 +198,17 @@ def only_unread_arrivals_in_the_inbox_are_news(server, service):
         equal(news(device), first)
 
 
+def a_renewal_during_a_push_does_not_repeat_it(server, service):
+    user, answers = server.user(), queue.Queue()
+    device = Device(service, user, types=[NEW_MAIL]).confirm()
+    device.statuses.append(answers.get)
+    equal(user.append(message()), news(device))
+    assert device.update(expires=date(3600))["updated"]
+    time.sleep(2)
+    answers.put(201)
+    equal(user.append(message()), news(device))
+
+
 def a_browser_is_told_of_its_logout(server, service):
     user = server.user()
     browser = user.browser()
@@ -232,11 +243,15 @@ def new_mail_is_pushed_after_a_node_is_killed(server, service):
         pid = site.node(node)["pid"]
         os.kill(pid, signal.SIGKILL)
         until(lambda pid=pid: not alive(pid))
-        wanted = user.on(node % 3 + 1).append(message())
-        # A new leader may repeat the last one.
-        assert sum(1 for _ in iter(lambda: news(device), wanted)) <= 2
+        other = user.on(node % 3 + 1)
+        # The new leader gets the time to repeat the last push.
+        other.append(message(), "Junk")
+        time.sleep(3)
+        equal(other.append(message()), news(device))
         site.restart(node)
         site.wait_equal()
+    time.sleep(3)
+    assert device.posts.empty()
 
 
 def push_survives_each_node(server, service):
@@ -280,6 +295,7 @@ def main():
                 failed_pushes_are_repeated_or_given_up,
                 push_ends_with_its_credential_or_time,
                 only_unread_arrivals_in_the_inbox_are_news,
+                a_renewal_during_a_push_does_not_repeat_it,
                 a_browser_is_told_of_its_logout,
                 a_replaced_vapid_key_serves_its_subscriptions_to_their_end,
                 new_mail_is_pushed_after_a_node_is_killed,

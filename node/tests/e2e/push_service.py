@@ -26,10 +26,11 @@ class Resolver(socketserver.BaseRequestHandler):
 class Handler(http.server.BaseHTTPRequestHandler):
     def do_POST(self):
         body, device = self.rfile.read(int(self.headers["Content-Length"])), self.server.devices[self.path]
-        self.send_response_only(device.statuses.popleft() if device.statuses else 201)
+        status = device.statuses.popleft() if device.statuses else 201
+        device.posts.put((self.headers, body))
+        self.send_response_only(status() if callable(status) else status)
         self.send_header("Content-Length", "0")
         self.end_headers()
-        device.posts.put((self.headers, body))
 
 
 class PushService(socketserver.ThreadingTCPServer):

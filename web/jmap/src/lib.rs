@@ -50,6 +50,7 @@ use user::{User, account_id};
 #[doc(hidden)]
 pub mod record_types {
     pub use crate::mailbox::tree::Settings;
+    pub use crate::push::new_mail::PushedMail;
     pub use crate::push::record::Subscriptions;
     pub use crate::sending::identity::Identity;
     pub use crate::sending::sieve_script::ScriptIds;

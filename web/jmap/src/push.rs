@@ -6,7 +6,7 @@
 mod encryption;
 pub(crate) mod event_source;
 mod feed;
-mod new_mail;
+pub(crate) mod new_mail;
 pub(crate) mod record;
 mod reminder;
 mod sender;

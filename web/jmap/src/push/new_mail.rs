@@ -3,10 +3,14 @@
 //! Browsers demand a visible notification for each push. `EmailDelivery` would cause one for junk, drafts and sent
 //! mail too, and at each renewal of the subscription.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use core_types::{EmailId, Flags, MailboxName, Uid, UidValidity, UnixMillis};
+use directory::RecordType;
 use mailstore::{AccountMail, StoreError};
+use serde::{Deserialize, Serialize};
+use state::Refusal;
+use state::records::MergePolicy;
 use state::rows::MessageRow;
 
 pub(super) const TYPE: &str = "everpost:NewMail";
@@ -22,12 +26,66 @@ pub(super) struct Arrivals {
     known: BTreeMap<(EmailId, Option<Uid>), UnixMillis>,
 }
 
+/// The last push of each subscription that has had one recently, so that a new leader does not repeat it.
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct PushedMail {
+    by_id: BTreeMap<String, Checkpoint>,
+}
+
+impl RecordType for PushedMail {
+    const KIND: &'static str = "jmap-pushed";
+    const POLICY: MergePolicy = MergePolicy::IslandWins;
+    const ENFORCE_QUOTA: bool = false;
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+struct Checkpoint {
+    time: UnixMillis,
+    position: Option<(UidValidity, Uid)>,
+    /// The newest messages before the position.
+    emails: Vec<EmailId>,
+}
+
 impl Arrivals {
     pub(super) fn new(now: UnixMillis) -> Self {
         Self {
             since: UnixMillis(now.0.saturating_sub(TAKEOVER_MILLIS)),
             position: None,
             known: BTreeMap::new(),
+        }
+    }
+
+    /// Skips what other nodes have pushed to the subscription.
+    pub(super) async fn catch_up(&mut self, mail: &AccountMail, id: &str) -> Result<(), StoreError> {
+        mail.sync().await?;
+        if let Some(last) = mail.load::<PushedMail>("").await?.value.by_id.remove(id) {
+            self.position = self.position.max(last.position);
+            for email in last.emails {
+                self.known.entry((email, None)).or_insert(last.time);
+            }
+        }
+        Ok(())
+    }
+
+    /// Notes for other nodes that the subscription has been told.
+    pub(super) async fn save(&self, mail: &AccountMail, id: &str) -> Result<(), StoreError> {
+        let by_time = BTreeSet::from_iter(self.known.iter().map(|((email, _), at)| (*at, *email)));
+        let checkpoint = Checkpoint {
+            time: mail.store().clock().now(),
+            position: self.position,
+            emails: by_time.iter().rev().take(SAVED_EMAILS_MAX).map(|it| it.1).collect(),
+        };
+        // Each conflict is the success of another subscription.
+        loop {
+            let mut record = mail.load::<PushedMail>("").await?;
+            let by_id = &mut record.value.by_id;
+            by_id.retain(|_, it| checkpoint.time.0.saturating_sub(it.time.0) < RECENT_MILLIS);
+            by_id.insert(id.to_owned(), checkpoint.clone());
+            match mail.save(record).await {
+                Err(StoreError::Refused(Refusal::RecordConflict(_))) => mail.sync().await?,
+                saved => return saved.map(drop),
+            }
         }
     }
 
@@ -45,7 +103,8 @@ impl Arrivals {
         let from = from.max(Uid(inbox.uid_next.0.saturating_sub(MESSAGES_MAX)));
         let mut last = None;
         for row in mail.messages(inbox.guid, from, MESSAGES_MAX as usize).await? {
-            if self.note(&row) {
+            // A message that has come meanwhile lies beyond the position, and is left for the next call.
+            if row.uid < inbox.uid_next && self.note(&row) {
                 last = Some(row.email_id);
             }
         }
@@ -66,9 +125,11 @@ impl Arrivals {
     }
 }
 
-/// What the previous leader has pushed is unknown, so mail of this long before a takeover is pushed again.
+/// Mail of this long before a takeover is pushed, unless the previous leader has done so.
 const TAKEOVER_MILLIS: u64 = 120_000;
 /// A message that was received longer ago was imported or moved. `device/news.js` of the webmail has the same value.
 const RECENT_MILLIS: u64 = 3_600_000;
 /// Of a burst, only the last messages are read.
 const MESSAGES_MAX: u32 = 200;
+/// The messages that a new leader recognises when they are moved back. Cost: each push writes them.
+const SAVED_EMAILS_MAX: usize = 8;

@@ -6,10 +6,11 @@ use std::time::Duration;
 use admin_types::settings;
 use axum::http::{Request, Response, StatusCode, Uri, header};
 use bytes::Bytes;
+use core_types::{BoxFuture, Leads};
 use directory::LookupError;
 use mailstore::{AccountMail, StoreError};
-use parking_lot::Mutex;
 use serde_json::json;
+use tokio::sync::Mutex;
 use tokio::time::sleep;
 
 use super::encryption::PLAINTEXT_BYTES_MAX;
@@ -41,8 +42,14 @@ pub(super) struct Sender {
     pub(super) mail: AccountMail,
     pub(super) id: String,
     pub(super) subscription: Subscription,
+    /// Locked during each notification, which may outlast its sender.
     pub(super) arrivals: Arc<Mutex<Arrivals>>,
+    /// Whether this node is the one to push for a group.
+    pub(super) leads: Leads,
 }
+
+/// The result of an attempt, which also succeeds if there is nothing to push.
+pub(super) type Attempt = Result<Result<(), Failure>, Error>;
 
 impl Sender {
     pub(super) async fn run(self) {
@@ -80,17 +87,8 @@ impl Sender {
         watch.add(&self.mail);
         loop {
             watch.take();
-            let mut arrivals = self.arrivals.lock().clone();
-            let result = match arrivals.advance(&self.mail).await? {
-                Some(email) => {
-                    self.attempt(self.new_mail_state(emails::email_id(email)), Topic::Mail)
-                        .await?
-                }
-                None => Ok(()),
-            };
-            match result {
+            match self.uninterrupted(Self::push_arrivals).await? {
                 Ok(()) => {
-                    *self.arrivals.lock() = arrivals;
                     pause = PAUSE_MIN;
                     sleep(pause).await;
                     watch.changed().await;
@@ -102,6 +100,40 @@ impl Sender {
                 }
             }
         }
+    }
+
+    /// Posts a notification and notes that. A renewal or a change of leader ends the sender, but not this task, since
+    /// the next sender would repeat the notification.
+    pub(super) async fn uninterrupted(
+        &self,
+        step: for<'a> fn(&'a Self, &'a mut Arrivals) -> BoxFuture<'a, Attempt>,
+    ) -> Attempt {
+        let (mut arrivals, sender) = (Arc::clone(&self.arrivals).lock_owned().await, self.clone());
+        let task = tokio::spawn(async move { step(&sender, &mut arrivals).await });
+        task.await.unwrap_or(Ok(Err(Failure::Temporary(CHECK_INTERVAL))))
+    }
+
+    fn push_arrivals<'a>(&'a self, arrivals: &'a mut Arrivals) -> BoxFuture<'a, Attempt> {
+        Box::pin(async move {
+            let mut next = arrivals.clone();
+            let mut news = next.advance(&self.mail).await?;
+            if news.is_some() {
+                arrivals.catch_up(&self.mail, &self.id).await?;
+                next = arrivals.clone();
+                news = next.advance(&self.mail).await?;
+            }
+            if let Some(email) = news {
+                let json = self.new_mail_state(emails::email_id(email));
+                if let Err(failure) = self.attempt(json, Topic::Mail).await? {
+                    return Ok(Err(failure));
+                }
+            }
+            *arrivals = next;
+            if news.is_some() {
+                arrivals.save(&self.mail, &self.id).await?;
+            }
+            Ok(Ok(()))
+        })
     }
 
     fn new_mail_state(&self, state: String) -> String {
@@ -131,8 +163,10 @@ impl Sender {
         }
     }
 
-    pub(super) async fn attempt(&self, json: String, topic: Topic) -> Result<Result<(), Failure>, Error> {
+    pub(super) async fn attempt(&self, json: String, topic: Topic) -> Attempt {
         Ok(match self.is_current().await? && self.is_switched_on().await? {
+            // The supervisor has yet to notice the new leader.
+            true if !(self.leads)(self.mail.account().group) => Err(Failure::Temporary(Duration::ZERO)),
             true => post(&self.context, &self.mail, &self.subscription, json, topic).await,
             false => Err(Failure::Temporary(CHECK_INTERVAL)),
         })

@@ -7,10 +7,10 @@ use std::time::Duration;
 use core_types::{AccountId, BoxFuture, GroupId, Leads};
 use directory::{Account, RecordType};
 use mailstore::StoreError;
-use parking_lot::Mutex;
 use state::Effect;
 use state::mailbox::Reader;
 use state::records::RecordKey;
+use tokio::sync::Mutex;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout_at};
 use worker::Worker;
@@ -24,12 +24,11 @@ use crate::Context;
 pub fn send_pushes(context: Context, leads: Leads, worker: Worker) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         let (groups, worker, mut tasks) = (context.store.groups(), Arc::new(worker), BTreeMap::new());
+        let local = Arc::clone(groups);
+        let leads: Leads = Arc::new(move |group| leads(group) || local.alone(group).is_some_and(|it| it.takes_changes));
         loop {
             let mut led = BTreeSet::from_iter(groups.groups_at_home());
-            led.retain(|group| {
-                *group != GroupId::DIRECTORY
-                    && (leads(*group) || groups.alone(*group).is_some_and(|it| it.takes_changes))
-            });
+            led.retain(|group| *group != GroupId::DIRECTORY && leads(*group));
             tasks.retain(|group, _| led.contains(group));
             for group in led {
                 tasks.entry(group).or_insert_with(|| {
@@ -37,6 +36,7 @@ pub fn send_pushes(context: Context, leads: Leads, worker: Worker) -> BoxFuture<
                         Supervisor {
                             context: context.clone(),
                             group,
+                            leads: Arc::clone(&leads),
                             senders: BTreeMap::new(),
                         }
                         .run(Arc::clone(&worker)),
@@ -61,6 +61,7 @@ struct Running {
 struct Supervisor {
     context: Context,
     group: GroupId,
+    leads: Leads,
     senders: BTreeMap<AccountId, BTreeMap<String, Running>>,
 }
 
@@ -144,6 +145,7 @@ impl Supervisor {
                         id: name.clone(),
                         subscription: subscription.clone(),
                         arrivals: Arc::clone(&arrivals),
+                        leads: Arc::clone(&self.leads),
                     };
                     Running {
                         subscription,
