@@ -49,6 +49,7 @@ pub struct Node {
     floating: Arc<vip::Trouble>,
     pool: Arc<dyn BlockingPool>,
     groupware: groupware::Groupware,
+    files: files::Files,
     /// The certificates of the listeners for clients, once those are open.
     tls: Option<Arc<listener::ServerTls>>,
     /// The users' web sessions. A simulated node has none, and serves neither pages nor JMAP.
@@ -284,8 +285,10 @@ impl Node {
             certificate: Box::new(move || served.status()),
         });
         hold::open(&backend, Arc::clone(&pool));
+        let groupware = groupware::Groupware::new(cluster.store.clone(), Arc::clone(&pool));
         Ok(Self {
-            groupware: groupware::Groupware::new(cluster.store.clone(), Arc::clone(&pool)),
+            files: files::Files::new(groupware.clone(), Some(scanners::for_files(&backend.scanners))),
+            groupware,
             cluster,
             backend,
             certificate,

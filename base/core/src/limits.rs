@@ -720,6 +720,37 @@ pub const GROUPWARE_SUBSCRIPTIONS_MAX: usize = 50;
 /// Bytes of the feed of a subscribed calendar. Cost: about five times as much memory during a refresh.
 pub const SUBSCRIPTION_BYTES_MAX: usize = 10 * 1024 * 1024;
 
+// Files.
+
+/// Bytes of one file. Reason: one op names all of its blobs.
+pub const FILE_BYTES_MAX: u64 = 2 << 30;
+/// Bytes of each blob of a file but the last. Stored files depend on it, so it never changes.
+pub const FILE_CHUNK_BYTES: u64 = 10 << 20;
+/// Characters of the name of a file or folder, as on Windows and macOS.
+pub const FILE_NAME_CHARS_MAX: usize = 255;
+/// Bytes of the path of a file or folder. Reason: it fits a record's name, also as a conflict copy.
+pub const FILE_PATH_BYTES_MAX: usize = 1900;
+/// Names in such a path. Reason: a write also writes the folders above it.
+pub const FILE_DEPTH_MAX: usize = 100;
+/// Bytes of the WebDAV properties of a file or folder. Reason: they stay in the index.
+pub const FILE_PROPERTIES_BYTES_MAX: u64 = 32 * 1024;
+/// Records of an account above which it takes no more files. A small file has two. The rest is left to calendars.
+pub const FILE_RECORDS_MAX: u64 = 900_000;
+/// Deleted files of an account above which the oldest are dropped, and likewise earlier versions.
+pub const FILE_RETAINED_MAX: u64 = 50_000;
+/// Bytes of the earlier versions of an account's files, if it has no quota.
+pub const FILE_VERSIONS_BYTES_DEFAULT: u64 = 10 << 30;
+/// Locks on an account's files. Reason: every write reads them.
+pub const FILE_LOCKS_MAX: usize = 1000;
+/// Seconds after which a lock ends unless its client renews it.
+pub const FILE_LOCK_SECONDS_MAX: u64 = 3600;
+/// Shares of an account's folders, counted once for each grantee.
+pub const FILE_GRANTS_MAX: usize = 2000;
+/// Links to an account's files and folders.
+pub const FILE_LINKS_MAX: usize = 10_000;
+// One op moves the largest file over another.
+const _: () = assert!(4 * FILE_BYTES_MAX.div_ceil(FILE_CHUNK_BYTES) as usize + FILE_DEPTH_MAX + 50 < RECORDS_PER_OP_MAX);
+
 // iCalendar and vCard.
 
 /// Bytes of one calendar object or vCard. Reason: a contact with a phone's photo in base64 fits.

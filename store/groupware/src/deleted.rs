@@ -259,7 +259,7 @@ impl Home {
             excess = excess.saturating_sub(size + (DELETED_OBJECT.len() + name.len()) as u64);
             changes.push(forget(DELETED_OBJECT, &name));
         }
-        if !self.is_surely_not_held().await? {
+        if !self.0.mail.store().is_surely_not_held(self.owner().id).await? {
             return Err(Error::OverQuota);
         }
         for op in changes.chunks(PAGE_OBJECTS) {

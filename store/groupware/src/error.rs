@@ -56,13 +56,7 @@ pub(crate) type Result<T> = std::result::Result<T, Error>;
 impl Error {
     /// Whether another writer came first.
     pub(crate) fn is_race(&self) -> bool {
-        // A blob is gone once its record is replaced, and that is checked before the record's version.
-        matches!(
-            self,
-            Self::Store(StoreError::Refused(
-                Refusal::RecordConflict(_) | Refusal::NoSuchObject(_)
-            ))
-        )
+        matches!(self, Self::Store(error) if error.is_race())
     }
 }
 

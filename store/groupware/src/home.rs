@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
 
 use core_types::limits::GROUPWARE_COLLECTIONS_MAX;
 use core_types::{AccountId, BoxFuture, GroupId};
@@ -305,16 +304,13 @@ impl Home {
 
     /// Repeats a compare-and-set while other writers come first.
     pub(crate) async fn retry<T, F: Future<Output = Result<T>>>(&self, attempt: impl Fn() -> F) -> Result<T> {
-        for round in 0..ATTEMPTS {
+        let mut round = 0;
+        loop {
             match Box::pin(attempt()).await {
-                Err(error) if error.is_race() => {}
+                Err(error) if error.is_race() => self.0.mail.back_off(&mut round).await?,
                 result => return result,
             }
-            let [jitter] = self.0.mail.store().entropy().bytes();
-            tokio::time::sleep(Duration::from_micros(40 * round * u64::from(jitter))).await;
-            self.0.mail.sync().await?;
         }
-        Err(StoreError::Unavailable("too many clients write at once".to_owned()).into())
     }
 }
 
@@ -339,5 +335,3 @@ pub(crate) fn put_collection(path: &Path, value: Vec<u8>) -> RecordChange {
 pub(crate) fn unshare(path: &Path) -> RecordChange {
     RecordChange::delete(path.key(SHARING), Expected::Any, MergePolicy::IslandWins)
 }
-
-const ATTEMPTS: u64 = 30;

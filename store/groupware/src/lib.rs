@@ -164,7 +164,8 @@ impl Groupware {
         Ok(mail)
     }
 
-    async fn access(&self, account: &Account) -> Result<Access> {
+    /// An account's restrictions.
+    pub async fn access(&self, account: &Account) -> Result<Access> {
         Ok(self
             .store()
             .directory()

@@ -4,7 +4,6 @@
 //! deletions have separate limits, so that a client that edits in a loop displaces nothing that was deleted.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use core_types::limits::{
     GROUPWARE_COLLECTIONS_MAX, GROUPWARE_OBJECTS_MAX, GROUPWARE_VERSIONS_BYTES_MAX, GROUPWARE_VERSIONS_MAX,
@@ -12,7 +11,6 @@ use core_types::limits::{
 use mailstore::AccountMail;
 use mailstore::retention::{DELETED_COLLECTION, DELETED_OBJECT};
 use state::records::{RecordChange, Version};
-use tokio::time::timeout;
 
 use crate::deleted::{PAGE_OBJECTS, forget};
 use crate::records::scan;
@@ -73,20 +71,13 @@ impl Home {
             let quota = mail.quota().await?.limit_bytes.unwrap_or(DELETED_BYTES_DEFAULT);
             self.with_retained(&mut |it| excess = it.excess(quota.max(DELETED_BYTES_MIN)))
                 .await?;
-            if !excess.is_empty() && self.is_surely_not_held().await? {
+            if !excess.is_empty() && mail.store().is_surely_not_held(self.owner().id).await? {
                 for op in excess.chunks(PAGE_OBJECTS) {
                     mail.change_records(op.to_vec()).await?;
                 }
             }
             Ok(())
         })
-    }
-
-    /// A node that cannot reach the directory may have missed a legal hold.
-    pub(crate) async fn is_surely_not_held(&self) -> Result<bool> {
-        let store = self.0.mail.store();
-        let is_current = matches!(timeout(CONFIRM_TIMEOUT, store.directory().confirm()).await, Ok(Ok(())));
-        Ok(is_current && !store.held_accounts().await?.contains(&self.owner().id))
     }
 
     async fn with_retained(&self, visit: &mut (dyn FnMut(&mut Retained) + Send)) -> Result<()> {
@@ -201,5 +192,27 @@ const SLACK_BYTES: u64 = 1 << 20;
 const NAMES_PER_WRITE: usize = 500;
 /// The memory for a record besides its name.
 const ENTRY_BYTES: usize = 64;
-/// A client waits meanwhile.
-const CONFIRM_TIMEOUT: Duration = Duration::from_secs(1);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn checks_read_few_names_for_each_write_and_follow_each_large_one() {
+        let (mut retained, mut read, writes) = (Retained::default(), 0, 10_000);
+        for number in 1..=writes {
+            retained.objects.set(number.to_string(), Some(100));
+            read += if retained.start_check() { number } else { 0 };
+        }
+        assert!(
+            (NAMES_PER_WRITE / 2..=NAMES_PER_WRITE).contains(&(read / writes)),
+            "{read}"
+        );
+        for _ in 0..2 {
+            retained.objects.set("1".to_owned(), Some(SLACK_BYTES));
+            assert!(retained.start_check());
+        }
+        (1..=writes).for_each(|number| retained.objects.set(number.to_string(), None));
+        assert_eq!(retained.objects.weight, 0);
+    }
+}

@@ -51,6 +51,8 @@ impl Summary {
 
 /// The pointers to one owner's collections.
 type Pointers = BTreeMap<Path, Summary>;
+/// Takes a pointer's owner, path and value, and returns the number of owners so far.
+type Visit<'a> = dyn FnMut(AccountId, &str, &[u8]) -> usize + Send + 'a;
 
 impl Groupware {
     /// The collections of a type that others share with a user, for a listing. Open one anew to read its objects.
@@ -117,10 +119,46 @@ impl Groupware {
     }
 
     async fn pointers(&self, user: &Account, kind: Kind) -> Result<BTreeMap<AccountId, Pointers>> {
-        let (mut owners, directory) = (BTreeMap::<AccountId, Pointers>::new(), self.store().directory());
+        let mut owners = BTreeMap::<AccountId, Pointers>::new();
+        let mut visit = |owner, path: &str, value: &[u8]| {
+            if let Some((path, _)) = Path::parse(path).filter(|(path, _)| path.kind == kind) {
+                let summary: Summary = serde_json::from_slice(value).unwrap_or_default();
+                let known = owners.entry(owner).or_default().entry(path).or_default();
+                if summary.rights > known.rights {
+                    *known = summary;
+                }
+            }
+            owners.len()
+        };
+        self.visit_pointers(user, &mut visit).await?;
+        Ok(owners)
+    }
+
+    /// The accounts that may share `what` with a user: those with such a pointer, and those that were handed over.
+    pub fn owners_sharing<'a>(&'a self, user: &'a Account, what: &'a str) -> BoxFuture<'a, Result<Vec<Account>>> {
+        Box::pin(async move {
+            let (mut candidates, mut owners) = (BTreeMap::<AccountId, bool>::new(), Vec::new());
+            let mut visit = |owner, path: &str, _: &[u8]| {
+                *candidates.entry(owner).or_default() |= path == what;
+                candidates.len()
+            };
+            self.visit_pointers(user, &mut visit).await?;
+            for (id, has_pointer) in candidates {
+                if let Some(owner) = self.account(id).await?
+                    && (has_pointer || self.successors_rights(user, &owner).await?.is_some())
+                {
+                    owners.push(owner);
+                }
+            }
+            Ok(owners)
+        })
+    }
+
+    async fn visit_pointers(&self, user: &Account, visit: &mut Visit<'_>) -> Result<()> {
+        let (mut owner_count, directory) = (0, self.store().directory());
         for scope in [Scope::Account(user.id), Scope::Domain(user.address.domain.clone())] {
             let (mut after, mut more) = (None::<String>, true);
-            while more && owners.len() < OWNERS_MAX {
+            while more && owner_count < OWNERS_MAX {
                 let page = directory
                     .records(&scope, SHARED_BY, "", after.as_deref(), usize::MAX)
                     .await?;
@@ -128,18 +166,13 @@ impl Groupware {
                 for record in &page.records {
                     if let Some((owner, path)) = record.name.split_once('/')
                         && let Some(owner) = AccountId::parse_hex(owner).filter(|owner| *owner != user.id)
-                        && let Some((path, _)) = Path::parse(path).filter(|(path, _)| path.kind == kind)
                     {
-                        let summary: Summary = serde_json::from_slice(inline(record)).unwrap_or_default();
-                        let known = owners.entry(owner).or_default().entry(path).or_default();
-                        if summary.rights > known.rights {
-                            *known = summary;
-                        }
+                        owner_count = visit(owner, path, inline(record));
                     }
                 }
             }
         }
-        Ok(owners)
+        Ok(())
     }
 
     /// One owner's collections. The groups in `away` have failed this listing already, and are not asked again.

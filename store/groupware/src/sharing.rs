@@ -59,7 +59,7 @@ impl Groupware {
     }
 
     /// What a user may do with all collections of an account that was handed over: as much as with its mail.
-    async fn successors_rights(&self, user: &Account, owner: &Account) -> Result<Option<Rights>> {
+    pub async fn successors_rights(&self, user: &Account, owner: &Account) -> Result<Option<Rights>> {
         let of_mail = self.store().account(owner).successors_rights(user).await?;
         let Some(of_mail) = of_mail.filter(|rights| rights.contains(acl::Rights::READ)) else {
             return Ok(None);
@@ -110,7 +110,7 @@ impl Groupware {
     }
 
     /// Adds the owner's restrictions to the user's. Fails if the owner can share nothing with the user.
-    pub(crate) async fn shared_access(&self, user: &Account, owner: &Account, mut access: Access) -> Result<Access> {
+    pub async fn shared_access(&self, user: &Account, owner: &Account, mut access: Access) -> Result<Access> {
         let of_owner = self.access(owner).await?;
         if !self.may_share(user, owner).await? && self.successors_rights(user, owner).await?.is_none() {
             return Err(Error::NotFound);
@@ -121,7 +121,7 @@ impl Groupware {
     }
 
     /// Whether the owner's own shares hold for the user.
-    pub(crate) async fn may_share(&self, user: &Account, owner: &Account) -> Result<bool> {
+    pub async fn may_share(&self, user: &Account, owner: &Account) -> Result<bool> {
         Ok(
             !self.access(owner).await?.disabled
                 && self.same_tenant(&user.address.domain, &owner.address.domain).await?,
@@ -161,6 +161,30 @@ impl Groupware {
         }
         let actor = Actor::Grantee(user.clone(), grants);
         Ok(Home::new(self, mail, actor, access))
+    }
+
+    /// The stored form of a grantee that a user has typed: an account's id or `@DOMAIN`. Also returns whether the
+    /// grantee is in the owner's tenant.
+    pub async fn grantee_key(&self, owner: &Account, text: &str) -> Result<Option<(String, bool)>> {
+        let text = clean_address(text);
+        let found = if let Some(domain) = text.strip_prefix('@') {
+            Domain::parse(domain).ok().map(|domain| (format!("@{domain}"), domain))
+        } else if let Ok(address) = Address::parse(&text) {
+            let row = self.store().directory().account(&address).await?;
+            row.filter(|row| row.account != owner.id)
+                .map(|row| (row.account.to_string(), address.domain))
+        } else {
+            None
+        };
+        let Some((key, domain)) = found else { return Ok(None) };
+        Ok(Some((key, self.same_tenant(&owner.address.domain, &domain).await?)))
+    }
+
+    /// Lets a grantee find an owner who shares something other than a collection. See [`Self::owners_sharing`].
+    pub async fn add_pointer(&self, owner: &Account, grantee: &str, what: &str) -> Result<()> {
+        let change = pointer(grantee, &format!("{}/{what}", owner.id), Some(Vec::new()));
+        self.store().directory().change_records(Vec::from_iter(change)).await?;
+        Ok(())
     }
 
     /// The active account with this id.
@@ -333,19 +357,10 @@ impl Collection {
 
     /// A grantee's key in [`Sharing::grants`]. A share can be revoked even after its grantee has left the tenant.
     async fn find_grantee(&self, text: &str, is_revoked: bool) -> Result<Option<String>> {
-        let (groupware, text) = (&self.home.0.groupware, clean_address(text));
-        let found = if let Some(domain) = text.strip_prefix('@') {
-            Domain::parse(domain).ok().map(|domain| (format!("@{domain}"), domain))
-        } else if let Ok(address) = Address::parse(&text) {
-            let row = groupware.store().directory().account(&address).await?;
-            row.filter(|row| row.account != self.owner().id)
-                .map(|row| (row.account.to_string(), address.domain))
-        } else {
-            None
+        let Some((key, is_colleague)) = self.home.0.groupware.grantee_key(self.owner(), text).await? else {
+            return Ok(None);
         };
-        let Some((key, domain)) = found else { return Ok(None) };
-        let is_known = groupware.same_tenant(&self.owner().address.domain, &domain).await?
-            || (is_revoked && self.sharing().await?.grants.contains_key(&key));
+        let is_known = is_colleague || (is_revoked && self.sharing().await?.grants.contains_key(&key));
         Ok(is_known.then_some(key))
     }
 
@@ -363,18 +378,21 @@ impl Collection {
     }
 
     fn pointer(&self, grantee: &str, value: Option<Vec<u8>>) -> Option<DirectoryChange> {
-        let scope = match grantee.strip_prefix('@') {
-            Some(domain) => Scope::Domain(Domain::parse(domain).ok()?),
-            None => Scope::Account(AccountId::parse_hex(grantee)?),
-        };
-        let key = RecordKey::new(SHARED_BY, &self.full_name());
-        Some(DirectoryChange {
-            scope,
-            key,
-            expected: Expected::Any,
-            value,
-        })
+        pointer(grantee, &self.full_name(), value)
     }
+}
+
+fn pointer(grantee: &str, name: &str, value: Option<Vec<u8>>) -> Option<DirectoryChange> {
+    let scope = match grantee.strip_prefix('@') {
+        Some(domain) => Scope::Domain(Domain::parse(domain).ok()?),
+        None => Scope::Account(AccountId::parse_hex(grantee)?),
+    };
+    Some(DirectoryChange {
+        scope,
+        key: RecordKey::new(SHARED_BY, name),
+        expected: Expected::Any,
+        value,
+    })
 }
 
 /// What `pick` finds in the sharing of each of an account's collections.

@@ -111,8 +111,8 @@ impl MailStore {
 }
 
 impl AccountMail {
-    /// [`MailStore::require_copies`] for a message that is to be appended, if the account's domain is strict.
-    pub(crate) async fn replicate_if_strict(&self, message: &Ingested) -> Result<(), StoreError> {
+    /// Makes three copies of a message or blob that is to be stored, if the account's domain is strict.
+    pub async fn replicate_if_strict(&self, message: &Ingested) -> Result<(), StoreError> {
         let store = self.store();
         if store.is_any_strict([&self.account().address.domain].into()).await? {
             store.require_copies(self.group(), message).await?;

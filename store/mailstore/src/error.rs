@@ -114,6 +114,16 @@ impl From<BlobError> for StoreError {
 }
 
 impl StoreError {
+    /// Whether a change of records failed because another writer came first.
+    #[must_use]
+    pub fn is_race(&self) -> bool {
+        // A blob is gone once its record is replaced, and that is checked before the record's version.
+        matches!(
+            self,
+            Self::Refused(Refusal::RecordConflict(_) | Refusal::NoSuchObject(_))
+        )
+    }
+
     /// An outcome that does not belong to the op that was proposed: a defect here, not the client's.
     pub(crate) fn unexpected(outcome: &Outcome) -> Self {
         Self::Internal(format!("unexpected outcome {outcome:?}"))

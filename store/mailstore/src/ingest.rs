@@ -23,6 +23,8 @@ pub struct Ingest {
     transport: TransportNeeds,
     size: u64,
     size_max: u64,
+    /// Whether the bytes are scanned for their MIME structure.
+    is_message: bool,
 }
 
 /// What of its octets not every server takes; found while they stream by.
@@ -106,6 +108,7 @@ impl MailStore {
             size: 0,
             // The trace fields that a front end puts in front do not make a message of the largest size too large.
             size_max: MESSAGE_BYTES_MAX + MESSAGE_TRACE_BYTES_MAX,
+            is_message: true,
         }
     }
 
@@ -114,6 +117,15 @@ impl MailStore {
     pub fn ingest_copy(&self) -> Ingest {
         Ingest {
             size_max: core_types::limits::BLOB_BYTES_MAX,
+            ..self.ingest()
+        }
+    }
+
+    /// The same for bytes that are not a message, such as a part of a file.
+    #[must_use]
+    pub fn ingest_opaque(&self) -> Ingest {
+        Ingest {
+            is_message: false,
             ..self.ingest()
         }
     }
@@ -170,8 +182,10 @@ impl Ingest {
         }
         let room = PLAIN_BYTES_MAX.saturating_sub(self.start.len());
         self.start.extend_from_slice(bytes.get(..room).unwrap_or(bytes));
-        self.scanner.feed(bytes);
-        self.transport.feed(bytes);
+        if self.is_message {
+            self.scanner.feed(bytes);
+            self.transport.feed(bytes);
+        }
         Ok(self.writer.write(bytes).await?)
     }
 

@@ -3,6 +3,8 @@
 //! Reads are as fresh as those of mail: call [`AccountMail::sync`] first. Below feature level 2 there are no records,
 //! and a write is refused with [`state::Refusal::NeedsLevel`].
 
+use std::time::Duration;
+
 use core_types::limits::RECORD_INLINE_BYTES_MAX;
 use core_types::{BlobId, BoxFuture, GroupId, feature_level};
 use directory::{RecordType, Typed};
@@ -122,6 +124,20 @@ impl AccountMail {
                     Err(error) => self.follow(error, &mut redirects).await?,
                     Ok(outcome) => return versions(outcome),
                 }
+            }
+        })
+    }
+
+    /// Prepares the next round of a compare-and-set that has lost a race: waits a random time, and passes the read
+    /// barrier. Fails after too many rounds.
+    pub fn back_off<'a>(&'a self, round: &'a mut u64) -> BoxFuture<'a, Result<(), StoreError>> {
+        Box::pin(async move {
+            let [jitter] = self.store().entropy().bytes();
+            tokio::time::sleep(Duration::from_micros(40 * *round * u64::from(jitter))).await;
+            *round += 1;
+            match *round < ROUNDS_MAX {
+                true => self.sync().await,
+                false => Err(StoreError::Unavailable("too many clients write at once".to_owned())),
             }
         })
     }
@@ -250,3 +266,5 @@ fn versions(outcome: Outcome) -> Result<Vec<Option<Version>>, StoreError> {
         outcome => Err(StoreError::unexpected(&outcome)),
     }
 }
+
+const ROUNDS_MAX: u64 = 30;

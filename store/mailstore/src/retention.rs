@@ -17,7 +17,7 @@ use state::rows::DeletedMailboxRow;
 use state::{MailboxOp, Outcome, Refusal};
 
 pub use self::cap::{Cap, CapEnforcer};
-pub use self::objects::{DELETED_COLLECTION, DELETED_OBJECT, deletion_stamp, deletion_time};
+pub use self::objects::{DELETED_COLLECTION, DELETED_OBJECT, UPLOAD_MILLIS_MAX, deletion_stamp, deletion_time};
 pub use self::records::{Held, LegalHold, PurgeJob, PurgeProgress, RemovedAccount, held as read_holds};
 use crate::{MailStore, StoreError};
 
@@ -25,6 +25,8 @@ use crate::{MailStore, StoreError};
 const PAGE_ROWS: usize = 500;
 /// Between two ops, so that clients' changes get their turn.
 const PAUSE: Duration = Duration::from_millis(50);
+/// A client waits meanwhile.
+const CONFIRM_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The decoded subject of an encoded [`mime::Structure`]; empty if there is none.
 #[must_use]
@@ -200,6 +202,14 @@ impl MailStore {
             page.retain(|row| account.is_none_or(|account| row.mailbox.account == account));
             rows.append(&mut page);
         }
+    }
+
+    /// Whether a legal hold can be ruled out. A node that cannot reach the directory may have missed one.
+    pub fn is_surely_not_held(&self, account: AccountId) -> BoxFuture<'_, Result<bool, StoreError>> {
+        Box::pin(async move {
+            let confirmed = tokio::time::timeout(CONFIRM_TIMEOUT, self.directory().confirm()).await;
+            Ok(matches!(confirmed, Ok(Ok(()))) && !self.held_accounts().await?.contains(&account))
+        })
     }
 
     /// The accounts under a legal hold, removed ones too, by the local directory replica.

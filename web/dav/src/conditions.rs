@@ -84,14 +84,57 @@ impl State {
 
 /// Whether one list of the `If` field holds, or there is no such field.
 async fn if_holds(request: &Request, own: &State) -> Result<bool> {
-    let Some(mut rest) = request.header("if") else {
-        return Ok(true);
-    };
-    let (mut state, mut list, mut is_negated) = (own.clone(), None, false);
-    for _ in 0..IF_TOKENS_MAX {
+    for list in if_lists(request, IF_TOKENS_MAX)? {
+        let state = match list.url {
+            None => own.clone(),
+            Some(url) => match Resource::at(request, url).await {
+                Err(error) if error.status == StatusCode::NOT_FOUND => State::default(),
+                found => State::of(&found?).await?,
+            },
+        };
+        if list.holds(state.etag.as_deref(), state.sync_token.as_slice()) {
+            return Ok(true);
+        }
+    }
+    Ok(request.header("if").is_none())
+}
+
+/// One list of the `If` field.
+pub(crate) struct List<'a> {
+    /// The resource that it is about, unless that is the request's.
+    pub(crate) url: Option<&'a str>,
+    terms: Vec<Term<'a>>,
+}
+
+struct Term<'a> {
+    is_negated: bool,
+    is_etag: bool,
+    value: &'a str,
+}
+
+impl List<'_> {
+    pub(crate) fn holds(&self, etag: Option<&str>, state_tokens: &[String]) -> bool {
+        let matches = |term: &Term<'_>| match term.is_etag {
+            true => etag == Some(term.value),
+            false => state_tokens.iter().any(|token| token == term.value),
+        };
+        self.terms.iter().all(|term| matches(term) != term.is_negated)
+    }
+
+    /// A token counts as submitted wherever it appears (RFC 4918 10.4.1).
+    pub(crate) fn state_tokens(&self) -> Vec<String> {
+        let tokens = self.terms.iter().filter(|term| !term.is_etag);
+        tokens.map(|term| term.value.to_owned()).collect()
+    }
+}
+
+pub(crate) fn if_lists(request: &Request, tokens_max: usize) -> Result<Vec<List<'_>>> {
+    let mut rest = request.header("if").unwrap_or_default();
+    let (mut lists, mut url, mut open, mut is_negated) = (Vec::new(), None, None::<Vec<_>>, false);
+    for _ in 0..=tokens_max {
         rest = rest.trim_start();
         let end: &[char] = match rest.chars().next() {
-            None if list.is_none() => return Ok(false),
+            None if open.is_none() => return Ok(lists),
             Some('<') => &['>'],
             Some('[') => &[']'],
             _ => &['(', ')', 't', 'T'],
@@ -101,26 +144,16 @@ async fn if_holds(request: &Request, own: &State) -> Result<bool> {
         };
         rest = after;
         let value = token.trim_matches(['<', '>', '[', ']', '"']);
-        match (token, list) {
-            ("(", None) => list = Some(true),
-            (")", Some(true)) => return Ok(true),
-            (")", Some(false)) => list = None,
+        match (token, &mut open) {
+            ("(", None) => open = Some(Vec::new()),
+            (")", Some(_)) => lists.extend(open.take().map(|terms| List { url, terms })),
             (_, Some(_)) if token.eq_ignore_ascii_case("not") => is_negated = true,
-            (_, Some(holds)) if token.starts_with(['<', '[']) => {
-                let current = if token.starts_with('[') {
-                    &state.etag
-                } else {
-                    &state.sync_token
-                };
-                let matches = (current.as_deref() == Some(value)) != std::mem::take(&mut is_negated);
-                list = Some(holds && matches);
-            }
-            (_, None) if token.starts_with('<') => {
-                state = match Resource::at(request, value).await {
-                    Err(error) if error.status == StatusCode::NOT_FOUND => State::default(),
-                    found => State::of(&found?).await?,
-                };
-            }
+            (_, Some(terms)) if token.starts_with(['<', '[']) => terms.push(Term {
+                is_negated: std::mem::take(&mut is_negated),
+                is_etag: token.starts_with('['),
+                value,
+            }),
+            (_, None) if token.starts_with('<') => url = Some(value),
             _ => break,
         }
     }

@@ -137,6 +137,30 @@ impl From<groupware::Error> for Error {
     }
 }
 
+impl From<files::Error> for Error {
+    fn from(error: files::Error) -> Self {
+        use files::Error as Cause;
+        let status = match error {
+            Cause::NotFound => StatusCode::NOT_FOUND,
+            Cause::NoParent => StatusCode::CONFLICT,
+            Cause::Disabled | Cause::Denied | Cause::Overlap | Cause::Rejected(_) | Cause::UnknownGrantee(_) => {
+                StatusCode::FORBIDDEN
+            }
+            Cause::Exists => StatusCode::METHOD_NOT_ALLOWED,
+            Cause::PreconditionFailed => StatusCode::PRECONDITION_FAILED,
+            Cause::Locked(_) => StatusCode::LOCKED,
+            Cause::InvalidName | Cause::PathTooLong | Cause::Incomplete => StatusCode::BAD_REQUEST,
+            Cause::TooLarge => StatusCode::PAYLOAD_TOO_LARGE,
+            Cause::Limit(_) => StatusCode::INSUFFICIENT_STORAGE,
+            Cause::OverQuota => {
+                return Self::new(StatusCode::INSUFFICIENT_STORAGE, error).with("D:quota-not-exceeded", "");
+            }
+            Cause::Store(error) => return groupware::Error::Store(error).into(),
+        };
+        Self::new(status, error)
+    }
+}
+
 impl From<memory::Busy> for Error {
     fn from(busy: memory::Busy) -> Self {
         Self::new(StatusCode::SERVICE_UNAVAILABLE, busy)

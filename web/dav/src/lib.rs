@@ -1,8 +1,9 @@
-//! The CalDAV (RFC 4791, 6638) and CardDAV (RFC 6352) server. See `docs/guides/calendars-and-contacts.md`.
+//! The CalDAV (RFC 4791, 6638) and CardDAV (RFC 6352) server, and WebDAV for files. See
+//! `docs/guides/calendars-and-contacts.md` and `docs/guides/files.md`.
 //!
 //! This crate has the URLs, HTTP and XML. No state of a client is kept on a node, so each request may go to any node.
 //!
-//! Not here: storage and rights (`groupware`), invitations (`scheduling`), iCalendar and vCard (`vobject`), locks.
+//! Not here: storage and rights (`groupware`, `files`), invitations (`scheduling`), iCalendar and vCard (`vobject`).
 
 mod acl;
 mod compression;
@@ -27,6 +28,7 @@ mod proppatch;
 mod report;
 mod request;
 mod resource;
+mod storage;
 #[cfg(test)]
 mod tests;
 mod xml;
@@ -40,17 +42,19 @@ use axum::http::{HeaderValue, StatusCode, header};
 use axum::middleware::{Next, from_fn, from_fn_with_state, map_response};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{any, get};
+use files::Files;
 use groupware::Groupware;
 use scheduling::Scheduling;
 
 use error::{Error, Result};
 
-/// The routes of CalDAV, CardDAV and the calendar feeds.
-pub fn router(groupware: Groupware, scheduling: Scheduling) -> Router {
+/// The routes of CalDAV, CardDAV, the calendar feeds and files.
+pub fn router(groupware: Groupware, scheduling: Scheduling, files: Files) -> Router {
     let context = Context {
         authenticator: web::Authenticator::new(directory::LoginProtocol::Dav, groupware.store().directory().clone()),
         groupware,
         scheduling,
+        files,
         queues: Arc::default(),
     };
     Router::new()
@@ -64,6 +68,9 @@ pub fn router(groupware: Groupware, scheduling: Scheduling) -> Router {
         .route("/dav/{*path}", any(methods::serve))
         .route("/dav/feeds/{file}", get(export::feed))
         .route_layer(from_fn_with_state(context.clone(), if_enabled))
+        .route("/dav/files", any(storage::serve))
+        .route("/dav/files/", any(storage::serve))
+        .route("/dav/files/{*path}", any(storage::serve))
         .route_layer(from_fn(compression::compress))
         .route_layer(map_response(add_headers))
         .route_layer(from_fn(web::discard_unread))
@@ -85,6 +92,7 @@ pub async fn redirect_propfind(request: Request, next: Next) -> Response {
 struct Context {
     groupware: Groupware,
     scheduling: Scheduling,
+    files: Files,
     authenticator: web::Authenticator,
     queues: Arc<request::Queues>,
 }
@@ -115,7 +123,10 @@ async fn add_headers(mut response: Response) -> Response {
         _ => None,
     };
     for (name, value) in HEADERS.into_iter().chain(for_status) {
-        response.headers_mut().insert(name, HeaderValue::from_static(value));
+        response
+            .headers_mut()
+            .entry(name)
+            .or_insert_with(|| HeaderValue::from_static(value));
     }
     response
 }

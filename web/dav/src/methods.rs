@@ -10,7 +10,7 @@ use axum::response::{IntoResponse, Response};
 use futures_util::FutureExt;
 
 use crate::error::{Error, Result};
-use crate::request::Request;
+use crate::request::{Queue, Request};
 use crate::resource::Resource;
 use crate::{Context, acl, conditions, export, free_busy, object, path, propfind, proppatch, report};
 
@@ -20,7 +20,7 @@ pub(crate) async fn serve(
     request: axum::extract::Request,
 ) -> Result<Response> {
     let (head, body) = request.into_parts();
-    let request = Request::authenticate(context, head.headers, peer.ip().to_canonical())
+    let request = Request::authenticate(context, head.headers, peer.ip().to_canonical(), Queue::Requests)
         .boxed()
         .await?;
     let (method, segments) = (head.method.as_str(), path::segments(head.uri.path())?);

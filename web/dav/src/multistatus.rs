@@ -135,12 +135,16 @@ fn outcome(error: Option<&Error>) -> String {
 }
 
 /// The live properties in `allprop`. The principal is for clients that drop the body when they follow a redirect.
-const ALLPROP: [&str; 9] = [
+const ALLPROP: [&str; 13] = [
     "D:resourcetype",
     "D:displayname",
     "D:getetag",
     "D:getcontenttype",
     "D:getcontentlength",
+    "D:getlastmodified",
+    "D:creationdate",
+    "D:supportedlock",
+    "D:lockdiscovery",
     "D:current-user-principal",
     "CS:getctag",
     "I:calendar-color",

@@ -6,24 +6,36 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_perc
 
 use crate::error::{Error, Result};
 
-/// The decoded segments below [`ROOT`] of a path or an absolute URL. A proxy may have changed the host, so it is ignored.
+/// The decoded segments below [`ROOT`] of a path or an absolute URL.
 pub(crate) fn segments(url: &str) -> Result<Vec<String>> {
-    let url = url.trim();
-    let path = match url.split_once("://") {
-        Some((_, rest)) if !url.starts_with('/') => rest.split_once('/').map_or("", |(_, path)| path),
-        _ => url,
-    };
-    let mut segments = path.split('/').filter(|segment| !segment.is_empty());
-    if segments.next() != Some("dav") {
-        return Err(Error::not_found());
-    }
     let decode = |segment| match percent_decode_str(segment).decode_utf8() {
         Ok(name) if name != "." && name != ".." && !name.contains(char::is_control) => Ok(name.into_owned()),
         _ => Err(Error::bad_request(
             "a path must be UTF-8 without control characters, \".\" or \"..\"",
         )),
     };
-    segments.take(SEGMENTS_MAX).map(decode).collect()
+    below(ROOT, url)?.take(SEGMENTS_MAX).map(decode).collect()
+}
+
+/// The same below [`FILES`]. The crate `files` has the rules for these names.
+pub(crate) fn file_segments(url: &str) -> Result<Vec<String>> {
+    let decode = |segment| match percent_decode_str(segment).decode_utf8() {
+        Ok(name) => Ok(name.into_owned()),
+        Err(_) => Err(Error::bad_request("a path must be UTF-8")),
+    };
+    below(FILES, url)?.map(decode).collect()
+}
+
+/// A proxy may have changed the host, so it is ignored.
+fn below<'a>(root: &str, url: &'a str) -> Result<impl Iterator<Item = &'a str>> {
+    let url = url.trim();
+    let path = match url.split_once("://") {
+        Some((_, rest)) if !url.starts_with('/') => rest.split_once('/').map_or("", |(_, path)| path),
+        _ => url,
+    };
+    let mut segments = path.split('/').filter(|segment| !segment.is_empty());
+    let is_below = (root.trim_matches('/').split('/')).all(|name| segments.next() == Some(name));
+    is_below.then_some(segments).ok_or_else(Error::not_found)
 }
 
 /// The path of an object in a collection.
@@ -53,6 +65,7 @@ pub(crate) fn home(kind: Kind, account: &Account) -> String {
 }
 
 pub(crate) const ROOT: &str = "/dav/";
+pub(crate) const FILES: &str = "/dav/files/";
 pub(crate) const PRINCIPALS: &str = "/dav/principals/";
 pub(crate) const INBOX: &str = "inbox";
 pub(crate) const OUTBOX: &str = "outbox";

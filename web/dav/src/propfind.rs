@@ -17,18 +17,9 @@ use crate::resource::Resource;
 use crate::xml::{self, Element};
 
 pub(crate) async fn serve(request: Arc<Request>, resource: Resource, body: Body) -> Result<Response> {
-    let root = match request.read_xml(body).await? {
-        Some(root) if root.name != "D:propfind" => return Err(Error::bad_request("the body is not a DAV:propfind")),
-        root => root.unwrap_or_default(),
-    };
-    let has_members = match request.header("depth").map(str::to_ascii_lowercase).as_deref() {
-        Some("0") => false,
-        Some("infinity") if matches!(resource, Resource::Root | Resource::Homes(_) | Resource::Home(..)) => {
-            return Err(Error::forbidden("D:propfind-finite-depth"));
-        }
-        None | Some("1" | "infinity") => true,
-        Some(_) => return Err(Error::bad_request("Depth must be 0, 1 or infinity")),
-    };
+    let root = read(&request, body).await?;
+    let is_nested = matches!(resource, Resource::Root | Resource::Homes(_) | Resource::Home(..));
+    let has_members = has_members(&request, is_nested)?;
     multistatus::stream(|mut output| async move {
         let wanted = Wanted::parse(&root);
         output
@@ -53,6 +44,24 @@ pub(crate) async fn serve(request: Arc<Request>, resource: Resource, body: Body)
         Ok(output)
     })
     .await
+}
+
+/// An empty body asks for all properties.
+pub(crate) async fn read(request: &Request, body: Body) -> Result<Element> {
+    match request.read_xml(body).await? {
+        Some(root) if root.name != "D:propfind" => Err(Error::bad_request("the body is not a DAV:propfind")),
+        root => Ok(root.unwrap_or_default()),
+    }
+}
+
+/// Whether the members are asked for. A collection that `is_nested` may contain others, which are never entered.
+pub(crate) fn has_members(request: &Request, is_nested: bool) -> Result<bool> {
+    match request.header("depth").map(str::to_ascii_lowercase).as_deref() {
+        Some("0") => Ok(false),
+        Some("infinity") if is_nested => Err(Error::forbidden("D:propfind-finite-depth")),
+        None | Some("1" | "infinity") => Ok(true),
+        Some(_) => Err(Error::bad_request("Depth must be 0, 1 or infinity")),
+    }
 }
 
 pub(crate) async fn expand_property(request: &Request, resource: &Resource, root: &Element) -> Result<Response> {

@@ -13,17 +13,8 @@ use crate::xml::{self, Element, element};
 use crate::{delegation, filter, multistatus, path};
 
 pub(crate) async fn serve(request: &Request, resource: &Resource, body: Body) -> Result<Response> {
-    let root = request
-        .read_xml(body)
-        .await?
-        .filter(|root| root.name == "D:propertyupdate")
-        .unwrap_or_default();
+    let root = read(request, body).await?;
     let (changes, href) = (changes(&root), resource.href());
-    if changes.is_empty() {
-        return Err(Error::bad_request(
-            "the body is not a DAV:propertyupdate with a property",
-        ));
-    }
     if let Resource::Delegates(owner, rights) = resource
         && owner.id == request.user.id
         && let [(delegation::MEMBERS, value)] = changes.as_slice()
@@ -62,7 +53,13 @@ pub(crate) async fn serve(request: &Request, resource: &Resource, body: Body) ->
     Ok(respond(&href, &changes, &outcomes))
 }
 
-fn respond(href: &str, changes: &[Change<'_>], outcomes: &[Result<()>]) -> Response {
+pub(crate) async fn read(request: &Request, body: Body) -> Result<Element> {
+    let root = request.read_xml(body).await?;
+    root.filter(|root| root.name == "D:propertyupdate" && !changes(root).is_empty())
+        .ok_or_else(|| Error::bad_request("the body is not a DAV:propertyupdate with a property"))
+}
+
+pub(crate) fn respond(href: &str, changes: &[Change<'_>], outcomes: &[Result<()>]) -> Response {
     multistatus::respond(&element(
         "D:response",
         &(xml::href(href) + &propstats(changes, outcomes)),
@@ -116,7 +113,7 @@ pub(crate) async fn create(request: &Request, method: &str, segments: &[String],
 }
 
 /// A property's name, and its new element unless it is removed.
-type Change<'a> = (&'a str, Option<&'a Element>);
+pub(crate) type Change<'a> = (&'a str, Option<&'a Element>);
 
 /// Whose properties are set.
 #[derive(Clone, Copy)]
@@ -223,7 +220,7 @@ fn names_source(changes: &[Change<'_>]) -> bool {
         .any(|(name, value)| *name == SOURCE && value.is_some_and(is_filled))
 }
 
-fn changes(root: &Element) -> Vec<Change<'_>> {
+pub(crate) fn changes(root: &Element) -> Vec<Change<'_>> {
     let mut changes = Vec::new();
     for action in root
         .children

@@ -31,7 +31,12 @@ pub(crate) struct Request {
 }
 
 impl Request {
-    pub(crate) async fn authenticate(context: Context, headers: HeaderMap, peer: IpAddr) -> Result<Arc<Self>> {
+    pub(crate) async fn authenticate(
+        context: Context,
+        headers: HeaderMap,
+        peer: IpAddr,
+        queue: Queue,
+    ) -> Result<Arc<Self>> {
         let authorization = headers.get(header::AUTHORIZATION).and_then(|value| value.to_str().ok());
         let login = context
             .authenticator
@@ -39,7 +44,7 @@ impl Request {
             .await;
         let login = login.map_err(|(status, detail)| Error::new(status, detail))?;
         Ok(Arc::new(Self {
-            _permit: context.queues.wait(login.account.id, Queue::Requests).await,
+            _permit: context.queues.wait(login.account.id, queue).await,
             context,
             user: login.account,
             access: login.access,
@@ -119,6 +124,8 @@ impl Request {
 pub(crate) enum Queue {
     Requests,
     Feeds,
+    /// Transfers of files. They can take hours, and must not hold up a listing or the renewal of a lock.
+    Files,
 }
 
 type Permit = Option<OwnedSemaphorePermit>;
@@ -139,6 +146,7 @@ impl Queues {
         let concurrent = match queue {
             Queue::Requests => 6,
             Queue::Feeds => 4,
+            Queue::Files => 16,
         };
         let semaphore = known.upgrade().unwrap_or_else(|| Arc::new(Semaphore::new(concurrent)));
         *known = Arc::downgrade(&semaphore);

@@ -52,7 +52,7 @@ impl Server {
         let test = TestStore::new(3).await;
         let groupware = Groupware::new(test.store.clone(), Arc::new(platform::InlinePool));
         let scheduling = Scheduling::new(groupware.clone(), Outbox::new(test.store.clone(), Arc::new(NoMail)));
-        let router = crate::router(groupware, scheduling);
+        let router = crate::router(groupware.clone(), scheduling, files::Files::new(groupware, None));
         Self { test, router }
     }
 

@@ -7,6 +7,7 @@
 
 mod authentication;
 mod autoconfig;
+pub mod download;
 mod hsts;
 mod linger;
 mod mta_sts;

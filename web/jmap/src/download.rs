@@ -3,8 +3,6 @@
 //! A stranger chooses the bytes, and through a link also their type and name. So a download is always an attachment
 //! under a sandbox policy (see `headers.rs`), and never has a type that a page could load as a script or style sheet.
 
-mod range;
-
 use axum::body::Body;
 use axum::extract::{Path, RawQuery, State};
 use axum::http::{HeaderMap, Method, StatusCode, header};
@@ -12,10 +10,10 @@ use axum::response::{IntoResponse, Response};
 use futures_util::stream;
 use mailstore::StoreError;
 use mime::Encoding;
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
+use percent_encoding::percent_decode_str;
 use serde::Deserialize;
+use web::download::{Wanted, disposition, failed_condition};
 
-use self::range::Wanted;
 use crate::blob::{self, Pieces};
 use crate::concurrency::{DOWNLOADS, Permit, REQUESTS};
 use crate::{Context, Problem, User, headers};
@@ -63,24 +61,15 @@ pub(crate) async fn serve(
     let (blob, encoding) = found.ok_or_else(|| Problem::new(StatusCode::NOT_FOUND, "no such blob"))?;
     // A browser's cache would outlast the logout.
     let caching = user.session.is_none().then_some([(header::CACHE_CONTROL, IMMUTABLE)]);
-    if let Some(status) = range::failed_condition(&fields, &tag) {
+    if let Some(status) = failed_condition(&fields, &tag) {
         let caching = caching.filter(|_| status == StatusCode::NOT_MODIFIED);
         return Ok((status, [(header::ETAG, tag)], caching, ()).into_response());
     }
-    let size = blob.size();
-    let (status, content_range, blob) = match wanted.map(|wanted| wanted.within(size)) {
-        Some(None) => {
-            let fields = [(header::CONTENT_RANGE, format!("bytes */{size}"))];
-            return Ok((StatusCode::RANGE_NOT_SATISFIABLE, fields, ()).into_response());
-        }
-        Some(Some(range)) if !range.is_empty() => {
-            let field = (
-                header::CONTENT_RANGE,
-                format!("bytes {}-{}/{size}", range.start, range.end - 1),
-            );
-            (StatusCode::PARTIAL_CONTENT, Some([field]), blob.slice(range))
-        }
-        _ => (StatusCode::OK, None, blob),
+    let (status, content_range, range) = Wanted::select(wanted, blob.size());
+    let blob = match status {
+        StatusCode::OK => blob,
+        StatusCode::PARTIAL_CONTENT => blob.slice(range),
+        _ => return Ok((status, content_range, ()).into_response()),
     };
     let fields = [
         (
@@ -123,29 +112,6 @@ fn media_type(query: Option<&str>) -> Option<String> {
     is_safe.then(|| requested.into_owned())
 }
 
-/// Whether a character could make a file's name a path, or hide its extension.
-pub(crate) fn is_misleading(character: char) -> bool {
-    let is_bidi =
-        matches!(character, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
-    is_bidi || character.is_control() || matches!(character, '/' | '\\')
-}
-
-/// RFC 6266 4.
-fn disposition(name: &str) -> String {
-    let name = name.replace(is_misleading, "_");
-    let ascii = name.replace(
-        |character: char| !character.is_ascii() || matches!(character, '"' | '%'),
-        "_",
-    );
-    if ascii == name {
-        return format!("attachment; filename=\"{name}\"");
-    }
-    format!(
-        "attachment; filename=\"{ascii}\"; filename*=UTF-8''{}",
-        utf8_percent_encode(&name, ESCAPED)
-    )
-}
-
 pub(crate) const OCTET_STREAM: &str = "application/octet-stream";
 const ACTIVE_TYPES: [&str; 8] = [
     "javascript",
@@ -157,5 +123,4 @@ const ACTIVE_TYPES: [&str; 8] = [
     "xsl",
     "x-mixed",
 ];
-const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'.').remove(b'-').remove(b'_');
 const IMMUTABLE: &str = "private, immutable, max-age=31536000";

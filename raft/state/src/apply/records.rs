@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use core_types::limits::{BLOB_BYTES_MAX, DELIVERY_MEMORY, RECORDS_MAX, RECORDS_PER_OP_MAX, RETENTION};
+use core_types::limits::{BLOB_BYTES_MAX, DELIVERY_MEMORY, FILE_RECORDS_MAX, RECORDS_MAX, RECORDS_PER_OP_MAX, RETENTION};
 use core_types::{AccountId, OpId};
 
 use crate::apply::tx::{Halt, Tx, encoded, refuse};
@@ -33,6 +33,11 @@ pub(crate) fn apply(tx: &mut Tx<'_>, batch: &RecordBatch) -> Result<Outcome, Hal
     }
     if writer.head.count > count_before.max(RECORDS_MAX) {
         return refuse(Refusal::Limit("RECORDS_MAX".to_owned()));
+    }
+    // Deleting a file adds a record, so files must not use up the last ones.
+    let adds_files = |change: &RecordChange| change.enforce_quota && change.key.kind == records::FILE_ENTRY;
+    if writer.head.count > count_before.max(FILE_RECORDS_MAX) && batch.changes.iter().any(adds_files) {
+        return refuse(Refusal::Limit("FILE_RECORDS_MAX".to_owned()));
     }
     if writer.head.history.version() != version_before {
         if tx.slot != lanes::TRUNK && !tx.is_sole {

@@ -243,6 +243,7 @@ fn records(batch: &crate::records::RecordBatch) -> Properties<'_> {
     Properties {
         level: match batch.changes.iter().any(|change| change.key.is_exempt_from_quota()) {
             true => feature_level::QUOTA_EXEMPT_RECORDS,
+            false if batch.changes.iter().any(|it| it.key.kind == crate::records::FILE_ENTRY) => feature_level::FILES,
             false => feature_level::RECORDS,
         },
         allowed_on_island: batch

@@ -1,8 +1,11 @@
-//! Expires deleted calendar objects, contacts and their collections. The crate `groupware` writes these records.
+//! Expires deleted calendar objects, contacts, collections and files, and abandoned uploads of files. The crates
+//! `groupware` and `files` write these records.
 
 use core_types::{AccountId, GroupId, UnixMillis};
 use state::mailbox::Reader;
-use state::records::{Expected, MergePolicy, RecordBatch, RecordChange, RecordKey};
+use state::records::{
+    DELETED_FILE, DELETED_FILE_ITEM, Expected, FILE_UPLOAD, MergePolicy, RecordBatch, RecordChange, RecordKey,
+};
 use state::{MailboxOp, ReadError, Refusal};
 
 use super::{PAGE_ROWS, PAUSE};
@@ -12,6 +15,9 @@ use crate::{MailStore, StoreError};
 pub const DELETED_OBJECT: &str = state::records::DELETED_OBJECT;
 /// The same for a collection.
 pub const DELETED_COLLECTION: &str = state::records::DELETED_COLLECTION;
+
+/// After two days the upload of a file counts as abandoned. The largest file needs 100 kbit/s to arrive sooner.
+pub const UPLOAD_MILLIS_MAX: u64 = 2 * 24 * 3600 * 1000;
 
 /// A time as 16 hexadecimal digits, inverted so that the newest sorts first.
 #[must_use]
@@ -68,8 +74,17 @@ impl MailStore {
 }
 
 fn expired(reader: &Reader<'_>, account: AccountId, cutoff: u64, limit: usize) -> Result<Vec<RecordChange>, ReadError> {
-    let (after, mut changes) = (deletion_stamp(UnixMillis(cutoff)), Vec::new());
-    for kind in [DELETED_OBJECT, DELETED_COLLECTION] {
+    let mut changes = Vec::new();
+    for kind in [
+        DELETED_OBJECT,
+        DELETED_COLLECTION,
+        DELETED_FILE,
+        DELETED_FILE_ITEM,
+        FILE_UPLOAD,
+    ] {
+        // The retention time can be shorter than an upload.
+        let margin = if kind == FILE_UPLOAD { UPLOAD_MILLIS_MAX } else { 0 };
+        let after = deletion_stamp(UnixMillis(cutoff.saturating_sub(margin)));
         for record in reader.records(account).list(kind, "", Some(&after), limit)?.records {
             let key = RecordKey::new(kind, &record.name);
             changes.push(RecordChange::delete(key, Expected::Any, MergePolicy::IslandWins));

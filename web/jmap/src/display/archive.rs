@@ -147,7 +147,7 @@ struct Names(BTreeMap<String, usize>);
 impl Names {
     /// A name that is no path, is valid on Windows too, and differs from the others in more than case.
     fn add(&mut self, given: &str) -> String {
-        let is_unsafe = |it: char| crate::download::is_misleading(it) || "<>:\"|?*".contains(it);
+        let is_unsafe = |it: char| web::download::is_misleading(it) || "<>:\"|?*".contains(it);
         let name = given.replace(is_unsafe, "_");
         let name = name.trim_matches(['.', ' ']);
         let dot = name.rfind('.').filter(|dot| name.len() - dot <= EXTENSION_BYTES_MAX);

@@ -1,0 +1,243 @@
+//! Shares folders with colleagues.
+//!
+//! Grants and links name a share id instead of a path. So a move does not rewrite them, which could undo a revocation in
+//! a merge, and a new file of the same name does not inherit them. Who may share with whom is as for calendars.
+
+use std::time::Duration;
+
+use core_types::AccountId;
+use core_types::limits::FILE_GRANTS_MAX;
+use directory::{Access, Account};
+use futures_util::future::join_all;
+use mailstore::audited;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use state::records::{Expected, MergePolicy, Record, RecordChange, RecordKey};
+use tokio::time::timeout;
+
+use crate::batch::Batch;
+use crate::drive::allow_if;
+use crate::links::describe;
+use crate::records::{GRANT, LINK, LOCATION, decode, encode};
+use crate::{Boxed, Drive, Error, Files, Item, Path, Result, Rights};
+
+/// The rights of one grantee on one folder.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Grant {
+    rights: Option<Rights>,
+}
+
+impl Files {
+    /// The accounts that share folders with a user. The drive of one that cannot be reached now is `None`.
+    pub fn shared_with<'a>(&'a self, user: &'a Account) -> Boxed<'a, Vec<(Account, Option<Drive>)>> {
+        Box::pin(async move {
+            let open = |owner: Account| async move {
+                match timeout(OWNER_TIMEOUT, self.drive(user, &owner)).await {
+                    Ok(Err(Error::NotFound | Error::Disabled)) => None,
+                    opened => Some((owner, opened.ok().and_then(Result::ok))),
+                }
+            };
+            let owners = self.groupware.owners_sharing(user, POINTER).await?;
+            Ok(join_all(owners.into_iter().map(open))
+                .await
+                .into_iter()
+                .flatten()
+                .collect())
+        })
+    }
+
+    pub(crate) async fn shared_drive(&self, user: &Account, owner: &Account, access: Access) -> Result<Drive> {
+        let access = self.groupware.shared_access(user, owner, access).await?;
+        let mut drive = Drive::new(self, owner, Some(user), access);
+        let of_successor = self.groupware.successors_rights(user, owner).await?;
+        let mut grants = Vec::from_iter(of_successor.map(|rights| (Path::ROOT, rights)));
+        if self.groupware.may_share(user, owner).await? {
+            for prefix in [format!("{}/", user.id), format!("@{}/", user.address.domain)] {
+                for record in drive.all(GRANT, &prefix).await? {
+                    let folder = drive.locate(record.name.trim_start_matches(&prefix)).await?;
+                    grants.extend(folder.map(|folder| folder.path).zip(decode::<Grant>(&record)?.rights));
+                }
+            }
+        }
+        if grants.is_empty() {
+            return Err(Error::NotFound);
+        }
+        drive.grants = grants;
+        Ok(drive)
+    }
+}
+
+impl Drive {
+    /// Every shared folder with a grantee, which is an address or `@DOMAIN`, and the grantee's rights.
+    pub fn shares(&self) -> Boxed<'_, Vec<(Path, String, Rights)>> {
+        Box::pin(async move {
+            self.require_owner()?;
+            let mut shares = Vec::new();
+            for record in self.all(GRANT, "").await? {
+                let (key, id) = record.name.split_once('/').unwrap_or_default();
+                if let Some(folder) = self.locate(id).await?
+                    && let Some(grantee) = self.grantee_name(key).await?
+                {
+                    shares.extend(
+                        decode::<Grant>(&record)?
+                            .rights
+                            .map(|rights| (folder.path, grantee, rights)),
+                    );
+                }
+            }
+            shares.sort();
+            Ok(shares)
+        })
+    }
+
+    /// Sets the rights of an address or of `@DOMAIN` on a folder. `None` revokes them, which also works on a survivor.
+    pub fn share<'a>(&'a self, path: &'a Path, grantee: &'a str, rights: Option<Rights>) -> Boxed<'a, ()> {
+        Box::pin(async move {
+            self.require_owner()?;
+            let is_grantable = matches!(rights, None | Some(Rights::Read | Rights::Write));
+            let folder = self.existing(path).await?;
+            allow_if(is_grantable && folder.is_folder && !self.access.read_only)?;
+            let (groupware, unknown) = (&self.files.groupware, || Error::UnknownGrantee(grantee.to_owned()));
+            let (name, is_colleague) = groupware
+                .grantee_key(self.owner(), grantee)
+                .await?
+                .ok_or_else(unknown)?;
+            let key = |id: &String| RecordKey::new(GRANT, &format!("{name}/{id}"));
+            let keys = Vec::from_iter(folder.entry.share_ids.iter().map(key));
+            let (all, mut old) = (self.all(GRANT, "").await?, None);
+            for record in all
+                .iter()
+                .filter(|record| keys.iter().any(|key| key.name == record.name))
+            {
+                old = old.max(decode::<Grant>(record)?.rights);
+            }
+            // A share can be revoked even after its grantee has left the tenant.
+            if !is_colleague && (rights.is_some() || old.is_none()) {
+                return Err(unknown());
+            }
+            let revoke = |key| RecordChange::delete(key, Expected::Any, MergePolicy::IslandWins);
+            let mut changes = Vec::from_iter(keys.into_iter().map(revoke));
+            if rights.is_some() {
+                if old.is_none() && all.len() >= FILE_GRANTS_MAX {
+                    return Err(Error::Limit("shares"));
+                }
+                // The pointer comes first, so that no failure leaves a share that cannot be found.
+                groupware.add_pointer(self.owner(), &name, POINTER).await?;
+                changes.push(RecordChange {
+                    value: Some(encode(&Grant { rights })),
+                    ..RecordChange::delete(
+                        key(&self.share_id(path).await?),
+                        Expected::Any,
+                        MergePolicy::NeedsQuorum,
+                    )
+                });
+            }
+            let grantee = self.grantee_name(&name).await?;
+            let state = |rights| json!({"folder": path, "grantee": grantee, "rights": rights});
+            let pending = self.mail.pending_change("share.set", state(old), state(rights));
+            Ok(audited(pending, self.write(changes).await).await?)
+        })
+    }
+
+    /// Revokes all shares and links.
+    pub fn unshare_all(&self) -> Boxed<'_, ()> {
+        Box::pin(async move {
+            self.require_owner()?;
+            let mut batch = Batch::new(self);
+            for kind in [GRANT, LINK] {
+                for record in self.all(kind, "").await? {
+                    let (first, second) = record.name.split_once('/').unwrap_or_default();
+                    let item = self.locate(if kind == LINK { first } else { second }).await?;
+                    batch.revoke(kind, &record, &item.unwrap_or_default().path).await?;
+                }
+            }
+            batch.commit().await
+        })
+    }
+
+    /// The share id of a file or folder, which gets one if it has none.
+    pub(crate) fn share_id<'a>(&'a self, path: &'a Path) -> Boxed<'a, String> {
+        self.retry(move || {
+            Box::pin(async move {
+                self.require_owner()?;
+                allow_if(!self.access.read_only && *path != Path::ROOT)?;
+                let item = self.existing(path).await?;
+                if let Some(id) = item.entry.share_ids.first() {
+                    return Ok(id.clone());
+                }
+                let (id, mut entry, mut batch) = (self.random_id(), item.entry.clone(), Batch::new(self));
+                entry.share_ids.insert(id.clone());
+                batch.replace(&item, entry);
+                batch.commit().await.map(|()| id)
+            })
+        })
+    }
+
+    /// The file or folder with a share id.
+    pub(crate) fn locate<'a>(&'a self, id: &'a str) -> Boxed<'a, Option<Item>> {
+        Box::pin(async move {
+            self.barrier().await?;
+            let Some(path) = self.location(id).await? else {
+                return Ok(None);
+            };
+            Ok(self.item(&path).await?.filter(|item| item.entry.share_ids.contains(id)))
+        })
+    }
+
+    pub(crate) async fn location(&self, id: &str) -> Result<Option<Path>> {
+        self.mail
+            .record(&RecordKey::new(LOCATION, id))
+            .await?
+            .as_ref()
+            .map(decode)
+            .transpose()
+    }
+
+    async fn grantee_name(&self, key: &str) -> Result<Option<String>> {
+        let Some(id) = AccountId::parse_hex(key) else {
+            return Ok(Some(key.to_owned()));
+        };
+        Ok(self.files.groupware.account(id).await?.map(|it| it.address.to_string()))
+    }
+}
+
+impl Batch<'_> {
+    /// Ends the shares and links of one share id of a file or folder.
+    pub(crate) async fn unshare(&mut self, item: &Item, id: &str) -> Result<()> {
+        self.delete(RecordKey::new(LOCATION, id), Expected::Any);
+        for (kind, prefix) in [(GRANT, ""), (LINK, id)] {
+            for record in self.drive.all(kind, prefix).await? {
+                if kind == LINK || record.name.ends_with(id) {
+                    self.revoke(kind, &record, &item.path).await?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    async fn revoke(&mut self, kind: &str, record: &Record, path: &Path) -> Result<()> {
+        self.make_room(0).await?;
+        self.delete(RecordKey::new(kind, &record.name), Expected::Any);
+        if kind == LINK {
+            self.audit.push((
+                "link.remove",
+                describe(path, &record.name, &decode(record)?),
+                json!(null),
+            ));
+        } else {
+            let grantee = self
+                .drive
+                .grantee_name(record.name.split('/').next().unwrap_or_default())
+                .await?;
+            let state = |rights| json!({"folder": path, "grantee": grantee, "rights": rights});
+            self.audit
+                .push(("share.set", state(decode::<Grant>(record)?.rights), state(None)));
+        }
+        Ok(())
+    }
+}
+
+/// The name of the directory's pointer from a grantee to an owner's files. It grants nothing, so it is never removed.
+pub const POINTER: &str = "files";
+const OWNER_TIMEOUT: Duration = Duration::from_secs(4);

@@ -1,0 +1,270 @@
+//! Copies and moves files and folders. Within an account no bytes are copied.
+//!
+//! A large folder takes several ops, and each file is in one place after each. Until the last op the destination names
+//! its source, so that a repeated request goes on instead of replacing what has arrived.
+
+use state::records::Record;
+
+use crate::batch::Batch;
+use crate::drive::{allow_if, detach};
+use crate::records::{ENTRY, FILE, decode, parse_name};
+use crate::{Boxed, Condition, Drive, Entry, Error, Item, Path, Result, Upload};
+
+/// A copy or move.
+#[derive(Clone, Debug, Default)]
+pub struct Transfer {
+    /// The source.
+    pub from: Path,
+    /// The destination.
+    pub to: Path,
+    /// Whether the source goes away.
+    pub is_move: bool,
+    /// Whether a folder is copied without its members.
+    pub is_shallow: bool,
+    /// Whether something at the destination is replaced. It can be restored.
+    pub overwrites: bool,
+    /// What must hold for the source.
+    pub condition: Condition,
+}
+
+impl Drive {
+    /// Copies or moves to `target`, which may be this drive. Returns whether the destination is new.
+    pub fn transfer(&self, target: &Self, transfer: Transfer) -> Boxed<'static, bool> {
+        let (drive, target) = (self.clone(), target.clone());
+        Box::pin(detach(Box::pin(async move {
+            let is_new = match drive.owner().id == target.owner().id {
+                true => drive.retry(|| Box::pin(transfer.within(&drive))).await?,
+                false => transfer.between(&drive, &target).await?,
+            };
+            let action = if transfer.is_move { "move" } else { "copy" };
+            drive.log(action, &transfer.from, Some((target.owner(), &transfer.to)));
+            if transfer.is_move {
+                drive.release_locks(&transfer.from).await;
+            }
+            Ok(is_new)
+        })))
+    }
+}
+
+impl Transfer {
+    async fn within(&self, drive: &Drive) -> Result<bool> {
+        if self.from.contains(&self.to) || self.to.contains(&self.from) {
+            return Err(Error::Overlap);
+        }
+        let (source, replaced) = self.check(drive, drive).await?;
+        let mut batch = if self.is_move {
+            Batch::new(drive)
+        } else {
+            Batch::within_quota(drive)
+        };
+        let is_resumed = replaced.as_ref().is_some_and(|it| self.has_begun(drive, &source, it));
+        match &replaced {
+            Some(old) if !old.is_folder && !source.is_folder => {
+                batch.supersede(old, self.entry_for(drive, &source));
+                if self.is_move {
+                    batch.remove(&source);
+                }
+                return batch.commit().await.map(|()| false);
+            }
+            Some(old) if !is_resumed => batch.delete_tree(old).await?,
+            _ => {}
+        }
+        if source.is_folder {
+            let mut unfinished = drive.new_entry();
+            unfinished.source = Some(self.origin(drive));
+            batch.make_room(0).await?;
+            batch.add(&self.to, true, unfinished);
+        }
+        self.add(&mut batch, &source, is_resumed).await?;
+        batch.commit().await?;
+        Ok(replaced.is_none() || is_resumed)
+    }
+
+    fn add<'a>(&'a self, batch: &'a mut Batch<'_>, item: &'a Item, is_resumed: bool) -> Boxed<'a, ()> {
+        Box::pin(async move {
+            let (drive, mut to) = (batch.drive, item.path.rebase(&self.from, &self.to));
+            let mut members = drive.list(&item.path);
+            while item.is_folder
+                && (self.is_move || !self.is_shallow)
+                && let Some(page) = members.next_page().await?
+            {
+                for member in &page {
+                    self.add(batch, member, is_resumed).await?;
+                }
+            }
+            batch.make_room(item.entry.blobs.len()).await?;
+            if self.is_move {
+                batch.remove(item);
+            }
+            if is_resumed
+                && !item.is_folder
+                && let Some(arrived) = drive.item(&to).await?
+            {
+                if !arrived.is_folder && arrived.entry.blobs == item.entry.blobs {
+                    return Ok(());
+                }
+                to = to.with_remark(&format!("conflict copy {:.4}", drive.random_id()));
+            }
+            batch.add(&to, item.is_folder, self.entry_for(drive, item));
+            Ok(())
+        })
+    }
+
+    /// The source is deleted only when all of it has arrived. What changes meanwhile is sent in another round.
+    async fn between(&self, drive: &Drive, target: &Drive) -> Result<bool> {
+        allow_if(!(self.is_move && drive.access.no_delete))?;
+        let (mut source, mut replaced) = self.check(drive, target).await?;
+        replaced.take_if(|old| self.has_begun(drive, &source, old));
+        if replaced.as_ref().is_some_and(|old| old.is_folder || source.is_folder) {
+            target.delete(&self.to, Condition::Any).await?;
+        }
+        let (destination, id) = (Destination { transfer: self, target }, drive.timed_id());
+        for round in 1.. {
+            destination.send(drive, &source).await?;
+            if !self.is_move {
+                break;
+            }
+            let current = drive.reopen().await?;
+            let deleted = current
+                .retry(|| current.try_delete(&id, &self.from, &self.condition, Some(&destination)))
+                .await;
+            drive.invalidate();
+            if round == ROUNDS_MAX || !matches!(deleted, Err(Error::PreconditionFailed)) {
+                deleted?;
+                break;
+            }
+            source = drive.existing(&self.from).await?;
+        }
+        if source.is_folder {
+            target.update(&self.to, &|entry| entry.source = None).await?;
+        }
+        Ok(replaced.is_none())
+    }
+
+    /// Refuses what would fail half way. Returns the source, and what is at the destination.
+    fn check<'a>(&'a self, drive: &'a Drive, target: &'a Drive) -> Boxed<'a, (Item, Option<Item>)> {
+        Box::pin(async move {
+            let (source, replaced) = (drive.existing(&self.from).await?, target.item(&self.to).await?);
+            allow_if(drive.rights(&self.from).is_some())?;
+            self.condition.check(Some(&source))?;
+            if self.is_move {
+                drive.check_removal(&self.from).await?;
+            }
+            target.check_new(&self.to).await?;
+            if !self.overwrites && replaced.as_ref().is_some_and(|it| !self.has_begun(drive, &source, it)) {
+                return Err(Error::Exists);
+            }
+            let mut size = match self.is_shallow {
+                true => source.entry.size,
+                false => measure(drive, &source, Some(&self.to)).await?,
+            };
+            if !self.is_move || drive.owner().id != target.owner().id {
+                if let Some(old) = &replaced {
+                    size = size.saturating_sub(measure(target, old, None).await?);
+                }
+                (size <= target.room().await?).then_some(()).ok_or(Error::OverQuota)?;
+            }
+            Ok((source, replaced))
+        })
+    }
+
+    fn has_begun(&self, drive: &Drive, source: &Item, destination: &Item) -> bool {
+        source.is_folder && destination.entry.source == Some(self.origin(drive))
+    }
+
+    fn origin(&self, drive: &Drive) -> String {
+        format!("{}{}", drive.owner().id, self.from)
+    }
+
+    /// Shares and links follow a move, but not a copy.
+    fn entry_for(&self, drive: &Drive, item: &Item) -> Entry {
+        let (mut entry, is_renamed_file) = (
+            item.entry.clone(),
+            self.is_move && !item.is_folder && item.path == self.from,
+        );
+        entry.share_ids.retain(|_| self.is_move);
+        entry.moved_from = is_renamed_file.then(|| (item.path.clone(), drive.now().0));
+        entry.source = None;
+        entry
+    }
+}
+
+/// The destination of a transfer to another account.
+pub(crate) struct Destination<'a> {
+    transfer: &'a Transfer,
+    target: &'a Drive,
+}
+
+impl Destination<'_> {
+    /// Whether a file or folder of the source has arrived as it is now.
+    pub(crate) async fn has(&self, item: &Item) -> Result<bool> {
+        let arrived = self.target.item(&self.path_of(item)).await?;
+        Ok(arrived.is_some_and(|it| it.is_folder == item.is_folder && it.entry.blobs == item.entry.blobs))
+    }
+
+    fn send<'a>(&'a self, drive: &'a Drive, item: &'a Item) -> Boxed<'a, ()> {
+        Box::pin(async move {
+            if !self.has(item).await? {
+                self.create(drive, item).await?;
+            }
+            let mut members = drive.list(&item.path);
+            while item.is_folder
+                && (self.transfer.is_move || !self.transfer.is_shallow)
+                && let Some(page) = members.next_page().await?
+            {
+                for member in &page {
+                    self.send(drive, member).await?;
+                }
+            }
+            Ok(())
+        })
+    }
+
+    async fn create(&self, drive: &Drive, item: &Item) -> Result<()> {
+        allow_if(drive.reopen().await?.rights(&item.path).is_some())?;
+        let (to, entry) = (self.path_of(item), &item.entry);
+        if item.is_folder {
+            self.target.create_folder(&to).await?;
+        } else {
+            let upload = Upload {
+                size: Some(entry.size),
+                modified: Some(entry.modified),
+                condition: Condition::Any,
+            };
+            self.target
+                .put(&to, upload, drive.content(entry).read(0..entry.size))
+                .await?;
+        }
+        let source = (item.is_folder && to == self.transfer.to).then(|| self.transfer.origin(drive));
+        if source.is_some() || !entry.properties.is_empty() {
+            let complete =
+                |copy: &mut Entry| (copy.properties, copy.source) = (entry.properties.clone(), source.clone());
+            self.target.update(&to, &complete).await?;
+        }
+        Ok(())
+    }
+
+    fn path_of(&self, item: &Item) -> Path {
+        item.path.rebase(&self.transfer.from, &self.transfer.to)
+    }
+}
+
+/// The bytes of a file or of all below a folder. Fails if a path would be too long once the folder has become `to`.
+async fn measure(drive: &Drive, top: &Item, to: Option<&Path>) -> Result<u64> {
+    let mut size = top.entry.size;
+    let mut add = |record: Record| {
+        let Some((path, role)) = parse_name(&record.name) else {
+            return Ok(());
+        };
+        if role == FILE {
+            size += decode::<Entry>(&record)?.size;
+        }
+        to.map_or(Ok(()), |to| path.rebase(&top.path, to).check_limits())
+    };
+    if top.is_folder {
+        drive.scan(ENTRY, &format!("{}/", top.path.as_str()), &mut add).await?;
+    }
+    Ok(size)
+}
+
+const ROUNDS_MAX: u32 = 3;

@@ -1,0 +1,192 @@
+//! WebDAV (RFC 4918) for the files under `/dav/files/ADDRESS/`. See `docs/guides/files.md`.
+//!
+//! Not here: storage, rights and the rules of locks (`files`).
+
+mod locking;
+mod properties;
+mod target;
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::extract::{ConnectInfo, State};
+use axum::http::{HeaderValue, Method, StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use files::{Condition, Transfer, Upload};
+use futures_util::{FutureExt, StreamExt, TryStreamExt};
+use web::download::Attachment;
+
+use self::target::Target;
+use crate::Context;
+use crate::conditions::quoted;
+use crate::error::{Error, Result};
+use crate::request::{Queue, Request};
+
+pub(crate) async fn serve(
+    State(context): State<Context>,
+    ConnectInfo(peer): ConnectInfo<SocketAddr>,
+    request: axum::extract::Request,
+) -> Response {
+    let is_options = request.method() == Method::OPTIONS;
+    let mut response = dispatch(context, peer, request).boxed().await.into_response();
+    let for_status = match response.status() {
+        StatusCode::UNAUTHORIZED => Some(("www-authenticate", r#"Basic realm="Files", charset="UTF-8""#)),
+        status if is_options || status == StatusCode::METHOD_NOT_ALLOWED => Some(("allow", METHODS)),
+        _ => None,
+    };
+    // Microsoft Office looks for the second field before it writes by WebDAV.
+    for (name, value) in [("dav", "1, 2, 3"), ("ms-author-via", "DAV")]
+        .into_iter()
+        .chain(for_status)
+    {
+        response.headers_mut().insert(name, HeaderValue::from_static(value));
+    }
+    response
+}
+
+async fn dispatch(context: Context, peer: SocketAddr, request: axum::extract::Request) -> Result<Response> {
+    let (head, body) = request.into_parts();
+    if !context.files.is_enabled().await? {
+        return Err(files::Error::Disabled.into());
+    }
+    // The answer is the same for every path, so a client learns that this is WebDAV before it asks for a password.
+    if head.method == Method::OPTIONS {
+        return Ok(StatusCode::OK.into_response());
+    }
+    let queue = match head.method.as_str() {
+        "GET" | "PUT" | "COPY" | "MOVE" => Queue::Files,
+        _ => Queue::Requests,
+    };
+    let request = Request::authenticate(context, head.headers, peer.ip().to_canonical(), queue);
+    let (request, method) = (request.boxed().await?, head.method.as_str());
+    let Some(target) = Target::find(&request, head.uri.path()).boxed().await? else {
+        return match method {
+            "PROPFIND" => properties::list_owners(&request, body).boxed().await,
+            "GET" | "HEAD" => Ok(HINT.into_response()),
+            "MKCOL" => Err(files::Error::Exists.into()),
+            _ => Err(files::Error::Denied.into()),
+        };
+    };
+    let condition = match method {
+        "GET" | "HEAD" | "PROPFIND" => Condition::Any,
+        _ => target.check_conditions(&request).boxed().await?,
+    };
+    let answering = match method {
+        "GET" | "HEAD" => get(Arc::clone(&request), &head.method, &target).boxed(),
+        "PUT" => put(&request, &target, condition, body).boxed(),
+        "MKCOL" => create_folder(&request, &target, body).boxed(),
+        "COPY" | "MOVE" => transfer(&request, &target, method == "MOVE", condition).boxed(),
+        "PROPFIND" => properties::find(Arc::clone(&request), target.clone(), body).boxed(),
+        "PROPPATCH" => properties::patch(&request, &target, body).boxed(),
+        "LOCK" => locking::lock(&request, &target, body).boxed(),
+        "UNLOCK" => locking::unlock(&request, &target).boxed(),
+        "DELETE" => delete(&target, condition).boxed(),
+        _ => {
+            return Err(Error::new(
+                StatusCode::METHOD_NOT_ALLOWED,
+                "files do not support this method",
+            ));
+        }
+    };
+    directory::Client::new(&request.user, "dav", peer.ip())
+        .scope(answering)
+        .await
+}
+
+async fn get(request: Arc<Request>, method: &Method, target: &Target) -> Result<Response> {
+    let item = target.drive.existing(&target.path).await?;
+    if item.is_folder {
+        return Ok(HINT.into_response());
+    }
+    let attachment = Attachment {
+        name: item.path.name(),
+        etag: &item.entry.etag(),
+        size: item.entry.size,
+        modified: item.entry.modified,
+    };
+    let (content, in_progress) = (target.drive.content(&item.entry), Arc::clone(&request));
+    // The request keeps its place in the account's queue until the last byte.
+    let read = |range| content.read(range).inspect(move |_| _ = &in_progress).boxed();
+    Ok(attachment.respond(method, &request.headers, read).await?)
+}
+
+async fn put(request: &Request, target: &Target, condition: Condition, body: Body) -> Result<Response> {
+    // RFC 9110 14.5: the part would be taken for the whole file.
+    if request.headers.contains_key(header::CONTENT_RANGE) {
+        return Err(Error::bad_request(
+            "a PUT cannot have a Content-Range: send the whole file",
+        ));
+    }
+    if request
+        .header("content-encoding")
+        .is_some_and(|coding| !coding.eq_ignore_ascii_case("identity"))
+    {
+        return Err(Error::new(
+            StatusCode::UNSUPPORTED_MEDIA_TYPE,
+            "send the file without a Content-Encoding",
+        ));
+    }
+    // Finder sends chunks, and announces their sum. rclone sends the file's time as ownCloud's clients do.
+    let size = request
+        .header("content-length")
+        .or_else(|| request.header("x-expected-entity-length"));
+    let modified = request.header("x-oc-mtime").and_then(properties::parse_time);
+    let upload = Upload {
+        size: size.and_then(|size| size.parse().ok()),
+        modified,
+        condition,
+    };
+    let body = body.into_data_stream().map_err(|_| files::Error::Incomplete).boxed();
+    let (etag, is_new) = target.drive.put(&target.path, upload, body).await?;
+    let accepted = modified.map(|_| [("x-oc-mtime", "accepted")]);
+    Ok((written(is_new), [(header::ETAG, quoted(&etag))], accepted, ()).into_response())
+}
+
+/// RFC 4918 9.3.
+async fn create_folder(request: &Request, target: &Target, body: Body) -> Result<Response> {
+    if request.read(body, 0).await?.is_none() {
+        return Err(Error::new(
+            StatusCode::UNSUPPORTED_MEDIA_TYPE,
+            "a MKCOL for a folder has no body",
+        ));
+    }
+    target.drive.create_folder(&target.path).await?;
+    Ok(StatusCode::CREATED.into_response())
+}
+
+async fn delete(target: &Target, condition: Condition) -> Result<Response> {
+    target.drive.delete(&target.path, condition).await?;
+    Ok(StatusCode::NO_CONTENT.into_response())
+}
+
+/// RFC 4918 9.8 and 9.9.
+async fn transfer(request: &Request, source: &Target, is_move: bool, condition: Condition) -> Result<Response> {
+    let url = request.header("destination");
+    let url = url.ok_or_else(|| Error::bad_request("the Destination field is missing"))?;
+    let destination = Target::find(request, url).await.map_err(Error::of_parent)?;
+    let destination = destination.ok_or(files::Error::Denied)?;
+    let transfer = Transfer {
+        from: source.path.clone(),
+        to: destination.path.clone(),
+        is_move,
+        is_shallow: !is_move && request.header("depth") == Some("0"),
+        overwrites: request.flag("overwrite"),
+        condition,
+    };
+    match source.drive.transfer(&destination.drive, transfer).await {
+        Err(error @ files::Error::Exists) => Err(Error::new(StatusCode::PRECONDITION_FAILED, error)),
+        is_new => Ok(written(is_new?).into_response()),
+    }
+}
+
+fn written(is_new: bool) -> StatusCode {
+    if is_new {
+        StatusCode::CREATED
+    } else {
+        StatusCode::NO_CONTENT
+    }
+}
+
+const METHODS: &str = "OPTIONS, GET, HEAD, PROPFIND, PROPPATCH, PUT, MKCOL, DELETE, COPY, MOVE, LOCK, UNLOCK";
+const HINT: &str = "Enter this URL in a WebDAV client, or open Files in the webmail.\n";
