@@ -62,6 +62,9 @@ pub struct Domain {
     /// Where its new accounts live, if that was said.
     #[serde(default)]
     pub site: Option<String>,
+    /// What else its removal would change. The key is absent if nothing, and while the domain has addresses.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub removal_warning: Option<String>,
     /// Its tenant. The key is absent for a domain of the cluster itself.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tenant: Option<String>,

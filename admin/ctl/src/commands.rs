@@ -181,8 +181,13 @@ impl Removable for api::Domain {
 
     fn plan(&self) -> String {
         let domain = &self.domain;
+        let warning = self
+            .removal_warning
+            .as_ref()
+            .map(|text| format!(". {text}"))
+            .unwrap_or_default();
         match self.addresses {
-            0 => format!("domain {domain} will be removed; mail to it will be rejected"),
+            0 => format!("domain {domain} will be removed; mail to it will be rejected{warning}"),
             count => format!(
                 "domain {domain} has {count} accounts, aliases and lists: remove them before removing the domain"
             ),

@@ -35,37 +35,41 @@ pub(crate) async fn show(State(context): State<Context>, Body(scope): Body<Filte
 }
 
 pub(crate) async fn change(State(context): State<Context>, Body(change): Body<FilterChange>) -> Answer<FilterValue> {
-    let parsed = policy::parse(&change.key, &change.values);
-    let (key, new) = parsed.map_err(|error| AdminError::new(Kind::Usage, error))?;
-    if policy::is_sending_key(key) && !new.is_empty() {
+    let parsed: Result<Vec<_>, _> = change
+        .entries()
+        .map(|(key, values)| policy::parse(key, values))
+        .collect();
+    let entries = parsed.map_err(|error| AdminError::new(Kind::Usage, error))?;
+    if entries
+        .iter()
+        .any(|(key, new)| policy::is_sending_key(key) && !new.is_empty())
+    {
         check_sending_level(&context).await?;
     }
     let (directory, domain, account) = (context.store.directory(), change.domain, change.account);
     directory.confirm().await?;
     let (scopes, _) = scopes(&context, &FilterScope { domain, account }).await?;
     let scope = scopes.last().unwrap_or(&Scope::Cluster);
-    let tenant_key = directory::sending::keys::of_tenant(key);
-    let stored_key = tenant_key
-        .as_deref()
-        .filter(|_| !context.reach.is_cluster())
-        .unwrap_or(key);
-    if stored_key != key
-        && directory
-            .query(|reader| Overrides::read(reader, &scopes))
-            .await?
-            .is_off(key)
-    {
-        return Err(crate::error::denied(&format!(
-            "the cluster's administrators have switched off {key}"
-        )));
-    }
+    let overrides = directory.query(|reader| Overrides::read(reader, &scopes)).await?;
     for attempts_left in (0..ATTEMPTS).rev() {
         let mut record = directory.load::<PolicyRecord>(scope, "").await?;
-        record.value.values.retain(|key, _| Some(key) != tenant_key.as_ref());
-        match new.is_empty() {
-            true => record.value.values.remove(stored_key),
-            false => record.value.values.insert(stored_key.to_owned(), new.clone()),
-        };
+        for (key, new) in &entries {
+            let tenant_key = directory::sending::keys::of_tenant(key);
+            let stored_key = tenant_key
+                .as_deref()
+                .filter(|_| !context.reach.is_cluster())
+                .unwrap_or(key);
+            if stored_key != *key && overrides.is_off(key) {
+                return Err(crate::error::denied(&format!(
+                    "the cluster's administrators have switched off {key}"
+                )));
+            }
+            record.value.values.retain(|key, _| Some(key) != tenant_key.as_ref());
+            match new.is_empty() {
+                true => record.value.values.remove(stored_key),
+                false => record.value.values.insert(stored_key.to_owned(), new.clone()),
+            };
+        }
         let saved = directory.save(scope, record).await;
         if attempts_left > 0 && matches!(saved, Err(RecordError::Refused(Refusal::RecordConflict(_)))) {
             directory.confirm().await?;
@@ -74,7 +78,10 @@ pub(crate) async fn change(State(context): State<Context>, Body(change): Body<Fi
         saved?;
         break;
     }
-    tracing::info!(?scope, key, value = new.join(" "), "filter policy changed");
+    for (key, new) in &entries {
+        tracing::info!(?scope, key, value = new.join(" "), "filter policy changed");
+    }
+    let key = entries.first().map_or("", |(key, _)| key);
     directory.confirm().await?;
     let (_, values) = values(&context, &scopes).await?;
     let value = values.into_iter().find(|value| value.key == key);
@@ -152,6 +159,7 @@ mod tests {
                 account: owner.filter(|owner| owner.contains('@')),
                 key: "hold".to_owned(),
                 values: value.split_whitespace().map(str::to_owned).collect(),
+                ..FilterChange::default()
             };
             let changed = change(State(context.clone()), Body(request)).await;
             changed

@@ -1,5 +1,7 @@
 //! The policy of the spam and virus filter: its settings, and the requests of `everpost filter`.
 
+use std::collections::BTreeMap;
+
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -47,7 +49,7 @@ pub struct FilterScope {
     pub account: Option<String>,
 }
 
-/// Sets or removes one value of a policy.
+/// Sets or removes values of a policy: all of them, or none.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct FilterChange {
     /// As in [`FilterScope`].
@@ -58,6 +60,16 @@ pub struct FilterChange {
     pub key: String,
     /// Empty to remove the value. Only `attachments` takes more than one.
     pub values: Vec<String>,
+    /// Further keys with their values.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub more: BTreeMap<String, Vec<String>>,
+}
+
+impl FilterChange {
+    /// Every key with its values; `key` comes first.
+    pub fn entries(&self) -> impl Iterator<Item = (&String, &Vec<String>)> {
+        std::iter::once((&self.key, &self.values)).chain(&self.more)
+    }
 }
 
 /// The policy that applies to the cluster, a domain or an account.

@@ -96,9 +96,13 @@ def a_mirror_takes_over_and_hands_back(site, web):
 
     home, away = (node["site"] for node in site.status(2)["nodes"])
     site.deliver(1, [1], message("mirrored"))
-    web.get("/mirrors")
-    web.submit("/mirrors/set", whose=site.user(1), at=away).expect(200, "Saved")
+    stale = web.get("/mirrors")
+    web.submit("/mirrors/set", whose=site.user(1), at=away, after="600").expect(400, "Add a unit")
+    web.submit("/mirrors/set", whose=site.user(1), at=away, after="").expect(200, "Saved")
     shows(web, "/mirrors", "Current")
+    web.page = stale
+    web.submit("/mirrors/set", whose=site.user(1), at=away, after="1h").expect(409, "Someone else")
+    assert is_mirror(fail_over_seconds=None)
     start(web, "/mirrors", "Failed", "is not gone", scope=home)
     site.kill(1)
     shows(web, "/mirrors", "Cut off")

@@ -79,6 +79,81 @@ def slow_anonymous_uploads_do_not_block_forms(_, web):
         web.submit("/domains/add", domain="small.test").expect(200, "Added")
 
 
+def a_stale_tenant_page_takes_no_domain(site, web):
+    for command in ("tenant", "add", "early"), ("tenant", "add", "late"), ("domain", "add", "wanted.test"):
+        site.ask(1, *command)
+    stale = web.get("/tenants/show?tenant=late")
+    web.get("/tenants/show?tenant=early")
+    web.submit("/tenants/assign", domain="wanted.test").expect(200, "Saved")
+    web.page = stale
+    web.submit("/tenants/assign", domain="wanted.test").expect(409, "Someone else")
+    assert {row["domain"]: row.get("tenant") for row in ask(site, "domain", "list")}["wanted.test"] == "early"
+
+
+def a_stale_button_removes_nothing(site, web):
+    for kind in "tenant", "domain":
+        site.ask(1, kind, "add", "old.test" if kind == "domain" else "old")
+    site.ask(1, "admin", "add", "old", "--role", "owner")
+    addresses = site.user(1), "archive@outside.test"
+    for page, base, command, (first, second) in (
+        ("/queue/routes", "/queue/routes", "route set far.test", ("smtp://127.0.0.1:1", "smtp://127.0.0.1:2")),
+        ("/backups/targets", "/targets", "target set old backup", (site.dir / "one", site.dir / "two")),
+        ("/applications", "/applications", "application set old --link https://old.test --label", "AB"),
+        ("/tenants/show?tenant=old", "/tenants", "tenant quota old --accounts", "12"),
+        ("/administrators/show?name=old", "/administrators", "admin set old --role", ("user-admin", "mail-admin")),
+        ("/undelete/journals", "/undelete/journals", "journal set old.test", addresses),
+        ("/domains/settings?domain=old.test", "/domains", "domain set old.test --catch-all", addresses),
+    ):
+        site.ask(1, *command.split(), first)
+        web.get(page).expect()
+        site.ask(1, *command.split(), second)
+        web.submit(f"{base}/remove").expect(409, "Someone else")
+        web.get(page).expect()
+        web.submit(f"{base}/remove").expect(200, "Removed")
+
+
+def the_filter_form_saves_all_or_nothing(site, web):
+    def scores():
+        values = {it["key"]: it["values"] for it in ask(site, "filter", "show")["values"]}
+        return values["junk"] + values["refuse"]
+
+    before = scores()
+    web.get("/filter")
+    web.submit("/filter/save", junk="7.5", refuse="much").expect(400)
+    assert scores() == before
+    web.submit("/filter/save", refuse="30.5").expect(200, "Saved")
+    assert scores() == ["7.5", "30.5"]
+
+
+def a_form_of_settings_saves_all_or_nothing(site, web):
+    before = ask(site, "setting", "list")
+    web.get("/backups/schedule")
+    web.submit("/backups/schedule", **{"backup.time": "noon", "backup.keep": "90d"}).expect(400)
+    assert ask(site, "setting", "list") == before
+    site.ask(1, "setting", "set", "backup.time", "03:00")
+    before = ask(site, "setting", "list")
+    web.submit("/backups/schedule", **{"backup.time": "04:00"}).expect(409, "Someone else")
+    # The form now shows the colleague's values.
+    web.submit("/backups/schedule").expect(200, "Saved")
+    assert ask(site, "setting", "list") == before
+
+
+def removing_the_domain_that_names_the_cluster_warns(site, web):
+    def warns(domain):
+        advice = f"setting set hostname mail.{domain}"
+        is_in_plan = advice in ask(site, "domain", "remove", domain, "--dry-run")["plan"]
+        assert is_in_plan == (advice in web.get(f"/domains/settings?domain={domain}").expect().text)
+        return is_in_plan
+
+    for domain in "first.zz", "second.zz":
+        site.ask(1, "domain", "add", domain)
+    assert warns("first.zz") and not warns("second.zz")
+    assert "no longer mail.first.zz" in site.ask(1, "domain", "remove", "first.zz", "--yes", check=False)[2]
+    assert warns("second.zz")
+    site.ask(1, "setting", "set", "hostname", "mail.second.zz")
+    assert not warns("second.zz")
+
+
 CASES = (
     a_size_needs_a_unit,
     a_duration_needs_a_unit,
@@ -86,6 +161,11 @@ CASES = (
     russian_headings_give_passwords_and_locks,
     a_vacation_keeps_its_hours,
     slow_anonymous_uploads_do_not_block_forms,
+    a_stale_tenant_page_takes_no_domain,
+    a_stale_button_removes_nothing,
+    the_filter_form_saves_all_or_nothing,
+    a_form_of_settings_saves_all_or_nothing,
+    removing_the_domain_that_names_the_cluster_warns,
 )
 
 

@@ -200,7 +200,7 @@ def mail_and_an_account_are_undeleted(site, web):
     assert len(mail(site, 3)) == 1
     web.submit("/undelete/all").expect(200, "No deleted messages")
     assert len(mail(site, 3)) == 3
-    web.get(f"/undelete?account={site.user(4)}").expect(200, "was removed")
+    web.get(f"/undelete?account={site.user(4)}&since=2999-01-01&mailbox=Sent").expect(200, "was removed")
     web.submit("/undelete/all").expect(200, "Restored")
     assert len(mail(site, 4)) == 3
     web.get("/undelete/holds")

@@ -136,6 +136,20 @@ impl Directory {
         Ok(ports)
     }
 
+    /// The domain after which the cluster is named; `None` if the setting names it.
+    ///
+    /// # Errors
+    /// [`RecordError`], if the local replica cannot be read.
+    pub fn naming_domain(&self) -> BoxFuture<'_, Result<Option<Domain>, RecordError>> {
+        Box::pin(async move {
+            if self.query(|reader| reader.setting(HOSTNAME_SETTING)).await?.is_some() {
+                return Ok(None);
+            }
+            let stored = self.load::<FirstDomain>(&Scope::Cluster, "").await?;
+            self.first_domain(&stored.value).await
+        })
+    }
+
     /// Stores which domain names the cluster, unless that is stored already.
     ///
     /// # Errors

@@ -85,7 +85,7 @@ async fn show(cx: Cx) -> Reply {
     let tenants = tenant_field(&cx).await?;
     let form = Form::new(&cx, "/administrators/change", cx.t("common.save"))
         .hidden("name", &name)
-        .version(version)
+        .version(&version)
         .field(role_field(&cx, person.role))
         .field(tenants.value(person.tenant.unwrap_or_default()))
         .field(Field::checkbox(
@@ -97,6 +97,7 @@ async fn show(cx: Cx) -> Reply {
         .hidden("name", &name)
         .confirm(cx.t("administrators.reset_intro"));
     let remove = Button::new(&cx, "/administrators/remove", cx.t("common.remove"))
+        .version(version)
         .hidden("name", &name)
         .confirm(cx.tf("common.confirm_remove", &[("name", &name)]));
     Page::new(&cx, person.name)
@@ -140,7 +141,8 @@ async fn reset(cx: Cx, Extension(session): Extension<Session>) -> Reply {
 }
 
 async fn remove(cx: Cx) -> Reply {
-    cx.call(endpoints::REMOVE_ADMINISTRATOR.at(&cx.required("name")?))
+    cx.versioned()?
+        .call(endpoints::REMOVE_ADMINISTRATOR.at(&cx.required("name")?))
         .await?;
     cx.done(LIST, "common.removed")
 }

@@ -8,8 +8,8 @@ use axum::http::StatusCode;
 use ui::{Button, Card, Cx, Error, Facts, Field, Form, Page, Reply, Table, Tone, row};
 
 use crate::administrators::tenant_field;
-use crate::may;
 use crate::routing::{get, post};
+use crate::{may, stale};
 
 pub(crate) fn routes() -> Router {
     Router::new()
@@ -31,8 +31,11 @@ async fn list(cx: Cx) -> Reply {
     let mut table = Table::new(&cx, &headings.map(|key| cx.t(key))).empty(cx.t("applications.none"));
     let applications = cx.call(endpoints::APPLICATIONS).await?;
     let has_clients = applications.iter().any(|it| it.client_id.is_some());
-    for Application { name, label, link, .. } in applications {
+    for application in applications {
+        let fingerprint = stale::fingerprint(&application);
+        let Application { name, label, link, .. } = application;
         let remove = Button::new(&cx, "/applications/remove", cx.t("common.remove"))
+            .version(fingerprint)
             .hidden("name", &name)
             .confirm(cx.tf("common.confirm_remove", &[("name", &name)]));
         table.push(row![
@@ -104,7 +107,10 @@ async fn save(cx: Cx) -> Reply {
 }
 
 async fn remove(cx: Cx) -> Reply {
-    cx.call(endpoints::REMOVE_APPLICATION.at(&cx.required("name")?)).await?;
+    let name = cx.required("name")?;
+    let client = stale::pin(&cx, ObjectKind::Application, &name).await?;
+    stale::check_row(&cx, endpoints::APPLICATIONS).await?;
+    client.call(endpoints::REMOVE_APPLICATION.at(&name)).await?;
     cx.done("/applications", "common.removed")
 }
 

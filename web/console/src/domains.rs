@@ -10,8 +10,8 @@ use axum::Router;
 use axum::http::StatusCode;
 use ui::{Button, Card, Cx, Error, Field, Form, Page, Reply, Table, row};
 
-use crate::may;
 use crate::routing::{get, get_post, post};
+use crate::{may, stale};
 
 pub(crate) fn routes() -> Router {
     dns::routes()
@@ -141,10 +141,17 @@ async fn settings(cx: Cx) -> Reply {
         .field(Field::email("catch_all", cx.t("common.address")).value(domain.catch_all.clone().unwrap_or_default()))
         .enabled(may(&cx, &endpoints::SET_CATCH_ALL));
     let remove = Button::new(&cx, "/domains/remove", cx.t("common.remove"))
+        .version(stale::fingerprint(&domain))
         .hidden("domain", &name)
         .confirm(cx.tf("common.confirm_remove", &[("name", &name)]));
     let removal = Card::new(cx.t("domains.remove"))
         .intro(cx.t("domains.remove_intro"))
+        .with(
+            domain
+                .removal_warning
+                .as_deref()
+                .map(|text| ui::notice(ui::Tone::Warning, ui::with_code(text))),
+        )
         .action(remove);
     let alias = mail::alias_card(&cx, &domain).await?;
     page(&cx, &name)
@@ -168,6 +175,7 @@ async fn save(cx: Cx) -> Reply {
 }
 
 async fn remove(cx: Cx) -> Reply {
+    stale::check_row(&cx, endpoints::DOMAINS).await?;
     cx.call(endpoints::REMOVE_DOMAIN.at(&entered_name(&cx)?)).await?;
     cx.done("/domains", "common.removed")
 }

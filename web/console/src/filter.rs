@@ -1,5 +1,7 @@
 //! The filter's policy for the cluster, a domain or an account, and the accounts that it has stopped.
 
+use std::collections::BTreeMap;
+
 use admin_api::endpoints;
 use admin_api::filter::{FILTER_BUILTIN, FILTER_ENFORCE, FilterChange, FilterPolicy, FilterScope, FilterValue};
 use admin_api::objects::ObjectKind;
@@ -163,7 +165,7 @@ fn stopped(cx: &Cx, policy: &FilterPolicy) -> Card {
 
 async fn save(cx: Cx) -> Reply {
     let scope = Scope::of(&cx).await?;
-    let mut client = cx.versioned()?;
+    let mut more = BTreeMap::new();
     for value in cx.send(endpoints::SHOW_FILTER, &scope.request()).await?.values {
         let text = cx.value(&value.key);
         if text == scope.own(&value) {
@@ -174,16 +176,18 @@ async fn save(cx: Cx) -> Reply {
             // A score may have a decimal comma.
             _ => Vec::from_iter((!text.is_empty()).then(|| text.replace(',', "."))),
         };
+        more.insert(value.key, values);
+    }
+    if let Some((key, values)) = more.pop_first() {
         let FilterScope { domain, account } = scope.request();
         let change = FilterChange {
             domain,
             account,
-            key: value.key,
+            key,
             values,
+            more,
         };
-        client.send(endpoints::CHANGE_FILTER, &change).await?;
-        // The first change has used up the version.
-        client = cx.api()?.clone();
+        cx.versioned()?.send(endpoints::CHANGE_FILTER, &change).await?;
     }
     cx.back("common.saved")
 }

@@ -51,6 +51,7 @@ async fn list(cx: Cx) -> Reply {
 }
 
 async fn show(cx: Cx) -> Reply {
+    let version = cx.api()?.version(ObjectKind::Ldap, &cx.required("name")?).await?;
     let status = find(&cx).await?;
     let (source, name) = (&status.source, status.source.name.as_str());
     let button = |action: &str, label: String| Button::new(&cx, action, label).hidden("name", name);
@@ -58,7 +59,9 @@ async fn show(cx: Cx) -> Reply {
         button("/ldap/sync", cx.t("ldap.sync")).primary(),
         button("/ldap/test", cx.t("ldap.test")),
         ui::link_button(ui::url("/ldap/edit", &[("name", name)]), cx.t("common.edit")),
-        button("/ldap/remove", cx.t("common.remove")).confirm(cx.t("ldap.confirm_remove"))
+        button("/ldap/remove", cx.t("common.remove"))
+            .version(version)
+            .confirm(cx.t("ldap.confirm_remove"))
     ];
     let facts = Facts::new()
         .fact(cx.t("common.state"), state(&cx, &status))
@@ -278,7 +281,9 @@ async fn sync(cx: Cx) -> Reply {
 }
 
 async fn remove(cx: Cx) -> Reply {
-    cx.call(endpoints::REMOVE_LDAP_SOURCE.at(&cx.required("name")?)).await?;
+    cx.versioned()?
+        .call(endpoints::REMOVE_LDAP_SOURCE.at(&cx.required("name")?))
+        .await?;
     cx.done("/ldap", "common.removed")
 }
 

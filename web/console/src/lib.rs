@@ -42,6 +42,7 @@ mod settings;
 mod setup;
 mod shares;
 mod sites;
+mod stale;
 mod stolen;
 mod targets;
 mod tenants;

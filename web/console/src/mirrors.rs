@@ -3,13 +3,12 @@
 use std::collections::BTreeSet;
 
 use admin_api::jobs::JobKind;
-use admin_api::values::parse_duration;
 use admin_api::{HealthCode, Mirror, MirrorChange, MirrorState, endpoints};
 use axum::Router;
 use ui::{Button, Card, Cx, Error, Field, Form, Page, Reply, Table, Tone, row};
 
 use crate::routing::{get, post};
-use crate::{jobs, may, sites};
+use crate::{jobs, may, sites, stale};
 
 pub(crate) fn routes() -> Router {
     Router::new()
@@ -62,6 +61,7 @@ async fn list(cx: Cx) -> Reply {
     }
     let whose = || Field::text("whose", cx.t("mirrors.whose")).required();
     let set = Form::new(&cx, "/mirrors/set", cx.t("common.save"))
+        .version(fingerprint(&mirrors))
         .field(whose())
         .field(sites::choice("at", cx.t("mirrors.at"), &sites))
         .field(Field::text("after", cx.t("mirrors.after")).hint(cx.t("mirrors.after_hint")));
@@ -112,11 +112,9 @@ fn table(cx: &Cx, mirrors: &[Mirror]) -> Table {
 }
 
 async fn set(cx: Cx) -> Reply {
-    let after = cx.optional("after").map(|text| parse_duration(&text)).transpose();
+    check_current(&cx).await?;
     let mut change = change_of(&cx).await?;
-    change.fail_over_seconds = after
-        .map_err(|why| Error::field("after", why))?
-        .map(|time| time.as_secs());
+    change.fail_over_seconds = crate::setting_form::seconds(&cx, "after")?;
     change.at = Some(cx.required("at")?);
     cx.send(endpoints::CHANGE_MIRRORS, &change).await?;
     cx.done("/mirrors", "common.saved")
@@ -130,11 +128,13 @@ async fn plan_removal(cx: Cx) -> Reply {
     };
     let groups = cx.send(endpoints::CHANGE_MIRRORS, &change).await?;
     let mut mirrors = cx.call(endpoints::MIRRORS).await?;
+    let version = fingerprint(&mirrors);
     mirrors.retain(|mirror| groups.contains(&mirror.group));
     if mirrors.is_empty() {
         return Err(Error::field("whose", cx.t("mirrors.none")));
     }
     let button = Button::new(&cx, "/mirrors/remove", cx.t("jobs.carry_out"))
+        .version(version)
         .hidden("whose", cx.value("whose"))
         .hidden("force", cx.value("force"))
         .confirm(cx.t("jobs.confirm"));
@@ -150,6 +150,7 @@ async fn plan_removal(cx: Cx) -> Reply {
 }
 
 async fn remove(cx: Cx) -> Reply {
+    check_current(&cx).await?;
     let change = MirrorChange {
         remove: true,
         ..change_of(&cx).await?
@@ -161,6 +162,16 @@ async fn remove(cx: Cx) -> Reply {
 async fn fail_back(cx: Cx) -> Reply {
     cx.call(endpoints::FAIL_BACK.at(&cx.required("site")?)).await?;
     cx.done("/mirrors", "mirrors.failing_back")
+}
+
+/// Covers what administrators choose, and not the mirrors' progress.
+fn fingerprint(mirrors: &[Mirror]) -> String {
+    let choices = mirrors.iter().map(|it| (it.group, &it.at, it.fail_over_seconds));
+    stale::fingerprint(&Vec::from_iter(choices))
+}
+
+async fn check_current(cx: &Cx) -> Result<(), Error> {
+    stale::check(cx, &[fingerprint(&cx.call(endpoints::MIRRORS).await?)])
 }
 
 /// A change for the site, domain or account that the form names.

@@ -8,6 +8,7 @@ use axum::http::StatusCode;
 use ui::{Button, Card, Cx, Error, Facts, Field, Form, Html, Page, Reply, Table, row};
 
 use crate::routing::{get, post};
+use crate::stale;
 
 pub(crate) fn routes() -> Router {
     Router::new()
@@ -27,9 +28,10 @@ pub(crate) fn page(cx: &Cx) -> Page {
 }
 
 /// The buttons in a provider's row.
-pub(crate) fn actions(cx: &Cx, base: &str, name: &str) -> Html {
+pub(crate) fn actions(cx: &Cx, base: &str, name: &str, fingerprint: String) -> Html {
     let test = Button::new(cx, format!("{base}/test"), cx.t("oidc.test")).hidden("name", name);
     let remove = Button::new(cx, format!("{base}/remove"), cx.t("common.remove"))
+        .version(fingerprint)
         .hidden("name", name)
         .confirm(cx.tf("common.confirm_remove", &[("name", name)]));
     ui::inline(row![test, remove])
@@ -44,7 +46,7 @@ async fn list(cx: Cx) -> Reply {
             ui::link(page_of(name), name),
             &provider.issuer,
             provider.domains.join(", "),
-            actions(&cx, "/oidc", name)
+            actions(&cx, "/oidc", name, stale::fingerprint(&provider))
         ]);
     }
     let name = Field::text("name", cx.t("common.name")).hint(cx.t("oidc.name_hint"));
@@ -101,8 +103,10 @@ async fn test(cx: Cx) -> Reply {
 }
 
 async fn remove(cx: Cx) -> Reply {
-    cx.call(endpoints::REMOVE_OIDC_PROVIDER.at(&cx.required("name")?))
-        .await?;
+    let name = cx.required("name")?;
+    let client = stale::pin(&cx, ObjectKind::Oidc, &name).await?;
+    stale::check_row(&cx, endpoints::OIDC_PROVIDERS).await?;
+    client.call(endpoints::REMOVE_OIDC_PROVIDER.at(&name)).await?;
     cx.done("/oidc", "common.removed")
 }
 

@@ -7,8 +7,8 @@ use axum::Router;
 use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use ui::{Button, Card, Cx, Error, Field, Form, Page, Reply, Table, Tone, row};
 
-use crate::may;
 use crate::routing::{get, get_post, post};
+use crate::{may, stale};
 
 pub(crate) fn routes() -> Router {
     Router::new()
@@ -27,6 +27,7 @@ async fn list(cx: Cx) -> Reply {
     for route in cx.call(endpoints::ROUTES).await? {
         let name = title(&cx, &route.domain);
         let remove = Button::new(&cx, "/queue/routes/remove", cx.t("common.remove"))
+            .version(stale::fingerprint(&route))
             .hidden("domain", &route.domain)
             .confirm(cx.tf("common.confirm_remove", &[("name", &name)]))
             .when(may_change);
@@ -149,7 +150,10 @@ async fn save(cx: Cx) -> Reply {
 }
 
 async fn remove(cx: Cx) -> Reply {
-    cx.call(endpoints::REMOVE_ROUTE.at(&cx.required("domain")?)).await?;
+    let domain = cx.required("domain")?;
+    let client = stale::pin(&cx, ObjectKind::Route, &domain).await?;
+    stale::check_row(&cx, endpoints::ROUTES).await?;
+    client.call(endpoints::REMOVE_ROUTE.at(&domain)).await?;
     cx.done(LIST, "common.removed")
 }
 

@@ -9,6 +9,7 @@ use axum::http::StatusCode;
 use ui::{Card, Cx, Error, Facts, Field, Form, Page, Reply, Table, row};
 
 use crate::routing::{get, post};
+use crate::stale;
 
 pub(crate) fn routes() -> Router {
     Router::new()
@@ -30,7 +31,7 @@ async fn list(cx: Cx) -> Reply {
             ui::link(page_of(name), name),
             &provider.issuer,
             provider.domains.join(", "),
-            crate::oidc::actions(&cx, "/oidc/saml", name)
+            crate::oidc::actions(&cx, "/oidc/saml", name, stale::fingerprint(&provider))
         ]);
     }
     let name = Field::text("name", cx.t("common.name")).hint(cx.t("oidc.name_hint"));
@@ -95,8 +96,10 @@ async fn test(cx: Cx) -> Reply {
 }
 
 async fn remove(cx: Cx) -> Reply {
-    cx.call(endpoints::REMOVE_SAML_PROVIDER.at(&cx.required("name")?))
-        .await?;
+    let name = cx.required("name")?;
+    let client = stale::pin(&cx, ObjectKind::Saml, &name).await?;
+    stale::check_row(&cx, endpoints::SAML_PROVIDERS).await?;
+    client.call(endpoints::REMOVE_SAML_PROVIDER.at(&name)).await?;
     cx.done("/oidc/saml", "common.removed")
 }
 

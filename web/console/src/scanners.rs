@@ -7,8 +7,8 @@ use axum::Router;
 use ui::{Button, Card, Cx, Error, Field, Form, Page, Reply, Table, Tone, row};
 
 use crate::choices::{chosen, name_of, select};
-use crate::may;
 use crate::routing::{get, get_post, post};
+use crate::{may, stale};
 
 pub(crate) fn routes() -> Router {
     Router::new()
@@ -36,7 +36,9 @@ async fn list(cx: Cx) -> Reply {
         };
         let question = cx.tf("common.confirm_remove", &[("name", &scanner.name)]);
         let test = button("/filter/scanners/test", cx.t("scanners.test"));
-        let remove = button("/filter/scanners/remove", cx.t("common.remove")).confirm(question);
+        let remove = button("/filter/scanners/remove", cx.t("common.remove"))
+            .version(stale::fingerprint(&scanner))
+            .confirm(question);
         table.push(row![
             ui::link(ui::url(EDIT, &[("name", &scanner.name)]), &scanner.name),
             scanner.protocol.as_str(),
@@ -166,7 +168,10 @@ async fn test(cx: Cx) -> Reply {
 }
 
 async fn remove(cx: Cx) -> Reply {
-    cx.call(endpoints::REMOVE_SCANNER.at(&cx.required("name")?)).await?;
+    let name = cx.required("name")?;
+    let client = stale::pin(&cx, ObjectKind::Scanner, &name).await?;
+    stale::check_row(&cx, endpoints::SCANNERS).await?;
+    client.call(endpoints::REMOVE_SCANNER.at(&name)).await?;
     cx.done(LIST, "common.removed")
 }
 

@@ -1,8 +1,8 @@
-//! A form for several settings. Only those that were edited are saved, each unless someone else has changed it.
+//! A form for several settings. Only those that were edited are saved, and none if one is invalid or stale.
 
 use admin_api::objects::ObjectKind;
 use admin_api::settings::{Definition, Unset, ValueType};
-use admin_api::values::{format_duration, short_lifetime_warning};
+use admin_api::values::{format_duration, parse_duration, short_lifetime_warning};
 use admin_api::{Setting, endpoints};
 use futures_util::future::try_join_all;
 use ui::{Cx, Error, Field, Form};
@@ -18,6 +18,7 @@ pub(crate) async fn form(cx: &Cx, action: &str, entries: &[Entry]) -> Result<For
         versions.push(cx.api()?.version(ObjectKind::Setting, setting.name));
     }
     let versions = try_join_all(versions).await?;
+    form = form.version(versions.concat());
     for ((setting, ..), version) in entries.iter().zip(versions) {
         form = form.hidden(&format!("version.{}", setting.name), version);
     }
@@ -45,15 +46,23 @@ pub(crate) async fn save(cx: &Cx, entries: &[Entry]) -> Result<(), Error> {
     for (setting, ..) in entries {
         require_unit(cx, setting, setting.name)?;
     }
+    let mut changes = Vec::new();
     for (Definition { name, .. }, ..) in entries.iter().rev() {
         if cx.value(name) != cx.value(&format!("old.{name}")) {
             let setting = Setting {
                 name: (*name).to_owned(),
                 value: cx.optional(name),
             };
-            let client = cx.api()?.if_version(cx.value(&format!("version.{name}")));
-            client.send(endpoints::SET_SETTING, &setting).await?;
+            let version = cx.value(&format!("version.{name}"));
+            if cx.api()?.version(ObjectKind::Setting, name).await? != version {
+                return Err(crate::stale::conflict());
+            }
+            cx.send(endpoints::CHECK_SETTING, &setting).await?;
+            changes.push((cx.api()?.if_version(version), setting));
         }
+    }
+    for (client, setting) in changes {
+        client.send(endpoints::SET_SETTING, &setting).await?;
     }
     Ok(())
 }
@@ -64,6 +73,15 @@ pub(crate) fn require_unit(cx: &Cx, setting: &Definition, field: &str) -> Result
         return Err(Error::field(field, cx.t("settings.no_unit")));
     }
     Ok(())
+}
+
+/// The duration in a field, which must have a unit.
+pub(crate) fn seconds(cx: &Cx, field: &str) -> Result<Option<u64>, Error> {
+    if cx.value(field).parse::<f64>().is_ok_and(|number| number != 0.0) {
+        return Err(Error::field(field, cx.t("settings.no_unit")));
+    }
+    let time = cx.optional(field).map(|text| parse_duration(&text)).transpose();
+    Ok(time.map_err(|why| Error::field(field, why))?.map(|time| time.as_secs()))
 }
 
 /// What a stored duration does, if it deletes mail within a day.

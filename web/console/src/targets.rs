@@ -7,6 +7,7 @@ use axum::Router;
 use ui::{Button, Card, Cx, Error, Field, Form, Html, Page, Reply, Table, Tone, row};
 
 use crate::routing::post;
+use crate::stale;
 
 pub(crate) fn routes() -> Router {
     Router::new()
@@ -39,13 +40,14 @@ pub(crate) async fn editor(cx: &Cx, kind: JobKind) -> Result<Html, Error> {
         "common.actions",
     ];
     let mut table = Table::new(cx, &headings.map(|key| cx.t(key))).empty(cx.t("targets.none"));
-    for JobTarget {
-        name,
-        location,
-        tenants,
-    } in &targets
-    {
+    for target in &targets {
+        let JobTarget {
+            name,
+            location,
+            tenants,
+        } = target;
         let remove = Button::new(cx, "/targets/remove", cx.t("common.remove"))
+            .version(stale::fingerprint(target))
             .hidden("name", name)
             .confirm(cx.tf("targets.confirm_remove", &[("name", name)]));
         let (link, address) = (ui::link(cx.url_with("edit", name), name), ui::code(&location.address));
@@ -191,7 +193,10 @@ pub(crate) async fn test(cx: &Cx, target: Option<String>) -> Option<Page> {
 }
 
 async fn remove(cx: Cx) -> Reply {
-    cx.call(endpoints::REMOVE_TARGET.at(&cx.required("name")?)).await?;
+    let name = cx.required("name")?;
+    let client = stale::pin(&cx, ObjectKind::Target, &name).await?;
+    stale::check_row(&cx, endpoints::TARGETS).await?;
+    client.call(endpoints::REMOVE_TARGET.at(&name)).await?;
     cx.back("common.removed")
 }
 

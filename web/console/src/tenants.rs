@@ -10,8 +10,8 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use ui::{Button, Card, Cx, Error, Field, Form, Html, Page, Reply, Table, row};
 
-use crate::may;
 use crate::routing::{get, get_post, post};
+use crate::{may, stale};
 
 pub(crate) fn routes() -> Router {
     Router::new()
@@ -93,7 +93,7 @@ async fn show(cx: Cx) -> Reply {
     };
     let limits = Form::new(&cx, "/tenants/quota", cx.t("common.save"))
         .hidden("tenant", &name)
-        .version(version)
+        .version(&version)
         .field(number("domains", "tenants.max_domains", quota.domains))
         .field(number("accounts", "tenants.max_accounts", quota.accounts))
         .field(size("storage", "tenants.storage", quota.storage_bytes).hint(cx.t("tenants.storage_hint")))
@@ -108,6 +108,7 @@ async fn show(cx: Cx) -> Reply {
         )
         .enabled(may_change);
     let remove = Button::new(&cx, "/tenants/remove", cx.t("common.remove"))
+        .version(version)
         .hidden("tenant", &name)
         .confirm(cx.tf("common.confirm_remove", &[("name", &name)]))
         .when(may_change);
@@ -145,6 +146,8 @@ async fn domains_card(cx: &Cx, name: &str) -> Result<Card, Error> {
         }
     }
     let form = Form::new(cx, "/tenants/assign", cx.t("tenants.assign"))
+        .version(owners(&domains))
+        .hidden("listed", "on")
         .hidden("tenant", name)
         .field(others.hint(cx.t("tenants.assign_hint")))
         .when(may(cx, &endpoints::SET_DOMAIN_TENANT));
@@ -178,15 +181,28 @@ async fn set_quota(cx: Cx) -> Reply {
     cx.back("common.saved")
 }
 
+/// The fingerprint of which tenant has which domain.
+fn owners(domains: &[Domain]) -> String {
+    let owned = domains.iter().filter_map(|it| Some((&it.domain, it.tenant.as_ref()?)));
+    stale::fingerprint(&Vec::from_iter(owned))
+}
+
 async fn assign(cx: Cx) -> Reply {
-    cx.versioned()?
+    let mut client = cx.versioned()?;
+    if cx.checked("listed") {
+        client = stale::pin(&cx, ObjectKind::Domain, &cx.required("domain")?).await?;
+        stale::check(&cx, &[owners(&cx.call(endpoints::DOMAINS).await?)])?;
+    }
+    client
         .send(endpoints::SET_DOMAIN_TENANT.at(&cx.required("domain")?), &chosen(&cx))
         .await?;
     cx.back("common.saved")
 }
 
 async fn remove(cx: Cx) -> Reply {
-    cx.call(endpoints::REMOVE_TENANT.at(&cx.required("tenant")?)).await?;
+    cx.versioned()?
+        .call(endpoints::REMOVE_TENANT.at(&cx.required("tenant")?))
+        .await?;
     cx.done("/tenants", "common.removed")
 }
 

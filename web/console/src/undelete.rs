@@ -6,8 +6,8 @@ use admin_api::values::{clean_address, parse_time};
 use axum::Router;
 use ui::{Button, Card, Cx, Error, Field, Form, Html, Page, Reply, Table, Tone, row};
 
-use crate::may;
 use crate::routing::{get, get_post, post};
+use crate::{may, stale};
 
 pub(crate) fn routes() -> Router {
     Router::new()
@@ -119,7 +119,12 @@ async fn restore_selected(cx: Cx) -> Reply {
 }
 
 async fn restore_all(cx: Cx) -> Reply {
-    let (found, own) = (find(&cx, search_of(&cx)?, usize::MAX).await?, cx.clone());
+    let mut search = search_of(&cx)?;
+    // A removed account comes back whole, whatever search has led to it.
+    if cx.send(endpoints::SEARCH_DELETED, &search).await?.removed.is_some() {
+        (search.mailbox, search.since) = (None, None);
+    }
+    let (found, own) = (find(&cx, search, usize::MAX).await?, cx.clone());
     // In a task of its own, so that closing the page does not leave an account half restored.
     let task = tokio::spawn(async move { restore(&own, found).await });
     task.await.map_err(|error| Error::new(error.to_string()))??;
@@ -194,6 +199,7 @@ async fn holds(cx: Cx) -> Reply {
         .paged();
     for hold in cx.call(endpoints::LEGAL_HOLDS).await? {
         let lift = Button::new(&cx, "/undelete/holds/remove", cx.t("legal_holds.lift"))
+            .version(stale::fingerprint(&hold))
             .hidden("account", &hold.address)
             .confirm(cx.tf("legal_holds.confirm_lift", &[("name", &hold.address)]))
             .when(may(&cx, &endpoints::REMOVE_LEGAL_HOLD));
@@ -223,6 +229,7 @@ async fn add_hold(cx: Cx) -> Reply {
 }
 
 async fn remove_hold(cx: Cx) -> Reply {
+    stale::check_row(&cx, endpoints::LEGAL_HOLDS).await?;
     cx.call(endpoints::REMOVE_LEGAL_HOLD.at(&cx.required("account")?))
         .await?;
     cx.back("common.removed")
@@ -235,6 +242,7 @@ async fn journals(cx: Cx) -> Reply {
         .paged();
     for journal in cx.call(endpoints::JOURNALS).await? {
         let remove = Button::new(&cx, "/undelete/journals/remove", cx.t("common.remove"))
+            .version(stale::fingerprint(&journal))
             .hidden("domain", &journal.domain)
             .confirm(cx.tf("journals.confirm_remove", &[("name", &journal.domain)]))
             .when(may(&cx, &endpoints::REMOVE_JOURNAL));
@@ -261,6 +269,7 @@ async fn set_journal(cx: Cx) -> Reply {
 }
 
 async fn remove_journal(cx: Cx) -> Reply {
+    stale::check_row(&cx, endpoints::JOURNALS).await?;
     cx.call(endpoints::REMOVE_JOURNAL.at(&cx.required("domain")?)).await?;
     cx.back("common.removed")
 }

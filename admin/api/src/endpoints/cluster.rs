@@ -145,6 +145,9 @@ endpoints! {
     /// Change a setting; a `null` value clears it (`setting set`, `setting clear`).
     SET_SETTING = Put "/v1/settings", (), Setting => (),
         policy: (OWNER, Cluster), audit: act("setting.set").named(&["/name"]).edits(ObjectKind::Setting);
+    /// Check a setting's value without storing it.
+    CHECK_SETTING = Post "/v1/settings/check", (), Setting => (),
+        policy: (OWNER, Cluster), audit: READ;
 
     /// Show the state of this node's full-text index (`search status`).
     SEARCH_STATUS = Get "/v1/search", (), () => search::SearchStatus,

@@ -70,6 +70,7 @@ impl Session {
             account,
             key,
             values,
+            ..FilterChange::default()
         };
         let value = self.client.send(endpoints::CHANGE_FILTER, &change).await?;
         if self.json {

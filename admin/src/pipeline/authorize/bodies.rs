@@ -77,16 +77,17 @@ pub(super) async fn check_values(call: &Call) -> Result<(), AdminError> {
             reach.check_address(&user)?;
         }
     }
-    if let Some(change) = request(call, &endpoints::CHANGE_FILTER)?
-        && let Ok((key, _)) = filter::policy::parse(&change.key, &change.values)
-    {
+    if let Some(change) = request(call, &endpoints::CHANGE_FILTER)? {
         let allowed = call
             .context
             .store
             .directory()
             .query(filter::policy::tenant_keys)
             .await?;
-        if !allowed.contains(&key) {
+        let mut parsed = change
+            .entries()
+            .flat_map(|(key, values)| filter::policy::parse(key, values));
+        if let Some((key, _)) = parsed.find(|(key, _)| !allowed.contains(key)) {
             let allowed = allowed.join(", ");
             return Err(denied(&format!(
                 "only the cluster's administrators set {key}; you can set {allowed}"
