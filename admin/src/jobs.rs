@@ -147,6 +147,9 @@ fn check_options(request: &NewJob, location: LocationKind) -> Result<(), AdminEr
     Err(usage(match kind {
         _ if !kind.is_maintenance() && !kind.uses(location) => "this kind of job cannot use this kind of target",
         JobKind::Backup | JobKind::Verify | JobKind::Export if request.dry_run => "this kind of job has no dry run",
+        _ if kind != JobKind::Restart && (request.update || request.timeout_seconds.is_some()) => {
+            "only a restart takes `update` and `timeout_seconds`"
+        }
         JobKind::Verify if !is_whole => "a verification reads the whole target, and takes no scope",
         JobKind::Restore if is_whole && (request.mailbox.is_some() || request.into.is_some()) => {
             "name the account or domain whose mailbox is restored"

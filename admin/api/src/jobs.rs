@@ -29,6 +29,12 @@ pub struct NewJob {
     /// Key rotation: the file on the node with the new key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub new_key_file: Option<String>,
+    /// Restart: as the command's `--update`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub update: bool,
+    /// Restart: as the command's `--timeout`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub timeout_seconds: Option<u64>,
     /// Backup: write every file again. Restore: skip corrupt messages. Otherwise as the command's `--force`.
     #[serde(default)]
     pub force: bool,

@@ -24,7 +24,7 @@ use core_types::BoxFuture;
 pub use cli::{Cli, Local};
 pub use commands::confirmed;
 pub use commands::drills::check_uplink_drain;
-pub use commands::jobs::maintain;
+pub use commands::jobs::{maintain, resume_restart};
 pub use commands::restart::restarting;
 pub use exit::{Exit, Failure};
 pub use thread::on_thread;

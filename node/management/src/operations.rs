@@ -62,6 +62,7 @@ impl Operations {
             unsaved_reports: Mutex::new(reports.clone()),
             flushed_reports: tokio::sync::Mutex::new(reports),
         });
+        operations.jobs.resume(&backend.cluster, &api).await;
         backend
             .cluster
             .transport

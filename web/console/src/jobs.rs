@@ -122,6 +122,8 @@ async fn start(cx: Cx) -> Reply {
         user: cx.optional("user"),
         password: Some(cx.raw("password").to_owned()).filter(|text| !text.is_empty()),
         new_key_file: cx.optional("new_key_file"),
+        update: cx.checked("update"),
+        timeout_seconds: crate::setting_form::seconds(&cx, "timeout")?,
         force: cx.checked("force"),
         dry_run: kind.needs_plan() || cx.checked("dry_run"),
     };
@@ -179,6 +181,9 @@ fn url(job: &Job) -> String {
 
 fn title(cx: &Cx, job: &Job) -> String {
     let mut title = cx.t(&format!("job_kind.{}", job.request.kind.as_str()));
+    if job.request.update {
+        title = cx.t("nodes.update");
+    }
     if let Some(scope) = &job.request.scope {
         title = format!("{title}: {scope}");
     }

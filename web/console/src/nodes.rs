@@ -1,10 +1,14 @@
 //! Nodes: their load, adding, draining, removing and restarting them, and the cluster's check and upgrade.
 
+use std::time::Duration;
+
 use admin_api::jobs::JobKind;
 use admin_api::statistics::Resources;
-use admin_api::{Departure, Drain, NewNode, NodeStatus, Status, endpoints};
+use admin_api::{Departure, Drain, NewNode, NodeStatus, NodeVersion, Status, endpoints};
 use axum::Router;
 use axum::http::StatusCode;
+use futures_util::future::join_all;
+use tokio::time::timeout;
 use ui::{Button, Card, Cx, Error, Facts, Field, Form, Html, Page, Reply, Table, Tone, row};
 
 use crate::routing::{get, get_post, post};
@@ -206,10 +210,14 @@ async fn maintenance(cx: Cx) -> Reply {
     page(&cx).with(check).with(restart_card(&cx, None)).reply()
 }
 
+fn restart_form(cx: &Cx) -> Form {
+    jobs::form(cx, JobKind::Restart)
+        .field(Field::text("timeout", cx.t("nodes.timeout")).placeholder("30m"))
+        .field(Field::checkbox("force", cx.t("nodes.force_restart"), false))
+}
+
 fn restart_card(cx: &Cx, node: Option<&NodeStatus>) -> Card {
-    let form = jobs::form(cx, JobKind::Restart)
-        .hidden("scope", node.map(reference).unwrap_or_default())
-        .field(Field::checkbox("force", cx.t("nodes.force_restart"), false));
+    let form = restart_form(cx).hidden("scope", node.map(reference).unwrap_or_default());
     Card::new(cx.t(if node.is_some() {
         "job_kind.restart"
     } else {
@@ -244,14 +252,7 @@ async fn check(cx: Cx) -> Reply {
 
 async fn show_upgrade(cx: Cx) -> Reply {
     let versions = cx.call(endpoints::VERSIONS).await?;
-    let mut table = Table::new(
-        &cx,
-        &["nodes.node", "nodes.version", "nodes.max_level"].map(|key| cx.t(key)),
-    );
-    for node in &versions.nodes {
-        let version = node.version.clone().unwrap_or_else(|| cx.t("common.unknown"));
-        table.push(row![&node.name, version, node.max_level.map(u64::from).map(Html::from)]);
-    }
+    let update = update_card(&cx, &versions.nodes).await;
     let (level, target) = (versions.level.to_string(), versions.target_level.to_string());
     let text = |key: &str| cx.tf(key, &[("level", &level), ("target", &target)]);
     let card = Card::new(cx.t("nodes.level"));
@@ -266,14 +267,54 @@ async fn show_upgrade(cx: Cx) -> Reply {
                 .when(may(&cx, &endpoints::UPGRADE)),
         ),
     };
-    page(&cx)
-        .with(
-            Card::new(cx.t("nodes.version"))
-                .intro(cx.t("nodes.upgrade_intro"))
-                .with(table),
-        )
-        .with(card)
-        .reply()
+    page(&cx).with(update).with(card).reply()
+}
+
+/// Each node's running and installed version, and the form that puts the installed ones into service.
+async fn update_card(cx: &Cx, nodes: &[NodeVersion]) -> Card {
+    let processes = nodes.iter().map(|node| async move {
+        // A node without a version has not answered.
+        node.version.as_ref()?;
+        timeout(PROCESS_WAIT, cx.call(endpoints::NODE_PROCESS.at(&node.node)))
+            .await
+            .ok()
+    });
+    let headings = [
+        "nodes.node",
+        "nodes.running_version",
+        "nodes.installed_version",
+        "nodes.max_level",
+    ];
+    let (mut table, mut has_update) = (Table::new(cx, &headings.map(|key| cx.t(key))), false);
+    for (node, process) in nodes.iter().zip(join_all(processes).await) {
+        let installed = match process {
+            None => cx.t("common.unknown").into(),
+            Some(Err(error)) => ui::with_code(&error.message),
+            Some(Ok(process)) => match process.installed {
+                Some(installed) if installed == process.version => installed.into(),
+                Some(installed) => {
+                    has_update = true;
+                    ui::inline(row![installed, ui::badge(Tone::Info, cx.t("nodes.needs_restart"))])
+                }
+                None => ui::lines(row![
+                    ui::badge(Tone::Bad, cx.t("nodes.cannot_start")),
+                    process.problem.as_deref().map(ui::with_code)
+                ]),
+            },
+        };
+        let running = node.version.clone().unwrap_or_else(|| cx.t("common.unknown"));
+        table.push(row![
+            &node.name,
+            running,
+            installed,
+            node.max_level.map(u64::from).map(Html::from)
+        ]);
+    }
+    let form = restart_form(cx).hidden("update", "on");
+    Card::new(cx.t("nodes.update"))
+        .intro(cx.t("nodes.upgrade_intro"))
+        .with(table)
+        .with(form.when(has_update && may(cx, &endpoints::RESTART_NODE)))
 }
 
 async fn upgrade(cx: Cx) -> Reply {
@@ -317,3 +358,6 @@ fn meters(cx: &Cx, load: Option<&Resources>) -> [Html; 3] {
         bytes(load.disk_used_bytes, load.disk_total_bytes),
     ]
 }
+
+/// How long the page waits for a node to examine its installed binary.
+const PROCESS_WAIT: Duration = Duration::from_secs(10);

@@ -136,6 +136,9 @@ pub struct Restart {
     /// Restart only this node, by name or number. May be repeated.
     #[arg(long)]
     pub node: Vec<String>,
+    /// Restart only nodes that have another version installed, and stop at the first that does not stay healthy.
+    #[arg(long)]
+    pub update: bool,
     /// How long to wait for a node to return, and for the replicas to agree.
     #[arg(long, value_name = "TIME", default_value = "30m", value_parser = parse_duration)]
     pub timeout: Duration,

@@ -17,9 +17,11 @@ use crate::{Exit, Failure, password};
 #[must_use]
 pub fn maintain(client: Client, job: NewJob) -> LocalBoxFuture<'static, Result<(), Failure>> {
     Box::pin(async move {
+        let timeout = restart_timeout(&job);
         let NewJob {
             kind,
             scope,
+            update,
             force,
             dry_run,
             ..
@@ -27,10 +29,10 @@ pub fn maintain(client: Client, job: NewJob) -> LocalBoxFuture<'static, Result<(
         let (session, consent) = (Session { client, json: false }, Consent { dry_run, yes: true });
         match (kind, scope) {
             (JobKind::Restart, node) => {
-                let (node, timeout) = (node.into_iter().collect(), RESTART_TIMEOUT);
                 session
                     .rolling_restart(Restart {
-                        node,
+                        node: node.into_iter().collect(),
+                        update,
                         timeout,
                         force,
                         consent,
@@ -45,6 +47,19 @@ pub fn maintain(client: Client, job: NewJob) -> LocalBoxFuture<'static, Result<(
             _ => Err(Failure::new(Exit::Usage, "this is no maintenance job")),
         }
     })
+}
+
+/// Completes a restart job in the new process of the node that runs it.
+#[must_use]
+pub fn resume_restart(client: Client, node: u64, job: NewJob) -> LocalBoxFuture<'static, Result<(), Failure>> {
+    Box::pin(async move {
+        let session = Session { client, json: false };
+        session.finish_restart(node, job.update, restart_timeout(&job)).await
+    })
+}
+
+fn restart_timeout(job: &NewJob) -> Duration {
+    job.timeout_seconds.map_or(RESTART_TIMEOUT, Duration::from_secs)
 }
 
 impl Session {
@@ -93,7 +108,6 @@ impl Session {
         let mut request = NewJob {
             kind,
             target: options.target,
-            location: None,
             scope: options.scope,
             at: options.at,
             mailbox: options.mailbox,
@@ -103,6 +117,7 @@ impl Session {
             new_key_file: options.new_key_file,
             force: options.force,
             dry_run: true,
+            ..NewJob::default()
         };
         if kind.needs_plan() && !consent.yes && !consent.dry_run {
             let plan = self

@@ -1,9 +1,13 @@
 //! `cluster restart`: restarts the nodes one by one, each only while every group can do without it.
+//!
+//! An update also watches the nodes that run their installed version, before each restart and after the last. So a
+//! faulty version stops at one node, even if the command is repeated. Not here: installing, which needs root.
 
 use std::time::Duration;
 
 use admin_api::restart::{Process, Restart as Request};
-use admin_api::{Agreement, endpoints};
+use admin_api::status::Impairment;
+use admin_api::{Agreement, NodeStatus, endpoints};
 use serde::Serialize;
 use tokio::time::Instant;
 
@@ -22,27 +26,30 @@ struct Step {
     boot: String,
 }
 
+/// What must hold before a node stops, and at the end.
+struct Gate {
+    /// The groups that never survive the loss of a voter.
+    small: Vec<u32>,
+    /// The nodes that must stay healthy, with their boot ids.
+    watched: Vec<(u64, String)>,
+    timeout: Duration,
+}
+
 impl Session {
     pub(super) async fn rolling_restart(&self, options: Restart) -> Result<(), Failure> {
         let mut steps = self.restart_plan(&options.node).await?;
+        let current = steps.extract_if(.., |step| options.update && step.version == step.installed);
+        let watched = current.map(|step| (step.node, step.boot)).collect();
         let groups = self.client.call(endpoints::GROUPS).await?;
         let is_restarted = |node: &u64| steps.iter().any(|step| step.node == *node);
-        let small = groups.iter().filter(|group| group.wanted.len() < 3);
+        let small = groups.iter().filter(|group| group.wanted.len() < VOTERS_MIN);
         let is_outage = small.clone().any(|group| group.wanted.iter().any(is_restarted));
-        let small: Vec<u32> = small.map(|group| group.group).collect();
-        let row = |step: &Step| {
-            vec![
-                step.node.to_string(),
-                step.name.clone(),
-                step.version.clone(),
-                step.installed.clone(),
-            ]
+        let gate = Gate {
+            small: small.map(|group| group.group).collect(),
+            watched,
+            timeout: options.timeout,
         };
-        let rows: Vec<_> = steps.iter().map(row).collect();
-        for line in output::table_lines(&["NODE", "NAME", "RUNNING", "INSTALLED"], &rows) {
-            output::note(&line);
-        }
-        output::note("The nodes restart in this order. The clients of each are disconnected and reconnect.");
+        print_plan(&steps);
         if is_outage {
             let text = "mail will be interrupted, since some groups have fewer than three voters";
             if !options.force && !options.consent.dry_run {
@@ -54,13 +61,16 @@ impl Session {
             output::note(&format!("warning: {text}"));
         }
         if !options.consent.dry_run {
-            if !options.consent.yes && !confirmed("Type restart to continue: ", "restart")? {
+            if !options.consent.yes && !steps.is_empty() && !confirmed("Type restart to continue: ", "restart")? {
                 return Err(Failure::new(Exit::NotAllowed, "nothing was done"));
             }
-            if let Err(failure) = self.restart_all(&mut steps, &small, options.timeout).await {
+            if let Err(failure) = self.restart_all(&mut steps, gate, options.update).await {
                 let left = steps.iter().filter(|step| !step.restarted);
                 let left: String = left.map(|step| format!(" --node {}", step.node)).collect();
                 let advice = match left.is_empty() {
+                    _ if options.update => {
+                        "the update has stopped: fix that or install the previous version, then repeat it".to_owned()
+                    }
                     true => "all nodes were restarted".to_owned(),
                     false => format!("fix that, then continue with: everpost cluster restart{left}"),
                 };
@@ -74,6 +84,21 @@ impl Session {
         if self.json {
             return output::json(&serde_json::json!({ "nodes": steps, "outage": is_outage }));
         }
+        Ok(())
+    }
+
+    /// The checks after the restart of `node`, which is the last one.
+    pub(super) async fn finish_restart(&self, node: u64, is_update: bool, timeout: Duration) -> Result<(), Failure> {
+        let boot = self.wait_for_process(node, &mut Wait::new(timeout)).await?.boot;
+        let mut groups = self.client.call(endpoints::GROUPS).await?;
+        groups.retain(|group| group.wanted.len() < VOTERS_MIN);
+        let gate = Gate {
+            small: groups.iter().map(|group| group.group).collect(),
+            watched: Vec::from_iter(is_update.then_some((node, boot))),
+            timeout,
+        };
+        self.pass(&gate).await?;
+        output::line("The last node has restarted; all replicas agree.");
         Ok(())
     }
 
@@ -109,20 +134,68 @@ impl Session {
         Ok(steps)
     }
 
-    async fn restart_all(&self, steps: &mut [Step], small: &[u32], timeout: Duration) -> Result<(), Failure> {
-        self.wait_until_redundant(small, timeout).await?;
+    async fn restart_all(&self, steps: &mut [Step], mut gate: Gate, is_update: bool) -> Result<(), Failure> {
+        self.pass(&gate).await?;
         for step in steps {
-            output::note(&restarting(step.node));
-            let version = self.restart_one(step, small, timeout).await?.version;
+            let node = step.node;
+            output::note(&restarting(node));
+            let process = self.restart_one(step, &gate.small, gate.timeout).await?;
             step.restarted = true;
-            output::note(&format!(
-                "node {}: serving, version {}",
-                step.node,
-                output::visible(&version)
-            ));
-            self.wait_until_redundant(small, timeout).await?;
+            let version = output::visible(&process.version);
+            output::note(&format!("node {node}: serving, version {version}"));
+            if is_update && process.version != step.installed {
+                let text = format!(
+                    "node {node} runs {version} instead of {}",
+                    output::visible(&step.installed)
+                );
+                return Err(Failure::new(Exit::Failed, text));
+            }
+            gate.watched.extend(is_update.then_some((node, process.boot)));
+            self.pass(&gate).await?;
         }
         Ok(())
+    }
+
+    async fn pass(&self, gate: &Gate) -> Result<(), Failure> {
+        if !gate.watched.is_empty() {
+            output::note(&format!("watching the updated nodes for {} s", WATCH_TIME.as_secs()));
+            tokio::time::sleep(WATCH_TIME).await;
+        }
+        self.wait_until_healthy(gate).await?;
+        self.wait_until_redundant(&gate.small, gate.timeout).await?;
+        // Catching up can take long, and a node may have crashed meanwhile.
+        self.wait_until_healthy(gate).await
+    }
+
+    async fn wait_until_healthy(&self, gate: &Gate) -> Result<(), Failure> {
+        let mut wait = Wait::new(gate.timeout);
+        while !gate.watched.is_empty() {
+            for (node, boot) in &gate.watched {
+                if self.wait_for_process(*node, &mut wait).await?.boot != *boot {
+                    let text = format!("node {node} has stopped and started again: see its log");
+                    return Err(Failure::new(Exit::Failed, text));
+                }
+            }
+            let is_watched = |member: &&NodeStatus| gate.watched.iter().any(|(node, _)| *node == member.node);
+            let reason = match self.client.call(endpoints::STATUS).await {
+                Ok(status) => status.nodes.iter().filter(is_watched).find_map(impairment),
+                Err(failure) => Some(failure.message),
+            };
+            let Some(reason) = reason else { break };
+            wait.pause(&reason).await?;
+        }
+        Ok(())
+    }
+
+    async fn wait_for_process(&self, node: u64, wait: &mut Wait) -> Result<Process, Failure> {
+        loop {
+            match self.client.call(endpoints::NODE_PROCESS.at(&node)).await {
+                Err(failure) if matches!(failure.exit, Exit::Unreachable | Exit::TryAgain) => {
+                    wait.pause(&failure.message).await?
+                }
+                answer => return answer,
+            }
+        }
     }
 
     /// Repeats the request until a new process answers it.
@@ -165,6 +238,36 @@ impl Session {
 #[must_use]
 pub fn restarting(node: u64) -> String {
     format!("node {node}: restarting")
+}
+
+fn print_plan(steps: &[Step]) {
+    let Some(first) = steps.first() else {
+        return output::note("No node has another version installed.");
+    };
+    let row = |step: &Step| {
+        vec![
+            step.node.to_string(),
+            step.name.clone(),
+            step.version.clone(),
+            step.installed.clone(),
+        ]
+    };
+    let rows: Vec<_> = steps.iter().map(row).collect();
+    for line in output::table_lines(&["NODE", "NAME", "RUNNING", "INSTALLED"], &rows) {
+        output::note(&line);
+    }
+    output::note("The nodes restart in this order. The clients of each are disconnected and reconnect.");
+    if steps.iter().any(|step| step.installed != first.installed) {
+        output::note("warning: the nodes have different versions installed");
+    }
+}
+
+fn impairment(member: &NodeStatus) -> Option<String> {
+    let what = match member.impairment? {
+        Impairment::RefusesWrites | Impairment::StoresNoMail => "takes no new mail",
+        Impairment::NotServing => "does not serve all of its groups",
+    };
+    Some(format!("node {} {what}: see `everpost status`", member.node))
 }
 
 /// The version that a restart would run.
@@ -221,6 +324,10 @@ impl Wait {
 
 const TOO_OLD: &str = "this node runs version 0.1, which cannot be restarted on request: run \
      `systemctl restart everpost` on one node at a time, waiting until `everpost check` passes";
+/// The fewest voters of which a group can lose one.
+const VOTERS_MIN: usize = 3;
+/// How long an updated node must run before the next one stops.
+const WATCH_TIME: Duration = Duration::from_secs(15);
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(15);
 

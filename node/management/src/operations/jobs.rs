@@ -1,4 +1,5 @@
-//! The running and recent jobs of this node. The list survives a restart, but a running job does not.
+//! The running and recent jobs of this node. The list survives a restart, but a running job does not,
+//! except the rolling restart that caused it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,12 +10,15 @@ use admin_api::local::Service;
 use admin_api::{Authority, Caller};
 use backup::job::Task;
 use cluster::Cluster;
-use core_types::NodeId;
+use core_types::{BoxFuture, NodeId};
 use ctl::client::Client;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use super::file::File;
+
+/// Returns whether the job has succeeded.
+type Work = BoxFuture<'static, std::io::Result<bool>>;
 
 pub(super) struct JobList {
     /// The oldest comes first.
@@ -29,13 +33,16 @@ impl JobList {
         let mut jobs: Vec<Job> = file.load().await;
         for job in jobs.iter_mut().filter(|job| job.state == JobState::Running) {
             job.state = JobState::Interrupted;
-            // A rolling restart ends with the node that runs it.
+            // A rolling restart ends with the node that runs it. After a further start, the node has not stayed up.
             if job.request.kind == JobKind::Restart && job.output.contains(&ctl::restarting(node.0)) {
-                job.state = JobState::Done;
-                print(
-                    job,
-                    &format!("node {node}: serving, version {}", env!("CARGO_PKG_VERSION")),
-                );
+                let serving = format!("node {node}: serving");
+                if job.output.iter().any(|line| line.starts_with(&serving)) {
+                    job.state = JobState::Failed;
+                    print(job, &format!("node {node} has stopped and started again: see its log"));
+                } else {
+                    job.state = JobState::Running;
+                    print(job, &format!("{serving}, version {}", env!("CARGO_PKG_VERSION")));
+                }
             }
         }
         Self {
@@ -110,6 +117,31 @@ impl JobList {
             location,
             is_for_tenant: job.tenant.is_some(),
         };
+        let work = task.run(self.printer(&id));
+        self.spawn(cluster, id, work).await;
+        Ok(job)
+    }
+
+    /// Continues the rolling restarts that have restarted this node. Call it before any job starts.
+    pub(super) async fn resume(self: &Arc<Self>, cluster: &Cluster, api: &Arc<dyn Service>) {
+        let (node, jobs) = (cluster.identity.node().0, self.list());
+        for job in jobs.into_iter().filter(|job| job.state == JobState::Running) {
+            let client = Client::local(Arc::clone(api), Caller::system("restart"));
+            let print = self.printer(&job.id);
+            let work = ctl::on_thread(move || {
+                Box::pin(async move {
+                    ctl::output::capture(print);
+                    let outcome = ctl::resume_restart(client, node, job.request).await;
+                    outcome
+                        .inspect_err(|failure| ctl::output::note(&failure.message))
+                        .is_ok()
+                })
+            });
+            self.spawn(cluster, job.id, Box::pin(work)).await;
+        }
+    }
+
+    async fn spawn(self: &Arc<Self>, cluster: &Cluster, id: String, work: Work) {
         let (cancel, cancelled) = oneshot::channel();
         self.running.lock().insert(id.clone(), cancel);
         let (list, clock, shutdown) = (Arc::clone(self), Arc::clone(&cluster.clock), cluster.shutdown.clone());
@@ -118,7 +150,7 @@ impl JobList {
                 biased;
                 () = shutdown.stopped() => return,
                 _ = cancelled => JobState::Cancelled,
-                state = list.run(&id, task) => state,
+                state = list.run(&id, work) => state,
             };
             tracing::info!(job = id, state = state.as_str(), "job ended");
             list.running.lock().remove(&id);
@@ -126,7 +158,6 @@ impl JobList {
             list.save_or_warn().await;
         });
         self.save_or_warn().await;
-        Ok(job)
     }
 
     /// A full disk must not prevent a backup, so a failure is only logged.
@@ -140,10 +171,13 @@ impl JobList {
         }
     }
 
-    async fn run(self: &Arc<Self>, id: &str, task: Task) -> JobState {
-        let (list, own) = (Arc::clone(self), id.to_owned());
-        let output = move |text: &str| list.update(&own, |job| print(job, text));
-        match task.run(Box::new(output)).await {
+    fn printer(self: &Arc<Self>, id: &str) -> Box<dyn Fn(&str) + Send> {
+        let (list, id) = (Arc::clone(self), id.to_owned());
+        Box::new(move |text| list.update(&id, |job| print(job, text)))
+    }
+
+    async fn run(&self, id: &str, work: Work) -> JobState {
+        match work.await {
             Ok(true) => return JobState::Done,
             Ok(false) => {}
             Err(error) => self.update(id, |job| print(job, &format!("the job cannot run: {error}"))),
