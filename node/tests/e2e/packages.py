@@ -15,7 +15,7 @@ from testsite import Run, Site, Skipped, find_message, message, need, run_progra
 
 SOURCE = Path(__file__).resolve().parents[3]
 
-# Stands in for systemd, which cannot boot here. It runs the command of the installed unit as the unit's user.
+# Stands in for systemd, which playbook.py boots. It runs the command of the installed unit as the unit's user.
 SYSTEMCTL = r"""#!/bin/bash
 unit=/usr/lib/systemd/system/everpost.service
 case $* in
