@@ -87,6 +87,9 @@ def only_the_outdated_nodes_restart(site):
     site.web.submit("/jobs/start", timeout="5").expect(400, "Add a unit")
     helper = console(site, "ben", "user-admin")
     assert not has_form(helper) and site.new in helper.page.text
+    site.install(3, site.binary)
+    start(site.web, PAGE, text="different versions installed")
+    site.install(3, site.dir / "release")
     site.update()
     finish(site.web, text="2 nodes restarted")
     assert site.restarted() == [1, 2, 3]

@@ -38,6 +38,9 @@ struct Gate {
 impl Session {
     pub(super) async fn rolling_restart(&self, options: Restart) -> Result<(), Failure> {
         let mut steps = self.restart_plan(&options.node).await?;
+        if steps.chunk_by(|one, other| one.installed == other.installed).count() > 1 {
+            output::note("warning: the nodes have different versions installed");
+        }
         let current = steps.extract_if(.., |step| options.update && step.version == step.installed);
         let watched = current.map(|step| (step.node, step.boot)).collect();
         let groups = self.client.call(endpoints::GROUPS).await?;
@@ -241,9 +244,9 @@ pub fn restarting(node: u64) -> String {
 }
 
 fn print_plan(steps: &[Step]) {
-    let Some(first) = steps.first() else {
+    if steps.is_empty() {
         return output::note("No node has another version installed.");
-    };
+    }
     let row = |step: &Step| {
         vec![
             step.node.to_string(),
@@ -257,9 +260,6 @@ fn print_plan(steps: &[Step]) {
         output::note(&line);
     }
     output::note("The nodes restart in this order. The clients of each are disconnected and reconnect.");
-    if steps.iter().any(|step| step.installed != first.installed) {
-        output::note("warning: the nodes have different versions installed");
-    }
 }
 
 fn impairment(member: &NodeStatus) -> Option<String> {
