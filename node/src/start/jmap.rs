@@ -18,21 +18,24 @@ use super::Node;
 
 pub(super) fn start(node: &mut Node, login: Login, filter: &Filter) -> Router {
     let (context, groupware, scheduling, reminders) = start_workers(node, login.clone(), filter);
-    let protocols = jmap::router(context).merge(dav::router(groupware.clone(), scheduling.clone()));
+    let protocols = jmap::router(context).merge(dav::router(groupware.clone(), scheduling.clone(), node.files.clone()));
     let store = &node.cluster.store;
-    let webmail = webmail::router(webmail::Context {
+    let context = webmail::Context {
         login,
         store: store.clone(),
         shutdown: node.cluster.shutdown.clone(),
         groupware,
+        files: node.files.clone(),
         scheduling,
         reminders,
         https: node.backend.egress.https(PUSH_TIMEOUT, PUSH_RESPONSE_BYTES_MAX),
-    })
-    .layer(from_fn_with_state(store.clone(), if_enabled))
-    .layer(from_fn(dav::redirect_propfind));
+    };
+    let links = webmail::link_router(context.clone());
+    let webmail = webmail::router(context)
+        .layer(from_fn_with_state(store.clone(), if_enabled))
+        .layer(from_fn(dav::redirect_propfind));
     let mount = |router: Router, path| router.route(path, axum::routing::any_service(webmail.clone()));
-    webmail::PATHS.into_iter().fold(protocols, mount)
+    webmail::PATHS.into_iter().fold(protocols.merge(links), mount)
 }
 
 pub(super) fn start_workers(

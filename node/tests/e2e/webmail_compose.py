@@ -295,6 +295,10 @@ def identities_and_signatures(browser, ann, bob):
 
 @case
 def refusals_name_their_cause(browser, ann, bob):
+    # A page that is loaded while Files are on offers a link for a large attachment.
+    ann.server.admin("setting", "set", "files.enabled", "off")
+    browser.reload()
+    ann.server.admin("setting", "set", "files.enabled", "on")
     browser.begin(f"{bob.address};nobody@{DOMAIN};oops", "Refused", "Text")
     browser.tool("send")
     browser.shows(".compose-errors", "“oops” is not an email address")

@@ -51,9 +51,10 @@ pub fn serve(connection: Connection, router: Router, budget: &memory::Budget) ->
             let mut request = request.map(|body| Paced::new(body, client.clone()));
             let reserved = client.request();
             request.extensions_mut().insert(ConnectInfo(peer));
-            // Without the query, which may hold an address or a token, and without the token of a calendar feed.
+            // Without the query, which may hold an address or a token, and without the token of a feed or link.
             let path = match request.uri().path() {
                 path if path.starts_with(FEEDS_PATH) => FEEDS_PATH,
+                path if path.starts_with(LINKS_PATH) => LINKS_PATH,
                 path => path,
             };
             let (method, path) = (request.method().clone(), path.to_owned());
@@ -106,6 +107,7 @@ pub fn serve(connection: Connection, router: Router, budget: &memory::Budget) ->
 /// Long enough for an election.
 const RETRY_SECONDS: u32 = 5;
 const FEEDS_PATH: &str = "/dav/feeds/";
+const LINKS_PATH: &str = "/s/";
 /// The time for a request's line and header fields, which is also how long a connection may be idle.
 pub(crate) const HEADER_TIMEOUT: Duration = Duration::from_secs(30);
 /// A little less than that. Otherwise Thunderbird 153 writes to a connection that is closed, and does not repeat a PUT.

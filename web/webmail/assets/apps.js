@@ -1,4 +1,4 @@
-// The navigation between mail, calendar, tasks, contacts, settings and the linked applications. A switch fires "view".
+// The navigation between the webmail's views and the linked applications. A switch fires "view".
 
 import { boot } from "./boot.js";
 import { h, icon } from "./dom.js";

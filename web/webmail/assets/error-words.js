@@ -36,7 +36,7 @@ const PROPERTIES = {
 };
 
 /** Their descriptions name an administrator's rule or a place in a file, which a user needs to know. */
-const WITH_REASON = ["forbiddenToSend", "invalidRecipients", "badItem", "badInvitation"];
+const WITH_REASON = ["forbiddenToSend", "invalidRecipients", "badItem", "badInvitation", "files_error.rejected"];
 
 /**
  * The name of a text in `mail_error`, which may not exist, and what goes with it. "detail" stands for the reason alone.
@@ -46,6 +46,7 @@ const WITH_REASON = ["forbiddenToSend", "invalidRecipients", "badItem", "badInvi
 export function wordsFor(error) {
   const description = String(error.description ?? error.detail ?? "");
   if (error.sentence === "detail") return { name: "detail", reason: description };
+  if (error.sentence === "files_error.disabled") return { name: error.sentence };
   if (description.includes("everpost cluster upgrade")) return { name: "needsUpgrade" };
   const name = error.sentence ?? nameOf(error, description);
   const bytes = error.maxSize ?? Number(/(\d+) (octets|bytes)/.exec(description)?.[1]);

@@ -25,10 +25,16 @@ export async function loadQuota() {
   /** @type {{list: {resourceType: string, used: number, hardLimit: number}[]}} */
   const { list } = await call("Quota/get", { ids: null });
   const storage = list.find(({ resourceType }) => resourceType === "octets");
-  if (!storage) return quota.replaceChildren();
-  const { used, hardLimit } = storage;
+  redraw(quota, storage && quotaMeter(storage.used, storage.hardLimit));
+}
+
+/**
+ * @param {number} used
+ * @param {number} hardLimit
+ */
+export function quotaMeter(used, hardLimit) {
   const bar = h("progress", { class: used < hardLimit * 0.9 ? "info" : "bad", value: used, max: hardLimit });
-  redraw(quota, h("label", {}, bar, t("mail.quota", { used: formatSize(used), limit: formatSize(hardLimit) })));
+  return h("label", {}, bar, t("mail.quota", { used: formatSize(used), limit: formatSize(hardLimit) }));
 }
 
 function draw() {

@@ -28,6 +28,7 @@ export const ICONS = {
   drafts: "M6 3h8l5 5v13H6zM14 3v5h5",
   edit: "M4 20l1-5L16 4l4 4L9 19zM14 6l4 4",
   expand: "M14 5h5v5M10 19H5v-5M19 5l-5 5M5 19l5-5",
+  files: FOLDER,
   filter: "M4 5h16l-6 8v5l-4 2v-7z",
   flag: "M12 3l2.8 5.8 6.2.9-4.5 4.4 1.1 6.3-5.6-3-5.6 3 1.1-6.3L3 9.7l6.2-.9z",
   folder: FOLDER,

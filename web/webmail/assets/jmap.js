@@ -60,7 +60,7 @@ export class JmapError extends Error {
 function sentenceFor(details) {
   const { name, reason, bytes = 0, count = 0 } = wordsFor(details);
   if (name === "detail") return reason;
-  const key = `mail_error.${name}`;
+  const key = name.includes(".") ? name : `mail_error.${name}`;
   if (!(key in boot.texts || `${key}_other` in boot.texts)) return t("mail_error.unknown");
   const sentence = t(key, { size: formatSize(bytes), count });
   return reason ? `${sentence} ${t("mail_error.reason", { reason })}` : sentence;

@@ -10,7 +10,7 @@ import { findMailbox, mailboxOf } from "./mailboxes.js";
  * @typedef {Partial<Record<string, string>>} Route
  */
 
-export const APPS = ["mail", "calendar", "tasks", "contacts"];
+export const APPS = ["mail", "calendar", "tasks", "contacts", ...(boot.hasFiles ? ["files"] : [])];
 
 /** @returns {Route} */
 export function route() {

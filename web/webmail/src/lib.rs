@@ -7,6 +7,7 @@ mod assets;
 mod calendar;
 mod collections;
 mod contacts;
+mod drive;
 mod files;
 mod invitation;
 mod preferences;
@@ -32,6 +33,8 @@ use scheduling::Scheduling;
 use serde_json::{Value, json};
 use ui::{Cx, Error, Html, Page, Reply};
 
+pub use self::drive::link_page::link_router;
+
 /// The types of stored records, for the test of released formats.
 #[doc(hidden)]
 pub mod record_types {
@@ -50,6 +53,8 @@ pub struct Context {
     pub store: MailStore,
     /// Calendars and address books.
     pub groupware: Groupware,
+    /// Folders and files.
+    pub files: ::files::Files,
     /// Stores calendar objects, and sends their invitations.
     pub scheduling: Scheduling,
     /// The alarms of events and tasks.
@@ -80,6 +85,7 @@ fn api_routes() -> Router<Context> {
         .merge(calendar::routes())
         .merge(collections::routes())
         .merge(contacts::routes())
+        .merge(drive::routes())
         .merge(files::routes())
         .merge(invitation::routes())
         .merge(preferences::routes())
@@ -96,7 +102,12 @@ struct Head {
     boot: String,
 }
 
-async fn page(State(Context { login, store, .. }): State<Context>, cx: Cx) -> Reply {
+async fn page(
+    State(Context {
+        login, store, files, ..
+    }): State<Context>,
+    cx: Cx,
+) -> Reply {
     let try_again = || Error::new(cx.t("failure.try_again")).status(StatusCode::SERVICE_UNAVAILABLE);
     let session = login
         .api_session(cx.headers())
@@ -115,6 +126,7 @@ async fn page(State(Context { login, store, .. }): State<Context>, cx: Cx) -> Re
         "inboxId": inbox_id,
         "preferences": preferences,
         "texts": first_texts(&cx),
+        "hasFiles": files.is_enabled().await.unwrap_or(false),
         "applications": applications(&store, &session.account).await,
     });
     let head = Head {

@@ -1,4 +1,4 @@
-// Who else sees a calendar or address book: other accounts, and whoever has the feed's link. Changes apply at once.
+// Who else sees a calendar, address book or folder: other accounts, and a feed's readers. Changes apply at once.
 
 import { boot } from "../boot.js";
 import { parseAddresses, toAscii } from "../compose/addresses.js";
@@ -9,18 +9,28 @@ import { read, write } from "../shared/api.js";
 import { attempts, copyField } from "./forms.js";
 
 /** @import {Collection} from "./sidebar.js" */
+/** @typedef {{shares: [string, string][], delegates: [string, string][]}} Sharing */
 
 const EVERYONE = boot.address.slice(boot.address.lastIndexOf("@"));
 
 /** @param {Collection} collection */
 export async function share({ kind, id, name }) {
+  const sharing = await read("collections/sharing", { kind, id });
+  await shareDialog(kind, name, sharing, (grant) => write("collections/share", { kind, id, ...grant }));
+}
+
+/**
+ * @param {string} kind
+ * @param {string} name
+ * @param {Sharing} sharing
+ * @param {(grant: {grantee: string, rights: string | null, delegate: boolean}) => Promise<Sharing>} save
+ */
+export async function shareDialog(kind, name, { shares, delegates }, save) {
   const { problem, attempt } = attempts();
   const list = h("div", { class: "shares" });
-  /** @type {{shares: [string, string][], delegates: [string, string][]}} */
-  let { shares, delegates } = await read("collections/sharing", { kind, id });
   /** @type {(grantee: string, rights: string | null, delegate: boolean) => Promise<void>} */
   const grant = async (grantee, rights, delegate) => {
-    ({ shares, delegates } = await write("collections/share", { kind, id, grantee, rights, delegate }));
+    ({ shares, delegates } = await save({ grantee, rights, delegate }));
   };
   /** @type {(share: [string, string], isDelegate: boolean) => HTMLElement} */
   const row = ([grantee, rights], isDelegate) => {

@@ -1,5 +1,6 @@
 // A draft's attachments: their list, and their uploads, which go on after an outage.
 
+import { boot } from "../boot.js";
 import { h, tool } from "../dom.js";
 import { formatSize, t } from "../i18n.js";
 import { upload } from "../jmap.js";
@@ -7,6 +8,10 @@ import { usedAttachments } from "./draft.js";
 import { explain, retry } from "./server.js";
 
 /** @typedef {import("./draft.js").Attachment} Attachment */
+/** @typedef {(progress: HTMLProgressElement, signal: AbortSignal) => Promise<void>} Task */
+
+/** Base64 makes 24.6 MB of this, and many receivers refuse a message of over 25 MB. */
+const DELIVERABLE_BYTES_MAX = 18_000_000;
 
 export class Attachments {
   element = h("ul", { class: "compose-attachments", "aria-label": t("compose.attachments") });
@@ -32,6 +37,22 @@ export class Attachments {
     return this.#uploads.size > 0;
   }
 
+  /** The size of those that are stored or on their way. */
+  get bytes() {
+    const parts = usedAttachments(this.draft).filter((part) => part.blobId || this.#uploads.has(part));
+    return parts.reduce((sum, { size }) => sum + size, 0);
+  }
+
+  /**
+   * Those of some further files that are better sent as links. The smallest are attached first.
+   * @template {{size: number}} T
+   * @param {T[]} files
+   */
+  tooLargeForMail(files) {
+    let room = boot.hasFiles ? Math.min(DELIVERABLE_BYTES_MAX, this.bytesMax) - this.bytes : Infinity;
+    return [...files].sort((one, other) => one.size - other.size).filter(({ size }) => (room -= size) < 0);
+  }
+
   /**
    * @param {File} file
    * @param {string | null} cid
@@ -42,16 +63,32 @@ export class Attachments {
     const type = file.type && !file.type.startsWith("multipart/") ? file.type : "application/octet-stream";
     /** @type {Attachment} */
     const part = { blobId: null, name, type, size, cid };
-    const others = usedAttachments(this.draft).filter((other) => other.blobId || this.#uploads.has(other));
-    if (others.reduce((sum, other) => sum + other.size, size) > this.bytesMax) {
+    if (this.bytes + size > this.bytesMax) {
       this.onError(t("compose.too_large", { name, size: formatSize(size), limit: formatSize(this.bytesMax) }));
       // An image is in the text already. As a missing attachment it keeps the message from going out without it.
       if (!cid) return;
     } else {
-      const state = { progress: h("progress", { "aria-label": name }), controller: new AbortController() };
-      this.#uploads.set(part, state);
-      this.uploading = this.uploading.then(() => this.#upload(part, file, state.progress, state.controller.signal));
+      this.#enqueue(part, (progress, signal) => this.#upload(part, file, progress, signal));
     }
+    this.#list(part);
+  }
+
+  /**
+   * Lists a file until `task` has put its link into the text. If that fails, it stays as a missing attachment.
+   * @param {string} name
+   * @param {Task} task
+   */
+  addLink(name, task) {
+    const part = { blobId: null, name, type: "application/octet-stream", size: 0, cid: null };
+    this.#enqueue(part, async (progress, signal) => {
+      await task(progress, signal);
+      this.draft.attachments = this.draft.attachments.filter((other) => other !== part);
+    });
+    this.#list(part);
+  }
+
+  /** @param {Attachment} part */
+  #list(part) {
     this.draft.attachments.push(part);
     this.render();
     this.onChange();
@@ -74,20 +111,32 @@ export class Attachments {
    * @param {AbortSignal} signal
    */
   async #upload(part, file, progress, signal) {
-    try {
-      // Read first: the upload of a folder or of a deleted file would look like an outage.
-      const bytes = await file.arrayBuffer();
-      if (part.type.startsWith("text/") && !new TextDecoder().decode(bytes).includes("\ufffd")) part.charset = "utf-8";
-      const content = new Blob([bytes], { type: part.type });
-      const attempt = () => upload(content, (done) => (progress.value = done), signal);
-      part.blobId = (await retry(attempt, () => progress.removeAttribute("value"))).blobId;
-    } catch (error) {
-      if (!signal.aborted) this.onError(t("compose.upload_failed", { name: file.name, reason: explain(error) }));
-    }
-    this.#uploads.delete(part);
-    if (signal.aborted) return;
-    this.render();
-    this.onChange();
+    // Read first: the upload of a folder or of a deleted file would look like an outage.
+    const bytes = await file.arrayBuffer();
+    if (part.type.startsWith("text/") && !new TextDecoder().decode(bytes).includes("\ufffd")) part.charset = "utf-8";
+    const content = new Blob([bytes], { type: part.type });
+    const attempt = () => upload(content, (done) => (progress.value = done), signal);
+    part.blobId = (await retry(attempt, () => progress.removeAttribute("value"))).blobId;
+  }
+
+  /**
+   * @param {Attachment} part
+   * @param {Task} task
+   */
+  #enqueue(part, task) {
+    const name = part.name ?? "";
+    const [progress, controller] = [h("progress", { "aria-label": name }), new AbortController()];
+    const { signal } = controller;
+    this.#uploads.set(part, { progress, controller });
+    this.uploading = this.uploading.then(async () => {
+      await task(progress, signal).catch((error) => {
+        if (!signal.aborted) this.onError(t("compose.upload_failed", { name, reason: explain(error) }));
+      });
+      this.#uploads.delete(part);
+      if (signal.aborted) return;
+      this.render();
+      this.onChange();
+    });
   }
 
   /** @param {Attachment} part */

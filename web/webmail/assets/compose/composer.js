@@ -146,7 +146,8 @@ export class Composer {
     problems.forEach((text) => this.#showError(text));
     if (problems.length) form.to.input.focus();
     if (problems.length || (!draft.subject.trim() && !(await this.#confirmSend(t("compose.no_subject"))))) return false;
-    const hasFiles = form.editor.hasOwnImage || usedAttachments(draft).some(({ cid }) => !cid);
+    const hasLink = form.editor.opening().text.includes(`${location.origin}/s/`);
+    const hasFiles = hasLink || form.editor.hasOwnImage || usedAttachments(draft).some(({ cid }) => !cid);
     const words = !hasFiles && mentionOfAttachment(draft);
     return !words || this.#confirmSend(t("compose.no_attachment", { words }));
   }
@@ -222,6 +223,7 @@ export class Composer {
   #close() {
     return this.#exclusively(t("compose.saving"), t("compose.not_saved"), async () => {
       await this.form.editor.pasting;
+      await this.form.deciding;
       await this.form.attachments.uploading;
       await this.autosave.flush();
       await this.end();

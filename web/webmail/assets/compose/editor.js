@@ -103,13 +103,28 @@ export class Editor {
     }
     const template = this.frame.parse(html);
     const blocks = [...template.content.children];
-    const end = blocks.findIndex((block) => {
-      const isAttribution = block.matches(":has(+ [type=cite])") && block.textContent?.trim().endsWith(":");
-      const isForward = /^-{10} .* -{10}$/.test(block.textContent ?? "");
-      return isAttribution || isForward || block.matches(`.${SIGNATURE_CLASS}, [type=cite]`);
-    });
+    const end = blocks.findIndex(endsOpening);
     if (end >= 0) blocks.slice(end).forEach((block) => block.remove());
     return { text: treeToText(template.content).trimEnd(), html: template.innerHTML };
+  }
+
+  /**
+   * At the end of the opening. The focus and the caret stay, since the user may be typing.
+   * @param {string} label
+   * @param {string} url
+   */
+  addLink(label, url) {
+    if (this.#isHtml) {
+      const { root } = this.frame;
+      const html = `${textToHtml(`\n${label}`)}<div><a href="${escapeHtml(url)}">${escapeHtml(url)}</a></div>`;
+      this.frame.squire.saveUndoState();
+      root.insertBefore(this.frame.toFragment(html), [...root.children].find(endsOpening) ?? null);
+    } else {
+      const { length } = this.opening().text;
+      const end = length + this.#textarea.value.slice(length).search(/[^ ]|$/);
+      this.#textarea.setRangeText(`\n\n${label}\n${url}\n`, end, end);
+    }
+    this.onChange();
   }
 
   /**
@@ -326,4 +341,14 @@ export class Editor {
       else this.onError(t("compose.no_image", { name: file.name }));
     }
   }
+}
+
+/**
+ * Whether a block starts the signature or the quoted message.
+ * @param {Element} block
+ */
+function endsOpening(block) {
+  const isAttribution = block.matches(":has(+ [type=cite])") && block.textContent?.trim().endsWith(":");
+  const isForward = /^-{10} .* -{10}$/.test(block.textContent ?? "");
+  return isAttribution || isForward || block.matches(`.${SIGNATURE_CLASS}, [type=cite]`);
 }

@@ -2,6 +2,7 @@
 
 import { h } from "../dom.js";
 import { t } from "../i18n.js";
+import { loadPart } from "../lazy.js";
 import { confirm } from "../overlays.js";
 import { distinct, formatAddress, isValid, keyOf } from "./addresses.js";
 import { Attachments } from "./attachments.js";
@@ -13,6 +14,8 @@ import { Recipients } from "./recipients.js";
 import { download, explain, sizeLimit } from "./server.js";
 
 export class Form {
+  /** Settles when the user has decided how each large file is sent. */
+  deciding = Promise.resolve();
   #isStarted = false;
   /** The images that were deleted from the text. @type {import("./draft.js").Attachment[]} */
   #deleted = [];
@@ -80,7 +83,18 @@ export class Form {
 
   /** @param {File[]} files */
   attach(files) {
-    files.forEach((file) => this.attachments.add(file));
+    const large = this.attachments.tooLargeForMail(files);
+    files.filter((file) => !large.includes(file)).forEach((file) => this.attachments.add(file));
+    this.offerLinks(large);
+  }
+
+  /** @param {import("../drive/large-attachments.js").Large[]} files */
+  offerLinks(files) {
+    if (!files.length) return;
+    this.deciding = this.deciding
+      .then(() => loadPart(() => import("../drive/large-attachments.js")))
+      .then((module) => module.offerLinks(this, files))
+      .catch((error) => files.forEach(({ name }) => this.attachments.addLink(name, () => Promise.reject(error))));
   }
 
   /**
@@ -105,6 +119,7 @@ export class Form {
     await this.editor.pasting;
     this.editor.linkAddresses();
     this.#bodyChanged();
+    await this.deciding;
     await this.attachments.uploading;
   }
 

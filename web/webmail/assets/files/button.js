@@ -1,4 +1,4 @@
-// The button that leads to the WebDAV folders. Everything else is loaded when it is used.
+// The buttons that lead to Files and to the WebDAV folders. Everything else is loaded when one is used.
 
 import { boot } from "../boot.js";
 import { tool } from "../dom.js";
@@ -6,13 +6,26 @@ import { t } from "../i18n.js";
 import { loadPart } from "../lazy.js";
 import { openMenu } from "../overlays.js";
 
+/** Stands for the files that Everpost itself stores. @type {import("../boot.js").Application} */
+export const OWN_FILES = { name: "", label: t("mail_app.files"), link: null, hasFiles: boot.hasFiles };
+
 /**
- * No button if no application has files, and one with a menu if several have.
+ * One button for Files if they are on, and one for the applications that have files, with a menu if several have.
  * @param {string} key Of the label.
  * @param {(files: typeof import("./index.js"), application: import("../boot.js").Application) => unknown} action
  */
 export function filesButton(key, action) {
-  const items = boot.applications.filter(({ hasFiles }) => hasFiles).map((application) => ({
+  return [...button("files", [OWN_FILES], key, action), ...button("cloud", boot.applications, key, action)];
+}
+
+/**
+ * @param {string} symbol
+ * @param {import("../boot.js").Application[]} applications
+ * @param {string} key
+ * @param {Parameters<typeof filesButton>[1]} action
+ */
+function button(symbol, applications, key, action) {
+  const items = applications.filter(({ hasFiles }) => hasFiles).map((application) => ({
     label: application.label,
     run: async () => {
       const files = await loadPart(() => import("./index.js"));
@@ -22,5 +35,5 @@ export function filesButton(key, action) {
   }));
   if (!items.length) return [];
   const label = t(key, { name: items.map((item) => item.label).join(" / ") });
-  return [tool("cloud", label, ({ currentTarget }) => (items[1] ? openMenu(currentTarget, items) : items[0].run()))];
+  return [tool(symbol, label, ({ currentTarget }) => (items[1] ? openMenu(currentTarget, items) : items[0].run()))];
 }

@@ -1,4 +1,4 @@
-// Saves an attachment to a WebDAV folder, and attaches files from one.
+// Saves an attachment to Files or to a WebDAV folder, and attaches files from there.
 
 import { h, loadStyle } from "../dom.js";
 import { formatSize, t } from "../i18n.js";
@@ -24,10 +24,10 @@ export function save(application, url, name) {
   return taskDialog(t("reader.save_to", { name: application.label }), content, t("common.save"), async (signal) => {
     const query = picker.query(input.value.trim());
     const blob = await download(url, signal);
-    await send("files/file", query, blob, signal).catch(async (error) => {
+    await send(`${picker.api}/file`, query, blob, signal).catch(async (error) => {
       const question = t("files.confirm_replace", { name: query.path });
       if (error.type !== "exists" || !(await confirm(question, t("files.replace")))) throw error;
-      await send("files/file", { ...query, replace: true }, blob, signal);
+      await send(`${picker.api}/file`, { ...query, replace: true }, blob, signal);
     });
     toast(t("files.saved", { path: `/${query.path}` }));
   });
@@ -42,14 +42,19 @@ export function attach(application, form) {
   const picker = new Picker(application, true);
   const title = t("compose.attach_from", { name: application.label });
   return taskDialog(title, [picker.element], t("files.attach"), async (signal) => {
-    const chosen = [...picker.chosen].map((it) => ({ ...it, url: apiUrl("files/file", picker.query(it.name)) }));
+    const chosen = [...picker.chosen].map((it) => ({ ...it, size: it.size ?? 0, query: picker.query(it.name) }));
     if (!chosen.length) throw new Error(t("files.choose"));
-    checkSizes(chosen, form.attachments.bytesMax);
+    // Only the owner can link to a file where it is.
+    const large = picker.isOwn && !picker.owner ? form.attachments.tooLargeForMail(chosen) : [];
+    const small = chosen.filter((it) => !large.includes(it));
+    checkSizes(small, form.attachments.bytesMax);
     const files = [];
-    for (const { name, url, mediaType: type } of chosen) {
-      files.push(new File([await download(url, signal)], name, { type }));
+    for (const { name, query, mediaType } of small) {
+      const content = await download(apiUrl(`${picker.api}/file`, query), signal);
+      files.push(new File([content], name, { type: mediaType ?? content.type }));
     }
     form.attach(files);
+    form.offerLinks(large.map(({ name, size, query }) => ({ name, size, path: query.path })));
   });
 }
 

@@ -1,4 +1,4 @@
-// Browses the user's WebDAV folder, and asks for the password when the server needs one.
+// Browses Files or the user's WebDAV folder, and asks for the password when another server needs one.
 
 import { boot } from "../boot.js";
 import { h, icon, tool } from "../dom.js";
@@ -6,9 +6,10 @@ import { formatSize, locale, t } from "../i18n.js";
 import { post } from "../jmap.js";
 import { confirm } from "../overlays.js";
 import { apiUrl, read } from "../shared/api.js";
+import { OWN_FILES } from "./button.js";
 import { errorNotice, taskDialog } from "./task-dialog.js";
 
-/** @typedef {{name: string, isFolder: boolean, size: number | null, mediaType: string}} Entry */
+/** @typedef {{name: string, isFolder: boolean, size: number | null, mediaType?: string}} Entry */
 
 const ROWS_MAX = 500;
 const { compare } = new Intl.Collator(locale, { numeric: true });
@@ -18,6 +19,8 @@ const lastFolders = new Map();
 export class Picker {
   /** Empty, or ending in a slash. */
   folder = "";
+  /** In Files, the id of the account that shares the folder; otherwise empty. */
+  owner = "";
   /** The chosen files of this folder. @type {Set<Entry>} */
   chosen = new Set();
   /** @type {Entry[] | undefined} */
@@ -31,23 +34,45 @@ export class Picker {
   /**
    * @param {import("../boot.js").Application} application
    * @param {boolean} choosesFiles
+   * @param {import("../drive/server.js").Place} [start]
    */
-  constructor(application, choosesFiles) {
+  constructor(application, choosesFiles, start) {
+    this.isOwn = application === OWN_FILES;
+    /** The first part of its routes. */
+    this.api = this.isOwn ? "drive" : "files";
+    this.owner = start?.owner ?? "";
     this.application = application;
     this.choosesFiles = choosesFiles;
     const create = !choosesFiles && tool("add", t("files.new_folder"), () => this.#createFolder());
-    const leave = tool("logout", t("files.disconnect"), () => this.#disconnect());
+    const leave = !this.isOwn && tool("logout", t("files.disconnect"), () => this.#disconnect());
     const bar = h("div", { class: "files-bar" }, this.#up, this.#place, create, leave);
     this.element = h("div", { class: "files" }, bar, h("div", {}, this.#filter), this.#list);
     this.#filter.addEventListener("input", () => this.#draw());
     this.#filter.addEventListener("keydown", (event) => event.key === "Enter" && event.preventDefault());
-    this.#open(lastFolders.get(application.name) ?? "");
+    this.#open(start ? `${start.path}/`.slice(1) : (lastFolders.get(application.name) ?? ""));
+    // The list reports a failure.
+    if (this.isOwn) this.#offerOwners().catch(() => {});
   }
 
   /** @param {string} name In the open folder. */
   query(name) {
     if (/\/./.test(name)) throw new Error(t("files_error.bad_name"));
-    return { application: this.application.name, path: this.folder + name };
+    return { application: this.application.name, owner: this.owner, path: this.folder + name };
+  }
+
+  async #offerOwners() {
+    /** @type {{owners: {id: string, address: string}[]}} */
+    const { owners } = await read("drive/overview");
+    if (!owners.length) return;
+    const options = [new Option(t("files.mine"), ""), ...owners.map(({ id, address }) => new Option(address, id))];
+    const select = h("select", { name: "owner", "aria-label": t("common.account") }, ...options);
+    select.value = this.owner;
+    select.addEventListener("change", () => {
+      this.owner = select.value;
+      this.#open("");
+      select.focus();
+    });
+    this.element.prepend(select);
   }
 
   /** @param {string} folder */
@@ -61,10 +86,11 @@ export class Picker {
     this.#up.disabled = !folder;
     this.#place.textContent = this.#list.ariaLabel = `/${folder}`;
     try {
+      const found = await read(`${this.api}/folder`, this.query(""), signal);
       /** @type {Entry[]} */
-      const entries = await read("files/folder", this.query(""), signal);
+      const entries = this.isOwn ? found.members : found;
       this.#entries = entries.sort((a, b) => Number(b.isFolder) - Number(a.isFolder) || compare(a.name, b.name));
-      lastFolders.set(this.application.name, folder);
+      if (!this.owner) lastFolders.set(this.application.name, folder);
       this.#draw();
     } catch (error) {
       if (!signal.aborted && this.element.isConnected) await this.#recover(/** @type {any} */ (error));
@@ -127,6 +153,6 @@ export class Picker {
 
   /** @param {string} route */
   #post(route, name = "", value = {}) {
-    return post(apiUrl(`files/${route}`, this.query(name)), JSON.stringify(value), "application/json");
+    return post(apiUrl(`${this.api}/${route}`, this.query(name)), JSON.stringify(value), "application/json");
   }
 }

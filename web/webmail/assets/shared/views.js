@@ -1,4 +1,4 @@
-// Shows the calendar, the tasks, the contacts or the settings in place of the mail.
+// Shows the calendar, the tasks, the contacts, the files or the settings in place of the mail.
 
 import "./api.js";
 import { h, icon } from "../dom.js";
@@ -22,6 +22,7 @@ const MODULES = {
   calendar: () => import("../calendar/index.js"),
   tasks: () => import("../calendar/tasks.js"),
   contacts: () => import("../contacts/index.js"),
+  files: () => import("../drive/index.js"),
   settings: () => import("../settings/index.js"),
 };
 

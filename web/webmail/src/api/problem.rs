@@ -15,7 +15,7 @@ pub(crate) struct Problem {
     pub(crate) status: StatusCode,
     pub(crate) kind: &'static str,
     pub(crate) detail: String,
-    /// The name of the text, if it is not that of the type.
+    /// The name of the text, if it is not that of the type. With a dot, it is a whole key.
     sentence: Option<&'static str>,
 }
 
@@ -147,6 +147,31 @@ impl From<groupware::Error> for Problem {
             Error::UnknownGrantee(_) => Self::invalid(error).shown_as("unknownColleague"),
             Error::InvalidToken => Self::invalid(error),
         }
+    }
+}
+
+impl From<files::Error> for Problem {
+    fn from(error: files::Error) -> Self {
+        use files::Error;
+        let (status, kind, sentence) = match error {
+            Error::Store(error) => return error.into(),
+            Error::NotFound | Error::NoParent => return Self::not_found(),
+            Error::Denied => return Self::forbidden(),
+            Error::Disabled => (StatusCode::FORBIDDEN, "forbidden", "files_error.disabled"),
+            // The only condition that the page sets is that the name is free.
+            Error::Exists | Error::PreconditionFailed => (StatusCode::CONFLICT, "exists", "files_error.exists"),
+            Error::Locked(_) => (StatusCode::LOCKED, "locked", "files_error.locked"),
+            Error::TooLarge => (StatusCode::PAYLOAD_TOO_LARGE, "overLimit", "files_error.too_large"),
+            Error::OverQuota => (StatusCode::FORBIDDEN, "overQuota", "files_error.quota"),
+            Error::Rejected(_) => (StatusCode::FORBIDDEN, "rejected", "files_error.rejected"),
+            Error::InvalidName => (StatusCode::BAD_REQUEST, "invalid", "files_error.bad_name"),
+            Error::PathTooLong => (StatusCode::BAD_REQUEST, "invalid", "badName"),
+            Error::Overlap => (StatusCode::BAD_REQUEST, "invalid", "badParent"),
+            Error::Incomplete => (StatusCode::BAD_REQUEST, "invalid", "network"),
+            Error::Limit(_) => (StatusCode::BAD_REQUEST, "invalid", "tooMany"),
+            Error::UnknownGrantee(_) => (StatusCode::BAD_REQUEST, "invalid", "unknownColleague"),
+        };
+        Self::new(status, kind, error).shown_as(sentence)
     }
 }
 

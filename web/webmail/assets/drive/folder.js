@@ -1,0 +1,121 @@
+// A folder's rows and tools.
+
+import { h, tool } from "../dom.js";
+import { formatSize, locale, t } from "../i18n.js";
+import { openMenu } from "../overlays.js";
+import { navigate, route } from "../route.js";
+import { apiUrl, read } from "../shared/api.js";
+import { createFolder, move, remove, rename, showAddress, unlock } from "./actions.js";
+import { inside } from "./server.js";
+import { shareFolder, showLinks } from "./sharing.js";
+import { formatTime, keyed, matches, placeLink, readable, summary } from "./widgets.js";
+
+/**
+ * @import {Place} from "./server.js"
+ * @typedef {{name: string, isFolder: boolean, size: number, modified: number, isLocked: boolean}} Member
+ */
+
+const { compare } = new Intl.Collator(locale, { numeric: true });
+/** @type {Record<string, (one: Member, other: Member) => number>} */
+const ORDERS = {
+  name: (one, other) => compare(one.name, other.name),
+  time: (one, other) => other.modified - one.modified,
+  size: (one, other) => other.size - one.size,
+};
+
+/** The names of the checked rows. @type {Set<string>} */
+export const selection = new Set();
+/** The names of all rows, drawn or not. @type {Set<string>} */
+let names = new Set();
+
+/**
+ * @param {Place} folder
+ * @param {AbortSignal} signal
+ * @returns {Promise<import("./widgets.js").Listing>}
+ */
+export async function listFolder(folder, signal) {
+  /** @type {{address: string, mayWrite: boolean, members: Member[]}} */
+  const { address, mayWrite, members } = await read("drive/folder", folder, signal);
+  const { q, sort = "" } = route();
+  const order = ORDERS[sort] ?? ORDERS.name;
+  const found = members.filter(({ name }) => matches(name, q));
+  found.sort((one, other) => Number(other.isFolder) - Number(one.isFolder) || order(one, other));
+  names = new Set(found.map(({ name }) => name));
+  for (const name of selection) if (!names.has(name)) selection.delete(name);
+  return {
+    rows: found.map((member) => () => row(folder, member, mayWrite)),
+    tools: () => [
+      ...(selection.size ? selectionTools(folder) : folderTools(folder, address, mayWrite)),
+      mayWrite && names.size > 0 && checkbox(t("common.select_all"), () => [...names]),
+    ],
+    empty: q ? undefined : t(mayWrite ? "files.drop" : "mail.empty"),
+  };
+}
+
+/**
+ * @param {Place} folder
+ * @param {string} address
+ * @param {boolean} mayWrite
+ */
+function folderTools(folder, address, mayWrite) {
+  const orders = Object.keys(ORDERS).map((sort) => ({
+    label: t(`common.${sort}`),
+    name: sort,
+    isChecked: sort === (route().sort ?? "name"),
+    run: () => navigate({ ...route(), sort }, true),
+  }));
+  return [
+    mayWrite && keyed("add", tool("add", t("files.new_folder"), () => createFolder(folder))),
+    tool("sort", t("files.sort"), ({ currentTarget }) => openMenu(currentTarget, orders)),
+    tool("device", t("collection.address"), () => showAddress(address, folder.path)),
+  ];
+}
+
+/** @param {Place} folder */
+function selectionTools(folder) {
+  return [
+    h("span", {}, t("mail.selection", { count: selection.size })),
+    tool("move", t("files.move"), () => move(folder, [...selection])),
+    tool("trash", t("common.delete"), () => remove(folder, [...selection])),
+  ];
+}
+
+/**
+ * @param {string} label
+ * @param {() => string[]} covered
+ */
+function checkbox(label, covered) {
+  const checked = covered().every((name) => selection.has(name));
+  const onchange = () => covered().forEach((name) => (checked ? selection.delete(name) : selection.add(name)));
+  const input = h("input", { type: "checkbox", "aria-label": label, checked, onchange });
+  return h("label", { class: "drive-check" }, keyed(label, input));
+}
+
+/**
+ * @param {Place} folder
+ * @param {Member} member
+ * @param {boolean} mayWrite
+ */
+function row(folder, { name, isFolder, size, modified, isLocked }, mayWrite) {
+  const [place, isOwn] = [inside(folder, name), !folder.owner];
+  const facts = [isLocked ? t("files.locked") : "", isFolder ? t("files.folder") : formatSize(size)];
+  const content = summary(isLocked ? "lock" : isFolder ? "folder" : "drafts", name, ...facts, formatTime(modified));
+  const link = isFolder
+    ? placeLink({ ...place, sort: route().sort }, ...content)
+    : keyed(place.path, h("a", { href: apiUrl("drive/file", place), download: name }, ...content));
+  /** @type {(icon: string, key: string, run: () => unknown) => import("../overlays.js").MenuItem} */
+  const item = (icon, key, run) => ({ icon, name: icon, label: t(key), run });
+  const items = [
+    isOwn && item("link", "files.links", () => showLinks(place.path)),
+    isOwn && isFolder && item("person", "collection.share", () => shareFolder(place.path)),
+    mayWrite && item("edit", "files.rename", () => rename(folder, name)),
+    mayWrite && item("move", "files.move", () => move(folder, [name])),
+    isOwn && item("clock", "collection.versions", () => navigate({ app: "files", view: "versions", ...place })),
+    isOwn && isLocked && item("lock", "files.unlock", () => unlock(place)),
+    mayWrite && item("trash", "common.delete", () => remove(folder, [name])),
+  ];
+  const label = t("collection.actions", { name: readable(name) });
+  const menu = keyed(label, tool("more", label, ({ currentTarget }) => openMenu(currentTarget, items)));
+  const box = mayWrite && checkbox(`${t("common.select")}: ${readable(name)}`, () => [name]);
+  return h("li", { "data-name": name }, link, items.some(Boolean) && menu, box);
+}
