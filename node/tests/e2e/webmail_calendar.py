@@ -1,7 +1,7 @@
-"""The webmail's calendar and tasks in headless Chromium, checked through CalDAV.
+"""The webmail's calendar and tasks in a headless browser, checked through CalDAV.
 
 The browser is in Berlin, where the clocks change on 31 March 2030. In New York they change on 10 March.
-Needs chromium, chromium-driver and `npm install --prefix target/clients axe-core`.
+See `webmail_support.py` for what it needs.
 """
 
 import re
@@ -28,7 +28,7 @@ from webmail_support import ESCAPE, Page, main
 BERLIN, NEW_YORK = ";TZID=Europe/Berlin:", ";TZID=America/New_York:"
 YEAR = 'start="20300101T000000Z" end="20310101T000000Z"'
 REQUEST = """const base = document.querySelector('script[src*="main.js"]').src;
-    return import(new URL('calendar/server.js', base))
+    return import(new URL('preferences.js', base)).then(() => import(new URL('calendar/server.js', base)))
         .then(server => server[arguments[0]](arguments[1], arguments[2])).catch(error => error.type)"""
 PREFER = """const base = document.querySelector('script[src*="main.js"]').src;
     return import(new URL('preferences.js', base)).then(it => it.setPreferences(arguments[0]))"""
@@ -215,7 +215,9 @@ def a_finger_scrolls_taps_selects_moves_and_resizes(page):
     before = page.stored(), page.point(TUESDAY, 0)["y"]
     swipe = [page.point(TUESDAY, hour) | {"duration": 50} for hour in (11, 10.5, 10)]
     page.press(*swipe, {"type": "pause", "duration": 200}, pointer="touch")
-    page.wait("scrolling", lambda: page.point(TUESDAY, 0)["y"] < before[1], True)
+    # The touches of geckodriver scroll no page.
+    if page.name != "firefox":
+        page.wait("scrolling", lambda: page.point(TUESDAY, 0)["y"] < before[1], True)
     equal((page.stored(), page.texts("dialog")), (before[0], []))
     show(page, "day", TUESDAY)
     page.pull(TUESDAY, 10.6, TUESDAY, 12.6, "touch")
@@ -506,6 +508,8 @@ def a_series_is_changed_in_part_and_whole_across_a_clock_change(page):
 
 @case
 def other_programs_rules_move_with_their_exceptions(page):
+    # In Firefox, `request` has the time zone with which the page was loaded.
+    page.reload()
     """Each row moves all or the following events by giving the second one a new start."""
     show(page, "agenda", "2030-03-01")
     for start, rule, excluded, scope, moved, expected in [
@@ -570,11 +574,9 @@ def a_concurrent_change_is_kept_and_so_is_typed_text(page):
 
     edit_event(page, "Newer", "2030-03-05")
     fill(page, title="Rescued")
-    page.devtools("Network.enable")
-    page.devtools("Network.setBlockedURLs", urls=["*/calendar/event?*"])
-    page.click("[data-action=save]")
-    page.shows(f"{FORM} .notice.bad")
-    page.devtools("Network.setBlockedURLs", urls=[])
+    with page.offline():
+        page.click("[data-action=save]")
+        page.shows(f"{FORM} .notice.bad")
     page.dav.delete(page.dav.calendar + "a.ics").expect(204)
     page.click("[data-action=save]")
     page.shows(f"{FORM} .notice", "deleted")
@@ -668,7 +670,7 @@ def bad_requests_and_strangers_change_nothing(page):
 @case
 def a_task_is_added_edited_completed_and_deleted(page):
     page.open_app("tasks")
-    page.type("[name=task]", "Pay rent\n")
+    page.type("[name=task]", "Pay rent" + ENTER)
     page.click("[data-group=undated] .task-open")
     fill(page, dueDate="2020-03-05", priority=1)
     save(page)
@@ -751,7 +753,7 @@ def views_place_events_and_follow_keys_and_searches(page):
     equal(len(page.texts(".timed[title^=Server]")), 2)
     page.click(".collection[data-id$=Team] input")
     page.lacks("[title^=Budget]")
-    page.type("#search", "NOODLE\n")
+    page.type("#search", "NOODLE" + ENTER)
     page.wait("the results", lambda: page.texts(".listed .calendar-title"), ["Lunch with Saraa"])
 
 
