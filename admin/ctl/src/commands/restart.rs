@@ -92,12 +92,23 @@ impl Session {
 
     /// The checks after the restart of `node`, which is the last one.
     pub(super) async fn finish_restart(&self, node: u64, is_update: bool, timeout: Duration) -> Result<(), Failure> {
-        let boot = self.wait_for_process(node, &mut Wait::new(timeout)).await?.boot;
+        let (mut wait, mut watched) = (Wait::new(timeout), Vec::new());
+        self.wait_for_process(node, &mut wait).await?;
+        let members = self.client.call(endpoints::STATUS).await?.nodes;
+        for member in members.iter().filter(|_| is_update) {
+            let process = self.wait_for_process(member.node, &mut wait).await?;
+            if member.node == node {
+                require_version(node, &process, &installed(node, &process)?)?;
+            }
+            if process.installed == Some(process.version) {
+                watched.push((member.node, process.boot));
+            }
+        }
         let mut groups = self.client.call(endpoints::GROUPS).await?;
         groups.retain(|group| group.wanted.len() < VOTERS_MIN);
         let gate = Gate {
             small: groups.iter().map(|group| group.group).collect(),
-            watched: Vec::from_iter(is_update.then_some((node, boot))),
+            watched,
             timeout,
         };
         self.pass(&gate).await?;
@@ -146,12 +157,8 @@ impl Session {
             step.restarted = true;
             let version = output::visible(&process.version);
             output::note(&format!("node {node}: serving, version {version}"));
-            if is_update && process.version != step.installed {
-                let text = format!(
-                    "node {node} runs {version} instead of {}",
-                    output::visible(&step.installed)
-                );
-                return Err(Failure::new(Exit::Failed, text));
+            if is_update {
+                require_version(node, &process, &step.installed)?;
             }
             gate.watched.extend(is_update.then_some((node, process.boot)));
             self.pass(&gate).await?;
@@ -268,6 +275,17 @@ fn impairment(member: &NodeStatus) -> Option<String> {
         Impairment::NotServing => "does not serve all of its groups",
     };
     Some(format!("node {} {what}: see `everpost status`", member.node))
+}
+
+fn require_version(node: u64, process: &Process, wanted: &str) -> Result<(), Failure> {
+    if process.version == wanted {
+        return Ok(());
+    }
+    let (version, wanted) = (output::visible(&process.version), output::visible(wanted));
+    Err(Failure::new(
+        Exit::Failed,
+        format!("node {node} runs {version} instead of {wanted}"),
+    ))
 }
 
 /// The version that a restart would run.
