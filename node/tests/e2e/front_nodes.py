@@ -12,7 +12,8 @@ from pathlib import Path
 from held_mail import all_mail_is_infected
 from jmap_cases.sieve import managesieve
 from jmap_outbox import inbox, remote, send, settled, subjects
-from jmap_push import Device, PushService, Resolver
+from jmap_push import Device
+from push_service import PushService, Resolver
 from jmapclient import Server, User, equal, message, until
 from outside import OutsideSite
 from testsite import DOMAIN, PASSWORD, FrontSite, Run, ok

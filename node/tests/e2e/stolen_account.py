@@ -12,7 +12,8 @@ from app_passwords import turn_on_totp
 from dav_cases.access import grant
 from davclient import DavClient
 from jmap_outbox import REMOTE, identity, remote, send
-from jmap_push import HOST, Device, PushService, Resolver
+from jmap_push import Device
+from push_service import HOST, PushService, Resolver
 from jmapclient import Server, User, equal, message, until
 from outside import OutsideSite
 from testsite import PASSWORD, Run, ok
