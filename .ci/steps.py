@@ -287,7 +287,7 @@ DEFAULT = {
         e2e("vpn", 10, needs=["namespace", "wireguard"]),
         e2e("console_update", 20, needs=["namespace"], load=ALONE),
         upgrade("console_update", 20, "33f21abf"),
-        e2e("playbook", 30, needs=["ansible"], load=ALONE),
+        e2e("playbook", 30, needs=["namespace", "ansible"], load=ALONE),
     ],
     "scale": [
         e2e("small_sites", 20),
