@@ -749,7 +749,8 @@ pub const FILE_GRANTS_MAX: usize = 2000;
 /// Links to an account's files and folders.
 pub const FILE_LINKS_MAX: usize = 10_000;
 // One op moves the largest file over another.
-const _: () = assert!(4 * FILE_BYTES_MAX.div_ceil(FILE_CHUNK_BYTES) as usize + FILE_DEPTH_MAX + 50 < RECORDS_PER_OP_MAX);
+const _: () =
+    assert!(4 * FILE_BYTES_MAX.div_ceil(FILE_CHUNK_BYTES) as usize + FILE_DEPTH_MAX + 50 < RECORDS_PER_OP_MAX);
 
 // iCalendar and vCard.
 

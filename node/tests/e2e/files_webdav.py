@@ -52,7 +52,8 @@ def names_of_windows_and_macos_work(site):
 
 def a_copy_keeps_its_time_and_its_lock_holds_on_every_node(site):
     user, time = FilesClient(site, 1), "Tue, 02 Mar 2021 10:20:30 GMT"
-    assert "2" in user.request("OPTIONS", "", authorization=None).expect(200).headers["DAV"].split(", ")
+    for path in "/", user.root:
+        assert "2" in user.dav.request("OPTIONS", path, authorization=None).expect(200).headers["DAV"].split(", ")
     user.request("PUT", "copied", b"").expect(201)
     token = user.lock("copied", timeout="Second-3600").expect(200).headers["Lock-Token"]
     user.on(2).request("PUT", "copied", b"other").expect(423)

@@ -67,6 +67,7 @@ fn check_typed(records: &mut Records) {
     records.typed::<directory::record_types::Stored>();
     records.typed::<egress::record_types::StoredPolicy>();
     records.typed::<queue::record_types::RefreshToken>();
+    records.typed::<files::record_types::Locks>();
     records.typed::<filter::record_types::HoldClock>();
     records.typed::<filter::record_types::PolicyRecord>();
     records.typed::<filter::record_types::Schedule>();
@@ -90,6 +91,7 @@ fn check_typed(records: &mut Records) {
     records.typed::<jmap::record_types::Identity>();
     records.typed_part::<jmap::record_types::Response>("vacation");
     records.typed_part::<jmap::record_types::ScriptIds>("script-ids");
+    records.typed::<jmap::record_types::PushedMail>();
     records.typed::<jmap::record_types::Settings>();
     records.typed::<jmap::record_types::Subscriptions>();
     records.typed::<ldap::record_types::CachedPassword>();
@@ -136,6 +138,11 @@ fn check_untyped(records: &mut Records) {
     records.json::<audit::record_types::Checkpoint>("audit.checkpoint");
     records.json::<audit::record_types::Header>("audit.header");
     records.json::<backup::record_types::Progress>("restore");
+    records.json::<files::record_types::Deleted>("file-deleted");
+    records.json::<files::record_types::DeletedItem>("file-deleted-item");
+    records.json::<files::record_types::Entry>("file-entry");
+    records.json::<files::record_types::Grant>("file-grant");
+    records.json::<files::record_types::Link>("file-link");
     records.binary::<filter::record_types::History>("spam-model.history");
     records.binary::<filter::record_types::Ledger>("spam-shared.ledger");
     records.json::<groupware::record_types::Header>("groupware-object.header");

@@ -3,12 +3,11 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use core_types::UnixMillis;
 use core_types::limits::{FILE_BYTES_MAX, FILE_CHUNK_BYTES};
 use futures_util::TryStreamExt;
 use futures_util::future::try_join;
 use futures_util::stream::BoxStream;
-use mailstore::retention::{UPLOAD_MILLIS_MAX, deletion_stamp};
+use mailstore::retention::abandoned_stamp;
 use mailstore::{Ingested, StoreError};
 use state::records::{Expected, Record, RecordKey, Value};
 
@@ -110,7 +109,7 @@ impl Drive {
         for number in 0..count {
             batch.delete(chunk_key(UPLOAD, &holder, number), Expected::Any);
         }
-        let cutoff = deletion_stamp(UnixMillis(self.now().0.saturating_sub(UPLOAD_MILLIS_MAX)));
+        let cutoff = abandoned_stamp(self.now());
         for abandoned in self.page(UPLOAD, "", Some(&cutoff)).await?.records {
             batch.make_room(0).await?;
             batch.delete(RecordKey::new(UPLOAD, &abandoned.name), Expected::Any);

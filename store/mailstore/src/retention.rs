@@ -17,7 +17,7 @@ use state::rows::DeletedMailboxRow;
 use state::{MailboxOp, Outcome, Refusal};
 
 pub use self::cap::{Cap, CapEnforcer};
-pub use self::objects::{DELETED_COLLECTION, DELETED_OBJECT, UPLOAD_MILLIS_MAX, deletion_stamp, deletion_time};
+pub use self::objects::{DELETED_COLLECTION, DELETED_OBJECT, abandoned_stamp, deletion_stamp, deletion_time};
 pub use self::records::{Held, LegalHold, PurgeJob, PurgeProgress, RemovedAccount, held as read_holds};
 use crate::{MailStore, StoreError};
 

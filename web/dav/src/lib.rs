@@ -79,6 +79,10 @@ pub fn router(groupware: Groupware, scheduling: Scheduling, files: Files) -> Rou
 
 /// The middleware for `/`, where a client asks if it was given only a host name (RFC 6764 6).
 pub async fn redirect_propfind(request: Request, next: Next) -> Response {
+    // Windows asks the root before it maps a drive to any path.
+    if request.method() == "OPTIONS" && request.uri().path() == "/" {
+        return storage::CLASSES.into_response();
+    }
     if request.method() != "PROPFIND" {
         return next.run(request).await;
     }

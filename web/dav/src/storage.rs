@@ -35,11 +35,7 @@ pub(crate) async fn serve(
         status if is_options || status == StatusCode::METHOD_NOT_ALLOWED => Some(("allow", METHODS)),
         _ => None,
     };
-    // Microsoft Office looks for the second field before it writes by WebDAV.
-    for (name, value) in [("dav", "1, 2, 3"), ("ms-author-via", "DAV")]
-        .into_iter()
-        .chain(for_status)
-    {
+    for (name, value) in CLASSES.into_iter().chain(for_status) {
         response.headers_mut().insert(name, HeaderValue::from_static(value));
     }
     response
@@ -188,5 +184,7 @@ fn written(is_new: bool) -> StatusCode {
     }
 }
 
+/// Microsoft Office looks for the second field before it writes by WebDAV.
+pub(crate) const CLASSES: [(&str, &str); 2] = [("dav", "1, 2, 3"), ("ms-author-via", "DAV")];
 const METHODS: &str = "OPTIONS, GET, HEAD, PROPFIND, PROPPATCH, PUT, MKCOL, DELETE, COPY, MOVE, LOCK, UNLOCK";
 const HINT: &str = "Enter this URL in a WebDAV client, or open Files in the webmail.\n";

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use core_types::limits::{BLOB_BYTES_MAX, DELIVERY_MEMORY, FILE_RECORDS_MAX, RECORDS_MAX, RECORDS_PER_OP_MAX, RETENTION};
+use core_types::limits::{
+    BLOB_BYTES_MAX, DELIVERY_MEMORY, FILE_RECORDS_MAX, RECORDS_MAX, RECORDS_PER_OP_MAX, RETENTION,
+};
 use core_types::{AccountId, OpId};
 
 use crate::apply::tx::{Halt, Tx, encoded, refuse};

@@ -16,8 +16,12 @@ pub const DELETED_OBJECT: &str = state::records::DELETED_OBJECT;
 /// The same for a collection.
 pub const DELETED_COLLECTION: &str = state::records::DELETED_COLLECTION;
 
-/// After two days the upload of a file counts as abandoned. The largest file needs 100 kbit/s to arrive sooner.
-pub const UPLOAD_MILLIS_MAX: u64 = 2 * 24 * 3600 * 1000;
+/// The [`deletion_stamp`] after which the uploads of files sort that count as abandoned at this time. They are two days
+/// old: the largest file needs 100 kbit/s to arrive sooner.
+#[must_use]
+pub fn abandoned_stamp(now: UnixMillis) -> String {
+    deletion_stamp(UnixMillis(now.0.saturating_sub(2 * 24 * 3600 * 1000)))
+}
 
 /// A time as 16 hexadecimal digits, inverted so that the newest sorts first.
 #[must_use]
@@ -82,9 +86,11 @@ fn expired(reader: &Reader<'_>, account: AccountId, cutoff: u64, limit: usize) -
         DELETED_FILE_ITEM,
         FILE_UPLOAD,
     ] {
-        // The retention time can be shorter than an upload.
-        let margin = if kind == FILE_UPLOAD { UPLOAD_MILLIS_MAX } else { 0 };
-        let after = deletion_stamp(UnixMillis(cutoff.saturating_sub(margin)));
+        let after = match kind {
+            // The retention time can be shorter than an upload.
+            FILE_UPLOAD => abandoned_stamp(UnixMillis(cutoff)),
+            _ => deletion_stamp(UnixMillis(cutoff)),
+        };
         for record in reader.records(account).list(kind, "", Some(&after), limit)?.records {
             let key = RecordKey::new(kind, &record.name);
             changes.push(RecordChange::delete(key, Expected::Any, MergePolicy::IslandWins));
