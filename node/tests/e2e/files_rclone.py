@@ -11,6 +11,7 @@ import json
 import os
 import random
 import shutil
+import socket
 import subprocess
 import tempfile
 import time
@@ -19,10 +20,9 @@ from pathlib import Path
 from filesclient import FilesClient
 from jmapclient import equal
 from outside import NameServer, OutsideSite
-from testsite import PASSWORD, Run, is_free, memory, need, run_program, wait_for
+from testsite import PASSWORD, Run, memory, need, run_program, wait_for
 
 GROWTH_MB_MAX = 64
-APACHE_PORT = 18443
 APACHE_MODULES = "mpm_event authn_core authn_file authz_core authz_user auth_basic dav dav_fs ssl"
 APACHE = """ServerName localhost
 Listen 127.0.0.1:{port}
@@ -66,6 +66,8 @@ class Remote:
 
 @contextlib.contextmanager
 def apache(site):
+    with socket.create_server(("127.0.0.1", 0)) as probe:
+        port = probe.getsockname()[1]
     with tempfile.TemporaryDirectory() as name:
         folder = Path(name)
         (folder / "files").mkdir()
@@ -76,13 +78,12 @@ def apache(site):
         hashed = base64.b64encode(hashlib.sha1(PASSWORD.encode()).digest()).decode()
         (folder / "passwords").write_text(f"{site.user(1)}:{{SHA}}{hashed}\n")
         modules = [f"LoadModule {it}_module /usr/lib/apache2/modules/mod_{it}.so\n" for it in APACHE_MODULES.split()]
-        (folder / "config").write_text("".join(modules) + APACHE.format(port=APACHE_PORT, folder=folder))
-        assert is_free(APACHE_PORT)
+        (folder / "config").write_text("".join(modules) + APACHE.format(port=port, folder=folder))
         command = [need("/usr/sbin/apache2"), "-d", folder, "-f", "config", "-DFOREGROUND"]
         with subprocess.Popen(command, start_new_session=True) as process:
             try:
                 wait_for("Apache", (folder / "pid").exists, 30)
-                yield Remote(site, f"https://localhost:{APACHE_PORT}/", "other", folder / "certificate.pem")
+                yield Remote(site, f"https://localhost:{port}/", "other", folder / "certificate.pem")
             finally:
                 process.terminate()
 
