@@ -1,15 +1,21 @@
-//! Lists the files in `assets`, so that the crate embeds them all.
+//! Compresses and lists the files in `assets`, so that the crate embeds them all.
 
+use std::fs::{self, File};
 use std::path::{Path, PathBuf};
-use std::{env, fs, io};
+use std::{env, io};
+
+use flate2::Compression;
+use flate2::read::GzEncoder;
 
 fn main() -> io::Result<()> {
     let out = PathBuf::from(env::var_os("OUT_DIR").unwrap_or_default());
     println!("cargo::rerun-if-changed=assets");
     let mut entries = String::new();
-    for path in files(Path::new("assets"))? {
-        let name = path.strip_prefix("assets").unwrap_or(&path);
-        entries += &format!("({name:?}, include_bytes!(concat!(env!(\"CARGO_MANIFEST_DIR\"), \"/\", {path:?}))),\n");
+    for (number, path) in files(Path::new("assets"))?.iter().enumerate() {
+        let name = path.strip_prefix("assets").unwrap_or(path);
+        let mut target = File::create(out.join(format!("{number}.gz")))?;
+        io::copy(&mut GzEncoder::new(File::open(path)?, Compression::best()), &mut target)?;
+        entries += &format!("({name:?}, include_bytes!(\"{number}.gz\")),\n");
     }
     fs::write(out.join("assets.rs"), format!("&[{entries}]"))
 }

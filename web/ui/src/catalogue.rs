@@ -3,7 +3,10 @@
 //! They have i18next's JSON format, version 4. A message that a catalogue lacks is shown in English.
 
 use std::collections::BTreeMap;
+use std::io;
 use std::sync::OnceLock;
+
+use flate2::bufread::GzDecoder;
 
 /// Each language's tag and its own name. The first is the default.
 pub(crate) const LANGUAGES: [(&str, &str); 6] = [
@@ -16,13 +19,13 @@ pub(crate) const LANGUAGES: [(&str, &str); 6] = [
 ];
 
 /// In the order of [`LANGUAGES`].
-const FILES: [&str; LANGUAGES.len()] = [
-    include_str!("../locales/en.json"),
-    include_str!("../locales/de.json"),
-    include_str!("../locales/es.json"),
-    include_str!("../locales/fr.json"),
-    include_str!("../locales/mn.json"),
-    include_str!("../locales/ru.json"),
+const FILES: [&[u8]; LANGUAGES.len()] = [
+    include_bytes!(concat!(env!("OUT_DIR"), "/en.json.gz")),
+    include_bytes!(concat!(env!("OUT_DIR"), "/de.json.gz")),
+    include_bytes!(concat!(env!("OUT_DIR"), "/es.json.gz")),
+    include_bytes!(concat!(env!("OUT_DIR"), "/fr.json.gz")),
+    include_bytes!(concat!(env!("OUT_DIR"), "/mn.json.gz")),
+    include_bytes!(concat!(env!("OUT_DIR"), "/ru.json.gz")),
 ];
 
 /// Messages by `table.name`.
@@ -39,8 +42,9 @@ fn catalogues(language: &str) -> impl Iterator<Item = &'static Catalogue> {
     })
 }
 
-fn parse(file: &str) -> Catalogue {
-    let tables = serde_json::from_str::<BTreeMap<String, Catalogue>>(file)
+fn parse(file: &[u8]) -> Catalogue {
+    let text = io::read_to_string(GzDecoder::new(file)).unwrap_or_default();
+    let tables = serde_json::from_str::<BTreeMap<String, Catalogue>>(&text)
         .inspect_err(|error| tracing::error!(%error, "invalid message catalogue"));
     let mut messages = Catalogue::new();
     for (table, entries) in tables.unwrap_or_default() {

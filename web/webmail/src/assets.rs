@@ -1,12 +1,11 @@
-//! The scripts, style sheets and icons, embedded in the binary.
+//! The scripts, style sheets and icons, embedded in the binary with gzip.
 
-use std::io::Write;
-use std::sync::{LazyLock, OnceLock};
+use std::io::Read;
+use std::sync::LazyLock;
 
 use axum::http::{HeaderMap, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
-use flate2::Compression;
-use flate2::write::GzEncoder;
+use flate2::bufread::GzDecoder;
 
 /// The path of the assets. It changes with their content.
 pub(crate) fn base() -> String {
@@ -28,7 +27,7 @@ pub(crate) async fn serve(uri: Uri, request: HeaderMap) -> Response {
     if name == "index.json" && version == *VERSION {
         return axum::Json(Vec::from_iter(FILES.iter().map(|(name, _)| *name))).into_response();
     }
-    let Some(((_, bytes), compressed)) = FILES.iter().zip(&COMPRESSED).find(|(file, _)| file.0 == name) else {
+    let Some(&(_, compressed)) = FILES.iter().find(|file| file.0 == name) else {
         return StatusCode::NOT_FOUND.into_response();
     };
     // During an upgrade, the page may have come from a node with other assets.
@@ -44,13 +43,13 @@ pub(crate) async fn serve(uri: Uri, request: HeaderMap) -> Response {
     ];
     let scope = (name == "device/worker.js").then_some([("service-worker-allowed", "/")]);
     let framing = name.ends_with(".html").then_some(EDITOR_FIELDS);
-    match compressed
-        .get_or_init(|| gzip(bytes))
-        .as_deref()
-        .filter(|_| web::accepts_gzip(&request))
-    {
-        Some(compressed) => (fields, scope, framing, [(header::CONTENT_ENCODING, "gzip")], compressed).into_response(),
-        None => (fields, scope, framing, *bytes).into_response(),
+    if web::accepts_gzip(&request) {
+        return (fields, scope, framing, [(header::CONTENT_ENCODING, "gzip")], compressed).into_response();
+    }
+    let mut bytes = Vec::new();
+    match GzDecoder::new(compressed).read_to_end(&mut bytes) {
+        Ok(_) => (fields, scope, framing, bytes).into_response(),
+        Err(_) => StatusCode::INTERNAL_SERVER_ERROR.into_response(),
     }
 }
 
@@ -64,15 +63,7 @@ fn media_type(name: &str) -> &'static str {
     }
 }
 
-fn gzip(bytes: &[u8]) -> Option<Vec<u8>> {
-    let mut encoder = GzEncoder::new(Vec::new(), Compression::best());
-    encoder.write_all(bytes).ok()?;
-    encoder.finish().ok()
-}
-
 const FILES: &[(&str, &[u8])] = include!(concat!(env!("OUT_DIR"), "/assets.rs"));
-
-static COMPRESSED: [OnceLock<Option<Vec<u8>>>; FILES.len()] = [const { OnceLock::new() }; FILES.len()];
 
 static VERSION: LazyLock<String> = LazyLock::new(|| {
     let mut hasher = blake3::Hasher::new();
