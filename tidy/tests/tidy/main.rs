@@ -66,6 +66,8 @@ const SYSTEM_ALLOWED: &[&str] = &[
     // Only tests use it.
     "base/fixtures/",
     "node/build.rs",
+    "web/ui/build.rs",
+    "web/webmail/build.rs",
     "node/src/",
     "node/config/",
     "node/vip/",
