@@ -125,7 +125,7 @@ class Job:
 
 
 class Runner:
-    """Starts steps in the given order. A prerequisite is met when the first step needs it, while no step runs."""
+    """Starts steps in order. A prerequisite is met before the first step that needs it, while no step runs."""
 
     def __init__(self, args: argparse.Namespace, declared: set[str], snapshot: str) -> None:
         self.args, self.declared, self.snapshot = args, declared, snapshot
@@ -147,6 +147,10 @@ class Runner:
         return not self.interrupted and time.monotonic() < self.deadline
 
     def run(self, steps: list[Step]) -> int:
+        # Installations are short, but each would wait for the longest of the running steps.
+        if self.args.no_build and self.args.jobs > 1:
+            for step in steps:
+                self.prepare(step)
         for step in steps:
             if unmet := self.prepare(step):
                 print(f"{time.strftime('%T')} blocked {step.name}: needs {unmet}", flush=True)

@@ -214,6 +214,14 @@ class Runs(unittest.TestCase):
         self.assertEqual(self.notes(), "")
         self.assertNotIn("b", self.results())
 
+    def test_an_installation_does_not_separate_parallel_steps(self):
+        self.declare(
+            "'a', 0.3, 'await b; note a', load=Load.WAITS",
+            "'b', 1, 'note b; touch target/b', needs=('tool',), load=Load.WAITS",
+        )
+        self.full("--jobs", "2", "--no-build")
+        self.assertEqual(self.notes(), "tool b a")
+
     def test_waiting_steps_overlap_and_others_run_alone(self):
         self.declare(
             "'a', 1, 'await b; sleep 0.2; note a', load=Load.WAITS",
