@@ -33,7 +33,11 @@ pub fn main() -> ExitCode {
             return ExitCode::from(Exit::Failed as u8);
         }
     };
-    let result = runtime.block_on(carry_out(cli));
+    let default_dir = cli.is_dir_default.then(|| cli.dir.clone());
+    let mut result = runtime.block_on(carry_out(cli));
+    if let (Err(failure), Some(dir)) = (&mut result, default_dir) {
+        install::explain_default_dir(failure, &dir);
+    }
     // Blocking jobs of a node that has stopped are not waited for.
     runtime.shutdown_background();
     match result {

@@ -42,6 +42,26 @@ pub(super) fn installed_data_dir(cli: &Cli) -> Option<PathBuf> {
     Some(commands::load_config(Path::new(setup::CONFIG)).ok()?.data_dir)
 }
 
+/// Adds why a command looked for its node in the default directory, and not for the installed node.
+///
+/// A stopped quickstart does not fall back to that node: a command that was meant as a trial would change real mail.
+pub(super) fn explain_default_dir(failure: &mut Failure, dir: &Path) {
+    let (name, config) = (dir.display(), Path::new(setup::CONFIG));
+    if failure.exit != Exit::Unreachable || !failure.message.contains(&format!(" in {name}:")) {
+        return;
+    }
+    let cause = match (dir.exists(), config.try_exists().unwrap_or(true)) {
+        (true, true) => format!("To contact the installed node, delete the quickstart's {name} or change directory."),
+        (false, false) => "To create a node, run `everpost setup`, or `everpost quickstart` for a trial.".to_owned(),
+        (false, true) => match commands::load_config(config) {
+            Err(error) => format!("The installed node was not contacted: {error}"),
+            Ok(_) => return,
+        },
+        (true, false) => return,
+    };
+    failure.message = format!("{}\n{cause}", failure.message);
+}
+
 /// Running nodes of earlier versions call this before they restart, and read the line `everpost VERSION ...`.
 fn preflight(path: &Path, json: bool) -> Result<(), Failure> {
     let data_dir = commands::load_config(path)?.data_dir;
