@@ -160,7 +160,8 @@ pub(crate) fn read_file(path: &Path) -> Result<Vec<u8>, CertificateError> {
 
 /// A self-signed certificate and its key, PEM.
 fn self_signed(hostname: &str, key: &KeyPair) -> Result<(Vec<u8>, Vec<u8>), rcgen::Error> {
-    let params = CertificateParams::new(names(hostname))?;
+    let mut params = CertificateParams::new(names(hostname))?;
+    params.distinguished_name.push(rcgen::DnType::CommonName, hostname);
     Ok((params.self_signed(key)?.pem().into(), key.serialize_pem().into()))
 }
 
