@@ -175,11 +175,16 @@ need_debootstrap() {
     debian $(not_installed debootstrap:debootstrap dpkg-dev:dpkg-shlibdeps systemd:systemd-analyze iproute2:ip)
 }
 
-# Ansible, and the Debian system that its test machines boot.
 need_ansible() {
-    need_namespace && need_debootstrap && debian $(not_installed ansible-core:ansible-playbook openssh-client:ssh) &&
+    need_debian_system && debian $(not_installed ansible-core:ansible-playbook openssh-client:ssh)
+}
+
+# The system that test machines boot, with the programs that the manual uses.
+need_debian_system() {
+    local programs=curl,jq,zstd,swaks,libnet-ssleay-perl,perl-openssl-defaults
+    need_namespace && need_debootstrap &&
         install_once target/debian-system unshare --mount debootstrap --variant=minbase \
-            --include=systemd,dbus,openssh-server,python3-apt,ca-certificates,procps,iproute2,xz-utils \
+            --include=systemd,dbus,openssh-server,python3-apt,ca-certificates,procps,iproute2,xz-utils,$programs \
             "$(sed -n 's/^VERSION_CODENAME=//p' /etc/os-release)" target/debian-system
 }
 

@@ -70,6 +70,8 @@ class Host:
             wait_for("the machine's end", lambda: "populated 0" in (cgroup / "cgroup.events").read_text(), 120)
             run_program("find", cgroup, "-type", "d", "-delete")
 
+    def enter(self):
+        return ["nsenter", "--target", self.pid, "--mount", "--net", "--pid", "--uts", "--ipc"]
+
     def run(self, script):
-        enter = ["nsenter", "--target", self.pid, "--mount", "--net", "--pid", "--uts", "--ipc"]
-        return run_program(*enter, "sh", "-ec", script, env=ENVIRONMENT, timeout=300).decode().strip()
+        return run_program(*self.enter(), "sh", "-ec", script, env=ENVIRONMENT, timeout=300).decode().strip()

@@ -38,11 +38,16 @@ def own_system():
         run_program("mount", "-t", "overlay", "-o", options, "overlay", directory)
 
 
+def blocks(page):
+    """The code blocks of a page of the manual, at the margin or in a numbered step."""
+    text = (ROOT / "docs" / f"{page}.md").read_text()
+    return [textwrap.dedent(it) for it in re.findall(r"\n\n((?: {4}.*\n+)+)", text)]
+
+
 def block(guide, text):
-    """The one code block of a guide that has this text, at the margin or in a numbered step."""
-    page = (ROOT / "docs/guides" / f"{guide}.md").read_text()
-    (found,) = [it for it in re.findall(r"\n\n((?: {4}.*\n+)+)", page) if text in it]
-    return textwrap.dedent(found)
+    """The one code block of a guide that has this text."""
+    (found,) = [it for it in blocks(f"guides/{guide}") if text in it]
+    return found
 
 
 class GuideSite(Machines):

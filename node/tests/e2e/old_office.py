@@ -105,8 +105,8 @@ ADDRESS_BOOK = """<mkcol xmlns="DAV:"><set><prop><resourcetype><collection/>
 class OldOffice:
     """Its directory `here` has the files that an administrator brings: users.txt, admin.txt and old.pem."""
 
-    def __init__(self, site, users):
-        self.site, self.users, self.here = site, users, site.outside / "old"
+    def __init__(self, site, users, domain=DOMAIN):
+        self.site, self.users, self.domain, self.here = site, users, domain, site.outside / "old"
         self.servers, self.ports = contextlib.ExitStack(), {}
         with contextlib.ExitStack() as stack:
             for service in "imap", "imaps", "sieve", "lmtp", "dav":
@@ -115,7 +115,7 @@ class OldOffice:
         (self.here / "homes").mkdir(parents=True)
         run_program("chown", "nobody:nogroup", self.here / "homes")
         key = ["-newkey", "rsa:2048", "-nodes", "-keyout", self.here / "key.pem"]
-        names = ["-subj", "/CN=localhost", "-addext", "subjectAltName=DNS:localhost,IP:127.0.0.1"]
+        names = ["-subj", "/CN=localhost", "-addext", f"subjectAltName=DNS:localhost,DNS:old.{domain},IP:127.0.0.1"]
         run_program(need("openssl"), "req", "-x509", *key, *names, "-out", self.here / "old.pem")
         hashed = run_program("openssl", "passwd", "-6", PASSWORD).decode().strip()
         files = {
@@ -138,7 +138,8 @@ class OldOffice:
             servers.enter_context(Program(radicale, self.here / "radicale.log"))
             settings = {"virtual_transport": f"lmtp:inet:[127.0.0.1]:{self.ports['lmtp']}"}
             names = [user.split("@")[0] for user in self.users]
-            self.postfix = Postfix(self.site, f"old.{DOMAIN}", [DOMAIN], SMTP_ADDRESS, names, settings=settings)
+            host = f"old.{self.domain}"
+            self.postfix = Postfix(self.site, host, [self.domain], SMTP_ADDRESS, names, settings=settings)
             servers.enter_context(self.postfix)
             with (self.postfix.here / "etc" / "master.cf").open("a") as services:
                 services.write("lmtp unix - - n - - lmtp\n")

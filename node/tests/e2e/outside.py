@@ -131,7 +131,7 @@ class Program:
 class NameServer(Program):
     """BIND with the zone `test`. `broken.test` gives SERVFAIL, `silent.test` never gets an answer."""
 
-    def __init__(self, site, records, names=None, zones=None):
+    def __init__(self, site, records, names=None, zones=None, address="127.0.0.1"):
         """`records` are lines of the zone, with names relative to `test`; `names` are those of addresses in 192.0.2.0/24 (PTR)."""
         named = need("named")
         here = site.outside / "dns"
@@ -149,7 +149,7 @@ class NameServer(Program):
             others += f'zone "{name}" {{ type primary; file "{name}.zone"; }};\n'
         (here / "named.conf").write_text(
             f'options {{ directory "{here}"; pid-file none; session-keyfile "session.key"; recursion no; dnssec-validation no;\n'
-            f"  listen-on port {site.dns_port} {{ 127.0.0.1; }}; listen-on-v6 {{ none; }}; notify no; querylog no;\n"
+            f"  listen-on port {site.dns_port} {{ {address}; }}; listen-on-v6 {{ none; }}; notify no; querylog no;\n"
             '  response-policy { zone "drop.rpz"; } recursive-only no qname-wait-recurse no; };\n'
             f"controls {{ }};\n{others}"
             'zone "test" { type primary; file "test.zone"; };\n'

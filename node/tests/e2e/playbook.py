@@ -178,7 +178,7 @@ CASES = (
 def main():
     own_network()
     run = Run(__doc__)
-    run.parser.add_argument("--system", type=Path, default="target/debian-system", help="as need_ansible fills it")
+    run.parser.add_argument("--system", type=Path, default="target/debian-system", help="see need_debian_system")
     with contextlib.ExitStack() as stack:
         office = Office(run.parse(), stack)
         run_steps(run, [(case.__name__.replace("_", " "), case, office) for case in CASES])

@@ -15,7 +15,7 @@ CREDENTIALS = {"AWS_ACCESS_KEY_ID": "tester", "AWS_SECRET_ACCESS_KEY": "not-a-se
 class Seaweed(Program):
     """One bucket, with its data in a new `directory`. `WEED` names the program if it is not on the path."""
 
-    def __init__(self, directory):
+    def __init__(self, directory, bucket=BUCKET):
         # SeaweedFS also reads its flags from the environment, and the CI scripts keep a path in DEBUG.
         weed = ["env", "-u", "DEBUG", need(os.environ.get("WEED", "weed"))]
         directory.mkdir()
@@ -25,7 +25,7 @@ class Seaweed(Program):
         names = [f"{part}.port{kind}" for part in ("master", "volume", "filer", "s3") for kind in ("", ".grpc")]
         with contextlib.ExitStack() as stack:
             ports = {name: stack.enter_context(socket.create_server((HOST, 0))).getsockname()[1] for name in names}
-        self.port = ports["s3.port"]
+        self.port, self.bucket = ports["s3.port"], bucket
         command = [*weed, "server", f"-dir={directory}", f"-ip={HOST}", f"-ip.bind={HOST}", "-master.telemetry=false"]
         command += ["-s3", f"-s3.config={directory}/s3.json", "-s3.port.iceberg=0", "-master.volumeSizeLimitMB=256"]
         command += ["-volume.max=32", "-volume.minFreeSpace=0", *(f"-{name}={port}" for name, port in ports.items())]
@@ -34,11 +34,11 @@ class Seaweed(Program):
         try:
             wait_for("SeaweedFS", lambda: self.child.poll() is not None or listens(HOST, self.port), 120, 0.2)
             assert self.child.poll() is None, self.log.read_text()[-2000:]
-            create = f"s3.bucket.create -name {BUCKET}\n".encode()
+            create = f"s3.bucket.create -name {bucket}\n".encode()
             run_program(*weed, "shell", f"-master={master}", input=create)
         except BaseException:
             self.stop()
             raise
 
     def url(self, prefix):
-        return f"s3://{BUCKET}/{prefix}?endpoint=http://{HOST}:{self.port}&region=us-east-1"
+        return f"s3://{self.bucket}/{prefix}?endpoint=http://{HOST}:{self.port}&region=us-east-1"
