@@ -104,3 +104,20 @@ impl Handler<GroupProtocol> for GroupService {
 transport::impl_service!(GroupService, GroupProtocol);
 
 const CACHE_TIME: Duration = Duration::from_secs(1);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn messages_of_level_7_keep_their_keys() {
+        fn check<R: GroupRequest>() {
+            fixtures::v7!().check_json_type::<(R, R::Response)>(R::NAME);
+        }
+        check::<ExportHeld>();
+        check::<ExportHeldFiles>();
+        check::<ExportRetained>();
+        check::<QueuedByAccount>();
+        fixtures::v7!().check_json_type::<(audit::CopyCheck, audit::CopyReport)>(audit_log::CHECK_COPY);
+    }
+}

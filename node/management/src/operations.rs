@@ -312,3 +312,14 @@ const GATHER_TIMEOUT: Duration = Duration::from_secs(1);
 const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 const LIST_TIMEOUT: Duration = Duration::from_secs(20);
 const TIMEOUT: Duration = Duration::from_secs(25);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn requests_and_the_results_of_backups_keep_their_keys() {
+        fixtures::v7!().check_json_type::<Request>("operations-request");
+        fixtures::v7!().check_json_type::<Vec<(u64, BackupReport)>>("backup-results");
+    }
+}

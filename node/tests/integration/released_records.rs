@@ -1,4 +1,4 @@
-//! Every type that is stored in a record, checked against the samples in `node/fixtures/v6/records/`.
+//! Every type that is stored in a record, checked against the samples in `node/fixtures/v*/records/`.
 //!
 //! A renamed kind, field or enum variant fails, and so does a changed merge policy. For a new type, export it from its
 //! crate's `record_types` and list it here. `EVERPOST_ADD_FIXTURES=1` adds the samples of new types and fields.
@@ -20,7 +20,8 @@ fn every_record_type_reads_its_released_samples() {
     check_typed(&mut records);
     check_untyped(&mut records);
 
-    for file in fs::read_dir(Path::new(FIXTURES.0).join("records")).unwrap() {
+    let folders = [FIXTURES, fixtures::v7!()].map(|version| Path::new(version.0).join("records"));
+    for file in folders.iter().flat_map(|folder| fs::read_dir(folder).unwrap()) {
         let name = format!("records/{}", file.unwrap().path().file_stem().unwrap().display());
         assert!(records.fixtures.contains(&name), "no type reads the fixture {name}");
     }
@@ -146,6 +147,7 @@ fn check_untyped(records: &mut Records) {
     records.binary::<filter::record_types::History>("spam-model.history");
     records.binary::<filter::record_types::Ledger>("spam-shared.ledger");
     records.json::<groupware::record_types::Header>("groupware-object.header");
+    records.json::<groupware::record_types::Summary>("groupware-shared-by");
     records.json::<mailstore::record_types::LegalHold>("legal-hold");
     records.json::<mailstore::record_types::PurgeJob>("purge");
     records.json::<mailstore::record_types::PurgeProgress>("purge-progress");
@@ -196,9 +198,7 @@ impl Records {
     }
 
     fn json<T: Serialize + DeserializeOwned>(&mut self, name: &str) {
-        FIXTURES.check_json(&self.register(name), &json_samples::<T>(), |stored| {
-            Ok(json!(T::deserialize(stored).map_err(|error| error.to_string())?))
-        });
+        FIXTURES.check_json_type::<T>(&self.register(name));
     }
 
     fn binary<T: Serialize + DeserializeOwned>(&mut self, name: &str) {

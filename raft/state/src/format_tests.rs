@@ -4,7 +4,7 @@
 //! JSON, the outcome and the manifest lines. The digest covers keys, rows and the texts of refusals. Replicas that
 //! disagree on it close, so a log that replays differently means that two versions cannot share a cluster.
 //!
-//! To add a log, write lines of a mode and a command as JSON, and run the test with `EVERPOST_ADD_FIXTURES=1`.
+//! To add a log, write lines of a mode and a command as JSON or hex, and run the test with `EVERPOST_ADD_FIXTURES=1`.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -198,11 +198,12 @@ fn replay(path: &Path, kind: MachineKind, spaces: &mut BTreeSet<u8>) {
     let mut replayed = String::new();
     for (line, number) in log.lines().zip(1..) {
         let (mode, rest) = line.split_once(' ').unwrap();
-        let is_draft = rest.starts_with('{') && fixtures::is_adding();
-        let bytes = if is_draft {
+        let is_json = rest.starts_with('{');
+        let is_draft = (is_json || !rest.contains(' ')) && fixtures::is_adding();
+        let bytes = if is_json {
             store::encode(&serde_json::from_str::<Command>(rest).unwrap()).unwrap()
         } else {
-            hex::decode(rest.split_once(' ').unwrap().0).unwrap()
+            hex::decode(rest.split(' ').next().unwrap()).unwrap()
         };
         let outcome = apply_line(&engine, kind, mode, &bytes);
         let digest = digest::stored(&engine).unwrap().map(u64::to_le_bytes);
@@ -285,4 +286,25 @@ fn the_log_of_a_load_replays_to_its_digests() {
     let (path, mut spaces) = (format!("{}/logs/mailbox/load.txt", fixtures::v5!().0), BTreeSet::new());
     replay(Path::new(&path), MachineKind::Mailbox, &mut spaces);
     assert!(spaces.contains(&(Space::Load as u8)));
+}
+
+#[test]
+fn the_logs_of_level_7_replay_to_their_digests() {
+    let mut spaces = BTreeSet::new();
+    for (log, kind) in [("mailbox", MachineKind::Mailbox), ("directory", MachineKind::Directory)] {
+        let path = format!("{}/logs/{log}.txt", fixtures::v7!().0);
+        replay(Path::new(&path), kind, &mut spaces);
+    }
+    for space in [
+        Space::FlagRanges,
+        Space::IslandSpecialUse,
+        Space::ForkFlags,
+        Space::ThreadLinks,
+        Space::JoinedThread,
+        Space::JoinedBlob,
+        Space::UnlinkedAccount,
+        Space::DirectoryRecord,
+    ] {
+        assert!(spaces.contains(&(space as u8)), "no row in space {:X}", space as u8);
+    }
 }

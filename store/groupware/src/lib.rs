@@ -57,6 +57,7 @@ pub mod record_types {
     pub use crate::collection::View;
     pub use crate::migration::{ImportedCollection, ImportedObject};
     pub use crate::records::{Header, Properties, Sharing};
+    pub use crate::shared_list::Summary;
     pub use crate::subscription::FeedStatus;
 }
 

@@ -21,7 +21,7 @@ use crate::{Collection, DEFAULT, Error, Groupware, Home, Kind, Properties, Resul
 /// What a listing shows of a shared collection.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct Summary {
+pub struct Summary {
     /// `None` in an empty pointer, which is listed as read-only.
     rights: Option<Rights>,
     properties: Properties,

@@ -218,6 +218,11 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_mapping_keeps_its_keys() {
+        fixtures::v7!().check_json_type::<Mapping>("mapping");
+    }
+
+    #[test]
     fn a_stored_line_keeps_its_meaning() {
         let line = "k 7 ff 100 abc 1f -5 300 \\Seen $Work\n";
         let entry = parse_line(line).unwrap();

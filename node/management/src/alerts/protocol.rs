@@ -104,3 +104,14 @@ impl Handler<AlertsProtocol> for Alerts {
 transport::impl_service!(Alerts, AlertsProtocol);
 
 const POLL_TIMEOUT: Duration = Duration::from_secs(3);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn messages_and_the_ledger_keep_their_keys() {
+        fixtures::v7!().check_json_type::<Request>("alerts-request");
+        fixtures::v7!().check_json_type::<Response>("alerts-response");
+    }
+}

@@ -315,10 +315,13 @@ mod format_tests {
     }
 
     #[test]
-    fn results_of_shared_indexing_keep_their_bytes() {
+    fn results_of_level_7_keep_their_bytes() {
         let fixtures = fixtures::v7!();
         fixtures.check::<bool>("results/offer-documents", VERSION);
         fixtures.check::<Option<Vec<Uid>>>("results/index-progress", VERSION);
+        fixtures.check::<Uid>("results/announce", VERSION);
+        fixtures.check::<Vec<Option<u64>>>("results/joined-threads", VERSION);
+        fixtures.check::<Option<u64>>("results/relative-thread", VERSION);
     }
 
     #[test]
