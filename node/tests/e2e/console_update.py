@@ -75,6 +75,13 @@ def a_cluster_starts(site, released):
     site.web, site.old, site.binary = console(site, "anna"), version_of(site.binary), current
 
 
+def the_command_updates_the_release_and_a_restart_rolls_it_back(site, released):
+    for binary, options in (site.binary, ["--update"]), (released, []):
+        site.install_everywhere(binary)
+        site.restart_command("--yes", *options)
+        assert [row["version"] for row in site.json("node", "list")] == [version_of(binary)] * 3
+
+
 def the_new_version_completes_the_job_of_the_old(site):
     site.new = site.release(1)
     start(site.web, "/nodes/show?node=1")
@@ -159,6 +166,8 @@ def a_repeated_update_does_not_pass_an_unhealthy_node(site):
     def impairment():
         return site.status(1)["nodes"][1].get("impairment")
 
+    # Nodes exchange their health only from level 7.
+    site.everpost("cluster", "upgrade", "--yes")
     filler = site.dir / "node-2" / "filler"
     space = os.statvfs(filler.parent)
     run_program("fallocate", "--length", space.f_bavail * space.f_frsize - (150 << 20), filler)
@@ -194,7 +203,9 @@ def main():
     with run.site(Office) as site:
         if site:
             run.case("a cluster starts", a_cluster_starts, site, released and released.resolve())
-            run_steps(run, [(case.__name__.replace("_", " "), case, site) for case in CASES])
+            steps = [(the_command_updates_the_release_and_a_restart_rolls_it_back, site, released)] if released else []
+            steps += [(case, site) for case in CASES]
+            run_steps(run, [(step[0].__name__.replace("_", " "), *step) for step in steps])
     run.finish()
 
 

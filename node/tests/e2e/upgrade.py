@@ -1,5 +1,6 @@
-"""A cluster that the released binary wrote is upgraded node by node under load; one node is rolled back and forward.
+"""A cluster that the released binary wrote is upgraded node by node under load.
 
+One node is rolled back while the versions are mixed, and another after all nodes have run the new binary.
 `cluster upgrade` is refused until the last node runs the new binary. After it, the released binary is refused.
 
 The load is deliveries, APPENDs, flag changes and relayed mail on every node. While a node restarts, no other node
@@ -23,7 +24,7 @@ from testsite import DOMAIN, PASSWORD, Run, message, ok, wait_for
 GAP_MAX = 3.0
 OWN_PASSWORD = "not the usual one"
 # The highest feature level of each release.
-LEVELS = {"0.1": 1, "0.11": 6}
+LEVELS = {"0.1": 1, "0.11": 6, "0.12": 7}
 
 
 def level_of(binary):
@@ -279,9 +280,10 @@ def main():
     with run.site(lambda _: Cluster(args.released.resolve())) as cluster:
         upgrade = Upgrade(cluster, args.binary, 2 if args.sites else 1, times)
         first, second, *others = upgrade.nodes
-        again = (f"node {first} is upgraded again", upgrade.replace, first, upgrade.new)
+        last = others[-1]
+        again = (f"node {last} is upgraded again", upgrade.replace, last, upgrade.new)
         raising = [
-            (f"`cluster upgrade` waits for node {first}", upgrade.is_refused_for, first, second),
+            (f"`cluster upgrade` waits for node {last}", upgrade.is_refused_for, last, second),
             again,
             ("`cluster upgrade` raises the level", upgrade.raise_level),
             ("the released binary is refused", upgrade.released_binary_is_refused),
@@ -293,6 +295,8 @@ def main():
             (f"node {second} is upgraded", upgrade.replace, second, upgrade.new),
             (f"node {first} is rolled back", upgrade.replace, first, upgrade.old),
             *((f"node {node} is upgraded", upgrade.replace, node, upgrade.new) for node in others),
+            (f"node {first} is upgraded again", upgrade.replace, first, upgrade.new),
+            (f"node {last} is rolled back", upgrade.replace, last, upgrade.old),
             *(raising if upgrade.old_level < upgrade.new_level else [again]),
             ("every node has all that was acknowledged", upgrade.finish),
             ("all mail for other domains is sent once", upgrade.all_is_relayed),
