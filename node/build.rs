@@ -4,8 +4,15 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::{env, fs};
 
-/// Identical code folding needs lld, gold or mold. Packed relocations need glibc 2.36.
-const LINKER_OPTIONS: [&str; 2] = ["-Wl,--icf=all", "-Wl,-z,pack-relative-relocs"];
+const LINKER_OPTIONS: [&str; 3] = [
+    // Identical code folding needs lld, gold or mold.
+    "-Wl,--icf=all",
+    // Also folds identical read-only data: exception tables, vtables and the constants of generic code. Two immutable
+    // statics with the same contents may then have one address.
+    "-Wl,--ignore-data-address-equality",
+    // Packed relocations need glibc 2.36.
+    "-Wl,-z,pack-relative-relocs",
+];
 
 fn main() {
     println!("cargo::rerun-if-changed=build.rs");
