@@ -134,28 +134,30 @@ impl MailStore {
     ///
     /// # Errors
     /// [`StoreError::Full`], [`StoreError::Internal`].
-    pub async fn finish_ingest(&self, ingest: Ingest) -> Result<Ingested, StoreError> {
-        let texts = Arc::new(mime::Texts::default());
-        let structure = ingest.scanner.finish_with(&texts);
-        let start = ingest.start.get(..TRACE_BYTES_MAX).unwrap_or(&ingest.start);
-        let header = structure
-            .root()
-            .and_then(|root| start.get(..usize::try_from(root.body_start).ok()?));
-        let trace = Arc::new(Trace::of(header.unwrap_or(start)));
-        let is_small = ingest.size <= PLAIN_BYTES_MAX as u64;
-        let sealed = ingest.writer.finish().await?;
-        Ok(Ingested {
-            sealed: Arc::new(sealed),
-            structure: self.encode_structure(&structure).await,
-            texts,
-            header_keys: Arc::new(HeaderKeys::of_scanned(&structure)),
-            plain: is_small.then(|| ingest.start.into_boxed_slice().into()),
-            is_strict: false,
-            trace,
-            addresses: Arc::default(),
-            transport: ingest.transport,
-            size: ingest.size,
-            received_at: self.inner.clock.now(),
+    pub fn finish_ingest(&self, ingest: Ingest) -> BoxFuture<'_, Result<Ingested, StoreError>> {
+        Box::pin(async move {
+            let texts = Arc::new(mime::Texts::default());
+            let structure = ingest.scanner.finish_with(&texts);
+            let start = ingest.start.get(..TRACE_BYTES_MAX).unwrap_or(&ingest.start);
+            let header = structure
+                .root()
+                .and_then(|root| start.get(..usize::try_from(root.body_start).ok()?));
+            let trace = Arc::new(Trace::of(header.unwrap_or(start)));
+            let is_small = ingest.size <= PLAIN_BYTES_MAX as u64;
+            let sealed = ingest.writer.finish().await?;
+            Ok(Ingested {
+                sealed: Arc::new(sealed),
+                structure: self.encode_structure(&structure).await,
+                texts,
+                header_keys: Arc::new(HeaderKeys::of_scanned(&structure)),
+                plain: is_small.then(|| ingest.start.into_boxed_slice().into()),
+                is_strict: false,
+                trace,
+                addresses: Arc::default(),
+                transport: ingest.transport,
+                size: ingest.size,
+                received_at: self.inner.clock.now(),
+            })
         })
     }
 

@@ -194,14 +194,16 @@ impl MailStore {
     }
 
     /// The same, where these nodes have it, and this brings it.
-    pub(crate) async fn open_blob_of(
+    pub(crate) fn open_blob_of(
         &self,
         blob: BlobId,
         nodes: Vec<NodeId>,
         fetcher: Fetcher,
-    ) -> Result<MessageBytes, StoreError> {
-        let reader = Box::pin(self.open_with_failover(&fetcher, blob, &nodes, true)).await?;
-        Ok(MessageBytes::new(reader, fetcher, nodes))
+    ) -> BoxFuture<'_, Result<MessageBytes, StoreError>> {
+        Box::pin(async move {
+            let reader = self.open_with_failover(&fetcher, blob, &nodes, true).await?;
+            Ok(MessageBytes::new(reader, fetcher, nodes))
+        })
     }
 
     /// The nodes that may have the blobs of this node's groups: first those that vote in one of them, then those that only
@@ -280,18 +282,20 @@ impl AccountMail {
         }
     }
 
-    async fn scan(&self, message: &MessageRow) -> Result<Structure, StoreError> {
-        let bytes = self.open(message).await?;
-        let mut scanner = mime::Scanner::new();
-        let mut start = 0;
-        loop {
-            let piece = bytes.read(start..bytes.size()).await?;
-            if piece.is_empty() {
-                return Ok(scanner.finish());
+    fn scan<'a>(&'a self, message: &'a MessageRow) -> BoxFuture<'a, Result<Structure, StoreError>> {
+        Box::pin(async move {
+            let bytes = self.open(message).await?;
+            let mut scanner = mime::Scanner::new();
+            let mut start = 0;
+            loop {
+                let piece = bytes.read(start..bytes.size()).await?;
+                if piece.is_empty() {
+                    return Ok(scanner.finish());
+                }
+                start += piece.len() as u64;
+                scanner.feed(&piece);
             }
-            start += piece.len() as u64;
-            scanner.feed(&piece);
-        }
+        })
     }
 }
 
