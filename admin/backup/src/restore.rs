@@ -101,8 +101,15 @@ pub(crate) fn run(
             return Err(Failure::new(Exit::NotAllowed, "nothing was restored"));
         }
         output::note("Checking the backup's files; nothing is changed until that ends.");
-        let mut corrupt = mail::verify(&job, &plan, options.skip_corrupt, &mut report.problems).await?;
-        corrupt.extend(files::verify(&job, &plan, options.skip_corrupt, &mut report.problems).await?);
+        let mut check = mail::Check {
+            job: &job,
+            skips_corrupt: options.skip_corrupt,
+            problems: &mut report.problems,
+            corrupt: BTreeSet::new(),
+        };
+        mail::verify(&mut check, &plan).await?;
+        files::verify(&mut check, &plan).await?;
+        let corrupt = check.corrupt;
         if !report.dry_run {
             let restored = restore(&job, &plan, &corrupt, &mut report).await;
             restored.map_err(|failure| {

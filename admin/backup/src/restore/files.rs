@@ -84,31 +84,21 @@ pub(super) async fn count(job: &Job, plan: &Plan) -> Result<u64, Failure> {
     Ok(total)
 }
 
-/// Reads all that the plan needs. Returns the hashes of the pages and blobs to skip.
-pub(super) async fn verify(
-    job: &Job,
-    plan: &Plan,
-    skips_corrupt: bool,
-    problems: &mut Vec<String>,
-) -> Result<BTreeSet<String>, Failure> {
-    let mut check = Check {
-        job,
-        skips_corrupt,
-        problems,
-        corrupt: BTreeSet::new(),
-    };
+/// Reads all that the plan needs, and notes the pages and blobs to skip.
+pub(super) async fn verify(check: &mut Check<'_>, plan: &Plan) -> Result<(), Failure> {
+    let job = check.job;
     let mut targets = Vec::from_iter(plan.accounts.iter().map(Target::of));
     targets.extend(plan.held.iter().map(|(held, kept)| Target::held(held, kept)));
     for target in targets {
         let address = visible(target.address);
         for hash in target.pages {
             match job.repository.files(hash).await {
-                Ok(records) => verify_page(&mut check, &address, &target.missing(job, records).await?).await?,
+                Ok(records) => verify_page(check, &address, &target.missing(job, records).await?).await?,
                 Err(failure) => check.skip(&format!("files of {address}"), hash, &failure)?,
             }
         }
     }
-    Ok(check.corrupt)
+    Ok(())
 }
 
 async fn verify_page(check: &mut Check<'_>, address: &str, records: &[StoredRecord]) -> Result<(), Failure> {

@@ -23,19 +23,9 @@ pub(super) struct Outcome {
     pub(super) guids: BTreeMap<String, String>,
 }
 
-/// Reads all that the plan needs. Returns the hashes of the messages and audit pages to skip.
-pub(super) async fn verify(
-    job: &Job,
-    plan: &Plan,
-    skips_corrupt: bool,
-    problems: &mut Vec<String>,
-) -> Result<BTreeSet<String>, Failure> {
-    let mut check = Check {
-        job,
-        skips_corrupt,
-        problems,
-        corrupt: BTreeSet::new(),
-    };
+/// Reads all that the plan needs, and notes the messages and audit pages to skip.
+pub(super) async fn verify(check: &mut Check<'_>, plan: &Plan) -> Result<(), Failure> {
+    let job = check.job;
     for account in &plan.accounts {
         if let Some(mail) = account.mail.as_ref().filter(|_| account.is_new) {
             job.repository.records(mail).await?;
@@ -72,7 +62,7 @@ pub(super) async fn verify(
             check.skip("a part of the audit log", hash, &failure)?;
         }
     }
-    Ok(check.corrupt)
+    Ok(())
 }
 
 /// What a verification has found so far.
