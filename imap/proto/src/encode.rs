@@ -215,23 +215,9 @@ impl<'a> Encoder<'a> {
         self.raw(&format!(" ({})\r\n", storage.unwrap_or_default()));
     }
 
-    /// `* SEARCH n ...`
-    pub fn search(&mut self, numbers: impl IntoIterator<Item = u32>) {
-        self.search_begin();
-        for number in numbers {
-            self.search_number(number);
-        }
-        self.line_end();
-    }
-
     /// Starts a SEARCH response whose numbers come piece by piece; [`Encoder::line_end`] ends it.
     pub fn search_begin(&mut self) {
         self.raw("* SEARCH");
-    }
-
-    /// One number more of a SEARCH response.
-    pub fn search_number(&mut self, number: u32) {
-        self.raw(&format!(" {number}"));
     }
 
     /// The highest MODSEQ of the messages found, behind their numbers (RFC 7162 3.1.6); `extended`: in ESEARCH.
@@ -273,11 +259,6 @@ impl<'a> Encoder<'a> {
             self.raw(")");
         }
         self.line_end();
-    }
-
-    /// Starts a FETCH response.
-    pub fn fetch(self, sequence_number: u32) -> FetchEncoder<'a> {
-        FetchEncoder::begin(self.out, sequence_number)
     }
 
     fn list_entry(&mut self, response: &str, name: &MailboxName, attributes: &ListAttributes) {

@@ -71,20 +71,6 @@ impl ListPattern {
         self.tokens.last() == Some(&Token::Level)
     }
 
-    /// The whole pattern if it has no wildcard and can be a name: at most that one mailbox matches.
-    #[must_use]
-    pub fn as_name(&self) -> Option<MailboxName> {
-        let name: Option<String> = self
-            .tokens
-            .iter()
-            .map(|token| match token {
-                Token::Char(character) => Some(*character),
-                Token::Level | Token::Any => None,
-            })
-            .collect();
-        MailboxName::parse(&name?).ok()
-    }
-
     /// Whether it matches. `INBOX` matches in any case (RFC 3501 5.1).
     #[must_use]
     pub fn matches(&self, name: &MailboxName) -> bool {
@@ -196,11 +182,6 @@ mod tests {
             pattern.matches(&MailboxName::parse("a/b").unwrap()) && !pattern.matches(&MailboxName::parse("b").unwrap())
         );
         assert!(ListPattern::parse(b"", b"").unwrap().is_separator_request());
-        assert_eq!(
-            ListPattern::parse(b"a/", b"b").unwrap().as_name(),
-            MailboxName::parse("a/b").ok()
-        );
-        assert_eq!(ListPattern::parse(b"", b"b%").unwrap().as_name(), None);
     }
 
     #[test]

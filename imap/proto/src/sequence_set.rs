@@ -77,13 +77,6 @@ impl SequenceSet {
         self.star || self.open.is_some()
     }
 
-    /// The largest number written in it, `*` apart.
-    #[must_use]
-    pub fn largest_number(&self) -> Option<u32> {
-        let open = self.open.map(|(_, highest)| highest);
-        self.ranges.last().map(|&(_, last)| last).max(open)
-    }
-
     /// The set's ranges once the largest number in use is known: ascending, disjoint, not adjacent. With `None` (an
     /// empty mailbox) whatever holds `*` is left out.
     ///
@@ -179,7 +172,6 @@ mod tests {
             (Some(8), Some(12)),
         ]);
         assert_eq!(set.resolve(None), vec![1..=3, 7..=12]);
-        assert_eq!(set.largest_number(), Some(12));
     }
 
     #[test]

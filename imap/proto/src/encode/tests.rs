@@ -159,8 +159,15 @@ fn mailbox_responses() {
         written(|mut out| out.status(&name("a b"), &status)),
         "* STATUS \"a b\" (MESSAGES 3 UIDNEXT 9)\r\n"
     );
-    assert_eq!(written(|mut out| out.search([1, 5])), "* SEARCH 1 5\r\n");
-    assert_eq!(written(|mut out| out.search([])), "* SEARCH\r\n");
+    let search = |numbers: &[u32]| {
+        written(|mut out| {
+            out.search_begin();
+            out.numbers(numbers);
+            out.line_end();
+        })
+    };
+    assert_eq!(search(&[1, 5]), "* SEARCH 1 5\r\n");
+    assert_eq!(search(&[]), "* SEARCH\r\n");
     assert_eq!(
         written(|mut out| out.namespace([None, None])),
         "* NAMESPACE ((\"\" \"/\")) NIL NIL\r\n"
@@ -248,7 +255,7 @@ fn a_body_is_streamed_behind_its_length() {
         partial,
     };
     let mut out = Vec::new();
-    Encoder::new(&mut out).fetch(2).uid(Uid(5)).body_literal(&item, 3);
+    FetchEncoder::begin(&mut out, 2).uid(Uid(5)).body_literal(&item, 3);
     out.extend_from_slice(b"abc");
     FetchEncoder::resume(&mut out).rfc822_size(13).finish();
     assert_eq!(out, b"* 2 FETCH (UID 5 BODY[]<10> {3}\r\nabc RFC822.SIZE 13)\r\n");

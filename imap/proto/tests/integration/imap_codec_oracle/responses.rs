@@ -14,7 +14,7 @@ use imap_codec::imap_types::response::{Data, Response, Status as TheirStatus};
 use imap_proto::command::{FetchItem, Partial, Section, SectionText, SpecialUse, StatusItem, Tag};
 use imap_proto::encode::{Address, BodyFields, BodyKind, BodyStructure, Disposition, Envelope, ListAttributes};
 use imap_proto::mailbox_name::decode_utf7;
-use imap_proto::{Code, Encoder, Status};
+use imap_proto::{Code, Encoder, FetchEncoder, Status};
 
 use super::generator::Generator;
 
@@ -217,7 +217,9 @@ fn data(random: &mut Generator) {
         }
         6 => {
             let numbers: Vec<u32> = (0..random.below(5)).map(|_| random.number()).collect();
-            encoder.search(numbers.iter().copied());
+            encoder.search_begin();
+            encoder.numbers(&numbers);
+            encoder.line_end();
             read_data(&bytes, |data| match data {
                 Data::Search(found) => assert_eq!(found.iter().map(|one| one.get()).collect::<Vec<_>>(), numbers),
                 other => panic!("{other:?}"),
@@ -402,8 +404,7 @@ fn fetch(random: &mut Generator) {
     };
     let recent = random.below(2) == 0;
     let mut bytes = Vec::new();
-    Encoder::new(&mut bytes)
-        .fetch(5)
+    FetchEncoder::begin(&mut bytes, 5)
         .flags(&flags, recent)
         .uid(Uid(uid))
         .internal_date(date)
