@@ -10,7 +10,6 @@ use std::sync::Arc;
 use bytes::Bytes;
 use core_types::BlobId;
 use core_types::limits::BLOB_FRAME_BYTES;
-use futures_util::Stream;
 use parking_lot::Mutex;
 
 use crate::BlobStore;
@@ -177,12 +176,5 @@ impl RangeReader {
         }
         self.range.start += chunk.len() as u64;
         Some(Ok(chunk))
-    }
-
-    /// The chunks as a stream.
-    pub fn into_stream(self) -> impl Stream<Item = Result<Bytes, BlobError>> + Send {
-        futures_util::stream::unfold(self, |mut chunks| async move {
-            chunks.next().await.map(|chunk| (chunk, chunks))
-        })
     }
 }

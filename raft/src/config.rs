@@ -24,12 +24,6 @@ impl Timers {
         election_min: Duration::from_millis(450),
         election_max: Duration::from_millis(800),
     };
-    /// For a group over several sites.
-    pub const WIDE: Self = Self {
-        heartbeat: Duration::from_millis(500),
-        election_min: Duration::from_millis(1500),
-        election_max: Duration::from_millis(3000),
-    };
 
     /// The time without writes after which a group quiesces.
     pub(crate) fn idle_delay(self) -> Duration {

@@ -461,8 +461,6 @@ pub const IMAP_SEARCH_DEPTH_MAX: usize = 64;
 pub const IMAP_SEARCH_NESTING_MAX: usize = 4096;
 /// Strings that one SEARCH looks for. Reason: filters send hundreds. Cost: each is looked for in every text.
 pub const IMAP_SEARCH_STRINGS_MAX: usize = 1000;
-/// Levels of parentheses elsewhere. Reason: CVE-2026-27857.
-pub const IMAP_LIST_DEPTH_MAX: usize = 32;
 /// Octets of a non-synchronising literal where only LITERAL- is offered (RFC 7888).
 pub const IMAP_LITERAL_MINUS_BYTES_MAX: u64 = 4096;
 /// Items of one FETCH. Reason: far above what clients send. Cost: each is an answer per message.

@@ -403,13 +403,6 @@ impl<'a> Reader<'a> {
         Ok((abandoned, ids.last().copied().filter(|_| ids.len() == limit)))
     }
 
-    /// Whether `Prune` would find something at this op time.
-    pub fn prune_due(&self, now: UnixMillis) -> Result<bool, ReadError> {
-        let (from, _) = Space::Prune.range(&[]);
-        let to = Space::Prune.key(&[&now.0.saturating_add(1).to_be_bytes()]);
-        Ok(!store::keys(self.view, &(from, to), 1)?.is_empty())
-    }
-
     /// The digest of the whole group.
     pub fn digest(&self) -> Result<Digest, ReadError> {
         crate::digest::stored(self.view)

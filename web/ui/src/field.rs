@@ -47,11 +47,6 @@ impl Field {
         Self::new("date", name, label.into())
     }
 
-    /// A colour, sent as `#rrggbb`.
-    pub fn color(name: &str, label: impl Into<String>) -> Self {
-        Self::new("color", name, label.into())
-    }
-
     /// Several lines of text.
     pub fn textarea(name: &str, label: impl Into<String>) -> Self {
         Self::new("textarea", name, label.into())

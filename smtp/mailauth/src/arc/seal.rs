@@ -60,12 +60,6 @@ impl Sealer {
         }))
     }
 
-    /// The domain that seals.
-    #[must_use]
-    pub fn domain(&self) -> &Domain {
-        &self.domain
-    }
-
     /// Takes the message in the form in which it is sent.
     #[must_use]
     pub fn scan(&self) -> Scan {
