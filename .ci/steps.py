@@ -288,7 +288,7 @@ DEFAULT = {
         e2e("console_update", 20, needs=["namespace"], load=ALONE),
         upgrade("console_update", 20, "33f21abf"),
         e2e("playbook", 30, needs=["namespace", "ansible"], load=ALONE),
-        e2e("manual", 30, needs=["debian_system", "s3"], build="release"),
+        e2e("manual", 30, needs=["namespace", "debian_system", "s3"], build="release"),
     ],
     "scale": [
         e2e("small_sites", 20),
