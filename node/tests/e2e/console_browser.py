@@ -133,7 +133,9 @@ def language_theme_and_menu_work_at_320_pixels(_, browser):
     choose("en", "lang")
     choose("light", "data-theme")
     browser.shows(".legend li", "Held 2")
+    browser.resize(1280, browser.script("return document.documentElement.scrollHeight"))
     browser.capture("overview")
+    browser.resize(1280, 960)
 
 
 def a_killed_node_is_seen_and_another_serves_the_console(site, browser):

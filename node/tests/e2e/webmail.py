@@ -411,6 +411,10 @@ def every_view_passes_axe_in_each_look(page, _):
         page.click(".row:has(.row-count)")
         page.shows(".attachments", "Budget")
         page.audit(f"{name}-reading")
+        if page.screenshots and name == "1280-light-en":
+            page.resize(1440, 900)
+            page.capture("wide")
+            page.resize(1280)
         page.keys("u")
         for key, view in ("x", ".list-pane [data-action]"), ("v", ".choices"), ("?", ".shortcuts"):
             page.keys(key)
