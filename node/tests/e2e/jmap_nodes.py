@@ -2,6 +2,7 @@
 
 import contextlib
 import random
+import signal
 import socket
 import tempfile
 import os
@@ -97,6 +98,33 @@ def a_site_fails_during_a_call(server):
     equal(error.result(), "serverPartialFail")
     changed = home.call("Mailbox/changes", sinceState=state)["created"]
     assert set(done) <= set(changed) and len(changed) < len(create), changed
+
+
+def a_repeated_import_stores_nothing_twice(server):
+    home, pid = server.user(node=2), server.site.node(2)["pid"]
+    away, count = home.on(1), limit(home, "maxObjectsInSet")
+    email = {"blobId": away.upload(b"Subject: again\r\n\r\n"), "mailboxIds": {home.mailbox("inbox"): True}}
+
+    def total():
+        return home.call("Email/query", calculateTotal=True, limit=1)["total"]
+
+    # Only a pause during a write leaves its outcome unknown.
+    for _ in range(20):
+        before = total()
+        with ThreadPoolExecutor() as pool:
+            call = pool.submit(away.call, "Email/import", emails={f"e{number}": email for number in range(count)})
+            until(lambda before=before: total() > before + 1, "the first emails")
+            os.kill(pid, signal.SIGSTOP)
+        os.kill(pid, signal.SIGCONT)
+        result = call.result()
+        until(lambda: away.download(email["blobId"]).status == 200, "the home site")
+        confirmed = before + len(result["created"])
+        was_stored = total() > confirmed
+        away.call("Email/import", emails={"again": email})
+        equal(total(), confirmed + 1)
+        if was_stored:
+            return
+    raise AssertionError("no pause hit a write")
 
 
 def a_disk_error_is_reported(server):
@@ -207,6 +235,7 @@ def main():
         ({"nodes": 3}, [sessions_and_uploads_outlast_their_node]),
         ({"nodes": 1, "sites": 2}, [an_account_at_another_site]),
         ({"nodes": 1, "sites": 2}, [a_site_fails_during_a_call]),
+        ({"nodes": 1, "sites": 2}, [a_repeated_import_stores_nothing_twice]),
         ({"nodes": 1, "kind": Adjustable}, [a_disk_error_is_reported, *alone]),
     ):
         if not any(only in case.__name__ for case in cases):

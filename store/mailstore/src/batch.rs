@@ -64,7 +64,7 @@ impl AccountMail {
     pub fn add_to_batch<'a>(
         &'a self,
         batch: &'a mut Batch,
-        mut message: Ingested,
+        message: Ingested,
         flags: Flags,
         internal_date: Option<UnixMillis>,
     ) -> BoxFuture<'a, Result<(), StoreError>> {
@@ -81,22 +81,7 @@ impl AccountMail {
                 window.iter_mut().for_each(|entry| entry.held = None);
             }
             let guid = self.store().new_message_guid();
-            let new = NewMessage {
-                blob: message.blob(),
-                size: message.size(),
-                email_id: EmailId(guid.0),
-                internal_date: internal_date.unwrap_or_else(|| message.received_at()),
-                structure: std::mem::take(&mut message.structure),
-            };
-            batch.push(Entry {
-                appended: AppendedMessage {
-                    guid,
-                    flags,
-                    message: new,
-                },
-                held: Some(message),
-                stored: None,
-            });
+            batch.push(Entry::new(guid, message, flags, internal_date));
             Ok(())
         })
     }
@@ -114,6 +99,33 @@ impl AccountMail {
             if replaces.is_some() {
                 return self.append_entries(mailbox, &mut batch, replaces).await;
             }
+            self.append_or_retry(mailbox, &mut batch).await
+        })
+    }
+
+    /// As [`Self::append_batch`] with one message. Also returns its GUID, which for a retry is that of the first attempt.
+    pub fn append_one(
+        &self,
+        mailbox: MailboxGuid,
+        message: Ingested,
+        flags: Flags,
+        internal_date: Option<UnixMillis>,
+    ) -> BoxFuture<'_, Result<(MessageGuid, Placed), StoreError>> {
+        Box::pin(async move {
+            let (mut batch, guid) = (Batch::default(), self.store().new_message_guid());
+            batch.push(Entry::new(guid, message, flags, internal_date));
+            let placed = self.append_or_retry(mailbox, &mut batch).await?.pop();
+            let guid = batch.entries.first().map(|entry| entry.appended.guid);
+            Ok(guid.zip(placed).ok_or(Refusal::NoSuchMailbox)?)
+        })
+    }
+
+    fn append_or_retry<'a>(
+        &'a self,
+        mailbox: MailboxGuid,
+        batch: &'a mut Batch,
+    ) -> BoxFuture<'a, Result<Vec<Placed>, StoreError>> {
+        Box::pin(async move {
             let doubtful = &self.store().inner.doubtful_appends;
             let (mut attempts, mut is_retry) = (Vec::new(), false);
             for entry in &mut batch.entries {
@@ -128,8 +140,8 @@ impl AccountMail {
                 }
                 attempts.push(attempt);
             }
-            let result = match self.append_entries(mailbox, &mut batch, None).await {
-                Ok(placed) if is_retry => self.append_expunged_again(mailbox, &mut batch, placed).await,
+            let result = match self.append_entries(mailbox, batch, None).await {
+                Ok(placed) if is_retry => self.append_expunged_again(mailbox, batch, placed).await,
                 result => result,
             };
             if matches!(result, Err(StoreError::Unknown)) || (is_retry && result.is_err()) {
@@ -214,23 +226,8 @@ impl AccountMail {
         Box::pin(async move {
             let inbox = self.mailbox_by_name(&core_types::MailboxName::inbox()).await?;
             let inbox = inbox.ok_or(Refusal::NoSuchMailbox)?.guid;
-            let new = NewMessage {
-                blob: message.blob(),
-                size: message.size(),
-                email_id: EmailId(guid.0),
-                internal_date: message.received_at(),
-                structure: message.structure.clone(),
-            };
             let mut batch = Batch::default();
-            batch.push(Entry {
-                appended: AppendedMessage {
-                    guid,
-                    flags: Flags::default(),
-                    message: new,
-                },
-                held: Some(message.clone()),
-                stored: None,
-            });
+            batch.push(Entry::new(guid, message.clone(), Flags::default(), None));
             let mut placed = self.append_batch(inbox, batch, Some((inbox, guid))).await?;
             Ok(placed.pop().ok_or(Refusal::NoSuchMailbox)?)
         })
@@ -354,6 +351,21 @@ impl MailStore {
 }
 
 impl Entry {
+    fn new(guid: MessageGuid, mut held: Ingested, flags: Flags, internal_date: Option<UnixMillis>) -> Self {
+        let message = NewMessage {
+            blob: held.blob(),
+            size: held.size(),
+            email_id: EmailId(guid.0),
+            internal_date: internal_date.unwrap_or_else(|| held.received_at()),
+            structure: std::mem::take(&mut held.structure),
+        };
+        Self {
+            appended: AppendedMessage { guid, flags, message },
+            held: Some(held),
+            stored: None,
+        }
+    }
+
     fn set_guid(&mut self, guid: MessageGuid) {
         (self.appended.guid, self.appended.message.email_id) = (guid, EmailId(guid.0));
     }
@@ -455,6 +467,24 @@ mod tests {
         assert!(matches!(appended, Err(StoreError::Unknown)), "{appended:?}");
         test.set_available(mail.group(), true);
         assert_eq!(mail.mailbox(inbox).await.unwrap().unwrap().message_count, 2);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_retry_of_one_message_gets_the_guid_of_the_first_attempt() {
+        let test = TestStore::new(1).await;
+        let mail = test.store.account(&test.accounts[0]);
+        let (inbox, _) = batch_of(&test, &mail, 0).await;
+        let message = test.ingest(b"Subject: one\r\n\r\n").await;
+        let append = || mail.append_one(inbox, message.clone(), Flags::default(), None);
+        test.groups.lose_leader_at_next(mail.group());
+        assert!(matches!(append().await, Err(StoreError::Unknown)));
+        test.set_available(mail.group(), true);
+        // After a success, the same message is a new one.
+        for uid in [1, 2] {
+            let (guid, placed) = append().await.unwrap();
+            let (_, row) = mail.message_by_guid(guid).await.unwrap().unwrap();
+            assert_eq!((placed.uid.0, row.email_id), (uid, EmailId(guid.0)));
+        }
     }
 
     #[test]

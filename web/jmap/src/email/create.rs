@@ -177,11 +177,12 @@ async fn place(
     message: &Ingested,
     metadata: &Metadata,
 ) -> Result<EmailId, StoreError> {
-    let (guid, mut mailboxes) = (mail.store().new_message_guid(), metadata.mailboxes.iter().copied());
-    let (id, first) = (EmailId(guid.0), mailboxes.next().ok_or(Refusal::NoSuchMailbox)?);
-    let placed = mail
-        .append_as(guid, first, message, &metadata.flags, metadata.received_at)
+    let mut mailboxes = metadata.mailboxes.iter().copied();
+    let first = mailboxes.next().ok_or(Refusal::NoSuchMailbox)?;
+    let (guid, placed) = mail
+        .append_one(first, message.clone(), metadata.flags.clone(), metadata.received_at)
         .await?;
+    let id = EmailId(guid.0);
     // The rights to insert are checked. Copying or taking back one's own new message needs no other.
     let (mail, mut copies) = (mail.unchecked(), vec![(first, placed.uid)]);
     for to in mailboxes {
