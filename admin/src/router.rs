@@ -319,7 +319,7 @@ fn setting_routes() -> Router<Context> {
         .serve(endpoints::TEST_ALERTS, crate::alerts::test)
         .serve(endpoints::SETTINGS, settings::list)
         .serve(endpoints::SET_SETTING, settings::set)
-        .serve(endpoints::CHECK_SETTING, settings::check)
+        .serve(endpoints::SET_SETTINGS, settings::batch::set)
         .0
 }
 

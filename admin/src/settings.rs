@@ -1,5 +1,7 @@
 //! Requests about cluster settings, which are validated against the registry [`admin_api::settings`].
 
+pub(crate) mod batch;
+
 use admin_api as api;
 use admin_api::settings::{self, Definition, NEVER, OFF, ON, Scope, ValueType};
 use admin_api::values::{clean_address, parse_duration, parse_retention, trim};
@@ -52,11 +54,6 @@ pub(crate) async fn set(
     let Json(()) = change(&context, op).await?;
     routes::follow_setting(&context, &name, value.is_some()).await;
     scram::follow_setting(&context, &name, value.as_deref()).await
-}
-
-pub(crate) async fn check(State(context): State<Context>, Body(setting): Body<api::Setting>) -> Answer<()> {
-    accepted(&context, &setting.name, setting.value).await?;
-    Ok(Json(()))
 }
 
 /// The value to store, if the cluster takes it.

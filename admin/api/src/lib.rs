@@ -264,5 +264,25 @@ pub struct Setting {
     pub value: Option<String>,
 }
 
+/// The body of [`crate::endpoints::SET_SETTINGS`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct SettingChanges {
+    /// At most 16, each of another setting.
+    pub changes: Vec<SettingChange>,
+}
+
+/// A new value for a setting.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct SettingChange {
+    /// Its name.
+    pub name: String,
+    /// Its value; `null` clears it.
+    pub value: Option<String>,
+    /// The version that it must still have, as in `If-Match`.
+    pub version: Option<String>,
+}
+
 #[cfg(test)]
 mod tests;

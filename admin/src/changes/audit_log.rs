@@ -76,3 +76,8 @@ fn log_of(node: &dyn Node) -> Result<audit::Log, AdminError> {
 pub(crate) const CHECK_COPY: &str = "check_audit_copy";
 /// Within the command line's timeout.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(45);
+
+pub(crate) fn not_recorded(error: &dyn std::fmt::Display) -> AdminError {
+    let text = format!("the request was carried out, but is missing from the audit log: {error}");
+    AdminError::new(Kind::Failed, text)
+}

@@ -19,8 +19,8 @@ use tokio::time::timeout;
 
 use self::listings::READ_TIME;
 use crate::changes::objects::{self, Object};
-use crate::changes::values;
 use crate::changes::versions::{self, Lease};
+use crate::changes::{audit_log, values};
 use crate::pipeline::call::{Call, error_response, is_success};
 use crate::request::context::Context;
 
@@ -59,11 +59,12 @@ pub(crate) async fn run(call: &Call) -> Response {
     let Some(log) = call.context.node.audit() else {
         return response;
     };
+    // Its handler has recorded each setting.
+    if call.endpoint.is(&endpoints::SET_SETTINGS) && is_success(&response) {
+        return response;
+    }
     match log.record(act.finish(tenant_before, &response).await).await {
-        Err(error) if is_success(&response) => {
-            let text = format!("the request was carried out, but is missing from the audit log: {error}");
-            error_response(AdminError::new(Kind::Failed, text))
-        }
+        Err(error) if is_success(&response) => error_response(audit_log::not_recorded(&error)),
         _ => response,
     }
 }

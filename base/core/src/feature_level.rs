@@ -158,3 +158,7 @@ pub const OBJECT_AUTHORS: u32 = 7;
 pub const FILES: u32 = 7;
 /// A cold tier by last access. Older nodes would neither record reads nor heed them.
 pub const TIER_BY_ACCESS: u32 = 7;
+/// The op that changes several settings at once.
+pub const SET_SETTINGS: u32 = 7;
+/// A node with closed replicas asks its peers which purged blobs are unused.
+pub const PURGE_THROUGH_PEERS: u32 = 7;

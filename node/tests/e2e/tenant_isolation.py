@@ -27,7 +27,7 @@ CLUSTER_DUTIES |= {"large_senders": ANY, "load_large_senders": MAIL}
 CLUSTER_OWNERS = """upgrade record_backup set_target remove_target set_domain_site set_update_server stop_updates
     abandon_account start_account_move stop_account_move add_site remove_site close_site fail_back rotate_seal_key
     change_mirrors fail_over drain_uplink test_uplinks add_node drain_node remove_node restart_node move_voter pin_group
-    rotate_keys test_alerts check_setting
+    rotate_keys test_alerts set_settings
     confirm_recovery recover_group renew_certificates set_setting rebuild_search apply_storage system_directory
     load_files group_message verify_audit system_audit read_legal_hold load_legal_hold test_backup_target
     system_queue queued_message account_records restore add_legal_hold remove_legal_hold oidc_providers

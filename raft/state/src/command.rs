@@ -522,8 +522,7 @@ pub enum DirectoryOp {
         /// Until when the token is good.
         expires: UnixMillis,
     },
-    /// Spends a token: gives the next node id to the key that came with it. The same key again gets the same answer,
-    /// another is refused.
+    /// Spends a token: its key gets the next node id. The same key again gets the same answer; another is refused.
     JoinNode {
         /// The token's public key.
         token_key: [u8; 32],
@@ -783,6 +782,8 @@ pub enum DirectoryOp {
     ChangeLogin(Box<crate::directory::logins::LoginChange>),
     /// Gives an account another address, and makes the old one an alias.
     RenameAccount(Box<crate::directory::Rename>),
+    /// [`DirectoryOp::SetSetting`] for each name and value, all or none.
+    SetSettings(Vec<(String, Option<String>)>),
 }
 
 /// What changes of a distribution list.

@@ -3,7 +3,7 @@
 use admin_api::objects::ObjectKind;
 use admin_api::settings::{Definition, Unset, ValueType};
 use admin_api::values::{format_duration, parse_duration, short_lifetime_warning};
-use admin_api::{Setting, endpoints};
+use admin_api::{Setting, SettingChange, SettingChanges, endpoints};
 use futures_util::future::try_join_all;
 use ui::{Cx, Error, Field, Form};
 
@@ -41,7 +41,7 @@ pub(crate) async fn form(cx: &Cx, action: &str, entries: &[Entry]) -> Result<For
     Ok(form)
 }
 
-/// Saves the first setting last, because it switches its feature on.
+/// The first setting goes last, because it switches its feature on, and an older cluster stores them one by one.
 pub(crate) async fn save(cx: &Cx, entries: &[Entry]) -> Result<(), Error> {
     for (setting, ..) in entries {
         require_unit(cx, setting, setting.name)?;
@@ -49,21 +49,14 @@ pub(crate) async fn save(cx: &Cx, entries: &[Entry]) -> Result<(), Error> {
     let mut changes = Vec::new();
     for (Definition { name, .. }, ..) in entries.iter().rev() {
         if cx.value(name) != cx.value(&format!("old.{name}")) {
-            let setting = Setting {
+            changes.push(SettingChange {
                 name: (*name).to_owned(),
                 value: cx.optional(name),
-            };
-            let version = cx.value(&format!("version.{name}"));
-            if cx.api()?.version(ObjectKind::Setting, name).await? != version {
-                return Err(crate::stale::conflict());
-            }
-            cx.send(endpoints::CHECK_SETTING, &setting).await?;
-            changes.push((cx.api()?.if_version(version), setting));
+                version: Some(cx.value(&format!("version.{name}")).to_owned()),
+            });
         }
     }
-    for (client, setting) in changes {
-        client.send(endpoints::SET_SETTING, &setting).await?;
-    }
+    cx.send(endpoints::SET_SETTINGS, &SettingChanges { changes }).await?;
     Ok(())
 }
 

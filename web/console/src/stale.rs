@@ -38,7 +38,7 @@ pub(crate) async fn pin(cx: &Cx, kind: ObjectKind, name: &str) -> Result<Client,
     Ok(cx.api()?.if_version(&version))
 }
 
-pub(crate) fn conflict() -> Error {
+fn conflict() -> Error {
     let mut error = Error::new("nothing was saved").status(StatusCode::CONFLICT);
     "conflict".clone_into(&mut error.kind);
     error

@@ -145,9 +145,9 @@ endpoints! {
     /// Change a setting; a `null` value clears it (`setting set`, `setting clear`).
     SET_SETTING = Put "/v1/settings", (), Setting => (),
         policy: (OWNER, Cluster), audit: act("setting.set").named(&["/name"]).edits(ObjectKind::Setting);
-    /// Check a setting's value without storing it.
-    CHECK_SETTING = Post "/v1/settings/check", (), Setting => (),
-        policy: (OWNER, Cluster), audit: READ;
+    /// Change several settings, all or none. Below feature level 7 they are stored one by one, in order.
+    SET_SETTINGS = Post "/v1/settings/batch", (), SettingChanges => (),
+        policy: (OWNER, Cluster), audit: act("setting.set");
 
     /// Show the state of this node's full-text index (`search status`).
     SEARCH_STATUS = Get "/v1/search", (), () => search::SearchStatus,

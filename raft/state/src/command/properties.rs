@@ -140,6 +140,7 @@ impl DirectoryOp {
             Self::Site(SiteOp::AddGroups { .. }) => feature_level::LARGE_SITES,
             Self::ChangeLogin(_) => feature_level::LOGIN_CHANGES,
             Self::RenameAccount(_) => feature_level::RENAME_ACCOUNT,
+            Self::SetSettings(_) => feature_level::SET_SETTINGS,
         }
     }
 }

@@ -103,6 +103,7 @@ pub(crate) fn apply(tx: &mut Tx<'_>, op: &DirectoryOp) -> Result<Outcome, Halt> 
         DirectoryOp::ChangeRecords(changes) => records::change(tx, changes),
         DirectoryOp::ChangeLogin(change) => super::logins::apply(tx, change),
         DirectoryOp::RenameAccount(rename) => super::rename::apply(tx, rename),
+        DirectoryOp::SetSettings(settings) => set_settings(tx, settings),
     }?;
     tx.effect(Effect::Directory);
     Ok(outcome)
@@ -365,6 +366,13 @@ fn set_catch_all(tx: &mut Tx<'_>, domain: &Domain, target: Option<&Address>) -> 
     match target {
         Some(target) => tx.put(keys::catch_all(domain), target)?,
         None => tx.delete(keys::catch_all(domain)),
+    }
+    Ok(Outcome::Done)
+}
+
+fn set_settings(tx: &mut Tx<'_>, settings: &[(String, Option<String>)]) -> Result<Outcome, Halt> {
+    for (name, value) in settings {
+        set_setting(tx, name, value.as_deref())?;
     }
     Ok(Outcome::Done)
 }

@@ -325,6 +325,16 @@ fn postmaster_is_taken_where_the_setting_says_so() {
 }
 
 #[test]
+fn several_settings_are_set_together_or_not_at_all() {
+    let mut group = with_domain();
+    for (names, count) in [(["a", ""], 0), (["a", "b"], 2)] {
+        let settings = names.map(|name| (name.to_owned(), Some("1".to_owned())));
+        ask(&mut group, DirectoryOp::SetSettings(settings.into()));
+        assert_eq!(Reader::new(&group.engine).settings().unwrap().len(), count);
+    }
+}
+
+#[test]
 fn an_account_moves_once_and_what_is_said_of_another_move_does_not_count() {
     let mut group = with_domain();
     add_account(&mut group, 1, "ann@our.example");
