@@ -112,6 +112,35 @@ def a_stale_button_removes_nothing(site, web):
         web.submit(f"{base}/remove").expect(200, "Removed")
 
 
+def a_stale_page_removes_no_account(site, web):
+    address = f"left@{DOMAIN}"
+    add, remove = f"account add {address} --shared", f"account remove {address} --yes"
+    for tab, commands in (
+        ("show", [remove, add]),
+        ("access", [f"account disable {address}"]),
+        ("person", [remove, add]),
+    ):
+        site.ask(1, *add.split())
+        web.get(f"/accounts/{tab}?address={address}").expect()
+        for command in commands:
+            site.ask(1, *command.split())
+        web.submit("/accounts/remove").expect(409, "Someone else")
+        web.submit("/accounts/remove").expect(200, "Removed")
+
+
+def a_stale_page_removes_no_share(site, web):
+    share = {"owner": f"team@{DOMAIN}", "users": site.user(1)}
+    site.ask(1, "account", "add", share["owner"], "--shared")
+    web.get("/shares")
+    for mailbox in "INBOX", "":
+        stale = web.submit("/shares/add", **share, mailbox=mailbox, rights="lr").expect()
+        web.submit("/shares/add", **share, mailbox="INBOX", rights="lrs").expect()
+        web.page = stale
+        web.submit("/shares/remove").expect(409, "Someone else")
+        web.submit("/shares/remove", mailbox=mailbox).expect(200, "Removed")
+        assert ask(site, "share", "list", share["owner"]) == []
+
+
 def the_filter_form_saves_all_or_nothing(site, web):
     def scores():
         values = {it["key"]: it["values"] for it in ask(site, "filter", "show")["values"]}
@@ -136,6 +165,12 @@ def a_form_of_settings_saves_all_or_nothing(site, web):
     # The form now shows the colleague's values.
     web.submit("/backups/schedule").expect(200, "Saved")
     assert ask(site, "setting", "list") == before
+    web.get("/backups/schedule")
+    values = {"backup.time": "05:00", "backup.keep": "7776000"}
+    web.submit("/backups/schedule", **{**values, "backup.keep": "90d"}).expect(200, "Saved")
+    for name, value in values.items():
+        assert {"name": name, "value": value} in ask(site, "setting", "list")
+        assert value in site.ask(1, "--json", "audit", name)
 
 
 def removing_the_domain_that_names_the_cluster_warns(site, web):
@@ -163,6 +198,8 @@ CASES = (
     slow_anonymous_uploads_do_not_block_forms,
     a_stale_tenant_page_takes_no_domain,
     a_stale_button_removes_nothing,
+    a_stale_page_removes_no_account,
+    a_stale_page_removes_no_share,
     the_filter_form_saves_all_or_nothing,
     a_form_of_settings_saves_all_or_nothing,
     removing_the_domain_that_names_the_cluster_warns,

@@ -316,7 +316,11 @@ def the_console_has_the_same_steps(office):
     ]:
         wait_for(shown, lambda shown=shown: shown in web.get(path).expect().text, PATIENCE, 0.5)
         assert "OK" in web.page.text and "⟦" not in web.page.text and MASTER_PASSWORD not in web.page.html
+        stale = web.page
         web.submit("/migration/domains/step", **step).expect()
+        if step["step"] == "start":
+            web.page = stale
+            web.submit("/migration/domains/remove").expect(409, "Someone else")
     wait_for("the end", lambda: "no longer used" in web.get(path).text, PATIENCE, 0.5)
     web.submit("/migration/domains/remove").expect(200, "No migrations yet")
     assert not office.differences(USERS[0], office.here)

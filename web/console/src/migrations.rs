@@ -227,7 +227,7 @@ fn next_step(cx: &Cx, migration: &Migration) -> Html {
         true => cx.t("migrations.confirm_stop"),
         false => cx.tf("common.confirm_remove", &[("name", &migration.domain)]),
     };
-    let remove = Button::new(cx, "/migration/domains/remove", cx.t("common.remove"));
+    let remove = Button::new(cx, "/migration/domains/remove", cx.t("common.remove")).version(fingerprint(migration));
     buttons.push(remove.hidden("domain", &migration.domain).confirm(question).into());
     row![
         ui::paragraph(cx.t(&format!("migration_advice.{advice}"))),
@@ -328,8 +328,17 @@ async fn step(cx: Cx) -> Reply {
     ui::redirect(&url(&domain))
 }
 
+/// Leaves out the progress, which changes by itself.
+fn fingerprint(migration: &Migration) -> String {
+    let here = migration.accounts.iter().filter(|it| it.side == Side::Here);
+    let here = Vec::from_iter(here.map(|it| &it.address));
+    crate::stale::fingerprint(&(migration.started, &migration.source, migration.stage, here))
+}
+
 async fn remove(cx: Cx) -> Reply {
-    cx.call(endpoints::REMOVE_MIGRATION.at(&cx.required("domain")?)).await?;
+    let domain = cx.required("domain")?;
+    crate::stale::check(&cx, &[fingerprint(&cx.call(endpoints::MIGRATION.at(&domain)).await?)])?;
+    cx.call(endpoints::REMOVE_MIGRATION.at(&domain)).await?;
     cx.done(LIST, "common.removed")
 }
 

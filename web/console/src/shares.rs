@@ -1,5 +1,7 @@
 //! Shares, and new shared mailboxes.
 
+use std::collections::BTreeSet;
+
 use admin_api::accounts::NewSharedMailbox;
 use admin_api::endpoints;
 use admin_api::shares::{ACCESS_LEVELS, NewShare, Share, ShareRemoval, ShareSearch, SharesChanged, access_level};
@@ -7,7 +9,7 @@ use axum::Router;
 use ui::{Button, Card, Cx, Field, Form, Html, Page, Reply, Table, Tone, row};
 
 use crate::routing::{get, post};
-use crate::{accounts, may};
+use crate::{accounts, may, stale};
 
 pub(crate) fn routes() -> Router {
     Router::new()
@@ -44,8 +46,9 @@ async fn list(cx: Cx) -> Reply {
     shares.retain(|share| matches(&share.owner) || matches(&share.user));
     let headings = ["shares.owner", "shares.folder", "shares.user", "shares.rights"].map(|key| cx.t(key));
     let mut table = Table::new(&cx, &[&headings[..], &[String::new()]].concat());
-    for share in shares.drain(table.page_of(shares.len())) {
-        table.push(cells(&cx, &share));
+    for share in shares.get(table.page_of(shares.len())).unwrap_or_default() {
+        let version = fingerprint(&shares, &share.owner, &share.user, share.mailbox.as_deref());
+        table.push(cells(&cx, share, version));
     }
     let search = Form::search(&cx).field(Field::text("account", cx.t("common.address")));
     let owner = Field::email("owner", cx.t("shares.owner")).value(cx.value("account"));
@@ -73,7 +76,14 @@ async fn list(cx: Cx) -> Reply {
         .reply()
 }
 
-fn cells(cx: &Cx, share: &Share) -> Vec<Html> {
+/// Of what a removal ends. Without a mailbox, that is all of the user's rights in the account.
+fn fingerprint(shares: &[Share], owner: &str, user: &str, mailbox: Option<&str>) -> String {
+    let ended = shares.iter().filter(|it| it.owner == owner && it.user == user);
+    let ended = ended.filter(|it| mailbox.is_none() || it.mailbox.as_deref() == mailbox);
+    stale::fingerprint(&BTreeSet::from_iter(ended.map(|it| (&it.mailbox_id, &it.rights))))
+}
+
+fn cells(cx: &Cx, share: &Share, version: String) -> Vec<Html> {
     let folder = match (&share.mailbox, &share.mailbox_id) {
         (Some(name), _) => Html::from(name),
         (None, Some(_)) => ui::muted(cx.t("shares.unreachable")),
@@ -94,6 +104,7 @@ fn cells(cx: &Cx, share: &Share) -> Vec<Html> {
         .hidden("owner", &share.owner)
         .hidden("user", &share.user)
         .hidden("mailbox", share.mailbox.clone().unwrap_or_default())
+        .version(version)
         .confirm(cx.tf(question, &[("user", &share.user), ("owner", &share.owner)]))
         .when(may(cx, &endpoints::REMOVE_SHARE));
     row![
@@ -118,12 +129,17 @@ async fn add(cx: Cx) -> Reply {
 }
 
 async fn remove(cx: Cx) -> Reply {
-    let request = ShareRemoval {
-        users: vec![cx.required("user")?],
-        // A name may end in a space.
-        mailbox: Some(cx.raw("mailbox").to_owned()).filter(|name| !name.is_empty()),
+    let (owner, user) = (cx.required("owner")?, cx.required("user")?);
+    // A name may end in a space.
+    let mailbox = Some(cx.raw("mailbox").to_owned()).filter(|name| !name.is_empty());
+    let search = ShareSearch {
+        owner: Some(owner.clone()),
+        user: None,
     };
-    cx.send(endpoints::REMOVE_SHARE.at(&cx.required("owner")?), &request)
+    let shares = cx.send(endpoints::SHARES, &search).await?;
+    stale::check(&cx, &[fingerprint(&shares, &owner, &user, mailbox.as_deref())])?;
+    let users = vec![user];
+    cx.send(endpoints::REMOVE_SHARE.at(&owner), &ShareRemoval { users, mailbox })
         .await?;
     cx.back("common.removed")
 }

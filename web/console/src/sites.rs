@@ -1,7 +1,6 @@
 //! Sites, and the uplinks and connections between them.
 
 use admin_api::jobs::JobKind;
-use admin_api::values::parse_duration;
 use admin_api::{NewSite, NodeUplinks, Rest, Site, endpoints};
 use axum::Router;
 use ui::{Button, Card, Cx, Error, Field, Form, Page, Reply, Table, Tone, row};
@@ -175,13 +174,13 @@ fn connections(cx: &Cx, nodes: &[NodeUplinks]) -> Table {
 
 async fn drain_uplink(cx: Cx) -> Reply {
     let (node, uplink) = cx.value("uplink").split_once(' ').unwrap_or_default();
-    let time = parse_duration(cx.value("time")).map_err(|why| Error::field("time", why))?;
+    let seconds = crate::setting_form::seconds(&cx, "time")?;
     let rest = Rest {
         node: node
             .parse()
             .map_err(|_| Error::field("uplink", cx.t("common.required")))?,
         uplink: uplink.to_owned(),
-        seconds: time.as_secs(),
+        seconds: seconds.ok_or_else(|| Error::field("time", cx.t("common.required")))?,
     };
     if rest.seconds > 0 && !cx.checked("force") {
         let nodes = cx.call(endpoints::UPLINKS).await?;

@@ -2,13 +2,13 @@
 
 use admin_api::access::{AccessChange, Restrictions, SendAsChange};
 use admin_api::objects::ObjectKind;
-use admin_api::{Forwarding, NewPassword, NewQuota, endpoints};
+use admin_api::{Account, Forwarding, NewPassword, NewQuota, endpoints};
 use axum::Router;
 use ui::{Button, Card, Cx, Error, Facts, Field, Form, Page, Reply, Tone, row};
 
 use crate::lists::missing_from;
-use crate::may;
 use crate::routing::{get, get_post, post};
+use crate::{may, stale};
 
 pub(super) fn routes() -> Router {
     Router::new()
@@ -23,9 +23,27 @@ pub(super) fn routes() -> Router {
         .route("/accounts/remove", post(remove))
 }
 
-pub(super) fn page(cx: &Cx, address: &str) -> Page {
+/// Leaves out usage, which changes by itself, and the quota, which is unknown while the account's group is unreachable.
+fn fingerprint(account: &Account, is_disabled: bool) -> String {
+    stale::fingerprint(&(
+        &account.id,
+        &account.address,
+        &account.forwarding,
+        &account.profile,
+        &account.resource,
+        is_disabled,
+    ))
+}
+
+pub(super) async fn is_disabled(cx: &Cx, address: &str) -> bool {
+    cx.call(endpoints::ACCESS.at(address)).await.is_ok_and(|it| it.disabled)
+}
+
+pub(super) fn page(cx: &Cx, account: &Account, is_disabled: bool) -> Page {
+    let address = account.address.as_str();
     let test = button(cx, "/accounts/test", cx.t("accounts.send_test"));
     let remove = button(cx, "/accounts/remove", cx.t("common.remove"))
+        .version(fingerprint(account, is_disabled))
         .confirm(cx.tf("accounts.confirm_remove", &[("address", address)]));
     Page::new(cx, address)
         .back("/accounts", cx.t("nav.accounts"))
@@ -84,7 +102,7 @@ async fn show(cx: Cx) -> Reply {
             .into(),
         Err(error) => error.notice(&cx),
     };
-    let current = account.forwarding.unwrap_or_default();
+    let current = account.forwarding.clone().unwrap_or_default();
     let forwarding = forwarding
         .field(
             Field::textarea("to", cx.t("accounts.forward_to"))
@@ -101,7 +119,7 @@ async fn show(cx: Cx) -> Reply {
         .hidden("address", &address)
         .field(Field::password("password", cx.t("accounts.new_password")).required())
         .when(may(&cx, &endpoints::SET_PASSWORD));
-    page(&cx, &account.address)
+    page(&cx, &account, access.disabled)
         .with(pending_notice(&cx, access.awaits_quorum))
         .with(
             access
@@ -125,6 +143,7 @@ async fn access(cx: Cx) -> Reply {
     let address = cx.required("address")?;
     let limits = form(&cx, "/accounts/access", ObjectKind::Access).await?;
     let send_as = form(&cx, "/accounts/send-as", ObjectKind::Access).await?;
+    let account = cx.call(endpoints::ACCOUNT.at(&address)).await?;
     let access = cx.call(endpoints::ACCESS.at(&address)).await?;
     let Restrictions {
         read_only,
@@ -151,7 +170,7 @@ async fn access(cx: Cx) -> Reply {
     let limits = Card::new(cx.t("accounts.restrictions"))
         .intro(cx.t("accounts.restrictions_intro"))
         .with(limits);
-    page(&cx, &address)
+    page(&cx, &account, access.disabled)
         .with(pending_notice(&cx, access.awaits_quorum))
         .with(ui::columns(row![
             limits,
@@ -230,6 +249,9 @@ async fn send_test(cx: Cx) -> Reply {
 }
 
 async fn remove(cx: Cx) -> Reply {
-    cx.call(endpoints::REMOVE_ACCOUNT.at(&cx.required("address")?)).await?;
+    let address = cx.required("address")?;
+    let account = cx.call(endpoints::ACCOUNT.at(&address)).await?;
+    stale::check(&cx, &[fingerprint(&account, is_disabled(&cx, &address).await)])?;
+    cx.call(endpoints::REMOVE_ACCOUNT.at(&address)).await?;
     cx.done("/accounts", "common.removed")
 }

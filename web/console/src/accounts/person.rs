@@ -54,7 +54,7 @@ async fn show(cx: Cx) -> Reply {
         .field(shares::rights_field(&cx))
         .field(Field::checkbox("keep_copy", cx.t("accounts.keep_copy"), false))
         .confirm(cx.tf("accounts.confirm_hand_over", &[("address", address)]));
-    super::edit::page(&cx, address)
+    super::edit::page(&cx, &account, super::edit::is_disabled(&cx, address).await)
         .with(card("accounts.profile", "accounts.profile_intro", profile))
         .with(card("resource.title", "resource.intro", resource))
         .with(ui::columns(row![
