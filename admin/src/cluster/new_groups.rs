@@ -16,7 +16,7 @@ use crate::request::context::Context;
 use crate::request::group_requests::{GroupRequest, ask};
 use crate::request::json::{Answer, Body};
 use crate::request::proposal::change;
-use crate::request::site;
+use crate::request::{notes, site};
 
 /// Returns the numbers of the new groups.
 pub(crate) async fn add(State(context): State<Context>, Body(request): Body<NewGroups>) -> Answer<Vec<u32>> {
@@ -31,6 +31,12 @@ pub(crate) async fn add(State(context): State<Context>, Body(request): Body<NewG
     context.store.prepare_added_groups(site, last).await?;
     let Json(()) = change(&context, DirectoryOp::Site(SiteOp::AddGroups { site, count, founder })).await?;
     let groups = directory.query(|reader| reader.groups_of(site)).await?;
+    let mut mirrors = directory.query(|reader| reader.mirrors()).await?;
+    mirrors.retain(|(mirror, _)| mirror.home == site);
+    if !mirrors.is_empty() && mirrors.iter().all(|(mirror, _)| mirror.group <= last) {
+        let text = "the new groups have no mirror, so their accounts will have none: run `everpost mirror set` again";
+        notes::set_warning(Some(text.to_owned()));
+    }
     let numbers = groups.iter().map(|row| row.group.0);
     Ok(Json(numbers.filter(|group| *group > last.0).collect()))
 }

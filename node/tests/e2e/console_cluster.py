@@ -86,6 +86,7 @@ def the_last_uplink_is_drained_only_by_force(site, web):
     shows(web, "/sites/uplinks", "Up")
     web.submit("/sites/uplinks").expect(400, "would be cut off")
     web.submit("/sites/uplinks", force="on").expect(200, "Drained")
+    web.submit("/sites/uplinks", force="on", time="30").expect(400, "Add a unit")
     web.submit("/sites/uplinks", time="0s").expect()
     shows(web, "/sites/uplinks", "Up")
 
@@ -117,6 +118,17 @@ def a_mirror_takes_over_and_hands_back(site, web):
     web.submit("/mirrors/remove").expect(200, "No mirrors")
 
 
+def a_new_group_without_a_mirror_is_reported(site, _):
+    def warns():
+        code, _, notes = site.ask(1, "group", "add", check=False)
+        assert code == 0, notes
+        return "have no mirror" in notes
+
+    assert not warns()
+    site.ask(1, "mirror", "set", "--account", site.user(1), "--at", site.status(2)["nodes"][1]["site"])
+    assert warns()
+
+
 NODES = [
     statistics_and_jobs_span_the_cluster,
     all_restart_one_by_one,
@@ -124,6 +136,7 @@ NODES = [
     one_joins_with_the_token,
 ]
 SITES = [one_is_added_and_removed, the_last_uplink_is_drained_only_by_force, a_mirror_takes_over_and_hands_back]
+SITES += [a_new_group_without_a_mirror_is_reported]
 
 
 def main():
