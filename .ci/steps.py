@@ -319,6 +319,7 @@ DEFAULT = {
     "deny": [Step("cargo-deny", 20, DENY, needs=("deny",))],
     "upgrade": [
         *(e2e("released_data", 5, f"--fixtures node/fixtures/v{n}", variant=f"v{n}") for n in (2, 3, 4, 5, 6)),
+        e2e("released_services", 8, "--fixtures node/fixtures/0.11", variant="0.11"),
         *(upgrade("upgrade", 15, commit) for commit in RELEASES),
         *(upgrade("upgrade", 20, commit, sites=True) for commit in RELEASES),
         # Only 0.1 creates clusters without the spam filter.
@@ -345,6 +346,7 @@ ONLY_IF_NAMED = {
         campaign("large-site", "--nodes=12", SLOW_SEEDS),
     ],
     "cuts": [e2e("uplinks", 90, "--every-order", variant="every-order", needs=["namespace"], load=ALONE)],
+    "advisories": [Step("cargo-deny-advisories", 20, "check_advisories", needs=("deny",))],
     # These download packages, so they keep the machine's network.
     "packages": [
         Step("debian-package", 30, f"{PACKAGES} --part deb", "debug", ("debootstrap",)),

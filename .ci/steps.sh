@@ -258,6 +258,17 @@ need_s3() {
     [ -x "$WEED" ] || conda_forge target/s3 seaweedfs
 }
 
+# Downloads the RustSec database, unless ADVISORY_DB is the absolute path of a clone of it.
+check_advisories() (
+    if [ -n "${ADVISORY_DB:-}" ]; then
+        export GIT_CONFIG_COUNT=1 GIT_CONFIG_KEY_0="url.file://$ADVISORY_DB.insteadOf"
+        export GIT_CONFIG_VALUE_0=https://github.com/RustSec/advisory-db
+    fi
+    # An earlier run's copy may be from another source.
+    rm -rf target/advisory-dbs
+    PATH=$PATH:$PWD/target/deny/bin cargo-deny --locked --log-level error check advisories
+)
+
 need_deny() {
     if command -v cargo-deny >/dev/null; then
         return
