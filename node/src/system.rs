@@ -155,6 +155,7 @@ pub(crate) async fn open(config: &Config) -> Result<Environment, StartError> {
         ..FlushPolicy::default()
     };
     let engine = WriteBack::start(engine, pool.clone(), policy);
+    engine.check_space_on(disk);
     let environment = Environment {
         disk: plaintext,
         pool,

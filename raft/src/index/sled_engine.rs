@@ -54,7 +54,7 @@ pub struct SledEngine {
     is_closed: AtomicBool,
     /// Held for a whole batch or checkpoint.
     redo: Mutex<Redo>,
-    /// Why a large batch was left unfinished. Nothing is written after it: the next start completes it.
+    /// Why a batch was left unfinished. Nothing is written after it: the next start completes or drops it.
     unfinished: OnceLock<KvError>,
     /// The first damage that was met.
     damage: OnceLock<String>,
@@ -256,6 +256,15 @@ impl SledEngine {
         *self.writing.lock() = Some(Instant::now());
         let written = self.guarded(|| write(&mut backlog));
         *self.writing.lock() = None;
+        // sled keeps a large page in a file of its own. If it cannot write that, it records no error and never releases its
+        // buffer. Every later flush would wait for ever, also the one in its destructor.
+        if let Err(error @ (KvError::Full | KvError::Io(_))) = &written
+            && self.db.context.global_error().is_ok()
+        {
+            let _ = self.unfinished.set(error.clone());
+            let _ = self.damage.set(format!("cannot write it: {error}"));
+            std::mem::forget(self.db.clone());
+        }
         written
     }
 

@@ -10,7 +10,7 @@
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
-use core_types::{Batch, BlockingPool, KvEngine, KvError, KvRead};
+use core_types::{Batch, BlockingPool, Disk, KvEngine, KvError, KvRead};
 use parking_lot::{Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use state::overlay::Changed;
 use tokio::sync::Notify;
@@ -30,6 +30,11 @@ const SCAN_ROWS_MAX: usize = 256;
 const CHECKED_DELETIONS_MAX: usize = 256;
 /// From a flush to the checkpoint that records the files again.
 const SETTLE_TIME: Duration = Duration::from_millis(250);
+/// The free space that a flush needs: this much, plus a multiple of its table, because the engines rewrite whole pages.
+const SPACE_BYTES_MIN: usize = 4 * 1024 * 1024;
+const SPACE_FACTOR: usize = 8;
+/// The most that it asks for. Reason: below the blobs' reserve, so that a disk that mail has filled still takes flushes.
+const SPACE_BYTES_MAX: usize = 48 * 1024 * 1024;
 
 /// When [`WriteBack`] flushes.
 #[derive(Clone, Copy, Debug)]
@@ -59,6 +64,8 @@ pub struct WriteBack {
     engine: Arc<dyn KvEngine>,
     pool: Arc<dyn BlockingPool>,
     policy: FlushPolicy,
+    /// See [`Self::check_space_on`].
+    disk: OnceLock<Arc<dyn Disk>>,
     tables: RwLock<Tables>,
     /// Held while the frozen table is written.
     flushing: Mutex<()>,
@@ -88,6 +95,7 @@ impl WriteBack {
             engine,
             pool,
             policy,
+            disk: OnceLock::new(),
             tables: RwLock::default(),
             flushing: Mutex::default(),
             failure: OnceLock::new(),
@@ -95,6 +103,21 @@ impl WriteBack {
         });
         tokio::spawn(flush_when_due(Arc::downgrade(&layer), Arc::clone(&layer.wake), policy));
         layer
+    }
+
+    /// Keeps rows in memory while this disk has no room for them. After one write to a full disk, sled fails until the
+    /// process ends, and redb cannot be read until it has reopened its file.
+    pub fn check_space_on(&self, disk: Arc<dyn Disk>) {
+        let _ = self.disk.set(disk);
+    }
+
+    fn has_space_for(&self, table: &Batch) -> bool {
+        let needed = || {
+            let bytes: usize = table.iter().map(|(key, value)| row_bytes(key, value)).sum();
+            SPACE_BYTES_MIN.saturating_add(bytes.saturating_mul(SPACE_FACTOR)) as u64
+        };
+        let free = self.disk.get().and_then(|disk| disk.free_bytes().ok());
+        free.is_none_or(|free| free >= SPACE_BYTES_MAX as u64 || free >= needed())
     }
 
     fn tables(&self) -> RwLockReadGuard<'_, Tables> {
@@ -140,6 +163,9 @@ impl WriteBack {
         let Some(frozen) = self.tables().frozen.clone() else {
             return Ok(());
         };
+        if !self.has_space_for(&frozen) {
+            return Err(KvError::Full);
+        }
         let written = self.engine.write(&frozen).and_then(|()| self.engine.checkpoint());
         written.inspect_err(|error| self.note_failure(error))?;
         self.tables_mut().frozen = None;

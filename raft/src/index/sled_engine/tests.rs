@@ -358,3 +358,22 @@ fn a_checkpoint_after_closing_touches_nothing() {
     engine.checkpoint().unwrap();
     assert_eq!(fs::read(directory.path().join("redo")).unwrap(), b"untouched");
 }
+
+#[test]
+fn nothing_hangs_after_a_large_page_could_not_be_written() {
+    let (tell, told) = std::sync::mpsc::channel();
+    std::thread::spawn(move || {
+        let directory = tempfile::tempdir().unwrap();
+        let engine = SledEngine::open(directory.path(), CACHE).unwrap();
+        fs::remove_dir(directory.path().join("blobs")).unwrap();
+        engine.write(&batch(&[("key", &"x".repeat(200_000))], &[])).unwrap_err();
+        let failures = [
+            engine.checkpoint().is_err(),
+            engine.close().is_err(),
+            engine.damage().is_some(),
+        ];
+        drop(engine);
+        tell.send(failures).unwrap();
+    });
+    assert_eq!(told.recv_timeout(INDEX_WRITE_TIME_MAX), Ok([true; 3]));
+}

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use core_types::Entropy;
-use platform::{InlinePool, SeededEntropy, TokioPool};
+use platform::{FaultyDisk, InlinePool, SeededEntropy, TokioPool};
 use state::{KeptEngine, MemoryEngine};
 
 use super::*;
@@ -260,4 +260,20 @@ async fn a_failed_background_write_is_reported_and_never_repeated() {
     *engine.error.lock() = None;
     assert!(put(&layer, "b", "1").is_err() && layer.checkpoint().is_err() && layer.close().is_err());
     assert!(all(&*engine).is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_engine_is_not_written_while_the_disk_has_no_room_for_the_table() {
+    let (engine, disk) = (Arc::new(MemoryEngine::default()), Arc::new(FaultyDisk::new()));
+    let layer = over(engine.clone(), 1 << 20);
+    layer.check_space_on(disk.clone());
+    disk.set_capacity(Some(5 << 20));
+    put(&layer, "small", "1").unwrap();
+    layer.checkpoint().unwrap();
+    put(&layer, "large", &"x".repeat(500_000)).unwrap();
+    assert!(matches!(layer.checkpoint(), Err(KvError::Full)));
+    assert_eq!((layer.damage(), all(&*layer).len(), all(&*engine).len()), (None, 2, 1));
+    disk.set_capacity(Some(10 << 20));
+    tokio::time::sleep(Duration::from_secs(10)).await;
+    assert_eq!(all(&*engine).len(), 2);
 }
