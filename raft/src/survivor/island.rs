@@ -364,6 +364,11 @@ impl Island {
         self.locked().writes
     }
 
+    /// See [`ChangeCount::inherit`].
+    pub(super) fn inherit_writes(&self, predecessors: &[ChangeCount]) {
+        self.locked().writes.inherit(predecessors);
+    }
+
     /// How many ops there are, including the records of reads.
     pub(crate) fn ops(&self) -> u64 {
         self.locked().ops

@@ -425,7 +425,8 @@ impl GroupRouter {
                     let lost = survivor.survivor();
                     tracing::warn!(group = group.group().0, %lost, "this node succeeds the survivor through which it served the group");
                 }
-                self.inner.set_mode(group.group(), Mode::Survivor(island));
+                self.inner.set_mode(group.group(), Mode::Survivor(Arc::clone(&island)));
+                self.count_inherited(&island).await;
                 true
             }
             Ok(None) => false,
@@ -576,6 +577,7 @@ impl GroupRouter {
                     ops = island.ops(),
                     "found survivor-mode changes that are waiting to be merged"
                 );
+                self.count_inherited(&island).await;
                 let island = Arc::new(island);
                 let standing = if has_met_others {
                     island.note_found_in_merge();

@@ -127,6 +127,21 @@ impl GroupRouter {
         records
     }
 
+    /// Has a successor's island count its predecessors' changes, from their journal replicas.
+    pub(super) async fn count_inherited(&self, island: &Island) {
+        let taken = island.taken_over().unwrap_or_default();
+        if taken.is_empty() {
+            return;
+        }
+        let (copies, mut counts) = (&self.inner.copies, Vec::new());
+        for (header, copy) in copies.list(Some(island.header.group)).await.unwrap_or_default() {
+            if header.incarnation == island.header.incarnation && taken.iter().any(|(id, ..)| *id == header.island) {
+                counts.push(copies.count_changes(&copy).await);
+            }
+        }
+        island.inherit_writes(&counts);
+    }
+
     /// The trunk's leader notes which voters it does not hear, and no others. People may have been shown the trunk while this node was alone, which the
     /// log has to say before anything of that is merged. A voter says so itself if the trunk was not down.
     pub(super) async fn note_absence(&self, group: &Group) -> Result<(), String> {

@@ -122,3 +122,23 @@ async fn a_stand_in_that_is_started_again_goes_on_with_all_that_it_had() {
     site.boot(2).await;
     site.check_for_good(1..9).await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_successor_counts_each_inherited_change() {
+    let writes = |site: &Site, node: u64| {
+        let statuses = site.faces[&node].island_statuses();
+        statuses.iter().find(|island| island.group == MAIL).unwrap().writes
+    };
+    let mut site = Site::alone(4, 2..6).await;
+    site.until_served(4).await;
+    let inherited = writes(&site, 3);
+    assert!(inherited >= 4, "{inherited}");
+    site.crash(3).await;
+    site.until_on_its_own(4).await;
+    site.deliver_again(4, 6).await;
+    assert_eq!(writes(&site, 4), inherited + 1);
+    site.crash(4).await;
+    site.boot(4).await;
+    site.until_on_its_own(4).await;
+    assert_eq!(writes(&site, 4), inherited + 1);
+}

@@ -29,6 +29,13 @@ impl ChangeCount {
         }
     }
 
+    /// Counts the inherited changes as the predecessors' journals do. A successor's own has them in a few large records.
+    pub fn inherit(&mut self, predecessors: &[Self]) {
+        let uncounted = Self::total(predecessors).saturating_sub(self.inherited);
+        self.all += uncounted;
+        self.inherited += uncounted;
+    }
+
     /// The changes in the journals of a survivor and its successors together.
     #[must_use]
     pub fn total(journals: &[Self]) -> u64 {
