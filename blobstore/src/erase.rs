@@ -22,7 +22,19 @@ impl BlobStore {
     /// Errors of the disk and of `is_referenced`. The call can be repeated.
     pub async fn erase(&self, ids: &[BlobId], is_referenced: &IsReferenced) -> Result<Vec<BlobId>, BlobError> {
         // First the journal: a record that is replayed after a crash would bring the file back.
-        self.journal().wipe().await?;
+        match self.journal().wipe().await {
+            Ok(()) => self.erase_files(ids, is_referenced).await,
+            // Emptying the journal needs space, which this makes for the next call.
+            Err(BlobError::Full) => self.erase_files(ids, is_referenced).await.and(Err(BlobError::Full)),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// The part of [`Self::erase`] that needs no free space. The journal may keep a copy, or restore a file after a crash.
+    ///
+    /// # Errors
+    /// As [`Self::erase`].
+    pub async fn erase_files(&self, ids: &[BlobId], is_referenced: &IsReferenced) -> Result<Vec<BlobId>, BlobError> {
         let (mut erased, mut left) = (BTreeSet::new(), Vec::new());
         for &id in ids {
             let removal = self.pins().begin_erasure(id);

@@ -46,6 +46,11 @@ class SmallDisks(Site):
         super().close(keep)
 
 
+class SmallCaches(SmallDisks):
+    def environment(self):
+        return {"EVERPOST_CACHE_MIB": "16"}
+
+
 @contextlib.contextmanager
 def full(site, node, free_mib=150):
     ballast = site.disk(node) / "ballast"
@@ -62,13 +67,8 @@ def out_of_space(site, node):
     return full(site, node, 30)
 
 
-@contextlib.contextmanager
 def no_space(site, node):
-    with full(site, node, 0):
-        yield
-        # sled never recovers from a failed write, so the node would exit for its service manager to restart it.
-        site.kill(node)
-    site.restart(node)
+    return full(site, node, 0)
 
 
 @contextlib.contextmanager
@@ -290,6 +290,49 @@ def all_full(site):
         Mail(site, 2).round_trip(1)
 
 
+def has_closed(site):
+    return "replica closed" in (site.dir / "node-1.log").read_text()
+
+
+def open_replicas(site, _client):
+    assert not has_closed(site)
+
+
+def closed_replicas(site, client):
+    """Changes go on until the full node's memory cannot hold them."""
+    wait_for("a closed replica", lambda: ok(client.copy("6:*", "INBOX")) and has_closed(site), 120, 1)
+
+
+def purge_without_space(site, prepare):
+    """Another program takes every byte of one disk. A second account keeps one of the purged messages."""
+    store_large_mail(site)
+    client = site.imap(2, 1, select="INBOX")
+    shared = ok(client.fetch("1", "BODY.PEEK[]"))[0][1]
+    ok(site.imap(2, 2).append("INBOX", None, None, shared))
+
+    def large_files():
+        return sum(path.stat().st_size > 1 << 20 for path in site.blob_files(1).values())
+
+    assert large_files() == 5
+    with no_space(site, 1):
+        mail = Mail(site, 2)
+        mail.measure(5)
+        mail.accepted = [(user, ident) for user, ident in mail.accepted if user != 1]
+        ok(client.noop())
+        prepare(site, client)
+        ok(client.store("1:5", "+FLAGS", "\\Deleted"))
+        ok(client.expunge())
+        with ThreadPoolExecutor(1) as pool:
+            purge = pool.submit(site.ask, 2, "purge", site.user(1), "--yes", timeout=400)
+            wait_for("free space", lambda: large_files() <= 1, 180, 1)
+            time.sleep(2)
+            assert large_files() == 1
+            # The rewrite of the log needs more space than these files had.
+            os.truncate(site.disk(1) / "ballast", 0)
+            assert "5 messages purged" in purge.result()
+    mail.verify()
+
+
 def roomy(_site, _node):
     return contextlib.nullcontext()
 
@@ -335,12 +378,15 @@ def main():
         (one_busy,),
         (all_slow,),
         (all_full,),
+        (purge_without_space, open_replicas),
+        (purge_without_space, closed_replicas),
         (purge_on_a_survivor, roomy),
         (purge_on_a_survivor, full),
     ):
         name = " ".join(part.__name__ for part in (case, *arguments) if callable(part))
         if only in name:
-            with run.site(Site if case is one_busy else SmallDisks) as site:
+            disks = SmallCaches if closed_replicas in arguments else SmallDisks
+            with run.site(Site if case is one_busy else disks) as site:
                 if site:
                     wait_spread(site)
                     run.case(name, case, site, *arguments)

@@ -3,6 +3,8 @@
 //! The jobs are directory records, so a node that was down does them when it is back. Each node records which it has
 //! finished. Every step can be repeated.
 
+mod closed;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,7 +13,9 @@ use core_types::limits::PURGE_DELAY;
 use core_types::{BlobId, BoxFuture, GroupId};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
+use transport::Protocol;
 
+use self::closed::{PurgeProtocol, PurgeService};
 use crate::Cluster;
 
 /// Removes messages from the search index, and returns whether that is finished.
@@ -47,12 +51,18 @@ struct Pass {
 pub fn run(cluster: Arc<Cluster>, forget: ForgetIndexed) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         let worker = cluster.workers.register("purge");
+        let service = Arc::new(PurgeService(Arc::clone(&cluster)));
+        cluster.transport.register(PurgeProtocol::SERVICE, service);
+        let mut last_freed = String::new();
         let mut watcher = JoinSet::new();
         watcher.spawn(watch_new_jobs(Arc::clone(&cluster)));
         let (mut interval, mut pass, mut finished) = (POLL_INTERVAL, Pass::default(), BTreeMap::new());
         loop {
             sleep(interval).await;
             let run = worker.start();
+            if let Err(error) = closed::free_files(&cluster, &mut last_freed).await {
+                tracing::warn!(%error, "cannot free the files of purged mail now");
+            }
             // A directory that cannot be read has its own health check.
             let jobs = cluster.store.purge_jobs().await.unwrap_or_default();
             interval = match work(&cluster, &forget, &jobs, &mut pass, &mut finished).await {
@@ -213,6 +223,11 @@ async fn catch_up(cluster: &Cluster, purged: &BTreeSet<GroupId>) -> Result<Vec<G
     if ids != placed.into_iter().map(|(group, _)| group).collect::<BTreeSet<_>>() {
         return Err("its replicas are being opened or moved".into());
     }
+    check_merged(cluster).await?;
+    Ok(ids.into_iter().collect())
+}
+
+async fn check_merged(cluster: &Cluster) -> Result<(), Error> {
     let survivors = &cluster.survivors;
     let is_merged = cluster.groups.ended().is_empty()
         && survivors.copied().await == 0
@@ -221,26 +236,28 @@ async fn catch_up(cluster: &Cluster, purged: &BTreeSet<GroupId>) -> Result<Vec<G
     if !is_merged {
         return Err("it has changes from survivor mode or a recovery that are not merged yet".into());
     }
-    Ok(ids.into_iter().collect())
+    Ok(())
 }
 
 /// A move from another site stores many blobs before one op refers to them. On a slow link that outlasts [`PURGE_DELAY`],
 /// so these blobs stay until the move ends or garbage collection deletes them.
 async fn check_account_moves(cluster: &Cluster, unused: &[BlobId]) -> Result<(), Error> {
-    let store = &cluster.store;
-    let home = store.groups().groups_at_home();
-    let moves = store.directory().query(|reader| reader.relocations()).await?;
-    let is_arriving = moves
-        .iter()
-        .any(|row| !row.is_there && !row.is_stopped && home.contains(&row.to) && !home.contains(&row.from));
-    if is_arriving {
+    if is_account_arriving(cluster).await? {
         for blob in unused {
-            if store.blobs().has(*blob).await? {
+            if cluster.store.blobs().has(*blob).await? {
                 return Err("an account is being moved to its site, and may have the same message".into());
             }
         }
     }
     Ok(())
+}
+
+async fn is_account_arriving(cluster: &Cluster) -> Result<bool, Error> {
+    let home = cluster.store.groups().groups_at_home();
+    let moves = cluster.store.directory().query(|reader| reader.relocations()).await?;
+    Ok(moves
+        .iter()
+        .any(|row| !row.is_there && !row.is_stopped && home.contains(&row.to) && !home.contains(&row.from)))
 }
 
 async fn compact_manifests(cluster: &Cluster, mut groups: Vec<GroupId>, pass: &mut Pass) -> Result<(), Error> {

@@ -203,7 +203,7 @@ fn has_level(cluster: &Cluster) -> bool {
     *cluster.members.levels().start() >= feature_level::NODE_HEALTH
 }
 
-fn peers(cluster: &Cluster) -> impl Iterator<Item = NodeId> {
+pub(super) fn peers(cluster: &Cluster) -> impl Iterator<Item = NodeId> {
     let members = cluster.members.seed().nodes.into_iter().map(|(node, ..)| node);
     members.filter(move |node| *node != cluster.identity.node())
 }
