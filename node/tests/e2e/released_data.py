@@ -5,6 +5,7 @@ merged, and node 1 holds a spooled message. Queue entries expire and old spooled
 libfaketime, one hour after the fixture's time.
 """
 
+import contextlib
 import fcntl
 import imaplib
 import json
@@ -37,12 +38,20 @@ class FixtureCluster(Cluster):
     """A cluster at the fixture's addresses. A second one waits until the first has ended."""
 
     fixed_port = CLUSTER_PORT
+    redb_nodes = ()
 
     def __init__(self, binary):
         self.port_lock = open(Path(tempfile.gettempdir()) / f"everpost-e2e-{self.fixed_port}.lock", "w")
         fcntl.flock(self.port_lock, fcntl.LOCK_EX)
         super().__init__(binary)
         self.cluster_port = self.fixed_port
+
+    def configure(self, extra=""):
+        """A node keeps the index engine of its data directory."""
+        number = super().configure(extra)
+        if number in self.redb_nodes or self.files(number, "index/index.redb"):
+            self.config(number).write_text('index_engine = "redb"\n' + self.config(number).read_text())
+        return number
 
     def set_clock(self, seconds):
         """Nodes that start from now on have a wall clock that shows this time now."""
@@ -117,6 +126,16 @@ def mail_is_there(cluster, expected):
             assert_same(found, account["mailboxes"], f"node {node}: {address}")
 
 
+def pending_password_is_merged(cluster, expected):
+    for node in NODES:
+
+        def works(node=node):
+            with contextlib.suppress(imaplib.IMAP4.error):
+                return cluster.login(node, *expected["pending_password"]).logout()
+
+        wait_for(f"the new password on node {node}", works, 60, 1)
+
+
 def old_password_is_refused(cluster, expected):
     try:
         cluster.login(2, *expected["replaced_password"])
@@ -189,9 +208,8 @@ def nothing_was_repaired(cluster):
 
 def assert_no_repairs(cluster, node):
     """A file that cannot be decoded is quarantined and rebuilt, which would hide a format change."""
-    quarantined = [
-        path for name in ("quarantine/*", "**/*.damaged", "**/*.repair") for path in cluster.files(node, name)
-    ]
+    patterns = ("quarantine/*", "**/*.damaged", "**/*.repair", "index.damaged-*", "index.replaced-*")
+    quarantined = [path for pattern in patterns for path in cluster.files(node, pattern)]
     assert not quarantined, quarantined
     errors = [check for check in cluster.status(node)["checks"] if check["severity"] == "error"]
     assert not errors, errors
@@ -235,11 +253,13 @@ def main():
     fixtures = run.parse().fixtures
     expected = json.loads((fixtures / "data.json").read_text())
     with run.site(FixtureCluster) as cluster:
+        pending = ("a password that was set without a quorum works", pending_password_is_merged, cluster, expected)
         steps = [
             ("the nodes start", start, cluster, fixtures),
             ("the island merges", island_merges, cluster),
             ("the spool drains", spool_drains, cluster, expected),
             ("passwords, mail, UIDs and flags are there on every node", mail_is_there, cluster, expected),
+            *([pending] if "pending_password" in expected else []),
             ("a replaced password is refused", old_password_is_refused, cluster, expected),
             ("the directory is there", directory_is_there, cluster, expected),
             ("the queue is there, and is sent", queue_is_sent, cluster, expected),

@@ -1,7 +1,7 @@
 """Writes the fixture of released_data.py: data.tar.xz, and in data.json what clients saw of it.
 
 Not a test. Needs the binary of a release, built with the feature `failpoints`. Node 1 is stopped in order, node 2 is
-killed and has small log segments and snapshots, and node 3 goes on in survivor mode before it is killed too. Then
+killed and has redb, small log segments and snapshots, and node 3 goes on in survivor mode before it is killed too. Then
 node 1 runs without a quorum, and spools a message.
 """
 
@@ -16,7 +16,7 @@ from testsite import DOMAIN, PASSWORD, Run, message, ok, run_program, wait_for
 
 PASSWORDS = {f"user1@{DOMAIN}": PASSWORD, f"user2@{DOMAIN}": "the second one", "carol@other.test": "c4r0l!"}
 USER1, USER2, CAROL = PASSWORDS
-LOCKED = "locked@other.test"
+LOCKED, RENAMED = "locked@other.test", "renamed@other.test"
 
 
 def text(ident, size=500):
@@ -82,7 +82,15 @@ def add_group_and_strict_domain(cluster, _expected):
     cluster.wait_clean()
 
 
+def rotate_keys(cluster, _expected):
+    """The records and identity files of level 7."""
+    for kind in ("node", "authority"):
+        cluster.everpost("key", "rotate", kind, "--yes", timeout=240)
+    cluster.wait_clean()
+
+
 def write_directory(cluster, expected):
+    cluster.redb_nodes = (2,)
     cluster.set_clock(FIXTURE_TIME)
     cluster.start_outside()
     for _ in range(3):
@@ -106,6 +114,8 @@ def write_directory(cluster, expected):
         ("account", "disable", LOCKED),
         ("account", "restrict", LOCKED, "--no-delete"),
         ("account", "send-as", LOCKED, "--grant", USER1),
+        ("account", "add", "former@other.test", "--password", PASSWORD),
+        ("account", "rename", "former@other.test", RENAMED),
         ("route", "set", "busy.test", "mx:"),
         ("route", "set", "pinned.test", "smtps://smart.pinned.test", "--fingerprint", "ab" * 32),
         ("setting", "set", "submission.recipients_per_5min", 500),
@@ -130,10 +140,12 @@ def write_mail(cluster, expected):
         ok(client.delete("Deleted"))
         ok(client.select("INBOX"))
         uids = ok(client.uid("SEARCH", "ALL"))[0].decode().split()
+        ok(client.store("1:*", "+FLAGS", "(in-snapshot)"))
         # Enough log entries for a snapshot on node 2.
         for number in range(300):
             ok(client.uid("STORE", uids[0], "-+"[number % 2] + "FLAGS", r"(\Seen \Answered $Forwarded)"))
         ok(client.uid("STORE", uids[1], "+FLAGS", r"(\Flagged $Label1 later)"))
+        ok(client.store("2:*", "+FLAGS", "(in-log)"))
         ok(client.uid("COPY", uids[1], "Entw&APw-rfe"))
         ok(client.uid("STORE", uids[2], "+FLAGS", r"(\Deleted)"))
         ok(client.expunge())
@@ -160,6 +172,9 @@ def write_island(cluster, expected):
         ok(client.expunge())
     append_and_replace(cluster, 3, b"IslandBatch")
     relay(cluster, expected, 3, "island")
+    expected["pending_password"] = [RENAMED, "set on the island"]
+    cluster.everpost("account", "passwd", RENAMED, "--password", expected["pending_password"][1], node=3)
+    assert cluster.files(3, "pending-logins")
     expected["queue"] = read_queue(cluster, 3)
     expected["accounts"] = {
         address: {"password": password, "mailboxes": cluster.read_mail(3, address, password)}
@@ -197,7 +212,7 @@ def main():
     out = run.parse().out
     expected = {"relayed": {}}
     with run.site(FixtureCluster) as cluster:
-        directory = (write_directory, import_and_purge, add_group_and_strict_domain)
+        directory = (write_directory, import_and_purge, add_group_and_strict_domain, rotate_keys)
         steps = [
             (step.__name__, step, cluster, expected) for step in (*directory, write_mail, write_island, write_spool)
         ]

@@ -19,7 +19,7 @@ from cluster import FIXTURES, Cluster, run_steps
 from released_lists import Lists, admin_request, request
 from testsite import DOMAIN, Run, Site, message, run_program, wait_for
 
-RELEASES = [FIXTURES, FIXTURES.with_name("0.11")]
+RELEASES = [FIXTURES, FIXTURES.with_name("0.11"), FIXTURES.with_name("0.12")]
 # Each is run with `--json` on a healthy cluster, in this order. The words before `|` name the command in the lists.
 COMMANDS = """
 domain add | other.test

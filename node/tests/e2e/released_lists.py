@@ -22,7 +22,7 @@ class Lists:
         if self.write:
             path = self.folders[-1] / f"{name}.txt"
             path.touch()
-            lines = sorted({*path.read_text().splitlines(), *self.seen[name]})
+            lines = sorted({*path.read_text().splitlines(), *(self.seen[name] - self.pinned(name))})
             path.write_text("".join(f"{line}\n" for line in lines))
         assert self.pinned(name), f"{name}.txt is empty"
         missing = sorted(self.pinned(name) - self.seen[name])

@@ -1,4 +1,4 @@
-"""The node of node/fixtures/0.11/records.tar.xz, and what clients and administrators see of it. Not a test."""
+"""The node of node/fixtures/*/records.tar.xz, and what clients and administrators see of it. Not a test."""
 
 import json
 import os
@@ -7,13 +7,14 @@ import subprocess
 
 from cluster import FIXTURES
 from davclient import DavClient
+from filesclient import FilesClient
 from jmapclient import Server, User
 from released_data import CLUSTER_PORT, FIXTURE_TIME, FixtureCluster
 from released_lists import admin_request
 from testsite import DOMAIN, PASSWORD, need, ok, run_program
 from webclient import WebClient
 
-RELEASE = FIXTURES.with_name("0.11")
+RELEASES = [FIXTURES.with_name(name) for name in ("0.11", "0.12")]
 USER1, USER2, USER3 = (f"user{number}@{DOMAIN}" for number in (1, 2, 3))
 # The stored LDAP source, scanner and providers name this port. The lock of `FixtureCluster` covers it.
 SERVER_PORT = CLUSTER_PORT + 3
@@ -54,6 +55,16 @@ token list
 undelete {USER1} --list
 undelete removed@{DOMAIN} --list
 audit --object acme
+"""
+LISTINGS_OF_LEVEL_7 = f"""
+account show {USER1}
+account show room@{DOMAIN}
+domain footer acme.test
+journal list
+login-policy show --tenant acme
+route accounts
+saml list
+sender large list
 """
 # Workers rewrite these as time passes, or when the node starts on other ports.
 VOLATILE_KINDS = {"acme-node", "daily-report", "expiry-clock", "hold-clock", "ldap-sync", "node-addresses"}
@@ -124,6 +135,11 @@ class FixtureNode(FixtureCluster):
         client.tls = self.tls
         return client
 
+    def drive(self, user):
+        client = FilesClient(self, user)
+        client.dav.tls = self.tls
+        return client
+
     def jmap(self, address):
         server = Server(self)
         server.tls = self.tls
@@ -131,7 +147,7 @@ class FixtureNode(FixtureCluster):
         return User(server, address)
 
 
-def read_views(node, left_out=()):
+def read_views(node, level, left_out=()):
     """The node's data as commands and protocols show it, as named views. `left_out` are prefixes of commands."""
     # Records first: in a restored cluster, a login replaces the SCRAM verifier.
     views = read_records(node)
@@ -151,6 +167,18 @@ def read_views(node, left_out=()):
     for kind in ("Mailbox", "Identity", "VacationResponse", "SieveScript", "EmailSubmission", "PushSubscription"):
         views[f"JMAP {kind}"] = {item["id"]: item for item in user.call(f"{kind}/get")["list"]}
     views["OIDC keys"] = json.loads(node.web().get("/oidc/jwks").expect().html)
+    return views | (read_level_7(node) if level >= 7 else {})
+
+
+def read_level_7(node):
+    views = {line: node.json(*line.split()) for line in LISTINGS_OF_LEVEL_7.strip().splitlines()}
+    views["files"] = [[path, (it or b"").decode()] for path, it in sorted(node.drive(1).tree().items())]
+    user = node.jmap(USER1)
+    emails = user.call("Email/get", ids=user.call("Email/query")["ids"], properties=["subject", "threadId", "snoozed"])
+    views["JMAP threads and snoozes"] = {email["id"]: email for email in emails["list"]}
+    browser = user.browser()
+    for path in ("preferences", "drive/deleted?path=", "drive/shares?path=Work", "drive/links?path=Work/plan.txt"):
+        views[f"webmail {path}"] = browser.http("GET", f"/mail/api/{path}").expect(200).json()
     return views
 
 

@@ -1,4 +1,4 @@
-"""The binary opens a data directory of 0.11 with calendars, contacts and other records, and restores its backup.
+"""The binary opens a released data directory with calendars, contacts and other records, and restores its backup.
 
 released_records_write.py writes the fixtures. Both nodes must show what the release showed, and accept the passwords,
 tokens and links that it issued. The cluster has one node, so no replica can repair what the binary fails to read.
@@ -13,7 +13,7 @@ from pathlib import Path
 from cluster import assert_same, run_steps
 from davclient import card
 from released_data import FIXTURE_TIME, assert_no_repairs, known_keys
-from released_node import RELEASE, USER1, USER2, USER3, FixtureNode, read_views
+from released_node import RELEASES, USER1, USER2, USER3, FixtureNode, read_views
 from testsite import DOMAIN, PASSWORD, Run, ok, wait_for
 from webadmin import ADMIN_PASSWORD, Api
 
@@ -21,14 +21,15 @@ from webadmin import ADMIN_PASSWORD, Api
 NOT_RESTORED = (
     "audit ",
     "undelete ",
+    "webmail drive/deleted",
     "target list",
     "JMAP EmailSubmission",
     "records added-groups",
     "records job-targets",
     "records removed-",
 )
-# It chooses new groups, frees the quota of what it leaves out, and starts the expiry of held mail again.
-CHANGED_BY_RESTORE = {"account list": ("group", "used_bytes"), "hold list": ("group", "expires")}
+# It chooses new groups, frees the quota of what it leaves out, knows no logins, and restarts the expiry of held mail.
+CHANGED_BY_RESTORE = {"account": ("group", "used_bytes", "last_login"), "hold": ("group", "expires")}
 
 
 def assert_views(found, expected):
@@ -40,15 +41,16 @@ def assert_views(found, expected):
 
 
 def data_is_there(node, expected):
-    assert_views(read_views(node), expected["views"])
+    assert_views(read_views(node, expected["level"]), expected["views"])
 
 
 def data_is_restored(node, expected):
-    found = read_views(node, NOT_RESTORED)
+    found = read_views(node, expected["level"], NOT_RESTORED)
     views = {name: copy.deepcopy(view) for name, view in expected["views"].items() if not name.startswith(NOT_RESTORED)}
-    for name, keys in CHANGED_BY_RESTORE.items():
-        for row, key in itertools.product(views[name], keys):
-            del row[key]
+    for name, view in views.items():
+        rows = view if isinstance(view, list) else [view]
+        for row, key in itertools.product(rows, CHANGED_BY_RESTORE.get(name.split()[0], ())):
+            row.pop(key, None)
     # A restore raises UIDNEXT beyond the UIDs that the old cluster may have given out after the backup.
     for name, mailbox in views["IMAP mail"].items():
         assert found["IMAP mail"][name]["uidnext"] > mailbox.pop("uidnext"), name
@@ -72,6 +74,11 @@ def credentials_work(node, expected):
     with node.login(1, USER2, PASSWORD) as client:
         ok(client.xatom("URLFETCH", expected["imap_url"]))
         assert b"This is Work." in client.response("URLFETCH")[1][0][1]
+    if expected["level"] >= 7:
+        assert node.web().get(f"/s/{expected['file_link']}?download=1").expect().html == "second"
+        assert node.dav(USER2).get(node.drive(1).root + "Work/plan.txt").expect(200).body == b"second"
+        node.web().get(expected["invitation"]).expect(200, f"invited@{DOMAIN}")
+        node.login(1, f"former@{DOMAIN}", PASSWORD).logout()
 
 
 def clients_resume(node, expected):
@@ -83,17 +90,20 @@ def clients_resume(node, expected):
     assert node.jmap(USER1).download(expected["upload"]).expect(200).body == b"uploaded"
 
 
-def scheduled_mail_is_sent(node):
-    def has_arrived():
-        with node.imap(1, 2, select="INBOX") as client:
-            return ok(client.search(None, "SUBJECT", "Scheduled"))[0]
+def timed_mail_arrives(node, subjects):
+    """`subjects` has the user who gets each message a day after the fixture's time."""
 
-    assert not has_arrived()
+    def count(subject):
+        with node.imap(1, subjects[subject], select="INBOX") as client:
+            return len(ok(client.search(None, "SUBJECT", subject))[0].split())
+
+    assert not any(map(count, subjects))
     node.end(1, signal.SIGTERM)
     node.set_clock(FIXTURE_TIME + 86400 + 3600)
     node.start(1)
     node.wait_for_leaders(1)
-    wait_for("the scheduled message", has_arrived, 60, 0.3)
+    for subject in subjects:
+        wait_for(f"one message {subject!r}", lambda subject=subject: count(subject) == 1, 60, 0.3)
 
 
 def restore(node, fixtures):
@@ -105,9 +115,10 @@ def restore(node, fixtures):
 
 def main():
     run = Run(__doc__)
-    run.parser.add_argument("--fixtures", type=Path, default=RELEASE, help="the directory with records.json")
+    run.parser.add_argument("--fixtures", type=Path, default=RELEASES[-1], help="the directory with records.json")
     fixtures = run.parse().fixtures
-    expected = json.loads((fixtures / "records.json").read_text())
+    expected = {"level": 6} | json.loads((fixtures / "records.json").read_text())
+    timed = {"Snoozed": 1, "Reminder": 1} if expected["level"] >= 7 else {}
     with run.site(FixtureNode) as node:
         steps = [
             ("the node starts", node.open, fixtures),
@@ -115,7 +126,7 @@ def main():
             ("passwords, tokens and links work", credentials_work, node, expected),
             ("a sync token and an upload are still valid", clients_resume, node, expected),
             ("nothing was quarantined", assert_no_repairs, node, 1),
-            ("a scheduled message is sent when it is due", scheduled_mail_is_sent, node),
+            ("timed mail arrives when it is due", timed_mail_arrives, node, {"Scheduled": 2, **timed}),
         ]
         run_steps(run, steps)
     with run.site(FixtureNode) as node:
@@ -123,6 +134,7 @@ def main():
             ("the backup is restored into a new cluster", restore, node, fixtures),
             ("mail, calendars, contacts and records are restored", data_is_restored, node, expected),
             ("restored passwords, tokens and links work", credentials_work, node, expected),
+            *([("restored snoozes and reminders fall due", timed_mail_arrives, node, timed)] if timed else []),
         ]
         run_steps(run, steps)
     run.finish()

@@ -18,10 +18,13 @@ from unittest import mock
 
 from cluster import run_steps
 from davclient import card, event, task
+from jmap_later import snooze
+from jmapclient import message
 from ldap_servers import BASE, SERVICE, SERVICE_PASSWORD, Slapd, ldif, make_certificates
 from released_data import FIXTURE_TIME
 from released_data_write import archive, send, text
 from released_node import SERVER_PORT, USER1, USER2, USER3, FixtureNode, read_views
+from reminders import alarm, utc
 from testsite import DOMAIN, PASSWORD, Run, need, ok, run_program, wait_for
 from webadmin import console, token
 
@@ -29,6 +32,8 @@ SERVER = f"127.0.0.1:{SERVER_PORT}"
 FILES = {
     "accounts.csv": f"address,password\nimported@{DOMAIN},{{SHA}}5en6G6MezRroT3XKqkdPOmY/BfQ=\n",
     "archive.sieve": 'if header :is "subject" "unwanted" { discard; }\n',
+    "footer.txt": "Acme Ltd.\n",
+    "large.txt": "large.test\n203.0.113.0/24\n",
     "main.sieve": 'require ["fileinto", "duplicate"];\nif duplicate { fileinto "Work"; }\n',
     "secret.txt": PASSWORD,
     "maildir/.Imported/dovecot-uidlist": "3 V1234567 N8\n7 :first\n",
@@ -71,13 +76,40 @@ storage set acme.test --compression off
 target set old imap {SERVER} --tenant acme
 route set busy.test mx:
 group add
+account set {USER1} --name "User One" --phone "+1 555 0100"
+account add room@{DOMAIN} --shared
+account resource room@{DOMAIN} room --max-length 8h
+account add former@{DOMAIN} --password {PASSWORD}
+account rename former@{DOMAIN} renamed@{DOMAIN}
+account add invited@{DOMAIN} --password {PASSWORD}
+account expire-password invited@{DOMAIN}
+app-password add {USER1} calendar --protocols dav
+domain add alias.test --alias-of {DOMAIN}
+domain footer acme.test --text footer.txt
+login-policy set --tenant acme --min-length 14 --block acme
+sender large load large.txt
+domain add split.test
+journal set split.test journal@world.test
+account add away@split.test --password {PASSWORD}
+route set split.test smtp://{SERVER}
+route accounts --away away@split.test
+key rotate session --yes
+key rotate links --yes
 """
+SAML_METADATA = """<EntityDescriptor xmlns="urn:oasis:names:tc:SAML:2.0:metadata" entityID="https://idp.test/">
+<IDPSSODescriptor protocolSupportEnumeration="urn:oasis:names:tc:SAML:2.0:protocol">
+<KeyDescriptor use="signing"><KeyInfo xmlns="http://www.w3.org/2000/09/xmldsig#">
+<X509Data><X509Certificate>{}</X509Certificate></X509Data></KeyInfo></KeyDescriptor>
+<SingleSignOnService Binding="urn:oasis:names:tc:SAML:2.0:bindings:HTTP-Redirect" Location="https://idp.test/sso"/>
+</IDPSSODescriptor></EntityDescriptor>"""
 
 
 def write_directory(node, expected):
+    node.redb_nodes = (1,)
     node.set_clock(FIXTURE_TIME)
     node.start_outside()
     node.add_node(mailbox_groups=1)
+    expected["level"] = node.json("cluster", "upgrade", "--dry-run")["level"]
     node.write_files(FILES)
     with mock.patch.dict(os.environ, node.node_environment):
         make_certificates(node.outside)
@@ -86,6 +118,7 @@ def write_directory(node, expected):
     console(node, "owner")
     expected["token"] = token(node, "owner").token
     expected["app_password"] = node.json("app-password", "add", USER1, "phone")["password"]
+    expected["invitation"] = re.search(r"/account/\S+", node.everpost("account", "invite", f"invited@{DOMAIN}"))[0]
 
 
 class Issuer(http.server.BaseHTTPRequestHandler):
@@ -111,6 +144,12 @@ def write_oidc(node, _expected):
         client = ["--client-id", "everpost", "--client-secret-file", "secret.txt", "--audience", "mail"]
         node.everpost("oidc", "set", "staff", *issuer, *client, "--for", "users,mail")
         server.shutdown()
+
+
+def write_saml(node, _expected):
+    node.write_files({"idp.xml": SAML_METADATA.format((node.outside / "server.pem").read_text().split("-----")[2])})
+    hosts = ["--domain", "split.test", "--user-host", "mail.split.test"]
+    node.everpost("saml", "set", "partners", "--metadata", "idp.xml", *hosts, "--encryption", "on")
 
 
 def write_ldap(node, _expected):
@@ -181,9 +220,10 @@ def write_groupware(node, expected):
         deleted + "deleted.ics": event("deleted"),
         owner.calendar + "task.ics": task("task"),
         owner.calendar + "meeting.ics": event("meeting", "Meeting", *people),
-        owner.address_book + "contact.vcf": card("contact", "A contact", "EMAIL:contact@world.test"),
+        owner.address_book + "contact.vcf": card("contact", "A contact", "EMAIL:a@world.test", "BDAY:19800203"),
     }.items():
         owner.put(path, body).expect(201)
+    owner.put(owner.calendar + "task.ics", task("task", "A second version")).expect(204)
     owner.delete(deleted).expect(204)
     wait_for("the invitation", lambda: guest.members(guest.inbox), 30)
     browser, own = node.jmap(USER1).browser(), guest.members(guest.calendars)
@@ -195,6 +235,35 @@ def write_groupware(node, expected):
     (shared,) = set(guest.members(guest.calendars)) - set(own)
     guest.proppatch(shared, "<d:displayname>Their team</d:displayname>").expect(207)
     expected["sync_token"] = owner.sync(owner.address_book)[1]
+
+
+def write_drive(node, expected):
+    drive, browser = node.drive(1), node.jmap(USER1).browser()
+    drive.create({"Work/": None, "Work/plan.txt": b"first", "Entwürfe/": None, "empty": b""})
+    drive.create({"Work/plan.txt": b"second", "Deleted/": None, "Deleted/file.txt": b"deleted"})
+    drive.request("DELETE", "Deleted/").expect(204)
+
+    def post(path, **fields):
+        return browser.http("POST", f"/mail/api/{path}", json.dumps(fields), {"Content-Type": "application/json"})
+
+    post("drive/shares?path=Work", grantee=USER2, rights="read").expect(200)
+    expected["file_link"] = post("drive/links?path=Work/plan.txt").expect(200).json()["token"]
+    post("preferences", layout="list").expect(200)
+
+
+def write_thread(node, _expected):
+    """The last message does not name the first, so only a stored row puts it in the thread."""
+    user = node.jmap(USER1)
+    texts = [f"Subject: Plan\r\nMessage-ID: <{n + 1}@a.test>\r\nReferences: <{n}@a.test>\r\n\r\n" for n in range(3)]
+    assert len({user.get("Email", user.append(it.encode()))["threadId"] for it in texts}) == 1
+
+
+def write_timed(node, _expected):
+    """Both fall due a minute before released_records.py starts the node on the next day."""
+    user, client, due = node.jmap(USER1), node.dav(USER1), FIXTURE_TIME + 86400 + 3540
+    snooze(user, user.append(message("Snoozed")), due)
+    lunch = event("lunch", "Lunch", *alarm("EMAIL"), start=utc(due + 600))
+    client.put(client.calendar + "lunch.ics", lunch).expect(201)
 
 
 def write_totp(node, expected):
@@ -213,7 +282,7 @@ def write_files(node, expected, out):
     node.everpost("scanner", "add", "milter", SERVER, "--on-failure", "mark", "--force")
 
     def is_settled():
-        before, expected["views"] = expected.get("views"), read_views(node)
+        before, expected["views"] = expected.get("views"), read_views(node, expected["level"])
         return before == expected["views"]
 
     wait_for("the end of background work", is_settled, 120, 15)
@@ -233,7 +302,8 @@ def main():
     run.parser.add_argument("--out", type=Path, required=True, help="the directory that gets the three files")
     out, expected = run.parse().out, {}
     with run.site(FixtureNode) as node:
-        writers = (write_directory, write_oidc, write_ldap, write_mail, write_jmap, write_groupware, write_totp)
+        writers = (write_directory, write_oidc, write_saml, write_ldap, write_mail, write_jmap, write_groupware)
+        writers += (write_drive, write_thread, write_timed, write_totp)
         steps = [(step.__name__, step, node, expected) for step in writers]
         run_steps(run, [*steps, ("write_files", write_files, node, expected, out)])
     run.finish()

@@ -1,7 +1,7 @@
-"""The rest of the interface of 0.11 is still there: the API's JSON, web routes, settings, and the commands of features.
+"""The rest of the released interface is still there: the API's JSON, web routes, settings and the commands of features.
 
-As in released_interface.py, additions pass, and removals and renames fail. The node runs on the release's data, so that
-listings have rows. The lists are in node/fixtures/0.11/services/. `--write` adds what the binary shows to them;
+As in released_interface.py, additions pass, and removals and renames fail. The node runs on the last release's data, so
+that listings have rows. The lists are in node/fixtures/*/services/. `--write` adds what the binary shows to the last;
 commands.txt, settings.txt and the routes in web.txt come from the sources.
 """
 
@@ -12,14 +12,18 @@ import re
 import string
 from pathlib import Path
 
+from davclient import event
 from released_data_write import text
 from released_lists import Lists
-from released_node import RELEASE, SERVER_PORT, FixtureNode
-from testsite import DOMAIN, PASSWORD, Run
+from released_node import RELEASES, SERVER_PORT, FixtureNode
+from testsite import DOMAIN, PASSWORD, Run, run_program
 
 FILES = {"accounts.csv": f"address,password\nnew@{DOMAIN},{PASSWORD}\n", "keep.sieve": "keep;", "secret.txt": PASSWORD}
 FILES["old.mbox"] = "From sender@outside.test Sun Jun 15 15:00:00 2025\n" + text("mbox").decode()
 FILES["maildir/cur/first:2,S"] = text("maildir").decode()
+FILES |= {"event.ics": event("imported"), "large.txt": "large.test\n"}
+FILES["users.csv"] = f"address,password\naway@split.test,{PASSWORD}\n"
+SECRET_SETTINGS = {"alerts.heartbeat", "alerts.webhook"}
 
 
 def schema_facts(schema, definitions, path="", parents=()):
@@ -105,13 +109,17 @@ class Services(Lists):
             response.read()
             return response.status, response.headers.get("Allow", "")
 
+    def placeholders(self):
+        node = self.cluster
+        return {"dir": node.dir, "server": f"127.0.0.1:{SERVER_PORT}", "dns": f"127.0.0.1:{node.dns_port}"}
+
     def commands(self):
         node = self.cluster
         node.write_files(FILES)
-        values = {"dir": node.dir, "server": f"127.0.0.1:{SERVER_PORT}", "dns": f"127.0.0.1:{node.dns_port}"}
-        values["imap"] = node.node(1)["imap"]
+        run_program("openssl", "genrsa", "-out", node.dir / "dkim.pem", 2048)
+        values = self.placeholders() | {"imap": node.node(1)["imap"]}
         values["held"] = node.json("hold", "list")["messages"][0]["id"]
-        for line in (self.folders[-1] / "commands.txt").read_text().splitlines():
+        for line in "".join((folder / "commands.txt").read_text() for folder in self.folders).splitlines():
             if "$job" in line:
                 values["job"] = node.json("job", "list")["jobs"][0]["id"]
             self.run(line, **values)
@@ -120,20 +128,20 @@ class Services(Lists):
         """A line of settings.txt has a name and a value, which must be accepted and then listed."""
         node = self.cluster
         for line in sorted(self.pinned("settings")):
-            name, value = string.Template(line).substitute(dir=node.dir, dns=f"127.0.0.1:{node.dns_port}").split()
+            name, value = string.Template(line).substitute(self.placeholders()).split()
             node.api("PUT", "/v1/settings", {"name": name, "value": value})
             listed = {setting["name"]: setting["value"] for setting in node.api("GET", "/v1/settings")}
-            assert listed.get(name) == value, (line, listed.get(name))
+            assert listed.get(name) == ("***" if name in SECRET_SETTINGS else value), (line, listed.get(name))
 
 
 def main():
     run = Run(__doc__)
-    run.parser.add_argument("--fixtures", type=Path, default=RELEASE, help="the directory with services/")
+    run.parser.add_argument("--fixtures", type=Path, nargs="+", default=RELEASES, help="directories with services/")
     run.parser.add_argument("--write", action="store_true", help="add what the binary shows to the lists")
     args = run.parse()
     with run.site(FixtureNode) as node:
-        services = Services(node, [args.fixtures / "services"], args.write)
-        run.case("the node starts", node.open, args.fixtures)
+        services = Services(node, [release / "services" for release in args.fixtures], args.write)
+        run.case("the node starts", node.open, args.fixtures[-1])
         if run.passed:
             run.case("JSON of requests and responses", services.api)
             run.case("web routes", services.web)

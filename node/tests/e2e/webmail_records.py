@@ -6,7 +6,7 @@ from backup_outages import WebSite
 from backup_restore import new_cluster, restore
 from jmap_later import keywords, places, schedule, snooze, soon
 from jmapclient import Server, User, equal, message, until
-from released_node import RELEASE, USER1, FixtureNode
+from released_node import RELEASES, USER1, FixtureNode
 from testsite import DOMAIN, Run
 from webclient import WebClient
 
@@ -50,7 +50,7 @@ def a_restore_keeps_preferences_and_timed_mail(run):
 
 
 def the_folders_of_timed_mail_wait_for_the_upgrade(node):
-    node.open(RELEASE)
+    node.open(RELEASES[0])
     user = node.jmap(USER1)
     choose(user)
     equal(user.browser().http("GET", PREFERENCES).json(), CHOICES)
