@@ -9,7 +9,7 @@ use futures_util::future::try_join_all;
 use mailstore::AccountMail;
 use serde::{Deserialize, Serialize};
 use state::records::{MergePolicy, Version};
-use vobject::TimeRange;
+use vobject::{CompFilter, TimeRange};
 
 use crate::home::{Actor, allow_if};
 use crate::records::{COLLECTION, Path, VIEW, hash, inline};
@@ -256,6 +256,11 @@ impl Collection {
     /// Its objects, by name.
     pub fn entries(&self) -> BoxFuture<'_, Result<Vec<Arc<Entry>>>> {
         Box::pin(async move { self.select(|_| true).await })
+    }
+
+    /// Those that may match the filter of a query.
+    pub fn candidates<'a>(&'a self, filter: &'a CompFilter) -> BoxFuture<'a, Result<Vec<Arc<Entry>>>> {
+        Box::pin(self.select(|entry| filter.may_match(&entry.summary)))
     }
 
     /// Those that may have an occurrence in a range of Unix seconds.

@@ -4,8 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use core_types::limits::GROUPWARE_OBJECTS_MAX;
+use core_types::limits::{GROUPWARE_OBJECTS_MAX, RECORDS_PER_PAGE_MAX};
 use core_types::{AccountId, LruCache};
+use futures_util::future::join_all;
 use mailstore::{AccountMail, StoreError};
 use parking_lot::Mutex;
 use state::records::{ChangedRecord, Version};
@@ -260,14 +261,18 @@ impl Index {
                 };
                 values.push((path, name.to_owned(), change.version, value));
             }
-            let described = groupware.blocking(move || {
-                let entries = values.into_iter().map(|(path, name, version, value)| {
-                    let entry = value.map(|value| Entry::describe(&name, version, &value));
-                    (path, name, entry)
-                });
-                entries.collect::<Vec<_>>()
-            });
-            for (path, name, entry) in described.await {
+            let (mut jobs, mut values) = (Vec::new(), values.into_iter());
+            while values.len() > 0 {
+                let part: Vec<_> = values.by_ref().take(OBJECTS_PER_JOB).collect();
+                jobs.push(groupware.blocking(move || {
+                    let entries = part.into_iter().map(|(path, name, version, value)| {
+                        let entry = value.map(|value| Entry::describe(&name, version, &value));
+                        (path, name, entry)
+                    });
+                    entries.collect::<Vec<_>>()
+                }));
+            }
+            for (path, name, entry) in join_all(jobs).await.into_iter().flatten() {
                 let objects = self.objects.entry(path).or_default();
                 objects.remove(&name);
                 if let Some(entry) = entry {
@@ -314,6 +319,8 @@ impl<T: Default> Cache<T> {
 const ACCOUNT_BYTES_MAX: usize = 56 * 1024 * 1024;
 /// The weight of an account or a collection without its entries.
 const EMPTY_BYTES: usize = 2048;
+/// A page of records is parsed by up to four threads.
+const OBJECTS_PER_JOB: usize = RECORDS_PER_PAGE_MAX / 4;
 /// How often one refresh starts over.
 const LISTINGS_MAX: usize = 4;
 const REBUILD_AFTER: Duration = Duration::from_secs(30);

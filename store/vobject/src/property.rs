@@ -263,6 +263,9 @@ fn decode_parameter(raw: &str) -> String {
 
 /// Replaces the escape sequences that have a meaning, and keeps the others.
 fn decode(raw: &str, escape: char, meaning: fn(char) -> Option<char>) -> String {
+    if !raw.contains(escape) {
+        return raw.to_owned();
+    }
     let mut text = String::with_capacity(raw.len());
     let mut chars = raw.chars().peekable();
     while let Some(char) = chars.next() {

@@ -83,11 +83,10 @@ async fn query(
 ) -> Result<()> {
     let collection = &binding.collection;
     let filter = filter::parse(collection.kind, root)?;
-    let mut entries = match object {
+    let entries = match object {
         Some(name) => vec![collection.entry(&name).await?.ok_or_else(Error::not_found)?],
-        None => collection.entries().await?,
+        None => collection.candidates(&filter).await?,
     };
-    entries.retain(|entry| filter.may_match(&entry.summary));
     listing.filter = Some(filter);
     listing.results_max = limit(root, "CR:limit", "CR:nresults")?;
     listing.write(output, &entries).await

@@ -136,17 +136,26 @@ pub(crate) fn respond(status: StatusCode, root: &str, content: &str) -> Response
 /// Escapes character data. Characters that XML cannot carry are replaced, or one object would spoil a whole response.
 pub(crate) fn escape(text: &str) -> String {
     let mut escaped = String::with_capacity(text.len() + text.len() / 4);
-    for character in text.chars() {
-        match character {
-            '<' => escaped.push_str("&lt;"),
-            '>' => escaped.push_str("&gt;"),
-            '&' => escaped.push_str("&amp;"),
-            '\r' => escaped.push_str("&#13;"),
-            '\t' | '\n' | ' '..='\u{fffd}' | '\u{10000}'.. => escaped.push(character),
+    let mut rest = text;
+    // 0xEF begins U+FFFE and U+FFFF.
+    while let Some(plain) = rest
+        .bytes()
+        .position(|it| matches!(it, ..b' ' | b'<' | b'>' | b'&' | 0xEF))
+    {
+        let (plain, special) = rest.split_at(plain);
+        escaped.push_str(plain);
+        let mut characters = special.chars();
+        match characters.next() {
+            Some('<') => escaped.push_str("&lt;"),
+            Some('>') => escaped.push_str("&gt;"),
+            Some('&') => escaped.push_str("&amp;"),
+            Some('\r') => escaped.push_str("&#13;"),
+            Some(character @ ('\t' | '\n' | ' '..='\u{fffd}')) => escaped.push(character),
             _ => escaped.push(char::REPLACEMENT_CHARACTER),
         }
+        rest = characters.as_str();
     }
-    escaped
+    escaped + rest
 }
 
 /// An attribute's value with its quotes.

@@ -88,6 +88,10 @@ impl Owner {
         let Some(value) = value.filter(|_| !name.contains("~conflict-")) else {
             return Ok(Object::silent(None));
         };
+        // A rebuild reads every object, and a job for the pool costs more than this search of a small one.
+        if matches!(value, Value::Bytes(bytes) if !has_alarm(bytes)) {
+            return Ok(Object::silent(None));
+        }
         match self.mail.read_value(value).await {
             Err(StoreError::BlobMissing(_)) => Ok(Object::silent(Some(self.now + MISSING_BLOB_RETRY))),
             bytes => self.parse(bytes?).await,
@@ -96,8 +100,7 @@ impl Owner {
 
     pub(crate) async fn parse(&self, value: Vec<u8>) -> Result<Object, StoreError> {
         let parse = move || {
-            let has_alarm = value.windows(ALARM.len()).any(|it| it.eq_ignore_ascii_case(ALARM));
-            has_alarm
+            has_alarm(&value)
                 .then(|| Component::parse(split_value(&value).1).ok())
                 .flatten()
         };
@@ -124,6 +127,12 @@ impl Owner {
         }
         Ok(own)
     }
+}
+
+fn has_alarm(value: &[u8]) -> bool {
+    memchr::memchr_iter(b':', value)
+        .filter_map(|colon| value.get(colon.checked_sub("BEGIN".len())?..)?.get(..ALARM.len()))
+        .any(|line| line.eq_ignore_ascii_case(ALARM))
 }
 
 fn named(name: &str) -> Option<(Zone, String)> {
