@@ -37,6 +37,7 @@ BEGIN:STANDARD DTSTART:19701025T030000 RRULE:FREQ=YEARLY;BYMONTH=10;BYDAY=-1SU T
 END:STANDARD
 BEGIN:DAYLIGHT DTSTART:19700329T020000 RRULE:FREQ=YEARLY;BYMONTH=3;BYDAY=-1SU TZOFFSETFROM:+0100 TZOFFSETTO:+0200
 END:DAYLIGHT END:VTIMEZONE""".split()
+RESTARTS = 3
 RULES = ["WEEKLY;COUNT=10", "WEEKLY;INTERVAL=2;COUNT=26", "DAILY;COUNT=5", "MONTHLY;COUNT=12", "WEEKLY", "YEARLY"]
 
 
@@ -178,16 +179,19 @@ def measure(server: Server, count: int, runs: int) -> tuple[dict[str, float], li
         _, changed, token = server.sync(token)
         listed += changed
     _, uids = server.month()
-    server.restart()
-    months = [server.month() for _ in range(1 + runs)]
-    server.restart()
-    syncs = [server.sync(token) for _ in range(1 + runs)]
+    months, syncs = [], []
+    for _ in range(RESTARTS):
+        server.restart()
+        months += [server.month() for _ in range(1 + runs)]
+        server.restart()
+        syncs += [server.sync(token) for _ in range(1 + runs)]
     if listed != count or any(found != uids for _, found in months) or any(changed for _, changed, _ in syncs):
         sys.exit(f"{type(server).__name__} lists {listed} of {count} events, or its answers change")
     seconds: dict[str, float] = {}
     for name, results in (("A month's query", months), ("An empty sync", syncs)):
-        cold, *warm = (result[0] for result in results)
-        seconds |= {f"{name}, cold": cold, f"{name}, warm": statistics.median(warm)}
+        times = [result[0] for result in results]
+        cold, warm = times[:: 1 + runs], [it for number, it in enumerate(times) if number % (1 + runs)]
+        seconds |= {f"{name}, cold": statistics.median(cold), f"{name}, warm": statistics.median(warm)}
     return seconds, uids
 
 
@@ -197,7 +201,7 @@ def main() -> None:
     parser.add_argument("--radicale", default="radicale", help="the program from `pip install radicale`")
     parser.add_argument("--events", type=int, default=10_000)
     parser.add_argument("--nodes", type=int, default=3)
-    parser.add_argument("--runs", type=int, default=9, help="warm requests, of which the median counts")
+    parser.add_argument("--runs", type=int, default=9, help="warm requests after each restart")
     parser.add_argument("--base-port", type=int, default=28400)
     args = parser.parse_args()
     version = subprocess.check_output([args.radicale, "--version"], text=True).strip()
@@ -213,9 +217,9 @@ def main() -> None:
     if our_uids != their_uids or not our_uids:
         sys.exit(f"the month is empty, or the servers differ in {sorted(set(our_uids) ^ set(their_uids))}")
     print(f"Both servers find the same {len(our_uids)} of {args.events} events in the month.\n")
-    print(f"| Request | Everpost | Radicale {version} |\n| --- | --- | --- |")
+    print(f"| Request | Everpost | Radicale {version} | Ratio |\n| --- | --- | --- | --- |")
     for name, seconds in ours.items():
-        print(f"| {name} | {seconds * 1000:.1f} ms | {theirs[name] * 1000:.1f} ms |")
+        print(f"| {name} | {seconds * 1000:.1f} ms | {theirs[name] * 1000:.1f} ms | {theirs[name] / seconds:.1f} |")
 
 
 if __name__ == "__main__":
