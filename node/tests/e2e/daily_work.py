@@ -3,10 +3,13 @@
 import contextlib
 import imaplib
 import json
+import os
+import pty
 import select
 import socket
 import socketserver
 import subprocess
+import termios
 import threading
 
 from davclient import DavClient, card, event
@@ -272,6 +275,18 @@ def a_renamed_account_is_restored_and_recovered(site, run):
     assert [sum(name in path for path in found) for name in ("maiden", "wedded", "last@")] == [0, 0, 3], found
 
 
+def a_typed_password_is_not_shown(site, *_):
+    address, (terminal, its_end) = f"typed@{DOMAIN}", pty.openpty()
+    command = [site.binary, "--dir", site.node(1)["dir"], "account", "add", address]
+    with subprocess.Popen(command, stdin=its_end, stdout=its_end, stderr=its_end) as child:
+        assert os.read(terminal, 4096).startswith(b"Password")
+        os.write(terminal, f"{PASSWORD}\n".encode())
+    shown = os.read(terminal, 4096).decode()
+    assert child.returncode == 0 and address in shown and PASSWORD not in shown, shown
+    assert termios.tcgetattr(its_end)[3] & termios.ECHO
+    assert can_log_in(site, address)
+
+
 CASES = [
     a_rename_keeps_mail_uids_shares_and_clients,
     an_older_backup_is_restored_into_the_renamed_account,
@@ -281,6 +296,7 @@ CASES = [
     every_node_learns_the_last_login,
     a_shared_mailbox_has_users_but_no_password,
     a_successor_gets_old_and_new_mail,
+    a_typed_password_is_not_shown,
 ]
 
 

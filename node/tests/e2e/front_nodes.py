@@ -184,6 +184,12 @@ def sessions_outlive_two_store_nodes_and_mail_all_three(server):
                 equal(len(inbox(user)), node)
         submit(users[0], target := other.address())
         other.wait(target)
+    # The directory has no quorum, so it cannot tell the front node of this first script.
+    script = 'require "fileinto"; fileinto "Archive";'
+    managesieve(server, users[1], f'PUTSCRIPT "s" {{{len(script)}+}}\r\n{script}')
+    managesieve(server, users[1], 'SETACTIVE "s"')
+    users[1].deliver(message("filed"))
+    until(lambda: inbox(users[1], "Archive"), "the filed message")
     site.kill(3)
     users[0].deliver(message("3"))
     equal(site.status(FRONT)["spool"], 1)

@@ -244,6 +244,11 @@ def an_unsolicited_response_only_begins_a_login(site, provider):
         assert page.expect(text=site.user(1)).path == reached
 
 
+def an_applications_demand_for_a_new_login_reaches_the_provider(site, provider):
+    for wanted, forced in ("/oidc/authorize?state=a", None), ("/oidc/authorize?prompt=login&state=a", "true"):
+        assert provider.request(Login(site, query=urlencode({"next": wanted})).url).force_authn == forced, wanted
+
+
 def the_address_may_be_an_attribute(site, provider):
     one, two = site.user(1), site.user(2)
     log_in(site, provider, "opaque", attributes={"mail": ["me@private.test", one]}).page.expect(text=one)
@@ -423,6 +428,7 @@ def main():
                     a_signed_assertion_must_be_current_and_for_this_login,
                     any_node_takes_a_response_but_only_once,
                     an_unsolicited_response_only_begins_a_login,
+                    an_applications_demand_for_a_new_login_reaches_the_provider,
                     the_address_may_be_an_attribute,
                     domains_tenants_and_second_factors_hold,
                     sha1_needs_consent,

@@ -165,6 +165,18 @@ def a_login_returns_to_the_page_that_asked_for_it(site, provider):
         assert web.get(provider.authorize(url, site.user(1))).expect().path == reached, web.page.path
 
 
+def an_applications_demand_for_a_new_login_reaches_the_provider(site, provider):
+    home = "https://app.test/"
+    site.ask(1, "application", "set", "app", "--link", home, "--redirect-uri", home)
+    request = {"client_id": encode(b"app"), "redirect_uri": home, "response_type": "code", "scope": "openid"}
+    for demand, prompt in ({}, None), ({"prompt": "login"}, "login"), ({"max_age": 60}, "login"):
+        web = WebClient(site.address(1, "https")[1])
+        web.get(f"/oidc/authorize?{urlencode(request | demand)}").expect()
+        url = web.follow("/account/login/oidc").headers["Location"]
+        assert dict(parse_qsl(urlsplit(url).query)).get("prompt") == prompt, url
+        assert "code=" in web.get(provider.authorize(url, site.user(1))).expect().headers["Refresh"]
+
+
 def a_code_is_good_once_and_for_its_own_login(site, provider):
     web, url = begin(site)
     back = provider.authorize(url, site.user(1))
@@ -392,6 +404,7 @@ def main():
                         a_provider_is_tested_before_it_is_stored,
                         a_login_begins_on_one_node_and_ends_on_another,
                         a_login_returns_to_the_page_that_asked_for_it,
+                        an_applications_demand_for_a_new_login_reaches_the_provider,
                         a_code_is_good_once_and_for_its_own_login,
                         only_verified_addresses_of_its_domains_log_in,
                         a_second_factor_follows_the_provider_on_the_web_only,

@@ -311,5 +311,23 @@ def the_routes_need_the_session_and_its_token(page, apache):
     fails(page.request("folder"), "not_connected")
 
 
+@case
+def a_removed_applications_passwords_are_deleted(page, _):
+    site = page.server.site
+    page.configure("old", "/{user}/")
+    for name in "cloud", "old":
+        page.connect(application=name).expect(200)
+    page.server.admin("application", "remove", "old", "--yes")
+    page.browser.open("about:blank")
+    site.kill(1)
+    site.restart(1)
+    log = Path(site.node(1)["log"])
+    until(lambda: "deleted the WebDAV login" in log.read_text(), "the clean-up after the start", 90)
+    page.configure("old", "/{user}/")
+    page.client = page.user.browser()
+    fails(page.request("folder", application="old"), "not_connected")
+    page.request("folder").expect(200)
+
+
 if __name__ == "__main__":
     main(__doc__, Office)

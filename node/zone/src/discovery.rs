@@ -224,6 +224,14 @@ mod tests {
     }
 
     #[test]
+    fn clients_are_not_sent_to_a_loopback_listener_or_one_without_tls() {
+        let listen = "smtp = 25\nimaps = [9993, 993]\nsubmission = '127.0.0.1:587'\npop3 = 110\n\
+                      no_starttls = ['smtp', 'pop3']";
+        let ports = addresses(&config(listen), &Findings::default()).ports;
+        assert_eq!(ports, [("imaps".to_owned(), 993), ("smtp".to_owned(), 25)].into());
+    }
+
+    #[test]
     fn a_name_is_resolved_only_where_the_address_is_unknown() {
         let uplink = "[[uplink]]\nname = 'a'\nlisten = '10.0.0.2:1'\nhostname = 'a.example'\n";
         assert_eq!(Vec::from_iter(names(&config(uplink))), ["a.example"]);

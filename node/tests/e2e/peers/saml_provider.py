@@ -75,10 +75,13 @@ class Provider(http.server.ThreadingHTTPServer):
         validate(metadata, "metadata")
         self.idp = Server(config=self.configuration(key, metadata={"inline": [metadata]}))
 
-    def parse(self, url):
+    def request(self, url):
         request = self.idp.parse_authn_request(dict(parse_qsl(urlsplit(url).query))["SAMLRequest"])
         validate(request.xmlstr.decode(), "protocol")
-        return self.idp.response_args(request.message)
+        return request.message
+
+    def parse(self, url):
+        return self.idp.response_args(self.request(url))
 
     def respond(self, url, user, attributes=None, **options):
         """The response to the request in `url`. By default only its assertion is signed."""

@@ -89,6 +89,22 @@ async fn only_what_harms_mail_is_required() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_missing_set_is_explained_by_each_purpose_once() {
+    let wanted = [("AA", "Next key."), ("BB", "Current key."), ("CC", "Next key.")].map(|(hash, purpose)| Entry {
+        purpose: purpose.to_owned(),
+        ..entry(&format!("_25._tcp.mail.a.test TLSA 3 1 1 {hash}"), Role::Feature)
+    });
+    let checker = Checker {
+        dns: &FakeDns::new(&[]),
+        names: &snapshot(&["a.test"]).names.unwrap(),
+        view: &view("192.0.2.1"),
+        has_smart_host: false,
+        wanted: &wanted,
+    };
+    assert_eq!(checker.run().await[0].why, "Current key. Next key.");
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_records_of_caldav_are_optional() {
     assert_eq!(
         problems(&[], &[], "_caldavs._tcp.a.test").await,

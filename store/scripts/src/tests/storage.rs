@@ -84,13 +84,11 @@ async fn a_script_activated_without_the_directory_runs_and_is_marked_later() {
     rig.send(MESSAGE).await;
     assert_eq!(rig.filed(1).await, ["Archive"]);
     assert!(!is_marked().await);
+    let worker = worker::Workers::default().register("sieve");
+    tokio::spawn(crate::sweep_markers(store.clone(), Arc::new(|_| true), worker));
+    tokio::time::sleep(Duration::from_secs(400)).await;
     rig.test.set_available(GroupId::DIRECTORY, true);
-    let sweep = crate::sweep_markers(
-        store.clone(),
-        Arc::new(|_| true),
-        worker::Workers::default().register("sieve"),
-    );
-    assert!(tokio::time::timeout(Duration::from_secs(400), sweep).await.is_err());
+    tokio::time::sleep(Duration::from_secs(5)).await;
     assert!(is_marked().await);
     rig.scripts(1).activate(None).await.unwrap();
     assert!(!is_marked().await);
