@@ -140,6 +140,25 @@ async fn a_reader_can_use_little_of_the_owners_quota_for_metadata() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn private_metadata_leaves_the_owners_quota_with_the_last_right() {
+    let (server, mut owner, mut guest) = team("lr").await;
+    let mail = server.store.store.account(&server.store.accounts[0]);
+    owner.ok("SETACL INBOX user2 lr").await;
+    owner
+        .ok("SETMETADATA Team (/private/comment \"own\" /shared/comment \"all\")")
+        .await;
+    guest.ok(&at("SETMETADATA ~INBOX (/private/comment \"kept\")")).await;
+    let before = mail.quota().await.unwrap().used_bytes;
+    guest.ok(&at("SETMETADATA ~Team (/private/comment \"guest\")")).await;
+    owner.ok("SETACL Team anyone l").await;
+    owner.ok("DELETEACL Team user2").await;
+    assert!(mail.quota().await.unwrap().used_bytes > before);
+    owner.ok("DELETEACL Team anyone").await;
+    assert_eq!(mail.quota().await.unwrap().used_bytes, before);
+    says(&mut guest, "GETMETADATA ~INBOX /private/comment", "\"kept\"").await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn no_private_metadata_is_stored_in_a_read_only_account() {
     let (server, _owner, mut guest) = team("lr").await;
     let set = |value: &str| at(&format!("SETMETADATA ~Team (/private/comment \"{value}\")"));

@@ -124,6 +124,35 @@ async fn a_stand_in_that_is_started_again_goes_on_with_all_that_it_had() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_successor_counts_each_change_of_a_predecessor_that_only_queued() {
+    let writes = |site: &Site, node: u64| {
+        let statuses = site.faces[&node].island_statuses();
+        statuses.iter().find(|island| island.group == MAIL).unwrap().writes
+    };
+    let mut site = Site::start_of(4).await;
+    site.deliver(1, 1).await.unwrap();
+    // The island must not replay that delivery from the tail of the log.
+    tokio::time::sleep(Duration::from_secs(2)).await;
+    site.crash(1).await;
+    site.crash(2).await;
+    site.until_on_its_own(3).await;
+    site.until_served(4).await;
+    for number in 1..=4 {
+        site.enqueue(3, number).await.unwrap();
+    }
+    assert_eq!(writes(&site, 3), 4);
+    site.crash(3).await;
+    site.until_on_its_own(4).await;
+    site.deliver_again(4, 6).await;
+    assert_eq!(writes(&site, 4), 5);
+    assert_eq!(site.faces[&4].remains(MAIL).await.unwrap().alone, 5);
+    site.crash(4).await;
+    site.boot(4).await;
+    site.until_on_its_own(4).await;
+    assert_eq!(writes(&site, 4), 5);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_successor_counts_each_inherited_change() {
     let writes = |site: &Site, node: u64| {
         let statuses = site.faces[&node].island_statuses();
