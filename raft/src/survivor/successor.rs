@@ -130,13 +130,19 @@ impl GroupRouter {
     /// Has a successor's island count its predecessors' changes, from their journal replicas.
     pub(super) async fn count_inherited(&self, island: &Island) {
         let taken = island.taken_over().unwrap_or_default();
-        if taken.is_empty() {
+        if taken.is_empty() && island.writes().inherited == 0 {
             return;
         }
         let (copies, mut counts) = (&self.inner.copies, Vec::new());
         for (header, copy) in copies.list(Some(island.header.group)).await.unwrap_or_default() {
-            if header.incarnation == island.header.incarnation && taken.iter().any(|(id, ..)| *id == header.island) {
-                counts.push(copies.count_changes(&copy).await);
+            if header.incarnation != island.header.incarnation {
+                continue;
+            }
+            let count = copies.count_changes(&copy).await;
+            // The island does not name a predecessor that touched no account.
+            let is_unnamed = !count.has_accounts && header.island.fork == island.header.island.fork;
+            if is_unnamed || taken.iter().any(|(id, ..)| *id == header.island) {
+                counts.push(count);
             }
         }
         island.inherit_writes(&counts);
