@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use state::DirectoryOp;
 use tokio::time::{sleep, timeout};
 
 use crate::acl::{REVOKED, at, count, login, says, set_access, team};
@@ -156,6 +157,24 @@ async fn private_metadata_leaves_the_owners_quota_with_the_last_right() {
     owner.ok("DELETEACL Team anyone").await;
     assert_eq!(mail.quota().await.unwrap().used_bytes, before);
     says(&mut guest, "GETMETADATA ~INBOX /private/comment", "\"kept\"").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_sweep_takes_private_metadata_of_removed_but_not_of_disabled_users() {
+    let (server, _owner, mut guest) = team("lr").await;
+    let (store, accounts) = (&server.store.store, &server.store.accounts);
+    let mail = store.account(&accounts[0]);
+    let before = mail.quota().await.unwrap().used_bytes;
+    guest.ok(&at("SETMETADATA ~Team (/private/comment \"guest\")")).await;
+    for account in accounts {
+        set_access(&server, account, |access| access.disabled = true).await;
+    }
+    store.sweep_metadata(&[accounts[0].group]).await.unwrap();
+    assert!(mail.quota().await.unwrap().used_bytes > before);
+    let account = accounts[1].id;
+    server.store.directory_op(DirectoryOp::RemoveAccount { account }).await;
+    store.sweep_metadata(&[accounts[0].group]).await.unwrap();
+    assert_eq!(mail.quota().await.unwrap().used_bytes, before);
 }
 
 #[tokio::test(start_paused = true)]

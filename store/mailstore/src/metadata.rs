@@ -7,10 +7,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use core_types::limits::{RECORD_INLINE_BYTES_MAX, RECORDS_PER_OP_MAX, RECORDS_PER_PAGE_MAX};
-use core_types::{BoxFuture, MailboxGuid};
+use core_types::{AccountId, BoxFuture, GroupId, MailboxGuid};
+use directory::Account;
 use state::records::{Expected, MergePolicy, Record, RecordChange, RecordKey, Value, Version};
 
-use crate::{AccountMail, Rights, StoreError};
+use crate::acl::grants;
+use crate::{AccountMail, MailStore, Rights, StoreError};
 
 /// Values by entry name, such as `/private/comment`. Names are in lower case.
 pub type Metadata = BTreeMap<String, Vec<u8>>;
@@ -39,6 +41,34 @@ pub enum MetadataError {
     /// Any other reason.
     #[error(transparent)]
     Store(#[from] StoreError),
+}
+
+impl MailStore {
+    /// Removes the private entries of former grantees from the accounts of these groups. Shares also end without a
+    /// revocation, when an account is removed or changes its domain.
+    ///
+    /// # Errors
+    /// The first [`StoreError`]. An account that fails does not hold up the others.
+    pub fn sweep_metadata<'a>(&'a self, groups: &'a [GroupId]) -> BoxFuture<'a, Result<(), StoreError>> {
+        Box::pin(async move {
+            let (mut after, mut result) = (None, Ok(()));
+            loop {
+                let rows = self
+                    .directory()
+                    .query(|reader| reader.accounts(after, ACCOUNTS_PER_PAGE))
+                    .await?;
+                let Some(last) = rows.last() else { return result };
+                after = Some(last.account);
+                for row in &rows {
+                    if row.active && groups.contains(&row.group) {
+                        let forgotten = self.account(&Account::from(row)).forget_unshared_metadata().await;
+                        result = result.and(forgotten);
+                    }
+                }
+                tokio::task::yield_now().await;
+            }
+        })
+    }
 }
 
 impl AccountMail {
@@ -135,6 +165,45 @@ impl AccountMail {
         if let Err(error) = forget.await {
             tracing::info!(%mailbox, %error, "cannot remove the metadata of a deleted mailbox");
         }
+    }
+
+    /// Removes other users' private entries of the mailboxes that are no longer shared with them.
+    pub(crate) fn forget_unshared_metadata(&self) -> BoxFuture<'_, Result<(), StoreError>> {
+        Box::pin(async move {
+            let (store, owner) = (self.store(), self.account().id);
+            let (records, _) = self.metadata_records("").await?;
+            let mut deletions: BTreeMap<(AccountId, MailboxGuid), Vec<RecordChange>> = BTreeMap::new();
+            for record in records {
+                let user = record.name.split('/').next().and_then(AccountId::parse_hex);
+                if let Some(place) = user.filter(|user| *user != owner).zip(mailbox_of(&record.name)) {
+                    // An entry that is set meanwhile, under a new share, stays.
+                    let (key, expected) = (RecordKey::new(KIND, &record.name), Expected::Version(record.version));
+                    let deletion = RecordChange::delete(key, expected, MergePolicy::IslandWins);
+                    deletions.entry(place).or_default().push(deletion);
+                }
+            }
+            if deletions.is_empty() || store.groups().alone(self.group()).is_some() {
+                return Ok(());
+            }
+            // The shares must be at least as new as the entries.
+            let directory = store.directory();
+            directory.confirm().await?;
+            for ((user, mailbox), changes) in deletions {
+                if !directory
+                    .query(|reader| grants::has_ended(reader, owner, user, mailbox))
+                    .await?
+                {
+                    continue;
+                }
+                let restorable = store.removed_accounts(None).await?;
+                if restorable.iter().all(|removed| removed.row.account != user) {
+                    for batch in changes.chunks(RECORDS_PER_OP_MAX) {
+                        self.unchecked().change_records(batch.to_vec()).await?;
+                    }
+                }
+            }
+            Ok(())
+        })
     }
 
     /// Concurrent writers and a merge can pass the limits. A write that adds nothing is always allowed.
@@ -242,6 +311,7 @@ fn decode(record: Record) -> Option<(Option<MailboxGuid>, String, Vec<u8>)> {
 
 const KIND: &str = "metadata";
 const SHARED: &str = "shared";
+const ACCOUNTS_PER_PAGE: usize = 100;
 /// An account's shared entries, and again each user's private ones in it.
 const SCOPE_ENTRIES_MAX: usize = 10_000;
 /// Their names and values together. Cost: a write reads them all.

@@ -1,4 +1,5 @@
-//! Applies the retention time and the size cap of deleted mail in the groups that this node leads.
+//! Applies the retention time and the size cap of deleted mail in the groups that this node leads, and removes the
+//! METADATA of shares that have ended.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -55,11 +56,20 @@ async fn apply_cap(cluster: &Cluster, enforcers: &mut BTreeMap<GroupId, CapEnfor
 pub(super) async fn run(cluster: Arc<Cluster>) {
     let (worker, store) = (cluster.workers.register("retention"), &cluster.store);
     let (mut last_pass, mut enforcers) = (Instant::now(), BTreeMap::new());
+    let mut last_sweep = Instant::now();
     loop {
         worker.tick(SETTING_INTERVAL).await;
         let run = worker.start();
         if let Err(error) = apply_cap(&cluster, &mut enforcers).await {
             run.fail(&error.to_string());
+        }
+        if last_sweep.elapsed() >= PASS_INTERVAL {
+            let mut groups = store.groups().groups_at_home();
+            groups.retain(|group| crate::leads(&cluster.groups, *group));
+            if let Err(error) = store.sweep_metadata(&groups).await {
+                tracing::info!(%error, "cannot remove the metadata of ended shares now");
+            }
+            last_sweep = Instant::now();
         }
         // A directory that cannot be read has its own health check.
         let Ok(Some(keep)) = keep_time(store).await else {

@@ -78,6 +78,12 @@ impl Share {
         self.mailboxes.values().copied().fold(self.all, Rights::union)
     }
 
+    /// Whether it covers a mailbox that `other` may not cover.
+    fn reaches_beyond(&self, other: &Self) -> bool {
+        other.all == Rights::NONE
+            && (self.all != Rights::NONE || self.mailboxes.keys().any(|guid| !other.mailboxes.contains_key(guid)))
+    }
+
     /// The rights that differ from those in `other`, for the audit log.
     fn describe(&self, other: &Self, grantee: &Grantee, names: &BTreeMap<MailboxGuid, String>) -> serde_json::Value {
         let mut rights = BTreeMap::new();
@@ -406,6 +412,13 @@ impl AccountMail {
             let written = directory.change_records(writes).await;
             audited(pending, written.map(drop).map_err(Into::into)).await?;
         }
+        if changes
+            .iter()
+            .any(|(_, before, stored)| before.reaches_beyond(&stored.record.value))
+        {
+            // Shares can be revoked without the account's group. Its leader's sweep then does this.
+            let _ = tokio::time::timeout(METADATA_TIMEOUT, self.forget_unshared_metadata()).await;
+        }
         Ok(())
     }
 
@@ -493,6 +506,25 @@ pub(super) fn granted(
     }
     let holds = share != Share::default() && (share.is_handover || !access.disabled);
     Ok(reader.account(owner.id)?.filter(|_| holds).map(|_| (share, access)))
+}
+
+/// Whether a user is removed or has no right on a mailbox. Disabling an account only suspends its shares.
+pub(crate) fn has_ended(
+    reader: &Reader<'_>,
+    owner: AccountId,
+    user: AccountId,
+    mailbox: MailboxGuid,
+) -> Result<bool, ReadError> {
+    // An owner that is being restored is inactive, and gets its shares last.
+    let Some(row) = reader.account(owner)?.filter(|row| row.active) else {
+        return Ok(false);
+    };
+    let Some(grantee) = reader.account(user)? else {
+        return Ok(true);
+    };
+    let rights = |name: &str| load::<Share>(reader, owner, name).map(|share| share.unwrap_or_default().rights(mailbox));
+    let is_anyone = row.address.domain == grantee.address.domain && rights(ANYONE)? != Rights::NONE;
+    Ok(!is_anyone && rights(&user.to_string())? == Rights::NONE)
 }
 
 /// The changes that make an owner's share with `anyone` known in the owner's new domain, instead of the old one.
@@ -600,5 +632,6 @@ const OWNERS_MAX: usize = 1000;
 /// Shares in one op. Reason: at up to 64 KiB each they fit a log entry.
 const SHARES_PER_OP: usize = 8;
 const NAMES_TIMEOUT: Duration = Duration::from_secs(1);
+const METADATA_TIMEOUT: Duration = Duration::from_secs(1);
 /// Writes of one change that others may overtake.
 const ATTEMPTS: u32 = 5;
