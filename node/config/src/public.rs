@@ -34,6 +34,12 @@ impl Listen {
         self.proxies == Networks::default() && self.clients().all(|(_, address)| address.ip().is_loopback())
     }
 
+    /// Whether [`Self::public_ports`] decides about this service.
+    #[must_use]
+    pub fn is_advertised(service: &str) -> bool {
+        ADVERTISED.iter().any(|(name, _)| *name == service)
+    }
+
     /// The port to tell clients for each service that they can use with TLS.
     #[must_use]
     pub fn public_ports(&self) -> BTreeMap<&'static str, u16> {

@@ -129,6 +129,7 @@ impl Checker<'_> {
             Err(why) => (FindingState::Unknown, false, format!("DNS does not answer: {why}.")),
         };
         let detail = if state == FindingState::Missing { "" } else { &detail };
+        let purposes: BTreeSet<&str> = group.iter().map(|entry| entry.purpose.as_str()).collect();
         Some(DnsFinding {
             name: plain(&first.name),
             kind: first.kind().to_string(),
@@ -136,7 +137,9 @@ impl Checker<'_> {
             required,
             found: found.iter().map(text).collect(),
             wanted: group.iter().map(|entry| entry.value.clone()).collect(),
-            why: format!("{} {detail}", first.purpose).trim().to_owned(),
+            why: format!("{} {detail}", Vec::from_iter(purposes).join(" "))
+                .trim()
+                .to_owned(),
         })
     }
 

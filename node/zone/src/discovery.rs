@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 
-use config::{Config, Role, Uplink};
+use config::{Config, Listen, Role, Uplink};
 use outbound::is_public;
 use tokio::time::Instant;
 
@@ -39,6 +39,7 @@ pub(crate) fn addresses(config: &Config, findings: &Findings) -> NodeAddresses {
     let mut ports = BTreeMap::new();
     let clients = config.listen.clients().filter(|_| config.has_role(Role::Front));
     let mut listeners: Vec<_> = clients
+        .filter(|(service, _)| !Listen::is_advertised(service))
         .chain(config.listen.dns.iter().map(|address| ("dns", *address)))
         .collect();
     listeners.sort_by_key(|(_, address)| address.ip().is_loopback());
@@ -46,8 +47,8 @@ pub(crate) fn addresses(config: &Config, findings: &Findings) -> NodeAddresses {
         ports.entry(service.to_owned()).or_insert_with(|| address.port());
     }
     if config.has_role(Role::Front) {
-        ports.extend(config.listen.advertised_ports.clone());
-        ports.retain(|_, port| *port != 0);
+        let public = config.listen.public_ports().into_iter();
+        ports.extend(public.map(|(service, port)| (service.to_owned(), port)));
     }
     let mut endpoints = Vec::new();
     for uplink in &config.uplinks {
