@@ -1,12 +1,12 @@
 //! The directory record that marks an account with an active script or a vacation reply.
 //!
 //! Every node has the directory, so a delivery to an unmarked account needs no read barrier and no request to another
-//! site. The marker is written after the account's own records, and before the change is acknowledged. That fails in
-//! survivor mode, so a delivery also looks into the local replica of the account, and a sweep writes the marker later.
+//! site. The marker is written after the account's own records, and before the change is acknowledged. That fails while
+//! the directory has no quorum, so a delivery also looks into the account itself, and a sweep writes the marker later.
 
 use std::time::Duration;
 
-use core_types::{AccountId, BoxFuture, Leads};
+use core_types::{AccountId, BoxFuture, GroupId, Leads};
 use directory::Account;
 use mailstore::{AccountMail, MailStore, StoreError};
 use state::records::{DirectoryChange, Expected, Reader, RecordKey, Scope};
@@ -18,13 +18,27 @@ const KIND: &str = "sieve-user";
 /// How long a user waits for a directory without a quorum.
 const UPDATE_TIMEOUT: Duration = Duration::from_secs(3);
 const SWEEP_INTERVAL: Duration = Duration::from_secs(300);
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 const ACCOUNTS_PER_PAGE: usize = 100;
 
-/// Corrects the markers of the accounts in the groups that this node leads, every five minutes.
+/// Corrects the markers of the accounts in the groups that this node leads, every five minutes. When the
+/// directory's quorum returns it does so at once, and then at doubling intervals, since groups may still be merging.
 pub fn sweep_markers(store: MailStore, leads: Leads, worker: Worker) -> BoxFuture<'static, ()> {
     Box::pin(async move {
+        let (mut interval, mut waited) = (SWEEP_INTERVAL, Duration::ZERO);
         loop {
-            tokio::time::sleep(SWEEP_INTERVAL).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
+            waited += POLL_INTERVAL;
+            let due = if has_quorum(&store) {
+                interval
+            } else {
+                interval = POLL_INTERVAL;
+                SWEEP_INTERVAL
+            };
+            if waited < due {
+                continue;
+            }
+            (interval, waited) = (SWEEP_INTERVAL.min(interval * 2), Duration::ZERO);
             let run = worker.start();
             if let Err(error) = sweep(&store, &leads).await {
                 run.fail(&error);
@@ -63,8 +77,20 @@ pub(crate) fn is_set(directory: &state::directory::Reader<'_>, account: AccountI
     Ok(marker.is_some())
 }
 
+/// Whether an unmarked account may have a script or a vacation reply all the same. It does not wait.
+pub(crate) async fn may_be_missing(store: &MailStore, account: &Account) -> bool {
+    if store.groups().can_serve(account.group) {
+        return has_local_rules(store, account).await;
+    }
+    !has_quorum(store) && store.can_queue_plans().await && !store.is_at_other_site(account).await
+}
+
+fn has_quorum(store: &MailStore) -> bool {
+    store.groups().may_skip_barrier(GroupId::DIRECTORY)
+}
+
 /// Whether this node has a replica in which the account has an active script or a vacation reply. It does not wait.
-pub(crate) async fn has_local_rules(store: &MailStore, account: &Account) -> bool {
+async fn has_local_rules(store: &MailStore, account: &Account) -> bool {
     let found = store.groups().query(account.group, |view| {
         let records = Reader::new(view, account.id);
         let has = |name| Ok::<_, state::ReadError>(records.get(&RecordKey::new(STATE_KIND, name))?.is_some());

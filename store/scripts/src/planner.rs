@@ -60,7 +60,7 @@ impl Rules {
         Ok(Self {
             before,
             after,
-            is_personal: is_marked || marker::has_local_rules(store, account).await,
+            is_personal: is_marked || marker::may_be_missing(store, account).await,
         })
     }
 
