@@ -29,11 +29,13 @@ impl Oidc {
     }
 
     /// Begins a login. The provider sends the browser back to `redirect_uri`, with `?provider=NAME` appended.
+    /// `force_login` asks it to authenticate the user even if it has a session.
     pub fn begin<'a>(
         &'a self,
         provider: &'a str,
         realm: Realm,
         redirect_uri: &'a str,
+        force_login: bool,
     ) -> BoxFuture<'a, Result<Begun, Error>> {
         Box::pin(async move {
             let client = self.client(provider, realm).await?;
@@ -58,7 +60,8 @@ impl Oidc {
                 .append_pair("state", &derive(realm, &cookie, "state"))
                 .append_pair("nonce", &derive(realm, &cookie, "nonce"))
                 .append_pair("code_challenge", &sha256(&derive(realm, &cookie, "verifier")))
-                .append_pair("code_challenge_method", "S256");
+                .append_pair("code_challenge_method", "S256")
+                .extend_pairs(force_login.then_some(("prompt", "login")));
             Ok(Begun {
                 url: url.into(),
                 cookie,

@@ -32,12 +32,12 @@ impl Saml {
             .collect()
     }
 
-    /// Begins a login.
-    pub fn begin<'a>(&'a self, name: &'a str, site: &'a str) -> BoxFuture<'a, Result<Begun, Error>> {
+    /// Begins a login. `force_login` asks the provider to authenticate the user even if it has a session.
+    pub fn begin<'a>(&'a self, name: &'a str, site: &'a str, force_login: bool) -> BoxFuture<'a, Result<Begun, Error>> {
         Box::pin(async move {
             let provider = self.provider_at(name, site).await?;
             let cookie = self.new_cookie().await;
-            let request = request(&provider, site, &cookie, self.clock.now());
+            let request = request(&provider, site, &cookie, self.clock.now(), force_login);
             // SAML Bindings 3.4.4.1.
             let mut encoder = DeflateEncoder::new(Vec::new(), Compression::default());
             let deflated = encoder.write_all(request.as_bytes()).and_then(|()| encoder.finish());
@@ -147,13 +147,14 @@ fn check_envelope(response: &Element, request: &str, consumer_url: &str) -> Resu
 }
 
 /// It asks for no name format and no way of authentication, since a provider refuses those that it lacks.
-fn request(provider: &SamlProvider, site: &str, cookie: &str, now: UnixMillis) -> String {
+fn request(provider: &SamlProvider, site: &str, cookie: &str, now: UnixMillis, force_login: bool) -> String {
+    let force = if force_login { " ForceAuthn=\"true\"" } else { "" };
     let time @ UtcTime { year, month, day, .. } = UtcTime::from_unix_seconds((now.0 / 1000).cast_signed());
     let consumer_url = provider.consumer_url(site);
     format!(
         "<samlp:AuthnRequest xmlns:samlp=\"{PROTOCOL}\" xmlns:saml=\"{ASSERTION}\" Version=\"2.0\" ID=\"{}\" \
          IssueInstant=\"{year}-{month:02}-{day:02}T{}Z\" Destination=\"{}\" ProtocolBinding=\"{POST_BINDING}\" \
-         AssertionConsumerServiceURL=\"{}\"><saml:Issuer>{}</saml:Issuer></samlp:AuthnRequest>",
+         AssertionConsumerServiceURL=\"{}\"{force}><saml:Issuer>{}</saml:Issuer></samlp:AuthnRequest>",
         request_id(&consumer_url, cookie),
         time.time_of_day(),
         escape(&provider.sso_url),

@@ -34,7 +34,12 @@ pub(crate) async fn buttons(visit: &Visit) -> Option<Html> {
 pub(crate) async fn begin(cx: Cx, Extension(visit): Extension<Visit>) -> Reply {
     let client = &visit.login.node.oidc;
     let begun = client
-        .begin(cx.value("provider"), realm(&visit), &callback(&visit))
+        .begin(
+            cx.value("provider"),
+            realm(&visit),
+            &callback(&visit),
+            forces_login(&visit),
+        )
         .await;
     leave(&visit, Cookie::Oidc, begun)
 }
@@ -51,7 +56,10 @@ pub(crate) async fn finish(cx: Cx, Extension(mut visit): Extension<Visit>) -> Re
 }
 
 pub(crate) async fn begin_saml(cx: Cx, Extension(visit): Extension<Visit>) -> Reply {
-    let begun = visit.login.node.saml.begin(cx.value("provider"), &site(&visit)).await;
+    let client = &visit.login.node.saml;
+    let begun = client
+        .begin(cx.value("provider"), &site(&visit), forces_login(&visit))
+        .await;
     leave(&visit, Cookie::Saml, begun)
 }
 
@@ -82,6 +90,12 @@ pub(crate) async fn saml_metadata(cx: Cx, Path(name): Path<String>, Extension(vi
         Err(sso::Error::NoSuchProvider(..)) => Err(Error::new(cx.t("common.not_found")).status(StatusCode::NOT_FOUND)),
         Err(error) => Err(unavailable(&cx)(error)),
     }
+}
+
+/// Whether the login is for an application that does not accept an earlier one (OpenID Connect Core 3.1.2.1).
+fn forces_login(visit: &Visit) -> bool {
+    let query = visit.destination.strip_prefix("/oidc/authorize?");
+    query.is_some_and(|query| query.split('&').any(|pair| pair == "prompt=login"))
 }
 
 /// Sends the browser to the provider.

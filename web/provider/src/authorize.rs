@@ -130,10 +130,10 @@ impl Authorization {
         let kept = RESUMED
             .into_iter()
             .filter_map(|name| Some((name, self.parameters.get(name)?)));
-        ui::url(
-            "/oidc/authorize",
-            &Vec::from_iter(kept.chain([(PREVIOUS_LOGIN, previous.as_str())])),
-        )
+        // The login page passes this on to a single sign-on provider.
+        let prompt = matches!(max_age(&self.parameters), Ok(Some(_))).then_some(("prompt", "login"));
+        let all = kept.chain(prompt).chain([(PREVIOUS_LOGIN, previous.as_str())]);
+        ui::url("/oidc/authorize", &Vec::from_iter(all))
     }
 }
 
