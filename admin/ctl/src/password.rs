@@ -3,6 +3,7 @@
 use std::io::{BufRead, BufReader, IsTerminal, Read};
 
 use admin_api::values::{clean_password, decode_text};
+use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
 
 use crate::cli::Password;
 use crate::{Exit, Failure, output};
@@ -20,12 +21,8 @@ pub(crate) fn read(password: Password) -> Result<String, Failure> {
                 file.map(BufReader::new).and_then(first_line),
             )
         }
-        (None, None) => {
-            if std::io::stdin().is_terminal() {
-                output::prompt("Password (will be echoed): ");
-            }
-            ("standard input".to_owned(), first_line(std::io::stdin().lock()))
-        }
+        (None, None) if std::io::stdin().is_terminal() => ("the terminal".to_owned(), ask()),
+        (None, None) => ("standard input".to_owned(), first_line(std::io::stdin().lock())),
     };
     let password =
         read.map_err(|why| Failure::new(Exit::Usage, format!("cannot read the password from {source}: {why}")))?;
@@ -35,6 +32,19 @@ pub(crate) fn read(password: Password) -> Result<String, Failure> {
         ));
     }
     Ok(password)
+}
+
+/// Reads a line without showing it. After an interrupt, the shell restores the terminal.
+fn ask() -> Result<String, String> {
+    let stdin = std::io::stdin();
+    let original = tcgetattr(&stdin).map_err(|error| error.to_string())?;
+    let mut hidden = original.clone();
+    hidden.local_modes = (original.local_modes - LocalModes::ECHO) | LocalModes::ECHONL;
+    tcsetattr(&stdin, OptionalActions::Now, &hidden).map_err(|error| error.to_string())?;
+    output::prompt("Password: ");
+    let line = first_line(stdin.lock());
+    tcsetattr(&stdin, OptionalActions::Now, &original).map_err(|error| error.to_string())?;
+    line
 }
 
 fn first_line(input: impl BufRead) -> Result<String, String> {
