@@ -1,5 +1,6 @@
 //! Starts a node's components in order, and stops them in reverse.
 
+mod account_cleanup;
 mod acme;
 mod auditing;
 mod backups;

@@ -55,7 +55,7 @@ pub(super) fn start_workers(
     let (groups, worker) = (cluster.groups.clone(), cluster.workers.register("uploads"));
     let leads = Arc::new(move |group| cluster::leads(&groups, group));
     node.tasks
-        .spawn(jmap::expire_uploads(cluster.store.clone(), leads, worker));
+        .spawn(super::account_cleanup::run(cluster.store.clone(), leads, worker));
     let context = jmap::Context::new(jmap::Dependencies {
         store: cluster.store.clone(),
         outbox,

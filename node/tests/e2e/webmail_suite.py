@@ -318,7 +318,7 @@ def a_removed_applications_passwords_are_deleted(page, _):
     for name in "cloud", "old":
         page.connect(application=name).expect(200)
     page.server.admin("application", "remove", "old", "--yes")
-    page.browser.open("about:blank")
+    page.open("about:blank")
     site.kill(1)
     site.restart(1)
     log = Path(site.node(1)["log"])

@@ -30,14 +30,13 @@ mod small_state;
 mod snippet;
 mod thread;
 mod upload;
-mod upload_expiry;
 mod user;
 mod verdict;
 
 pub use authentication::is_enabled;
 pub use context::{Context, Dependencies};
 pub use push::supervisor::send_pushes;
-pub use upload_expiry::expire_uploads;
+pub use upload::expire_uploads;
 
 use axum::routing::{get, post};
 use axum::{Router, middleware};

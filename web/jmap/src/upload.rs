@@ -106,7 +106,11 @@ pub(crate) async fn find(user: &User, name: &str) -> Result<Option<Value>, Store
 }
 
 /// Deletes an account's expired uploads.
-pub(crate) async fn expire(mail: &AccountMail) -> Result<(), StoreError> {
+pub fn expire_uploads(mail: &AccountMail) -> core_types::BoxFuture<'_, Result<(), StoreError>> {
+    Box::pin(expire(mail))
+}
+
+async fn expire(mail: &AccountMail) -> Result<(), StoreError> {
     // The user cannot delete uploads, so they must not keep mail out for a day.
     let is_nearly_full = mail.local_quota().await.is_some_and(|quota| {
         quota

@@ -34,6 +34,7 @@ use serde_json::{Value, json};
 use ui::{Cx, Error, Html, Page, Reply};
 
 pub use self::drive::link_page::link_router;
+pub use self::files::credentials::delete_orphaned_logins;
 
 /// The types of stored records, for the test of released formats.
 #[doc(hidden)]

@@ -5,9 +5,11 @@
 use admin_types::applications::Application;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use core_types::BoxFuture;
 use directory::cluster_keys::{self, SessionKey};
-use directory::{Account, RecordType};
+use directory::{Account, Directory, RecordType};
 use identity::sessions::SigningKey;
+use mailstore::{AccountMail, StoreError};
 use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use serde::{Deserialize, Serialize};
 use state::records::{Expected, MergePolicy, RecordChange, RecordKey};
@@ -103,6 +105,31 @@ impl Credentials {
         context.store.account(account).change_records(vec![change]).await?;
         Ok(())
     }
+}
+
+/// Deletes an account's logins at applications that have been removed.
+pub fn delete_orphaned_logins(mail: &AccountMail) -> BoxFuture<'_, Result<(), StoreError>> {
+    Box::pin(async move {
+        let directory = mail.store().directory();
+        for login in mail.records(Encrypted::KIND, "", None, usize::MAX).await?.records {
+            // The local directory may not have a new application yet.
+            if is_removed(directory, &login.name).await
+                && directory.confirm().await.is_ok()
+                && is_removed(directory, &login.name).await
+            {
+                let key = RecordKey::new(Encrypted::KIND, &login.name);
+                let change = RecordChange::delete(key, Expected::Version(login.version), Encrypted::POLICY);
+                mail.change_records(vec![change]).await?;
+                tracing::info!(account = %mail.account().id, "deleted the WebDAV login of a removed application");
+            }
+        }
+        Ok(())
+    })
+}
+
+async fn is_removed(directory: &Directory, application: &str) -> bool {
+    let record = identity::applications::load(directory, application).await;
+    record.is_ok_and(|record| record.version().is_none())
 }
 
 /// The salt gives each value a key of its own, so the nonce can be constant.

@@ -1,23 +1,21 @@
-//! The background loop that deletes expired uploads.
+//! The background loop that deletes expired uploads, and the WebDAV logins of removed applications.
 
 use std::time::Duration;
 
-use core_types::{BoxFuture, Leads};
+use core_types::Leads;
 use directory::Account;
 use mailstore::{MailStore, StoreError};
 use worker::Worker;
 
 /// Visits the accounts in the groups that this node leads, every hour.
-pub fn expire_uploads(store: MailStore, leads: Leads, worker: Worker) -> BoxFuture<'static, ()> {
-    Box::pin(async move {
-        for pause in std::iter::once(START_DELAY).chain(std::iter::repeat(INTERVAL)) {
-            tokio::time::sleep(pause).await;
-            let run = worker.start();
-            if let Err(error) = sweep(&store, &leads).await {
-                run.fail(&error);
-            }
+pub(super) async fn run(store: MailStore, leads: Leads, worker: Worker) {
+    for pause in std::iter::once(START_DELAY).chain(std::iter::repeat(INTERVAL)) {
+        tokio::time::sleep(pause).await;
+        let run = worker.start();
+        if let Err(error) = sweep(&store, &leads).await {
+            run.fail(&error);
         }
-    })
+    }
 }
 
 async fn sweep(store: &MailStore, leads: &Leads) -> Result<(), StoreError> {
@@ -35,8 +33,8 @@ async fn sweep(store: &MailStore, leads: &Leads) -> Result<(), StoreError> {
                 address: row.address,
                 group: row.group,
             });
-            let expired = crate::upload::expire(&mail).await;
-            result = result.and(expired);
+            result = result.and(jmap::expire_uploads(&mail).await);
+            result = result.and(webmail::delete_orphaned_logins(&mail).await);
         }
         tokio::task::yield_now().await;
     }
