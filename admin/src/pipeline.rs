@@ -17,7 +17,6 @@ use percent_encoding::percent_decode_str;
 
 use self::call::{Call, error_response};
 use crate::backend::Node;
-use crate::changes::versions::Locks;
 use crate::request::context::Context;
 use crate::router;
 
@@ -26,7 +25,6 @@ use crate::router;
 pub struct Api {
     context: Context,
     router: Router,
-    locks: Locks,
 }
 
 impl Api {
@@ -35,8 +33,7 @@ impl Api {
     pub fn new(store: MailStore, node: Arc<dyn Node>) -> Self {
         let context = Context::new(store, node);
         let router = router::router(context.clone());
-        let locks = Locks::default();
-        Self { context, router, locks }
+        Self { context, router }
     }
 
     async fn process(self, caller: Caller, request: Request) -> Result<Response, AdminError> {
@@ -49,7 +46,6 @@ impl Api {
             path: request.path,
             body: request.body.into(),
             version: request.version,
-            locks: self.locks,
             router: self.router,
         };
         let _turn = match authorize::authorize(&mut call).await {

@@ -124,7 +124,7 @@ impl<'a> Act<'a> {
             return Ok(call.run().await);
         }
         let object = Object { kind, name };
-        let lock = call.locks.lock(&object).await;
+        let lock = context.locks.lock(&object).await;
         let lease = match version {
             Some(_) if lock.is_none() => return Err(versions::busy()),
             Some(_) => Lease::take(context, &object).await?,

@@ -10,7 +10,6 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tower::ServiceExt;
 
-use crate::changes::versions::Locks;
 use crate::error::invalid;
 use crate::request::context::Context;
 use crate::request::notes;
@@ -26,7 +25,6 @@ pub(crate) struct Call {
     pub(crate) body: Bytes,
     /// The version that the object must still have.
     pub(crate) version: Option<String>,
-    pub(crate) locks: Locks,
     pub(super) router: Router,
 }
 

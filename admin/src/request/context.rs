@@ -12,6 +12,7 @@ use tokio::sync::Mutex;
 
 use crate::backend::Node;
 use crate::backend::operations::Operations;
+use crate::changes::versions::Locks;
 use crate::request::reach::Reach;
 
 /// What the handlers work with.
@@ -23,6 +24,7 @@ pub(crate) struct Context {
     pub(crate) caller: api::Caller,
     pub(crate) reach: Arc<Reach>,
     pub(crate) tenancy: Arc<Tenancy>,
+    pub(crate) locks: Locks,
 }
 
 impl Context {
@@ -37,6 +39,7 @@ impl Context {
             caller,
             reach: Arc::new(Reach::EVERYTHING),
             tenancy: Arc::default(),
+            locks: Locks::default(),
         }
     }
 }

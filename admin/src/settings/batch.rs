@@ -127,6 +127,29 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
+    async fn a_later_setting_keeps_the_warning_about_an_earlier_one() {
+        let (_test, context, _) = crate::testing::site().await;
+        let changes = ["backup.exclude_older_than", "pace.a.example"].map(|name| SettingChange {
+            name: name.to_owned(),
+            value: Some("30".to_owned()),
+            version: None,
+        });
+        let request = Body(SettingChanges {
+            changes: changes.into(),
+        });
+        let (result, notes) = crate::request::notes::collect(set(State(context), request)).await;
+        assert!(result.is_ok() && notes.warning.unwrap().contains("backups leave out"));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_change_that_is_under_way_on_the_node_is_not_overwritten() {
+        let (_test, context, _) = crate::testing::site().await;
+        let (kind, name) = (ObjectKind::Setting, "pace.d0.example".to_owned());
+        let _other = context.locks.lock(&Object { kind, name }).await;
+        assert_eq!(set_all(&context, &[(0, "5", None)]).await, Err(versions::busy().kind));
+    }
+
+    #[tokio::test(start_paused = true)]
     async fn one_refused_setting_stops_all() {
         for level in [6, 7] {
             let (test, context, _) = crate::testing::site().await;
