@@ -67,7 +67,7 @@ async fn accepted(context: &Context, name: &str, value: Option<String>) -> Resul
     let warning = value
         .as_deref()
         .and_then(|text| api::values::short_lifetime_warning(name, text));
-    crate::request::notes::set_warning(warning);
+    crate::request::notes::add_warning(warning);
     let value = value.map(|text| stored_form(name, text));
     validate(name, value.as_deref())?;
     if let (Some((setting, _)), Some(text)) = (settings::find(name), &value)

@@ -26,7 +26,7 @@ pub(crate) async fn add(State(context): State<Context>, Body(request): Body<api:
     let warning = policy::check_password(&context, &address, &password, false).await?;
     let site = request.site.as_deref();
     let row = begin_with_password(&context, &address, &password, request.quota_bytes, site).await?;
-    notes::set_warning(warning);
+    notes::add_warning(warning);
     finish(&context, &row).await
 }
 

@@ -41,7 +41,7 @@ pub(crate) async fn rename(
     let warning = warning(&row, &to);
     let (kind, text) = match context.store.rename_account(row.account, &to).await {
         Ok(()) => {
-            notes::set_warning(warning);
+            notes::add_warning(warning);
             return Ok(Json(()));
         }
         Err(StoreError::Refused(Refusal::AlreadyExists)) => {

@@ -30,7 +30,7 @@ pub(crate) async fn set_password(
     let phc = directory.hash_password(password.as_bytes()).await?;
     let target = LoginTarget::find(&context, &address).await?;
     crate::accounts::ldap::check_local_password(&context, &target.row).await?;
-    notes::set_warning(policy::check_password(&context, &target.row.address, &password, false).await?);
+    notes::add_warning(policy::check_password(&context, &target.row.address, &password, false).await?);
     let edit = LoginEdit::Password {
         password: password.as_bytes(),
         phc: &phc,

@@ -35,7 +35,7 @@ pub(crate) async fn add(State(context): State<Context>, Body(request): Body<NewG
     mirrors.retain(|(mirror, _)| mirror.home == site);
     if !mirrors.is_empty() && mirrors.iter().all(|(mirror, _)| mirror.group <= last) {
         let text = "the new groups have no mirror, so their accounts will have none: run `everpost mirror set` again";
-        notes::set_warning(Some(text.to_owned()));
+        notes::add_warning(Some(text.to_owned()));
     }
     let numbers = groups.iter().map(|row| row.group.0);
     Ok(Json(numbers.filter(|group| *group > last.0).collect()))

@@ -41,7 +41,7 @@ pub(crate) async fn set(State(context): State<Context>, Body(request): Body<api:
     check_level(&context, &name, value.as_deref()).await?;
     let saved = save(&context, name, value).await?;
     if let Some(warning) = verification_problem(&context, &request.domain).await {
-        notes::set_warning(Some(warning));
+        notes::add_warning(Some(warning));
     }
     Ok(saved)
 }
@@ -92,7 +92,7 @@ pub(crate) async fn follow_setting(context: &Context, name: &str, is_set: bool) 
     let Some(domain) = name.strip_prefix(ROUTE_PREFIX) else {
         return;
     };
-    notes::set_warning(why_unused(context, domain).await.filter(|_| is_set));
+    notes::add_warning(why_unused(context, domain).await.filter(|_| is_set));
     if let Err(error) = queue::prune_refresh_tokens(context.store.directory()).await {
         tracing::warn!(%error, "cannot delete unused OAuth refresh tokens; the next change of a route will");
     }

@@ -86,7 +86,7 @@ pub(crate) async fn set(State(context): State<Context>, Body(request): Body<Rout
             row.address.domain
         };
         if request.routed && !directory.query(|reader| reader.is_split(&domain)).await? {
-            notes::set_warning(Some(format!(
+            notes::add_warning(Some(format!(
                 "the mail is delivered here until {domain} has a route: `everpost route set {domain} smtp://HOST`"
             )));
         }

@@ -49,7 +49,7 @@ pub(crate) async fn import(
     context.store.directory().confirm().await?;
     let domain = find_domain(&context, &name).await?;
     let warnings = keyring(&context)?.import(&domain, &request).await?;
-    notes::set_warning((!warnings.is_empty()).then(|| warnings.join("; ")));
+    notes::add_warning((!warnings.is_empty()).then(|| warnings.join("; ")));
     list(State(context), Path(name)).await
 }
 

@@ -65,7 +65,7 @@ pub(crate) async fn remove_domain(State(context): State<Context>, Path(domain): 
     let tenant = identity::tenants::of_domain(context.store.directory(), &domain).await?;
     let renames = context.store.directory().naming_domain().await?.as_ref() == Some(&domain);
     let Json(()) = change(&context, DirectoryOp::RemoveDomain { domain: domain.clone() }).await?;
-    notes::set_warning(renames.then(|| format!("the cluster's host name is no longer mail.{domain}")));
+    notes::add_warning(renames.then(|| format!("the cluster's host name is no longer mail.{domain}")));
     ownership::revoke_rights(&context, &domain, tenant.as_deref(), None)
         .await
         .map(Json)

@@ -111,7 +111,7 @@ async fn begin(context: &Context, mut options: NewMigration) -> Result<(), Admin
         records::set_route(directory, &name, route).await?;
     } else if location.smtp.is_none() && records::route_of(directory, &name).await?.is_none() {
         let text = "without the old SMTP server, mail that arrives here before the cut-over is not passed on to it";
-        notes::set_warning(Some(text.to_owned()));
+        notes::add_warning(Some(text.to_owned()));
     }
     let enrol = |record: &mut Typed<Member>| {
         let login = logins.get(&record.key().name).cloned().unwrap_or_default();
@@ -135,7 +135,7 @@ async fn begin(context: &Context, mut options: NewMigration) -> Result<(), Admin
         && context.reach.is_cluster()
         && let Some(problem) = routes::verification_problem(context, &name).await
     {
-        notes::set_warning(Some(format!("check the old SMTP server: {problem}")));
+        notes::add_warning(Some(format!("check the old SMTP server: {problem}")));
     }
     Ok(())
 }

@@ -70,7 +70,7 @@ pub(crate) async fn set(State(context): State<Context>, Body(change): Body<Login
     };
     directory.change_records(vec![write]).await?;
     let warning = "mail clients that use a main password are refused from now on: they need an app password";
-    notes::set_warning(locks_clients_out.then(|| warning.to_owned()));
+    notes::add_warning(locks_clients_out.then(|| warning.to_owned()));
     Ok(Json(()))
 }
 

@@ -20,6 +20,13 @@ pub(crate) fn set_unchanged(is_unchanged: bool) {
     let _ = NOTES.try_with(|notes| notes.borrow_mut().is_unchanged = is_unchanged);
 }
 
-pub(crate) fn set_warning(warning: Option<String>) {
-    let _ = NOTES.try_with(|notes| notes.borrow_mut().warning = warning);
+pub(crate) fn add_warning(warning: Option<String>) {
+    let _ = NOTES.try_with(|notes| {
+        let all = &mut notes.borrow_mut().warning;
+        *all = all
+            .take()
+            .into_iter()
+            .chain(warning)
+            .reduce(|first, next| format!("{first} {next}"));
+    });
 }

@@ -44,7 +44,9 @@ async fn check_and_store(
         name: name.to_owned(),
     };
     // In the order of the names, so that two requests cannot wait for each other.
+    let mut locks = Vec::new();
     for name in names {
+        locks.push(context.locks.lock(&object(name)).await.ok_or_else(versions::busy)?);
         leases.extend(Lease::take(context, &object(name)).await?);
     }
     let mut checked = Vec::new();
