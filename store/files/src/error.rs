@@ -5,8 +5,6 @@ use directory::{LookupError, RecordError};
 use mailstore::StoreError;
 use state::Refusal;
 
-use crate::Path;
-
 /// The text of each variant is fit for users.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum Error {
@@ -28,9 +26,9 @@ pub enum Error {
     /// The [`crate::Condition`] does not hold.
     #[error("the file was changed meanwhile: load it again")]
     PreconditionFailed,
-    /// The request lacks the token of a lock on this path.
+    /// The request lacks the token of a lock.
     #[error("the file or folder is locked: close it in the program that has it open")]
-    Locked(Path),
+    Locked,
     /// Source and destination are the same, or one contains the other.
     #[error("a file or folder cannot be copied or moved into itself, or over a folder that contains it")]
     Overlap,

@@ -90,12 +90,12 @@ impl Drive {
             (lock.token, lock.user, lock.expires) = (self.new_token(), self.user_id(), self.expiry(seconds));
             self.edit_locks(&|locks| {
                 let overlaps = |other: &&Lock| other.covers(&lock.path) || lock.covers(&other.path);
-                if let Some(other) = locks
+                if locks
                     .iter()
                     .filter(overlaps)
-                    .find(|it| !(it.is_shared && lock.is_shared))
+                    .any(|it| !(it.is_shared && lock.is_shared))
                 {
-                    return Err(Error::Locked(other.path.clone()));
+                    return Err(Error::Locked);
                 }
                 locks.push(lock.clone());
                 (locks.len() <= FILE_LOCKS_MAX)
@@ -166,7 +166,7 @@ impl Drive {
             };
             // Of several shared locks, one is enough.
             if !held.iter().any(|held| held.covers(touched)) {
-                return Err(Error::Locked(lock.path.clone()));
+                return Err(Error::Locked);
             }
         }
         Ok(())

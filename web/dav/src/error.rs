@@ -148,7 +148,7 @@ impl From<files::Error> for Error {
             }
             Cause::Exists => StatusCode::METHOD_NOT_ALLOWED,
             Cause::PreconditionFailed => StatusCode::PRECONDITION_FAILED,
-            Cause::Locked(_) => StatusCode::LOCKED,
+            Cause::Locked => StatusCode::LOCKED,
             Cause::InvalidName | Cause::PathTooLong | Cause::Incomplete => StatusCode::BAD_REQUEST,
             Cause::TooLarge => StatusCode::PAYLOAD_TOO_LARGE,
             Cause::Limit(_) => StatusCode::INSUFFICIENT_STORAGE,

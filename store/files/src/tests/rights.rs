@@ -120,10 +120,10 @@ async fn a_lock_yields_only_to_its_token_from_its_user_and_stops_a_write_in_flig
     let with_token = |drive: &Drive| drive.clone().with_lock_tokens(vec![lock.token.clone()]);
     assert!(matches!(
         put(&with_token(&drive), "team/a", "2").await,
-        Err(Error::Locked(_))
+        Err(Error::Locked)
     ));
-    assert!(matches!(put(&colleague, "team/a", "2").await, Err(Error::Locked(_))));
-    assert!(matches!(delete(&drive, "team").await, Err(Error::Locked(_))));
+    assert!(matches!(put(&colleague, "team/a", "2").await, Err(Error::Locked)));
+    assert!(matches!(delete(&drive, "team").await, Err(Error::Locked)));
     put(&with_token(&colleague), "team/a", "3").await.unwrap();
     drive.unlock(&name, &lock.token).await.unwrap();
     delete(&drive, "team").await.unwrap();

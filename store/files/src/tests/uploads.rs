@@ -117,7 +117,7 @@ async fn a_condition_and_a_lock_are_checked_again_when_the_body_has_arrived() {
     let overtaken = stream::once(drive.lock(lock, 60)).map_ok(|_| Bytes::from("4"));
     assert!(matches!(
         drive.put(&name, Upload::default(), overtaken.boxed()).await,
-        Err(Error::Locked(_))
+        Err(Error::Locked)
     ));
     assert_eq!(tree(&drive).await, "a=2");
 }

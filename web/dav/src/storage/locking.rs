@@ -36,7 +36,7 @@ pub(super) async fn lock(request: &Request, target: &Target, body: Body) -> Resu
         )));
     }
     let (lock, is_new) = match target.drive.lock(wanted, seconds).await {
-        Err(error @ files::Error::Locked(_)) => return Err(Error::from(error).with("D:no-conflicting-lock", "")),
+        Err(error @ files::Error::Locked) => return Err(Error::from(error).with("D:no-conflicting-lock", "")),
         locked => locked?,
     };
     let status = if is_new { StatusCode::CREATED } else { StatusCode::OK };

@@ -160,7 +160,7 @@ impl From<files::Error> for Problem {
             Error::Disabled => (StatusCode::FORBIDDEN, "forbidden", "files_error.disabled"),
             // The only condition that the page sets is that the name is free.
             Error::Exists | Error::PreconditionFailed => (StatusCode::CONFLICT, "exists", "files_error.exists"),
-            Error::Locked(_) => (StatusCode::LOCKED, "locked", "files_error.locked"),
+            Error::Locked => (StatusCode::LOCKED, "locked", "files_error.locked"),
             Error::TooLarge => (StatusCode::PAYLOAD_TOO_LARGE, "overLimit", "files_error.too_large"),
             Error::OverQuota => (StatusCode::FORBIDDEN, "overQuota", "files_error.quota"),
             Error::Rejected(_) => (StatusCode::FORBIDDEN, "rejected", "files_error.rejected"),
