@@ -15,6 +15,14 @@ from webmail_support import CONTROL, ESCAPE, Page, main
 
 END = "\ue010"
 PICTURE = Path(__file__).resolve().parents[3] / "web/webmail/assets/icon.png"
+# The node dies before it answers the first write, and is back when `isDown` is cleared.
+FAIL_AFTER_ONE_WRITE = """const real = fetch;
+window.fetch = async (url, options) => {
+    if (!String(url).includes("/contacts/") || !options?.body || window.isDown === false) return real(url, options);
+    if (!window.isDown) await (await real(url, options)).text();
+    window.isDown = true;
+    return new Response("", {status: 502});
+}"""
 ZOE = [
     "BEGIN:VCARD",
     "VERSION:3.0",
@@ -240,6 +248,20 @@ def groups_keep_their_forms(page, dav):
     page.type("dialog input", "Neighbours" + ENTER)
     page.has(".contact-groups a", "Altos, basses", "Family", "Neighbours")
     equal(len(dav.members(dav.address_book)), len(CARDS))
+
+
+@case
+def a_category_is_renamed_in_one_write(page, dav):
+    page.start(CARDS | {"choir": v4("c", "Choir", "KIND:group")})
+    page.group("Choir")
+    page.click("[data-key=rename_group]")
+    page.script(FAIL_AFTER_ONE_WRITE)
+    page.replace("dialog input", "Altos" + ENTER)
+    page.wait("the failure", lambda: page.script("return window.isDown"), True)
+    equal([name for name in ("cy", "dee", "choir") if "Altos" not in "".join(page.stored(name))], [])
+    page.script("window.isDown = false")
+    page.lacks("dialog")
+    page.has(".contact-groups a", "Altos", "Family", "Team")
 
 
 @case

@@ -3,7 +3,11 @@
 Needs chromium and chromium-driver.
 """
 
+import json
+from concurrent.futures import ThreadPoolExecutor
+
 from composing import Writer, files_of, mail_in
+from davclient import DavClient, event
 from jmapclient import case, equal, message, until
 from reading_pane import picture
 from webmail_support import CONTROL, main
@@ -21,6 +25,16 @@ window.fetch = async (url, options) => {
     const status = String(options?.body).includes("EmailSubmission/set") && statuses.shift();
     if (status === 502) await (await real(url, options)).text();
     return status ? new Response("", {status}) : real(url, options);
+}"""
+# The node dies after it has copied one of the messages.
+COPY_ONE = """const real = fetch;
+window.fetch = async (url, options) => {
+    if (!String(options?.body).includes("Email/copy")) return real(url, options);
+    window.fetch = real;
+    const request = JSON.parse(options.body), [[, copy]] = request.methodCalls;
+    copy.create = Object.fromEntries(Object.entries(copy.create).slice(-1));
+    await (await real(url, {...options, body: JSON.stringify(request)})).text();
+    return new Response("", {status: 502});
 }"""
 SET_HIDDEN = """Object.defineProperty(document, "hidden", {value: arguments[0], configurable: true});
     document.dispatchEvent(new Event("visibilitychange"))"""
@@ -173,6 +187,104 @@ def an_answer_stays_unread_in_a_hidden_tab(page, ann, bob):
     equal(keywords(ann, answers[0]), set())
     page.script(SET_HIDDEN, False)
     until(lambda: all(keywords(ann, it) == {"$seen"} for it in answers))
+
+
+@case
+def drafts_of_a_conversation_are_deleted_singly(page, ann, bob):
+    starred = ann.append(message("Roof", headers=THREAD), flags=r"\Flagged")
+    _, unwanted = (
+        ann.append(message("Re: Roof", headers=THREAD), "Drafts", r"\Draft", 1_700_000_000 + it) for it in range(2)
+    )
+    for query, email_id in (f"mailbox={ann.mailbox('drafts')}", unwanted), ("label=$flagged", starred):
+        page.go(f"/?{query}")
+        page.shows(".folder", "Drafts")
+        check(page, email_id)
+        page.click(".list-pane [data-action=delete]")
+        page.shows(".toast", "Moved")
+        equal(subjects(ann, "Drafts"), ["Re: Roof"], query)
+
+
+@case
+def a_selected_row_off_the_screen_leaves_a_later_reply(page, ann, bob):
+    page.open("about:blank")
+    oldest, *_ = [ann.append(message(f"No. {it}"), date=1_700_000_000 + it) for it in range(90)]
+    *_, newest = [ann.append(message("Roof", headers=THREAD), date=1_700_001_000 + it) for it in range(2)]
+    page.go()
+    page.shows(".row-count", "2")
+    page.shows(".row[aria-setsize='91']")
+    check(page, newest)
+    page.script("document.getElementById('list').scrollTop = 1e6")
+    page.shows(f".row[data-id={oldest}]")
+    ann.append(message("Re: Roof", headers=THREAD))
+    page.click(".list-pane [data-action=delete]")
+    page.shows(".toast", "Moved")
+    equal(subjects(ann, "Trash"), ["Roof", "Roof"])
+
+
+@case
+def a_draft_sent_in_another_tab_needs_a_confirmation(page, ann, bob):
+    draft = ann.append(message("Offer", sender=ann.address, to=bob.address), "Drafts", r"\Draft")
+    page.respond(ann, draft, "draft")
+    first = page.call("GET", "/window")
+    page.call("POST", "/window", handle=page.call("POST", "/window/new", type="window")["handle"])
+    page.go()
+    page.respond(ann, draft, "draft")
+    page.send()
+    page.call("DELETE", "/window")
+    page.call("POST", "/window", handle=first)
+    page.write("More")
+    page.saved_draft()
+    page.tool("send")
+    page.shows("dialog[open]", "elsewhere")
+    equal(subjects(ann, "Sent"), ["Offer"])
+    page.confirm()
+    page.lacks(".composer")
+    equal(subjects(ann, "Sent"), ["Offer", "Offer"])
+
+
+@case
+def an_interrupted_move_between_accounts_is_finished(page, ann, bob):
+    # Only their bodies tell the messages apart.
+    raw = message("Order", "Item 0")
+    for text in b"Item 1", b"Item 2":
+        bob.append(raw.replace(b"Item 0", text), date=1_700_000_000)
+    bob.share("INBOX", ann, "lrswite")
+    page.go(f"/?account={bob.account_id}&mailbox={bob.mailbox('inbox')}")
+    page.shows(".row[data-id]")
+    page.shows(".total", "2 unread")
+    page.script(COPY_ONE)
+    page.click("#select-all")
+    page.click(".list-pane [data-action=delete]")
+    page.shows(".toast", "Moved")
+    equal(sorted(it.get_content().strip() for it in mail_in(ann, "Trash")), ["Item 1", "Item 2"])
+    equal(mail_in(bob), [])
+
+
+@case
+def a_series_is_split_in_one_write(page, ann, bob):
+    dav, watcher = (DavClient(page.server.site, ann.address) for _ in range(2))
+    lines = "RRULE:FREQ=DAILY;COUNT=9", f"ORGANIZER:mailto:{ann.address}", f"ATTENDEE:mailto:{bob.address}"
+    session, third_day = ann.browser(), 1_894_179_600
+
+    def split(name):
+        etag = dav.get(dav.calendar + name).headers["etag"].strip('"')
+        target = {"calendar": f"{ann.address}/default", "name": name, "etag": etag, "occurrence": third_day}
+        write = {"zone": ["UTC"], "target": target, "scope": "following", "spareName": f"new-{name}"}
+        body = json.dumps(write | {"changes": {"title": "New"}})
+        response = session.http("POST", "/mail/api/calendar/event", body, {"Content-Type": "application/json"})
+        # The invitation's delivery changes the ETag.
+        return split(name) if response.status == 409 else response.expect(200)
+
+    with ThreadPoolExecutor() as pool:
+        for uid in "abcde":
+            dav.put(f"{dav.calendar}{uid}.ics", event(uid, "Old", *lines)).expect(201)
+            splitting = pool.submit(split, f"{uid}.ics")
+            while not splitting.done() and watcher.get(f"{dav.calendar}new-{uid}.ics").status == 404:
+                pass
+            old = watcher.get(f"{dav.calendar}{uid}.ics").text
+            splitting.result()
+            assert "COUNT=9" not in old, "both series had the later events"
+    equal(len(dav.members(dav.calendar)), 10)
 
 
 if __name__ == "__main__":
