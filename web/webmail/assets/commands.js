@@ -216,8 +216,14 @@ export class Rows {
     const target = results.target(this.keys, this.isInverted);
     const ownIds = ["sent", "drafts", "scheduled"].flatMap((role) => findMailbox(role, target.accountId)?.id ?? []);
     const isReceived = (/** @type {Email} */ email) => !ownIds.some((id) => email.mailboxIds[id]);
-    if (sparesOwn && results.view.label && this.emails.some(isReceived)) {
+    const { label } = results.view;
+    if (sparesOwn && label && this.emails.some(isReceived)) {
       target.isMeant = (email) => isReceived(email) && isWithin(results.scope, email);
+    } else if (label) {
+      // Unsent mail goes only if it has the label itself.
+      const scheduledId = findMailbox("scheduled", target.accountId)?.id ?? "";
+      const isUnsent = (/** @type {Email} */ email) => email.keywords.$draft || email.mailboxIds[scheduledId];
+      target.isMeant = (it) => (!isUnsent(it) || it.keywords[label] === true) && isWithin(results.scope, it);
     }
     const { openKey } = list;
     const wasOpen = this.#has(openKey);

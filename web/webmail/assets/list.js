@@ -135,7 +135,8 @@ class List {
    */
   select(keys, isSelected) {
     for (const key of keys) this.selection[isSelected === this.isInverted ? "delete" : "add"](key);
-    if (isSelected && this.isInverted) {
+    if (!this.isInverted) this.results.pin(this.selection);
+    else if (isSelected) {
       const { results } = this;
       const items = results.items.filter((it) => keys.includes(results.keyOf(it)));
       results.snapshot.then((ids) => items.flatMap((it) => results.members(it)).forEach(({ id }) => ids.add(id)));
@@ -146,6 +147,7 @@ class List {
   /** @param {boolean} isSelected */
   selectAll(isSelected) {
     this.selection.clear();
+    this.results.pin(this.selection);
     this.isInverted = isSelected;
     if (isSelected) this.results.snapshot = this.results.allIds();
     this.draw(false);
@@ -336,8 +338,8 @@ function wantedView() {
   const { q, filter, label } = route();
   if (label ? !accounts.has(accountId) : !q && !mailboxId) return;
   const excludedIds = label ? ["junk", "trash"].flatMap((role) => findMailbox(role, accountId)?.id ?? []) : undefined;
-  // A search lists single messages.
-  const isThreaded = preferences.conversations && !q;
+  // A search lists single messages. So does Drafts, where a row opens only one.
+  const isThreaded = preferences.conversations && !q && currentMailbox()?.role !== "drafts";
   return { accountId, mailboxId, q, filter, label, excludedIds, isThreaded, sort: wantedSort() };
 }
 

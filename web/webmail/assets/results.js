@@ -23,11 +23,16 @@ const SPARE_MAX = 100;
 /** Of a longer thread, the newest messages decide what its row shows. */
 const MEMBERS_MAX = 100;
 
+/** @param {Item} [item] */
+const isWhole = (item) => Boolean(item?.thread && item.thread.length < MEMBERS_MAX);
+
 export class Results {
   /** As the server told them. The public fields have the user's pending changes too. */
   #loaded = { items: /** @type {Item[]} */ ([]), position: 0, total: 0, readAt: 0 };
   /** The conditions of the search, which are worked out once. @type {object[] | undefined} */
   #searched;
+  /** The emails that each selected conversation had when it was selected. @type {Map<string, Promise<string[]>>} */
+  #pinned = new Map();
   position = 0;
   /** @type {Item[]} */
   items = [];
@@ -163,7 +168,23 @@ export class Results {
   }
 
   /**
-   * What a command on some rows is about. Of a conversation that is loaded, these are the emails that it had then.
+   * Notes the emails of newly selected conversations, so that a command spares those that arrive later.
+   * @param {Set<string>} selection
+   */
+  pin(selection) {
+    if (!this.isThreaded) return;
+    for (const key of this.#pinned.keys()) if (!selection.has(key)) this.#pinned.delete(key);
+    const added = [...selection].filter((key) => !this.#pinned.has(key));
+    for (const [key, ids] of this.#conversations(added)) {
+      this.#pinned.set(key, ids);
+      // The command reports it.
+      ids.catch(() => {});
+    }
+  }
+
+  /**
+   * What a command on some rows is about. Of a conversation, these are the emails that it had when it was selected or
+   * else loaded.
    * @param {Set<string>} keys
    * @param {boolean} isInverted Whether all rows but these are meant.
    * @returns {import("./actions.js").Target}
@@ -180,9 +201,28 @@ export class Results {
       return { ...target, threadIds, empties: scope.name, allIds: this.#idsExcept([...keys]) };
     }
     if (!this.isThreaded) return { ...target, emailIds: [...keys] };
-    const whole = new Set(chosen.filter((it) => it.thread && it.thread.length < MEMBERS_MAX).map((it) => it.threadId));
+    const whole = new Set(chosen.filter(isWhole).map((it) => it.threadId));
     const threadIds = [...keys].filter((key) => !whole.has(key));
-    return { ...target, threadIds, allIds: this.#idsOf(threadIds).then((ids) => [...new Set([...emailIds, ...ids])]) };
+    const allIds = Promise.all(this.#conversations([...keys]).values()).then((ids) => [...new Set(ids.flat())]);
+    return { ...target, threadIds, allIds };
+  }
+
+  /**
+   * The ids of each conversation's emails. The server is asked only about those that the page does not know.
+   * @param {string[]} keys
+   * @returns {Map<string, Promise<string[]>>}
+   */
+  #conversations(keys) {
+    const rows = new Map(this.items.map((item) => [item.threadId, item]));
+    const unknown = new Set(keys.filter((key) => !this.#pinned.has(key) && !isWhole(rows.get(key))));
+    const asked = getAll("Thread", this.view.accountId, [...unknown], ["emailIds"])
+      .then((threads) => new Map(threads.map(({ id, emailIds }) => [id, emailIds])));
+    const idsOf = async (/** @type {string} */ key) => {
+      const row = rows.get(key);
+      const shown = row ? this.members(row).map(({ id }) => id) : [];
+      return unknown.has(key) ? shown.concat((await asked).get(key) ?? []) : shown;
+    };
+    return new Map(keys.map((key) => [key, this.#pinned.get(key) ?? idsOf(key)]));
   }
 
   async allIds() {
