@@ -159,6 +159,13 @@ export class Composer {
     return isConfirmed;
   }
 
+  /** The message may have been sent from another tab. Throws unless the user sends it all the same. */
+  async #confirmIfChangedElsewhere() {
+    const warning = t("mail_error.conflict");
+    if (this.draft.isChangedElsewhere && !(await confirm(warning, t("compose.send")))) throw new Error(warning);
+    delete this.draft.isChangedElsewhere;
+  }
+
   /** @param {HTMLElement} [anchor] The button at which to ask for a time. */
   async #send(anchor) {
     if (this.#isBusy || !(await this.#isComplete())) return;
@@ -172,6 +179,7 @@ export class Composer {
         this.autosave.changed();
         await retry(() => this.autosave.flush(), undefined, SAVE_ATTEMPTS);
         checkAttachments(this.draft);
+        await this.#confirmIfChangedElsewhere();
       } catch (error) {
         this.#unschedule();
         throw error;

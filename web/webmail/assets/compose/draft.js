@@ -42,6 +42,8 @@ import { call, mailboxId } from "./server.js";
  * @property {string} [sendAt] The time of a scheduled message, while it is being submitted.
  * @property {string[]} emailIds The copies on the server, newest first.
  * @property {boolean} [hasStrays] A save got no response, so there may be copies beside `emailIds`.
+ * @property {string} [replacedId] The copy that a save replaces, until the save has looked whether it is still a draft.
+ * @property {boolean} [isChangedElsewhere] Another tab or client has sent, replaced or deleted a copy.
  * @property {boolean} [isUnsaved]
  * @property {object} [submission] An EmailSubmission that the server has neither confirmed nor refused.
  */
@@ -71,21 +73,23 @@ export function checkAttachments(draft) {
 export async function saveDraft(draft, remember) {
   const hadStrays = draft.hasStrays;
   draft.hasStrays = true;
+  draft.replacedId ??= draft.emailIds[0];
   await remember();
   const { id, parts } = await createEmail(draft, await mailboxId("drafts"));
   draft.emailIds = [...new Set([id, ...draft.emailIds])];
   draft.hasStrays = hadStrays;
   if (parts.length) await adoptParts(id, parts);
   await remember();
-  await destroyCopies(draft, id);
+  await destroyCopies(draft, id, remember);
 }
 
 /**
  * Touches only Drafts: another client may have sent the same Email, or filed it in another mailbox.
  * @param {Draft} draft
  * @param {string} [kept]
+ * @param {() => Promise<void>} [remember]
  */
-export async function destroyCopies(draft, kept) {
+export async function destroyCopies(draft, kept, remember) {
   const drafts = await mailboxId("drafts");
   const filter = { inMailbox: drafts, header: ["Message-ID", draft.key] };
   const strays = draft.hasStrays ? (await call("Email/query", { filter })).ids : [];
@@ -94,12 +98,21 @@ export async function destroyCopies(draft, kept) {
     const destroy = [];
     /** @type {Record<string, object>} */
     const update = {};
-    for (const { id, mailboxIds } of (await call("Email/get", { ids, properties: ["mailboxIds"] })).list) {
+    const { list } = await call("Email/get", { ids, properties: ["mailboxIds", "keywords"] });
+    const { replacedId = "" } = draft;
+    const replaced = list.find((/** @type {{id: string}} */ { id }) => id === replacedId);
+    const isDraft = replaced?.mailboxIds[drafts] || replaced?.keywords.$draft;
+    draft.isChangedElsewhere ||= ids.includes(replacedId) && !isDraft;
+    // From here on, this composer may be the one that has destroyed it.
+    delete draft.replacedId;
+    await remember?.();
+    for (const { id, mailboxIds } of list) {
       if (!mailboxIds[drafts]) continue;
       if (Object.keys(mailboxIds).length === 1) destroy.push(id);
       else update[id] = { [`mailboxIds/${drafts}`]: null };
     }
     const { notUpdated, notDestroyed } = await call("Email/set", { update, destroy });
+    draft.isChangedElsewhere ||= notDestroyed?.[replacedId]?.type === "notFound";
     const error = Object.values({ ...notUpdated, ...notDestroyed }).find(({ type }) => type !== "notFound");
     if (error) throw new JmapError(error);
   }
