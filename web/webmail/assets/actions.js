@@ -3,8 +3,9 @@
 // A patch names the wanted state, so it is safe to send twice.
 
 import { boot } from "./boot.js";
+import { copy } from "./copy.js";
 import { t } from "./i18n.js";
-import { IDS_PER_CALL, JmapError, batches, call, emit, getAll } from "./jmap.js";
+import { IDS_PER_CALL, JmapError, batches, call, emit, getAll, repeat } from "./jmap.js";
 import { notLoaded } from "./lazy.js";
 import { list } from "./list.js";
 import { adjustCounts, ensureMailbox, findMailbox, loadAccount, mailboxOf } from "./mailboxes.js";
@@ -349,25 +350,12 @@ async function transfer(target, emails, to, undo) {
     if (mailboxId) await update(accountId, kept, () => ({ mailboxIds: { [mailboxId]: true } }), []);
     const all = await load(source, source.emailIds);
     const gone = all.filter(({ id }) => !kept.some((email) => copies.get(email.id) === id));
-    check((await copy(to.accountId, target.accountId, gone, ({ id }) => originals.get(id)?.mailboxIds)).errors);
-    await takeOut(source, all);
+    check((await copy(to.accountId, target.accountId, gone, ({ id }) => originals.get(id)?.mailboxIds ?? {})).errors);
+    await repeat(() => takeOut(source, all));
   };
   if (moved.length) undo.push(back);
-  await takeOut(target, moved);
+  await repeat(() => takeOut(target, moved));
   check(errors);
-}
-
-/**
- * Is sent once, because a second attempt could make a second copy.
- * @param {string} fromAccountId
- * @param {string} accountId
- * @param {Email[]} emails
- * @param {(email: Email) => unknown} mailboxIdsOf
- */
-async function copy(fromAccountId, accountId, emails, mailboxIdsOf) {
-  const create = Object.fromEntries(emails.map((it) => [it.id, { id: it.id, mailboxIds: mailboxIdsOf(it) }]));
-  const { created, notCreated } = await call("Email/copy", { fromAccountId, accountId, create });
-  return { copies: new Map(Object.entries(created ?? {}).map(([id, it]) => [id, it.id])), errors: notCreated };
 }
 
 /**
