@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use core_types::BoxFuture;
 use directory::Account;
-use groupware::{Collection, Condition, DefaultAlarms, Kind, Object, ScheduleTag, Written};
+use groupware::{Collection, Condition, DefaultAlarms, Kind, Object, Put, ScheduleTag, Written};
 use mailstore::AccountMail;
 use serde::Deserialize;
 use state::records::{RecordChange, RecordKey};
@@ -61,6 +61,16 @@ pub enum Writer {
     SilentClient,
 }
 
+/// What is left to do once a planned write has been tried.
+#[derive(Default)]
+struct FollowUp {
+    undo: Undo,
+    /// The organizer and the UID of a meeting whose updates the attendee may have missed.
+    missed: Option<(String, String)>,
+    job: Option<RecordKey>,
+    is_modified: bool,
+}
+
 impl Scheduling {
     /// Stores an object of any kind, and sends the invitations or replies that follow from it.
     pub fn put<'a>(
@@ -94,6 +104,37 @@ impl Scheduling {
             };
             stored.is_modified |= is_repaired;
             Ok(stored)
+        })
+    }
+
+    /// Stores a user's events and their messages together, as [`groupware::Home::put_all`] does.
+    pub fn put_all<'a>(&'a self, puts: &'a [Put<'a>]) -> BoxFuture<'a, Result<(), Error>> {
+        Box::pin(until_unchanged(move || self.try_put_all(puts)))
+    }
+
+    fn try_put_all<'a>(&'a self, puts: &'a [Put<'a>]) -> BoxFuture<'a, Result<(), Error>> {
+        Box::pin(async move {
+            let Some(first) = puts.first() else { return Ok(()) };
+            let (mut planned, mut follow_ups) = (Vec::new(), Vec::new());
+            for put in puts {
+                let plan = self.plan_put(
+                    Writer::User,
+                    put.collection,
+                    &put.name,
+                    put.bytes.clone(),
+                    &put.condition,
+                );
+                let (mut write, follow_up) = Box::pin(plan).await?;
+                write.extra.extend_from_slice(&put.extra);
+                planned.push(write);
+                follow_ups.push((put, follow_up));
+            }
+            let written = first.collection.home().put_all(planned).await;
+            for (put, follow_up) in follow_ups {
+                self.finish_put(put.collection, &put.name, follow_up, written.as_ref().err())
+                    .await?;
+            }
+            Ok(written?)
         })
     }
 
@@ -197,14 +238,40 @@ impl Scheduling {
         bytes: Vec<u8>,
         condition: &Condition,
     ) -> Result<Stored, Error> {
+        let (put, follow_up) = Box::pin(self.plan_put(writer, collection, name, bytes, condition)).await?;
+        let written = collection
+            .put_with(name, put.bytes, &put.condition, ScheduleTag::New, put.extra)
+            .await;
+        let is_modified = self
+            .finish_put(collection, name, follow_up, written.as_ref().err())
+            .await?;
+        Ok(Stored {
+            written: written?,
+            is_modified,
+        })
+    }
+
+    async fn plan_put<'a>(
+        &self,
+        writer: Writer,
+        collection: &'a Collection,
+        name: &str,
+        bytes: Vec<u8>,
+        condition: &Condition,
+    ) -> Result<(Put<'a>, FollowUp), Error> {
         let current = current(collection, name, condition).await?;
         let (exact, is_new) = (unchanged(current.as_ref()), current.is_none());
+        let put = move |bytes: Vec<u8>, extra: Vec<RecordChange>| Put {
+            collection,
+            name: name.to_owned(),
+            bytes,
+            condition: exact,
+            extra,
+        };
         let parse = move || (versions(current, &bytes), bytes);
         let (versions, bytes) = self.groupware.blocking(parse).await;
         let Some((old, new)) = versions? else {
-            return Ok(unscheduled(
-                collection.put(name, bytes, &exact, ScheduleTag::New).await?,
-            ));
+            return Ok((put(bytes, Vec::new()), FollowUp::default()));
         };
         let (uid, owner) = (new.uid(), collection.owner());
         let mut change = Box::pin(self.change(collection, old, new)).await?;
@@ -222,8 +289,7 @@ impl Scheduling {
         let is_upload = (writer != Writer::User && is_new && !undo.is_needed())
             && upload::is_scheduled(&change.new, change.organizes(&change.new), change.now);
         if is_upload || (writer == Writer::SilentClient && is_new) {
-            let written = collection.put_with(name, bytes, &exact, ScheduleTag::New, Vec::from_iter(hosting));
-            return Ok(unscheduled(written.await?));
+            return Ok((put(bytes, Vec::from_iter(hosting)), FollowUp::default()));
         }
         change.is_silent = writer == Writer::SilentClient;
         let was_missing = is_new || undo.is_move();
@@ -260,19 +326,36 @@ impl Scheduling {
         let messages = messages?;
         Box::pin(self.flush_deferred(collection, &uid, &messages)).await?;
         let mut job = self.prepare(collection, &user, uid.clone(), messages, None).await?;
-        let (mut is_modified, key) = (modified.is_some(), job.first().map(|it| it.key.clone()));
+        let (is_modified, key) = (modified.is_some(), job.first().map(|it| it.key.clone()));
         job.extend(undo.begin(owner).await?.into_iter().chain(hosting));
-        let written = collection
-            .put_with(name, modified.unwrap_or(bytes), &exact, ScheduleTag::New, job)
-            .await;
-        Box::pin(undo.end(collection, name, written.as_ref().err())).await?;
-        let written = written?;
-        if let Some(inviter) = inviter {
-            // The object is stored, so a failure must not reach the client.
-            is_modified |= Box::pin(self.catch_up(owner, &inviter, &uid)).await.unwrap_or(true);
+        let follow_up = FollowUp {
+            undo,
+            missed: inviter.zip(Some(uid)),
+            job: key,
+            is_modified,
+        };
+        Ok((put(modified.unwrap_or(bytes), job), follow_up))
+    }
+
+    /// Returns whether the stored bytes differ from the writer's.
+    async fn finish_put(
+        &self,
+        collection: &Collection,
+        name: &str,
+        follow_up: FollowUp,
+        error: Option<&groupware::Error>,
+    ) -> Result<bool, Error> {
+        Box::pin(follow_up.undo.end(collection, name, error)).await?;
+        if error.is_some() {
+            return Ok(false);
         }
-        self.wait_for(collection, key).await;
-        Ok(Stored { written, is_modified })
+        let (owner, mut is_modified) = (collection.owner(), follow_up.is_modified);
+        if let Some((inviter, uid)) = &follow_up.missed {
+            // The object is stored, so a failure must not reach the client.
+            is_modified |= Box::pin(self.catch_up(owner, inviter, uid)).await.unwrap_or(true);
+        }
+        self.wait_for(collection, follow_up.job).await;
+        Ok(is_modified)
     }
 
     /// RFC 6638 3.2.4.1: a user has one copy of a meeting. Otherwise whoever may write to one calendar could change the

@@ -49,7 +49,7 @@ pub use self::records::{Kind, Properties, Rights, object_name};
 pub use self::subscription::{FeedStatus, feed_url};
 pub use self::sync::Changes;
 pub use self::versions::EarlierVersion;
-pub use self::write::{Condition, ScheduleTag, Written};
+pub use self::write::{Condition, Put, ScheduleTag, Written};
 
 /// The types of stored records, for the test of released formats.
 #[doc(hidden)]

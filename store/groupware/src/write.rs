@@ -1,13 +1,16 @@
-//! Conditional writes of single objects. Each is decided on the index, and committed by compare-and-set.
+//! Conditional writes of objects. Each is decided on the index, and committed by compare-and-set.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use core_types::BoxFuture;
+use core_types::limits::RECORD_INLINE_BYTES_MAX;
 use state::records::{Expected, MergePolicy, RecordChange, RecordKey, Value};
 
+use crate::files::{OP_BYTES, OP_BYTES_PER_OBJECT};
 use crate::home::allow_if;
 use crate::index::Index;
+use crate::object::chunks;
 use crate::records::{LOCK, Path, check_name, hash};
 use crate::{Collection, Entry, Error, Home, Kind, Object, Result};
 
@@ -62,6 +65,20 @@ pub struct Written {
     pub created: bool,
 }
 
+/// One of the writes of [`Home::put_all`].
+pub struct Put<'a> {
+    /// Where the object goes.
+    pub collection: &'a Collection,
+    /// Its name there.
+    pub name: String,
+    /// Its content.
+    pub bytes: Vec<u8>,
+    /// What must be true of the object that it replaces.
+    pub condition: Condition,
+    /// Other changes of the owner's records, for the same op.
+    pub extra: Vec<RecordChange>,
+}
+
 impl Collection {
     /// Validates and stores an object.
     pub async fn put(&self, name: &str, bytes: Vec<u8>, condition: &Condition, tag: ScheduleTag) -> Result<Written> {
@@ -78,21 +95,22 @@ impl Collection {
         extra: Vec<RecordChange>,
     ) -> BoxFuture<'a, Result<Written>> {
         Box::pin(async move {
-            allow_if(self.is_writable())?;
-            check_name(name)?;
-            let (home, kind, name) = (&self.home, self.kind, name.to_owned());
-            let object = home
-                .0
-                .groupware
-                .blocking(move || Object::new(kind, &name, bytes))
-                .await?;
-            self.check_takes(&object.entry)?;
+            let (home, object) = (&self.home, self.validate_put(name, bytes).await?);
             match home.retry(|| self.try_put(&object, condition, tag, &extra)).await {
                 Err(Error::OverQuota) => Box::pin(home.make_room(self.path.cost(&object.entry))).await?,
                 written => return written,
             }
             home.retry(|| self.try_put(&object, condition, tag, &extra)).await
         })
+    }
+
+    async fn validate_put(&self, name: &str, bytes: Vec<u8>) -> Result<Object> {
+        allow_if(self.is_writable())?;
+        check_name(name)?;
+        let (groupware, kind, name) = (&self.home.0.groupware, self.kind, name.to_owned());
+        let object = groupware.blocking(move || Object::new(kind, &name, bytes)).await?;
+        self.check_takes(&object.entry)?;
+        Ok(object)
     }
 
     async fn try_put(
@@ -102,6 +120,18 @@ impl Collection {
         tag: ScheduleTag,
         extra: &[RecordChange],
     ) -> Result<Written> {
+        let (changes, written) = self.plan_put(object, condition, tag, extra).await?;
+        self.home.commit(changes).await?;
+        Ok(written)
+    }
+
+    async fn plan_put(
+        &self,
+        object: &Object,
+        condition: &Condition,
+        tag: ScheduleTag,
+        extra: &[RecordChange],
+    ) -> Result<(Vec<RecordChange>, Written)> {
         let (home, path, mut entry) = (&self.home, &self.path, Entry::clone(&object.entry));
         let locks = home.locks(&[&entry.summary.uid]).await?;
         let keeps_authors = home.has_level(core_types::feature_level::OBJECT_AUTHORS).await?;
@@ -138,11 +168,8 @@ impl Collection {
         }
         changes.push(path.put(&entry, &object.bytes, current.as_deref()));
         changes.extend_from_slice(extra);
-        home.commit(changes).await?;
-        Ok(Written {
-            entry: Arc::new(entry),
-            created: current.is_none(),
-        })
+        let (entry, created) = (Arc::new(entry), current.is_none());
+        Ok((changes, Written { entry, created }))
     }
 
     /// Deletes an object. Unless it is a scheduling message, it can be undeleted.
@@ -268,6 +295,47 @@ impl Collection {
 }
 
 impl Home {
+    /// Stores different objects of this account, of which at most one is new. That is atomic if they fit one op, as any
+    /// two do unless both are blobs. Otherwise they are stored in order, once all are checked.
+    pub fn put_all<'a>(&'a self, puts: Vec<Put<'a>>) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            let (mut checked, mut cost) = (Vec::new(), 0);
+            for mut put in puts {
+                let (collection, bytes) = (put.collection, std::mem::take(&mut put.bytes));
+                allow_if(collection.owner().id == self.owner().id)?;
+                let object = collection.validate_put(&put.name, bytes).await?;
+                cost += collection.path.cost(&object.entry);
+                checked.push((put, object));
+            }
+            match self.retry(|| self.try_put_all(&checked)).await {
+                Err(Error::OverQuota) => Box::pin(self.make_room(cost)).await?,
+                result => return result,
+            }
+            self.retry(|| self.try_put_all(&checked)).await
+        })
+    }
+
+    fn try_put_all<'a>(&'a self, puts: &'a [(Put<'a>, Object)]) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            let mut plans: Vec<Vec<RecordChange>> = Vec::new();
+            for (put, object) in puts {
+                let plan = put
+                    .collection
+                    .plan_put(object, &put.condition, ScheduleTag::New, &put.extra);
+                plans.push(plan.await?.0);
+            }
+            let ops = chunks(&plans, OP_BYTES, |changes| op_weight(changes));
+            for op in ops {
+                let committed = self.commit(op.concat()).await;
+                for (put, _) in puts {
+                    put.collection.home.note_write();
+                }
+                committed?;
+            }
+            Ok(())
+        })
+    }
+
     /// The changes that make an op fail if another one adds one of these UIDs first. Refresh the index afterwards.
     pub(crate) async fn locks(&self, uids: &[&str]) -> Result<Vec<RecordChange>> {
         let names: BTreeSet<_> = uids
@@ -307,6 +375,16 @@ impl Path {
     pub(crate) fn cost(&self, entry: &Entry) -> u64 {
         entry.size + (self.name.len() + entry.name.len()) as u64 + 44
     }
+}
+
+/// The share of [`OP_BYTES`] that changes take. An op brings one blob, so a blob weighs half.
+fn op_weight(changes: &[RecordChange]) -> usize {
+    let of_value = |change: &RecordChange| match &change.value {
+        Some(Value::Bytes(bytes)) if bytes.len() > RECORD_INLINE_BYTES_MAX => OP_BYTES / 2,
+        Some(Value::Bytes(bytes)) => bytes.len(),
+        _ => 0,
+    };
+    changes.iter().map(|it| of_value(it) + OP_BYTES_PER_OBJECT / 2).sum()
 }
 
 /// The lock records of an account. All nodes must agree on it.

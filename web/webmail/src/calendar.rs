@@ -15,8 +15,9 @@ mod viewer;
 use axum::extract::State;
 use axum::routing::{get, post};
 use axum::{Json, Router};
+use core_types::limits::RECORD_INLINE_BYTES_MAX;
 use event::Scope;
-use groupware::{Collection, Condition, Object, Rights};
+use groupware::{Collection, Condition, Object, Put, Rights};
 use listing::Listing;
 use scheduling::{Bookable, Response};
 use serde::{Deserialize, Serialize};
@@ -149,20 +150,49 @@ async fn save_event(State(context): State<Context>, user: User, Input(write): In
     if !calendar.collection.may_delete() || organizer.is_some_and(|it| it.id != user.account.id) {
         return Err(groupware::Error::Denied.into());
     }
+    if spare_name == target.name {
+        return Err(Problem::invalid("the new series needs a name of its own"));
+    }
+    let tail = Put {
+        collection: &destination.collection,
+        name: spare_name,
+        bytes,
+        condition: Condition::Any,
+        extra: Vec::new(),
+    };
+    let head = Put {
+        collection: &calendar.collection,
+        condition: target.condition(),
+        name: target.name,
+        bytes: head,
+        extra: Vec::new(),
+    };
+    store_split(&context, head, tail).await?;
+    Ok(Json(json!({})))
+}
+
+/// Stores the shortened series and the one that continues it.
+async fn store_split<'a>(context: &Context, head: Put<'a>, tail: Put<'a>) -> Result<(), scheduling::Error> {
+    let (scheduling, into) = (&context.scheduling, tail.collection);
+    // An op changes one account and brings one blob. Scheduling may yet add to the objects.
+    let is_small = head.bytes.len().min(tail.bytes.len()) <= RECORD_INLINE_BYTES_MAX / 2;
+    if is_small && head.collection.owner().id == into.owner().id {
+        let both = [tail, head];
+        return scheduling.put_all(&both).await;
+    }
     // The new series comes first, so that a failure in between loses nothing. A second attempt replaces it.
-    let (scheduling, into) = (&context.scheduling, &destination.collection);
-    let tail = scheduling.put(into, &spare_name, bytes, &Condition::Any).await?;
+    let stored = scheduling.put(into, &tail.name, tail.bytes, &tail.condition).await?;
     match scheduling
-        .put(&calendar.collection, &target.name, head, &target.condition())
+        .put(head.collection, &head.name, head.bytes, &head.condition)
         .await
     {
-        Ok(_) => Ok(Json(json!({}))),
+        Ok(_) => Ok(()),
         // The write may still take effect.
-        Err(error @ scheduling::Error::Groupware(groupware::Error::Store(_))) => Err(error.into()),
+        Err(error @ scheduling::Error::Groupware(groupware::Error::Store(_))) => Err(error),
         Err(error) => {
-            let unchanged = Condition::ETag(tail.written.entry.etag.clone());
-            scheduling.delete(into, &spare_name, &unchanged, false).await?;
-            Err(error.into())
+            let unchanged = Condition::ETag(stored.written.entry.etag.clone());
+            scheduling.delete(into, &tail.name, &unchanged, false).await?;
+            Err(error)
         }
     }
 }
