@@ -7,12 +7,14 @@ mod fields;
 mod groups;
 mod photo;
 
+use std::collections::BTreeSet;
+
 use axum::extract::State;
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Json, Router};
-use groupware::{Collection, Condition, Error, Kind, Object, ScheduleTag};
+use groupware::{Collection, Condition, Error, Kind, Object, Put, ScheduleTag};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use vobject::{Component, Property, Time};
@@ -27,6 +29,7 @@ pub(crate) fn routes() -> Router<Context> {
         .route("/contacts/card", get(card))
         .route("/contacts/photo", get(show_photo))
         .route("/contacts/save", post(save))
+        .route("/contacts/rename", post(rename_group))
         .route("/contacts/move", post(move_card))
         .route("/contacts/delete", post(delete))
 }
@@ -61,6 +64,17 @@ struct Target {
     etag: String,
     /// The address book that the card moves to.
     to: String,
+}
+
+/// A new name for a group.
+#[derive(Deserialize)]
+struct Rename {
+    book: String,
+    /// The group's own cards, and the contacts that have it as a category.
+    names: BTreeSet<String>,
+    from: String,
+    /// `None` removes the category.
+    to: Option<String>,
 }
 
 impl Edit {
@@ -165,6 +179,47 @@ async fn save(State(context): State<Context>, user: User, Input(edit): Input<Edi
         .await?;
     book.put(&name, bytes, &condition, ScheduleTag::New).await?;
     Ok(Json(json!({"name": name})))
+}
+
+/// Changes as many cards in one op as fit. A repeated request changes only those that are left.
+async fn rename_group(State(context): State<Context>, user: User, Input(rename): Input<Rename>) -> Answer {
+    let book = open(&context, &user, &rename.book).await?;
+    let mut entries = book.entries().await?;
+    entries.retain(|entry| rename.names.contains(&entry.name));
+    let now = i64::from(context.store.clock().now().seconds());
+    for batch in groupware::batches(&entries) {
+        let mut puts = Vec::new();
+        for object in book.read(batch).await? {
+            let (name, condition) = (object.entry.name.clone(), Condition::ETag(object.entry.etag.clone()));
+            let (from, to) = (rename.from.clone(), rename.to.clone());
+            let edit = move || renamed(&object, from, to, now);
+            if let Some(bytes) = context.groupware.blocking(edit).await? {
+                puts.push(Put {
+                    collection: &book,
+                    name,
+                    bytes,
+                    condition,
+                    extra: Vec::new(),
+                });
+            }
+        }
+        book.home().put_all(puts).await?;
+    }
+    Ok(Json(json!({})))
+}
+
+/// The card with its group's new name, unless it needs no change.
+fn renamed(object: &Object, from: String, to: Option<String>, now: i64) -> Result<Option<Vec<u8>>, Problem> {
+    let (card, mut edit) = (Component::parse(&object.bytes)?, Edit::default());
+    if card.is_group() && to.as_ref().is_some_and(|to| *to != card.display_name()) {
+        edit.title = to;
+    } else if !card.is_group() && groups::categories(&card).contains(&from) {
+        edit.add.extend(to);
+        edit.remove.push(from);
+    } else {
+        return Ok(None);
+    }
+    edit.apply(Some(object), now).map(Some)
 }
 
 async fn move_card(State(context): State<Context>, user: User, Input(target): Input<Target>) -> Answer {

@@ -1,6 +1,7 @@
 // Contact groups. Within an address book, group cards and a category of the same name are one group.
 
 import { distinct, keyOf, parseMailto } from "../compose/addresses.js";
+import { repeat } from "../jmap.js";
 import { write } from "../shared/api.js";
 import { addressesOf, byTitle, cardsOf, contactsOf, searchable, toContact } from "./books.js";
 
@@ -88,12 +89,9 @@ export async function leave({ title, cards }, contact) {
  * @param {string | null} newTitle Null deletes the group and keeps its members.
  */
 export async function rename({ book, title, cards }, newTitle) {
-  for (const contact of contactsOf(book).filter((it) => it.categories.includes(title))) {
-    await change(contact, { add: newTitle ? [newTitle] : [], remove: [title] });
-  }
-  for (const { name, etag } of cards) {
-    await write(newTitle ? "contacts/save" : "contacts/delete", { book, name, etag, title: newTitle });
-  }
+  const names = [...contactsOf(book).filter((it) => it.categories.includes(title)), ...cards].map(({ name }) => name);
+  await repeat(() => write("contacts/rename", { book, names, from: title, to: newTitle }));
+  if (!newTitle) for (const { name, etag } of cards) await write("contacts/delete", { book, name, etag });
 }
 
 /** @type {(card: Member, edit: {add?: string[], remove?: string[]}) => Promise<unknown>} */
