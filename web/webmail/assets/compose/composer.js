@@ -161,7 +161,7 @@ export class Composer {
 
   /** The message may have been sent from another tab. Throws unless the user sends it all the same. */
   async #confirmIfChangedElsewhere() {
-    const warning = t("mail_error.conflict");
+    const warning = t("compose.changed_elsewhere");
     if (this.draft.isChangedElsewhere && !(await confirm(warning, t("compose.send")))) throw new Error(warning);
     delete this.draft.isChangedElsewhere;
   }
