@@ -321,7 +321,7 @@ def a_removed_applications_passwords_are_deleted(page, _):
     page.open("about:blank")
     site.kill(1)
     site.restart(1)
-    (log,) = Path(site.node(1)["dir"]).glob("*.log")
+    (log,) = site.dir.rglob("node-1.log")
     until(lambda: "deleted the WebDAV login" in log.read_text(), "the clean-up after the start", 90)
     page.configure("old", "/{user}/")
     page.client = page.user.browser()
