@@ -27,6 +27,6 @@ pub(crate) fn add_warning(warning: Option<String>) {
             .take()
             .into_iter()
             .chain(warning)
-            .reduce(|first, next| format!("{first} {next}"));
+            .reduce(|first, next| format!("{first}; {next}"));
     });
 }
