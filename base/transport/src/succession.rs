@@ -130,9 +130,16 @@ pub(crate) async fn watch_key(inner: &Inner, link: &Link) {
 
 /// The answer to [`ServiceId::KEY_PROOF`]: the public key, its signature of this connection, and its history.
 pub(crate) fn prove(identity: &NodeIdentity, connection: &Connection) -> Option<Bytes> {
-    let signature = sign(identity.key(), PROOF, &channel_binding(connection)?).ok()?;
-    let (key, history) = (identity.key().public(), identity.history().to_bytes());
-    Some([key.as_slice(), &signature, &history].concat().into())
+    encode_proof(identity.key(), identity.history(), &channel_binding(connection)?)
+}
+
+fn encode_proof(key: &NodeKey, history: &KeyHistory, binding: &[u8; 32]) -> Option<Bytes> {
+    let signature = sign(key, PROOF, binding).ok()?;
+    Some(
+        [key.public().as_slice(), &signature, &history.to_bytes()]
+            .concat()
+            .into(),
+    )
 }
 
 async fn request_proof(link: &Link) -> Option<PeerKey> {
@@ -183,6 +190,12 @@ mod tests {
         (0..rotations).fold(KeyHistory::default(), |history, number| {
             history.extended(&key(number), &key(number + 1).public()).unwrap()
         })
+    }
+
+    #[test]
+    fn a_proof_keeps_its_bytes() {
+        let proof = encode_proof(&key(2), &history(2), &[7; 32]).unwrap();
+        fixtures::v7!().check_bytes("key-proof", "two-rotations", &proof);
     }
 
     #[test]

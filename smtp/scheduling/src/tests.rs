@@ -1,6 +1,7 @@
 //! An office of four users on one node. Submitted mail is only noted.
 
 mod clients;
+mod formats;
 mod mail;
 mod moves;
 mod orders;

@@ -110,3 +110,20 @@ async fn a_damaged_short_form_is_no_other_state() {
         }
     }
 }
+
+#[tokio::test]
+async fn baselines_keep_their_keys_and_bytes_and_a_released_short_state_expands() {
+    let (world, long) = (World::new(0).await, format!("{}.not base64", "AQID".repeat(260)));
+    let short = ShortStates::default().shorten(&world.owner, SERIES, &long, true).await;
+    let records = world.owner.all_records().await.unwrap();
+    assert_eq!(records.len(), 2);
+    for (key, record) in records {
+        fixtures::v7!().check_bytes(
+            &key.kind,
+            &key.name,
+            &world.owner.read_value(&record.value).await.unwrap(),
+        );
+    }
+    let released = fixtures::v7!().bytes("short-state", "first", || short.into());
+    assert_eq!(world.expand(str::from_utf8(&released).unwrap()).await, long);
+}

@@ -80,3 +80,15 @@ async fn new_mail_and_other_policies_cost_no_write() {
     mail.note_read(BlobId([1; 32]), mail.store().clock().now());
     assert!(mail.store().reads().take().is_empty());
 }
+
+#[tokio::test]
+async fn a_record_of_reads_keeps_its_key_and_bytes() {
+    let (_test, mail, _) = with_policy(AgeSince::Access).await;
+    read(&mail, 3, 0..2).await;
+    let record = &stored(&mail).await[0];
+    fixtures::v7!().check_bytes(
+        MESSAGE_READS,
+        &record.name,
+        &mail.read_value(&record.value).await.unwrap(),
+    );
+}
