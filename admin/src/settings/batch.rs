@@ -131,7 +131,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_later_setting_keeps_the_warning_about_an_earlier_one() {
         let (_test, context, _) = crate::testing::site().await;
-        let changes = ["backup.exclude_older_than", "pace.a.example"].map(|name| SettingChange {
+        let changes = ["retention.deleted_mail", "pace.a.example"].map(|name| SettingChange {
             name: name.to_owned(),
             value: Some("30".to_owned()),
             version: None,
@@ -140,7 +140,7 @@ mod tests {
             changes: changes.into(),
         });
         let (result, notes) = crate::request::notes::collect(set(State(context), request)).await;
-        assert!(result.is_ok() && notes.warning.unwrap().contains("backups leave out"));
+        assert!(result.is_ok() && notes.warning.unwrap().contains("erased for good"));
     }
 
     #[tokio::test(start_paused = true)]
