@@ -8,8 +8,8 @@ use std::time::Duration;
 use core_types::NodeId;
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
-use tokio::time::Instant;
-use transport::{Class, Handler, Protocol, Refused, ServiceId};
+use tokio::time::{Instant, sleep};
+use transport::{Class, Handler, Protocol, Refused, Rpc, ServiceId};
 
 use crate::Zones;
 use crate::addresses::{NodeAddresses, View};
@@ -20,6 +20,8 @@ use crate::stored::Snapshot;
 const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a node stays in the answers after its last report.
 const REPORT_LIFETIME: Duration = Duration::from_secs(10);
+/// How long a node that has just joined may take to find its addresses.
+const FIRST_REPORT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// What a node says of itself. It travels as JSON, so that it can gain fields.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -117,6 +119,22 @@ pub(crate) async fn poll(zones: &Zones, snapshot: &Snapshot) {
         }
     });
     join_all(calls).await;
+}
+
+/// As [`poll`], but waits for running members whose addresses are not known yet, so that no list lacks a new node.
+pub(crate) async fn poll_until_known(zones: &Zones, snapshot: &Snapshot) {
+    let deadline = Instant::now() + FIRST_REPORT_TIMEOUT;
+    loop {
+        poll(zones, snapshot).await;
+        let is_incomplete = snapshot.nodes.iter().any(|(node, (_, stored))| {
+            let is_running = *node == zones.node() || zones.cluster.transport.is_reachable(*node);
+            is_running && stored.endpoints.is_empty() && !zones.shared().reports.contains_key(node)
+        });
+        if !is_incomplete || Instant::now() >= deadline {
+            return;
+        }
+        sleep(FIRST_REPORT_TIMEOUT / 20).await;
+    }
 }
 
 pub(crate) fn is_fresh(reported_at: Instant) -> bool {

@@ -294,7 +294,7 @@ fn is_local_only(zones: &Zones) -> bool {
 pub(crate) async fn current(zones: &Zones) -> Result<(Snapshot, View), RecordError> {
     let mut snapshot = Snapshot::read(zones.directory()).await?;
     snapshot.read_records(zones.directory(), &zones.sources, None).await?;
-    peers::poll(zones, &snapshot).await;
+    peers::poll_until_known(zones, &snapshot).await;
     let view = peers::view(zones, &snapshot);
     Ok((snapshot, view))
 }
