@@ -72,8 +72,9 @@ def no_space(site, node):
 
 
 @contextlib.contextmanager
-def injected(site, node, calls, effect):
+def injected(site, node, calls, effect, files=()):
     options = ["-qqf", "-o", os.devnull, "-e", f"trace={calls}", "-e", f"inject={calls}:{effect}"]
+    options += [f"--trace-path={file}" for file in files]
     with subprocess.Popen([need("strace"), *options, "-p", str(site.node(node)["pid"])]) as tracer:
         try:
             yield

@@ -4,10 +4,12 @@ import contextlib
 import json
 import re
 import smtplib
+from pathlib import Path
 
 from jmap_outbox import creation
 from jmapclient import Server, User
 from last_copy import codes, send, wait_inbox
+from sick_nodes import injected
 from testsite import DOMAIN, PASSWORD, Run, is_free, message, ok, wait_for
 
 OTHER = "ann@other.test"
@@ -86,6 +88,22 @@ def store_only_third(site):
     wait_inbox(site, 3, user, names)
 
 
+def check_waits_for_a_lagging_node(site):
+    # Replicas keep a digest every 64 entries, so the lagging one still has one in common with the others.
+    for number in range(64):
+        send(site, 1, site.user(1), f"early-{number}")
+    wait_healthy(site)
+    log = Path(site.node(3)["dir"]).glob("log/*.seg")
+    with injected(site, 3, "fsync,fdatasync", "delay_enter=600s", log):
+        status = Path(f"/proc/{site.node(3)['pid']}/status")
+        wait_for("strace", lambda: "TracerPid:\t0\n" not in status.read_text(), 30)
+        for name in "abc":
+            send(site, 1, site.user(1), name)
+        code, output, _ = site.ask(1, "check", check=False)
+        assert code != 0 and "node 3" in output, output
+    wait_healthy(site)
+
+
 def strict_durability(site):
     user = site.user(1)
     assert add_domain(site, 1, "other.test")
@@ -125,7 +143,8 @@ def strict_durability(site):
 def main():
     run = Run(__doc__)
     only = run.parse().only or ""
-    for case, nodes in ((two_nodes, 2), (store_only_third, 3), (strict_durability, 4)):
+    sizes = {two_nodes: 2, store_only_third: 3, check_waits_for_a_lagging_node: 3, strict_durability: 4}
+    for case, nodes in sizes.items():
         if only in case.__name__:
             with run.site(nodes=nodes, users=1) as site:
                 if site:

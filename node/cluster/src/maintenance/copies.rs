@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use blobstore::{Compared, References, Repair};
+use consensus::Consensus as _;
 use core_types::{GroupId, NodeId};
 use raft::MembershipStatus;
 use state::{Effect, GroupOp};
@@ -92,8 +93,9 @@ impl BlobKeeper {
             self.cluster.health.looked(self.group, look);
             return REPAIR_EVERY;
         }
-        if look > self.look {
+        if look > self.look && (!membership.voters.contains(&node) || is_current(&self.cluster, &group).await) {
             self.look = look;
+            self.hear();
             self.repair.invalidate_local();
         }
         let catching_up = self.begin_catching_up(&group, membership, node).await;
@@ -119,6 +121,8 @@ impl BlobKeeper {
         }
         if catching_up {
             self.end_catching_up(node).await;
+        }
+        if catching_up || look > self.look {
             pause = pause.min(REPAIR_EVERY);
         }
         pause
@@ -290,6 +294,12 @@ impl BlobKeeper {
         // Steps that follow each other at once let others go on.
         tokio::task::yield_now().await;
     }
+}
+
+/// Waits for the committed entries: a scan of a replica that lags would miss the blobs that it most likely lacks.
+/// Without a quorum, the replica is scanned as it is.
+async fn is_current(cluster: &Cluster, group: &raft::Group) -> bool {
+    group.read_barrier(BARRIER_TIMEOUT).await.is_ok() || !cluster.groups.may_skip_barrier(group.group())
 }
 
 /// What makes a look at a group's blobs worth while when it changes: groups, memberships, and who is connected.
