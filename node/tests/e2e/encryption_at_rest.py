@@ -106,6 +106,10 @@ def acknowledged_mail_survives_kill_nine(site):
                 site.deliver(1, [1], mail, "lmtp")
                 site.sent.append(mail)
 
+    # Manifests are written in the background, and the files at the kill must include them.
+    manifests = Path(site.node(3)["dir"]) / "manifest"
+    search = ["grep", "-rqF", "-e", SUBJECT, "-e", KEYWORD, manifests]
+    wait_for("the plain node's manifest", lambda: subprocess.run(search).returncode == 0, 90, 0.5)
     sender = threading.Thread(target=send)
     sender.start()
     try:

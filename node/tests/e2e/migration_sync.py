@@ -34,6 +34,9 @@ class Move:
         self.command = ["import", "imap", site.user(number), "--server", old.server("imap"), "--tls", "none"]
         self.command += ["--user", self.name, "--password-file", old.here / "password"]
         self.sides = (old.address("imap"), self.name), (site.address(1, "imap"), site.user(number))
+        # Both servers take UIDVALIDITY from the clock, so the old account is backdated to avoid equal values.
+        write(old.mail / self.name, {"dovecot-uidvalidity": b"60000000", "dovecot-uidvalidity.60000000": b""})
+        old.give()
         self.old, self.new = (login(*side) for side in self.sides)
 
     def run(self, *options):
