@@ -231,6 +231,8 @@ def a_failing_journal_is_reported_and_loses_nothing(server):
         ann.deliver(raw, "")
         drain(server)
         equal(len(remote(server).received(archive)), count)
+    web.submit("/undelete/journals/remove").expect(409, "Someone else")
+    web.get("/undelete/journals")
     web.submit("/undelete/journals/remove").expect(200, "No journals")
     assert f"gone@{REMOTE}" in server.admin("--json", "audit", "failing.test")
 

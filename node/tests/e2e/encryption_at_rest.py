@@ -102,7 +102,8 @@ def acknowledged_mail_survives_kill_nine(site):
     def send():
         with contextlib.suppress(OSError, smtplib.SMTPException):
             for number in itertools.count():
-                mail = message(f"load-{number}", 700 + 37 * number, SUBJECT)
+                # Small messages travel in the log, and large ones through the blob journal.
+                mail = message(f"load-{number}", (700, 700, 400_000)[number % 3] + 37 * number, SUBJECT)
                 site.deliver(1, [1], mail, "lmtp")
                 site.sent.append(mail)
 
