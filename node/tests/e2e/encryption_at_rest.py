@@ -103,7 +103,7 @@ def acknowledged_mail_survives_kill_nine(site):
         with contextlib.suppress(OSError, smtplib.SMTPException):
             for number in itertools.count():
                 # Small messages travel in the log, and large ones through the blob journal.
-                mail = message(f"load-{number}", (700, 700, 400_000)[number % 3] + 37 * number, SUBJECT)
+                mail = message(f"load-{number}", (700, 700, 255_000)[number % 3] + 37 * number, SUBJECT)
                 site.deliver(1, [1], mail, "lmtp")
                 site.sent.append(mail)
 

@@ -350,7 +350,9 @@ class Postfix:
             "certificate": certificate, "routes": inline(routes), "users": inline(mailboxes),
         }
         more = "".join(f"{key} = {value}\n" for key, value in (settings or {}).items())
-        (self.here / "etc" / "main.cf").write_text(MAIN_CF.format(**values) + more)
+        # Each daemon warns about a repeated key, and Postfix can hang if that fills its log socket during the start.
+        defaults = [line for line in MAIN_CF.format(**values).splitlines(True) if line.split(" =")[0] not in (settings or {})]
+        (self.here / "etc" / "main.cf").write_text("".join(defaults) + more)
         services = [(address, {}), *listeners]
         lines = [
             f"{where}:{self.port} inet n - n - - smtpd" + "".join(f"\n  -o {{ {key} = {value} }}" for key, value in options.items())

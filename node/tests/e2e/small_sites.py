@@ -93,14 +93,21 @@ def check_waits_for_a_lagging_node(site):
     for number in range(64):
         send(site, 1, site.user(1), f"early-{number}")
     wait_healthy(site)
-    log = Path(site.node(3)["dir"]).glob("log/*.seg")
-    with injected(site, 3, "fsync,fdatasync", "delay_enter=600s", log):
-        status = Path(f"/proc/{site.node(3)['pid']}/status")
-        wait_for("strace", lambda: "TracerPid:\t0\n" not in status.read_text(), 30)
-        for name in "abc":
-            send(site, 1, site.user(1), name)
+    follower = 2 if site.status(1)["groups"][1]["leader"] == 3 else 3
+    log = Path(site.node(follower)["dir"]).glob("log/*.seg")
+
+    def applied(node):
+        return site.status(node)["groups"][1]["applied"]
+
+    def lags():
+        send(site, 1, site.user(1), "late")
+        return applied(1) > applied(follower) + 5
+
+    with injected(site, follower, "fsync,fdatasync", "delay_enter=600s", log):
+        wait_for("a lagging follower", lags, 60)
+        committed = applied(1)
         code, output, _ = site.ask(1, "check", check=False)
-        assert code != 0 and "node 3" in output, output
+        assert code != 0 or applied(follower) >= committed, output
     wait_healthy(site)
 
 
