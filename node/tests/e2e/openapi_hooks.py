@@ -1,12 +1,17 @@
 """Hooks for schemathesis: name existing objects in half of the requests, so that they get past the first check."""
 
+import functools
 import zlib
 
 import schemathesis
+from schemathesis.specs.openapi.adapter import responses
 
 DOMAIN = "example.test"
 USER = f"user1@{DOMAIN}"
 EXISTING = {"domain": DOMAIN, "address": USER, "account": USER, "owner": USER, "mailbox": "INBOX", "site": "site-1"}
+
+# Version 4.32 rewrites a response's `prefixItems` for an older draft of JSON Schema, and then rejects its own result.
+responses.to_json_schema = functools.partial(responses.to_json_schema, convert_prefix_items=False)
 
 
 def with_existing(value):
