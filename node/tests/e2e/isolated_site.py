@@ -171,10 +171,11 @@ def shares(site):
         return shared(guest.on(node), guest.calendars), shared(guest.on(node), guest.address_books), folders
 
     before = listings(3)
-    assert before[:2] == (["Renamed"], ["Contacts"]) and any(b"example.test/INBOX" in line for line in before[2])
+    assert before[:2] == ([f"Renamed ({owner.address})"], [f"Contacts ({owner.address})"]), before
+    assert any(b"example.test/INBOX" in line for line in before[2]), before
     site.kill(*FIRST)
     assert listings(4) == before
-    assert shared(newcomer, newcomer.calendars) == ["Team"]
+    assert shared(newcomer, newcomer.calendars) == [f"Team ({owner.address})"]
     busy = DavClient(site, site.user(6), 3)
     assert shared(busy, busy.calendars) == []
     webmail = User(Server(site), guest.address, node=3).browser()
