@@ -121,7 +121,8 @@ def bans(site):
         return [(ban["network"], ban["node"]) for ban in json.loads(site.ask(3, "--json", "ban", "list"))["bans"]]
 
     assert log_in(site, 1, OFFICE, 6).startswith("a OK")
-    wait_for("node 2 to save the login", (site.blob_dir(2).parent / "logins").exists, 30)
+    saved, network = site.blob_dir(2).parent / "logins", socket.inet_aton(OFFICE)[:3]
+    wait_for("node 2 to save the login", lambda: saved.exists() and network in saved.read_bytes(), 30)
     # Only node 2 can still know of it, and only from its disk.
     site.kill(1, 2, 3)
     for node in (1, 3):
