@@ -149,7 +149,7 @@ def the_quickstart(admin):
 def creating_the_cluster(admin):
     assert "[listen]" in admin.type(admin.read(PRODUCTION, "--name mx1").strip() + " --dry-run")
     password = admin.new_cluster()
-    assert admin.hosts[2].address in admin.type("everpost domain dns example.org"), "the newest node is missing"
+    assert admin.hosts[2].address in admin.type("cd /; everpost domain dns example.org"), "the last node is missing"
     admin.everywhere("systemctl is-enabled everpost; systemctl is-active everpost")
     sample = admin.read(PRODUCTION, "[listen]").replace("192.168.1", NET)
     assert admin.file(CONFIG).read_text().strip() == sample.strip()
