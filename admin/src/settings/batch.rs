@@ -131,16 +131,17 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_later_setting_keeps_the_warning_about_an_earlier_one() {
         let (_test, context, _) = crate::testing::site().await;
-        let changes = ["retention.deleted_mail", "pace.a.example"].map(|name| SettingChange {
+        let changes = [("retention.deleted_mail", "2h"), ("pace.a.example", "5")].map(|(name, value)| SettingChange {
             name: name.to_owned(),
-            value: Some("30".to_owned()),
+            value: Some(value.to_owned()),
             version: None,
         });
         let request = Body(SettingChanges {
             changes: changes.into(),
         });
         let (result, notes) = crate::request::notes::collect(set(State(context), request)).await;
-        assert!(result.is_ok() && notes.warning.unwrap().contains("erased for good"));
+        let Json(()) = result.unwrap();
+        assert!(notes.warning.unwrap().contains("erased for good"));
     }
 
     #[tokio::test(start_paused = true)]
