@@ -210,12 +210,21 @@ impl Tier {
     /// Deletes the objects that no node of the site needs any more.
     pub fn delete_released(self: Arc<Self>, worker: Worker) -> BoxFuture<'static, ()> {
         Box::pin(async move {
+            let mut pause = POLL;
             loop {
-                worker.tick(POLL).await;
-                let run = worker.start();
+                worker.tick(pause).await;
+                let (run, began) = (worker.start(), Instant::now());
                 // Clients' reads find lost objects too.
                 self.save_lost().await;
-                let error = self.mover.sweep().await.err().map(|error| error.to_string());
+                let is_waiting = self.mover.sweep().await;
+                // The same stubs can wait for hours.
+                let factor = if matches!(is_waiting, Ok(true)) {
+                    PAUSE_FACTOR
+                } else {
+                    0
+                };
+                pause = began.elapsed().saturating_mul(factor).clamp(POLL, SWEEP_PAUSE_MAX);
+                let error = is_waiting.err().map(|error| error.to_string());
                 if let Some(error) = &error {
                     run.fail(error);
                 }
@@ -259,4 +268,5 @@ const READS_INTERVAL: Duration = Duration::from_secs(10);
 const PAUSE_FACTOR: u32 = 50;
 const PAUSE_MIN: Duration = Duration::from_secs(60);
 const PAUSE_MAX: Duration = Duration::from_secs(24 * 3600);
+const SWEEP_PAUSE_MAX: Duration = Duration::from_secs(30);
 const RETRY_MAX: Duration = Duration::from_secs(3600);

@@ -57,49 +57,60 @@ impl Mover {
         let claims = self.peers.claims(&objects_of(&stubs)).await?;
         let mut moves = Vec::new();
         for (index, (id, stub)) in stubs.into_iter().enumerate() {
-            if !any(&claims, index, |claim| claim.is_released) {
-                let is_uploaded = any(&claims, index, |claim| claim.stub_size.is_some() && !claim.has_file);
+            if count(&claims, index, |claim| claim.is_released) == 0 {
+                let is_uploaded = count(&claims, index, |claim| claim.stub_size.is_some() && !claim.has_file) > 0;
                 moves.push(async move { self.blobs.evict(id, &stub, is_uploaded).await.map(|()| stub.size) });
             }
         }
         Ok(concurrently(moves).await)
     }
 
-    /// Settles the released stubs. One whose object is claimed is only forgotten: the last node to release it deletes it.
-    pub(crate) async fn sweep(&self) -> Result<(), BlobError> {
+    /// Settles the released stubs, and returns whether any has to wait. The last node to release an object deletes it.
+    /// The last but one keeps its released stub until then, and deletes the object if that node is lost.
+    pub(crate) async fn sweep(&self) -> Result<bool, BlobError> {
         let mut by_target = BTreeMap::<String, Vec<(BlobId, Stub)>>::new();
         for (id, stub) in self.blobs.all_released(SWEEP_STUBS).await? {
             by_target.entry(stub.target.clone()).or_default().push((id, stub));
         }
-        let mut result = Ok(());
+        let mut result = Ok(false);
         for (target, stubs) in by_target {
             // A target that fails does not hold up the others.
-            result = result.and(self.sweep_target(&target, &stubs).await);
+            let swept = self.sweep_target(&target, &stubs).await;
+            result = result.and_then(|is_waiting| Ok(swept? || is_waiting));
         }
         result
     }
 
-    async fn sweep_target(&self, target: &str, stubs: &[(BlobId, Stub)]) -> Result<(), BlobError> {
+    async fn sweep_target(&self, target: &str, stubs: &[(BlobId, Stub)]) -> Result<bool, BlobError> {
+        let mut is_waiting = false;
         for batch in stubs.chunks(BATCH) {
-            self.archive.check(target).await?;
             let _turn = self.turn.lock().await;
             let objects = objects_of(batch);
-            let mut claims = self.peers.claims(&objects).await?;
-            claims.extend(self.peers.claims(&objects).await?);
-            claims.push(self.blobs.claims(objects).await?);
+            let earlier = self.peers.claims(&objects).await?;
+            let others = self.peers.claims(&objects).await?;
+            let own = [self.blobs.claims(objects).await?];
             let mut deletions = Vec::new();
             for (index, (id, stub)) in batch.iter().cloned().enumerate() {
-                let is_claimed = any(&claims, index, |claim| claim.stub_size.is_some());
-                deletions.push(async move {
-                    if !is_claimed {
+                let stubs_in = |claims: &[Vec<Claim>]| count(claims, index, |claim| claim.stub_size.is_some());
+                // A move waits for every released stub.
+                let is_moving = count(&others, index, |claim| claim.stub_size.is_some() && claim.has_file) > 0;
+                if is_moving || stubs_in(&own) > 0 || stubs_in(&others) > 1 {
+                    self.blobs.forget_released(id, stub).await?;
+                } else if stubs_in(&earlier) + stubs_in(&others) > 0 {
+                    is_waiting = true;
+                } else {
+                    deletions.push(async move {
                         self.archive.delete(&stub).await?;
-                    }
-                    self.blobs.forget_released(id, stub).await
-                });
+                        self.blobs.forget_released(id, stub).await
+                    });
+                }
+            }
+            if !deletions.is_empty() {
+                self.archive.check(target).await?;
             }
             concurrently(deletions).await.into_iter().collect::<Result<(), _>>()?;
         }
-        Ok(())
+        Ok(is_waiting)
     }
 }
 
@@ -112,8 +123,10 @@ fn objects_of(stubs: &[(BlobId, Stub)]) -> Objects {
     stubs.iter().map(|(id, stub)| (*id, stub.name.clone())).collect()
 }
 
-fn any(claims: &[Vec<Claim>], index: usize, test: impl Fn(&Claim) -> bool) -> bool {
-    claims.iter().any(|of_node| of_node.get(index).is_some_and(&test))
+/// How many nodes' claims on an object pass a test.
+fn count(claims: &[Vec<Claim>], index: usize, test: impl Fn(&Claim) -> bool) -> usize {
+    let nodes = claims.iter();
+    nodes.filter(|of_node| of_node.get(index).is_some_and(&test)).count()
 }
 
 /// Blobs for each round of questions to the other nodes.
@@ -202,7 +215,39 @@ mod tests {
             pair.recall(node).await;
             pair.nodes[node].sweep().await.unwrap();
             assert_eq!(pair.has_object(), remains);
-            assert_eq!(pair.nodes[node].blobs.all_released(1).await.unwrap(), []);
+        }
+        pair.nodes[0].sweep().await.unwrap();
+        for node in &pair.nodes {
+            assert_eq!(node.blobs.all_released(1).await.unwrap(), []);
+        }
+    }
+
+    /// So many other nodes, each with a stub.
+    struct Holders(usize);
+
+    #[async_trait]
+    impl Peers for Holders {
+        async fn claims(&self, _: &Objects) -> Result<Vec<Vec<Claim>>, BlobError> {
+            let claim = Claim {
+                stub_size: Some(1),
+                ..Claim::default()
+            };
+            Ok(vec![vec![claim]; self.0])
+        }
+    }
+
+    #[tokio::test]
+    async fn only_the_last_node_but_one_deletes_an_object_for_a_lost_node() {
+        for (holders, remains) in [(1, false), (2, true)] {
+            let mut pair = Pair::new().await;
+            assert!(pair.evict(0).await);
+            pair.recall(0).await;
+            for holders in [holders, 0] {
+                assert!(pair.has_object());
+                pair.nodes[0].peers = Arc::new(Holders(holders));
+                pair.nodes[0].sweep().await.unwrap();
+            }
+            assert_eq!(pair.has_object(), remains);
         }
     }
 
