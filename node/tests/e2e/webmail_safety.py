@@ -104,6 +104,23 @@ def rows_that_left_a_filter_are_not_deleted(page, ann, bob):
 
 
 @case
+def rows_that_another_client_takes_out_of_a_long_filter_are_deselected(page, ann, bob):
+    page.open("about:blank")
+    oldest, *_, unwanted, read = [ann.append(message(f"No. {it}"), date=1_700_000_000 + it) for it in range(120)]
+    page.go("/?filter=unread")
+    page.shows(".row[aria-setsize='120']")
+    check(page, read)
+    check(page, unwanted)
+    page.script("document.getElementById('list').scrollTop = 1e6")
+    page.shows(f".row[data-id={oldest}]")
+    ann.call("Email/set", update={read: {"keywords/$seen": True}})
+    page.shows(".total", "1 selected")
+    page.click(".list-pane [data-action=delete]")
+    page.shows(".toast", "Moved")
+    equal(subjects(ann, "Trash"), ["No. 118"])
+
+
+@case
 def mail_restored_during_the_question_is_not_destroyed(page, ann, bob):
     wanted = ann.append(message("Wanted"), "Trash")
     page.go("/?q=wanted")

@@ -295,6 +295,7 @@ class List {
     const { results } = this;
     const [first, end] = this.#range(results.isLoaded ? LOADED_MARGIN : DRAWN_MARGIN);
     const [top] = this.#range(0);
+    const wasStale = this.#isStale;
     this.#isStale = false;
     this.#asked = this.#wanted;
     await results.load(first, end - first, top || undefined, signal);
@@ -302,6 +303,10 @@ class List {
     this.#showResults();
     if (results.items.length === results.total && !results.hiddenCount) {
       this.select([...this.selection].filter((key) => results.indexOf(key) === undefined), this.isInverted);
+    } else if (wasStale && !this.isInverted) {
+      const departed = await results.departed([...this.selection]);
+      signal.throwIfAborted();
+      if (departed.length && !this.isInverted) this.select(departed, false);
     }
     if (this.isInverted) this.#deselectArrivals();
   }

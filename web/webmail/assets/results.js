@@ -225,6 +225,19 @@ export class Results {
     return new Map(keys.map((key) => [key, this.#pinned.get(key) ?? idsOf(key)]));
   }
 
+  /**
+   * Those of some selected rows that no longer match the filter or the search.
+   * @param {string[]} keys
+   */
+  async departed(keys) {
+    const { filter, label, q } = this.view;
+    const unloaded = keys.filter((key) => this.indexOf(key) === undefined);
+    if (!unloaded.length || !(filter || label || q)) return [];
+    const emailIds = Promise.all(unloaded.map((key) => this.#pinned.get(key) ?? [key]));
+    const [rows, matching] = await Promise.all([emailIds, this.allIds()]);
+    return unloaded.filter((_, at) => !rows[at].some((id) => matching.has(id)));
+  }
+
   async allIds() {
     // Without the conditions of the search, the query would be for all mail.
     if (!this.isLoaded) return new Set();
