@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use core_types::Leads;
-use directory::Account;
 use mailstore::{MailStore, StoreError};
 use worker::Worker;
 
@@ -19,28 +18,14 @@ pub(super) async fn run(store: MailStore, leads: Leads, worker: Worker) {
 }
 
 async fn sweep(store: &MailStore, leads: &Leads) -> Result<(), StoreError> {
-    let (mut after, mut result) = (None, Ok(()));
-    loop {
-        let rows = store
-            .directory()
-            .query(|reader| reader.accounts(after, ACCOUNTS_PER_PAGE))
-            .await?;
-        let Some(last) = rows.last() else { return result };
-        after = Some(last.account);
-        for row in rows.into_iter().filter(|row| row.active && leads(row.group)) {
-            let mail = store.account(&Account {
-                id: row.account,
-                address: row.address,
-                group: row.group,
-            });
-            result = result.and(jmap::expire_uploads(&mail).await);
-            result = result.and(webmail::delete_orphaned_logins(&mail).await);
-        }
-        tokio::task::yield_now().await;
-    }
+    let visit = |account| async move {
+        let mail = store.account(&account);
+        let expired = jmap::expire_uploads(&mail).await;
+        expired.and(webmail::delete_orphaned_logins(&mail).await)
+    };
+    store.sweep_accounts(|group| leads(group), visit).await
 }
 
 /// Long enough for the groups to elect their leaders.
 const START_DELAY: Duration = Duration::from_secs(30);
 const INTERVAL: Duration = Duration::from_secs(3600);
-const ACCOUNTS_PER_PAGE: usize = 100;

@@ -409,7 +409,7 @@ async fn select<T: Send>(
     Ok(found)
 }
 
-pub(crate) fn active(row: DirectoryAccountRow) -> Option<Account> {
+fn active(row: DirectoryAccountRow) -> Option<Account> {
     row.active.then_some(Account {
         id: row.account,
         address: row.address,

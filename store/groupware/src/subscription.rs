@@ -146,19 +146,8 @@ impl Groupware {
     }
 
     pub(crate) async fn sweep(&self, leads: &Leads) -> Result<()> {
-        let (directory, mut after, mut result) = (self.store().directory(), None, Ok(()));
-        loop {
-            let rows = directory.query(|reader| reader.accounts(after, PAGE_ACCOUNTS)).await?;
-            let Some(last) = rows.last() else { return result };
-            after = Some(last.account);
-            for row in rows {
-                if let Some(owner) = crate::sharing::active(row).filter(|it| leads(it.group)) {
-                    let refreshed = self.refresh_all(&owner).await;
-                    result = result.and(refreshed);
-                }
-            }
-            tokio::task::yield_now().await;
-        }
+        let visit = |owner| async move { self.refresh_all(&owner).await };
+        self.store().sweep_accounts(|group| leads(group), visit).await
     }
 
     /// It takes one local read if the account has no subscription.
@@ -364,4 +353,3 @@ const STORE_PAUSE: Duration = Duration::from_secs(5);
 const REFRESH_TIME: Duration = Duration::from_secs(120);
 /// Feeds that a node works on at a time. Cost: up to 50 MB each.
 const DOWNLOADS_MAX: usize = 4;
-const PAGE_ACCOUNTS: usize = 100;

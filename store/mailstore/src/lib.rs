@@ -53,6 +53,7 @@ pub mod sending;
 mod special_use;
 mod spool;
 mod submission;
+mod sweep;
 #[cfg(feature = "testing")]
 pub mod testing;
 mod thread_id;

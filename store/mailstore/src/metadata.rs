@@ -8,7 +8,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use core_types::limits::{RECORD_INLINE_BYTES_MAX, RECORDS_PER_OP_MAX, RECORDS_PER_PAGE_MAX};
 use core_types::{AccountId, BoxFuture, GroupId, MailboxGuid};
-use directory::Account;
 use state::records::{Expected, MergePolicy, Record, RecordChange, RecordKey, Value, Version};
 
 use crate::acl::grants;
@@ -50,24 +49,8 @@ impl MailStore {
     /// # Errors
     /// The first [`StoreError`]. An account that fails does not hold up the others.
     pub fn sweep_metadata<'a>(&'a self, groups: &'a [GroupId]) -> BoxFuture<'a, Result<(), StoreError>> {
-        Box::pin(async move {
-            let (mut after, mut result) = (None, Ok(()));
-            loop {
-                let rows = self
-                    .directory()
-                    .query(|reader| reader.accounts(after, ACCOUNTS_PER_PAGE))
-                    .await?;
-                let Some(last) = rows.last() else { return result };
-                after = Some(last.account);
-                for row in &rows {
-                    if row.active && groups.contains(&row.group) {
-                        let forgotten = self.account(&Account::from(row)).forget_unshared_metadata().await;
-                        result = result.and(forgotten);
-                    }
-                }
-                tokio::task::yield_now().await;
-            }
-        })
+        let visit = move |account| async move { self.account(&account).forget_unshared_metadata().await };
+        Box::pin(self.sweep_accounts(move |group| groups.contains(&group), visit))
     }
 }
 
@@ -311,7 +294,6 @@ fn decode(record: Record) -> Option<(Option<MailboxGuid>, String, Vec<u8>)> {
 
 const KIND: &str = "metadata";
 const SHARED: &str = "shared";
-const ACCOUNTS_PER_PAGE: usize = 100;
 /// An account's shared entries, and again each user's private ones in it.
 const SCOPE_ENTRIES_MAX: usize = 10_000;
 /// Their names and values together. Cost: a write reads them all.

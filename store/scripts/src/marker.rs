@@ -19,7 +19,6 @@ const KIND: &str = "sieve-user";
 const UPDATE_TIMEOUT: Duration = Duration::from_secs(3);
 const SWEEP_INTERVAL: Duration = Duration::from_secs(300);
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
-const ACCOUNTS_PER_PAGE: usize = 100;
 
 /// Corrects the markers of the accounts in the groups that this node leads, every five minutes. When the
 /// directory's quorum returns it does so at once, and then at doubling intervals, since groups may still be merging.
@@ -48,27 +47,14 @@ pub fn sweep_markers(store: MailStore, leads: Leads, worker: Worker) -> BoxFutur
 }
 
 async fn sweep(store: &MailStore, leads: &Leads) -> Result<(), StoreError> {
-    let mut after = None;
-    loop {
-        let rows = store
-            .directory()
-            .query(|reader| reader.accounts(after, ACCOUNTS_PER_PAGE));
-        let rows = rows.await.map_err(unavailable)?;
-        let Some(last) = rows.last() else { return Ok(()) };
-        after = Some(last.account);
-        for row in rows.into_iter().filter(|row| row.active && leads(row.group)) {
-            let account = Account {
-                id: row.account,
-                address: row.address,
-                group: row.group,
-            };
-            let marker = store.directory().query(|reader| is_set(reader, account.id));
-            if marker.await.map_err(unavailable)? != has_local_rules(store, &account).await {
-                update(&store.account(&account)).await;
-            }
+    let visit = |account: Account| async move {
+        let marker = store.directory().query(|reader| is_set(reader, account.id));
+        if marker.await.map_err(unavailable)? != has_local_rules(store, &account).await {
+            update(&store.account(&account)).await;
         }
-        tokio::task::yield_now().await;
-    }
+        Ok(())
+    };
+    store.sweep_accounts(|group| leads(group), visit).await
 }
 
 /// Whether the account is marked.
