@@ -108,12 +108,12 @@ fn cut(message: &[u8], start: u64, end: u64) -> &[u8] {
     message.get(start as usize..end as usize).unwrap_or_default()
 }
 
-/// What a reader sees of a part, without line ends.
+/// What a reader sees of a part, without line ends. Some charsets decode the byte order mark, which is invisible.
 fn text_of(message: &[u8], part: &Part) -> String {
     let decoded = mime::decode_transfer(cut(message, part.body_start, part.end), &part.encoding);
     let charset = mime::Charset::for_label(part.charset().unwrap_or(b"us-ascii"));
     let text = charset.map(|charset| charset.decode(&decoded.bytes));
-    text.unwrap_or_default().replace(['\r', '\n'], "")
+    text.unwrap_or_default().replace(['\r', '\n', '\u{feff}'], "")
 }
 
 /// Reads and completes the input of `sendmail -t`. Returns whether it names recipients, and only valid ones.
