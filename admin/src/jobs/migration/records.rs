@@ -37,7 +37,7 @@ impl RecordType for Settings {
     const POLICY: MergePolicy = MergePolicy::NeedsQuorum;
 }
 
-/// An account of a migration, under [`member_name`].
+/// An account of a migration, under `member_name`.
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub struct Member {
     /// [`Settings::started`].
