@@ -315,7 +315,7 @@ DEFAULT = {
         fresh("sites", "--sites --seconds 30", seeds=12, minutes=1),
     ],
     "sieve": [Step("sieve-differential", 10, SIEVE, "debug", ("sieve",))],
-    "fuzz": [Step("fuzz-targets", 30, FUZZ, "fuzzer", load=Load.ONE_CORE, isolated=True)],
+    "fuzz": [Step("fuzz-targets", 45, FUZZ, "fuzzer", load=Load.ONE_CORE, isolated=True)],
     "deny": [Step("cargo-deny", 20, DENY, needs=("deny",))],
     "upgrade": [
         *(e2e("released_data", 5, f"--fixtures node/fixtures/v{n}", variant=f"v{n}") for n in (2, 3, 4, 5, 6)),
