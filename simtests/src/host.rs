@@ -679,6 +679,8 @@ impl Host {
             ),
             metered: false,
             hostname: None,
+            gateway: None,
+            dns: Vec::new(),
         };
         self.0.lines.iter().zip(port::UPLINK..).map(uplink).collect()
     }

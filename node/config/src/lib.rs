@@ -14,7 +14,7 @@ mod web_access;
 
 use std::collections::BTreeMap;
 use std::io::Read;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 
@@ -107,6 +107,13 @@ pub struct Uplink {
     /// The name of its public address in DNS. With it, mail to other domains leaves by this link, under this name.
     #[serde(default)]
     pub hostname: Option<String>,
+    /// The line's router. By default it is found in the system's routes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub gateway: Option<IpAddr>,
+    /// Resolvers that belong to this line, such as its router.
+    #[serde(default, deserialize_with = "listen::name_servers")]
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub dns: Vec<SocketAddr>,
 }
 
 /// How mail leaves for other domains. Which servers relay for us is in the directory.
