@@ -55,7 +55,10 @@ pub use known::{KnownLogin, KnownLogins, LoginCursor};
 pub use login::{Account, DEFAULT_DOMAIN_SETTING, Login, LoginError};
 pub use login_changes::{LoginEdit, PendingStore};
 pub use login_policy::LoginPolicyRecord;
-pub use networks::{ALLOWED_NETWORKS_SETTING, ClientNetwork, Networks, TRUSTED_NETWORKS_SETTING};
+pub use networks::{
+    ALLOWED_NETWORKS_SETTING, ClientNetwork, Networks, TRUSTED_NETWORKS_SETTING, is_address_untrusted,
+    with_untrusted_address,
+};
 pub use op_ids::{OpIds, OpTicket};
 pub use ownership::Ownership;
 pub use password::{PasswordCost, PasswordError, check_password, hash_password};

@@ -29,6 +29,22 @@ pub enum ClientNetwork {
     V6([u8; 8]),
 }
 
+tokio::task_local! {
+    static UNTRUSTED_ADDRESS: ();
+}
+
+/// Runs the session of a client whose address an edge has reported. No [`Networks`] contain that client. Tasks that the
+/// session spawns do not inherit this.
+pub fn with_untrusted_address<F: Future>(session: F) -> impl Future<Output = F::Output> {
+    UNTRUSTED_ADDRESS.scope((), session)
+}
+
+/// Whether the caller runs inside [`with_untrusted_address`].
+#[must_use]
+pub fn is_address_untrusted() -> bool {
+    UNTRUSTED_ADDRESS.try_with(|()| ()).is_ok()
+}
+
 impl Directory {
     /// Whether a client may relay without a login.
     ///
@@ -46,10 +62,10 @@ impl Directory {
 }
 
 impl Networks {
-    /// Whether an address is in one of the networks.
+    /// Whether a client is in one of the networks. Never inside [`with_untrusted_address`].
     #[must_use]
     pub fn contains(&self, peer: IpAddr) -> bool {
-        self.covers(peer.to_canonical().into())
+        !is_address_untrusted() && self.covers(peer.to_canonical().into())
     }
 
     pub(crate) fn covers(&self, other: IpNet) -> bool {
@@ -172,6 +188,14 @@ const LISTED_NETWORKS_MAX: usize = 256;
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn no_list_contains_an_untrusted_address() {
+        let networks: Networks = "192.0.2.0/24".parse().unwrap();
+        let is_listed = async || networks.contains([192, 0, 2, 7].into());
+        assert!(!with_untrusted_address(is_listed()).await);
+        assert!(is_listed().await);
+    }
 
     #[test]
     fn a_list_is_read_as_people_write_it() {

@@ -283,7 +283,7 @@ fn find_entry(
         Some(Candidate {
             name: IpNet::new(names.client, prefix).ok()?.trunc().to_string(),
             precision: Precision::Network { prefix },
-            is_credible: true,
+            is_credible: !directory::is_address_untrusted(),
         })
     });
     let mut found = Vec::new();
