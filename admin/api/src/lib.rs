@@ -10,6 +10,7 @@ pub mod administrators;
 pub mod app_passwords;
 pub mod audit_rule;
 pub mod dns;
+pub mod edges;
 mod endpoint;
 pub mod endpoints;
 pub mod import;

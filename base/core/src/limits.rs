@@ -764,3 +764,8 @@ pub const OCCURRENCES_MAX: usize = 10_000;
 /// Earlier keys by which a node can be recognised. A peer that has missed this many rotations must be replaced.
 /// Cost: 96 bytes of each handshake per key.
 pub const NODE_KEY_HISTORY_MAX: usize = 32;
+
+/// Edges of a cluster. Cost: every node keeps a connection to each.
+pub const EDGES_MAX: usize = 4;
+/// Connections that an edge forwards at once in each direction. Cost: about 12 KiB each.
+pub const EDGE_CONNECTIONS_MAX: usize = 4000;

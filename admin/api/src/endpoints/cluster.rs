@@ -82,6 +82,16 @@ endpoints! {
     TEST_UPLINKS = Get "/v1/uplinks/test/{domain}", str, () => Vec<UplinkTested>,
         policy: (OWNER, Cluster), audit: READ;
 
+    /// List the edges and the nodes that are connected to each (`edge list`).
+    EDGES = Get "/v1/edges", (), () => Vec<edges::Edge>,
+        policy: (ANY, Cluster), audit: READ;
+    /// Pair an edge (`edge add`).
+    ADD_EDGE = Post "/v1/edges", (), edges::NewEdge => (),
+        policy: (OWNER, Cluster), audit: act("edge.add").named(&["/name"]);
+    /// Revoke an edge (`edge remove`).
+    REMOVE_EDGE = Delete "/v1/edges/{edge}", str, () => (),
+        policy: (OWNER, Cluster), audit: act("edge.remove");
+
     /// Create a join token (`node add`, `site token`).
     ADD_NODE = Post "/v1/nodes", (), NewNode => JoinToken,
         policy: (OWNER, Cluster), audit: act("node.add").named(&["/name"]);
