@@ -1,0 +1,1 @@
+"""Real Everpost nodes and their peers on hosts made of Linux namespaces. Needs root."""
