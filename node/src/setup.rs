@@ -275,7 +275,8 @@ async fn wait_for_leaders(client: &Client) -> Result<Status, Failure> {
     loop {
         let status = retry(client, || endpoints::STATUS, &()).await?;
         let is_member = status.nodes.iter().any(|node| node.node == status.node);
-        if is_member && status.groups.len() > 1 && status.groups.iter().all(api::GroupStatus::is_served) {
+        let has_groups = status.mailbox_groups().next().is_some() || status.is_front_only_site();
+        if is_member && has_groups && status.all_groups().all(api::GroupStatus::is_served) {
             return Ok(status);
         }
         if begun.elapsed() >= TIMEOUT {

@@ -152,7 +152,11 @@ impl NodeStatus {
     /// Whether it is a store node that is not drained.
     #[must_use]
     pub fn may_vote(&self) -> bool {
-        self.duty == "active" && (self.roles.is_empty() || self.roles.iter().any(|role| role == "store"))
+        self.duty == "active" && self.is_store()
+    }
+
+    fn is_store(&self) -> bool {
+        self.roles.is_empty() || self.roles.iter().any(|role| role == "store")
     }
 }
 

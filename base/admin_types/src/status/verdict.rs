@@ -52,9 +52,14 @@ impl Status {
     pub fn verdict(&self) -> Verdict {
         // Logins and recipients are looked up in the local replica of the directory.
         let has_no_logins = self.directory().is_some_and(|group| group.role == "closed");
-        if has_no_logins || !self.mailbox_groups().any(GroupStatus::is_served) {
+        let is_front_site = self.is_front_only_site();
+        let has_mailboxes = match is_front_site {
+            true => self.nodes.iter().any(|node| node.is_store() && node.is_reachable()),
+            false => self.mailbox_groups().any(GroupStatus::is_served),
+        };
+        if has_no_logins || !has_mailboxes {
             Verdict::Unavailable
-        } else if !self.mailbox_groups().any(|group| self.can_commit(group)) {
+        } else if !is_front_site && !self.mailbox_groups().any(|group| self.can_commit(group)) {
             Verdict::ReadOnly
         } else if !self.restrictions().is_empty() {
             Verdict::Partial
@@ -67,6 +72,13 @@ impl Status {
         }
     }
 
+    /// Whether the answering node's site has only front-only nodes, so that all of its mail is stored at other sites.
+    #[must_use]
+    pub fn is_front_only_site(&self) -> bool {
+        let stores = |own: &NodeStatus| self.nodes.iter().any(|node| node.site == own.site && node.is_store());
+        self.mailbox_groups().next().is_none() && self.member(self.node).is_some_and(|own| !stores(own))
+    }
+
     /// Each way in which mail does not work.
     #[must_use]
     pub fn restrictions(&self) -> Vec<String> {
@@ -76,7 +88,7 @@ impl Status {
         let mut lines = Vec::new();
         if self.directory().is_some_and(|group| group.role == "closed") {
             lines.push("the directory is closed on this node, so it refuses logins and defers new mail".to_owned());
-        } else if all == 0 {
+        } else if all == 0 && !self.is_front_only_site() {
             lines.push("this node has no replicas of mailboxes yet".to_owned());
         }
         if down > 0 {
