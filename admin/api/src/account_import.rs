@@ -45,6 +45,9 @@ pub struct ImportedAccount {
     /// It gets a Sieve script that discards all mail, as an alias of `/dev/null` does.
     #[serde(skip_serializing_if = "Not::not")]
     pub discard: bool,
+    /// It is a room or equipment, which answers invitations by itself.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub resource: Option<crate::resources::ResourceKind>,
     /// Only check it.
     pub dry_run: bool,
 }
@@ -84,6 +87,7 @@ pub fn is_mask(text: &str) -> bool {
             "masked",
             "encrypted",
             "n/a",
+            "value-blocked",
             "system.security.securestring",
         ]
         .contains(&word)

@@ -1,6 +1,7 @@
 //! Creates an account of another server, with its password or hash, name and state.
 
 use admin_api::account_import::{AccountImported, ImportedAccount, is_mask};
+use admin_api::resources::Resource;
 use admin_api::sieve::{ScriptState, SieveChange, SieveScope};
 use admin_api::values::clean_password;
 use admin_error::{AdminError, Kind};
@@ -64,6 +65,11 @@ pub(crate) async fn import(
     if request.discard {
         require_level(&context, feature_level::ACCESS_RULES).await?;
     }
+    let mut kind = request.resource;
+    if directory.level().await? < feature_level::RESOURCES && kind.take().is_some() {
+        let text = "before `everpost cluster upgrade`, rooms and equipment become ordinary accounts";
+        imported.warnings.push(text.to_owned());
+    }
     let mut recipient = None;
     if let Some(text) = request.invite_to.as_deref().filter(|_| invites) {
         match mail::recipient(&context, text).await {
@@ -86,6 +92,17 @@ pub(crate) async fn import(
         }
         if has_records {
             describe(&context, &row, &request).await?;
+        }
+        if kind.is_some() {
+            directory
+                .set_resource(
+                    row.account,
+                    Resource {
+                        kind,
+                        ..Resource::default()
+                    },
+                )
+                .await?;
         }
         let Json(()) = finish(&context, &row).await?;
         // A repeated request would find the account and return no link, so this must not fail it.

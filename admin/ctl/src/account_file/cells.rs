@@ -35,22 +35,43 @@ pub(super) fn is_null(text: &str) -> bool {
     matches!(text, "" | "NULL" | "\\N" | "#N/A")
 }
 
-/// A password or a hash. With a `scheme`, it is a hash.
-pub(super) fn set_password(account: &mut ImportedAccount, text: &str, scheme: Option<&str>) -> Result<(), String> {
+/// What a table as a whole shows about its column of passwords.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Secrets {
+    /// A list that a person wrote, without hashes.
+    Plain,
+    /// A list with some hashes.
+    Mixed,
+    /// A server's own table, in which anything but a hash locks the account.
+    Hashed,
+}
+
+/// A password or a hash. With a `scheme`, it is a hash. Returns a note if the text is taken for a placeholder.
+pub(super) fn set_password(
+    account: &mut ImportedAccount,
+    text: &str,
+    scheme: Option<&str>,
+    secrets: Secrets,
+) -> Result<Option<Entry>, String> {
     if is_mask(text) || text == "-" || is_lock(text) {
-        return Ok(());
+        return Ok(None);
     }
+    let is_marker = text.starts_with(['!', '*']) || text.chars().all(|c| c.is_ascii_uppercase() || "-_ ".contains(c));
     if scheme.is_some() || looks_hashed(text.trim_start_matches(['!', '*'])) {
         set_hash(account, text, scheme);
-    } else if looks_like_digest(text) {
+    } else if looks_like_digest(text) || looks_like_des(text.trim_start_matches(['!', '*'])) {
         return Err(
             "the password looks like a hash: name its scheme, as in --scheme PLAIN-MD5, or put {PLAIN} before it"
                 .to_owned(),
         );
+    } else if secrets == Secrets::Hashed || (secrets == Secrets::Mixed && is_marker) {
+        let text = "the password is not imported, because a hash is expected: if it is plain text, use --scheme PLAIN \
+                    or put {PLAIN} before it";
+        return Ok(Some(Entry::Note(text.to_owned())));
     } else {
         account.password = Some(text.to_owned());
     }
-    Ok(())
+    Ok(None)
 }
 
 /// A hash. `scheme` is that of a hash which names none.
@@ -91,10 +112,23 @@ pub(super) fn looks_hashed(text: &str) -> bool {
         || (text.matches('$').count() > 2 && text.len() > 50)
 }
 
-/// MD5, SHA-1 or SHA-2 in hexadecimal, without the name of its scheme.
+/// MD5, SHA-1 or SHA-2 in hexadecimal or base64, without the name of its scheme.
 fn looks_like_digest(text: &str) -> bool {
-    let digits = text.trim_start_matches('*');
-    [32, 40, 64, 128].contains(&digits.len()) && digits.bytes().all(|byte| byte.is_ascii_hexdigit())
+    let (digits, unpadded) = (text.trim_start_matches('*'), text.trim_end_matches('='));
+    let is_hex = digits.bytes().all(|byte| byte.is_ascii_hexdigit());
+    let is_base64 = unpadded.chars().all(|c| c.is_ascii_alphanumeric() || "+/".contains(c));
+    (is_hex && [32, 40, 56, 64, 96, 128].contains(&digits.len()))
+        || (is_base64 && [(22, 24), (27, 28), (43, 44), (86, 88)].contains(&(unpadded.len(), text.len())))
+}
+
+/// Traditional or extended DES of crypt(3), whose last character holds only four bits. A word with a number is none.
+fn looks_like_des(text: &str) -> bool {
+    let (hash, length) = text.strip_prefix('_').map_or((text, 13), |hash| (hash, 19));
+    let word = hash.trim_end_matches(|c: char| c.is_ascii_digit());
+    hash.len() == length
+        && hash.chars().all(|c| c.is_ascii_alphanumeric() || "./".contains(c))
+        && hash.ends_with(|c| ".26AEIMQUYcgkosw".contains(c))
+        && !word.chars().skip(1).all(|c| c.is_ascii_lowercase())
 }
 
 pub(super) fn yes_or_no(text: &str) -> Option<bool> {

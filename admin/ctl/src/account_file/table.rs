@@ -3,10 +3,12 @@
 use std::collections::BTreeMap;
 
 use admin_api::account_import::ImportedAccount;
+use admin_api::resources::ResourceKind;
 use admin_api::values::trim;
 use core_types::limits::ALIAS_RECIPIENTS_MAX;
 use csv::StringRecord;
 
+use super::cells::Secrets;
 use super::columns::Layout;
 use super::{Contents, DELIMITERS, Entry, FileError, Line, Options, cells, gather, postfix, workbook};
 use crate::output::visible;
@@ -25,6 +27,7 @@ pub(super) fn read(rows: &[(u64, StringRecord)], layout: &Layout, options: &Opti
             Ok(vec![Entry::Note("this line is taken for the headings".to_owned())]),
         )
     });
+    let secrets = secrets(rows, layout);
     let lines = rows
         .iter()
         .filter(|(_, record)| !is_filler(record, layout))
@@ -33,6 +36,7 @@ pub(super) fn read(rows: &[(u64, StringRecord)], layout: &Layout, options: &Opti
                 record,
                 layout,
                 options,
+                secrets,
             };
             let entries = row.check().and_then(|()| match layout.has_targets() {
                 true => row.alias(),
@@ -43,6 +47,18 @@ pub(super) fn read(rows: &[(u64, StringRecord)], layout: &Layout, options: &Opti
     let lines = gather(guessed.into_iter().chain(lines), options)?;
     let lines = if layout.has_targets() { merged(lines) } else { lines };
     Ok(Contents { columns, lines })
+}
+
+fn secrets(rows: &[(u64, StringRecord)], layout: &Layout) -> Secrets {
+    let mut headings = layout.headings.iter().map(|heading| heading.to_lowercase());
+    let mut all = rows.iter().flat_map(|(_, record)| record.iter().zip(&layout.fields));
+    if headings.any(|heading| SERVER_HEADINGS.contains(&heading.as_str()) || heading.starts_with("zimbra")) {
+        Secrets::Hashed
+    } else if all.any(|(cell, field)| *field == Some("password") && cells::looks_hashed(trim(cell))) {
+        Secrets::Mixed
+    } else {
+        Secrets::Plain
+    }
 }
 
 fn no_address(layout: &Layout) -> String {
@@ -91,6 +107,7 @@ struct Row<'a> {
     record: &'a StringRecord,
     layout: &'a Layout,
     options: &'a Options,
+    secrets: Secrets,
 }
 
 impl Row<'_> {
@@ -191,9 +208,18 @@ impl Row<'_> {
             let text = format!("\"{name}\" is taken for a row of totals: write an account's whole address");
             return Ok(vec![Entry::Note(text)]);
         }
-        let is_shared = SHARED_KINDS.contains(&kind.as_str());
+        // The kinds are ours, Exchange's and mailcow's.
+        let resource = match kind.as_str() {
+            "room" | "roommailbox" | "location" => Some(ResourceKind::Room),
+            "equipment" | "equipmentmailbox" | "thing" => Some(ResourceKind::Equipment),
+            // mailcow's third kind of resource, or a table whose column of kinds was left out.
+            _ if secret == Some(MAILCOW_RESOURCE) => Some(ResourceKind::Equipment),
+            _ => None,
+        };
+        let is_shared = resource.is_some() || ["shared", "sharedmailbox", "group"].contains(&kind.as_str());
         let address = cells::address(name, self.domain())?;
-        let mut account = self.details(&address)?;
+        let mut account = self.details(&address, &mut entries)?;
+        account.resource = resource;
         if !account.has_password() {
             entries.extend(secret.and_then(cells::mask_note));
         }
@@ -223,7 +249,7 @@ impl Row<'_> {
         Ok(entries)
     }
 
-    fn details(&self, address: &str) -> Result<ImportedAccount, String> {
+    fn details(&self, address: &str, entries: &mut Vec<Entry>) -> Result<ImportedAccount, String> {
         let text = |field: &'static str| {
             let cell = self.cell(field).filter(|cell| *cell != workbook::NOT_TEXT)?;
             Some(cell.split_whitespace().collect::<Vec<_>>().join(" "))
@@ -247,9 +273,11 @@ impl Row<'_> {
         };
         match (self.cell("hash"), self.cell("password")) {
             (Some(_), Some(_)) => return Err("it has both a password and a hash".to_owned()),
+            (Some(MAILCOW_RESOURCE), None) | (None, Some(MAILCOW_RESOURCE) | None) => {}
             (Some(hash), None) => cells::set_hash(&mut account, hash, scheme),
-            (None, Some(password)) => cells::set_password(&mut account, password, scheme)?,
-            (None, None) => {}
+            (None, Some(password)) => {
+                entries.extend(cells::set_password(&mut account, password, scheme, self.secrets)?)
+            }
         }
         for (field, unit) in QUOTAS {
             if let Some(size) = self.cell(field) {
@@ -327,13 +355,13 @@ const QUOTAS: [(&str, &str); 6] = [
     ("quota-gib", "GiB"),
 ];
 const TOTALS: &[&str] = &["total", "totals", "sum", "summe", "gesamt", "итого", "всего", "нийт"];
-/// Ours, Exchange's and mailcow's.
-const SHARED_KINDS: &[&str] = &[
-    "shared",
-    "sharedmailbox",
-    "roommailbox",
-    "equipmentmailbox",
-    "location",
-    "thing",
-    "group",
+/// What mailcow stores in place of a resource's password hash.
+const MAILCOW_RESOURCE: &str = "RESOURCE";
+/// Columns of mail servers' databases and of LDAP that nobody puts into a list by hand.
+const SERVER_HEADINGS: &[&str] = &[
+    "maildir",
+    "mailbox_path_prefix",
+    "multiple_bookings",
+    "local_part",
+    "objectclass",
 ];

@@ -358,3 +358,40 @@ fn a_lock_is_no_password_where_passwords_are_in_the_clear() {
     }
     assert_eq!(lines_with("ann:!p:1\n", &options), ["1 ann@b.test password=!p"]);
 }
+
+#[test]
+fn placeholders_and_bare_hashes_are_no_passwords() {
+    let hash = "$1$salt$qJH7.N4xYta3aEG/dfqo/0";
+    for text in [
+        "username,password,kind\nblue,RESOURCE,location",
+        "username,password\nblue,RESOURCE",
+        "address,password\nann,VALUE-BLOCKED",
+        "address,password\nann,abJnggxhB/yWI",
+        "address,password\nann,!abJnggxhB/yWI",
+        "address,password\nann,X03MO1qnZdYdgyfeuILPmQ==",
+        "username,password,maildir\nann,nologin,ann/",
+        &format!("address,password\nann,NO_LOGIN\nbob,{hash}"),
+    ] {
+        assert!(!lines(text).concat().contains("password="), "{text}");
+    }
+    for text in [
+        "address,password\nann,Wintertag2026",
+        "address,password\nann,{PLAIN}abJnggxhB/yWI",
+        "username,password,maildir,scheme\nann,correct horse,ann/,PLAIN",
+        &format!("address,password\nann,correct horse\nbob,{hash}"),
+    ] {
+        assert!(lines(text).concat().contains("password="), "{text}");
+    }
+}
+
+#[test]
+fn rooms_and_equipment_become_resources() {
+    use admin_api::resources::ResourceKind::{Equipment, Room};
+    let text = "username,password,kind\na,RESOURCE,location\nb,RESOURCE,group\nc,,RoomMailbox\nd,,shared";
+    let kind = |(_, entry): Line| match entry {
+        Entry::Account { account, .. } => account.resource,
+        other => panic!("{other:?}"),
+    };
+    let found = read(text.as_bytes(), &options()).unwrap().lines.into_iter().map(kind);
+    assert_eq!(Vec::from_iter(found), [Some(Room), Some(Equipment), Some(Room), None]);
+}
