@@ -162,3 +162,11 @@ pub const TIER_BY_ACCESS: u32 = 7;
 pub const SET_SETTINGS: u32 = 7;
 /// A node with closed replicas asks its peers which purged blobs are unused.
 pub const PURGE_THROUGH_PEERS: u32 = 7;
+/// Edges, which older nodes would neither dial nor publish in DNS.
+pub const EDGES: u32 = 8;
+/// Updates through a DNS provider's API or dyndns2, which older nodes would not send.
+pub const DNS_PROVIDERS: u32 = 8;
+/// Slow heartbeats over metered uplinks, which older nodes would take for a failure.
+pub const METERED_IDLE: u32 = 8;
+/// The fallback relay, which older nodes would ignore.
+pub const FALLBACK_RELAY: u32 = 8;

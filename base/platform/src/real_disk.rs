@@ -38,7 +38,7 @@ pub enum LockError {
 }
 
 /// The newest format of a data directory that this program reads.
-pub const FORMAT_VERSION: u32 = 7;
+pub const FORMAT_VERSION: u32 = 8;
 /// Holds the directory's format version as a decimal number. Version 1 has no such file; a node writes it when it
 /// learns that the cluster's feature level was raised.
 const FORMAT_FILE: &str = "format";
