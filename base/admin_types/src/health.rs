@@ -245,6 +245,25 @@ health_codes! {
         "Check that the link is up, that its router forwards port 25 to a running node, and that its ISP allows \
          inbound port 25.";
 
+    /// The uplinks that still work take no connections from the Internet, as behind carrier NAT, and no edge is
+    /// connected. Senders retry, usually for days.
+    InboundImpossible = "INBOUND_IMPOSSIBLE", Warning,
+        "Repair an uplink that has a public address, or pair an edge (`everpost edge --help`). Meanwhile senders keep \
+         their mail and retry.";
+
+    /// Mail from the Internet arrives from one private address, so SPF, DNS lists and bans cannot tell senders apart.
+    InboundMasqueraded = "INBOUND_MASQUERADED", Warning,
+        "Turn off source NAT (masquerading) for the forwarded ports on that router, or use the PROXY protocol.";
+
+    /// No uplink of this site reaches the Internet. Local mail works, and outbound mail leaves when a line returns.
+    InternetDown = "INTERNET_DOWN", Error,
+        "Check the routers and their ISPs. If the lines work, name servers that answer: `everpost setting set \
+         dns.probe ADDRESS:PORT`.";
+
+    /// This node has no connection to a paired edge.
+    EdgeDown = "EDGE_DOWN", Warning,
+        "Check that `everpost edge` runs on that server, and that its firewall lets the nodes connect.";
+
     /// The index of this node is stored in sled and has over 100,000 messages. Its memory grows with each one, and
     /// redb's does not. See [Index engine](configuration.md#index-engine).
     IndexEngineOutgrown = "INDEX_ENGINE_OUTGROWN", Warning,
@@ -448,8 +467,17 @@ health_codes! {
         "Run `everpost uplink test DOMAIN`, and ask its ISP whether port 25 is open. Meanwhile mail uses the other \
          uplinks.";
 
-    /// An uplink reaches no other site, and traffic uses the others. A metered uplink is reported only when its node
-    /// has no other path.
+    /// A mail server refused the address of an uplink, for example because of a DNS blocklist. Such mail is tried over
+    /// the other uplinks and the fallback relay. The warning ends after an hour without a refusal.
+    UplinkAddressRefused = "UPLINK_ADDRESS_REFUSED", Warning,
+        "Have the address delisted, or correct its SPF and reverse DNS records. A dynamic address needs a smart host \
+         (`everpost route set`) or an edge.";
+
+    /// Packets from the address of an uplink do not leave through its router, and the node cannot correct that.
+    UplinkRouting = "UPLINK_ROUTING", Warning,
+        "Grant the node CAP_NET_ADMIN and set the uplink's `gateway`, or add the routing rules yourself.";
+
+    /// An uplink reaches neither the Internet nor another site, or it reaches no other site although it should.
     UplinkDown = "UPLINK_DOWN", Warning,
         "Check its router and its ISP. Meanwhile all traffic uses the other uplinks.";
 

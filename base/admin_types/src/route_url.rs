@@ -6,6 +6,8 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_perc
 
 /// Precedes the domain in the name of a route that is chosen by the sender.
 pub const SENDER_PREFIX: &str = "from:";
+/// In place of a domain: the smart host for mail that cannot be delivered directly.
+pub const FALLBACK: &str = "fallback";
 /// The option with the fingerprint of the smart host's certificate.
 pub const PIN: &str = "sha256";
 /// The option that chooses the DKIM signatures.

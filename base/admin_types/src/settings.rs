@@ -5,6 +5,7 @@ mod contacts;
 mod sieve;
 mod tenants;
 mod transport;
+mod uplinks;
 
 use std::fmt;
 use std::time::Duration;
@@ -13,6 +14,7 @@ pub use self::contacts::{GLOBAL_ADDRESS_BOOK, GLOBAL_ADDRESS_BOOK_EXCLUDE};
 pub use self::sieve::{SIEVE_MAX_REDIRECTS, SIEVE_MAX_REDIRECTS_DEFAULT};
 pub use self::tenants::{TENANT_MAX_APPLICATIONS, TENANT_MAX_BACKUPS};
 pub use self::transport::{ENFORCE_TLS_POLICIES, REPORTS_ADDRESS, SEND_REPORTS, TLS_EXEMPT, TLS_REQUIRED};
+pub use self::uplinks::{BACKUP_METERED, DNS_PROBE, MIRROR_METERED};
 
 /// Every setting.
 pub const ALL: &[Definition] = &[
@@ -29,6 +31,7 @@ pub const ALL: &[Definition] = &[
     crate::backup::INTERVAL,
     crate::backup::KEEP,
     crate::backup::KEY_FILE,
+    BACKUP_METERED,
     crate::backup::NODE,
     crate::backup::TARGET,
     crate::backup::TIME,
@@ -76,6 +79,7 @@ pub const ALL: &[Definition] = &[
     crate::login_policy::HSTS,
     JMAP,
     PUSH_ALLOW_PRIVATE,
+    MIRROR_METERED,
     PACE,
     POSTMASTER,
     crate::alerts::QUOTA_WARNINGS,
@@ -210,17 +214,6 @@ pub const DNS_CHECK: Definition = Definition {
     secret: false,
     help: "Whether each domain's records are compared with DNS every day.",
     guide: "guides/dns.md#checking-the-records",
-};
-
-/// What uplinks are probed against.
-pub const DNS_PROBE: Definition = Definition {
-    name: "dns.probe",
-    scope: Scope::Cluster,
-    value: ValueType::Servers,
-    default: Unset::Means("the name servers of the parent zone"),
-    secret: false,
-    help: "Servers on the Internet. An uplink that cannot connect to them by TCP leaves the DNS answers.",
-    guide: "guides/dns.md#how-addresses-follow-the-uplinks",
 };
 
 /// The cluster's primary host name.

@@ -52,8 +52,17 @@ pub struct Uplink {
     pub address: Option<String>,
     /// Whether it is used only where no other one works.
     pub metered: bool,
-    /// `works`, `down` (no other site is reached by it), `idle` (nothing needs it), `rests` (an administrator wants it), or `unknown`.
+    /// `works`, `down`, `idle` (a spare metered one, or there is nothing to probe), `rests` (drained), or `unknown`.
     pub state: String,
+    /// Why it is down.
+    #[serde(default)]
+    pub problem: Option<String>,
+    /// The bytes sent since the node started, over its own connections and to other sites.
+    #[serde(default)]
+    pub sent_bytes: u64,
+    /// The bytes received likewise.
+    #[serde(default)]
+    pub received_bytes: u64,
     /// Whether mail gets in by it; nothing where it has no host name, or no other site can tell.
     pub inbound: Option<Inbound>,
 }

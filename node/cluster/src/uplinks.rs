@@ -130,6 +130,7 @@ pub fn of_all(cluster: &Cluster) -> BoxFuture<'_, Result<Vec<api::NodeUplinks>, 
                     None => "unknown",
                 }
                 .to_owned(),
+                ..api::Uplink::default()
             };
             api::NodeUplinks {
                 node: row.node.0,

@@ -1,0 +1,32 @@
+//! The settings of uplinks.
+
+use super::{Definition, Scope, Unset, ValueType};
+
+/// What uplinks are probed against.
+pub const DNS_PROBE: Definition = Definition {
+    name: "dns.probe",
+    scope: Scope::Cluster,
+    value: ValueType::Servers,
+    default: Unset::Means("the node's public resolvers, smart hosts, and the name servers of the parent zone"),
+    secret: false,
+    help: "Servers on the Internet. An uplink that cannot connect to any of them by TCP is down.",
+    guide: "guides/sites.md#checking-uplinks",
+};
+
+/// Backups over metered uplinks.
+pub const BACKUP_METERED: Definition = Definition {
+    name: "backup.metered",
+    scope: Scope::Cluster,
+    value: ValueType::Switch,
+    default: Unset::Means("off"),
+    secret: false,
+    help: "Whether backups to the Internet may use a metered uplink. If off, they wait for an unmetered one.",
+    guide: "guides/sites.md#metered-uplinks",
+};
+
+/// Mirrors over metered uplinks.
+pub const MIRROR_METERED: Definition = Definition {
+    name: "mirror.metered",
+    help: "Whether mirrors may copy messages over a metered uplink. If off, they wait for an unmetered one.",
+    ..BACKUP_METERED
+};
