@@ -48,7 +48,7 @@ class Host:
         self.write("/etc/hosts", "127.0.0.1 localhost\n")
 
     def run(self, command, input="", check=True, timeout=180):
-        """Runs a command line without a shell, and returns the `CompletedProcess`."""
+        """Runs a command line in /var without a shell, and returns the `CompletedProcess`."""
         result = subprocess.run(
             self._enter(command), env=self.environment, input=input, text=True, capture_output=True, timeout=timeout
         )
@@ -115,7 +115,7 @@ class Host:
 
     def _enter(self, command):
         assert self._init.poll() is None, f"{self.name} is off"
-        return ["nsenter", "--target", str(self.pid), *NAMESPACES, *shlex.split(command)]
+        return ["nsenter", "--target", str(self.pid), *NAMESPACES, "env", "--chdir=/var", *shlex.split(command)]
 
 
 def _set_namespace(file):

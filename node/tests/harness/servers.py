@@ -149,20 +149,23 @@ class Postfix:
         with self.host.network(), smtplib.SMTP("127.0.0.1", 25, "localhost", 30) as client:
             client.send_message(message)
 
-    def blocklist(self, address):
-        reply = f"554 5.7.1 Service unavailable; Client host [{address}] blocked using list.example"
-        restriction = f"check_client_access inline:{{ {{ {address} = {reply} }} }}"
-        self.host.run(f"postconf 'smtpd_client_restrictions = {restriction}'")
-        self.host.run("postfix reload")
+    def blocklist(self, *addresses):
+        """The MX refuses these clients at RCPT. The restart ends sessions that would still accept them."""
+        reply = "554 5.7.1 Service unavailable; Client host [{}] blocked using list.example"
+        self.host.write("/etc/postfix/listed", "".join(f"{address} {reply.format(address)}\n" for address in addresses))
+        self.host.run("postconf 'smtpd_client_restrictions = check_client_access texthash:/etc/postfix/listed'")
+        self.host.run("postfix stop")
+        self.host.run("postfix start")
 
 
 class Webhook:
-    """Records the bodies that are posted to `URL`."""
+    """Records the bodies that are posted to `URL`. As ip.example.net, it tells clients their address."""
 
     URL = "https://chat.example.net/hooks/SECRET"
 
     def __init__(self, host, dns):
         dns.name("chat.example.net", WEBHOOK)
+        dns.set("ip.example.net", "A", WEBHOOK)
         bodies = self.bodies = []
 
         class Handler(http.server.BaseHTTPRequestHandler):
@@ -170,6 +173,13 @@ class Webhook:
                 bodies.append(self.rfile.read(int(self.headers["Content-Length"])).decode())
                 self.send_response(204)
                 self.end_headers()
+
+            def do_GET(self):
+                address = self.client_address[0].encode()
+                self.send_response(200)
+                self.send_header("Content-Length", str(len(address)))
+                self.end_headers()
+                self.wfile.write(address)
 
             def log_message(self, *_):
                 pass
