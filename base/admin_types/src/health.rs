@@ -192,10 +192,10 @@ health_codes! {
     DnsRecordsWrong = "DNS_RECORDS_WRONG", Warning,
         "`everpost domain check DOMAIN` shows what to change.";
 
-    /// Updates by RFC 2136 keep failing, so the domain's records do not follow the uplinks. See
+    /// Updates of a DNS server or provider keep failing, so the domain's records do not follow the uplinks. See
     /// [Updating another server](../guides/dns.md#updating-another-server).
     DnsUpdateFailed = "DNS_UPDATE_FAILED", Warning,
-        "Check that server, or set it and its key again with `everpost domain nsupdate`.";
+        "Check that server, or set it and its key again with `everpost domain nsupdate` or `everpost domain provider`.";
 
     /// A DNSSEC key rollover waits for the parent zone to replace the DS record. The old key is valid until then. See
     /// [DNSSEC](../operations/service-keys.md#dnssec).

@@ -14,7 +14,7 @@ pub use self::contacts::{GLOBAL_ADDRESS_BOOK, GLOBAL_ADDRESS_BOOK_EXCLUDE};
 pub use self::sieve::{SIEVE_MAX_REDIRECTS, SIEVE_MAX_REDIRECTS_DEFAULT};
 pub use self::tenants::{TENANT_MAX_APPLICATIONS, TENANT_MAX_BACKUPS};
 pub use self::transport::{ENFORCE_TLS_POLICIES, REPORTS_ADDRESS, SEND_REPORTS, TLS_EXEMPT, TLS_REQUIRED};
-pub use self::uplinks::{BACKUP_METERED, DNS_PROBE, MIRROR_METERED};
+pub use self::uplinks::{BACKUP_METERED, DNS_ADDRESS_LOOKUP, DNS_PROBE, MIRROR_METERED};
 
 /// Every setting.
 pub const ALL: &[Definition] = &[
@@ -63,6 +63,7 @@ pub const ALL: &[Definition] = &[
     crate::access::SCRAM,
     crate::certificates::MTA_STS_MODE,
     DAV,
+    DNS_ADDRESS_LOOKUP,
     DNS_CHECK,
     DNS_PROBE,
     FILES,

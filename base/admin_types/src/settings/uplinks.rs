@@ -30,3 +30,14 @@ pub const MIRROR_METERED: Definition = Definition {
     help: "Whether mirrors may copy messages over a metered uplink. If off, they wait for an unmetered one.",
     ..BACKUP_METERED
 };
+
+/// Where a node asks for the public address of each uplink.
+pub const DNS_ADDRESS_LOOKUP: Definition = Definition {
+    name: "dns.address_lookup",
+    scope: Scope::Cluster,
+    value: ValueType::HttpsUrl,
+    default: Unset::Means("none"),
+    secret: false,
+    help: "A web page that shows its visitor's address. Nodes learn the public address of each uplink from it.",
+    guide: "guides/dns.md#learning-the-public-address",
+};
