@@ -28,7 +28,7 @@ pub struct HostNames {
     /// The name that mail clients use.
     pub client: Domain,
     /// Every name that an MX record may point to, for certificates, TLSA records and the MTA-STS policy: `client`, then
-    /// the host names of the uplinks. It does not depend on which of them work.
+    /// the host names of the uplinks and edges. It does not depend on which of them work.
     pub mx: Vec<Domain>,
     /// The services that have another name than `client`, by their key in `[listen]`.
     pub layers: BTreeMap<&'static str, Domain>,
@@ -56,6 +56,22 @@ pub struct NodePorts {
 
 impl RecordType for NodePorts {
     const KIND: &'static str = "node-addresses";
+    const POLICY: MergePolicy = MergePolicy::NeedsQuorum;
+}
+
+/// The host names in the record of the paired edges. The crate `management` writes it.
+#[derive(Default, Serialize, Deserialize)]
+pub struct EdgeNames {
+    edges: Vec<EdgeName>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct EdgeName {
+    hostname: String,
+}
+
+impl RecordType for EdgeNames {
+    const KIND: &'static str = "edges";
     const POLICY: MergePolicy = MergePolicy::NeedsQuorum;
 }
 
@@ -90,7 +106,8 @@ impl Directory {
             let Some(client) = client else { return Ok(None) };
             let uplinks = exits.iter().flat_map(|row| &row.exits);
             let uplinks = uplinks.filter_map(|exit| Domain::parse(&exit.hostname).ok());
-            let others: BTreeSet<Domain> = uplinks.filter(|name| *name != client).collect();
+            let edges = self.edge_hosts().await?;
+            let others: BTreeSet<Domain> = uplinks.chain(edges).filter(|name| *name != client).collect();
             let mx = std::iter::once(client.clone()).chain(others).collect();
             let mut layers = BTreeMap::new();
             for (setting, services) in LAYERS {
@@ -165,6 +182,22 @@ impl Directory {
                 _ => Ok(()),
             }
         })
+    }
+
+    /// The edges' names within local domains. For a hosting company's name, the cluster may get no certificate.
+    async fn edge_hosts(&self) -> Result<Vec<Domain>, RecordError> {
+        let mut hosts = Vec::new();
+        for EdgeName { hostname } in self.load::<EdgeNames>(&Scope::Cluster, "").await?.value.edges {
+            let mut name = hostname.as_str();
+            while let (Ok(domain), Some((_, parent))) = (Domain::parse(name), name.split_once('.')) {
+                if self.is_local(&domain).await? {
+                    hosts.extend(Domain::parse(&hostname));
+                    break;
+                }
+                name = parent;
+            }
+        }
+        Ok(hosts)
     }
 
     async fn first_domain(&self, stored: &FirstDomain) -> Result<Option<Domain>, RecordError> {

@@ -89,7 +89,7 @@ pub mod record_types {
     pub use crate::expired_password::ExpiredPassword;
     pub use crate::footer::Footer;
     pub use crate::former_addresses::FormerAddresses;
-    pub use crate::host_names::{FirstDomain, NodePorts};
+    pub use crate::host_names::{EdgeNames, FirstDomain, NodePorts};
     pub use crate::imported::Imported;
     pub use crate::login_policy::LoginPolicyRecord;
     pub use crate::profile::Profile;
