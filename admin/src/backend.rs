@@ -1,6 +1,7 @@
 //! The interface that the node implements for the handlers.
 
 pub(crate) mod dns;
+pub(crate) mod edges;
 pub(crate) mod operations;
 pub(crate) mod storage;
 
@@ -254,6 +255,11 @@ pub trait Node: Send + Sync + 'static {
     /// # Errors
     /// [`AdminError`].
     async fn send_reports(&self) -> Result<api::reports::ReportsSent, AdminError>;
+
+    /// The paired edges.
+    fn edges(&self) -> Option<&dyn edges::Edges> {
+        None
+    }
 
     /// The mail that the filter holds.
     fn holds(&self) -> Option<filter::hold::Holds> {

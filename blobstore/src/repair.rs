@@ -408,9 +408,11 @@ impl Repair {
         let is_fed = left.is_empty() || left.len() < wanted;
         self.starved = (!is_fed && !goes_far).then(|| self.starved.unwrap_or_else(Instant::now));
         if !far.is_empty() {
-            left = self
-                .fetch_from(&self.fetcher.over_wan(), left, &far, WAN_FETCHES)
-                .await?;
+            let fetcher = match far.iter().all(|node| self.rpc.mirror_class(*node) == Class::Bulk) {
+                true => self.fetcher.over_wan(),
+                false => self.fetcher.over_wan().urgently(),
+            };
+            left = self.fetch_from(&fetcher, left, &far, WAN_FETCHES).await?;
         }
         if self.is_mirror() {
             // It lags. Only what all voters lack as well is not to be had.

@@ -13,10 +13,10 @@ const PASS_INTERVAL: Duration = Duration::from_secs(60);
 const LEADER_POLL: Duration = Duration::from_secs(5);
 
 /// The checks of incoming mail. They have a resolver of their own, so that strangers cannot empty the queue's cache.
-pub(crate) fn checks(cluster: &Cluster, counters: Arc<reports::Counters>) -> Result<smtp::Checks, StartError> {
+pub(crate) fn checks(cluster: &Cluster, observer: Arc<dyn mailauth::Observer>) -> Result<smtp::Checks, StartError> {
     Ok(smtp::Checks {
         verifier: Arc::new(DnsVerifier::new(resolver(cluster)?)),
-        observer: Some(counters),
+        observer: Some(observer),
     })
 }
 

@@ -1,6 +1,7 @@
 //! Parses the command line and carries it out.
 
 mod check;
+mod edge;
 mod install;
 mod restored;
 
@@ -87,11 +88,18 @@ async fn carry_out(mut cli: Cli) -> Result<(), Failure> {
             commands::run(config, &path).await
         }
         Local::ClusterRestored { dir, json } => restored::run(&dir, json).await,
+        Local::Edge { command, dir, json } => edge::run(command, dir, json).await,
         Local::ConfigCheck { config, json } => check::run(&config, json),
         Local::Import { node, command, json } => migrate::import_any(node, command, json).await,
         Local::Export { node, command, json } => migrate::export(node, command, json).await,
         Local::Backup { node, command, json } => backup::commands::run(&node, command, json).await,
         Local::Install { command, config, json } => install::run(command, config, json).await,
+        Local::Uplink {
+            command,
+            dir,
+            config,
+            json,
+        } => crate::setup::uplinks::run(command, dir, config, json).await,
         Local::ClusterInit {
             config,
             name,

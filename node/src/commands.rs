@@ -194,6 +194,7 @@ impl JoiningNode<'_> {
             address: self.address.clone(),
         };
         let request = codec::encode(version, &request, JOIN_MESSAGE_BYTES).map_err(failed)?;
+        let edges: Vec<String> = token.edges().map(str::to_owned).collect();
         let joiner = Joiner {
             token,
             socket,
@@ -233,6 +234,9 @@ impl JoiningNode<'_> {
         }
         files::write_value(self.disk, SEED, &Seed { nodes: answer.nodes }).map_err(failed)?;
         files::write_value(self.disk, PLACES, &answer.places).map_err(failed)?;
+        if !edges.is_empty() {
+            files::write_value(self.disk, files::EDGES, &edges).map_err(failed)?;
+        }
         if !answer.seal_keys.is_empty() {
             files::write_value(self.disk, SEAL_KEYS, &answer.seal_keys).map_err(failed)?;
         }
@@ -340,6 +344,7 @@ pub fn run(config: Config, path: &Path) -> BoxFuture<'_, Result<(), Failure>> {
         })?;
         notify("READY=1\nSTATUS=Serving");
         node.measure_stalls();
+        node.install_dialer();
         let restarter = node.offer_restart(Arc::clone(&program));
         let mut removed = None;
         let failure = loop {
@@ -381,7 +386,7 @@ pub fn run(config: Config, path: &Path) -> BoxFuture<'_, Result<(), Failure>> {
 }
 
 /// Lets the process have as many files open as it may: mostly that is 1024 at first, of which each connection takes one.
-fn raise_open_files() {
+pub(crate) fn raise_open_files() {
     let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
     let raised = Rlimit {
         current: maximum,

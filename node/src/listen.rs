@@ -9,6 +9,7 @@ use std::sync::Arc;
 use core_types::BoxFuture;
 use core_types::limits::{CONNECTIONS_MAX, CONNECTIONS_PER_ADDRESS_MAX};
 use listener::{Connection, Limiter, Listening, ProxyListener, ServerTls, serve_listener};
+use management::{Backend, Edges};
 use rustix::io::Errno;
 use rustix::process::{Resource, getrlimit};
 use smtp::Role;
@@ -26,15 +27,16 @@ type Limiters = Vec<(&'static str, Limiter)>;
 
 /// Binds everything that the configuration names.
 pub(crate) fn bind_all<'a>(
-    cluster: &'a Arc<Cluster>,
+    backend: &'a Backend,
     tls: &'a Arc<ServerTls>,
     smtp: smtp::Context,
-    search: &'a search::Search,
     self_service: Option<axum::Router>,
     listeners: &'a mut JoinSet<()>,
 ) -> BoxFuture<'a, Result<Limiters, StartError>> {
     Box::pin(async move {
+        let (cluster, search) = (&backend.cluster, &backend.search);
         let mut bind = Binding {
+            edges: Arc::clone(&backend.edges),
             cluster: Arc::clone(cluster),
             tls: Arc::clone(tls),
             limiter: Limiter::new(connections_max(), CONNECTIONS_PER_ADDRESS_MAX),
@@ -110,6 +112,7 @@ const FILES_KEPT: usize = 1500;
 const HTTPS_CONNECTIONS_PER_ADDRESS_MAX: usize = 2000;
 
 struct Binding {
+    edges: Arc<Edges>,
     cluster: Arc<Cluster>,
     tls: Arc<ServerTls>,
     limiter: Limiter,
@@ -130,7 +133,8 @@ impl Binding {
             PlainLogin::Never => listener::PlainLogin::Never,
             PlainLogin::Always => listener::PlainLogin::Always,
         };
-        for address in self.cluster.config.listen.addresses(service) {
+        let addresses = Vec::from_iter(self.cluster.config.listen.addresses(service));
+        for &address in &addresses {
             let Some(listener) = bind(&self.cluster, service, address).await? else {
                 continue;
             };
@@ -142,13 +146,7 @@ impl Binding {
                 implicit_tls,
                 plain_login,
             };
-            let limiter = self.limiter.listener();
-            let limiter = match service {
-                "smtp" | "lmtp" | "http" => limiter,
-                "https" => limiter.with_logins().raised_to(HTTPS_CONNECTIONS_PER_ADDRESS_MAX),
-                _ => limiter.with_logins(),
-            };
-            self.bound.push((service, limiter.clone()));
+            let limiter = self.add_limiter(service);
             listeners.spawn(serve_listener(
                 listener,
                 listening,
@@ -158,7 +156,33 @@ impl Binding {
                 serve.clone(),
             ));
         }
+        // A service that is bound to loopback only is not meant for other machines.
+        if addresses.iter().any(|address| !address.ip().is_loopback())
+            && let Some(forwarded) = self.edges.listen(service)
+        {
+            let listening = Listening {
+                tls: Some(Arc::clone(&self.tls)),
+                implicit_tls,
+                plain_login: listener::PlainLogin::Never,
+            };
+            let serve = move |connection| -> BoxFuture<'static, ()> {
+                Box::pin(directory::with_untrusted_address(serve(connection)))
+            };
+            let (limiter, shutdown) = (self.add_limiter(service), self.cluster.shutdown.clone());
+            listeners.spawn(serve_listener(forwarded, listening, limiter, busy, shutdown, serve));
+        }
         Ok(())
+    }
+
+    fn add_limiter(&mut self, service: &'static str) -> Limiter {
+        let limiter = self.limiter.listener();
+        let limiter = match service {
+            "smtp" | "lmtp" | "http" => limiter,
+            "https" => limiter.with_logins().raised_to(HTTPS_CONNECTIONS_PER_ADDRESS_MAX),
+            _ => limiter.with_logins(),
+        };
+        self.bound.push((service, limiter.clone()));
+        limiter
     }
 }
 

@@ -9,6 +9,7 @@ mod file;
 mod filtering;
 mod service;
 mod terminal;
+pub(crate) mod uplinks;
 
 use std::io::{BufRead as _, Read as _};
 use std::path::{Path, PathBuf};
@@ -67,11 +68,12 @@ pub(crate) async fn run(options: &Setup, path: Option<PathBuf>, json: bool) -> R
     let goal = Goal::of(options, domain)?;
     let mut destinations = alerts::from_options(options)?;
     let mut filtering = filtering::Plan::from_options(options)?;
-    let file = ConfigFile::plan(path, &options.file, domain)?;
+    let mut file = ConfigFile::plan(path, &options.file, domain)?;
+    file.add_uplinks(&options.uplink).await?;
     let config = &file.config;
     let client = Client::of_node(&config.data_dir);
     let is_running = client.call(endpoints::STATUS).await.is_ok();
-    let service = Service::choose(&file.path, &config.data_dir);
+    let service = Service::choose(&file.path, config);
     let mut checks = checks::all(config, domain, is_running).await;
     checks.push(service.check());
     let line = |check: &Check| format!("{}: {}", check.name, check.message);
@@ -352,7 +354,7 @@ fn print(report: &Report, status: &Status, next: &str, valid_seconds: u64) {
 }
 
 /// The output of a system program, if it exists and succeeds.
-fn output_of(program: &str, arguments: &[&str]) -> Option<String> {
+pub(crate) fn output_of(program: &str, arguments: &[&str]) -> Option<String> {
     let output = std::process::Command::new(program).args(arguments).output().ok()?;
     let text = String::from_utf8_lossy(&output.stdout).trim().to_owned();
     output.status.success().then_some(text)

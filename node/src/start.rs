@@ -4,11 +4,13 @@ mod account_cleanup;
 mod acme;
 mod auditing;
 mod backups;
+mod dialer;
 mod filter;
 mod floating;
 mod hold;
 mod jmap;
 mod ldap;
+mod masquerade;
 mod migration;
 mod pages;
 mod purge;
@@ -48,6 +50,8 @@ pub struct Node {
     backend: Arc<Backend>,
     pub(crate) certificate: Arc<Certificate>,
     floating: Arc<vip::Trouble>,
+    routing: Arc<routing::Problems>,
+    masquerade: Arc<masquerade::Detector>,
     pool: Arc<dyn BlockingPool>,
     groupware: groupware::Groupware,
     files: files::Files,
@@ -74,6 +78,9 @@ impl Node {
             let environment = system::open(&config).await?;
             let mut node = Self::open(config, environment, search::open).await?;
             let (cluster, backend) = (Arc::clone(&node.cluster), Arc::clone(&node.backend));
+            let routing = routing::start(&cluster.config, cluster.identity.node(), Arc::clone(&node.routing));
+            node.tasks.spawn(routing);
+            node.tasks.spawn(Arc::clone(&node.masquerade).run(Arc::clone(&cluster)));
             let api = admin::Api::new(cluster.store.clone(), Arc::<Backend>::clone(&backend));
             let api: Arc<dyn admin_api::local::Service> = Arc::new(api);
             auditing::start(&backend, &mut node.tasks);
@@ -95,6 +102,8 @@ impl Node {
             ldap::start(&backend, &api, &mut node.tasks);
             migration::start(&backend.cluster, &api, &mut node.tasks);
             node.login = pages::user_login(&backend, &api);
+            // Before the cluster starts, which may wait for a site that is reached through an edge.
+            node.tasks.spawn(Arc::clone(&backend.edges).run());
             let mut early = JoinSet::new();
             {
                 let running = node.run();
@@ -236,14 +245,17 @@ impl Node {
             .register(ServiceId::TRACE, Arc::<trace::Store>::clone(&trace));
         let (certificate, floating) = (Arc::<Certificate>::default(), Arc::<vip::Trouble>::default());
         let screening = screening::open(&cluster)?;
+        let (routing, masquerade): (Arc<routing::Problems>, Arc<masquerade::Detector>) = Default::default();
         let host_checks = {
-            let screening = screening.clone();
+            let (screening, routing, masquerade) = (screening.clone(), Arc::clone(&routing), Arc::clone(&masquerade));
             let (certificate, floating) = (Arc::clone(&certificate), Arc::clone(&floating));
             move |now| {
                 certificate
                     .checks(now)
                     .into_iter()
                     .chain(floating.check())
+                    .chain(routing.checks())
+                    .chain(masquerade.checks())
                     .chain(screening.checks())
                     .collect()
             }
@@ -258,6 +270,7 @@ impl Node {
         ];
         let backend = Arc::new(Backend {
             cluster: Arc::clone(&cluster),
+            edges: management::Edges::new(&cluster),
             zones: zone::Zones::new(&cluster, published)?,
             reports: reporting::open(&cluster, &egress, Arc::clone(&pool)),
             hold: OnceLock::new(),
@@ -294,6 +307,8 @@ impl Node {
             backend,
             certificate,
             floating,
+            routing,
+            masquerade,
             pool,
             tls: None,
             login: None,
@@ -337,6 +352,7 @@ impl Node {
         let cluster = &self.cluster;
         sieve::start(cluster, &self.groupware, Arc::clone(&self.pool), &mut self.tasks);
         cluster.start(&mut self.tasks).await?;
+        self.backend.edges.until_published().await;
         // The nodes of a simulation share one log, and record no trace.
         if Recorder::installed().is_some() {
             let worker = cluster.workers.register("trace");
@@ -372,14 +388,15 @@ impl Node {
             self.certificate.serve(&tls);
             self.tls = Some(Arc::clone(&tls));
             acme::start(&self.backend, Some(&tls), &self.certificate, &mut self.tasks).await?;
-            let checks = crate::authentication::checks(cluster, Arc::clone(&self.backend.egress.counters))?;
+            let observer = masquerade::Tap(Arc::clone(&self.masquerade), Arc::clone(&self.backend.egress.counters));
+            let checks = crate::authentication::checks(cluster, Arc::new(observer))?;
             let pages = self.login.take().map(|login| pages::for_users(self, login, &filter));
-            let (cluster, search) = (&self.cluster, &self.backend.search);
+            let cluster = &self.cluster;
             let smtp = smtp::Context {
                 checks: Some(checks),
                 ..submission
             };
-            let limiters = listen::bind_all(cluster, &tls, smtp, search, pages, &mut self.listeners).await?;
+            let limiters = listen::bind_all(&self.backend, &tls, smtp, pages, &mut self.listeners).await?;
             self.backend.listeners.get_or_init(|| limiters);
             if let Some(files) = cluster.config.tls.clone() {
                 let worker = cluster.workers.register("certificate");

@@ -34,14 +34,7 @@ impl Network for SystemNetwork {
     }
 
     fn uplink_socket(&self, address: SocketAddr, device: Option<&str>) -> io::Result<Socket> {
-        let socket = socket2::Socket::new(socket2::Domain::for_address(address), socket2::Type::DGRAM, None)?;
-        // First: binding to an address does not decide by which device datagrams leave.
-        if let Some(device) = device {
-            bind_to_device(&socket, device)?;
-        }
-        socket.bind(&address.into())?;
-        socket.set_nonblocking(true)?;
-        Ok(Socket::Std(socket.into()))
+        source_of(address.ip(), device).udp(address.port()).map(Socket::Std)
     }
 
     async fn listen(&self, address: SocketAddr) -> io::Result<AnyListener> {
@@ -59,8 +52,7 @@ impl Network for SystemNetwork {
     }
 
     fn uplink_outbound(&self, source: IpAddr, device: Option<&str>) -> Arc<dyn Outbound> {
-        let device = device.map(str::to_owned);
-        Arc::new(Bound { source, device })
+        Arc::new(Bound(source_of(source, device)))
     }
 
     fn dns(&self, servers: &[SocketAddr]) -> io::Result<Arc<dyn Dns>> {
@@ -79,19 +71,53 @@ impl Network for SystemNetwork {
     fn validating_dns(&self, servers: &[SocketAddr], dnssec: dns::Dnssec) -> io::Result<Arc<dyn Dns>> {
         Ok(Arc::new(dns::Resolver::with_dnssec(servers, dnssec)?))
     }
+
+    fn uplink_dns(
+        &self,
+        servers: &[SocketAddr],
+        dnssec: dns::Dnssec,
+        source: IpAddr,
+        device: Option<&str>,
+    ) -> io::Result<Arc<dyn Dns>> {
+        let source = source_of(source, device);
+        Ok(Arc::new(dns::Resolver::with_source(servers, dnssec, Some(&source))?))
+    }
+
+    fn name_servers(&self, configured: &[SocketAddr]) -> Vec<SocketAddr> {
+        match configured {
+            [] => dns::system_servers(),
+            _ => configured.to_vec(),
+        }
+    }
+
+    fn is_system_route(&self, to: IpAddr, source: IpAddr, device: Option<&str>) -> bool {
+        // Connecting a UDP socket chooses its address, and sends nothing.
+        let chosen = |source: dns::Source| {
+            let socket = source.udp(0).ok()?;
+            socket.connect((to, DISCARD_PORT)).ok()?;
+            Some(socket.local_addr().ok()?.ip())
+        };
+        let any = if to.is_ipv6() {
+            IpAddr::from([0_u16; 8])
+        } else {
+            IpAddr::from([0_u8; 4])
+        };
+        let Some(system) = chosen(source_of(any, None)) else {
+            return false;
+        };
+        if source.is_ipv6() == to.is_ipv6() {
+            return chosen(source_of(source, device)) == Some(system);
+        }
+        pnet_datalink::interfaces().iter().any(|interface| {
+            let has = |address: IpAddr| interface.ips.iter().any(|network| network.ip() == address);
+            has(system) && (has(source) || device == Some(&interface.name))
+        })
+    }
 }
 
-#[cfg(target_os = "linux")]
-fn bind_to_device(socket: &socket2::Socket, device: &str) -> io::Result<()> {
-    socket.bind_device(Some(device.as_bytes()))
-}
-
-#[cfg(not(target_os = "linux"))]
-fn bind_to_device(_: &socket2::Socket, _: &str) -> io::Result<()> {
-    Err(io::Error::new(
-        io::ErrorKind::Unsupported,
-        "binding to a network device is supported on Linux only",
-    ))
+fn source_of(address: IpAddr, device: Option<&str>) -> dns::Source {
+    let device = device.map(str::to_owned);
+    dns::Source { address, device }
 }
 
 #[async_trait]
@@ -105,24 +131,12 @@ impl Outbound for SystemNetwork {
 }
 
 /// Connections that leave by one uplink.
-struct Bound {
-    source: IpAddr,
-    device: Option<String>,
-}
+struct Bound(dns::Source);
 
 #[async_trait]
 impl Outbound for Bound {
     async fn connect(&self, address: SocketAddr) -> io::Result<listener::BoxStream> {
-        let socket = match self.source {
-            IpAddr::V4(_) => tokio::net::TcpSocket::new_v4()?,
-            IpAddr::V6(_) => tokio::net::TcpSocket::new_v6()?,
-        };
-        if let Some(device) = &self.device {
-            bind_to_device(&socket2::SockRef::from(&socket), device)?;
-        }
-        socket.bind(SocketAddr::new(self.source, 0))?;
-        socket.set_nodelay(true)?;
-        Ok(Box::new(socket.connect(address).await?))
+        Ok(Box::new(self.0.connect(address).await?))
     }
 }
 
@@ -252,6 +266,7 @@ fn index_timeout(directory: &Path) -> Duration {
     limits::INDEX_OPEN_TIME + Duration::from_secs(bytes / limits::INDEX_OPEN_BYTES_PER_SECOND)
 }
 
+const DISCARD_PORT: u16 = 9;
 /// Where Linux keeps a random id of the present boot. Without it every unclean start verifies the index.
 const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
 /// How long the lock of the data directory is waited for.

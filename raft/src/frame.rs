@@ -110,6 +110,8 @@ pub(crate) enum Request {
         append: AppendEntriesRequest<TypeConfig>,
         blobs: Vec<Blob>,
     },
+    /// As `NodeHeartbeat`, but the next one comes much later. Needs feature level 8.
+    SlowNodeHeartbeat(NodeHeartbeat),
 }
 
 /// The heartbeat of all idle groups that one node leads and another follows.

@@ -337,8 +337,8 @@ impl Groups {
 
 impl Handler<RaftProtocol> for Groups {
     async fn handle(&self, from: NodeId, frame: Frame) -> Result<Reply, Refused> {
-        if let Request::NodeHeartbeat(heartbeat) = &frame.request {
-            return Ok(node_heartbeat::serve(&self.inner, from, heartbeat).await);
+        if let Some((heartbeat, pace)) = node_heartbeat::of(&frame.request) {
+            return Ok(node_heartbeat::serve(&self.inner, from, heartbeat, pace).await);
         }
         let (id, incarnation) = (frame.group, frame.incarnation);
         let here = |from, request| async move {

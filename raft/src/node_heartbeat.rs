@@ -20,12 +20,33 @@ use crate::groups::Inner;
 use crate::log::GroupKey;
 use crate::network::exchange;
 
+/// The interval of node heartbeats over a metered route.
+pub(crate) const SLOW_INTERVAL: Duration = Duration::from_secs(20);
+/// How long one of them counts, provided that the transport reaches the other node.
+pub(crate) const SLOW_TIMEOUT: Duration = Duration::from_secs(25);
+
+/// How often a peer gets node heartbeats.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Pace {
+    Normal,
+    Slow,
+}
+
+/// The node heartbeat in a request, if it is one.
+pub(crate) fn of(request: &Request) -> Option<(&NodeHeartbeat, Pace)> {
+    match request {
+        Request::NodeHeartbeat(heartbeat) => Some((heartbeat, Pace::Normal)),
+        Request::SlowNodeHeartbeat(heartbeat) => Some((heartbeat, Pace::Slow)),
+        _ => None,
+    }
+}
+
 /// One group's part of the heartbeat for one peer.
 struct Part {
     group: Group,
     idle: IdleGroup,
     /// The members for which the peer answers, including itself.
-    members: Vec<NodeId>,
+    members: Vec<Member>,
 }
 
 /// Sends this node's heartbeats and watches for those of others, until the groups are dropped.
@@ -37,7 +58,12 @@ pub(crate) async fn run(inner: Weak<Inner>) {
             (round, due) = (round.wrapping_add(1), Instant::now() + interval(&inner));
             let rpc = &inner.dependencies.rpc;
             for (peer, parts) in plan(&**rpc, &groups, round) {
-                tokio::spawn(send(Arc::clone(rpc), peer, parts, inner.config.rpc_timeout));
+                let pace = pace(&**rpc, peer, &parts);
+                let mut members = parts.iter().flat_map(|part| &part.members);
+                if pace == Pace::Slow && members.all(|member| member.can_wait || !rpc.is_reachable(member.node)) {
+                    continue;
+                }
+                tokio::spawn(send(Arc::clone(rpc), peer, parts, pace, inner.config.rpc_timeout));
             }
         }
         let deadlines = groups.into_iter().filter_map(|group| group.inner.watch_leader());
@@ -55,6 +81,16 @@ fn interval(inner: &Inner) -> Duration {
         .min(config.directory_timers.node_heartbeat())
 }
 
+/// The voters of a mailbox group keep the normal pace, because survivor mode depends on when they were last heard.
+fn pace(rpc: &dyn Rpc, peer: NodeId, parts: &[Part]) -> Pace {
+    let may_slow =
+        |part: &Part| part.idle.group == GroupId::DIRECTORY || part.members.iter().all(|member| !member.is_voter);
+    match rpc.is_metered(peer) && parts.iter().all(may_slow) {
+        true => Pace::Slow,
+        false => Pace::Normal,
+    }
+}
+
 fn plan(rpc: &dyn Rpc, groups: &[Group], round: usize) -> BTreeMap<NodeId, Vec<Part>> {
     let mut plan: BTreeMap<NodeId, Vec<Part>> = BTreeMap::new();
     for group in groups {
@@ -69,12 +105,12 @@ fn plan(rpc: &dyn Rpc, groups: &[Group], round: usize) -> BTreeMap<NodeId, Vec<P
         for member in members {
             match rpc.remote_site(member.node).filter(|_| !member.is_voter) {
                 Some(site) => sites.entry(site).or_default().push(member),
-                None => add(member.node, vec![member.node]),
+                None => add(member.node, vec![member]),
             }
         }
-        for learners in sites.values() {
-            if let Some(relay) = choose_relay(rpc, learners, round) {
-                add(relay, learners.iter().map(|learner| learner.node).collect());
+        for learners in sites.into_values() {
+            if let Some(relay) = choose_relay(rpc, &learners, round) {
+                add(relay, learners);
             }
         }
     }
@@ -89,7 +125,7 @@ fn choose_relay(rpc: &dyn Rpc, learners: &[Member], round: usize) -> Option<Node
     Some(relay.node)
 }
 
-async fn send(rpc: Arc<dyn Rpc>, peer: NodeId, parts: Vec<Part>, timeout: Duration) {
+async fn send(rpc: Arc<dyn Rpc>, peer: NodeId, parts: Vec<Part>, pace: Pace, timeout: Duration) {
     let forwarded = parts.iter().filter(|part| part.members.len() > 1);
     let heartbeat = NodeHeartbeat {
         leader: rpc.node(),
@@ -97,7 +133,7 @@ async fn send(rpc: Arc<dyn Rpc>, peer: NodeId, parts: Vec<Part>, timeout: Durati
         forward: forwarded.map(|part| part.idle.group).collect(),
     };
     let sent = Instant::now();
-    let Some(unconfirmed) = call(&*rpc, peer, heartbeat, timeout).await else {
+    let Some(unconfirmed) = call(&*rpc, peer, heartbeat, pace, timeout).await else {
         return;
     };
     for Part { group, idle, members } in parts {
@@ -105,9 +141,9 @@ async fn send(rpc: Arc<dyn Rpc>, peer: NodeId, parts: Vec<Part>, timeout: Durati
         // A relay that does not confirm has forwarded nothing.
         let answers: Vec<_> = members
             .iter()
-            .map(|node| (*node, confirms(peer) && confirms(*node)))
+            .map(|member| (member.node, confirms(peer) && confirms(member.node)))
             .collect();
-        group.inner.note_confirmations(idle, sent, &answers);
+        group.inner.note_confirmations(idle, sent, pace, &answers);
     }
 }
 
@@ -116,13 +152,17 @@ async fn call(
     rpc: &dyn Rpc,
     peer: NodeId,
     heartbeat: NodeHeartbeat,
+    pace: Pace,
     timeout: Duration,
 ) -> Option<BTreeSet<(GroupId, NodeId)>> {
     let unused = GroupKey {
         group: GroupId::DIRECTORY,
         incarnation: Incarnation(0),
     };
-    let request = Request::NodeHeartbeat(heartbeat);
+    let request = match pace {
+        Pace::Normal => Request::NodeHeartbeat(heartbeat),
+        Pace::Slow => Request::SlowNodeHeartbeat(heartbeat),
+    };
     match exchange(rpc, unused, peer, Class::Control, request, timeout).await {
         Ok(Ok(Response::Unconfirmed(replicas))) => Some(replicas),
         _ => None,
@@ -130,7 +170,7 @@ async fn call(
 }
 
 /// Answers a node heartbeat.
-pub(crate) async fn serve(inner: &Inner, from: NodeId, heartbeat: &NodeHeartbeat) -> Reply {
+pub(crate) async fn serve(inner: &Inner, from: NodeId, heartbeat: &NodeHeartbeat, pace: Pace) -> Reply {
     let (rpc, leader) = (&*inner.dependencies.rpc, heartbeat.leader);
     // As in the relay tree: only a node of this site forwards, and only for a leader at another.
     let is_forwarded = !rpc.is_remote(from) && rpc.is_remote(leader) && heartbeat.forward.is_empty();
@@ -141,7 +181,7 @@ pub(crate) async fn serve(inner: &Inner, from: NodeId, heartbeat: &NodeHeartbeat
     }
     let checks = heartbeat.groups.iter().map(|idle| async move {
         let group = inner.group(idle.group)?;
-        group.inner.confirm_idle(leader, *idle).await.then_some(group)
+        group.inner.confirm_idle(leader, *idle, pace).await.then_some(group)
     });
     let confirmed = join_all(checks).await;
     let mut unconfirmed = BTreeSet::new();
@@ -167,7 +207,7 @@ pub(crate) async fn serve(inner: &Inner, from: NodeId, heartbeat: &NodeHeartbeat
             groups,
             forward: BTreeSet::new(),
         };
-        call(rpc, learner, heartbeat, timeout).await.unwrap_or(all)
+        call(rpc, learner, heartbeat, pace, timeout).await.unwrap_or(all)
     });
     unconfirmed.extend(join_all(forwards).await.into_iter().flatten());
     Ok(Response::Unconfirmed(unconfirmed))

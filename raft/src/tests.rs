@@ -76,6 +76,8 @@ pub(super) struct Net {
     lagging: Mutex<BTreeSet<NodeId>>,
     /// Nodes that are known to stand together at a second site.
     abroad: Mutex<BTreeSet<NodeId>>,
+    /// Nodes behind a metered line.
+    metered: Mutex<BTreeSet<NodeId>>,
     /// What was asked between the two sites.
     crossed: Mutex<Vec<crate::frame::Request>>,
     /// While this is set, it collects all Raft requests.
@@ -222,6 +224,11 @@ impl Rpc for LocalRpc {
             }
             _ => Err(CallError::NoAnswer(to)),
         }
+    }
+
+    fn is_metered(&self, to: NodeId) -> bool {
+        let metered = self.net.metered.lock();
+        metered.contains(&to) != metered.contains(&self.node)
     }
 
     async fn has_stopped(&self, node: NodeId) -> bool {

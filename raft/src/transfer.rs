@@ -72,7 +72,11 @@ async fn send_once(
     let room = if is_far { WAN_CHUNK_BYTES } else { limits::CHUNK_BYTES };
     // A site needs the directory also when only a metered link leads there, which bulk does not take.
     let is_urgent = network.group == GroupId::DIRECTORY && is_far;
-    let class = if is_urgent { Class::Blob } else { Class::Bulk };
+    let class = if is_urgent {
+        Class::Blob
+    } else {
+        network.rpc.mirror_class(to)
+    };
     let mut offset = 0;
     let mut failures = 0;
     loop {

@@ -17,7 +17,8 @@ use instant_acme::{
 };
 use outbound::https::{self, Request};
 use rcgen::{CertificateParams, DistinguishedName, KeyPair};
-use state::records::Scope;
+use serde::{Deserialize, Serialize};
+use state::records::{MergePolicy, Scope};
 use tokio::time::{sleep, timeout};
 
 use crate::lease::Challenge;
@@ -165,6 +166,9 @@ impl Client {
             },
         };
         order.lease.publish(&published).await.map_err(failed)?;
+        if is_dns && self.has_provider(order.name).await? {
+            sleep(PROVIDER_PAUSE).await;
+        }
         // The authority is asked anyway: this node's resolver may have an internal view, or a cached denial.
         let is_published = !is_dns
             || timeout(DNS_TIMEOUT, self.await_txt(order.name, &published))
@@ -175,6 +179,27 @@ impl Client {
             challenge.set_ready().await?;
         }
         Ok(is_published)
+    }
+
+    /// Whether the name's records go to a DNS provider.
+    async fn has_provider(&self, name: &str) -> Result<bool, Error> {
+        let domains = self
+            .directory
+            .domains()
+            .await
+            .map_err(failed)?
+            .into_iter()
+            .map(|row| row.domain);
+        let home = domains
+            .filter(|domain| is_within(name, domain.as_str()))
+            .max_by_key(|domain| domain.as_str().len());
+        let Some(home) = home else { return Ok(false) };
+        let stored = self.directory.load::<ZoneProvider>(&Scope::Domain(home), "").await;
+        Ok(stored
+            .map_err(failed)?
+            .value
+            .provider
+            .is_some_and(|provider| provider.name != "dyndns2"))
     }
 
     async fn await_txt(&self, name: &str, challenge: &Challenge) {
@@ -332,6 +357,22 @@ fn describe(error: Error) -> String {
     }
 }
 
+/// The provider in a domain's DNS settings. The crate `zone` writes them.
+#[derive(Default, Serialize, Deserialize)]
+pub struct ZoneProvider {
+    provider: Option<ProviderName>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct ProviderName {
+    name: String,
+}
+
+impl directory::RecordType for ZoneProvider {
+    const KIND: &'static str = "zone";
+    const POLICY: MergePolicy = MergePolicy::NeedsQuorum;
+}
+
 /// Our HTTPS client as `instant_acme` wants it.
 #[derive(Clone)]
 struct Http {
@@ -374,6 +415,8 @@ const LACKS_HTTP: &str = "not every node has `listen.http`, and the authority ma
 /// How long a TXT record may take to appear.
 const DNS_TIMEOUT: Duration = Duration::from_secs(120);
 const DNS_PAUSE: Duration = Duration::from_secs(5);
+/// The time for a provider to copy a record to all of its name servers, of which one lookup reaches only one.
+const PROVIDER_PAUSE: Duration = Duration::from_secs(60);
 const POLL_PAUSE_MIN: Duration = Duration::from_millis(500);
 const POLL_PAUSE_MAX: Duration = Duration::from_secs(8);
 /// The pause after a refusal whose `Retry-After` is missing or invalid.

@@ -31,6 +31,7 @@ use async_trait::async_trait;
 /// The types of stored records, for the test of released formats.
 #[doc(hidden)]
 pub mod record_types {
+    pub use crate::client::ZoneProvider;
     pub use crate::lease::LeaseRecord;
     pub use crate::records::{Account, Certificate, Report};
 }

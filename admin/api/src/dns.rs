@@ -152,13 +152,59 @@ pub struct UpdateServer {
     pub dry_run: bool,
 }
 
-/// What the first update changes on an [`UpdateServer`].
+/// The values of [`DnsProvider::name`].
+pub const PROVIDERS: [&str; 7] = [
+    "cloudflare",
+    "desec",
+    "digitalocean",
+    "gandi",
+    "hetzner",
+    "route53",
+    DYNDNS2,
+];
+/// The provider name for any dynamic DNS service that speaks this protocol.
+pub const DYNDNS2: &str = "dyndns2";
+
+/// For [`crate::endpoints::SET_DNS_PROVIDER`].
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct DnsProvider {
+    /// `cloudflare`, `desec`, `digitalocean`, `gandi`, `hetzner`, `route53` or `dyndns2`.
+    pub name: String,
+    /// The API token; `KEY_ID:SECRET` for `route53`; `USER:PASSWORD` for `dyndns2`. No response has it.
+    pub key: String,
+    /// The zone, if it is not the domain.
+    #[serde(default)]
+    pub zone: Option<String>,
+    /// The `https` URL of the API, if it is not the provider's usual one. `dyndns2` needs it.
+    #[serde(default)]
+    pub endpoint: Option<String>,
+    /// The names that `dyndns2` updates; the primary host name if empty.
+    #[serde(default)]
+    pub hosts: Vec<String>,
+    /// Only list the changes.
+    #[serde(default)]
+    pub dry_run: bool,
+}
+
+impl fmt::Debug for DnsProvider {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("DnsProvider")
+            .field("name", &self.name)
+            .finish_non_exhaustive()
+    }
+}
+
+/// What the first update changes on an [`UpdateServer`] or at a [`DnsProvider`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct UpdatePlan {
     /// The records that the server loses.
     pub delete: Vec<DnsRecord>,
     /// The records that it gets.
     pub add: Vec<DnsRecord>,
+    /// What the update cannot do, or leaves to the administrator.
+    #[serde(default)]
+    pub notes: Vec<String>,
 }
 
 impl fmt::Debug for UpdateServer {

@@ -131,6 +131,16 @@ pub struct Job {
     verifies: bool,
     /// Whether the last verification passed.
     is_sound: bool,
+    /// What the cluster has recorded about the last attempt.
+    failure: Option<String>,
+}
+
+impl Job {
+    /// Whether its target is reached through an uplink.
+    #[must_use]
+    pub fn needs_internet(&self) -> BoxFuture<'_, bool> {
+        Box::pin(objects::is_on_internet(&self.target))
+    }
 }
 
 impl Schedule {
@@ -180,10 +190,27 @@ impl Schedule {
             Some(Job {
                 scheduled: settings.last_scheduled(interval, now()),
                 is_sound: known.corruption.is_none(),
+                failure: known.failure,
                 settings,
                 target,
                 verifies,
             })
+        })
+    }
+
+    /// Ends the pause after a failure.
+    pub fn retry_now(&mut self) {
+        self.last_run = None;
+    }
+
+    /// Tells the cluster why the backup does not run. It stays due.
+    #[must_use]
+    pub fn postpone(&self, job: Job, reason: String) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            if job.failure.as_ref() != Some(&reason) {
+                // Without a quorum, the next call reports it.
+                let _ = report(&self.client, &job.target, BackupEvent::Failed(reason)).await;
+            }
         })
     }
 

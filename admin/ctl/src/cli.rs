@@ -13,6 +13,7 @@ mod cluster;
 mod dkim;
 mod dns;
 mod domains;
+mod edges;
 mod examples;
 mod groupware_import;
 mod hold;
@@ -42,6 +43,7 @@ mod storage;
 mod tenants;
 mod tokens;
 mod trace;
+mod uplinks;
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
@@ -60,6 +62,7 @@ pub use cluster::Cluster;
 pub use dkim::Dkim;
 pub use dns::{DomainDns, Record};
 pub use domains::Domain;
+pub use edges::{Edge, LocalEdge};
 pub use groupware_import::{GroupwareImport, ImportAccounts, ImportCommand, ImportLogin};
 pub use hold::{DailyReport, Hold, HoldFilter, HoldSelection};
 pub use install::{Install, Restart, Setup, SetupFile, grammar};
@@ -88,6 +91,7 @@ pub use storage::Storage;
 pub use tenants::{Tenant, TenantBrand, TenantLimits};
 pub use tokens::Token;
 pub use trace::Trace;
+pub use uplinks::{LocalUplink, NewUplink, UplinkRestart};
 
 use admin_api::values::parse_duration;
 use clap::error::ErrorKind;
@@ -208,9 +212,12 @@ pub enum Command {
     /// Manage mirrors, the replicas of mailboxes at another site.
     #[command(subcommand)]
     Mirror(Mirror),
-    /// Manage uplinks, the ISP links that connect sites.
+    /// Manage uplinks, the nodes' ISP lines.
     #[command(subcommand)]
     Uplink(Uplink),
+    /// Run, pair and revoke edges: rented servers that give the cluster a fixed public address.
+    #[command(subcommand)]
+    Edge(Edge),
     /// Add, drain, replace and remove nodes.
     #[command(subcommand)]
     Node(Node),
@@ -431,6 +438,9 @@ pub enum Worker {
 /// `everpost uplink VERB`
 #[derive(Debug, Subcommand)]
 pub enum Uplink {
+    /// The commands that change this machine's configuration.
+    #[command(flatten)]
+    Local(LocalUplink),
     /// List the uplinks of all nodes, and whether each works.
     List,
     /// Test each uplink that has a host name: its DNS records, and outbound and inbound port 25. No mail is sent.

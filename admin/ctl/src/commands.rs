@@ -16,6 +16,7 @@ mod dkim;
 mod dns;
 mod domains;
 pub(crate) mod drills;
+pub(crate) mod edges;
 pub(crate) mod filter;
 mod hold;
 mod invitations;
@@ -63,7 +64,7 @@ use std::time::Duration;
 use admin_api::values::clean_address;
 use admin_api::{self as api, Endpoint, endpoints};
 
-use crate::cli::{Alias, Cli, Cluster, Command, Config, Key, Local, Node, Recover, Uplink, Worker};
+use crate::cli::{Alias, Cli, Cluster, Command, Config, Edge, Key, Local, Node, Recover, Uplink, Worker};
 use crate::client::Client;
 use crate::output::{self, octets};
 use crate::{Exit, Failure};
@@ -75,6 +76,7 @@ pub(crate) async fn run(cli: Cli) -> Result<Option<Local>, Failure> {
         json,
         dir,
         config,
+        is_dir_default,
         command,
         ..
     } = cli;
@@ -98,6 +100,10 @@ pub(crate) async fn run(cli: Cli) -> Result<Option<Local>, Failure> {
             }
         },
         Command::Cluster(Cluster::Restored) => Local::ClusterRestored { dir, json },
+        Command::Edge(Edge::Local(command)) => {
+            let dir = (!is_dir_default).then_some(dir);
+            Local::Edge { command, dir, json }
+        }
         Command::Run => Local::Run { config: config? },
         // The binary has carried it out if it is the first argument.
         Command::Sendmail { .. } => return Err(Failure::new(Exit::Usage, "no option may stand before `sendmail`")),
@@ -108,6 +114,12 @@ pub(crate) async fn run(cli: Cli) -> Result<Option<Local>, Failure> {
             let config = config.ok();
             Local::Install { command, config, json }
         }
+        Command::Uplink(Uplink::Local(command)) => Local::Uplink {
+            command,
+            dir: (!cli.is_dir_default).then_some(dir),
+            config: config.ok(),
+            json,
+        },
         Command::Config(Config::Check) => Local::ConfigCheck { config: config?, json },
         Command::Cluster(Cluster::Init {
             name,
@@ -243,6 +255,7 @@ impl Session {
             Command::Status { wan: false, groups } => self.status(groups).await,
             Command::Status { wan: true, .. } => self.ways().await,
             Command::Uplink(command) => self.uplink(command).await,
+            Command::Edge(command) => self.edge(command).await,
             Command::Token(command) => self.token(command).await,
             Command::Sender(command) => self.sender(command).await,
             Command::Share(command) => self.share(command).await,
@@ -330,6 +343,7 @@ impl Session {
 
     async fn uplink(&self, command: Uplink) -> Result<(), Failure> {
         match command {
+            Uplink::Local(_) => Err(Failure::new(Exit::Usage, "this command does not contact a node")),
             Uplink::List => self.uplinks().await,
             Uplink::Test { domain } => self.test_uplinks(&domain).await,
             Uplink::Drain {

@@ -32,7 +32,10 @@ impl Connection {
     pub(crate) async fn open(source: &LdapSource, url: &str) -> Result<Self, Error> {
         // An ldaps URL overrides StartTLS.
         let settings = LdapConnSettings::new().set_config(tls(source)?).set_starttls(true);
-        let opening = LdapConnAsync::with_settings(settings, url).boxed();
+        let opening = Box::pin(async move {
+            let socket = crate::socket::connect(url).await?;
+            LdapConnAsync::with_settings(settings.set_std_stream(socket), url).await
+        });
         let (driver, ldap) = guarded(url, "cannot connect with TLS", CONNECT_TIMEOUT, opening).await?;
         tokio::spawn(driver.drive());
         Ok(Self {

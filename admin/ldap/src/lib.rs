@@ -14,6 +14,7 @@ mod plan;
 mod records;
 mod schema;
 mod snapshot;
+mod socket;
 pub mod sources;
 mod sync;
 

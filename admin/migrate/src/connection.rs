@@ -6,10 +6,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ctl::cli::ImportTls;
+use outbound::dial::{self, Traffic};
 use outbound::{ClientTls, Outbound, https};
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
-use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
 pub(crate) struct Server {
@@ -72,8 +72,8 @@ impl Server {
     }
 
     pub(crate) async fn connect(&self) -> io::Result<Connection> {
-        let stream = within(CONNECT_TIMEOUT, listener::connect_host(&self.host, self.port)).await?;
-        stream.set_nodelay(true)?;
+        let connecting = dial::connect_host(&self.host, self.port, Traffic::Normal);
+        let (stream, _) = within(CONNECT_TIMEOUT, connecting).await?;
         let connection = Connection::new(Box::new(stream));
         match self.tls {
             ImportTls::Implicit => self.encrypt(connection).await,
@@ -178,16 +178,16 @@ impl dns::Dns for Direct {
     }
 
     async fn addresses(&self, host: &str) -> Result<dns::Addresses, dns::DnsError> {
-        let found = within(CONNECT_TIMEOUT, tokio::net::lookup_host((host, 0))).await;
+        let found = within(CONNECT_TIMEOUT, dial::resolve(host, 0)).await;
         let found = found.map_err(|error| dns::DnsError::Unavailable(error.to_string()))?;
-        Ok(Vec::from_iter(found.map(|address| address.ip())).into())
+        Ok(Vec::from_iter(found.iter().map(SocketAddr::ip)).into())
     }
 }
 
 #[async_trait::async_trait]
 impl Outbound for Direct {
     async fn connect(&self, address: SocketAddr) -> io::Result<listener::BoxStream> {
-        Ok(Box::new(within(CONNECT_TIMEOUT, TcpStream::connect(address)).await?))
+        within(CONNECT_TIMEOUT, dial::connect(address, Traffic::Normal)).await
     }
 }
 

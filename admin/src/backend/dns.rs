@@ -50,11 +50,14 @@ pub trait DomainDns: Send + Sync {
         request: api::UpdateServer,
     ) -> Result<api::UpdatePlan, AdminError>;
 
+    /// Tests and sets the DNS provider that gets the updates instead.
+    async fn set_provider(&self, domain: &Domain, request: api::DnsProvider) -> Result<api::UpdatePlan, AdminError>;
+
     /// Fails if other domains' records would break without this domain. It accepts a domain that is not local.
     async fn check_removal(&self, domain: &Domain) -> Result<(), AdminError>;
 
-    /// Ends the updates by RFC 2136.
+    /// Ends the updates.
     ///
-    /// Returns whether the domain had such a server.
+    /// Returns whether the domain had a server or a provider.
     async fn stop_updates(&self, domain: &Domain) -> Result<bool, AdminError>;
 }

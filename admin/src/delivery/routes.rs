@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use admin_api as api;
-use admin_api::route_url::SENDER_PREFIX;
+use admin_api::route_url::{FALLBACK, SENDER_PREFIX};
 use admin_error::{AdminError, Kind};
 use axum::Json;
 use axum::extract::{Path, State};
@@ -125,6 +125,11 @@ pub(crate) async fn check_level(context: &Context, name: &str, value: Option<&st
             let text = "only the route of one recipient domain can have the option relay: name that domain";
             return Err(AdminError::new(Kind::Usage, text));
         }
+        Some((FALLBACK, value)) if parse_route(value).is_ok_and(|it| it.is_relay || it.smart_host().is_none()) => {
+            let text = "the fallback relay must be a smart host, without the option relay";
+            return Err(AdminError::new(Kind::Usage, text));
+        }
+        Some((FALLBACK, _)) => Some(feature_level::FALLBACK_RELAY),
         Some((domain, _)) if domain.starts_with(SENDER_PREFIX) => Some(feature_level::ROUTE_OPTIONS),
         Some((_, value)) => parse_route(value).ok().and_then(|route| route.feature_level()),
         None => None,

@@ -83,6 +83,17 @@ pub(crate) async fn set_update_server(
         .map(Json)
 }
 
+pub(crate) async fn set_provider(
+    State(context): State<Context>,
+    Path(domain): Path<String>,
+    Body(request): Body<api::DnsProvider>,
+) -> Answer<api::UpdatePlan> {
+    dns(&context)?
+        .set_provider(&parse_domain(&domain)?, request)
+        .await
+        .map(Json)
+}
+
 pub(crate) async fn stop_updates(State(context): State<Context>, Path(domain): Path<String>) -> Answer<()> {
     let had_server = dns(&context)?.stop_updates(&parse_domain(&domain)?).await?;
     crate::request::notes::set_unchanged(!had_server);

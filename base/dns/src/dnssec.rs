@@ -22,11 +22,12 @@ use hickory_proto::rr::{Name, RData, Record, RecordType};
 use hickory_proto::serialize::binary::BinDecodable;
 use hickory_resolver::NameServerPool;
 use hickory_resolver::net::dnssec::DnssecDnsHandle;
-use hickory_resolver::net::runtime::TokioRuntimeProvider;
 use hickory_resolver::net::xfer::{DnsHandle, FirstAnswer};
 use hickory_resolver::net::{DnsError as ResponseError, NetError, NoRecords};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::time::{Instant, timeout};
+
+use crate::source::Sockets;
 
 /// The time for one validated lookup at one server.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(12);
@@ -89,7 +90,7 @@ pub enum Validated {
 /// Validates through one name server.
 pub(crate) struct Validator {
     server: String,
-    pool: NameServerPool<TokioRuntimeProvider>,
+    pool: NameServerPool<Sockets>,
     handle: DnssecDnsHandle<Upstream>,
     is_required: bool,
     probed: tokio::sync::Mutex<Probed>,
@@ -119,7 +120,7 @@ pub(crate) enum Support {
 }
 
 impl Validator {
-    pub(crate) fn new(server: String, pool: NameServerPool<TokioRuntimeProvider>, dnssec: &Dnssec) -> Self {
+    pub(crate) fn new(server: String, pool: NameServerPool<Sockets>, dnssec: &Dnssec) -> Self {
         let handle = DnssecDnsHandle::with_trust_anchor(Upstream(pool.clone()), Arc::clone(&dnssec.anchors));
         Self {
             server,
@@ -170,6 +171,15 @@ impl Validator {
         }
         probed.at = Some(Instant::now());
         probed.support
+    }
+
+    /// Has the next lookup ask the server, whatever failed before.
+    pub(crate) fn forget_failures(&self) {
+        *self.cache() = LruCache::new(CACHE_ENTRIES_MAX);
+        // A probe that holds the lock brings a new result anyway.
+        if let Ok(mut probed) = self.probed.try_lock() {
+            probed.at = None;
+        }
     }
 
     /// Whether the server answers a query without DNSSEC.
@@ -382,11 +392,11 @@ fn cache_time(response: &DnsResponse) -> Duration {
 /// hickory finds the zone of an unsigned answer by NS queries, which some load balancers fail. It then goes on to the
 /// parent name. That is safe, because the zone that it finds must still be proven unsigned.
 #[derive(Clone)]
-struct Upstream(NameServerPool<TokioRuntimeProvider>);
+struct Upstream(NameServerPool<Sockets>);
 
 impl DnsHandle for Upstream {
     type Response = BoxStream<'static, Result<DnsResponse, NetError>>;
-    type Runtime = TokioRuntimeProvider;
+    type Runtime = Sockets;
 
     fn send(&self, request: DnsRequest) -> Self::Response {
         budget::count_query();
@@ -423,7 +433,7 @@ fn with_canonical_dnames(mut response: DnsResponse) -> DnsResponse {
     response
 }
 
-const BOGUS: &str = "DNSSEC validation failed";
+pub(crate) const BOGUS: &str = "DNSSEC validation failed";
 
 #[cfg(test)]
 mod tests;

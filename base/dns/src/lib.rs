@@ -4,6 +4,7 @@ mod cache;
 mod dnssec;
 mod publish;
 mod resolver;
+mod source;
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -14,7 +15,8 @@ use core_types::Domain;
 pub use dnssec::{Dnssec, Validated};
 pub use hickory_proto::rr::{RData, RecordType};
 pub use publish::{RecordSource, ZoneRecord};
-pub use resolver::Resolver;
+pub use resolver::{Resolver, system_servers};
+pub use source::Source;
 
 /// DNS as far as mail to other domains needs it.
 #[async_trait]
@@ -58,6 +60,14 @@ pub trait Dns: Send + Sync {
     async fn validated(&self, _name: &str, _kind: RecordType) -> Result<Validated, DnsError> {
         Ok(Validated::Insecure)
     }
+
+    /// Whether the first name server responds at all. No cache is used.
+    async fn ping(&self) -> bool {
+        false
+    }
+
+    /// Drops cached failures, because the network has changed.
+    fn forget_failures(&self) {}
 }
 
 /// The answer to a [`Dns::lookup`].
@@ -110,4 +120,15 @@ pub enum DnsError {
     NoSuchName,
     /// No answer, or a server's failure; why. Try again.
     Unavailable(String),
+}
+
+impl DnsError {
+    /// Whether a server has answered, so that asking over another path would not help, or would bypass DNSSEC.
+    #[must_use]
+    pub fn is_answer(&self) -> bool {
+        match self {
+            Self::NoSuchName => true,
+            Self::Unavailable(why) => why.contains(dnssec::BOGUS),
+        }
+    }
 }

@@ -16,15 +16,15 @@ use async_trait::async_trait;
 use core_types::Domain;
 use core_types::limits::RELAY_DNS_TIMEOUT;
 use hickory_resolver::config::{ConnectionConfig, NameServerConfig, ResolverConfig, ResolverOpts};
-use hickory_resolver::net::runtime::TokioRuntimeProvider;
 use hickory_resolver::net::{DnsError as ResponseError, NetError, NoRecords};
 use hickory_resolver::proto::op::ResponseCode;
 use hickory_resolver::proto::rr::{Name, RData, RecordType};
-use hickory_resolver::{NameServerPool, PoolContext, TlsConfig, TokioResolver, system_conf};
+use hickory_resolver::{NameServerPool, PoolContext, TlsConfig, system_conf};
 use parking_lot::Mutex;
 
 use crate::cache::Cache;
 use crate::dnssec::{Support, Validator};
+use crate::source::{Sockets, Source};
 use crate::{Addresses, Answer, Dns, DnsError, Dnssec, MailExchanger, Validated};
 
 /// See the module.
@@ -48,7 +48,7 @@ struct Servers {
 }
 
 struct Server {
-    resolver: TokioResolver,
+    resolver: hickory_resolver::Resolver<Sockets>,
     cache: Cache,
     validator: Validator,
 }
@@ -70,16 +70,24 @@ impl Resolver {
         if servers.is_empty() {
             return Self::of_system(Arc::new(system_conf::read_system_conf), dnssec);
         }
+        Self::with_source(servers, dnssec, None)
+    }
+
+    /// Asks exactly these servers, over an uplink if `source` names one.
+    ///
+    /// # Errors
+    /// As [`Self::new`].
+    pub fn with_source(servers: &[SocketAddr], dnssec: Dnssec, source: Option<&Source>) -> io::Result<Self> {
         Ok(Self {
-            servers: Arc::new(Mutex::new(Servers::named(servers, dnssec)?)),
+            servers: Arc::new(Mutex::new(Servers::named(servers, dnssec, source)?)),
             system: None,
         })
     }
 
     fn of_system(system: System, dnssec: Dnssec) -> io::Result<Self> {
         let servers = match system() {
-            Ok((config, options)) => Servers::new(config, options, dnssec)?,
-            Err(_) => Servers::named(&[SocketAddr::from(([127, 0, 0, 1], DNS_PORT))], dnssec)?,
+            Ok((config, options)) => Servers::new(config, options, dnssec, None)?,
+            Err(_) => Servers::named(&[SocketAddr::from(([127, 0, 0, 1], DNS_PORT))], dnssec, None)?,
         };
         Ok(Self {
             servers: Arc::new(Mutex::new(servers)),
@@ -113,7 +121,7 @@ impl Resolver {
             let (config, options) = system().ok()?;
             let mut servers = current.lock();
             if servers.addresses != addresses(&config) {
-                *servers = Servers::new(config, options, servers.dnssec.clone()).ok()?;
+                *servers = Servers::new(config, options, servers.dnssec.clone(), None).ok()?;
                 tracing::info!(servers = ?servers.addresses, "DNS did not answer; switching to the system's new name servers");
             }
             Some(servers.clone())
@@ -124,13 +132,18 @@ impl Resolver {
 }
 
 impl Servers {
-    fn named(servers: &[SocketAddr], dnssec: Dnssec) -> io::Result<Self> {
+    fn named(servers: &[SocketAddr], dnssec: Dnssec, source: Option<&Source>) -> io::Result<Self> {
         let mut config = ResolverConfig::from_parts(None, Vec::new(), Vec::new());
         config.name_servers = servers.iter().map(|server| name_server(*server)).collect();
-        Self::new(config, ResolverOpts::default(), dnssec)
+        Self::new(config, ResolverOpts::default(), dnssec, source)
     }
 
-    fn new(config: ResolverConfig, mut options: ResolverOpts, dnssec: Dnssec) -> io::Result<Self> {
+    fn new(
+        config: ResolverConfig,
+        mut options: ResolverOpts,
+        dnssec: Dnssec,
+        source: Option<&Source>,
+    ) -> io::Result<Self> {
         let count = u32::try_from(config.name_servers().len()).unwrap_or(u32::MAX).max(1);
         options.timeout = options.timeout.min(TIME_FOR_ALL / count.max(3));
         let rounds_in_time = (1..=3).filter(|rounds| options.timeout * count * *rounds <= TIME_FOR_ALL);
@@ -138,7 +151,7 @@ impl Servers {
         options.attempts = 0;
         options.cache_size = 0;
         let servers = config.name_servers().iter();
-        let in_order = servers.map(|server| Server::new(server, &options, &dnssec));
+        let in_order = servers.map(|server| Server::new(server, &options, &dnssec, source));
         Ok(Self {
             addresses: addresses(&config),
             in_order: in_order.collect::<io::Result<_>>()?,
@@ -185,7 +198,12 @@ impl Servers {
 }
 
 impl Server {
-    fn new(server: &NameServerConfig, options: &ResolverOpts, dnssec: &Dnssec) -> io::Result<Self> {
+    fn new(
+        server: &NameServerConfig,
+        options: &ResolverOpts,
+        dnssec: &Dnssec,
+        source: Option<&Source>,
+    ) -> io::Result<Self> {
         // DNS over TLS is not used. hickory's own TLS configuration fails on a machine without CA certificates.
         let tls = rustls::ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
             .with_safe_default_protocol_versions()
@@ -193,9 +211,13 @@ impl Server {
             .with_root_certificates(rustls::RootCertStore::empty())
             .with_no_client_auth();
         let context = Arc::new(PoolContext::new(options.clone(), TlsConfig { config: tls.clone() }));
-        let pool = NameServerPool::from_config([server.clone()], context, TokioRuntimeProvider::default());
+        let sockets = Sockets {
+            source: source.cloned(),
+            ..Sockets::default()
+        };
+        let pool = NameServerPool::from_config([server.clone()], context, sockets.clone());
         let config = ResolverConfig::from_parts(None, Vec::new(), vec![server.clone()]);
-        let builder = TokioResolver::builder_with_config(config, TokioRuntimeProvider::default());
+        let builder = hickory_resolver::Resolver::builder_with_config(config, sockets);
         let resolver = builder.with_options(options.clone()).with_tls_config(tls).build();
         Ok(Self {
             resolver: resolver.map_err(io::Error::other)?,
@@ -333,6 +355,30 @@ impl Dns for Resolver {
         let servers = self.servers.lock().clone();
         servers.validated(&name, kind).await.map_err(DnsError::Unavailable)
     }
+
+    async fn ping(&self) -> bool {
+        let servers = Arc::clone(&self.servers.lock().in_order);
+        let Some(server) = servers.first() else { return false };
+        // An ISP's resolver refuses other networks, but its refusal still proves the path.
+        matches!(
+            server.ask(Name::root(), RecordType::SOA).await,
+            Ok(_) | Err(NetError::Dns(_))
+        )
+    }
+
+    fn forget_failures(&self) {
+        for server in self.servers.lock().in_order.iter() {
+            server.validator.forget_failures();
+        }
+    }
+}
+
+/// The name servers that the system is configured with, in order.
+#[must_use]
+pub fn system_servers() -> Vec<SocketAddr> {
+    let mut servers = system_conf::read_system_conf().map_or_else(|_| Vec::new(), |(config, _)| addresses(&config));
+    servers.dedup();
+    servers
 }
 
 /// A name whose labels may hold any printable character, without escapes. SPF builds such names (RFC 7208 4.8).
@@ -632,7 +678,7 @@ mod tests {
             let mut options = ResolverOpts::default();
             options.timeout = Duration::from_secs(1);
             let config = ResolverConfig::from_parts(None, Vec::new(), servers);
-            let servers = Servers::new(config, options, Dnssec::default()).unwrap();
+            let servers = Servers::new(config, options, Dnssec::default(), None).unwrap();
             let found = servers.records(name("x.example."), RecordType::MX, false).await;
             assert_eq!(found.map(|answer| answer.records.len()), Ok(2), "{code:?}");
             assert!(questions.load(Ordering::Relaxed) > 0);

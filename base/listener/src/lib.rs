@@ -5,7 +5,6 @@
 //! Not here: any protocol; the addresses to listen on (`node` binds them and hands in [`Listener`]s).
 
 mod binding;
-mod connect;
 mod fingerprint;
 mod handshake;
 mod limiter;
@@ -18,7 +17,6 @@ mod stream;
 mod tls;
 
 pub use binding::channel_bindings;
-pub use connect::connect_host;
 pub use fingerprint::Fingerprint;
 pub use limiter::{Limiter, Permit};
 pub use listener::{Listener, serve_listener};

@@ -16,6 +16,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use core_types::Entropy;
 use futures_util::{StreamExt, TryStreamExt, stream};
+pub use outbound::dial::Traffic;
 
 /// A failure, as a sentence that names the object and the cause.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -84,6 +85,21 @@ pub fn has_versions_option(target: &str) -> bool {
     matches!(s3::Location::parse(target), Ok(Some(location)) if location.versions.is_some())
 }
 
+/// Whether a target is a bucket outside the private networks. A name that cannot be resolved counts as outside.
+pub async fn is_on_internet(target: &str) -> bool {
+    let Ok(Some(location)) = s3::Location::parse(target) else {
+        return false;
+    };
+    let Ok(Some(url)) = location.endpoint(|name| std::env::var(name).ok()) else {
+        return true;
+    };
+    let addresses = outbound::dial::resolve(url.host_str().unwrap_or_default(), 0).await;
+    addresses
+        .iter()
+        .flatten()
+        .all(|address| outbound::is_public(address.ip()))
+}
+
 /// A folder, or a prefix in an S3 bucket. It displays as its location.
 #[derive(Clone)]
 pub struct Store {
@@ -103,10 +119,10 @@ impl Store {
     ///
     /// # Errors
     /// The target is malformed, or credentials are missing.
-    pub fn open(target: &str, limits: RetryLimits, entropy: Arc<dyn Entropy>) -> Result<Self, Error> {
+    pub fn open(target: &str, limits: RetryLimits, traffic: Traffic, entropy: Arc<dyn Entropy>) -> Result<Self, Error> {
         let (location, backend) = match s3::Location::parse(target)? {
             Some(location) => {
-                let bucket = s3::Bucket::open(&location, limits, entropy, &connector::Connector, |name| {
+                let bucket = s3::Bucket::open(&location, limits, entropy, &connector::Connector(traffic), |name| {
                     std::env::var(name).ok()
                 })?;
                 (location.to_string(), Backend::S3(Arc::new(bucket)))
@@ -309,6 +325,7 @@ mod tests {
         let store = Store::open(
             root.to_str().unwrap(),
             RetryLimits::default(),
+            Traffic::Normal,
             Arc::new(platform::SeededEntropy::new(1)),
         )
         .unwrap();

@@ -76,6 +76,23 @@ impl Location {
         }
         Ok(Some(location))
     }
+
+    /// The server that the URL or the environment names. `None` means AWS.
+    pub(crate) fn endpoint(
+        &self,
+        environment: impl Fn(&str) -> Option<String>,
+    ) -> Result<Option<reqwest::Url>, String> {
+        let variable = |name| Some(environment(name)?.trim().to_owned()).filter(|value| !value.is_empty());
+        let mut names = ["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL", "AWS_ENDPOINT"].into_iter();
+        let Some(endpoint) = self.endpoint.clone().or_else(|| names.find_map(variable)) else {
+            return Ok(None);
+        };
+        let scheme = if endpoint.contains("://") { "" } else { "https://" };
+        match reqwest::Url::parse(&format!("{scheme}{endpoint}")) {
+            Ok(url) if matches!(url.scheme(), "http" | "https") => Ok(Some(url)),
+            _ => Err(format!("the endpoint {endpoint:?} is not an HTTP or HTTPS URL")),
+        }
+    }
 }
 
 impl fmt::Display for Location {
@@ -125,14 +142,7 @@ impl Bucket {
         }
         let mut base = format!("https://s3.{region}.amazonaws.com");
         let mut options = ClientOptions::new();
-        let endpoint = location.endpoint.clone().or_else(|| variable("AWS_ENDPOINT_URL_S3"));
-        if let Some(endpoint) = endpoint.or_else(|| variable("AWS_ENDPOINT_URL").or_else(|| variable("AWS_ENDPOINT"))) {
-            let url = match endpoint.contains("://") {
-                true => reqwest::Url::parse(&endpoint),
-                false => reqwest::Url::parse(&format!("https://{endpoint}")),
-            };
-            let url = url.ok().filter(|url| matches!(url.scheme(), "http" | "https"));
-            let url = url.ok_or_else(|| failed(&format!("the endpoint {endpoint:?} is not an HTTP or HTTPS URL")))?;
+        if let Some(url) = location.endpoint(&environment).map_err(|cause| failed(&cause))? {
             let is_plain = url.scheme() == "http";
             options = options.with_allow_http(is_plain);
             base = url.as_str().trim_end_matches('/').to_owned();

@@ -2,6 +2,7 @@
 //!
 //! Not here: SMTP and its TLS policies (`relay`), or the choice of an uplink (`egress`).
 
+pub mod dial;
 pub mod https;
 mod network;
 pub mod oauth;

@@ -8,14 +8,16 @@ use std::time::Duration;
 use core_types::NodeId;
 use core_types::limits::HANDSHAKES_MAX;
 use quinn::crypto::rustls::HandshakeData;
-use quinn::{Connection, Incoming};
+use quinn::{Connection, Incoming, ServerConfig};
 use rustls_pki_types::CertificateDer;
 use tokio::time::timeout;
 
 use crate::dial::{HELLO_TIMEOUT, has_common_version, hello, refuse_if_too_old};
+use crate::endpoint::METERED_MARK;
 use crate::frame::{self, Frame, Hello, NOTICE_BYTES_MAX, Status};
 use crate::identity::{CertificateName, Presented};
 use crate::link::{CloseCode, write_frame};
+use crate::paths::End;
 use crate::port::Port;
 use crate::refusals::{explain, is_given_up};
 use crate::serve::{run_link, serve_joiner};
@@ -31,13 +33,7 @@ pub(crate) async fn accept_connections(inner: Arc<Inner>, port: Arc<Port>) {
         return accept_udp(&inner, &port).await;
     };
     let accept_tcp = async {
-        let serve = |tunnel| {
-            drop(tokio::spawn(accept_tunnel(
-                Arc::clone(&inner),
-                Arc::clone(&port),
-                tunnel,
-            )))
-        };
+        let serve = |tunnel| drop(tokio::spawn(accept_tunnel(Arc::clone(&inner), port.end(), tunnel)));
         tcp.listen(serve).await;
         std::future::pending::<()>().await;
     };
@@ -54,9 +50,9 @@ pub(crate) async fn accept_connections(inner: Arc<Inner>, port: Arc<Port>) {
 }
 
 /// Serves the one QUIC connection of a TCP connection.
-async fn accept_tunnel(inner: Arc<Inner>, port: Arc<Port>, tunnel: Tunnel) {
+pub(crate) async fn accept_tunnel(inner: Arc<Inner>, end: End, tunnel: Tunnel) {
     if let Ok(Some(incoming)) = timeout(HANDSHAKE_TIMEOUT, tunnel.endpoint.accept()).await {
-        handshake(&inner, &port, incoming, Admission::Tcp(&tunnel)).await;
+        handshake(&inner, end, incoming, None, Admission::Tcp(&tunnel)).await;
     }
 }
 
@@ -74,8 +70,10 @@ async fn accept_udp(inner: &Arc<Inner>, port: &Arc<Port>) {
             continue;
         }
         let guard = Admission::Udp(Pending::new(&pending));
-        let (inner, port) = (Arc::clone(inner), Arc::clone(port));
-        tokio::spawn(async move { handshake(&inner, &port, incoming, guard).await });
+        let is_metered = incoming.orig_dst_cid().starts_with(METERED_MARK);
+        let config = is_metered.then(|| Arc::clone(&port.metered_server));
+        let (inner, end) = (Arc::clone(inner), port.end());
+        tokio::spawn(async move { handshake(&inner, end, incoming, config, guard).await });
     }
 }
 
@@ -110,10 +108,20 @@ impl Drop for Pending {
     }
 }
 
-async fn handshake(inner: &Arc<Inner>, port: &Port, incoming: Incoming, admission: Admission<'_>) {
+async fn handshake(
+    inner: &Arc<Inner>,
+    end: End,
+    incoming: Incoming,
+    config: Option<Arc<ServerConfig>>,
+    admission: Admission<'_>,
+) {
     let address = incoming.remote_address();
     let refused = |reason: &str| inner.refusals.note(address, reason);
-    let Ok(connecting) = incoming.accept() else { return };
+    let accepted = match config {
+        Some(config) => incoming.accept_with(config),
+        None => incoming.accept(),
+    };
+    let Ok(connecting) = accepted else { return };
     let connection = match timeout(HANDSHAKE_TIMEOUT, connecting).await {
         Ok(Ok(connection)) => connection,
         Ok(Err(error @ (quinn::ConnectionError::TransportError(_) | quinn::ConnectionError::ConnectionClosed(_))))
@@ -144,7 +152,7 @@ async fn handshake(inner: &Arc<Inner>, port: &Port, incoming: Incoming, admissio
             connection.close(0_u32.into(), b"done");
         }
         CertificateName::Node { node, .. } if node != inner.node && is_member(inner, node, &connection) => {
-            welcome(inner, port, node, connection, admission).await;
+            welcome(inner, end, node, connection, admission).await;
         }
         CertificateName::Node { node, .. } if inner.peers_source.member_key(node).is_none() => {
             if inner.peers_source.may_have_joined(node) {
@@ -163,7 +171,7 @@ async fn handshake(inner: &Arc<Inner>, port: &Port, incoming: Incoming, admissio
     }
 }
 
-async fn welcome(inner: &Arc<Inner>, port: &Port, node: NodeId, connection: Connection, admission: Admission<'_>) {
+async fn welcome(inner: &Arc<Inner>, end: End, node: NodeId, connection: Connection, admission: Admission<'_>) {
     let Ok(Some(theirs)) = timeout(HELLO_TIMEOUT, exchange_hello(inner, node, &connection)).await else {
         if connection.close_reason().is_none() {
             close(&connection, CloseCode::BadHello);
@@ -179,8 +187,8 @@ async fn welcome(inner: &Arc<Inner>, port: &Port, node: NodeId, connection: Conn
     let Some(peer) = inner.peer(node) else {
         return close(&connection, CloseCode::Shutdown);
     };
-    let is_far = is_tcp || port.is_uplink() || inner.peers_source.location(node).is_some_and(|there| there.is_far);
-    let far = is_far.then(|| WanState::new(port.end(), None, is_tcp));
+    let is_far = is_tcp || !end.name.is_empty() || inner.peers_source.location(node).is_some_and(|there| there.is_far);
+    let far = is_far.then(|| WanState::new(end, None, is_tcp));
     let link = inner.new_link((node, theirs), false, far, connection);
     inner.install(&peer, &link);
     run_link(inner, &link).await;

@@ -42,6 +42,7 @@ impl Inner {
     /// Whether this node dialled a connection that it no longer needs. If the other end needs it, that end dials again.
     pub(crate) fn is_unused(&self, link: &Link) -> bool {
         link.dialled
+            && !link.is_through_edge()
             && !link.is_asking()
             && !link.is_serving()
             && self.known_peer(link.node).is_some_and(|peer| !peer.is_wanted())

@@ -152,7 +152,8 @@ impl Call<'_> {
         let mut changes = self.inner.changes.subscribe();
         loop {
             changes.mark_unchanged();
-            let has_failed = !link.is_usable() || (link.node != self.peer.node && !link.reaches(self.peer.node));
+            let has_failed =
+                !link.is_usable() || (link.node != self.peer.node && !self.inner.relays_to(link, self.peer.node));
             if has_failed || (is_hasty && link.is_late()) {
                 let is_better = |other: Arc<Link>| other.serial != link.serial && (has_failed || !other.is_late());
                 if self.peer.usable_for(self.class).is_some_and(is_better)

@@ -10,7 +10,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quinn::{Connection, ConnectionError};
+use core_types::NodeId;
+use quinn::{ClientConfig, Connection, ConnectionError, Endpoint};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
@@ -105,7 +106,8 @@ impl DialStates {
         attempts: &mut JoinSet<(Path, Option<Duration>)>,
     ) -> Option<Instant> {
         let there = inner.peers_source.location(peer.node)?;
-        let links: Vec<Arc<Link>> = peer.links().into_iter().filter(|link| link.is_open()).collect();
+        let mut links = peer.links();
+        links.retain(|link| link.is_open() && !link.is_through_edge());
         let now = Instant::now();
         let mut next = Next { now, at: None };
         if there.uplinks.iter().all(|uplink| uplink.address.is_none()) {
@@ -145,7 +147,13 @@ impl DialStates {
                 *course.lacks.get_or_insert(now) + OTHERS_TIMEOUT
             };
             let is_probe = !path.is_tcp && is_up(&links, &path.twin());
-            let pause = if is_probe { UDP_PROBE_INTERVAL } else { Duration::ZERO };
+            let mut pause = if is_probe { UDP_PROBE_INTERVAL } else { Duration::ZERO };
+            if port.is_metered {
+                let has_route = inner.reaches_any(&[peer.node]) || inner.reaches_any(&there.neighbours);
+                pause = pause.max(metered_pause(course.failures, has_route));
+                // The other route may fail meanwhile.
+                next.by(now + METERED_RECHECK);
+            }
             let begin = course
                 .not_before
                 .map_or(begin, |not_before| begin.max(not_before + pause));
@@ -329,6 +337,14 @@ fn back_off(failures: u32, random: u64) -> Duration {
     half + half.mul_f64((random % 1024) as f64 / 1024.0)
 }
 
+/// The extra pause on a metered uplink, where each failed handshake costs about 5 kB.
+fn metered_pause(failures: u32, has_route: bool) -> Duration {
+    match has_route {
+        true if failures >= METERED_SPARE_ATTEMPTS => METERED_SPARE_PAUSE,
+        _ => (BACK_OFF_MAX * failures.saturating_sub(METERED_QUICK_ATTEMPTS)).min(METERED_PAUSE_MAX),
+    }
+}
+
 /// Where an attempt goes.
 struct DialTarget {
     port: Arc<Port>,
@@ -375,17 +391,7 @@ async fn dial(inner: &Arc<Inner>, peer: &Peer, way: &DialTarget) -> Option<Diall
     for address in addresses {
         match connect(inner, peer, way, address).await {
             Ok(link) => return Some(link),
-            Err(Failure::Stranger(reason)) => {
-                peer.change_dial(|dial| dial.refused = Some(Instant::now()));
-                inner.refusals.note_stranger(peer.node, address, &reason);
-            }
-            Err(Failure::Validity(side, reason)) => {
-                peer.change_dial(|dial| dial.validity_refusal = Some((side, Instant::now())));
-                inner.refusals.note(address, &reason);
-            }
-            // Silence and a refused port are daily business; what the peer's certificate or membership says is not.
-            Err(Failure::Quiet(reason)) => tracing::debug!(node = %peer.node, %address, reason, "not connected"),
-            Err(Failure::Refusal(reason)) => inner.refusals.note(address, &reason),
+            Err(failure) => failure.record(inner, peer, address),
         }
         if inner.is_closing() {
             break;
@@ -394,12 +400,30 @@ async fn dial(inner: &Arc<Inner>, peer: &Peer, way: &DialTarget) -> Option<Diall
     None
 }
 
-enum Failure {
+pub(crate) enum Failure {
     Quiet(String),
     Refusal(String),
     /// The peer says that this node is no member.
     Stranger(String),
     Validity(ValidityRefusal, String),
+}
+
+impl Failure {
+    pub(crate) fn record(self, inner: &Inner, peer: &Peer, address: SocketAddr) {
+        match self {
+            Self::Stranger(reason) => {
+                peer.change_dial(|dial| dial.refused = Some(Instant::now()));
+                inner.refusals.note_stranger(peer.node, address, &reason);
+            }
+            Self::Validity(side, reason) => {
+                peer.change_dial(|dial| dial.validity_refusal = Some((side, Instant::now())));
+                inner.refusals.note(address, &reason);
+            }
+            // Silence and a refused port are daily business; what the peer's certificate or membership says is not.
+            Self::Quiet(reason) => tracing::debug!(node = %peer.node, %address, reason, "not connected"),
+            Self::Refusal(reason) => inner.refusals.note(address, &reason),
+        }
+    }
 }
 
 impl From<ConnectionError> for Failure {
@@ -429,7 +453,7 @@ async fn connect(inner: &Arc<Inner>, peer: &Peer, way: &DialTarget, address: Soc
     let mut tunnel = None;
     if let Some(tcp) = tcp {
         tunnel = Some(
-            tcp.connect(address)
+            tcp.connect(address, None)
                 .await
                 .map_err(|error| Failure::Quiet(error.to_string()))?,
         );
@@ -441,9 +465,28 @@ async fn connect(inner: &Arc<Inner>, peer: &Peer, way: &DialTarget, address: Soc
         }
     }
     let endpoint = tunnel.as_ref().map_or(&way.port.endpoint, |tunnel| &tunnel.endpoint);
-    let config = tcp.map_or(&way.port.client_config, |tcp| &tcp.client_config);
+    let config = match tcp {
+        Some(tcp) => &tcp.client_config,
+        None if way.port.is_metered || way.remote.is_metered => &way.port.metered_client,
+        None => &way.port.client_config,
+    };
+    let far = way
+        .is_far
+        .then(|| WanState::new(way.port.end(), Some(end_of(&way.remote)), tcp.is_some()));
+    let link = handshake(inner, peer.node, (endpoint, config), address, far).await?;
+    Ok((link, tunnel))
+}
+
+/// Authenticates the node at `address` and exchanges hellos with it.
+pub(crate) async fn handshake(
+    inner: &Inner,
+    node: NodeId,
+    (endpoint, config): (&Endpoint, &ClientConfig),
+    address: SocketAddr,
+    far: Option<WanState>,
+) -> Result<Arc<Link>, Failure> {
     let connecting = endpoint
-        .connect_with(config.clone(), address, &tls::server_name(peer.node))
+        .connect_with(config.clone(), address, &tls::server_name(node))
         .map_err(|error| Failure::Quiet(error.to_string()))?;
     let connection = match timeout(CONNECT_TIMEOUT, connecting).await {
         // Before the handshake has authenticated the peer, its word on this node's membership counts for nothing.
@@ -460,11 +503,8 @@ async fn connect(inner: &Arc<Inner>, peer: &Peer, way: &DialTarget, address: Soc
             "hello timed out, or no common protocol version".to_owned(),
         ));
     };
-    refuse_if_too_old(inner, peer.node, &answer, &connection).map_err(Failure::Refusal)?;
-    let far = way
-        .is_far
-        .then(|| WanState::new(way.port.end(), Some(end_of(&way.remote)), tcp.is_some()));
-    Ok((inner.new_link((peer.node, answer), true, far, connection), tunnel))
+    refuse_if_too_old(inner, node, &answer, &connection).map_err(Failure::Refusal)?;
+    Ok(inner.new_link((node, answer), true, far, connection))
 }
 
 async fn send_hello(inner: &Inner, connection: &Connection) -> Option<Hello> {
@@ -493,7 +533,7 @@ pub(crate) fn hello(inner: &Inner, connection: &Connection) -> Hello {
 /// so the old node logs it too.
 pub(crate) fn refuse_if_too_old(
     inner: &Inner,
-    node: core_types::NodeId,
+    node: NodeId,
     theirs: &Hello,
     connection: &Connection,
 ) -> Result<(), String> {
@@ -517,9 +557,16 @@ pub(crate) fn has_common_version(hello: &Hello) -> bool {
 
 const BACK_OFF_MIN: Duration = Duration::from_millis(50);
 const BACK_OFF_MAX: Duration = Duration::from_secs(2);
+/// Attempts over a metered uplink before it slows down, and the longest pause, while the site is unreachable.
+const METERED_QUICK_ATTEMPTS: u32 = 20;
+const METERED_PAUSE_MAX: Duration = Duration::from_secs(120);
+/// The same while there is another route to the site.
+const METERED_SPARE_ATTEMPTS: u32 = 3;
+const METERED_SPARE_PAUSE: Duration = Duration::from_secs(1800);
+const METERED_RECHECK: Duration = Duration::from_secs(1);
 /// A connection that ends earlier was no success.
 const SHORT_LIFE: Duration = Duration::from_secs(1);
-const RESOLVE_TIMEOUT: Duration = Duration::from_secs(2);
+pub(crate) const RESOLVE_TIMEOUT: Duration = Duration::from_secs(2);
 pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 pub(crate) const HELLO_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long the node with the higher id leaves a path to the other one, once there is any connection.

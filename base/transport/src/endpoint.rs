@@ -6,12 +6,13 @@ use std::net::UdpSocket;
 use std::sync::Arc;
 use std::time::Duration;
 
+use core_types::Entropy;
 use core_types::limits::{HANDSHAKES_MAX, PEER_STREAMS_MAX};
 use quinn::crypto::rustls::{QuicClientConfig, QuicServerConfig};
 use quinn::udp::UdpSocketState;
 use quinn::{
-    AckFrequencyConfig, AsyncUdpSocket, ClientConfig, Endpoint, EndpointConfig, IdleTimeout, Runtime, ServerConfig,
-    TokioRuntime, TransportConfig, VarInt,
+    AckFrequencyConfig, AsyncUdpSocket, ClientConfig, ConnectionId, Endpoint, EndpointConfig, IdleTimeout, Runtime,
+    ServerConfig, TokioRuntime, TransportConfig, VarInt,
 };
 
 use crate::link::{SEND_WINDOW, STREAM_WINDOW};
@@ -113,6 +114,21 @@ pub(crate) fn client_config(tls: Arc<QuicClientConfig>, tuning: &Tuning, timeout
     config
 }
 
+/// A client that asks the server for [`IdleLimit::Far`]. The server must choose before it knows the peer, so the request
+/// is the start of the first connection id. The other 12 bytes are random (RFC 9000 7.2).
+pub(crate) fn metered_client_config(
+    tls: Arc<QuicClientConfig>,
+    tuning: &Tuning,
+    entropy: Arc<dyn Entropy>,
+) -> ClientConfig {
+    let mut config = client_config(tls, tuning, IdleLimit::Far);
+    config.initial_dst_cid_provider(Arc::new(move || {
+        let random: [u8; 12] = entropy.bytes();
+        ConnectionId::new(&[METERED_MARK, &random].concat())
+    }));
+    config
+}
+
 fn transport_config(tuning: &Tuning, timeout: IdleLimit) -> TransportConfig {
     let mut config = TransportConfig::default();
     let (idle_millis, keep_alive) = match timeout {
@@ -150,6 +166,8 @@ fn ack_frequency(mtu: u16) -> AckFrequencyConfig {
     config
 }
 
+/// See [`metered_client_config`].
+pub(crate) const METERED_MARK: &[u8] = b"metered1";
 /// quinn's initial congestion window (RFC 9002 7.2).
 const INITIAL_WINDOW_BYTES: u32 = 12_000;
 /// The largest datagram that quinn's MTU discovery tries.

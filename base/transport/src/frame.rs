@@ -6,6 +6,7 @@
 //!
 //! Layout: `u16` header length, header, `u32` body length, body; integers little-endian.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
@@ -32,6 +33,8 @@ pub enum Frame {
     Reach,
     /// What the sender sees of the connection itself; the body is a [`PathReport`].
     Sight,
+    /// The body is a [`Routes`]. Needs feature level 8.
+    Routes,
 }
 
 /// A request's header.
@@ -110,6 +113,15 @@ pub struct Reach {
     pub nodes: Vec<u64>,
 }
 
+/// What the sender offers as a relay, beyond its [`Reach`]. It replaces the previous offer.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Routes {
+    /// The nodes that it reaches through further relays.
+    pub indirect: BTreeSet<NodeId>,
+    /// The nodes to which its route is metered.
+    pub metered: BTreeSet<NodeId>,
+}
+
 /// What one end of a WAN connection reports to the other about the path.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PathReport {
@@ -142,6 +154,7 @@ impl Frame {
         let header = match self {
             Self::Hello => RequestHeader::bare(KIND_HELLO),
             Self::Reach => RequestHeader::bare(KIND_REACH),
+            Self::Routes => RequestHeader::bare(KIND_ROUTES),
             Self::Sight => RequestHeader::bare(KIND_PATH_REPORT),
             Self::Request(request) => {
                 let (kind, node) = match request.route {
@@ -171,6 +184,7 @@ impl Frame {
             KIND_HELLO => return Ok(Self::Hello),
             KIND_REACH => return Ok(Self::Reach),
             KIND_PATH_REPORT => return Ok(Self::Sight),
+            KIND_ROUTES => return Ok(Self::Routes),
             KIND_DIRECT => Route::Direct,
             KIND_RELAY => Route::Relay(NodeId(header.node)),
             KIND_RELAYED => Route::Relayed(NodeId(header.node)),
@@ -334,6 +348,16 @@ pub(crate) const NOTICE_BYTES_MAX: u64 = REACH_NODES_MAX as u64 * 8 + 64;
 /// Octets of what is said of a connection: two short texts.
 const PATH_REPORT_BYTES_MAX: u64 = 512;
 
+impl Routes {
+    /// Reads the body of an offer.
+    ///
+    /// # Errors
+    /// Any [`FrameError`].
+    pub fn decode(bytes: &[u8]) -> Result<Self, FrameError> {
+        codec::decode(FRAME_VERSION, bytes, NOTICE_BYTES_MAX).map_err(from_codec)
+    }
+}
+
 impl Hello {
     /// Reads a hello's body.
     ///
@@ -389,6 +413,7 @@ const KIND_RELAY: u16 = 3;
 const KIND_RELAYED: u16 = 4;
 const KIND_REACH: u16 = 5;
 const KIND_PATH_REPORT: u16 = 6;
+const KIND_ROUTES: u16 = 7;
 const VERSION_PLAUSIBLE: u8 = 16;
 
 #[cfg(test)]
@@ -456,6 +481,8 @@ mod format_tests {
         fixtures::v1!().check_with("hello", |body| encode_body(body).unwrap(), Hello::decode);
         fixtures::v1!().check_with("reach", |body| encode_body(body).unwrap(), Reach::decode);
         fixtures::v1!().check_with("path-report", |body| encode_body(body).unwrap(), PathReport::decode);
+        fixtures::v8!().check_with("routes", |body| encode_body(body).unwrap(), Routes::decode);
+        fixtures::v8!().check_bytes("routes-header", "routes", &Frame::Routes.encode().unwrap());
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! Entry points for fuzz targets: everything that reads a peer's or a user's bytes, without a network.
 
-use crate::frame::{Frame, Hello, PathReport, Reach, Status};
+use crate::frame::{Frame, Hello, PathReport, Reach, Routes, Status};
 use crate::identity::{NodeIdentity, Presented};
 use crate::token::JoinToken;
 
@@ -16,6 +16,7 @@ pub fn frames(bytes: &[u8]) {
         assert_eq!(status.encode().as_deref(), Ok(bytes));
     }
     let _ = Hello::decode(bytes);
+    let _ = Routes::decode(bytes);
     let _ = Reach::decode(bytes);
     let _ = PathReport::decode(bytes);
 }

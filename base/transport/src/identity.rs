@@ -450,6 +450,12 @@ impl NodeIdentity {
         chain
     }
 
+    /// The signatures by which each earlier key of this node named its successor.
+    #[must_use]
+    pub fn key_history(&self) -> Vec<u8> {
+        self.history.to_bytes()
+    }
+
     pub(crate) fn history(&self) -> &KeyHistory {
         &self.history
     }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use core_types::limits::JOIN_BYTES_MAX;
-use core_types::{BoxFuture, Clock};
+use core_types::{BoxFuture, Clock, NodeId};
 use quinn::ConnectionError;
 use rustls::AlertDescription;
 use tokio::time::timeout;
@@ -20,7 +20,7 @@ use crate::peers::Resolver;
 use crate::rpc::{Class, ServiceId};
 use crate::tcp::{TcpFallback, TcpPort};
 use crate::tls;
-use crate::token::JoinToken;
+use crate::token::{EDGE_PREFIX, JoinToken};
 
 /// Why joining failed.
 #[derive(Debug, thiserror::Error)]
@@ -68,7 +68,7 @@ pub struct Joiner {
 }
 
 /// Sends the request to the first of the token's addresses that answers, and gives the cluster's answer. TCP is
-/// tried after UDP has failed at all of them.
+/// tried after UDP has failed at all of them, at edges first.
 ///
 /// # Errors
 /// [`JoinError`].
@@ -96,7 +96,8 @@ pub fn join(joiner: Joiner, request: Bytes, time_limit: Duration) -> BoxFuture<'
         let mut silent = Vec::new();
         let mut failure = JoinError::Unreachable("it has none".to_owned());
         for name in token.addresses() {
-            let addresses = match resolver.resolve(name).await {
+            let edge = name.strip_prefix(EDGE_PREFIX);
+            let addresses = match resolver.resolve(edge.unwrap_or(name)).await {
                 Ok(addresses) => addresses,
                 Err(error) => {
                     note_unreachable(&mut failure, name, &error);
@@ -104,6 +105,10 @@ pub fn join(joiner: Joiner, request: Bytes, time_limit: Duration) -> BoxFuture<'
                 }
             };
             for address in addresses {
+                if edge.is_some() {
+                    silent.splice(..0, tcp.as_ref().map(|tcp| (tcp, name, address, Some(ANY_NODE))));
+                    continue;
+                }
                 let asked = ask(&endpoint, config.clone(), address, request.clone(), time_limit).await;
                 match asked {
                     Ok(Ok(answer)) => return finish(&endpoint, Ok(answer)).await,
@@ -113,13 +118,13 @@ pub fn join(joiner: Joiner, request: Bytes, time_limit: Duration) -> BoxFuture<'
                     Ok(Err(error)) => return finish(&endpoint, Err(error)).await,
                     Err(error) => {
                         note_unreachable(&mut failure, name, &error);
-                        silent.extend(tcp.as_ref().map(|tcp| (tcp, name, address)));
+                        silent.extend(tcp.as_ref().map(|tcp| (tcp, name, address, None)));
                     }
                 }
             }
         }
-        for (tcp, name, address) in silent {
-            let asked = match tcp.connect(address).await {
+        for (tcp, name, address, behind) in silent {
+            let asked = match tcp.connect(address, behind).await {
                 Ok(tunnel) => ask(&tunnel.endpoint, config.clone(), address, request.clone(), time_limit).await,
                 Err(error) => Err(error),
             };
@@ -202,4 +207,5 @@ async fn ask(
     })
 }
 
+const ANY_NODE: NodeId = NodeId(0);
 const JOIN_SERVER_NAME: &str = "join.everpost.internal";

@@ -2,7 +2,7 @@
 //!
 //! Knows peers and frames, not what they mean. One connection per pair of nodes within a site, and one for each of several paths
 //! between sites; each request is a stream of its own with its class's priority, so that a large blob never delays a heartbeat. A
-//! request may take one hop through another node when the direct way is cut.
+//! request may pass through other nodes when the direct way is cut.
 //!
 //! Not here: Raft, blobs, mail; the list of members (asked through [`Peers`]); sockets' creation (handed in by `node`).
 
@@ -10,6 +10,7 @@ mod accept;
 mod border;
 mod call;
 mod dial;
+mod edge;
 mod endpoint;
 pub mod frame;
 pub mod fuzzing;
@@ -23,6 +24,7 @@ mod peers;
 mod port;
 pub mod protocol;
 mod refusals;
+mod routes;
 pub mod rpc;
 mod seal;
 mod selection;
@@ -38,6 +40,7 @@ pub mod token;
 mod transport;
 mod wan;
 
+pub use edge::EDGE_PREFACE;
 pub use endpoint::{Socket, Tuning};
 pub use health::{NodeCondition, NodeHealth};
 pub use identity::{Authority, IdentityError, NodeIdentity, NodeKey, Validity};
@@ -49,7 +52,7 @@ pub use refusals::ValidityRefusal;
 pub use rpc::{CallError, Class, Refused, Rpc, Service, ServiceId};
 pub use seal::SealKey;
 pub use status::{Condition, PathStatus, PeerStatus};
-pub use succession::KEY_PROOF_TIMEOUT;
-pub use tcp::TcpFallback;
+pub use succession::{KEY_PROOF_TIMEOUT, is_successor};
+pub use tcp::{Stream, TcpFallback, Tunnel};
 pub use token::{JoinToken, TokenError};
 pub use transport::{Config, StartError, Transport};

@@ -15,10 +15,10 @@ use core_types::limits::{FRAME_BYTES_MAX, PEER_REQUESTS_MAX, PEER_STREAMS_MAX};
 use core_types::{NodeId, UnixMillis};
 use parking_lot::Mutex;
 use serde::Serialize;
-use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::sync::{Semaphore, SemaphorePermit, watch};
 use tokio::time::Instant;
 
-use crate::frame::{self, Frame, PathReport, Reach, ReadError, Request, Status};
+use crate::frame::{self, Frame, PathReport, Reach, ReadError, Request, Routes, Status};
 use crate::paths::Path;
 use crate::rpc::Class;
 use crate::wan::WanState;
@@ -47,6 +47,9 @@ pub(crate) struct Link {
     /// Nothing came for a while: the way may be cut.
     suspect: AtomicBool,
     reaches: Mutex<(u64, BTreeSet<NodeId>)>,
+    /// What the peer offers as a relay, and what this node offers to it.
+    pub(crate) routes: Mutex<Routes>,
+    pub(crate) offer: watch::Sender<Routes>,
     shares: PerClass<Share>,
     /// Requests of this node that are under way on it.
     asking: AtomicU32,
@@ -241,6 +244,8 @@ impl Link {
             far,
             suspect: AtomicBool::new(false),
             reaches: Mutex::default(),
+            routes: Mutex::default(),
+            offer: watch::Sender::default(),
             // Together 44 MiB, safely below what the peer lets us send unread: quinn renews a window by eighths.
             shares: PerClass {
                 bulk: Share::new(10 << 20),
@@ -268,6 +273,15 @@ impl Link {
     /// Whether what crosses it is paid for.
     pub(crate) fn is_metered(&self) -> bool {
         self.far.as_ref().is_some_and(WanState::is_metered)
+    }
+
+    /// Whether any hop is metered on the route that starts here and leads to `node`.
+    pub(crate) fn is_metered_to(&self, node: NodeId) -> bool {
+        self.is_metered() || self.routes.lock().metered.contains(&node)
+    }
+
+    pub(crate) fn is_through_edge(&self) -> bool {
+        self.far.as_ref().is_some_and(|far| far.is_through_edge)
     }
 
     /// Whether nothing need cross it for seconds.
@@ -300,6 +314,13 @@ impl Link {
 
     pub(crate) fn reached(&self) -> BTreeSet<NodeId> {
         self.reaches.lock().1.clone()
+    }
+
+    /// The nodes that the peer reaches, directly or not.
+    pub(crate) fn destinations(&self) -> BTreeSet<NodeId> {
+        let mut nodes = self.reached();
+        nodes.extend(&self.routes.lock().indirect);
+        nodes
     }
 
     /// Takes the peer's notice; returns the nodes that it has gained or lost.
@@ -340,7 +361,7 @@ impl Link {
     ) -> Result<(Status, Bytes), RequestError> {
         self.asking.fetch_add(1, Ordering::AcqRel);
         let _asking = Entered(&self.asking);
-        if let Some(far) = self.far.as_ref().filter(|_| self.may_idle()) {
+        if let Some(far) = self.far.as_ref().filter(|far| far.wakes_for(body.len())) {
             far.wake.notify_one();
         }
         let share = self.shares.of(request.class);
@@ -396,7 +417,7 @@ impl Link {
         self.send_notice(Frame::Sight, sight).await
     }
 
-    async fn send_notice<T: Serialize>(
+    pub(crate) async fn send_notice<T: Serialize>(
         &self,
         frame: Frame,
         notice: &T,

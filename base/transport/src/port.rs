@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use quinn::{ClientConfig, Endpoint};
+use quinn::{ClientConfig, Endpoint, ServerConfig};
 
 use crate::endpoint::Socket;
 use crate::paths::End;
@@ -26,6 +26,9 @@ pub(crate) struct Port {
     pub(crate) is_metered: bool,
     pub(crate) endpoint: Endpoint,
     pub(crate) client_config: ClientConfig,
+    /// For metered paths, which have no QUIC keep-alives even at a node's own socket.
+    pub(crate) metered_client: ClientConfig,
+    pub(crate) metered_server: Arc<ServerConfig>,
     pub(crate) tcp: Option<TcpPort>,
 }
 

@@ -94,6 +94,17 @@ pub trait Rpc: Send + Sync + 'static {
         None
     }
 
+    /// Whether the route to the node crosses a metered line, so that periodic requests should be rare. Always `false`
+    /// below feature level 8.
+    fn is_metered(&self, _to: NodeId) -> bool {
+        false
+    }
+
+    /// The class of the blobs and snapshots that a mirror exchanges with this node.
+    fn mirror_class(&self, _to: NodeId) -> Class {
+        Class::Bulk
+    }
+
     /// Whether requests may pass between that node and this one. Who has a third node carry them asks first, at both ends.
     fn admits(&self, _node: NodeId) -> bool {
         true

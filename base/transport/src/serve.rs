@@ -13,9 +13,10 @@ use core_types::NodeId;
 use core_types::limits::{FRAME_BYTES_MAX, JOIN_BYTES_MAX, PEER_CLASS_BYTES_MAX};
 use tokio::time::{sleep, timeout};
 
-use crate::frame::{self, Frame, FrameError, PathReport, Reach, ReadError, Request, Route, Status};
+use crate::frame::{self, Frame, FrameError, PathReport, Reach, ReadError, Request, Route, Routes, Status};
 use crate::link::{CloseCode, GARBAGE, Link, RequestError, SILENCE_TICK, Stage, enter, hold, write_frame};
 use crate::peer::Peer;
+use crate::routes::Origin;
 use crate::rpc::{Class, ServiceId};
 use crate::seal::{self, DecryptError, Exchange};
 use crate::transport::Inner;
@@ -30,6 +31,7 @@ pub(crate) async fn run_link(inner: &Arc<Inner>, link: &Arc<Link>) {
         () = accept_requests(inner, link) => {}
         () = accept_notices(inner, link) => {}
         () = announce_reach(inner, link) => {}
+        () = announce_routes(link) => {}
         () = monitor(inner, link) => {}
     }
 }
@@ -61,6 +63,10 @@ async fn accept_notices(inner: &Arc<Inner>, link: &Arc<Link>) {
                     inner.bump();
                 }
             }
+            Ok(Ok(Notice::Routes(routes))) => {
+                *link.routes.lock() = routes;
+                inner.bump();
+            }
             Ok(Ok(Notice::Sight(sight))) => {
                 let theirs = inner.end_of(link.node, &sight.uplink);
                 if link.far.as_ref().is_some_and(|far| far.hear(sight, theirs)) {
@@ -78,13 +84,14 @@ async fn accept_notices(inner: &Arc<Inner>, link: &Arc<Link>) {
 enum Notice {
     Reach(Reach),
     Sight(PathReport),
+    Routes(Routes),
     Newer,
 }
 
 async fn read_notice(recv: &mut quinn::RecvStream) -> Result<Notice, ()> {
     let (header, bytes) = frame::read_head(recv).await.map_err(|_| ())?;
     let kind = match Frame::decode(&header) {
-        Ok(kind @ (Frame::Reach | Frame::Sight)) => kind,
+        Ok(kind @ (Frame::Reach | Frame::Sight | Frame::Routes)) => kind,
         Err(FrameError::Unsupported(_)) => return Ok(Notice::Newer),
         Ok(_) | Err(FrameError::Malformed(_)) => return Err(()),
     };
@@ -93,6 +100,7 @@ async fn read_notice(recv: &mut quinn::RecvStream) -> Result<Notice, ()> {
         .map_err(|_| ())?;
     let notice = match kind {
         Frame::Sight => PathReport::decode(&body).map(Notice::Sight),
+        Frame::Routes => Routes::decode(&body).map(Notice::Routes),
         _ => Reach::decode(&body).map(Notice::Reach),
     };
     notice.map_err(|_| ())
@@ -108,6 +116,18 @@ async fn announce_reach(inner: &Arc<Inner>, link: &Arc<Link>) {
         if link.send_reach(&Reach { seq, nodes }).await.is_err() || reach.changed().await.is_err() {
             break;
         }
+    }
+    pending::<()>().await;
+}
+
+/// The peer reads notices in the order of their streams, so the last offer stands.
+async fn announce_routes(link: &Link) {
+    let (mut offers, mut sent) = (link.offer.subscribe(), Routes::default());
+    while let Ok(offer) = offers.wait_for(|offer| *offer != sent).await.map(|offer| offer.clone()) {
+        if link.send_notice(Frame::Routes, &offer).await.is_err() {
+            break;
+        }
+        sent = offer;
     }
     pending::<()>().await;
 }
@@ -152,7 +172,7 @@ async fn serve_stream(inner: &Arc<Inner>, link: &Arc<Link>, send: quinn::SendStr
                 .answer(send, Class::Control, Status::Unsupported, what.into())
                 .await;
         }
-        Ok(Frame::Hello | Frame::Reach | Frame::Sight) | Err(FrameError::Malformed(_)) => {
+        Ok(Frame::Hello | Frame::Reach | Frame::Sight | Frame::Routes) | Err(FrameError::Malformed(_)) => {
             mark_malformed(inner, link, "malformed frame");
             return reset(send, recv);
         }
@@ -253,9 +273,13 @@ pub(crate) async fn serve_locally(
     }
 }
 
-/// Passes a request on to its destination, or from this site to a border node of the destination's.
+/// Passes a request on to its destination, or an encrypted one to the next relay.
 async fn relay(inner: &Arc<Inner>, link: &Link, to: NodeId, mut request: Request, body: Bytes) -> (Status, Bytes) {
-    let may_transit = request.service == ServiceId::SEALED && link.far.is_none() && inner.peers_source.is_remote(to);
+    let may_transit = matches!(request.service, ServiceId::SEALED | ServiceId::TRANSIT);
+    let origin = match link.far.is_none() && request.service == ServiceId::SEALED {
+        true => Origin::ThisSite,
+        false => Origin::OtherSite,
+    };
     let (from, body) = match request.service {
         ServiceId::TRANSIT => {
             let Some(unwrapped) = border::unwrap(&body) else {
@@ -269,7 +293,7 @@ async fn relay(inner: &Arc<Inner>, link: &Link, to: NodeId, mut request: Request
     let (next, body) = if let Some(direct) = inner.known_peer(to).and_then(|peer| peer.usable_for(request.class)) {
         request.route = Route::Relayed(from);
         (direct, body)
-    } else if may_transit && let Some(next) = inner.through_border_of(to, request.class, to) {
+    } else if may_transit && let Some(next) = inner.next_relay(origin, request.class, to) {
         request.service = ServiceId::TRANSIT;
         (next, border::wrap(from, &body))
     } else {

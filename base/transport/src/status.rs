@@ -83,7 +83,7 @@ pub struct PathStatus {
     pub to: String,
     /// Where it leads, `address:port`.
     pub remote: String,
-    /// Where the other node sees this one, `address:port`.
+    /// Where the other node sees this one, `address:port`; empty through an edge.
     pub observed: String,
     /// Whether nothing was acknowledged lately.
     pub is_silent: bool,
@@ -160,7 +160,11 @@ fn of_paths(peer: &Peer) -> Vec<PathStatus> {
             uplink: path.ours.to_string(),
             to: path.theirs.to_string(),
             remote: link.connection.remote_address().to_string(),
-            observed: far.observed().unwrap_or_else(|| link.observed.clone()),
+            observed: match far.is_through_edge {
+                // Addresses are published, so an edge's word for one is not enough.
+                true => String::new(),
+                false => far.observed().unwrap_or_else(|| link.observed.clone()),
+            },
             is_silent: !link.is_usable(),
             is_lossy: far.is_lossy(),
             condition,

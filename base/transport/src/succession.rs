@@ -69,6 +69,12 @@ impl KeyHistory {
     }
 }
 
+/// Whether `current` is the `recorded` key, or succeeds it according to a [`NodeIdentity::key_history`].
+#[must_use]
+pub fn is_successor(history: &[u8], recorded: &[u8; 32], current: &[u8; 32]) -> bool {
+    KeyHistory::parse(history).is_some_and(|history| history.leads(recorded, current))
+}
+
 /// A peer's key, with the history that the peer claims for it.
 pub(crate) struct PeerKey {
     key: [u8; 32],

@@ -10,14 +10,18 @@ use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use core_types::NodeId;
 use core_types::limits::{TCP_HANDSHAKES_MAX, TCP_HANDSHAKES_PER_ADDRESS_MAX};
+use parking_lot::Mutex;
 use quinn::{ClientConfig, ServerConfig};
-use tokio::net::{TcpListener, TcpSocket, TcpStream};
+use tokio::io::AsyncWriteExt;
+use tokio::net::{TcpListener, TcpSocket};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
-pub(crate) use self::tunnel::Tunnel;
+pub use self::tunnel::{Stream, Tunnel};
 use crate::dial::CONNECT_TIMEOUT;
+use crate::edge::EDGE_PREFACE;
 use crate::link::CloseCode;
 
 /// How a socket falls back to TCP. The address and port number are those of the UDP socket.
@@ -35,6 +39,7 @@ pub(crate) struct TcpPort {
     local: SocketAddr,
     pub(crate) client_config: ClientConfig,
     server_config: Option<ServerConfig>,
+    slots: Mutex<Slots>,
     closed: watch::Sender<Option<CloseCode>>,
 }
 
@@ -50,6 +55,7 @@ impl TcpPort {
             local,
             client_config,
             server_config,
+            slots: Mutex::default(),
             closed: watch::Sender::default(),
         }
     }
@@ -59,7 +65,8 @@ impl TcpPort {
         self.closed.send_replace(Some(code));
     }
 
-    pub(crate) async fn connect(&self, address: SocketAddr) -> io::Result<Tunnel> {
+    /// Connects to a node, or to an edge that is to pass the connection to the node `behind` it.
+    pub(crate) async fn connect(&self, address: SocketAddr, behind: Option<NodeId>) -> io::Result<Tunnel> {
         let is_dual_stack = self.local.ip() == Ipv6Addr::UNSPECIFIED;
         let socket = self.socket(if is_dual_stack { address } else { self.local })?;
         if !self.local.ip().is_unspecified() {
@@ -67,25 +74,37 @@ impl TcpPort {
             source.set_port(0);
             socket.bind(source)?;
         }
-        let stream = timeout(CONNECT_TIMEOUT, socket.connect(address)).await??;
-        Tunnel::open(stream, None, self.closed.subscribe())
+        let mut stream = timeout(CONNECT_TIMEOUT, socket.connect(address)).await??;
+        stream.set_nodelay(true)?;
+        if let Some(node) = behind {
+            stream
+                .write_all(&[EDGE_PREFACE, &node.0.to_be_bytes()].concat())
+                .await?;
+        }
+        Tunnel::open(Box::new(stream), address, None, Some(self.closed.subscribe()))
+    }
+
+    /// Opens the tunnel of an incoming stream, unless too many are unauthenticated.
+    pub(crate) fn accept(&self, stream: Box<dyn Stream>, from: SocketAddr) -> Option<Tunnel> {
+        let mut config = self.server_config.clone()?;
+        config.max_incoming(1);
+        let slot = self.slots.lock().take(from.ip())?;
+        Tunnel::open(stream, from, Some((config, slot)), Some(self.closed.subscribe())).ok()
     }
 
     /// Passes each incoming tunnel to `serve`. Returns only if this socket does not listen.
     pub(crate) async fn listen(&self, serve: impl Fn(Tunnel)) {
-        let Some(mut config) = self.server_config.clone().filter(|_| self.options.listens) else {
+        if !self.options.listens {
             return;
-        };
-        config.max_incoming(1);
+        }
         let listener = self.bind().await;
-        let mut slots = Slots::default();
-        let mut admit = |stream: TcpStream, from: SocketAddr| {
-            let server = (config.clone(), slots.take(from.ip())?);
-            Tunnel::open(stream, Some(server), self.closed.subscribe()).ok()
-        };
         loop {
             match listener.accept().await {
-                Ok((stream, from)) => admit(stream, from).into_iter().for_each(&serve),
+                Ok((stream, from)) => {
+                    // This fails only for a connection that has already ended.
+                    let _ = stream.set_nodelay(true);
+                    self.accept(Box::new(stream), from).into_iter().for_each(&serve);
+                }
                 // Usually out of file descriptors.
                 Err(_) => sleep(ACCEPT_RETRY).await,
             }

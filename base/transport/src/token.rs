@@ -97,6 +97,19 @@ impl JoinToken {
         &self.addresses
     }
 
+    /// The entry of [`Self::addresses`] for an edge at `host:port`.
+    #[must_use]
+    pub fn edge_address(address: &str) -> String {
+        format!("{EDGE_PREFIX}{address}")
+    }
+
+    /// The `host:port` of the edges among the addresses.
+    pub fn edges(&self) -> impl Iterator<Item = &str> {
+        self.addresses
+            .iter()
+            .filter_map(|address| address.strip_prefix(EDGE_PREFIX))
+    }
+
     /// The key that the secret gives; its public half is what the directory keeps.
     ///
     /// # Errors
@@ -147,6 +160,8 @@ fn check(body: &[u8]) -> [u8; CHECK_BYTES] {
 const TOKEN_PREFIX: &str = "everpost-join-1.";
 const TOKEN_VERSION: u8 = 1;
 const CHECK_BYTES: usize = 4;
+/// Marks the address of an edge.
+pub(crate) const EDGE_PREFIX: &str = "edge/";
 
 #[cfg(test)]
 mod tests {

@@ -34,7 +34,7 @@ use crate::rpc::{CallError, Class, Rpc, Service, ServiceId};
 use crate::status::{self, PeerStatus};
 use crate::tcp::TcpPort;
 use crate::wan::WanState;
-use crate::{accept, dial, serve, tls};
+use crate::{accept, dial, edge, routes, serve, tls};
 
 /// What a transport needs to start.
 pub struct Config {
@@ -68,7 +68,7 @@ pub enum StartError {
 /// Requests to other nodes over QUIC, and the services of this one. Dropping it closes all connections at once;
 /// [`Transport::shutdown`] is kinder.
 pub struct Transport {
-    inner: Arc<Inner>,
+    pub(crate) inner: Arc<Inner>,
 }
 
 /// What a socket needs to speak QUIC as this node.
@@ -77,6 +77,7 @@ struct Tls {
     server: Arc<QuicServerConfig>,
     client: Arc<QuicClientConfig>,
     tuning: Tuning,
+    entropy: Arc<dyn Entropy>,
 }
 
 impl Tls {
@@ -91,16 +92,22 @@ impl Tls {
         let fallback = socket.tcp();
         let endpoint = endpoint::open(socket, Some(server))?;
         let local = endpoint.local_addr()?;
+        let far_server = endpoint::server_config(Arc::clone(&self.server), &self.tuning, IdleLimit::Far);
         let tcp = fallback.map(|fallback| {
             let client = endpoint::client_config(Arc::clone(&self.client), &self.tuning, IdleLimit::Far);
-            let server = endpoint::server_config(Arc::clone(&self.server), &self.tuning, IdleLimit::Far);
-            TcpPort::new(fallback, local, client, Some(server))
+            TcpPort::new(fallback, local, client, Some(far_server.clone()))
         });
         Ok(Arc::new(Port {
             name: name.into(),
             is_metered,
             endpoint,
             tcp,
+            metered_client: endpoint::metered_client_config(
+                Arc::clone(&self.client),
+                &self.tuning,
+                Arc::clone(&self.entropy),
+            ),
+            metered_server: Arc::new(far_server),
             client_config: endpoint::client_config(Arc::clone(&self.client), &self.tuning, time_limit),
         }))
     }
@@ -122,6 +129,10 @@ pub(crate) struct Inner {
     pub(crate) reach: watch::Sender<BTreeSet<NodeId>>,
     /// The same for peers at this site: see [`Self::reach_for_site`].
     pub(crate) site_reach: watch::Sender<BTreeSet<NodeId>>,
+    /// The nodes to which the route is metered.
+    pub(crate) metered: RwLock<BTreeSet<NodeId>>,
+    allows_metered_mirrors: AtomicBool,
+    pub(crate) edges: watch::Sender<Vec<String>>,
     clock: Arc<dyn Clock>,
     peers: Mutex<BTreeMap<NodeId, Arc<Peer>>>,
     services: RwLock<BTreeMap<ServiceId, Arc<dyn Service>>>,
@@ -161,6 +172,7 @@ impl Transport {
             server,
             client,
             tuning,
+            entropy: Arc::clone(&entropy),
         };
         let own = tls.open("", false, socket, IdleLimit::Near)?;
         let inner = Arc::new(Inner {
@@ -176,6 +188,9 @@ impl Transport {
             tls,
             reach: watch::Sender::default(),
             site_reach: watch::Sender::default(),
+            metered: RwLock::default(),
+            allows_metered_mirrors: AtomicBool::new(false),
+            edges: watch::Sender::default(),
             clock,
             peers: Mutex::default(),
             services: RwLock::default(),
@@ -186,6 +201,8 @@ impl Transport {
             closing: AtomicBool::new(false),
         });
         tokio::spawn(accept::accept_connections(Arc::clone(&inner), own));
+        tokio::spawn(routes::maintain(Arc::clone(&inner)));
+        tokio::spawn(edge::maintain(Arc::clone(&inner)));
         let transport = Self { inner };
         for uplink in uplinks {
             let name = uplink.name.clone();
@@ -251,6 +268,11 @@ impl Transport {
     pub fn uplinks(&self) -> Vec<String> {
         let uplinks = self.inner.uplinks.read();
         uplinks.iter().map(|port| port.name.to_string()).collect()
+    }
+
+    /// Sets whether the blobs and snapshots of mirrors may cross metered lines.
+    pub fn allow_metered_mirrors(&self, is_allowed: bool) {
+        self.inner.allows_metered_mirrors.store(is_allowed, Ordering::Release);
     }
 
     /// Lets a service answer from now on; replaces an earlier one of that id.
@@ -339,6 +361,17 @@ impl Rpc for Transport {
 
     fn remote_site(&self, node: NodeId) -> Option<SiteId> {
         self.inner.peers_source.remote_site(node)
+    }
+
+    fn is_metered(&self, to: NodeId) -> bool {
+        self.inner.metered.read().contains(&to)
+    }
+
+    fn mirror_class(&self, to: NodeId) -> Class {
+        match self.inner.allows_metered_mirrors.load(Ordering::Acquire) && self.is_metered(to) {
+            true => Class::Blob,
+            false => Class::Bulk,
+        }
     }
 
     async fn call(
@@ -520,7 +553,8 @@ impl Inner {
     /// The other end of a path, if the directory knows it.
     pub(crate) fn end_of(&self, node: NodeId, uplink: &str) -> Option<End> {
         let there = self.peers_source.location(node)?;
-        there.uplinks.iter().find(|known| known.name == uplink).map(end_of)
+        let known = there.uplinks.iter().find(|known| known.name == uplink);
+        known.map(end_of).or_else(|| edge::end_named(uplink))
     }
 
     /// Whether any of these nodes is reached by a way that costs nothing.
@@ -629,7 +663,7 @@ impl Inner {
 
     /// Tells waiting requests and the peers which nodes are reached now.
     pub(crate) fn links_changed(&self) {
-        let links: Vec<Arc<Link>> = self.all_peers().iter().filter_map(|peer| peer.usable()).collect();
+        let links = self.usable_links();
         let direct = links.iter().map(|link| link.node).take(REACH_NODES_MAX).collect();
         for (notice, reached) in [(&self.reach, direct), (&self.site_reach, self.reach_for_site(&links))] {
             notice.send_if_modified(|known| {
@@ -674,7 +708,7 @@ impl Inner {
             .all_peers()
             .into_iter()
             .filter_map(usable)
-            .filter(|link| link.reaches(to) && may_carry(link));
+            .filter(|link| self.relays_to(link, to) && may_carry(link));
         // A relay at this site may need a second one to reach a node that is not a border node.
         let behind_border = self
             .peers_source
@@ -683,7 +717,15 @@ impl Inner {
         let is_shortcut = |link: &Link| {
             behind_border.is_some() && self.peers_source.remote_site(link.node) == behind_border && !link.is_metered()
         };
-        links.min_by_key(|link| (link.is_late(), !is_shortcut(link), link.connection.rtt(), link.node))
+        links.min_by_key(|link| {
+            let drawbacks = [
+                link.is_late(),
+                link.is_metered_to(to),
+                !link.reaches(to),
+                !is_shortcut(link),
+            ];
+            (drawbacks, link.connection.rtt(), link.node)
+        })
     }
 
     pub(crate) fn want(self: &Arc<Self>, node: NodeId) -> Option<Arc<Peer>> {
@@ -694,7 +736,7 @@ impl Inner {
         Some(peer)
     }
 
-    fn all_peers(&self) -> Vec<Arc<Peer>> {
+    pub(crate) fn all_peers(&self) -> Vec<Arc<Peer>> {
         self.peers.lock().values().cloned().collect()
     }
 
@@ -714,6 +756,7 @@ impl Inner {
         // Services often hold the transport: without this neither would ever be dropped.
         self.services.write().clear();
         *self.join.write() = None;
+        self.edges.send_replace(Vec::new());
         for peer in self.all_peers() {
             peer.wake.notify_one();
         }

@@ -29,8 +29,9 @@ use crate::transport::Inner;
 /// The state that only a connection to another site has.
 pub(crate) struct WanState {
     /// This node's uplink.
-    ours: End,
+    pub(crate) ours: End,
     pub(crate) is_tcp: bool,
+    pub(crate) is_through_edge: bool,
     told: Mutex<PeerReport>,
     /// How much of what this node tells has come there.
     words: AtomicU64,
@@ -64,6 +65,10 @@ struct PeerReport {
 
 impl WanState {
     pub(crate) fn new(ours: End, theirs: Option<End>, is_tcp: bool) -> Self {
+        let is_through_edge = theirs
+            .iter()
+            .chain([&ours])
+            .any(|end| crate::edge::end_named(&end.name).is_some());
         let told = PeerReport {
             theirs,
             observed: String::new(),
@@ -71,6 +76,7 @@ impl WanState {
         Self {
             ours,
             is_tcp,
+            is_through_edge,
             told: Mutex::new(told),
             words: AtomicU64::new(0),
             is_lossy: AtomicBool::new(false),
@@ -136,6 +142,11 @@ impl WanState {
         (!self.is_hot.load(Ordering::Acquire) && !self.is_lossy()).then_some(SPARE_REST)
     }
 
+    /// Whether a request of this size ends a rest at once. On a metered path a small one does so only when it is overdue.
+    pub(crate) fn wakes_for(&self, bytes: usize) -> bool {
+        self.rest().is_some() && (!self.is_metered() || bytes > PROBE_BYTES_MAX)
+    }
+
     pub(crate) fn is_surplus(&self) -> bool {
         self.is_surplus.load(Ordering::Acquire)
     }
@@ -195,6 +206,9 @@ pub(crate) async fn ask(
     if let Ok(answer) = timeout(overdue_after(link.connection.rtt()), &mut asked).await {
         return answer;
     }
+    if far.is_metered() {
+        far.wake.notify_one();
+    }
     if !stage.has_arrived() && far.progress(link) == before {
         find_late(inner, far, before);
     }
@@ -249,8 +263,11 @@ async fn watch(inner: &Inner, link: &Link, far: &WanState, due: &Notify) {
         due.notify_one();
         let words = far.words.load(Ordering::Acquire);
         let rest = |health: &Health| {
-            far.rest()
-                .filter(|_| health.last.words > words && link.is_usable() && !link.is_asking())
+            let rest = match link.is_asking() {
+                true => far.is_metered().then_some(METERED_WAITING_REST),
+                false => far.rest(),
+            };
+            rest.filter(|_| health.last.words > words && link.is_usable())
         };
         for _ in 0..POLLS_PER_KEEP_ALIVE {
             sleep(POLL_INTERVAL).await;
@@ -394,6 +411,8 @@ const POLLS_PER_KEEP_ALIVE: usize = 2;
 const SPARE_REST: Duration = Duration::from_secs(5);
 /// The same on a metered one. Reason: routers forget a way after half a minute.
 const METERED_REST: Duration = Duration::from_secs(25);
+/// The same while a response is awaited, as it is all day for a remote IMAP IDLE.
+const METERED_WAITING_REST: Duration = Duration::from_secs(5);
 /// Two looks in a row that find nothing acknowledged.
 const LATE_AFTER: Duration = Duration::from_millis(400);
 /// Beside two round trips: twice what the other end may hold an acknowledgement back, and what round trips vary by.

@@ -65,6 +65,30 @@ pub trait Network: Send + Sync + 'static {
         self.dns(servers)
     }
 
+    /// [`Self::validating_dns`] over an uplink.
+    ///
+    /// # Errors
+    /// When the resolver cannot be set up.
+    fn uplink_dns(
+        &self,
+        servers: &[SocketAddr],
+        dnssec: Dnssec,
+        _source: IpAddr,
+        _device: Option<&str>,
+    ) -> io::Result<Arc<dyn Dns>> {
+        self.validating_dns(servers, dnssec)
+    }
+
+    /// The servers that [`Self::dns`] asks, as far as they have addresses.
+    fn name_servers(&self, _configured: &[SocketAddr]) -> Vec<SocketAddr> {
+        Vec::new()
+    }
+
+    /// Whether system routing sends packets for an address over an uplink.
+    fn is_system_route(&self, _to: IpAddr, _source: IpAddr, _device: Option<&str>) -> bool {
+        false
+    }
+
     /// QUIC's settings on this network.
     fn tuning(&self) -> transport::Tuning {
         transport::Tuning::default()

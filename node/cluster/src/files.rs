@@ -73,6 +73,8 @@ pub const SEED: &str = "seed";
 pub const PLACES: &str = "places";
 /// The keys for what crosses sites, where there are several: a list of [`state::rows::SealKeyRow`].
 pub const SEAL_KEYS: &str = "seal.keys";
+/// The `host:port` of each edge, as a list of strings. Needs feature level 8.
+pub const EDGES: &str = "edges";
 /// [`Founding`]
 pub const FOUNDING: &str = "founding";
 /// Empty. It is there from when a node that was removed joins again until its directory is known to be the present one: what that says of

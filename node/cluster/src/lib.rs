@@ -79,7 +79,9 @@ pub struct Cluster {
     pub clocks: Arc<clocks::Clocks>,
     /// Randomness.
     pub entropy: Arc<dyn Entropy>,
-    /// Sockets.
+    /// The state of this node's ISP lines.
+    pub uplinks: Arc<uplink::Uplinks>,
+    /// Sockets. Outbound connections and DNS fail over between the uplinks.
     pub network: Arc<dyn Network>,
     /// Intervals of background work.
     pub intervals: Intervals,
@@ -100,8 +102,6 @@ pub struct Cluster {
     _blob_sink: Arc<dyn consensus::piggyback::BlobSink>,
     /// Counts the events after which blobs are checked again.
     moves: watch::Sender<u64>,
-    /// Uplinks that are drained for a while.
-    rests: uplinks::DrainedUplinks,
     repair_turns: Semaphore,
     manifest: Manifest,
     manifests: Manifests,

@@ -54,7 +54,7 @@ impl Cluster {
             tasks.spawn(watch::follow_directory(Arc::clone(self)));
             tasks.spawn(watch::watch_membership(Arc::clone(self)));
             tasks.spawn(upgrade::run(Arc::clone(self)));
-            tasks.spawn(uplinks::run(Arc::clone(self)));
+            uplinks::spawn_all(self, tasks);
             tasks.spawn(placement::run(Arc::clone(self)));
             maintenance::spawn_all(self, tasks);
             // Nobody is shown anything before what was done here without the others is known again.

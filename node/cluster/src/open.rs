@@ -65,6 +65,7 @@ impl Cluster {
             tuning,
         } = environment;
         let (disk, sync_failure) = watched(disk);
+        let (uplinks, network) = uplinks::with_failover(&config, network);
         let identity = load_identity(disk.as_ref(), &config.data_dir)?;
         let node = identity.node();
         let log = open_log(node, &config, tuning.log_segment_bytes, &disk, &pool, entropy.as_ref())?;
@@ -77,6 +78,7 @@ impl Cluster {
             &entropy,
             network.as_ref(),
         )?);
+        transport.set_edges(crate::sites::lines::saved_edges(disk.as_ref()));
         let rpc: Arc<dyn Rpc> = Arc::clone(&transport) as Arc<dyn Rpc>;
         let (stopper, shutdown) = Stopper::new();
         let guard = ShutdownGuard {
@@ -121,7 +123,7 @@ impl Cluster {
         answer_for(&store, &transport);
         let cluster = Arc::new(Self {
             moves: watch::Sender::new(0),
-            rests: uplinks::DrainedUplinks::default(),
+            uplinks,
             workers: worker::Workers::default(),
             request_memory: memory::Budget::new(config.request_memory_bytes()),
             repair_turns: Semaphore::new(maintenance::copies::TURNS),

@@ -5,6 +5,7 @@
 mod decommission;
 mod failover;
 mod lag;
+pub(crate) mod lines;
 pub(crate) mod seal_keys;
 pub(crate) mod unknown_groups;
 mod wire;
@@ -19,10 +20,12 @@ use std::time::Duration;
 
 use admin_error::{AdminError, Kind};
 use admin_types::{Check, Mirror};
+use core_types::NodeId;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
-use transport::ServiceId;
+use tokio::time::Instant;
+use transport::{Rpc as _, ServiceId};
 
 use crate::Cluster;
 use crate::placement::Known;
@@ -66,13 +69,15 @@ pub(crate) fn offer(cluster: &Arc<Cluster>, tasks: &mut JoinSet<()>) {
     cluster
         .transport
         .register(ServiceId::SITES, Arc::new(wire::SitesService(Arc::clone(cluster))));
+    tasks.spawn(lines::redial_on_changes(Arc::clone(cluster)));
     let cluster = Arc::clone(cluster);
     let worker = cluster.workers.register("mirrors");
     tasks.spawn(async move {
+        let mut last_poll = None;
         loop {
             worker.tick(POLL_INTERVAL).await;
             let run = worker.start();
-            if let Err(error) = look(&cluster).await {
+            if let Err(error) = look(&cluster, &mut last_poll).await {
                 run.fail(&error);
                 tracing::debug!(%error, "the mirrors were not looked at now");
             }
@@ -80,15 +85,30 @@ pub(crate) fn offer(cluster: &Arc<Cluster>, tasks: &mut JoinSet<()>) {
     });
 }
 
-async fn look(cluster: &Arc<Cluster>) -> Result<(), AdminError> {
+/// When the mirrors' lag was last polled, and the nodes that were behind a metered line then.
+type LastPoll = Option<(Instant, Vec<NodeId>)>;
+
+async fn look(cluster: &Arc<Cluster>, last_poll: &mut LastPoll) -> Result<(), AdminError> {
     let mut known = known(cluster).await?;
     known
         .mirrors
         .retain(|(mirror, _)| mirror.concerns(cluster.identity.site()));
     failover::where_due(cluster, &known).await;
-    let mirrors = lag::of(cluster, &known).await?;
-    let checks = lag::checks(&mirrors, |group| failover::has_witness(&known, group));
-    *cluster.health.mirrors.seen() = (mirrors, checks);
+    lines::apply_mirror_setting(cluster).await?;
+    let nodes = known
+        .mirrors
+        .iter()
+        .flat_map(|(mirror, row)| known.nodes_at(mirror.sides(row).1));
+    let metered: Vec<NodeId> = nodes.filter(|node| cluster.transport.is_metered(*node)).collect();
+    let is_recent = last_poll
+        .as_ref()
+        .is_some_and(|(at, nodes)| *nodes == metered && at.elapsed() < METERED_POLL_INTERVAL);
+    if metered.is_empty() || !is_recent {
+        let mirrors = lag::of(cluster, &known).await?;
+        let checks = lag::checks(&mirrors, |group| failover::has_witness(&known, group));
+        *cluster.health.mirrors.seen() = (mirrors, checks);
+        *last_poll = Some((Instant::now(), metered));
+    }
     decommission::let_go(cluster, &known).await.map_err(failed)
 }
 
@@ -102,5 +122,7 @@ fn failed(reason: String) -> AdminError {
 
 /// Between two looks.
 const POLL_INTERVAL: Duration = Duration::from_secs(3);
+/// Between two polls of the lag while a mirror is behind a metered line.
+const METERED_POLL_INTERVAL: Duration = Duration::from_secs(600);
 /// Mirrors that fetch at a time: one with much to copy does not hold up all others.
 const TURNS: usize = 2;

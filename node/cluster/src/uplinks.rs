@@ -3,13 +3,15 @@
 //! Not here: which of them carries what (`transport`); how other nodes are reached (`members`).
 
 mod checks;
-mod drain;
 mod links;
+mod network;
+mod states;
 
 pub use checks::checks;
-pub(crate) use drain::DrainedUplinks;
 pub(crate) use links::{Link, PathInfo, Waiting, links, waiting, ways};
 pub use links::{LinkMetrics, UplinkMetrics, WanMetrics, metrics};
+pub(crate) use network::with_failover;
+pub use states::{UplinkState, states};
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -21,6 +23,7 @@ use admin_types as api;
 use core_types::{BoxFuture, NodeId, SiteId};
 use state::rows::NodeUplink;
 use state::{DirectoryOp, Outcome};
+use tokio::task::JoinSet;
 use tokio::time::Instant;
 use transport::{PathStatus, Rpc, TcpFallback};
 
@@ -107,30 +110,41 @@ pub fn of_all(cluster: &Cluster) -> BoxFuture<'_, Result<Vec<api::NodeUplinks>, 
         };
         let asked = nodes.iter().map(|row| report::links(cluster, row.node));
         let rests = nodes.iter().map(|row| report::rests(cluster, row.node));
-        let (answers, rests, waiting) = tokio::join!(
+        let probed = nodes.iter().map(|row| states(cluster, row.node));
+        let (probed, answers, rests, waiting) = tokio::join!(
+            futures_util::future::join_all(probed),
             futures_util::future::join_all(asked),
             futures_util::future::join_all(rests),
             links::waiting_at_sites(cluster, &nodes, &sites)
         );
-        let shown = nodes.iter().zip(answers).zip(rests).map(|((row, answer), rests)| {
+        let shown = nodes.iter().zip(answers).zip(rests).zip(probed);
+        let shown = shown.map(|(((row, answer), rests), probed)| {
             let own = uplinks
                 .iter()
                 .find(|of| of.node == row.node)
                 .map(|of| of.uplinks.as_slice());
             let links = answer.as_deref().ok();
             let ways: Option<Vec<PathInfo>> = links.map(|links| links.iter().map(|link| link.way.clone()).collect());
-            let uplink = |uplink: &NodeUplink| api::Uplink {
-                name: uplink.name.clone(),
-                address: uplink.address.clone(),
-                metered: uplink.is_metered,
-                inbound: inbound(row.node, &uplink.name),
-                state: match &ways {
-                    Some(_) if rests.contains(&uplink.name) => "rests",
-                    Some(ways) => state_of(uplink, ways, has_others),
+            let uplink = |uplink: &NodeUplink| {
+                let probed = probed.iter().flatten().find(|probed| probed.name == uplink.name);
+                let probed = probed.cloned().unwrap_or_default();
+                let state = match ways.as_ref().map(|ways| state_of(uplink, ways, has_others)) {
                     None => "unknown",
+                    Some(_) if rests.contains(&uplink.name) => "rests",
+                    Some(_) if probed.problem.is_some() => "down",
+                    Some(_) if probed.is_up => "works",
+                    Some(by_other_sites) => by_other_sites,
+                };
+                api::Uplink {
+                    name: uplink.name.clone(),
+                    address: uplink.address.clone(),
+                    metered: uplink.is_metered,
+                    inbound: inbound(row.node, &uplink.name),
+                    state: state.to_owned(),
+                    problem: probed.problem,
+                    sent_bytes: probed.sent_bytes,
+                    received_bytes: probed.received_bytes,
                 }
-                .to_owned(),
-                ..api::Uplink::default()
             };
             api::NodeUplinks {
                 node: row.node.0,
@@ -178,20 +192,25 @@ pub fn ping(cluster: &Cluster, site: SiteId) -> BoxFuture<'_, Result<Vec<api::Po
 
 /// Has an uplink of this node rest for a while, or puts it back; whether there is such an uplink.
 pub(crate) fn rest(cluster: &Cluster, uplink: &str, time: Duration) -> bool {
-    let is_known = cluster.config.uplinks.iter().any(|known| known.name == uplink);
-    if is_known {
+    let known = cluster.uplinks.get(uplink).filter(|_| !uplink.is_empty());
+    if let Some(known) = known {
         tracing::info!(uplink, ?time, "an administrator changed the drain time of an uplink");
-        cluster.rests.set(uplink, time);
+        known.drain(time);
         if !time.is_zero() {
             cluster.transport.remove_uplink(uplink);
         }
     }
-    is_known
+    known.is_some()
 }
 
 /// The uplinks of this node that rest.
 pub fn resting(cluster: &Cluster) -> Vec<String> {
-    cluster.rests.all().into_iter().map(|(name, _)| name).collect()
+    let drained = cluster
+        .uplinks
+        .all()
+        .iter()
+        .filter(|uplink| uplink.drained_for().is_some());
+    drained.map(|uplink| uplink.spec.name.clone()).collect()
 }
 
 /// How an uplink is, by the ways that go over it.
@@ -210,18 +229,56 @@ fn is_needed(is_metered: bool, ways: &[PathInfo]) -> bool {
     !is_metered || ways.iter().all(|way| way.is_silent)
 }
 
+/// Starts the probes and the upkeep of the paths to other sites.
+pub(crate) fn spawn_all(cluster: &Arc<Cluster>, tasks: &mut JoinSet<()>) {
+    states::register(cluster);
+    tasks.spawn(run(Arc::clone(cluster)));
+    let cluster = Arc::clone(cluster);
+    tasks.spawn(async move {
+        let site_paths = |name: &str| {
+            let mut working = ways(&cluster);
+            working.retain(|way| !way.is_silent && !way.uplink.is_empty());
+            (!working.is_empty()).then(|| working.iter().any(|way| way.uplink == name))
+        };
+        cluster.uplinks.probe(&site_paths).await;
+    });
+}
+
+/// The bytes sent and received on each path to another site, by its uplink, node and far end.
+type PathTraffic = BTreeMap<(String, NodeId, String), (u64, u64)>;
+
+/// Adds what the paths have carried since the last call to their uplinks' counters.
+fn count_traffic(cluster: &Cluster, before: &mut PathTraffic) {
+    let mut now = PathTraffic::new();
+    for way in ways(cluster) {
+        let (sent, received) = now.entry((way.uplink, way.node, way.to)).or_default();
+        *sent += way.sent_bytes;
+        *received += way.received_bytes;
+    }
+    for (path, (sent, received)) in &now {
+        // A new connection counts from zero.
+        let last = before.get(path).filter(|last| last.0 <= *sent && last.1 <= *received);
+        let last = last.copied().unwrap_or_default();
+        if let Some(uplink) = cluster.uplinks.get(&path.0) {
+            uplink.add_traffic(sent - last.0, received - last.1);
+        }
+    }
+    *before = now;
+}
+
 /// Looks after the ways to other sites for ever.
-pub(crate) async fn run(cluster: Arc<Cluster>) {
+async fn run(cluster: Arc<Cluster>) {
     let worker = cluster.workers.register("uplinks");
     let (mut sightings, mut open_at) = (BTreeMap::new(), Instant::now());
-    let mut worked = BTreeMap::new();
+    let (mut worked, mut traffic) = (BTreeMap::new(), PathTraffic::new());
     loop {
         let run = worker.start();
         if close_dead(&cluster, &mut worked) {
             // At the next look its address is free.
             open_at = Instant::now() + POLL_INTERVAL / 2;
         }
-        if cluster.rests.take_over() {
+        count_traffic(&cluster, &mut traffic);
+        if cluster.uplinks.all().iter().any(|uplink| uplink.finish_drain()) {
             open_at = Instant::now();
         }
         if Instant::now() >= open_at {
@@ -260,7 +317,7 @@ fn close_dead(cluster: &Cluster, worked: &mut BTreeMap<String, Instant>) -> bool
     for uplink in &cluster.config.uplinks {
         let since = worked.entry(uplink.name.clone()).or_insert(now);
         let is_used = ways.iter().any(|way| way.uplink == uplink.name && !way.is_silent);
-        if is_used || !is_needed(uplink.metered, &ways) || cluster.rests.left(&uplink.name).is_some() {
+        if is_used || !is_needed(uplink.metered, &ways) || resting(cluster).contains(&uplink.name) {
             *since = now;
         } else if now.duration_since(*since) >= DEAD_AFTER {
             cluster.transport.remove_uplink(&uplink.name);

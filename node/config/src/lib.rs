@@ -7,6 +7,7 @@ mod cache;
 mod floating;
 mod listen;
 mod log;
+mod ports;
 mod public;
 mod public_hosts;
 mod review;
@@ -27,6 +28,7 @@ use serde::{Deserialize, Deserializer, Serialize, de};
 pub use self::cache::CacheSizes;
 pub use self::listen::{Listen, Selector};
 pub use self::log::Log;
+pub use self::ports::overlaps;
 pub use self::review::Finding;
 pub use self::web_access::ADMIN_DEFAULT;
 
@@ -81,12 +83,12 @@ pub struct Config {
     /// Mail to other domains.
     #[serde(default)]
     pub relay: Relay,
-    /// The node's own ways to other sites, the preferred one first: `[[uplink]]`. Where there is none, `listen.cluster` leads there too.
+    /// The node's ISP lines, the preferred one first. Without any, traffic follows system routing.
     #[serde(default, rename = "uplink", skip_serializing_if = "Vec::is_empty")]
     pub uplinks: Vec<Uplink>,
 }
 
-/// An ISP link that the node uses to reach other sites.
+/// An ISP line of the node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Uplink {
@@ -436,6 +438,7 @@ fn wrong_uplink(config: &Config) -> Option<String> {
         listen,
         advertised,
         hostname,
+        gateway,
         ..
     } in uplinks
     {
@@ -459,11 +462,20 @@ fn wrong_uplink(config: &Config) -> Option<String> {
             return Some(format!(
                 "uplink.hostname: {text:?}: expected a fully qualified name, such as mx1.example.org"
             ));
+        } else if let Some(gateway) = gateway.filter(|gateway| !is_router_for(*gateway, listen.ip())) {
+            return Some(format!(
+                "uplink.gateway: {gateway}: expected the router's address, of the same IP version as `listen`"
+            ));
         }
         sockets.push(*listen);
         names.push(name);
     }
     None
+}
+
+fn is_router_for(gateway: IpAddr, local: IpAddr) -> bool {
+    let is_special = gateway.is_unspecified() || gateway.is_loopback() || gateway.is_multicast();
+    !is_special && gateway != local && gateway.is_ipv4() == local.is_ipv4()
 }
 
 fn is_hostname(text: &str) -> bool {

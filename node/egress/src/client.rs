@@ -26,15 +26,9 @@ pub fn relay_client(
         })?,
         None => default_tls()?,
     };
-    let mut dnssec = match &relay.trust_anchor {
-        Some(path) => load("trust_anchor", path, |bytes| {
-            Dnssec::with_trust_anchor(&String::from_utf8_lossy(bytes))
-        })?,
-        None => Dnssec::default(),
-    };
-    dnssec.is_required = relay.require_dnssec;
-    let dns = network.validating_dns(&relay.dns, dnssec);
-    let dns = dns.map_err(|error| StartError::Configuration(format!("relay.dns: {error}")))?;
+    let dns = network
+        .validating_dns(&relay.dns, dnssec(config)?)
+        .map_err(unusable_dns)?;
     let settings = Settings {
         hostname: config.hostname.clone(),
         port: relay.port,
@@ -43,6 +37,21 @@ pub fn relay_client(
         ipv6: relay.ipv6,
     };
     Ok(RelayClient::new(settings, tls, dns, network.outbound(), entropy))
+}
+
+pub(super) fn dnssec(config: &Config) -> Result<Dnssec, StartError> {
+    let mut dnssec = match &config.relay.trust_anchor {
+        Some(path) => load("trust_anchor", path, |bytes| {
+            Dnssec::with_trust_anchor(&String::from_utf8_lossy(bytes))
+        })?,
+        None => Dnssec::default(),
+    };
+    dnssec.is_required = config.relay.require_dnssec;
+    Ok(dnssec)
+}
+
+pub(super) fn unusable_dns(error: std::io::Error) -> StartError {
+    StartError::Configuration(format!("relay.dns: {error}"))
 }
 
 /// Trusts all of the node's authorities. `relay.ca` does not restrict MTA-STS, since other domains choose their own.

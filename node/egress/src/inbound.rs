@@ -21,7 +21,6 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::{Instant, sleep, timeout};
 use transport::Rpc;
 
-use super::tunnel::Through;
 use super::{POLL_INTERVAL, outbound_by, public_address, published};
 use crate::Egress;
 use cluster::leads;
@@ -188,12 +187,7 @@ fn finding(tester: &Prober, exit: &Exit, address: IpAddr, knocked: &ProbeResult)
 }
 
 async fn ask(egress: &Egress, tester: &Prober, exit: &Exit, public: Option<IpAddr>) -> Option<(IpAddr, ProbeResult)> {
-    let through = Through {
-        rpc: Arc::clone(&egress.cluster.transport) as Arc<dyn Rpc>,
-        entropy: Arc::clone(&egress.cluster.entropy),
-        node: tester.node,
-        uplink: tester.uplink.clone(),
-    };
+    let through = egress.through(tester.node, &tester.uplink);
     let (is_here, settings) = (
         tester.node == egress.cluster.identity.node(),
         &egress.cluster.config.relay,
@@ -229,9 +223,12 @@ type Line = (String, String, bool, Option<IpAddr>);
 /// Keeps the directory's findings fresh whenever this node leads it.
 pub(super) async fn run(egress: Arc<Egress>) {
     let worker = egress.cluster.workers.register("inbound-probes");
-    let mut found = BTreeMap::new();
+    let (mut found, mut was_metered) = (BTreeMap::new(), false);
     loop {
         sleep(POLL_INTERVAL).await;
+        if std::mem::replace(&mut was_metered, is_metered(&egress)) != was_metered {
+            found.clear();
+        }
         let run = worker.start();
         if leads(&egress.cluster.groups, GroupId::DIRECTORY)
             && let Err(error) = renew(&egress, &mut found).await
@@ -240,6 +237,12 @@ pub(super) async fn run(egress: Arc<Egress>) {
             tracing::debug!(error, "whether mail gets in by the uplinks was not written down yet");
         }
     }
+}
+
+/// Whether asking other sites for a probe is paid for.
+fn is_metered(egress: &Egress) -> bool {
+    let mut others = egress.cluster.members.gateway_nodes().into_iter().flatten();
+    others.any(|node| egress.cluster.transport.is_metered(node))
 }
 
 /// `found`: with until when it holds.
@@ -261,6 +264,7 @@ async fn renew(egress: &Egress, found: &mut BTreeMap<Line, (Instant, Option<Inle
         let tests = some.iter().map(|(line, (node, exit, public))| async move {
             let inlet = known.test(egress, *node, exit, *public).await;
             let holds = match &inlet {
+                _ if is_metered(egress) => METERED_FOR,
                 Some(inlet) if inlet.is_open && exit.is_metered => METERED_FOR,
                 Some(inlet) if inlet.is_open => OPEN_FOR,
                 _ => AGAIN,

@@ -1,17 +1,21 @@
 //! By which uplink mail leaves for other domains.
 //!
-//! An uplink with a host name is an *exit*. As long as no node has one, mail leaves as the system routes it. Otherwise it leaves by exits
+//! An uplink with a host name is an *exit*. As long as no node has one, mail leaves by an edge or any uplink. Otherwise it leaves by exits
 //! only, since other servers judge it by the address that it comes from: by one of this node, or through another node, of this site or of
 //! any. They are always tried in the same order, so that a server that greylists sees the same address again.
 //!
 //! Not here: SMTP (`relay`); when a message is tried (`queue`).
 
+mod attempt;
 mod client;
+mod exits;
+mod gateway;
 mod inbound;
 mod names;
 mod oauth;
 mod policy;
 mod selection;
+mod targets;
 mod tunnel;
 
 use std::collections::BTreeMap;
@@ -21,22 +25,23 @@ use std::time::Duration;
 
 use admin_types::{self as api, HealthCode};
 use async_trait::async_trait;
-use core_types::limits::{EXIT_ATTEMPTS_MAX, EXITS_PER_ATTEMPT_MAX};
+use core_types::limits::EXIT_ATTEMPTS_MAX;
 use core_types::{BoxFuture, Domain, NodeId};
 use directory::LookupError;
 use parking_lot::{Mutex, MutexGuard};
 use relay::policy::Policies;
-use relay::{Fate, NO_EXIT, Outbound, Outcome, Relay, RelayClient, Route, Status, Task, Way};
+use relay::{Dns, NO_EXIT, Outbound, Outcome, Relay, RelayClient, Route, Task, Way};
 use state::DirectoryOp;
 use state::rows::Exit;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
-use transport::{Peers, Rpc, ServiceId};
+use transport::{Rpc, ServiceId};
+use uplink::Scope;
 
 pub use self::client::relay_client;
-use self::selection::{Blocked, Candidate, Distance};
-use self::tunnel::{Through, Tunnels};
+use self::selection::{Blocked, Candidate, Distance, Refusals};
+use self::tunnel::{ANY_UNMETERED, ANY_UPLINK, Through, Tunnels};
 use cluster::uplinks;
 use cluster::{Cluster, StartError};
 
@@ -49,12 +54,16 @@ pub mod record_types {
 /// Routes each outbound message through the best uplink that connects.
 pub struct Egress {
     cluster: Arc<Cluster>,
-    /// Goes as the system routes.
-    plain: RelayClient,
+    /// Takes any route of the uplink layer.
+    plain: Arc<RelayClient>,
+    /// Resolves for other nodes, and so never asks one of them.
+    own_dns: Arc<dyn Dns>,
     own: Vec<Own>,
     /// What the last test that came to an answer found, by the names of this node's uplinks.
     troubles: Mutex<BTreeMap<String, Option<String>>>,
     blocked: Blocked,
+    refusals: Refusals,
+    states: Mutex<exits::StateCache>,
     /// Attempts through other nodes.
     turns: Semaphore,
     policies: Arc<Policies>,
@@ -94,7 +103,7 @@ impl Egress {
                 is_metered: uplink.metered,
                 trouble: None,
             };
-            let outbound = network.uplink_outbound(uplink.listen.ip(), uplink.device.as_deref());
+            let outbound = cluster.uplinks.get(&uplink.name)?.outbound();
             let client = Arc::new(plain.by(Way {
                 hostname: exit.hostname.clone(),
                 is_ipv6: exit.is_ipv6,
@@ -104,10 +113,18 @@ impl Egress {
             }));
             Some(Own { exit, outbound, client })
         });
+        let scope = Scope {
+            gateways: false,
+            ..Scope::ALL
+        };
+        let own_dns = cluster.uplinks.dns(&config.relay.dns, &client::dnssec(config)?, scope);
         Ok(Self {
             cluster: Arc::clone(cluster),
             own: own.collect(),
-            plain,
+            plain: Arc::new(plain),
+            own_dns: own_dns.map_err(client::unusable_dns)?,
+            refusals: Refusals::default(),
+            states: Mutex::default(),
             troubles: Mutex::default(),
             blocked: Blocked::default(),
             tokens: queue::AccessTokens::new(cluster.store.directory().clone()),
@@ -117,10 +134,19 @@ impl Egress {
         })
     }
 
-    /// An HTTPS client for the URLs that other domains publish. It goes as the system routes.
+    /// An HTTPS client for the URLs that other domains publish.
     #[must_use]
     pub fn https(&self, timeout: Duration, body_bytes_max: usize) -> outbound::https::Client {
         self.plain.https(&self.policies, timeout, body_bytes_max)
+    }
+
+    fn through(&self, node: NodeId, uplink: &str) -> Through {
+        Through {
+            rpc: Arc::clone(&self.cluster.transport) as Arc<dyn Rpc>,
+            entropy: Arc::clone(&self.cluster.entropy),
+            node,
+            uplink: uplink.to_owned(),
+        }
     }
 
     fn troubles(&self) -> MutexGuard<'_, BTreeMap<String, Option<String>>> {
@@ -151,121 +177,28 @@ impl Egress {
 #[async_trait]
 impl Relay for Egress {
     async fn hand_over(&self, task: Task<'_>) -> Vec<Outcome> {
-        if let Route::SmartHost(host) = task.route {
-            return oauth::hand_over(self, host, task).await;
+        match task.route {
+            Route::SmartHost(host) => oauth::hand_over(self, host, task).await,
+            Route::Mx => attempt::run(self, task).await,
         }
-        let all = match candidates(self).await {
-            Ok(all) if all.is_empty() => return self.plain.hand_over(task).await,
-            Ok(all) => all,
-            Err(error) => return not_tried(&task, error.to_string()),
-        };
-        let (mut first, mut in_vain) = (None, Vec::new());
-        for candidate in selection::for_one_attempt(all, self.cluster.entropy.as_ref()) {
-            let _turn = match candidate.distance {
-                Distance::Here => None,
-                Distance::Site | Distance::Far => match timeout(TURN_AWAITED, self.turns.acquire()).await {
-                    Ok(turn) => turn.ok(),
-                    Err(_) => return not_tried(&task, "too much mail leaves through other nodes just now".to_owned()),
-                },
-            };
-            let outcomes = client(self, &candidate).hand_over(task).await;
-            if !selection::is_futile(&outcomes) {
-                self.blocked.note(&candidate, &outcomes, &in_vain);
-                return outcomes;
-            }
-            if selection::is_unconnected(&outcomes) {
-                in_vain.push(candidate);
-            }
-            first.get_or_insert(outcomes);
-        }
-        first.unwrap_or_else(|| not_tried(&task, NO_EXIT.to_owned()))
     }
 
     async fn can_connect(&self, domain: &Domain, route: &Route) -> bool {
-        let Ok(all) = candidates(self).await else { return false };
-        if (*route != Route::Mx || all.is_empty()) && self.plain.can_connect(domain, route).await {
-            return true;
-        }
-        let clients: Vec<_> = match route {
-            Route::SmartHost(_) => smart_host_exits(self),
-            Route::Mx => {
-                let chosen = selection::for_one_attempt(all, self.cluster.entropy.as_ref());
-                chosen.iter().map(|candidate| client(self, candidate)).collect()
-            }
-        };
-        for client in clients {
-            if client.can_connect(domain, route).await {
+        let mut all = exits::for_route(self, route).await.unwrap_or_default();
+        all.retain(|one| one.distance != Distance::Line);
+        for candidate in selection::for_one_attempt(all, self.cluster.entropy.as_ref()) {
+            if let Some(client) = exits::client(self, &candidate)
+                && client.can_connect(domain, route).await
+            {
                 return true;
             }
         }
         false
     }
-}
 
-/// A smart host may stand in this LAN, and does not go by the names of addresses: as the system routes, then by this node's own exits.
-async fn to_smart_host(egress: &Egress, task: Task<'_>) -> Vec<Outcome> {
-    let first = egress.plain.hand_over(task).await;
-    if selection::is_unconnected(&first) {
-        for client in smart_host_exits(egress) {
-            let outcomes = client.hand_over(task).await;
-            if !selection::is_futile(&outcomes) {
-                return outcomes;
-            }
-        }
+    fn network_epoch(&self) -> u64 {
+        self.cluster.uplinks.epoch()
     }
-    first
-}
-
-fn smart_host_exits(egress: &Egress) -> Vec<Arc<RelayClient>> {
-    let resting = uplinks::resting(&egress.cluster);
-    let own = egress.own.iter().filter(|own| !resting.contains(&own.exit.uplink));
-    own.take(EXITS_PER_ATTEMPT_MAX)
-        .map(|own| Arc::clone(&own.client))
-        .collect()
-}
-
-fn not_tried(task: &Task<'_>, reply: String) -> Vec<Outcome> {
-    let outcome = Outcome {
-        fate: Fate::Later,
-        status: Status(4, 4, 4),
-        reply,
-        remote: None,
-        used_tls: None,
-        tls_problem: None,
-        // It says nothing of the domain.
-        is_unreached: false,
-        is_busy: false,
-        is_rcpt_refusal: false,
-    };
-    vec![outcome; task.envelope.recipients.len()]
-}
-
-/// The exits of all nodes.
-async fn candidates(egress: &Egress) -> Result<Vec<Candidate>, LookupError> {
-    let (this, resting) = (egress.cluster.identity.node(), uplinks::resting(&egress.cluster));
-    let mut all = published(egress).await?;
-    let own = all.entry(this).or_default();
-    *own = egress.as_tested(own);
-    let candidate = |node: NodeId, exit: Exit| {
-        let (distance, is_there) = match node == this {
-            true => (Distance::Here, !resting.contains(&exit.uplink)),
-            false if egress.cluster.members.is_remote(node) => {
-                (Distance::Far, egress.cluster.transport.is_reachable(node))
-            }
-            false => (Distance::Site, egress.cluster.transport.is_reachable(node)),
-        };
-        Candidate {
-            is_blocked: egress.blocked.has(node, &exit),
-            node,
-            exit,
-            distance,
-            is_there,
-        }
-    };
-    let all = all
-        .into_iter()
-        .flat_map(|(node, exits)| exits.into_iter().map(move |exit| (node, exit)));
-    Ok(all.map(|(node, exit)| candidate(node, exit)).collect())
 }
 
 async fn published(egress: &Egress) -> Result<BTreeMap<NodeId, Vec<Exit>>, LookupError> {
@@ -273,41 +206,16 @@ async fn published(egress: &Egress) -> Result<BTreeMap<NodeId, Vec<Exit>>, Looku
     Ok(rows.into_iter().map(|row| (row.node, row.exits)).collect())
 }
 
-fn client(egress: &Egress, candidate: &Candidate) -> Arc<RelayClient> {
-    let Candidate { node, exit, .. } = candidate;
-    if let (Distance::Here, Some(own)) = (candidate.distance, egress.own(&exit.uplink)) {
-        return Arc::clone(&own.client);
-    }
-    let through = Arc::new(Through {
-        rpc: Arc::clone(&egress.cluster.transport) as Arc<dyn Rpc>,
-        entropy: Arc::clone(&egress.cluster.entropy),
-        node: *node,
-        uplink: exit.uplink.clone(),
-    });
-    let client = egress.plain.by(Way {
-        hostname: exit.hostname.clone(),
-        is_ipv6: exit.is_ipv6,
-        dns: through.clone(),
-        outbound: through,
-        keeps_connections: false,
-    });
-    Arc::new(match egress.plain.discovery() {
-        Some(local) => client.with_discovery(Arc::new(policy::Remote {
-            rpc: Arc::clone(&egress.cluster.transport) as Arc<dyn Rpc>,
-            node: *node,
-            uplink: exit.uplink.clone(),
-            local,
-        })),
-        None => client,
-    })
-}
-
-/// The connections of an exit of this node while it is in use; without a name, those that the system routes.
+/// The connections of an exit of this node while it is in use; without a name, those of any of its uplinks.
 fn outbound_by(egress: &Egress, uplink: &str) -> Option<Arc<dyn Outbound>> {
     if egress.cluster.shutdown.is_stopped() || uplinks::resting(&egress.cluster).iter().any(|name| name == uplink) {
         None
-    } else if uplink.is_empty() {
-        Some(egress.cluster.network.outbound())
+    } else if ["", ANY_UPLINK, ANY_UNMETERED].contains(&uplink) {
+        let scope = Scope {
+            metered: uplink != ANY_UNMETERED,
+            gateways: false,
+        };
+        Some(egress.cluster.uplinks.outbound_within(scope))
     } else {
         egress.own(uplink).map(|own| Arc::clone(&own.outbound))
     }
@@ -318,7 +226,7 @@ pub fn offer(egress: &Arc<Egress>, tasks: &mut JoinSet<()>, ending: &mut JoinSet
     let of_node = Arc::clone(egress);
     let by = move |uplink: &str| outbound_by(&of_node, uplink);
     let tunnels = Tunnels::new(
-        Arc::clone(egress.plain.dns()),
+        Arc::clone(&egress.own_dns),
         egress.cluster.config.relay.port,
         Box::new(by),
     );
@@ -336,6 +244,8 @@ pub fn offer(egress: &Arc<Egress>, tasks: &mut JoinSet<()>, ending: &mut JoinSet
         // What a server is taking just now would be sent again if its answer did not get through.
         let _ = timeout(STOP_TIMEOUT, held.until_none()).await;
     });
+    tasks.spawn(targets::run(Arc::clone(egress)));
+    tasks.spawn(gateway::run(Arc::clone(egress)));
     tasks.spawn(inbound::run(Arc::clone(egress)));
     let egress = Arc::clone(egress);
     tasks.spawn(async move {
@@ -357,7 +267,8 @@ pub fn offer(egress: &Arc<Egress>, tasks: &mut JoinSet<()>, ending: &mut JoinSet
 
 /// Tests the names of this node's exits whose time has come, or that have another address; `tested` says with which, and until when that holds.
 async fn test_names(egress: &Egress, tested: &mut BTreeMap<String, (Option<IpAddr>, Instant)>) {
-    for Own { exit, .. } in &egress.own {
+    let edges = Vec::from_iter(exits::of_edges(egress).into_iter().map(|(_, exit)| exit));
+    for exit in Vec::from_iter(egress.own.iter().map(|own| &own.exit).chain(&edges)) {
         let address = public_address(egress, egress.cluster.identity.node(), exit).await;
         if tested
             .get(&exit.uplink)
@@ -379,6 +290,15 @@ async fn test_names(egress: &Egress, tested: &mut BTreeMap<String, (Option<IpAdd
 
 /// At which address the world sees an exit, where the directory says that.
 async fn public_address(egress: &Egress, node: NodeId, exit: &Exit) -> Option<IpAddr> {
+    if let Some((edge, _)) = exits::of_edges(egress)
+        .into_iter()
+        .find(|(_, known)| known.uplink == exit.uplink)
+    {
+        return edge
+            .addresses
+            .into_iter()
+            .find(|address| address.is_ipv6() == exit.is_ipv6);
+    }
     let rows = egress
         .cluster
         .store
@@ -414,36 +334,38 @@ async fn publish(egress: &Egress) -> Result<(), String> {
 pub fn test<'a>(egress: &'a Egress, domain: &'a Domain) -> BoxFuture<'a, Result<Vec<api::UplinkTested>, LookupError>> {
     Box::pin(async move {
         let known = &inbound::Known::read(egress).await?;
-        let tests = candidates(egress).await?.into_iter().map(|candidate| async move {
+        let tests = exits::named(egress).await?.into_iter().map(|candidate| async move {
             let address = public_address(egress, candidate.node, &candidate.exit).await;
-            let client = client(egress, &candidate);
+            let client = exits::client(egress, &candidate)?;
             let named = names::trouble(egress.plain.dns().as_ref(), &candidate.exit, address);
             let inlet = known.test(egress, candidate.node, &candidate.exit, address);
             let (named, knocked, inlet) = tokio::join!(named, client.probe(domain), inlet);
             let troubles = named.unwrap_or_else(Some).into_iter().chain(knocked.clone().err());
-            api::UplinkTested {
+            Some(api::UplinkTested {
                 node: candidate.node.0,
                 uplink: candidate.exit.uplink,
                 hostname: candidate.exit.hostname,
                 troubles: troubles.collect(),
                 inbound: inlet.as_ref().map(uplinks::inbound_status),
                 reached: knocked.ok(),
-            }
+            })
         });
-        Ok(futures_util::future::join_all(tests).await)
+        Ok(futures_util::future::join_all(tests)
+            .await
+            .into_iter()
+            .flatten()
+            .collect())
     })
 }
 
 /// What is wrong with the ways to other domains.
 pub fn checks(egress: &Egress) -> BoxFuture<'_, Vec<api::Check>> {
     Box::pin(async move {
-        let all = candidates(egress).await.unwrap_or_default();
+        let all = exits::named(egress).await.unwrap_or_default();
         let mut checks = inbound::Known::read(egress).await.unwrap_or_default().checks();
-        for Candidate {
-            node, exit, is_blocked, ..
-        } in &all
-        {
-            let name = format!("uplink {} of node {node}", exit.uplink);
+        checks.extend(egress.refusals.checks());
+        for candidate @ Candidate { exit, is_blocked, .. } in &all {
+            let name = candidate.title();
             if let Some(trouble) = &exit.trouble {
                 checks.push(HealthCode::PtrMismatch.check(format!("{name} is not used for outbound mail: {trouble}.")));
             } else if *is_blocked {
@@ -451,10 +373,9 @@ pub fn checks(egress: &Egress) -> BoxFuture<'_, Vec<api::Check>> {
                 checks.push(HealthCode::UplinkBlocked.check(message));
             }
         }
-        if !all.is_empty()
-            && !all
-                .iter()
-                .any(|candidate| candidate.is_there && candidate.exit.trouble.is_none())
+        if all.iter().any(|one| one.distance != Distance::Edge)
+            && !all.iter().any(Candidate::is_good)
+            && targets::smart_hosts(egress).await.unwrap_or_default().is_empty()
         {
             checks.push(HealthCode::SendNoGoodUplink.check(format!("{NO_EXIT}.")));
         }
@@ -468,7 +389,5 @@ const POLL_INTERVAL: Duration = Duration::from_secs(5);
 const GOOD_FOR: Duration = Duration::from_secs(600);
 /// The same for others: somebody may be mending them.
 const AGAIN: Duration = Duration::from_secs(30);
-/// How long an attempt waits for others that leave through other nodes: it needs the rest of its time itself.
-const TURN_AWAITED: Duration = Duration::from_secs(300);
 /// How long a node that stops holds connections for others.
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);

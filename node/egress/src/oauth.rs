@@ -3,19 +3,20 @@
 use std::time::Duration;
 
 use outbound::https;
-use relay::{Login, Outcome, RelayClient, Route, SmartHost, Status, Task};
+use relay::{Login, Outcome, Route, SmartHost, Status, Task};
 use tokio::time::Instant;
 
-use crate::{Egress, not_tried, smart_host_exits, to_smart_host};
+use crate::Egress;
+use crate::attempt::{self, not_tried};
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 const RESPONSE_BYTES_MAX: usize = 48 * 1024;
 
 pub(super) async fn hand_over(egress: &Egress, host: &SmartHost, task: Task<'_>) -> Vec<Outcome> {
     let Some(login @ Login { oauth: Some(grant), .. }) = &host.login else {
-        return to_smart_host(egress, task).await;
+        return attempt::run(egress, task).await;
     };
-    let (clients, begun, mut since) = (https_clients(egress), Instant::now(), None);
+    let (clients, begun, mut since) = ([https_client(egress)], Instant::now(), None);
     loop {
         let (password, issued) = match egress.tokens.token(grant, &clients, since).await {
             Ok(token) => token,
@@ -36,7 +37,7 @@ pub(super) async fn hand_over(egress: &Egress, host: &SmartHost, task: Task<'_>)
             }),
             ..host.clone()
         });
-        let outcomes = to_smart_host(egress, Task { route: &route, ..task }).await;
+        let outcomes = attempt::run(egress, Task { route: &route, ..task }).await;
         if issued >= begun || outcomes.iter().any(|outcome| outcome.status != Status::LOGIN_FAILED) {
             return outcomes;
         }
@@ -46,14 +47,9 @@ pub(super) async fn hand_over(egress: &Egress, host: &SmartHost, task: Task<'_>)
 }
 
 /// The token endpoint is reached like the smart host. An administrator chose it, so its address may be private.
-fn https_clients(egress: &Egress) -> Vec<https::Client> {
-    let client = |relay: &RelayClient| https::Client {
+fn https_client(egress: &Egress) -> https::Client {
+    https::Client {
         allow_private: true,
-        ..relay.https(&egress.policies, REQUEST_TIMEOUT, RESPONSE_BYTES_MAX)
-    };
-    let exits = smart_host_exits(egress);
-    std::iter::once(&egress.plain)
-        .chain(exits.iter().map(|exit| &**exit))
-        .map(client)
-        .collect()
+        ..egress.https(REQUEST_TIMEOUT, RESPONSE_BYTES_MAX)
+    }
 }

@@ -6,10 +6,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use admin_types::{Check, HealthCode};
 use core_types::limits::EXITS_PER_ATTEMPT_MAX;
 use core_types::{Entropy, NodeId};
 use parking_lot::Mutex;
-use relay::{Fate, Outcome, Status};
+use relay::{Outcome, Status};
 use state::rows::Exit;
 use tokio::time::Instant;
 
@@ -22,6 +23,12 @@ pub(super) enum Distance {
     Site,
     /// Of another site.
     Far,
+    /// An edge.
+    Edge,
+    /// Whichever route the uplink layer chooses, under the node's own host name.
+    Any,
+    /// One line of this node, under that name.
+    Line,
 }
 
 /// An exit, as this node sees it now.
@@ -30,28 +37,81 @@ pub(super) struct Candidate {
     pub(super) node: NodeId,
     pub(super) exit: Exit,
     pub(super) distance: Distance,
-    /// Its node is reached; of this node's: it does not rest.
+    /// Its node or edge is reachable, and it is not drained.
     pub(super) is_there: bool,
+    /// Its line fails its probes.
+    pub(super) is_down: bool,
     pub(super) is_blocked: bool,
 }
 
-/// Those that one attempt tries: the best ones, and in the last place any of the rest, so that one that works is found behind however many that
-/// do not.
-pub(super) fn for_one_attempt(all: Vec<Candidate>, entropy: &dyn Entropy) -> Vec<Candidate> {
-    let mut best = ranked(all);
-    if best.len() > EXITS_PER_ATTEMPT_MAX {
-        let rest = best.split_off(EXITS_PER_ATTEMPT_MAX - 1);
-        let drawn = usize::try_from(entropy.below(rest.len() as u64)).unwrap_or(0);
-        best.extend(rest.into_iter().nth(drawn));
+impl Candidate {
+    pub(super) const fn new(node: NodeId, exit: Exit, distance: Distance) -> Self {
+        Self {
+            node,
+            exit,
+            distance,
+            is_there: true,
+            is_down: false,
+            is_blocked: false,
+        }
     }
-    best
+
+    pub(super) fn is(&self, other: &Self) -> bool {
+        (self.node, self.distance, &self.exit.uplink) == (other.node, other.distance, &other.exit.uplink)
+    }
+
+    /// Several nodes may stand behind one line.
+    pub(super) fn has_address_of(&self, other: &Self) -> bool {
+        let is_named = self.distance.max(other.distance) < Distance::Any;
+        is_named && self.exit.hostname == other.exit.hostname && self.exit.is_ipv6 == other.exit.is_ipv6
+    }
+
+    pub(super) const fn is_available(&self) -> bool {
+        self.is_there && !self.is_down
+    }
+
+    pub(super) const fn is_good(&self) -> bool {
+        self.is_available() && self.exit.trouble.is_none()
+    }
+
+    /// How messages call it.
+    pub(super) fn title(&self) -> String {
+        match self.distance {
+            Distance::Edge => self.exit.uplink.clone(),
+            Distance::Any => format!("node {}", self.node),
+            _ => format!("uplink {} of node {}", self.exit.uplink, self.node),
+        }
+    }
+}
+
+/// The exit to try after so many `failures`: the best of those `left`, and in the last place any that is available, so
+/// that one that works is found behind however many that do not.
+pub(super) fn choose(mut left: Vec<Candidate>, failures: usize, entropy: &dyn Entropy) -> Option<Candidate> {
+    if left.iter().any(Candidate::is_available) {
+        left.retain(Candidate::is_available);
+    }
+    let place = match EXITS_PER_ATTEMPT_MAX.checked_sub(failures + 1)? {
+        0 if left.len() > 1 => usize::try_from(entropy.below(left.len() as u64)).unwrap_or(0),
+        _ => 0,
+    };
+    left.into_iter().nth(place)
+}
+
+/// The exits that an attempt tries if each of them fails.
+pub(super) fn for_one_attempt(all: Vec<Candidate>, entropy: &dyn Entropy) -> Vec<Candidate> {
+    let (mut left, mut chosen) = (ranked(all), Vec::new());
+    while let Some(next) = choose(left.clone(), chosen.len(), entropy) {
+        left.retain(|one| !one.is(&next));
+        chosen.push(next);
+    }
+    chosen
 }
 
 /// Those that may be used, in their order. Several nodes may stand behind one line: each host name has its turn before any has a second one.
 /// A node that is not reached comes last, since it may only not have been dialled yet.
-fn ranked(mut all: Vec<Candidate>) -> Vec<Candidate> {
+pub(super) fn ranked(mut all: Vec<Candidate>) -> Vec<Candidate> {
     all.retain(|one| one.exit.trouble.is_none() && (one.is_there || one.distance != Distance::Here));
-    all.sort_by_key(|one| (!one.is_there, one.is_blocked, one.exit.is_metered, one.distance));
+    all.sort_by_key(|one| (!one.is_available(), one.is_blocked, one.exit.is_metered, one.distance));
     let mut turns = BTreeMap::new();
     let mut ranked = Vec::new();
     for one in all {
@@ -59,23 +119,41 @@ fn ranked(mut all: Vec<Candidate>) -> Vec<Candidate> {
             .entry((one.exit.hostname.clone(), one.exit.is_ipv6))
             .or_insert(0_usize);
         *turn += 1;
-        ranked.push(((!one.is_there, *turn), one));
+        ranked.push(((!one.is_there, one.is_down, *turn), one));
     }
     ranked.sort_by_key(|(rank, _)| *rank);
     ranked.into_iter().map(|(_, one)| one).collect()
 }
 
-/// Whether no server heard of the message, for a reason that may be the exit's: no connection, no DNS, no address of its kind.
-pub(super) fn is_futile(outcomes: &[Outcome]) -> bool {
-    let is_of_the_way = |outcome: &Outcome| matches!(outcome.status, Status(4, 4, 1 | 3 | 4));
+/// Whether no server took a connection.
+pub(super) fn is_unconnected(outcomes: &[Outcome]) -> bool {
     outcomes
         .iter()
-        .all(|outcome| outcome.fate == Fate::Later && outcome.is_unreached && is_of_the_way(outcome))
+        .all(|outcome| outcome.is_path_failure() && outcome.status == Status(4, 4, 1))
 }
 
-/// Whether that was for want of a connection.
-pub(super) fn is_unconnected(outcomes: &[Outcome]) -> bool {
-    is_futile(outcomes) && outcomes.iter().all(|outcome| outcome.status == Status(4, 4, 1))
+/// The last refusal of each exit's address, by its title.
+#[derive(Default)]
+pub(super) struct Refusals(Mutex<BTreeMap<String, (Instant, String)>>);
+
+impl Refusals {
+    pub(super) fn note(&self, by: &Candidate, refusal: &Outcome) {
+        let (exit, server, reply) = (
+            by.title(),
+            refusal.remote.as_deref().unwrap_or("a server"),
+            &refusal.reply,
+        );
+        tracing::warn!(exit, server, reply, "a mail server refuses the address of an uplink");
+        let message = format!("{server} refuses the address of {exit}: {reply:.300}");
+        self.0.lock().insert(exit, (Instant::now(), message));
+    }
+
+    pub(super) fn checks(&self) -> Vec<Check> {
+        let mut refusals = self.0.lock();
+        refusals.retain(|_, (at, _)| at.elapsed() < REFUSAL_SHOWN_FOR);
+        let check = |(_, message): &(Instant, String)| HealthCode::UplinkAddressRefused.check(message.clone());
+        refusals.values().map(check).collect()
+    }
 }
 
 /// Since when exits have been blocked.
@@ -109,9 +187,12 @@ impl Blocked {
 
 /// Reason: afterwards each message that comes waits for the exit in vain, until the first one has found that out.
 const BLOCKED_FOR: Duration = Duration::from_secs(600);
+const REFUSAL_SHOWN_FOR: Duration = Duration::from_secs(3600);
 
 #[cfg(test)]
 mod tests {
+    use relay::Fate;
+
     use super::*;
 
     fn candidate(node: u64, hostname: &str, distance: Distance) -> Candidate {
@@ -122,13 +203,7 @@ mod tests {
             is_metered: false,
             trouble: None,
         };
-        Candidate {
-            node: NodeId(node),
-            exit,
-            distance,
-            is_there: true,
-            is_blocked: false,
-        }
+        Candidate::new(NodeId(node), exit, distance)
     }
 
     #[test]
@@ -153,6 +228,10 @@ mod tests {
         );
         assert_eq!(
             order(|one| one.exit.is_metered = true),
+            ["3 dsl", "2 fibre", "1 far", "3 fibre"]
+        );
+        assert_eq!(
+            order(|one| one.is_down = true),
             ["3 dsl", "2 fibre", "1 far", "3 fibre"]
         );
         assert_eq!(order(|one| one.is_there = false), ["3 dsl", "2 fibre", "1 far"]);
@@ -188,7 +267,9 @@ mod tests {
             is_unreached,
             is_busy: false,
             is_rcpt_refusal: false,
+            is_address_refusal: false,
         };
+        let is_futile = |outcomes: &[Outcome]| outcomes.iter().all(Outcome::is_path_failure);
         assert!(is_unconnected(&[outcome(1, true)]));
         assert!(is_futile(&[outcome(3, true)]) && !is_unconnected(&[outcome(3, true)]));
         assert!(!is_futile(&[outcome(2, false)]), "the answer to its end was lost");

@@ -18,7 +18,7 @@ use parking_lot::MutexGuard;
 use relay::{Addresses, Dns, DnsError, MailExchanger, Outbound};
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, ReadHalf, WriteHalf};
-use tokio::sync::{Mutex, OnceCell};
+use tokio::sync::{Mutex, OnceCell, OwnedSemaphorePermit};
 use tokio::time::{Instant, sleep, timeout};
 use transport::{CallError, Class, Handler, Protocol, Refused, RequestError, Rpc, ServiceId};
 
@@ -75,6 +75,19 @@ impl Through {
             Err(RequestError::Encode(error)) => Err(CallError::Refused(error.to_string())),
             result => Ok(result?),
         }
+    }
+
+    /// Opens a connection, which holds the permit until it ends.
+    pub(super) async fn open(&self, to: SocketAddr, permit: Option<OwnedSemaphorePermit>) -> io::Result<BoxStream> {
+        let (id, uplink) = (u128::from_le_bytes(self.entropy.bytes()), self.uplink.clone());
+        self.insist(&Request::Open { id, uplink, to }).await?;
+        let (near, far) = tokio::io::duplex(PIECE_BYTES);
+        let carrying = self.clone().carry(id, far);
+        tokio::spawn(async move {
+            carrying.await;
+            drop(permit);
+        });
+        Ok(Box::new(near))
     }
 
     /// Has the node try whether a mail server greets; nothing where it does not say.
@@ -160,11 +173,7 @@ impl Through {
 #[async_trait]
 impl Outbound for Through {
     async fn connect(&self, to: SocketAddr) -> io::Result<BoxStream> {
-        let (id, uplink) = (u128::from_le_bytes(self.entropy.bytes()), self.uplink.clone());
-        self.insist(&Request::Open { id, uplink, to }).await?;
-        let (near, far) = tokio::io::duplex(PIECE_BYTES);
-        tokio::spawn(self.clone().carry(id, far));
-        Ok(Box::new(near))
+        self.open(to, None).await
     }
 }
 
@@ -194,7 +203,7 @@ type Open = BTreeMap<(NodeId, u128), (Instant, Arc<OnceCell<Tunnel>>)>;
 /// The connections that this node holds for others.
 pub(super) struct Tunnels {
     dns: Arc<dyn Dns>,
-    /// The only port that is connected to.
+    /// The only port that an exit connects to.
     port: u16,
     by: ByUplink,
     open: parking_lot::Mutex<Open>,
@@ -276,7 +285,7 @@ impl Tunnels {
     }
 
     fn way(&self, uplink: &str, to: SocketAddr) -> io::Result<Arc<dyn Outbound>> {
-        if to.port() != self.port {
+        if to.port() != self.port && ![ANY_UPLINK, ANY_UNMETERED].contains(&uplink) {
             return Err(io::Error::other(format!(
                 "that node connects to port {} only",
                 self.port
@@ -366,6 +375,10 @@ fn out_of_order() -> io::Error {
     io::Error::other("the connection is at another place")
 }
 
+/// In place of an uplink's name: the node's best uplink, to any port.
+pub(super) const ANY_UPLINK: &str = "(any)";
+/// The same without its metered uplinks.
+pub(super) const ANY_UNMETERED: &str = "(unmetered)";
 const VERSION: u8 = 1;
 /// Octets that pass with one round trip.
 const PIECE_BYTES: usize = 64 * 1024;

@@ -12,6 +12,7 @@ mod coordinator;
 mod delivery;
 mod detector;
 mod ledger;
+mod metered;
 mod notification;
 mod protocol;
 mod settings;
@@ -24,6 +25,7 @@ use std::time::Duration;
 use admin::{AdminError, Node as _};
 use admin_api::Check;
 use admin_api::alerts::AlertTested;
+use core_types::NodeId;
 use futures_util::future::join_all;
 use outbound::https;
 use parking_lot::Mutex;
@@ -51,7 +53,7 @@ pub struct Alerts {
     /// This node's failed checks, and when they were evaluated.
     health: Mutex<Option<(Instant, Vec<Check>)>>,
     /// When a node with a lower id last acted as coordinator.
-    outranked: Mutex<Option<Instant>>,
+    outranked: Mutex<Option<(NodeId, Instant)>>,
     /// The destinations that keep failing, as the coordinator reports them.
     failing: Mutex<Vec<Check>>,
 }

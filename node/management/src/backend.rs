@@ -33,6 +33,8 @@ pub struct Backend {
     pub ldap: OnceLock<Arc<ldap::Passwords>>,
     /// Outbound routing.
     pub egress: Arc<Egress>,
+    /// The connections to the edges.
+    pub edges: Arc<crate::Edges>,
     /// The DNS records of the domains.
     pub zones: Arc<zone::Zones>,
     /// What this node's queue worker has done.
@@ -312,6 +314,10 @@ impl admin::Node for Backend {
         self.console_url.get().cloned()
     }
 
+    fn edges(&self) -> Option<&dyn admin::Edges> {
+        Some(&*self.edges)
+    }
+
     fn workers(&self) -> Vec<api::Worker> {
         self.cluster.workers.statuses().into_iter().map(worker_row).collect()
     }
@@ -430,6 +436,13 @@ impl admin::Node for Backend {
         // This node first: it is alive, and knows the token. From another site it is reached by its uplinks, where it has any.
         let mut addresses: Vec<String> = doors(own).filter(|_| is_far).collect();
         addresses.extend(cluster.config.advertised());
+        addresses.extend(
+            cluster
+                .transport
+                .edges()
+                .iter()
+                .map(|edge| JoinToken::edge_address(edge)),
+        );
         addresses.extend(
             nodes
                 .iter()

@@ -4,6 +4,7 @@
 
 mod alerts;
 mod backend;
+mod edges;
 mod health;
 pub mod metrics;
 mod operations;
@@ -17,11 +18,13 @@ mod waits;
 
 pub use alerts::Alerts;
 pub use backend::Backend;
+pub use edges::Edges;
 pub use operations::{Measure, Operations};
 pub use quota_warnings::send_quota_warnings;
 
 /// The types of stored records, for the test of released formats.
 #[doc(hidden)]
 pub mod record_types {
+    pub use crate::edges::PairedEdges;
     pub use crate::quota_warnings::QuotaWarning;
 }

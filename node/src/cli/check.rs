@@ -14,9 +14,22 @@ use crate::trust::LocalRoots;
 
 /// Checks a configuration file and the files that it names. Nothing is created or bound.
 pub(super) fn run(path: &Path, json: bool) -> Result<(), Failure> {
+    check(path, json, Health::Error)
+}
+
+/// As [`run`], but what an earlier release accepted is only a warning, so that an upgrade goes on.
+pub(super) fn before_restart(path: &Path, json: bool) -> Result<(), Failure> {
+    check(path, json, Health::Warning)
+}
+
+fn check(path: &Path, json: bool, shared_port: Health) -> Result<(), Failure> {
     let config = commands::load_config(path)?;
     super::log_filter(&config, path)?;
     let mut found = findings(&config);
+    let shared_ports = config.review_uplink_ports();
+    for finding in found.iter_mut().filter(|finding| shared_ports.contains(finding)) {
+        finding.severity = shared_port;
+    }
     found.extend(config.review_advertised(&SystemNetwork.local_addresses()));
     found.extend(unusable_certificate(&config));
     found.extend(LocalRoots::read(&config.relay).findings);
@@ -41,6 +54,7 @@ pub(super) fn run(path: &Path, json: bool) -> Result<(), Failure> {
 /// What is wrong with the values and the environment, although a node starts with them.
 pub(super) fn findings(config: &Config) -> Vec<Finding> {
     let mut found = config.review();
+    found.extend(config.review_uplink_ports());
     found.extend(crate::keys::finding(config));
     found.extend(config::ignored_variables(commands::environment()));
     found

@@ -76,7 +76,7 @@ fn preflight(path: &Path, json: bool) -> Result<(), Failure> {
         let error = LockError::NewerFormat(data_dir, format);
         return Err(Failure::new(Exit::Configuration, error.to_string()));
     }
-    super::check::run(path, json)?;
+    super::check::before_restart(path, json)?;
     if !json {
         output::line(concat!("everpost ", env!("CARGO_PKG_VERSION"), " can start this node"));
     }
@@ -98,11 +98,13 @@ fn generate(prefix: &Path) -> io::Result<()> {
         clap_complete::generate(shell, &mut ctl::cli::grammar(), "everpost", &mut script);
         fs::write(directory(folder)?.join(name), script)?;
     }
-    let unit = UNIT.replace(
-        "/usr/bin/everpost",
-        &format!("\"{}\"", std::env::current_exe()?.display()),
-    );
-    fs::write(directory("lib/systemd/system")?.join("everpost.service"), unit)
+    let program = format!("\"{}\"", std::env::current_exe()?.display());
+    for (name, unit) in [("everpost.service", UNIT), ("everpost-edge.service", EDGE_UNIT)] {
+        let unit = unit.replace("/usr/bin/everpost", &program);
+        fs::write(directory("lib/systemd/system")?.join(name), unit)?;
+    }
+    Ok(())
 }
 
 const UNIT: &str = include_str!("../../../packaging/everpost.service");
+const EDGE_UNIT: &str = include_str!("../../../packaging/everpost-edge.service");

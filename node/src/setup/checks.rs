@@ -33,7 +33,7 @@ impl Check {
 }
 
 pub(super) async fn all(config: &Config, domain: Option<&Domain>, is_running: bool) -> Vec<Check> {
-    let findings = config.review().into_iter();
+    let findings = config.review().into_iter().chain(config.review_uplink_ports());
     let mut checks: Vec<Check> = findings
         .map(|found| Check::new(&found.key, found.severity, found.message))
         .collect();

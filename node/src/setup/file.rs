@@ -3,16 +3,17 @@
 use std::fs;
 use std::io::Write as _;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
-use std::os::unix::fs::PermissionsExt as _;
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, fchown};
 use std::path::{Path, PathBuf};
 
 use admin_api::values::trim;
 use cluster::environment::Network as _;
 use config::Config;
 use core_types::Domain;
-use ctl::cli::SetupFile;
+use ctl::cli::{NewUplink, SetupFile};
 use ctl::{Exit, Failure};
 
+use super::uplinks::Draft;
 use super::{CONFIG, DATA_DIR, cannot_write, output_of};
 use crate::commands;
 use crate::system::SystemNetwork;
@@ -54,6 +55,28 @@ impl ConfigFile {
         })
     }
 
+    /// Adds the lines of `--uplink` to a new file. An existing file must have them already.
+    pub(super) async fn add_uplinks(&mut self, uplinks: &[NewUplink]) -> Result<(), Failure> {
+        if uplinks.is_empty() {
+            return Ok(());
+        }
+        let mut draft = match &self.text {
+            Some(text) => Draft::parse(&self.path, text.clone())?,
+            None => Draft::read(&self.path)?,
+        };
+        super::uplinks::add_all(&mut draft, uplinks).await?;
+        if self.text.is_some() {
+            (self.config, self.text) = (draft.config, Some(draft.text));
+        } else if draft.config != self.config {
+            let text = format!(
+                "{} exists without these uplinks: use `everpost uplink add`",
+                self.path.display()
+            );
+            return Err(Failure::new(Exit::Exists, text));
+        }
+        Ok(())
+    }
+
     pub(super) fn plan_text(&self) -> String {
         match &self.text {
             Some(text) => format!("\n{} would be written:\n\n{text}", self.path.display()),
@@ -61,32 +84,44 @@ impl ConfigFile {
         }
     }
 
-    /// The file holds no secret, and the node's user must be able to read it under any umask.
     pub(super) fn write(&self) -> Result<(), Failure> {
         let Some(text) = &self.text else { return Ok(()) };
-        let write = || {
-            if let Some(parent) = self.path.parent().filter(|parent| !parent.exists()) {
-                fs::create_dir_all(parent)?;
-                fs::set_permissions(parent, fs::Permissions::from_mode(0o755))?;
-            }
-            let temporary = self.path.with_extension(format!("new-{}", std::process::id()));
-            let mut file = fs::File::create_new(&temporary)?;
-            file.set_permissions(fs::Permissions::from_mode(0o644))?;
-            file.write_all(text.as_bytes())?;
-            file.sync_all()?;
-            fs::rename(&temporary, &self.path)
-        };
-        write().map_err(|error| cannot_write(&self.path, &error))
+        write(&self.path, text).map_err(|error| cannot_write(&self.path, &error))
     }
+}
+
+/// Writes a file atomically. One that exists keeps its owner and mode, and a symbolic link to it stays a link.
+///
+/// A new file holds no secret, and the node's user must be able to read it under any umask.
+pub(super) fn write(path: &Path, text: &str) -> std::io::Result<()> {
+    let path = fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
+    if let Some(parent) = path.parent().filter(|parent| !parent.exists()) {
+        fs::create_dir_all(parent)?;
+        fs::set_permissions(parent, fs::Permissions::from_mode(0o755))?;
+    }
+    let temporary = path.with_extension(format!("new-{}", std::process::id()));
+    let mut file = fs::File::create_new(&temporary)?;
+    let mut replace = || {
+        let old = fs::metadata(&path).ok();
+        if let Some(old) = &old {
+            fchown(&file, Some(old.uid()), Some(old.gid()))?;
+        }
+        file.set_permissions(fs::Permissions::from_mode(old.map_or(0o644, |old| old.mode())))?;
+        file.write_all(text.as_bytes())?;
+        file.sync_all()?;
+        fs::rename(&temporary, &path)
+    };
+    replace().inspect_err(|_| drop(fs::remove_file(&temporary)))
 }
 
 /// Whether `setup` has written this text for these options. Without `--index-engine`, either engine agrees.
 fn agrees(text: &str, options: &SetupFile, domain: Option<&Domain>) -> Result<bool, Failure> {
     let wanted = render(options, domain)?;
+    let text = text.split("\n[[uplink]]").next().unwrap_or_default();
     Ok(text == wanted || (options.index_engine.is_none() && text == wanted.replace(REDB, "")))
 }
 
-fn absolute(path: Option<&Path>, default: &str) -> Result<PathBuf, Failure> {
+pub(super) fn absolute(path: Option<&Path>, default: &str) -> Result<PathBuf, Failure> {
     let path = path.unwrap_or_else(|| Path::new(default));
     std::path::absolute(path).map_err(|error| Failure::new(Exit::Usage, format!("{path:?}: {error}")))
 }

@@ -1,4 +1,4 @@
-//! Starts the node for `setup`: by systemd if the unit is installed, otherwise as a background process.
+//! Starts the node and restarts it: by systemd if the unit is installed, otherwise as a background process.
 
 use std::fs;
 use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
@@ -9,8 +9,10 @@ use std::time::Duration;
 
 use admin_api::{Health, endpoints};
 use cluster::files::IDENTITY;
-use ctl::client::Client;
+use config::Config;
+use ctl::client::{Client, SOCKET};
 use ctl::{Exit, Failure, output};
+use rustix::process::{Pid, Signal, kill_process};
 use tokio::time::Instant;
 
 use super::checks::Check;
@@ -23,19 +25,25 @@ pub(super) struct Service {
     /// Whether the node runs as [`USER`], and not as the caller.
     has_user: bool,
     has_unit: bool,
+    /// Whether the node needs `CAP_NET_ADMIN` for source routing.
+    has_uplinks: bool,
+    /// The settings that a background process takes over from the one that it replaces.
+    environment: Vec<(String, String)>,
 }
 
 impl Service {
-    pub(super) fn choose(config: &Path, data_dir: &Path) -> Self {
+    pub(super) fn choose(path: &Path, config: &Config) -> Self {
         let is_root = rustix::process::geteuid().is_root();
         // The unit and its user belong to the node at the standard path.
-        let is_standard = is_root && config == Path::new(CONFIG);
+        let is_standard = is_root && path == Path::new(CONFIG);
         Self {
-            config: config.to_owned(),
-            data_dir: data_dir.to_owned(),
+            config: path.to_owned(),
+            data_dir: config.data_dir.clone(),
             is_root,
             has_user: is_standard && output_of("id", &["-u", USER]).is_some(),
             has_unit: is_standard && unit_property("LoadState") == "loaded",
+            has_uplinks: !config.uplinks.is_empty(),
+            environment: Vec::new(),
         }
     }
 
@@ -80,6 +88,7 @@ impl Service {
                 .args(["-Rh", &format!("{USER}:")])
                 .arg(self.data_dir.join(".")))?;
         }
+        self.update_unit()?;
         let mut child = if self.has_unit {
             run(Command::new("systemctl").args(["enable", "--now", "--no-block", UNIT]))?;
             None
@@ -118,6 +127,75 @@ impl Service {
         Ok(pid)
     }
 
+    /// Gives the unit the capability for source routing while the node has uplinks.
+    pub(super) fn update_unit(&self) -> Result<(), Failure> {
+        let path = Path::new(DROP_IN_PATH);
+        if !self.has_unit || path.exists() == self.has_uplinks {
+            return Ok(());
+        }
+        let changed = if self.has_uplinks {
+            super::file::write(path, DROP_IN)
+        } else {
+            fs::remove_file(path)
+        };
+        changed.map_err(|error| cannot_write(path, &error))?;
+        run(Command::new("systemctl").arg("daemon-reload"))
+    }
+
+    /// The node's process, if systemd or `setup` started it.
+    pub(super) async fn process(&self) -> Option<i32> {
+        let socket = tokio::net::UnixStream::connect(self.data_dir.join(SOCKET)).await.ok()?;
+        let peer = socket.peer_cred().ok()?;
+        let pid = peer.pid().filter(|pid| *pid > 1)?;
+        if self.has_unit {
+            return (unit_property("MainPID") == pid.to_string()).then_some(pid);
+        }
+        let keeps_user = self.has_user || peer.uid() == rustix::process::geteuid().as_raw();
+        (keeps_user && fs::read_link(format!("/proc/{pid}/fd/2")).ok()? == self.log()).then_some(pid)
+    }
+
+    /// Whether a new process would get a capability that this one needs. A restart in place gains none.
+    pub(super) fn lacks_capability(&self, pid: i32) -> bool {
+        self.grants_net_admin() && !has_net_admin(&pid.to_string(), "CapEff:")
+    }
+
+    /// Even root lacks it in most containers.
+    fn grants_net_admin(&self) -> bool {
+        self.has_uplinks && self.has_user && has_net_admin("self", "CapBnd:")
+    }
+
+    /// Replaces [`Self::process`] with a new one, and waits until it answers.
+    pub(super) async fn restart(&mut self, pid: i32, client: &Client) -> Result<(), Failure> {
+        if self.has_unit {
+            return run(Command::new("systemctl").args(["restart", "--no-block", UNIT]));
+        }
+        // Other variables, such as LD_PRELOAD, would let the node's user run code as the caller.
+        let is_setting = |name: &str| {
+            ["EVERPOST_", "AWS_", "SSL_CERT_"]
+                .iter()
+                .any(|prefix| name.starts_with(prefix))
+                || name.to_ascii_uppercase().ends_with("_PROXY")
+        };
+        let variables = fs::read(format!("/proc/{pid}/environ")).unwrap_or_default();
+        for variable in String::from_utf8_lossy(&variables).split('\0') {
+            if let Some((name, value)) = variable.split_once('=').filter(|(name, _)| is_setting(name)) {
+                self.environment.push((name.to_owned(), value.to_owned()));
+            }
+        }
+        let begun = Instant::now();
+        let is_signalled = Pid::from_raw(pid).is_some_and(|pid| kill_process(pid, Signal::TERM).is_ok());
+        while fs::read_link(format!("/proc/{pid}/exe")).is_ok() {
+            if !is_signalled || begun.elapsed() >= TIMEOUT {
+                return Err(Failure::new(
+                    Exit::TryAgain,
+                    format!("the node (pid {pid}) does not stop"),
+                ));
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+        self.start(client).await.map(drop)
+    }
+
     fn spawn(&self) -> Result<Child, Failure> {
         let failed = |error| Failure::new(Exit::Failed, format!("cannot start the node: {error}"));
         let (path, program) = (self.log(), std::env::current_exe().map_err(failed)?);
@@ -125,13 +203,16 @@ impl Service {
         let log = log.map_err(|error| cannot_write(&path, &error))?;
         let mut command = Command::new(&program);
         if self.has_user {
-            // Like the unit: of root's privileges, only binding to ports below 1024 remains.
+            // Like the unit: of root's privileges, only binding to ports below 1024 and routing remain.
             command = Command::new("setpriv");
             command.args(["--reuid", USER, "--regid", USER, "--init-groups", "--no-new-privs"]);
-            command.args(["--inh-caps=-all,+net_bind_service", "--ambient-caps=+net_bind_service"]);
+            let routing = if self.grants_net_admin() { ",+net_admin" } else { "" };
+            command.arg(format!("--inh-caps=-all,+net_bind_service{routing}"));
+            command.arg(format!("--ambient-caps=+net_bind_service{routing}"));
             command.arg(&program);
         }
         command.args(["run", "--config"]).arg(&self.config);
+        command.envs(self.environment.iter().cloned());
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(log);
         command.process_group(0).spawn().map_err(failed)
     }
@@ -142,6 +223,15 @@ impl Service {
             false => self.data_dir.with_added_extension("log"),
         }
     }
+}
+
+/// Whether a capability set of a process has `CAP_NET_ADMIN` (proc(5)).
+fn has_net_admin(process: &str, set: &str) -> bool {
+    let status = fs::read_to_string(format!("/proc/{process}/status")).unwrap_or_default();
+    let bits = status
+        .lines()
+        .find_map(|line| u64::from_str_radix(line.strip_prefix(set)?.trim(), 16).ok());
+    bits.is_some_and(|bits| bits & (1 << CAP_NET_ADMIN) != 0)
 }
 
 /// Empty if systemd does not run.
@@ -158,6 +248,11 @@ fn run(command: &mut Command) -> Result<(), Failure> {
     Err(Failure::new(Exit::Failed, format!("{command:?} failed: {error}")))
 }
 
+const CAP_NET_ADMIN: u32 = 12;
+const DROP_IN_PATH: &str = "/etc/systemd/system/everpost.service.d/uplinks.conf";
+/// systemd merges both lists with the unit's.
+const DROP_IN: &str = "# Lets the node keep routing rules for its uplinks.\n[Service]\n\
+    AmbientCapabilities=CAP_NET_ADMIN\nCapabilityBoundingSet=CAP_NET_ADMIN\n";
 const USER: &str = "everpost";
 const UNIT: &str = "everpost.service";
 /// Longer than the unit's `RestartSec`.

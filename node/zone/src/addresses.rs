@@ -32,6 +32,17 @@ pub(crate) struct Endpoint {
     pub(crate) is_configured: bool,
     /// Whether nothing is forwarded to it, so that it belongs only in the SPF record.
     pub(crate) is_outbound_only: bool,
+    /// Whether another server has seen the node at it.
+    #[serde(default)]
+    pub(crate) is_learned: bool,
+}
+
+impl Endpoint {
+    /// Whether it may change. An uplink with a host name needs a PTR record, which only a fixed address has.
+    pub(crate) fn is_dynamic(&self) -> bool {
+        self.is_learned && self.hostname.is_none()
+            || self.resolved_from.is_some() && self.resolved_from != self.hostname
+    }
 }
 
 impl From<IpAddr> for Endpoint {
@@ -44,6 +55,7 @@ impl From<IpAddr> for Endpoint {
             is_metered: false,
             is_configured: false,
             is_outbound_only: false,
+            is_learned: false,
         }
     }
 }
@@ -66,6 +78,7 @@ pub(crate) struct Address {
     pub(crate) state: State,
     pub(crate) takes_mail: bool,
     pub(crate) serves_dns: bool,
+    pub(crate) is_edge: bool,
     /// The services that clients reach at it.
     pub(crate) services: BTreeSet<String>,
 }
@@ -122,11 +135,43 @@ impl View {
                     },
                     takes_mail: is_inbound && (takes_mail(node) || forwards && endpoint.is_configured),
                     serves_dns: is_inbound && node.ports.contains_key("dns"),
+                    is_edge: false,
                     services: node.ports.keys().filter(|_| is_inbound).cloned().collect(),
                 }
             }));
         }
         view
+    }
+
+    /// Adds an address of an edge, which passes on every service but DNS.
+    pub(crate) fn add_edge(&mut self, hostname: &str, address: IpAddr, state: State) {
+        if is_public(address) {
+            self.addresses.retain(|one| is_public(one.endpoint.address));
+            // Behind carrier NAT, an interface's IPv6 address is usually closed too.
+            for one in self
+                .addresses
+                .iter_mut()
+                .filter(|one| !one.endpoint.is_configured && one.endpoint.address.is_ipv6())
+            {
+                (one.takes_mail, one.services) = (false, BTreeSet::new());
+            }
+        } else if self.is_public() {
+            return;
+        }
+        let hostname = hostname.to_ascii_lowercase();
+        self.addresses.push(Address {
+            endpoint: Endpoint {
+                hostname: Some(hostname.clone()),
+                is_configured: true,
+                ..address.into()
+            },
+            node_hostname: hostname,
+            state,
+            takes_mail: true,
+            serves_dns: false,
+            is_edge: true,
+            services: self.ports.keys().filter(|service| *service != "dns").cloned().collect(),
+        });
     }
 
     /// The view in which everything works: for records that are copied by hand, and cannot follow.

@@ -1,5 +1,9 @@
 //! The admin API's requests about a domain's DNS records.
 
+mod targets;
+
+use std::collections::BTreeSet;
+
 use admin::{AdminError, DomainDns, Kind};
 use admin_api::KeyStatus;
 use admin_api::dns::{self as api, DnsRecord, FindingState, OwnRecord};
@@ -20,8 +24,7 @@ use crate::check::{Checker, or_empty};
 use crate::plan::{LONG_TTL, TTL, plan};
 use crate::record::{Entry, Role, ancestors, parse_name, parse_owner, parse_type, parse_value, plain, unquote};
 use crate::stored::{LocalDomain, OwnRecords, Snapshot, ZoneSettings};
-use crate::tsig::UpdateServer;
-use crate::{Zones, rollover, update, workers};
+use crate::{Zones, peers, rollover, update, workers};
 
 /// The size of all records that the administrator added to one domain, as JSON. With the generated ones they fit into
 /// one directory record and one update message.
@@ -48,7 +51,8 @@ impl DomainDns for Zones {
             self.proposed(&snapshot, &view, domain).await?,
             self.cluster.clock.now().seconds(),
         );
-        let text = zone_file(local(&snapshot, domain)?, &view, &entries, serial);
+        let notes = self.notes(&snapshot, &view, domain);
+        let text = zone_file(&snapshot, local(&snapshot, domain)?, &view, &entries, &notes, serial);
         Ok(api::ZoneFile { text })
     }
 
@@ -59,7 +63,7 @@ impl DomainDns for Zones {
         let ok = findings
             .iter()
             .all(|one| !one.required && one.state != FindingState::Unknown);
-        let notes = notes(domain.as_str(), &view);
+        let notes = self.notes(&snapshot, &view, domain);
         let mut recommendations = Vec::new();
         for (setting, advice) in admin_api::senders::RECOMMENDED {
             if self
@@ -180,24 +184,11 @@ impl DomainDns for Zones {
         domain: &Domain,
         request: api::UpdateServer,
     ) -> Result<api::UpdatePlan, AdminError> {
-        let (snapshot, view) = self.current(domain).await?;
-        let local = local(&snapshot, domain)?;
-        let zone = parse_name(request.zone.as_deref().map_or(domain.as_str(), trim)).map_err(usage)?;
-        if !zone.zone_of(&local.name) && !local.name.zone_of(&zone) {
-            return Err(usage(format!("the zone {} has no records of {domain}", plain(&zone))));
-        }
-        let server = UpdateServer::parse(&request.server, plain(&zone), &request.key).map_err(usage)?;
-        update::check_addresses(domain, &view).map_err(|why| AdminError::new(Kind::NotAllowed, why))?;
-        let entries = plan(&snapshot, &view).remove(domain).unwrap_or_default();
-        let preview = update::preview(self, &server, (domain, local), &entries).await;
-        let changes = preview.map_err(|why| {
-            let text = format!("cannot update {} at {}: {why}", server.zone, server.host);
-            AdminError::new(Kind::Unusable, text)
-        })?;
-        if !request.dry_run {
-            self.save_update_server(domain, Some(server)).await?;
-        }
-        Ok(changes)
+        self.use_server(domain, request).await
+    }
+
+    async fn set_provider(&self, domain: &Domain, request: api::DnsProvider) -> Result<api::UpdatePlan, AdminError> {
+        self.use_provider(domain, request).await
     }
 
     async fn check_removal(&self, domain: &Domain) -> Result<(), AdminError> {
@@ -210,9 +201,7 @@ impl DomainDns for Zones {
     }
 
     async fn stop_updates(&self, domain: &Domain) -> Result<bool, AdminError> {
-        let (_, before) = self.load::<ZoneSettings>(domain).await?;
-        self.save_update_server(domain, None).await?;
-        Ok(before.value.update.is_some())
+        self.save_target(domain, None).await
     }
 }
 
@@ -261,10 +250,41 @@ impl Zones {
         Ok(checker.adapted(snapshot.split.contains(domain)).await)
     }
 
-    async fn save_update_server(&self, domain: &Domain, server: Option<UpdateServer>) -> Result<(), AdminError> {
-        let (_, mut stored) = self.load::<ZoneSettings>(domain).await?;
-        stored.value.update = server;
-        Ok(self.directory().save(&Scope::Domain(domain.clone()), stored).await?)
+    fn notes(&self, snapshot: &Snapshot, view: &View, domain: &Domain) -> Vec<String> {
+        let mut notes = notes(domain.as_str(), view);
+        notes.extend(dynamic_address_note(snapshot, view));
+        notes.extend(self.address_problems(snapshot).into_iter().map(|text| text + "."));
+        notes
+    }
+
+    /// Why `dns.address_lookup` gives an unmetered uplink of this node no address to publish.
+    fn address_problems(&self, snapshot: &Snapshot) -> Vec<String> {
+        let (view, mut problems) = (peers::view(self, snapshot), Vec::new());
+        for (name, result) in self.shared().looked_up.iter().flatten() {
+            let subject = if name.is_empty() {
+                "This node".to_owned()
+            } else {
+                format!("The uplink {name}")
+            };
+            match result {
+                _ if self
+                    .cluster
+                    .uplinks
+                    .get(name)
+                    .is_some_and(|uplink| uplink.spec.is_metered) => {}
+                Ok(address)
+                    if view
+                        .addresses
+                        .iter()
+                        .any(|one| one.takes_mail && one.endpoint.address == *address) => {}
+                Ok(address) => problems.push(format!(
+                    "{subject} is seen at {address}, but the cluster does not answer there, as behind carrier NAT. \
+                     If the router does forward port 25, add the line with `everpost uplink add --advertised :PORT`"
+                )),
+                Err(why) => problems.push(format!("{subject} cannot learn its address, because {why}")),
+            }
+        }
+        problems
     }
 
     /// Loads a domain's record in order to change it.
@@ -281,7 +301,7 @@ fn check_removal(snapshot: &Snapshot, domain: &Domain) -> Result<(), AdminError>
     let host = parse_name(names.client.as_str()).unwrap_or_else(|_| Name::root());
     let home = ancestors(&host).find_map(|name| snapshot.domains.iter().find(|(_, local)| local.name == name));
     let mut others = snapshot.domains.iter().filter(|(other, _)| *other != domain);
-    let dependent = others.find(|(_, local)| snapshot.serves_dns() || local.settings.update.is_some());
+    let dependent = others.find(|(_, local)| snapshot.serves_dns() || local.settings.target().is_some());
     match (home, dependent) {
         (Some((home, _)), Some((other, _))) if home == domain => {
             let text = format!(
@@ -342,22 +362,67 @@ fn notes(domain: &str, view: &View) -> Vec<String> {
     if !view.is_public() {
         notes.push(
             "The cluster knows no public IPv4 address of its own, so do not publish these records yet. \
-             Behind a router, set `listen.public` on each node to the router's public address."
+             Behind a router, set `listen.public` on each node to the router's public address. \
+             If that address is dynamic, set `dns.address_lookup` instead."
                 .to_owned(),
         );
     }
     notes
 }
 
-fn zone_file(local: &LocalDomain, view: &View, entries: &[Entry], serial: u32) -> String {
+/// The names that dynamic DNS keeps current, whether the cluster or a router sends the updates.
+fn dynamic_names<'a>(snapshot: &'a Snapshot, view: &'a View) -> BTreeSet<&'a str> {
+    let dynamic = view.addresses.iter().filter(|one| one.endpoint.is_dynamic());
+    dynamic
+        .filter_map(|one| one.endpoint.resolved_from.as_deref())
+        .chain(snapshot.dyndns_hosts())
+        .collect()
+}
+
+/// Warns if the primary host name has a dynamic address, and nothing keeps its record current.
+fn dynamic_address_note(snapshot: &Snapshot, view: &View) -> Option<String> {
+    let (primary, names) = (snapshot.names.as_ref()?.client.as_str(), dynamic_names(snapshot, view));
+    if view.ports.contains_key("dns") || snapshot.updates_host(primary) || names.contains(primary) {
+        return None;
+    }
+    let dynamic = view
+        .addresses
+        .iter()
+        .find(|one| one.takes_mail && one.endpoint.is_dynamic())?;
+    let mut note = format!(
+        "Warning: {} is a dynamic address, so a copied record for {primary} is wrong once it changes. \
+         Let the cluster keep the records current: `everpost domain provider`.",
+        dynamic.endpoint.address
+    );
+    if let Some(name) = names.first() {
+        note += &format!(" Or point MX and clients at the dynamic name: `everpost setting set hostname {name}`.");
+    }
+    Some(note)
+}
+
+fn zone_file(
+    snapshot: &Snapshot,
+    local: &LocalDomain,
+    view: &View,
+    entries: &[Entry],
+    notes: &[String],
+    serial: u32,
+) -> String {
     let (name, origin) = (&local.name, local.name.to_ascii());
     let mut text = format!(
         "; The DNS records of {0}. Test them with `everpost domain check {0}`.\n",
         plain(name)
     );
-    let notes = notes(&plain(name), view);
+    let dynamic_names = dynamic_names(snapshot, view);
     if let Some(server) = &local.settings.update {
         text += &format!("; The cluster sends them to {} by RFC 2136.\n", server.host);
+    } else if let Some(provider) = local
+        .settings
+        .provider
+        .as_ref()
+        .filter(|provider| !provider.is_dyndns())
+    {
+        text += &format!("; The cluster sends them to {} by its API.\n", provider.name);
     } else if notes.is_empty() && !view.ports.contains_key("dns") {
         text += "; Enter them where the domain's DNS is managed, which is usually the registrar's web site.\n";
         text += "; Each has a name, a TTL in seconds, IN, a type and a value. Enter MX last: it moves the mail here.\n";
@@ -378,7 +443,9 @@ fn zone_file(local: &LocalDomain, view: &View, entries: &[Entry], serial: u32) -
     }
     for entry in entries {
         text += &format!("\n; {}\n", entry.purpose.replace(char::is_control, " "));
-        if !name.zone_of(&entry.name) {
+        if entry.kind().is_ip_addr() && dynamic_names.contains(plain(&entry.name).as_str()) {
+            text += "; Dynamic DNS keeps this record current, so do not enter it:\n; ";
+        } else if !name.zone_of(&entry.name) {
             text += "; This record belongs in another zone:\n; ";
         }
         text += &format!("{}\n", entry.line());
@@ -583,6 +650,27 @@ mod tests {
         assert!(
             both[0].contains("for tests") && both[1].contains("listen.public"),
             "{both:?}"
+        );
+    }
+
+    #[test]
+    fn a_dynamic_address_is_not_offered_as_a_fixed_record() {
+        let (mut snapshot, mut view) = (snapshot(&["a.test"]), view("192.0.2.1"));
+        view.ports.remove("dns");
+        assert_eq!(dynamic_address_note(&snapshot, &view), None);
+        view.addresses[0].endpoint.resolved_from = Some("dyn.example".to_owned());
+        assert!(
+            dynamic_address_note(&snapshot, &view)
+                .unwrap()
+                .contains("setting set hostname dyn.example")
+        );
+        snapshot.names.as_mut().unwrap().client = domain("dyn.example");
+        assert_eq!(dynamic_address_note(&snapshot, &view), None);
+        let entries = to_publish(&snapshot, &view, &domain("a.test")).unwrap();
+        let file = zone_file(&snapshot, &snapshot.domains[&domain("a.test")], &view, &entries, &[], 1);
+        assert!(
+            file.contains("MX 10 dyn.example.") && file.contains("do not enter it:\n; dyn.example."),
+            "{file}"
         );
     }
 

@@ -1,7 +1,10 @@
-//! Finds this node's public addresses: in its configuration, on its interfaces, or as other sites see them.
+//! Finds this node's public addresses: in its configuration, on its interfaces, or as other servers see them.
+//!
+//! An address that others see may be that of a carrier's NAT. It is published only if the configuration says that a port
+//! is forwarded, or if the cluster has answered at it.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use config::{Config, Listen, Role, Uplink};
 use outbound::is_public;
@@ -14,8 +17,14 @@ use crate::addresses::{Endpoint, NodeAddresses};
 pub(crate) struct Findings {
     /// The addresses of its network interfaces.
     pub(crate) interfaces: Vec<IpAddr>,
-    /// Where other sites last saw each uplink.
+    /// Where other servers last saw each uplink. System routing has the empty name.
     pub(crate) observed: BTreeMap<String, IpAddr>,
+    /// Those of these addresses at which the cluster has answered.
+    pub(crate) forwarded: BTreeSet<IpAddr>,
+    /// The uplinks whose address belongs in SPF even if nothing is forwarded to it.
+    pub(crate) senders: BTreeSet<String>,
+    /// Those of [`names`] that the cluster itself updates. DNS can tell only their previous address.
+    pub(crate) updated: BTreeSet<String>,
     /// The last addresses of each of [`names`].
     pub(crate) resolved: BTreeMap<String, BTreeSet<IpAddr>>,
     /// When those were last looked up.
@@ -33,6 +42,14 @@ pub(crate) fn names(config: &Config) -> BTreeSet<String> {
         .chain(config.listen.public.iter().map(String::as_str));
     let names = hosts.filter(|host| host.parse::<IpAddr>().is_err());
     names.map(str::to_ascii_lowercase).collect()
+}
+
+/// Whether the configuration has the public address of an uplink, or of system routing.
+pub(crate) fn has_fixed_address(config: &Config, name: &str) -> bool {
+    match config.uplinks.iter().find(|uplink| uplink.name == name) {
+        Some(uplink) => advertised_address(uplink).is_some_and(is_public),
+        None => config.listen.public.iter().any(|host| host.parse::<Ipv4Addr>().is_ok()),
+    }
 }
 
 pub(crate) fn addresses(config: &Config, findings: &Findings) -> NodeAddresses {
@@ -54,10 +71,13 @@ pub(crate) fn addresses(config: &Config, findings: &Findings) -> NodeAddresses {
     for uplink in &config.uplinks {
         endpoints.extend(of_uplink(uplink, findings));
     }
+    let system = findings.observed.get("").copied().filter(|address| is_public(*address));
     for host in &config.listen.public {
-        let found = host
-            .parse()
-            .map_or_else(|_| resolved(host, findings), |address: IpAddr| vec![address.into()]);
+        let found = match (host.parse::<IpAddr>(), system) {
+            (Ok(address), _) => vec![address.into()],
+            (_, Some(address)) if findings.updated.contains(&host.to_ascii_lowercase()) => vec![learned(address)],
+            _ => resolved(host, findings),
+        };
         endpoints.extend(found.into_iter().map(|endpoint| Endpoint {
             is_configured: true,
             ..endpoint
@@ -65,6 +85,9 @@ pub(crate) fn addresses(config: &Config, findings: &Findings) -> NodeAddresses {
     }
     if config.listen.public.is_empty() && endpoints.iter().all(|endpoint| endpoint.is_outbound_only) {
         endpoints.extend(local(config, &findings.interfaces).into_iter().map(Endpoint::from));
+        let behind_nat =
+            system.filter(|address| findings.forwarded.contains(address) && !findings.interfaces.contains(address));
+        endpoints.extend(behind_nat.map(learned));
     }
     NodeAddresses {
         hostname: config.hostname.to_ascii_lowercase(),
@@ -76,9 +99,19 @@ pub(crate) fn addresses(config: &Config, findings: &Findings) -> NodeAddresses {
 fn of_uplink(uplink: &Uplink, findings: &Findings) -> Vec<Endpoint> {
     let own = uplink.listen.ip();
     let one = |address: Option<IpAddr>| Vec::from_iter(address.map(Endpoint::from));
-    let is_fixed = advertised_host(uplink).is_some();
+    let is_fixed = advertised_host(uplink).is_some_and(|host| !findings.updated.contains(&host.to_ascii_lowercase()));
     let observed = findings.observed.get(&uplink.name).copied().filter(|_| !is_fixed);
-    let mut candidates = vec![one(advertised_address(uplink)), one(observed)];
+    // RFC 6598: the carrier translates this range, whatever the configuration says.
+    let is_shared = matches!(own, IpAddr::V4(own) if matches!(own.octets(), [100, 64..128, ..]));
+    let is_declared = uplink.advertised.is_some() || uplink.hostname.is_some() || is_public(own);
+    let is_forwarded = observed.is_some_and(|address| findings.forwarded.contains(&address));
+    let is_sender = !uplink.metered && findings.senders.contains(&uplink.name);
+    let observed = observed.filter(|_| is_forwarded || !is_shared && (is_declared || is_sender));
+    let observed = observed.map(|address| Endpoint {
+        is_learned: address != own,
+        ..address.into()
+    });
+    let mut candidates = vec![one(advertised_address(uplink)), Vec::from_iter(observed)];
     candidates.extend(uplink_names(uplink).map(|name| resolved(name, findings)));
     candidates.push(one(Some(own).filter(|own| !own.is_unspecified())));
     for found in &mut candidates {
@@ -92,10 +125,18 @@ fn of_uplink(uplink: &Uplink, findings: &Findings) -> Vec<Endpoint> {
         hostname: uplink.hostname.as_deref().map(str::to_ascii_lowercase),
         is_metered: uplink.metered,
         is_configured: true,
-        is_outbound_only: uplink.advertised.is_none() && uplink.hostname.is_none() && !is_public(own),
+        is_outbound_only: !is_declared && !is_forwarded,
         ..endpoint
     };
     candidates.into_iter().take(1).flatten().map(complete).collect()
+}
+
+fn learned(address: IpAddr) -> Endpoint {
+    Endpoint {
+        is_configured: true,
+        is_learned: true,
+        ..address.into()
+    }
 }
 
 fn advertised_host(uplink: &Uplink) -> Option<&str> {
@@ -172,7 +213,7 @@ mod tests {
             interfaces: Vec::from_iter(testing::addresses(interfaces)),
             observed: BTreeMap::from([("dsl".to_owned(), [192, 0, 2, 7].into())]),
             resolved: BTreeMap::from([("dyn.example".to_owned(), testing::addresses("192.0.2.8"))]),
-            resolved_at: None,
+            ..Findings::default()
         };
         let endpoints = addresses(&config(listen), &findings).endpoints.into_iter();
         endpoints
@@ -222,6 +263,46 @@ mod tests {
             let listen = format!("smtp = 25\n[[uplink]]\nname = '{name}'\nlisten = '10.0.0.2:1'\n{more}");
             assert_eq!(found(&listen, "10.0.0.1"), testing::addresses(expected), "{more}");
         }
+    }
+
+    #[test]
+    fn an_address_that_may_be_a_carriers_is_in_no_record_until_the_cluster_answers_at_it() {
+        let seen = IpAddr::from([192, 0, 2, 7]);
+        for (name, uplink) in [
+            ("", ""),
+            ("a", "[[uplink]]\nname = 'a'\nlisten = '10.0.0.2:1'"),
+            (
+                "a",
+                "[[uplink]]\nname = 'a'\nlisten = '100.64.0.2:1'\nadvertised = ':1'",
+            ),
+        ] {
+            let (config, mut findings) = (config(&format!("smtp = 25\n{uplink}")), Findings::default());
+            let find = |findings: &Findings| {
+                addresses(&config, findings)
+                    .endpoints
+                    .into_iter()
+                    .find(|one| one.address == seen)
+            };
+            findings.observed.insert(name.to_owned(), seen);
+            assert_eq!(find(&findings), None, "{uplink}");
+            findings.forwarded.insert(seen);
+            assert!(
+                find(&findings).is_some_and(|one| !one.is_outbound_only && one.is_dynamic()),
+                "{uplink}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_name_that_the_cluster_updates_is_not_its_own_source() {
+        let findings = Findings {
+            observed: [(String::new(), [192, 0, 2, 7].into())].into(),
+            resolved: [("dyn.example".to_owned(), testing::addresses("192.0.2.8"))].into(),
+            updated: ["dyn.example".to_owned()].into(),
+            ..Findings::default()
+        };
+        let found = addresses(&config("smtp = 25\npublic = 'dyn.example'"), &findings).endpoints;
+        assert_eq!(found, [learned([192, 0, 2, 7].into())]);
     }
 
     #[test]

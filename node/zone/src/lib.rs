@@ -1,5 +1,5 @@
 //! The DNS records that domains need: listing and checking them, serving them with DNSSEC, and sending them to another
-//! server by RFC 2136.
+//! server by RFC 2136, a provider's API or dyndns2.
 //!
 //! Each node finds and probes its own public addresses, and other nodes ask it for the result. Every node therefore
 //! has its own view of which addresses work, and no answer waits for the directory's quorum. A cluster without a `dns`
@@ -10,11 +10,14 @@ mod authority;
 mod check;
 mod commands;
 mod discovery;
+mod dyndns;
+mod lookup;
 mod outdated;
 mod parent;
 mod peers;
 mod plan;
 mod probe;
+mod provider;
 mod rate_limit;
 mod record;
 mod rollover;
@@ -28,22 +31,28 @@ mod update;
 mod workers;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
+use admin_api::dns::DnsRecord;
 use admin_api::{Check, HealthCode};
 use cluster::{Cluster, StartError};
 use core_types::{BoxFuture, Domain, NodeId};
 use directory::Directory;
 use dns::{Dns, RecordSource};
 use hickory_proto::rr::Name;
+use outbound::{ClientTls, https};
 use parking_lot::{Mutex, MutexGuard};
+use tokio::sync::Notify;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
+use crate::addresses::View;
 use crate::authority::Catalog;
 use crate::peers::Report;
 use crate::plan::Plan;
-use crate::stored::{Published, Snapshot};
+use crate::stored::Snapshot;
 
 /// The types of stored records, for the test of released formats.
 #[doc(hidden)]
@@ -58,6 +67,8 @@ pub struct Zones {
     dns: Arc<dyn Dns>,
     sources: Vec<Arc<dyn RecordSource>>,
     shared: Mutex<Shared>,
+    /// Has the node find its addresses again at once.
+    rediscover: Notify,
 }
 
 /// What the background loops share.
@@ -67,17 +78,33 @@ struct Shared {
     snapshot: Option<Arc<Snapshot>>,
     /// The last report of each node, including this one, and when it came.
     reports: BTreeMap<NodeId, (Instant, Report)>,
+    /// The own report that each node last received, and when.
+    told: BTreeMap<NodeId, (Instant, Arc<str>)>,
+    /// What `dns.address_lookup` last said over each uplink; `None` until the first requests have ended.
+    looked_up: Option<BTreeMap<String, Result<IpAddr, String>>>,
+    /// Whether an address has closed or changed since those requests.
+    may_have_new_address: bool,
+    /// The value of that setting with which this node's report was made.
+    reported_lookup: Option<String>,
+    /// The value that `looked_up` is from.
+    asked_lookup: Option<String>,
 
     /// The zones that are served.
     catalog: Option<Arc<Catalog>>,
     /// The zones whose keys this node lacks; `None` until it has checked that.
     outdated: Option<BTreeSet<Name>>,
-    /// When the replica last had all that a quorum had acknowledged. Kept only while updates are sent.
-    confirmed_at: Option<Instant>,
-    /// The records to send by RFC 2136 and what they were made from, while that is this node's job.
+    /// When the replica last had all that a quorum had acknowledged, and the addresses then. Kept only for updates.
+    confirmed: Option<(Instant, View)>,
+    /// The records to send and what they were made from, while that is this node's job.
     to_update: Option<(Arc<Snapshot>, Arc<Plan>)>,
-    /// What was sent by RFC 2136 and is not in the directory yet.
-    unsaved: BTreeMap<Domain, Published>,
+    /// What was sent and is not in the directory yet.
+    unsaved: BTreeMap<Domain, BTreeSet<DnsRecord>>,
+    /// The newest status of each domain's dynamic DNS that any node has reported.
+    dyndns: BTreeMap<String, dyndns::Status>,
+    /// When an update of this node last failed, and its [`Report::turn`] since then.
+    handed_over: Option<(Instant, u32)>,
+    /// Whether this node sends the updates, and none of them fails.
+    has_updated: bool,
     /// Updates that keep failing.
     update_errors: BTreeMap<Domain, String>,
     /// The required records that the last check found missing or wrong.
@@ -85,6 +112,12 @@ struct Shared {
 }
 
 impl Shared {
+    fn note_dyndns(&mut self, domain: &str, status: &dyndns::Status) {
+        if self.dyndns.get(domain).is_none_or(|known| status.is_newer_than(known)) {
+            self.dyndns.insert(domain.to_owned(), status.clone());
+        }
+    }
+
     fn wrong_record_checks(&self) -> impl Iterator<Item = Check> {
         self.wrong_records.iter().map(|(domain, records)| {
             let records = records.join(", ");
@@ -105,6 +138,7 @@ impl Zones {
             dns: dns.map_err(|error| StartError::Configuration(format!("relay.dns: {error}")))?,
             sources,
             shared: Mutex::default(),
+            rediscover: Notify::new(),
         }))
     }
 
@@ -120,6 +154,8 @@ impl Zones {
                 tasks.spawn(outdated::watch(Arc::clone(self)));
             }
             peers::register(self);
+            tasks.spawn(lookup::run(Arc::clone(self)));
+            tasks.spawn(workers::find_parent_servers(Arc::clone(self)));
             tasks.spawn(probe::run(Arc::clone(self)));
             tasks.spawn(workers::follow(Arc::clone(self)));
             tasks.spawn(workers::store(Arc::clone(self)));
@@ -140,9 +176,21 @@ impl Zones {
         let others = shared.reports.iter();
         let others = others.filter(|(node, (at, _))| **node != self.node() && peers::is_fresh(*at));
         let errors = others.flat_map(|(_, (_, report))| &report.update_errors);
-        let errors = errors.chain(shared.update_errors.values());
+        let errors = BTreeSet::from_iter(errors.chain(shared.update_errors.values())).into_iter();
         let failed = errors.map(|error| HealthCode::DnsUpdateFailed.check(error.clone()));
         wrong.chain(failed).chain(waiting).collect()
+    }
+
+    /// A client for URLs that the administrator chose.
+    fn https(&self, timeout: Duration, body_bytes_max: usize) -> Result<https::Client, String> {
+        Ok(https::Client {
+            tls: ClientTls::new(None).map_err(|error| error.to_string())?,
+            dns: Arc::clone(&self.dns),
+            outbound: self.cluster.uplinks.outbound(),
+            timeout,
+            body_bytes_max,
+            allow_private: true,
+        })
     }
 
     fn shared(&self) -> MutexGuard<'_, Shared> {

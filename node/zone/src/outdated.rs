@@ -14,10 +14,12 @@ use tokio::time::{sleep, timeout};
 
 use crate::stored::{LocalDomain, Snapshot};
 use crate::workers::INTERVAL;
-use crate::{Zones, parent};
+use crate::{Zones, parent, peers};
 
 /// Between two confirmations, and between two queries to a parent, in seconds.
 const CHECK_SECONDS: u32 = 60;
+/// The same while a site has only metered uplinks.
+const METERED_CHECK_SECONDS: u32 = 3600;
 /// How long a node that starts without a quorum waits for the parents before it serves its zones.
 const START_TIMEOUT: Duration = Duration::from_secs(3);
 /// Zones that are checked at once.
@@ -29,7 +31,12 @@ pub(crate) async fn watch(zones: Arc<Zones>) {
     let (mut confirmed_at, mut asked_at) = (None, None);
     loop {
         let now = zones.cluster.clock.now().seconds();
-        let is_due = |last: Option<u32>| last.is_none_or(|last| now.abs_diff(last) >= CHECK_SECONDS);
+        let interval = if peers::any_is_metered(&zones) {
+            METERED_CHECK_SECONDS
+        } else {
+            CHECK_SECONDS
+        };
+        let is_due = |last: Option<u32>| last.is_none_or(|last| now.abs_diff(last) >= interval);
         if is_due(confirmed_at) {
             let run = worker.start();
             if zones.directory().confirm().await.is_ok() {

@@ -102,16 +102,12 @@ async fn ask(zones: &Zones, server: SocketAddr, apex: &Name) -> Option<Message> 
     let id = u16::from_le_bytes(zones.cluster.entropy.bytes());
     let mut query = Message::new(id, MessageType::Query, OpCode::Query);
     query.add_query(Query::query(apex.clone(), RecordType::DS));
-    for route in probe::routes(zones) {
-        let exchange = async {
-            let mut stream = route.connect(server).await.ok()?;
-            write_frame(&mut stream, &query).await.ok()?;
-            Message::from_vec(&read_frame(&mut stream).await.ok()?).ok()
-        };
-        if let Ok(Some(response)) = timeout(probe::TIMEOUT, exchange).await {
-            let is_answer = matches!(response.response_code, ResponseCode::NoError | ResponseCode::NXDomain);
-            return (is_answer && response.id == id && response.authoritative).then_some(response);
-        }
-    }
-    None
+    let exchange = async {
+        let mut stream = zones.cluster.uplinks.outbound().connect(server).await.ok()?;
+        write_frame(&mut stream, &query).await.ok()?;
+        Message::from_vec(&read_frame(&mut stream).await.ok()?).ok()
+    };
+    let response = timeout(probe::TIMEOUT, exchange).await.ok()??;
+    let is_answer = matches!(response.response_code, ResponseCode::NoError | ResponseCode::NXDomain);
+    (is_answer && response.id == id && response.authoritative).then_some(response)
 }

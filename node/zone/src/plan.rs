@@ -112,7 +112,8 @@ impl Records {
             } else {
                 Role::Address
             };
-            let purpose = "The address of an uplink. Ask its ISP for a PTR record that points back to this name.";
+            let purpose =
+                "The address of an uplink or edge. Ask its ISP for a PTR record that points back to this name.";
             self.addresses(role, name, found, purpose);
         }
         let nodes: BTreeSet<&str> = view.addresses.iter().map(|one| one.node_hostname.as_str()).collect();
@@ -152,8 +153,17 @@ impl Records {
             purpose,
         );
         for name in names.mx.iter().skip(1) {
-            let mut own = view.addresses.iter().map(|one| &one.endpoint);
-            if own.any(|one| one.hostname.as_deref() == Some(name.as_str()) && working.contains(&one.address)) {
+            let mut own = view
+                .addresses
+                .iter()
+                .filter(|one| one.endpoint.hostname.as_deref() == Some(name.as_str()));
+            let Some(own) = own.find(|one| working.contains(&one.endpoint.address)) else {
+                continue;
+            };
+            if own.is_edge {
+                let purpose = "MX: an edge. Senders try it first, because it works over any uplink.";
+                self.add(Role::Mx, domain, RecordType::MX, &format!("5 {name}."), purpose);
+            } else {
                 let purpose = "MX: one uplink, for senders that try few addresses of a host.";
                 self.add(Role::Mx, domain, RecordType::MX, &format!("20 {name}."), purpose);
             }
@@ -162,7 +172,7 @@ impl Records {
 
     fn policies(&mut self, domain: &Domain, snapshot: &Snapshot, spf: &str) {
         let mut text = |role, name: &str, value: &str, purpose| self.add(role, name, RecordType::TXT, value, purpose);
-        let purpose = match snapshot.relayed.contains(domain) {
+        let purpose = match snapshot.relayed.contains(domain) || snapshot.has_fallback_relay {
             true => "SPF: lists who may send the domain's mail. Add the include: that your smart host asks for.",
             false => "SPF: lists who may send the domain's mail. Without it, many servers refuse that mail.",
         };
@@ -301,10 +311,12 @@ fn spf(snapshot: &Snapshot, names: &HostNames, view: &View) -> String {
     let endpoints = || view.addresses.iter().map(|one| &one.endpoint);
     let uplinks = names.mx.iter().skip(1).map(Domain::as_str);
     let unknown = uplinks.filter(|name| !endpoints().any(|one| one.hostname.as_deref() == Some(*name)));
+    let dyndns = snapshot.dyndns_hosts();
     // A name of dynamic DNS stays right when its address changes.
     let hosts: BTreeSet<&str> = endpoints()
         .filter_map(|one| one.resolved_from.as_deref())
         .chain(unknown)
+        .chain(dyndns.iter().copied())
         .collect();
     let hosts: Vec<&str> = hosts.into_iter().take(SPF_NAMES_MAX).collect();
     let unnamed = endpoints().filter(|one| !one.resolved_from.as_deref().is_some_and(|name| hosts.contains(&name)));
@@ -313,7 +325,11 @@ fn spf(snapshot: &Snapshot, names: &HostNames, view: &View) -> String {
         .values()
         .copied()
         .filter(|address| outbound::is_public(*address));
-    let addresses: BTreeSet<IpAddr> = unnamed.map(|one| one.address).chain(stored).collect();
+    let mut addresses: BTreeSet<IpAddr> = unnamed.map(|one| one.address).chain(stored).collect();
+    // With dyndns2 the record is copied by hand, and would go on to allow the address's next user.
+    for one in endpoints().filter(|one| !dyndns.is_empty() && one.is_dynamic() && !one.is_outbound_only) {
+        addresses.remove(&one.address);
+    }
     let terms = addresses
         .iter()
         .map(|address| format!("ip{}:{address} ", if address.is_ipv6() { 6 } else { 4 }));

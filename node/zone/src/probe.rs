@@ -1,24 +1,25 @@
 //! Keeps this node's report current: its public addresses, and whether mail gets in at each.
 //!
-//! The best evidence is an SMTP greeting that a node of another site receives. Without it, an uplink must reach a
-//! server on the Internet, and the router must still forward a connection from the inside. An address without evidence
-//! against it counts as open.
+//! The best evidence is an SMTP greeting that a node of another site receives. Without it, the uplink must not be
+//! down, and the router must still forward a connection from the inside. An address without evidence against it counts
+//! as open.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
 use core_types::NodeId;
 use directory::is_reserved_name;
-use futures_util::future::{join, join_all};
+use futures_util::future::join_all;
 use hickory_proto::rr::{Name, RData, RecordType};
 use outbound::Outbound;
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
-use transport::{PathStatus, Rpc};
+use transport::Rpc;
+use uplink::State;
 
 use crate::addresses::{Endpoint, NodeAddresses};
 use crate::discovery::{self, Findings};
@@ -33,12 +34,18 @@ const INTERVAL: Duration = Duration::from_secs(8);
 pub(crate) const TIMEOUT: Duration = Duration::from_millis(2500);
 /// For resolving a name of the configuration.
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(1);
-/// Between two lookups of those names, while only `everpost domain dns` needs the result.
+/// Between two lookups of those names, while only `everpost domain dns` needs the result or they are metered.
 const IDLE_RESOLVE_INTERVAL: Duration = Duration::from_secs(3600);
 /// Good rounds in a row after which an address returns.
 const ROUNDS_TO_RETURN: u8 = 2;
-/// Nodes of other sites that probe an address, and servers that an uplink is tried against before it counts as down.
+/// Nodes of other sites that probe an address.
 const WITNESSES: usize = 3;
+/// Name servers of the parent zone that uplinks are probed against.
+const PARENT_SERVERS_MAX: usize = 6;
+/// How long an edge stays in the answers without a connection: longer than a failover to another uplink takes.
+const EDGE_GRACE: Duration = Duration::from_secs(20);
+/// The longest pause between two tests of whether a learned address is forwarded to the cluster.
+const FORWARDING_INTERVAL_MAX: Duration = Duration::from_secs(600);
 
 /// The result of a connection to the SMTP port; the best first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -67,6 +74,10 @@ struct History {
     greeted: BTreeSet<(NodeId, IpAddr)>,
     /// The closed addresses, each with the good rounds that it still needs.
     closed: BTreeMap<IpAddr, u8>,
+    /// When each address of an edge lost its connection.
+    edges: BTreeMap<IpAddr, Option<Instant>>,
+    /// Learned addresses at which the cluster has not answered: when that was first and last tested.
+    unforwarded: BTreeMap<IpAddr, (Instant, Instant)>,
 }
 
 impl History {
@@ -110,25 +121,26 @@ impl History {
 pub(crate) async fn run(zones: Arc<Zones>) {
     let worker = zones.cluster.workers.register("dns-probes");
     let (mut findings, mut history) = (Findings::default(), History::default());
+    let (mut changes, mut known) = (zones.cluster.uplinks.changes(), BTreeSet::new());
     loop {
-        let Some(snapshot) = zones.snapshot() else {
+        // A stored address may be outdated, so the first lookup comes first.
+        let Some(snapshot) = zones
+            .snapshot()
+            .filter(|one| one.address_lookup.is_none() || zones.shared().looked_up.is_some())
+        else {
             sleep(workers::INTERVAL / 10).await;
             continue;
         };
-        let (next, run) = (Instant::now() + INTERVAL, worker.start());
-        let paths = zones
-            .cluster
-            .transport
-            .peers_status()
-            .into_iter()
-            .flat_map(|peer| peer.paths);
-        let paths: Vec<PathStatus> = paths
-            .filter(|path| !path.is_silent && !path.uplink.is_empty())
-            .collect();
-        discover(&zones, &snapshot, &paths, &mut findings).await;
+        let (begin, run, lookup) = (Instant::now(), worker.start(), zones.shared().asked_lookup.clone());
+        observe(&zones, &snapshot, &mut findings);
+        resolve(&zones, &snapshot, &mut findings).await;
+        test_forwarding(&zones, &snapshot, &mut findings, &mut history).await;
         let own = discovery::addresses(&zones.cluster.config, &findings);
-        publish(&zones, &own, &history);
+        publish(&zones, &own, &mut history);
+        zones.shared().reported_lookup = lookup;
         let view = peers::view(&zones, &snapshot);
+        // Another node behind the same router may have noticed a new address first.
+        zones.shared().may_have_new_address |= std::mem::replace(&mut known, view.all()) != known;
         let is_published = view
             .addresses
             .iter()
@@ -136,45 +148,134 @@ pub(crate) async fn run(zones: Arc<Zones>) {
         let before = BTreeSet::from_iter(history.closed.keys().copied());
         // A single address is in every answer anyway.
         let verdicts = match zones.is_following(&snapshot) && is_published && view.all().len() > 1 {
-            true => round(&zones, &snapshot, &paths, &own.endpoints, &mut history).await,
+            true => round(&zones, &snapshot, &own.endpoints, &mut history).await,
             false => BTreeMap::new(),
         };
         history.note(&verdicts);
         if history.closed.keys().ne(&before) {
             let closed = Vec::from_iter(history.closed.keys());
             tracing::info!(?closed, "the addresses of this node that let no mail in changed");
+            zones.shared().may_have_new_address = true;
         }
-        publish(&zones, &own, &history);
+        publish(&zones, &own, &mut history);
         run.finish();
-        sleep_until(next).await;
+        tokio::select! {
+            biased;
+            _ = changes.changed() => findings.resolved_at = None,
+            () = zones.rediscover.notified() => {}
+            () = sleep_until(begin + INTERVAL) => {}
+        }
+        sleep_until(begin + INTERVAL / 8).await;
     }
 }
 
-async fn discover(zones: &Zones, snapshot: &Snapshot, paths: &[PathStatus], findings: &mut Findings) {
-    let config = &zones.cluster.config;
-    findings.interfaces = zones.cluster.network.local_addresses();
-    for uplink in &config.uplinks {
-        let own = paths.iter().filter(|path| path.uplink == uplink.name);
+/// Notes where each uplink is seen: by the lookup, or else by most other sites, or else by an edge.
+fn observe(zones: &Zones, snapshot: &Snapshot, findings: &mut Findings) {
+    let (cluster, looked_up) = (&zones.cluster, zones.shared().looked_up.clone().unwrap_or_default());
+    findings.interfaces = cluster.network.local_addresses();
+    let paths = cluster.transport.peers_status().into_iter().flat_map(|peer| peer.paths);
+    let paths = Vec::from_iter(paths.filter(|path| !path.is_silent && !path.uplink.is_empty()));
+    let stored = snapshot
+        .nodes
+        .get(&zones.node())
+        .map_or(&[][..], |(_, node)| &node.endpoints);
+    for uplink in cluster.uplinks.all() {
+        let name = &uplink.spec.name;
+        let own = paths.iter().filter(|path| path.uplink == *name);
         let seen = own.filter_map(|path| Some(path.observed.parse::<SocketAddr>().ok()?.ip().to_canonical()));
         let seen: Vec<IpAddr> = seen.collect();
-        let stored = snapshot.uplinks.get(&(zones.node(), uplink.name.clone()));
-        let known = findings.observed.get(&uplink.name).or(stored).copied();
+        let before = stored
+            .iter()
+            .find(|one| one.is_learned && one.uplink.as_deref().unwrap_or_default() == name);
+        let before = before
+            .filter(|_| snapshot.address_lookup.is_some())
+            .map(|one| &one.address);
+        let advertised = snapshot.uplinks.get(&(zones.node(), name.clone()));
+        let known = findings.observed.get(name).or(before).or(advertised).copied();
         let votes = |address: &IpAddr| {
             (
                 seen.iter().filter(|one| *one == address).count(),
                 Some(*address) == known,
             )
         };
-        if let Some(address) = seen.iter().copied().max_by_key(votes).or(known) {
-            findings.observed.insert(uplink.name.clone(), address);
+        let by_sites = seen.iter().copied().max_by_key(votes);
+        findings.senders.extend(by_sites.map(|_| name.clone()));
+        let by_lookup = looked_up.get(name).and_then(|result| result.as_ref().ok()).copied();
+        let public = by_lookup.or(by_sites).filter(|address| outbound::is_public(*address));
+        // Only a change is shared: an edge may see another address, or the next one first.
+        if let Some(address) = public.filter(|address| Some(*address) != known || uplink.observed().is_none()) {
+            uplink.set_observed(address);
+        }
+        // An edge is not trusted to move an address that has another source.
+        let is_named = cluster
+            .config
+            .uplinks
+            .iter()
+            .any(|one| one.name == *name && one.hostname.is_some());
+        let by_edge = uplink
+            .observed()
+            .filter(|_| !is_named && snapshot.address_lookup.is_none());
+        if let Some(address) = public.or(by_edge).or(by_sites).or(known) {
+            findings.observed.insert(name.clone(), address);
         }
     }
-    let is_following = zones.is_following(snapshot);
-    let is_due = is_following
-        || !snapshot.is_check_off
+    let has_exits =
+        snapshot.names.as_ref().is_some_and(|names| names.mx.len() > 1) || !cluster.uplinks.edges().is_empty();
+    if has_exits || snapshot.relayed.len() == snapshot.domains.len() {
+        findings.senders.clear();
+    }
+}
+
+/// Tests whether the cluster answers at the learned addresses that are not published, with growing pauses.
+async fn test_forwarding(zones: &Zones, snapshot: &Snapshot, findings: &mut Findings, history: &mut History) {
+    let observed = findings.observed.values().filter(|_| snapshot.address_lookup.is_some());
+    let observed = BTreeSet::from_iter(observed.copied().filter(|address| outbound::is_public(*address)));
+    findings.forwarded.retain(|address| observed.contains(address));
+    history.unforwarded.retain(|address, _| observed.contains(address));
+    let own = discovery::addresses(&zones.cluster.config, findings);
+    let hosts = Vec::from_iter(
+        snapshot
+            .nodes
+            .values()
+            .map(|(_, node)| &node.hostname)
+            .chain([&own.hostname]),
+    );
+    for uplink in zones.cluster.uplinks.all() {
+        let Some(&address) = findings.observed.get(&uplink.spec.name) else {
+            continue;
+        };
+        let is_published = own
+            .endpoints
+            .iter()
+            .any(|one| one.address == address && !one.is_outbound_only);
+        let (now, tested) = (Instant::now(), history.unforwarded.get(&address).copied());
+        let is_due = tested.is_none_or(|(first, last)| now - last >= FORWARDING_INTERVAL_MAX.min((last - first) / 2));
+        let is_candidate = observed.contains(&address) && !findings.forwarded.contains(&address);
+        if is_published || !is_candidate || !is_due || uplink.spec.is_metered {
+            continue;
+        }
+        history
+            .unforwarded
+            .insert(address, (tested.map_or(now, |(first, _)| first), now));
+        // A carrier may answer on port 25 itself.
+        let (_, host) = hairpin(zones, &uplink.spec.name, address).await;
+        if !host.is_empty() && hosts.contains(&&host) {
+            findings.forwarded.insert(address);
+        }
+    }
+}
+
+/// Resolves the names of the configuration.
+async fn resolve(zones: &Zones, snapshot: &Snapshot, findings: &mut Findings) {
+    let (config, is_following) = (&zones.cluster.config, zones.is_following(snapshot));
+    let is_due = (is_following || !snapshot.is_check_off) && !zones.cluster.uplinks.is_metered_only()
         || findings
             .resolved_at
             .is_none_or(|at| at.elapsed() >= IDLE_RESOLVE_INTERVAL);
+    findings.updated = discovery::names(config);
+    findings
+        .updated
+        .retain(|name| snapshot.address_lookup.is_some() && snapshot.updates_host(name));
     let mut lookups = Vec::new();
     for name in discovery::names(config) {
         // Until DNS answers, the address is the one from before the start.
@@ -196,16 +297,36 @@ async fn discover(zones: &Zones, snapshot: &Snapshot, paths: &[PathStatus], find
         // The primary name has the addresses of all nodes.
         if let Ok(Ok(found)) = answer
             && !found.known.is_empty()
-            && !(is_following && primary == Some(&name))
+            && !(primary == Some(&name)
+                && (snapshot.serves_dns() || !config.listen.dns.is_empty() || snapshot.updates_host(&name)))
         {
             findings.resolved.insert(name, found.known.into_iter().collect());
         }
     }
 }
 
-fn publish(zones: &Zones, own: &NodeAddresses, history: &History) {
-    let drained = cluster::uplinks::resting(&zones.cluster);
-    let is_drained = |endpoint: &Endpoint| endpoint.uplink.as_ref().is_some_and(|name| drained.contains(name));
+fn publish(zones: &Zones, own: &NodeAddresses, history: &mut History) {
+    let uplinks = &zones.cluster.uplinks;
+    let is_drained = |one: &Endpoint| {
+        one.uplink
+            .as_ref()
+            .and_then(|name| uplinks.get(name)?.drained_for())
+            .is_some()
+    };
+    let before = std::mem::take(&mut history.edges);
+    for edge in uplinks.edges() {
+        for address in edge.addresses {
+            let lost_at = before.get(&address).copied().filter(|_| !edge.is_connected).flatten();
+            history.edges.insert(
+                address,
+                (!edge.is_connected).then(|| lost_at.unwrap_or_else(Instant::now)),
+            );
+        }
+    }
+    let edges = history
+        .edges
+        .iter()
+        .filter(|(_, lost_at)| lost_at.is_some_and(|at| at.elapsed() >= EDGE_GRACE));
     let open = own
         .endpoints
         .iter()
@@ -213,7 +334,8 @@ fn publish(zones: &Zones, own: &NodeAddresses, history: &History) {
     let report = Report {
         addresses: own.clone(),
         open: open.map(|endpoint| endpoint.address).collect(),
-        update_errors: Vec::new(),
+        lost_edges: edges.map(|(address, _)| *address).collect(),
+        ..Report::default()
     };
     zones.shared().reports.insert(zones.node(), (Instant::now(), report));
 }
@@ -222,7 +344,6 @@ fn publish(zones: &Zones, own: &NodeAddresses, history: &History) {
 async fn round(
     zones: &Zones,
     snapshot: &Snapshot,
-    paths: &[PathStatus],
     endpoints: &[Endpoint],
     history: &mut History,
 ) -> BTreeMap<IpAddr, bool> {
@@ -236,13 +357,9 @@ async fn round(
     let witnesses = sites.filter_map(|nodes| {
         nodes
             .into_iter()
-            .find(|node| zones.cluster.transport.is_reachable(*node))
+            .find(|node| zones.cluster.transport.is_reachable(*node) && !peers::is_metered(zones, *node))
     });
     let witnesses: Vec<NodeId> = witnesses.take(WITNESSES).collect();
-    let targets = match snapshot.probe_targets.is_empty() {
-        true => &snapshot.parent_servers,
-        false => &snapshot.probe_targets,
-    };
     let inbound: Vec<&Endpoint> = endpoints.iter().filter(|one| !one.is_outbound_only).collect();
     let has_unmetered = inbound
         .iter()
@@ -251,17 +368,19 @@ async fn round(
     for endpoint in inbound.into_iter().filter(|one| !(one.is_metered && has_unmetered)) {
         let witnesses = &witnesses;
         probes.push(async move {
-            let (mut evidence, gets_out) = join(
-                gets_in(zones, endpoint, witnesses),
-                gets_out(zones, endpoint, paths, targets),
-            )
-            .await;
-            evidence.gets_out = gets_out;
-            (endpoint.address, evidence)
+            // Other sites can still prove that mail gets in over an uplink whose probe targets are blocked.
+            let is_pointless = gets_out(zones, endpoint) == Some(false) && witnesses.is_empty();
+            let evidence = match is_pointless || endpoint.is_metered || zones.cluster.uplinks.is_metered_only() {
+                true => Evidence::default(),
+                false => gets_in(zones, endpoint, witnesses).await,
+            };
+            (endpoint, evidence)
         });
     }
     let mut verdicts = BTreeMap::new();
-    for (address, evidence) in join_all(probes).await {
+    for (endpoint, mut evidence) in join_all(probes).await {
+        let address = endpoint.address;
+        evidence.gets_out = gets_out(zones, endpoint);
         *verdicts.entry(address).or_default() |= history.is_open(zones.node(), address, &evidence);
     }
     verdicts
@@ -275,8 +394,11 @@ async fn gets_in(zones: &Zones, endpoint: &Endpoint, witnesses: &[NodeId]) -> Ev
             let asked: Vec<_> = witnesses.iter().copied().map(ask).collect();
             evidence.remote = join_all(asked).await.into_iter().flatten().collect();
         } else if endpoint.is_configured {
-            let to = SocketAddr::new(address, zones.cluster.config.relay.port);
-            evidence.hairpin = Some(greeting(outbound(zones, endpoint).as_ref(), to).await);
+            evidence.hairpin = Some(
+                hairpin(zones, endpoint.uplink.as_deref().unwrap_or_default(), address)
+                    .await
+                    .0,
+            );
         }
         let best = evidence.remote.iter().map(|(_, greeting)| *greeting).min();
         if best.or(evidence.hairpin) == Some(Greeting::Received) {
@@ -286,83 +408,67 @@ async fn gets_in(zones: &Zones, endpoint: &Endpoint, witnesses: &[NodeId]) -> Ev
     evidence
 }
 
-async fn gets_out(zones: &Zones, endpoint: &Endpoint, paths: &[PathStatus], targets: &[SocketAddr]) -> Option<bool> {
-    let uplink = endpoint.uplink.as_ref()?;
-    if paths.iter().any(|path| path.uplink == *uplink) {
-        return Some(true);
-    }
-    let mut targets = targets.to_vec();
-    targets.retain(|target| target.is_ipv6() == endpoint.address.is_ipv6());
-    if targets.is_empty() {
-        // If no uplink reaches another site, the fault may be at that site.
-        return (!paths.is_empty() && !endpoint.is_metered).then_some(false);
-    }
-    let first = usize::from(u16::from_le_bytes(zones.cluster.entropy.bytes())) % targets.len();
-    targets.rotate_left(first);
-    let outbound = &outbound(zones, endpoint);
-    let connects = |to: SocketAddr| async move { matches!(timeout(TIMEOUT, outbound.connect(to)).await, Ok(Ok(_))) };
-    if connects(*targets.first()?).await {
-        return Some(true);
-    }
-    let again: Vec<_> = targets.into_iter().rev().take(WITNESSES).map(connects).collect();
-    Some(join_all(again).await.contains(&true))
-}
-
-fn outbound(zones: &Zones, endpoint: &Endpoint) -> Arc<dyn Outbound> {
-    let (config, network) = (&zones.cluster.config, &zones.cluster.network);
-    match config
-        .uplinks
-        .iter()
-        .find(|uplink| Some(&uplink.name) == endpoint.uplink.as_ref())
-    {
-        Some(uplink) => network.uplink_outbound(uplink.listen.ip(), uplink.device.as_deref()),
-        None => network.outbound(),
-    }
-}
-
-/// The ways to the Internet: the system's route, which may lead into a dead line, and the uplinks that work.
-pub(crate) fn routes(zones: &Zones) -> Vec<Arc<dyn Outbound>> {
+/// The probed state of an address's uplink. An address without one needs any unmetered uplink.
+fn gets_out(zones: &Zones, endpoint: &Endpoint) -> Option<bool> {
     let own = zones
-        .shared()
-        .reports
-        .get(&zones.node())
-        .map(|(_, report)| report.clone());
-    let Report { addresses, open, .. } = own.unwrap_or_default();
-    let mut uplinks = addresses.endpoints;
-    uplinks.retain(|one| one.uplink.is_some() && open.contains(&one.address));
-    if uplinks.iter().any(|one| !one.is_metered) {
-        uplinks.retain(|one| !one.is_metered);
-    }
-    let uplinks = uplinks.iter().map(|endpoint| outbound(zones, endpoint));
-    std::iter::once(zones.cluster.network.outbound())
-        .chain(uplinks)
-        .collect()
+        .cluster
+        .uplinks
+        .all()
+        .iter()
+        .filter(|uplink| match &endpoint.uplink {
+            Some(name) => uplink.spec.name == *name,
+            None => !uplink.spec.is_metered && uplink.spec.can_reach(endpoint.address),
+        });
+    own.map(|uplink| uplink.state() != State::Down).max()
 }
 
-/// Probes an address of another site over every route.
+/// Connects to a public address of this site. It bypasses the uplink layer, which would take the router's answer for a
+/// sign that the line works.
+async fn hairpin(zones: &Zones, uplink: &str, address: IpAddr) -> (Greeting, String) {
+    let cluster = &zones.cluster;
+    let spec = cluster
+        .uplinks
+        .get(uplink)
+        .map(|uplink| uplink.spec.clone())
+        .unwrap_or_default();
+    let any: IpAddr = if address.is_ipv6() {
+        Ipv6Addr::UNSPECIFIED.into()
+    } else {
+        Ipv4Addr::UNSPECIFIED.into()
+    };
+    let outbound = cluster
+        .network
+        .uplink_outbound(spec.source.unwrap_or(any), spec.device.as_deref());
+    greeting(outbound.as_ref(), SocketAddr::new(address, cluster.config.relay.port)).await
+}
+
+/// Probes an address of another site.
 pub(crate) async fn for_other_site(zones: &Zones, address: IpAddr) -> Greeting {
     let to = SocketAddr::new(address, zones.cluster.config.relay.port);
-    let probe = |route: Arc<dyn Outbound>| async move { greeting(route.as_ref(), to).await };
-    let probes: Vec<_> = routes(zones).into_iter().map(probe).collect();
-    join_all(probes).await.into_iter().min().unwrap_or(Greeting::Silence)
+    greeting(zones.cluster.uplinks.unmetered_outbound().as_ref(), to)
+        .await
+        .0
 }
 
-async fn greeting(outbound: &dyn Outbound, to: SocketAddr) -> Greeting {
+/// Also returns the host name in the greeting.
+async fn greeting(outbound: &dyn Outbound, to: SocketAddr) -> (Greeting, String) {
     let talk = async {
         let (mut stream, mut line) = (outbound.connect(to).await?, [0; 512]);
         let length = stream.read(&mut line).await?;
         let is_ready = length > 0 && line.starts_with(b"2");
+        let text = String::from_utf8_lossy(line.get(4..length).unwrap_or_default());
+        let host = text.split_whitespace().next().unwrap_or_default().to_ascii_lowercase();
         // The reply is awaited so that the server sees an orderly end.
         if is_ready && stream.write_all(b"QUIT\r\n").await.is_ok() {
             let _ = timeout(TIMEOUT / 5, stream.read(&mut line)).await;
         }
-        std::io::Result::Ok(is_ready)
+        std::io::Result::Ok(is_ready.then_some(host))
     };
     match timeout(TIMEOUT, talk).await {
-        Ok(Ok(true)) => Greeting::Received,
-        Ok(Ok(false)) => Greeting::Refused,
-        Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused => Greeting::Refused,
-        _ => Greeting::Silence,
+        Ok(Ok(Some(host))) => (Greeting::Received, host),
+        Ok(Ok(None)) => (Greeting::Refused, String::new()),
+        Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused => (Greeting::Refused, String::new()),
+        _ => (Greeting::Silence, String::new()),
     }
 }
 
@@ -377,7 +483,7 @@ pub(crate) async fn parent_servers(zones: &Zones, snapshot: &Snapshot) -> Option
         let mut records = zones.dns.lookup(&plain(&parent), RecordType::NS).await.ok()?.records;
         records.sort();
         let mut servers = Vec::new();
-        for record in records.into_iter().take(2 * WITNESSES) {
+        for record in records.into_iter().take(PARENT_SERVERS_MAX) {
             if let RData::NS(host) = record
                 && let Ok(found) = zones.dns.addresses(&plain(&host.0)).await
             {

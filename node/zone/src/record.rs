@@ -75,11 +75,21 @@ impl Entry {
 
     /// The record as a line of a zone file.
     pub(crate) fn line(&self) -> String {
-        let value = match &self.data {
+        format!(
+            "{} {} IN {} {}",
+            self.name.to_ascii(),
+            self.ttl,
+            self.kind(),
+            self.zone_value()
+        )
+    }
+
+    /// The data as in a zone file.
+    pub(crate) fn zone_value(&self) -> String {
+        match &self.data {
             RData::TXT(text) => Vec::from_iter(text.txt_data.iter().map(|string| quote(string))).join(" "),
             _ => self.value.clone(),
-        };
-        format!("{} {} IN {} {value}", self.name.to_ascii(), self.ttl, self.kind())
+        }
     }
 }
 

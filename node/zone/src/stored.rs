@@ -5,8 +5,8 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use admin_api::dns::{DnsRecord, OwnRecord};
-use admin_api::settings::{DAV, DNS_CHECK, DNS_PROBE, ON};
-use core_types::{Domain, NodeId, SiteId};
+use admin_api::settings::{DAV, DNS_ADDRESS_LOOKUP, DNS_CHECK, ON};
+use core_types::{Domain, NodeId, SiteId, feature_level};
 use directory::{Directory, HostNames, RecordError, RecordType, is_reserved_name};
 use dns::{RecordSource, ZoneRecord};
 use hickory_proto::rr::Name;
@@ -15,9 +15,12 @@ use state::records::{MergePolicy, Scope};
 
 use crate::addresses::NodeAddresses;
 use crate::authority::Key;
+use crate::dyndns;
+use crate::provider::Provider;
 use crate::record::parse_name;
 use crate::rollover::Rollover;
 use crate::tsig::UpdateServer;
+use crate::update::Target;
 
 /// How a domain's records are published.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -28,9 +31,25 @@ pub struct ZoneSettings {
     pub(crate) key: Option<String>,
     pub(crate) update: Option<UpdateServer>,
     pub(crate) rollover: Option<Rollover>,
+    /// Never set together with `update`.
+    pub(crate) provider: Option<Provider>,
+    /// The highest [`Provider::revision`] so far.
+    pub(crate) provider_revision: u32,
 }
 
 impl ZoneSettings {
+    pub(crate) fn target(&self) -> Option<Target> {
+        let server = self.update.clone().map(Target::Server);
+        server.or_else(|| self.provider.clone().map(Target::Provider))
+    }
+
+    pub(crate) fn dyndns_hosts(&self) -> impl Iterator<Item = &str> {
+        self.provider
+            .iter()
+            .flat_map(|provider| &provider.hosts)
+            .map(String::as_str)
+    }
+
     /// The key whose DS record the parent zone should have.
     pub(crate) fn parent_key(&self) -> Option<&str> {
         match &self.rollover {
@@ -50,6 +69,7 @@ pub struct OwnRecords {
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Published {
     pub(crate) records: BTreeSet<DnsRecord>,
+    pub(crate) dyndns: dyndns::Status,
 }
 
 /// What other name servers published for a domain before the cluster served its zone.
@@ -109,6 +129,8 @@ pub(crate) struct LocalDomain {
     pub(crate) features: Vec<ZoneRecord>,
     /// Why `features` may be incomplete.
     pub(crate) error: Option<String>,
+    /// Set while the replica may be outdated: the primary host name, and the hosts that are to have no MX record.
+    pub(crate) withdrawn_mx: Option<(Name, Vec<Name>)>,
 }
 
 impl LocalDomain {
@@ -144,9 +166,11 @@ pub(crate) struct Snapshot {
     pub(crate) split: BTreeSet<Domain>,
     /// What those of them published earlier whose zones the cluster serves.
     pub(crate) previous: BTreeMap<Domain, PreviousRecords>,
-    /// The setting that names the servers that uplinks are probed against.
-    pub(crate) probe_targets: Vec<SocketAddr>,
-    /// Its default.
+    pub(crate) has_fallback_relay: bool,
+    /// The URL that tells an uplink's public address.
+    pub(crate) address_lookup: Option<String>,
+    /// Whether every node takes turns at updates, and exchanges reports.
+    pub(crate) is_upgraded: bool,
     pub(crate) parent_servers: Vec<SocketAddr>,
     pub(crate) is_check_off: bool,
     pub(crate) is_dav_off: bool,
@@ -162,7 +186,6 @@ impl Snapshot {
                 })
             });
             let inlets = reader.inlets()?.into_iter().flat_map(|row| row.inlets);
-            let targets = reader.setting(DNS_PROBE.name)?.unwrap_or_default();
             let (domains, default_route, mut relayed) =
                 (reader.domains()?, reader.setting("route.*")?, BTreeSet::new());
             let mut split = BTreeSet::new();
@@ -183,7 +206,9 @@ impl Snapshot {
                 reports_address: reader.setting("reports.address")?,
                 relayed,
                 split,
-                probe_targets: admin_api::dns::parse_servers(&targets).unwrap_or_default(),
+                has_fallback_relay: reader.setting("route.fallback")?.is_some(),
+                address_lookup: reader.setting(DNS_ADDRESS_LOOKUP.name)?,
+                is_upgraded: reader.has_level(feature_level::DNS_PROVIDERS)?,
                 is_check_off: reader.setting(DNS_CHECK.name)?.as_deref() != Some(ON),
                 is_dav_off: reader.setting(DAV.name)?.as_deref() == Some("off"),
                 ..Self::default()
@@ -211,6 +236,7 @@ impl Snapshot {
                 own: Vec::new(),
                 features: Vec::new(),
                 error: None,
+                withdrawn_mx: None,
             };
             if snapshot.split.contains(&row.domain) && snapshot.serves_dns() && domain.apex() == domain.name {
                 let previous: PreviousRecords = directory.load(&Scope::Domain(row.domain.clone()), "").await?.value;
@@ -252,7 +278,27 @@ impl Snapshot {
     }
 
     pub(crate) fn sends_updates(&self) -> bool {
-        self.domains.values().any(|domain| domain.settings.update.is_some())
+        self.domains.values().any(|domain| domain.settings.target().is_some())
+    }
+
+    /// The names that the cluster updates by dyndns2.
+    pub(crate) fn dyndns_hosts(&self) -> BTreeSet<&str> {
+        self.domains
+            .values()
+            .flat_map(|domain| domain.settings.dyndns_hosts())
+            .collect()
+    }
+
+    /// Whether the cluster sends a host's addresses to another server.
+    pub(crate) fn updates_host(&self, host: &str) -> bool {
+        let Ok(name) = parse_name(host) else { return false };
+        let home = self
+            .domains
+            .values()
+            .filter(|local| local.name.zone_of(&name))
+            .max_by_key(|local| local.name.num_labels());
+        let target = home.and_then(|local| local.settings.target());
+        target.is_some_and(|target| target.dyndns().is_none()) || self.dyndns_hosts().contains(host)
     }
 
     /// Whether any domain can exist in the public DNS.

@@ -56,6 +56,7 @@ pub(crate) fn snapshot(domains: &[&str]) -> Snapshot {
         own: Vec::new(),
         features: Vec::new(),
         error: None,
+        withdrawn_mx: None,
     };
     Snapshot {
         names: Some(HostNames {

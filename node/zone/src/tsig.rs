@@ -14,9 +14,9 @@ use listener::BoxStream;
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
+use crate::Zones;
 use crate::record::parse_name;
 use crate::server::{read_frame, write_frame};
-use crate::{Zones, probe};
 
 /// For one message and its response, or the lookup of the server's name.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -115,19 +115,26 @@ impl<'a> Session<'a> {
         }
         let mut failure = "its name does not resolve".to_owned();
         for address in addresses.iter().take(ADDRESSES_MAX) {
-            for route in probe::routes(zones) {
-                match timeout(probe::TIMEOUT, route.connect(SocketAddr::new(*address, server.port))).await {
-                    Ok(Ok(stream)) => {
-                        return Ok(Self {
-                            zones,
-                            stream,
-                            signer,
-                            zone,
-                        });
-                    }
-                    Ok(Err(error)) => failure = format!("cannot connect over TCP: {error}"),
-                    Err(_) => failure = "cannot connect over TCP: timeout".to_owned(),
+            match timeout(
+                TIMEOUT,
+                zones
+                    .cluster
+                    .uplinks
+                    .outbound()
+                    .connect(SocketAddr::new(*address, server.port)),
+            )
+            .await
+            {
+                Ok(Ok(stream)) => {
+                    return Ok(Self {
+                        zones,
+                        stream,
+                        signer,
+                        zone,
+                    });
                 }
+                Ok(Err(error)) => failure = format!("cannot connect over TCP: {error}"),
+                Err(_) => failure = "cannot connect over TCP: timeout".to_owned(),
             }
         }
         Err(failure)

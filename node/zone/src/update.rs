@@ -1,103 +1,47 @@
-//! Keeps a zone on another server up to date by RFC 2136.
+//! Keeps a zone on another server up to date by RFC 2136 or a provider's API.
 //!
 //! The server's records are read and compared first, so that any node can take over, and so that records which someone
 //! else put there can stay.
 
+mod session;
+mod worker;
+
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
 use std::sync::Arc;
-use std::time::Duration;
 
 use admin_api::dns::{DnsRecord, UpdatePlan};
 use core_types::Domain;
 use directory::is_reserved_name;
-use futures_util::{StreamExt, stream};
-use hickory_proto::rr::{DNSClass, Name, Record, RecordType};
+use hickory_proto::rr::{DNSClass, Name, RData, Record, RecordType};
 use state::records::Scope;
-use tokio::time::Instant;
 
-use crate::addresses::{State, View};
-use crate::plan::Plan;
+use self::session::Session;
+pub(crate) use self::session::Target;
+pub(crate) use self::worker::run;
+use crate::Zones;
+use crate::addresses::View;
+use crate::plan::{Plan, SHORT_TTL};
+use crate::provider::UpdateError;
 use crate::record::{Entry, Role, parse_name, plain, text, version_tag};
 use crate::stored::{LocalDomain, Published, Snapshot};
-use crate::tsig::{Session, UpdateServer};
-use crate::{Zones, peers, workers};
 
-/// Between two comparisons with the server while nothing changes.
-const RESYNC: Duration = Duration::from_secs(600);
-/// The same after a failure, and while a node is unreachable: it may have published its own addresses and then died.
-const RETRY: Duration = Duration::from_secs(10);
-/// Failures in a row that raise the health check.
-const FAILURES_TO_WARN: u32 = 3;
-/// Domains that are updated at once.
-const CONCURRENCY: usize = 8;
-
-/// The updates of one domain.
-#[derive(Default)]
-struct Progress {
-    /// The last attempt: when, to which server, and with which records.
-    last: Option<(Instant, UpdateServer, Vec<Entry>)>,
-    failures: u32,
-    addresses: Vec<IpAddr>,
-}
-
-pub(crate) async fn run(zones: Arc<Zones>) {
-    let worker = zones.cluster.workers.register("dns-updates");
-    let mut all: BTreeMap<Domain, Progress> = BTreeMap::new();
-    loop {
-        worker.tick(workers::INTERVAL / 2).await;
-        let to_update = zones.shared().to_update.clone();
-        let Some((snapshot, plan)) = to_update else {
-            all.clear();
-            zones.shared().update_errors.clear();
-            continue;
-        };
-        let (run, view) = (worker.start(), peers::view(&zones, &snapshot));
-        let is_split = view.addresses.iter().any(|one| one.state == State::Unreachable);
-        let (mut before, mut updates) = (std::mem::take(&mut all), Vec::new());
-        for (domain, local) in &snapshot.domains {
-            let (Some(server), Some(entries)) = (&local.settings.update, plan.get(domain)) else {
-                continue;
-            };
-            let progress = before.remove(domain).unwrap_or_default();
-            let pause = if is_split || progress.failures > 0 {
-                RETRY
-            } else {
-                RESYNC
-            };
-            let last = progress.last.as_ref();
-            if last.is_some_and(|(at, to, sent)| at.elapsed() < pause && to == server && sent == entries) {
-                all.insert(domain.clone(), progress);
-            } else {
-                updates.push(attempt(&zones, &view, (domain, local), server, entries, progress));
-            }
-        }
-        let done: Vec<_> = stream::iter(updates).buffered(CONCURRENCY).collect().await;
-        for (domain, progress, error) in done {
-            if let Some(error) = error {
-                run.fail(&error);
-                if progress.failures == 1 {
-                    tracing::warn!(error, "a DNS update failed; retrying");
-                } else if progress.failures >= FAILURES_TO_WARN {
-                    zones.shared().update_errors.insert(domain.clone(), error);
-                }
-            }
-            all.insert(domain, progress);
-        }
-        let is_failing = |domain: &Domain| all.get(domain).is_some_and(|progress| progress.failures > 0);
-        zones.shared().update_errors.retain(|domain, _| is_failing(domain));
-    }
-}
-
-/// What a node may send while its replica may be outdated: the addresses, which it knows first hand. The domains are
-/// marked as incomplete, so that their other records are not deleted.
+/// What a node may send while its replica may be outdated: the addresses and the MX records of uplinks and edges, whose
+/// state it knows first hand. The domains are marked as incomplete, so that their other records are not deleted.
 pub(crate) fn addresses_only(snapshot: &Snapshot, plan: &Plan) -> (Arc<Snapshot>, Arc<Plan>) {
     let (mut snapshot, mut plan) = (snapshot.clone(), plan.clone());
-    for local in snapshot.domains.values_mut() {
+    let hosts = snapshot.names.iter().flat_map(|names| &names.mx);
+    let hosts = Vec::from_iter(hosts.filter_map(|host| parse_name(host.as_str()).ok()));
+    for (domain, local) in &mut snapshot.domains {
         local.error = Some("the directory has no quorum".to_owned());
-    }
-    for entries in plan.values_mut() {
-        entries.retain(|entry| matches!(entry.role, Role::Address | Role::NodeAddress));
+        let Some(entries) = plan.get_mut(domain) else { continue };
+        let is_withdrawn = |host: &&Name| !entries.iter().any(|entry| is_mx_of(&entry.data, host));
+        local.withdrawn_mx = hosts
+            .first()
+            .map(|primary| (primary.clone(), hosts.iter().filter(is_withdrawn).cloned().collect()));
+        entries.retain(|entry| match entry.role {
+            Role::Mx => hosts.iter().skip(1).any(|host| is_mx_of(&entry.data, host)),
+            role => matches!(role, Role::Address | Role::NodeAddress),
+        });
     }
     (Arc::new(snapshot), Arc::new(plan))
 }
@@ -106,34 +50,12 @@ pub(crate) fn addresses_only(snapshot: &Snapshot, plan: &Plan) -> (Arc<Snapshot>
 pub(crate) fn check_addresses(domain: &Domain, view: &View) -> Result<(), String> {
     match view.is_public() || is_reserved_name(domain.as_str()) && !view.mail().is_empty() {
         true => Ok(()),
-        false => {
-            Err("the cluster knows no public IPv4 address of its own: set `listen.public` on its nodes".to_owned())
-        }
+        false => Err(
+            "the cluster knows no public IPv4 address of its own: set `listen.public` on its nodes, \
+             or `dns.address_lookup` if the address is dynamic"
+                .to_owned(),
+        ),
     }
-}
-
-async fn attempt(
-    zones: &Zones,
-    view: &View,
-    (domain, local): (&Domain, &LocalDomain),
-    server: &UpdateServer,
-    entries: &[Entry],
-    mut progress: Progress,
-) -> (Domain, Progress, Option<String>) {
-    let update = async {
-        check_addresses(domain, view)?;
-        let session = Session::open(zones, server, &mut progress.addresses).await?;
-        synchronise(zones, session, (domain, local), &parse_name(&server.zone)?, entries).await
-    };
-    let error = update.await.err();
-    progress.failures = if error.is_some() {
-        progress.failures.saturating_add(1)
-    } else {
-        0
-    };
-    progress.last = Some((Instant::now(), server.clone(), entries.to_vec()));
-    let error = error.map(|why| format!("cannot update the DNS records of {domain} at {}: {why}.", server.host));
-    (domain.clone(), progress, error)
 }
 
 /// How a server's zone differs from the records that a domain needs.
@@ -151,15 +73,25 @@ struct Difference {
 /// Tests the key and the zone, and lists what the first update would change.
 pub(crate) async fn preview(
     zones: &Zones,
-    server: &UpdateServer,
+    target: &Target,
     domain: (&Domain, &LocalDomain),
     entries: &[Entry],
-) -> Result<UpdatePlan, String> {
-    let mut session = Session::open(zones, server, &mut Vec::new()).await?;
+) -> Result<UpdatePlan, UpdateError> {
+    let mut session = Session::open(zones, target, &mut Vec::new()).await?;
     // An empty update changes nothing.
-    session.update(Vec::new()).await?;
-    let zone = parse_name(&server.zone)?;
-    Ok(compare(zones, &mut session, domain, &zone, entries).await?.plan)
+    session.update(Vec::new(), &[]).await?;
+    let mut plan = compare(zones, &mut session, domain, &target.zone()?, entries)
+        .await?
+        .plan;
+    if let Session::Provider(session) = &session
+        && session.ttl_min() > SHORT_TTL
+    {
+        let seconds = session.ttl_min();
+        plan.notes.push(format!(
+            "Resolvers keep an old address for up to {seconds} seconds, the provider's shortest TTL."
+        ));
+    }
+    Ok(plan)
 }
 
 async fn synchronise(
@@ -168,16 +100,22 @@ async fn synchronise(
     (domain, local): (&Domain, &LocalDomain),
     zone: &Name,
     entries: &[Entry],
-) -> Result<(), String> {
+) -> Result<(), UpdateError> {
     let difference = compare(zones, &mut session, (domain, local), zone, entries).await?;
     if !difference.changes.is_empty() {
-        session.update(difference.changes).await?;
-        tracing::info!(%domain, "DNS records updated");
+        // An update that fails may have been made in part. Its records must not pass for someone else's later.
+        if !difference.published.is_subset(&difference.stored) {
+            let all = difference.published.union(&difference.stored).cloned();
+            zones.shared().unsaved.entry(domain.clone()).or_default().extend(all);
+        }
+        if session.update(difference.changes, entries).await? {
+            tracing::info!(%domain, "DNS records updated");
+        }
     }
     let records = difference.published;
     match records == difference.stored {
         true => zones.shared().unsaved.remove(domain),
-        false => zones.shared().unsaved.insert(domain.clone(), Published { records }),
+        false => zones.shared().unsaved.insert(domain.clone(), records),
     };
     Ok(())
 }
@@ -195,30 +133,25 @@ async fn compare(
         .await;
     let stored = stored.map(|stored| stored.value).unwrap_or_default();
     let mut ours = stored.records.clone();
-    ours.extend(zones.shared().unsaved.get(domain).cloned().unwrap_or_default().records);
+    ours.extend(zones.shared().unsaved.get(domain).cloned().unwrap_or_default());
     let sub_zone = Some(local.apex()).filter(|apex| *apex != local.name);
     let belongs = |name: &Name| zone.zone_of(name) && !sub_zone.as_ref().is_some_and(|apex| apex.zone_of(name));
-    let mut served_elsewhere = BTreeSet::new();
-    for entry in entries
-        .iter()
-        .filter(|entry| entry.role == Role::Dav && entry.kind() == RecordType::SRV && belongs(&entry.name))
-    {
-        let is_foreign = |record: &Record| text(&record.data) != text(&entry.data) && !ours.contains(&listed(record));
-        if session
-            .query(&entry.name, RecordType::SRV)
-            .await?
-            .iter()
-            .any(is_foreign)
-        {
-            served_elsewhere.insert(&entry.name);
-        }
-    }
+    let served_elsewhere = other_dav_servers(session, entries, &ours, &belongs).await?;
     let gives_way = |entry: &Entry| entry.role == Role::Dav && served_elsewhere.contains(&entry.name);
+    let mut plan = UpdatePlan::default();
     let mut sets: BTreeMap<(Name, RecordType), Vec<&Entry>> = BTreeMap::new();
     for entry in entries
         .iter()
         .filter(|entry| entry.role != Role::Delegation && !gives_way(entry))
     {
+        let is_replaceable = |record: &Record| entry.role == Role::Address || ours.contains(&listed(record));
+        if let Session::Provider(session) = session
+            && let Some(why) = session.obstacle(entry, is_replaceable)
+        {
+            plan.notes
+                .push(format!("{} {} is left out: {why}.", plain(&entry.name), entry.kind()));
+            continue;
+        }
         sets.entry((entry.name.clone(), entry.kind())).or_default().push(entry);
     }
     // While a feature cannot name its records, they must not be taken for obsolete.
@@ -239,15 +172,24 @@ async fn compare(
     for key in &exclusive {
         sets.entry(key.clone()).or_default();
     }
+    sets.entry((local.name.clone(), RecordType::MX)).or_default();
     sets.retain(|(name, _), _| belongs(name));
     let (mut deletions, mut additions, mut is_changed) = (Vec::new(), Vec::new(), false);
-    let mut plan = UpdatePlan::default();
     for ((name, kind), wanted) in &sets {
         let found = session.query(name, *kind).await?;
-        let (delete, add) = match wanted.is_empty() && exclusive.contains(&(name.clone(), *kind)) {
-            true => (found.iter().map(deletion).collect(), Vec::new()),
-            false => changes(wanted, &found, &ours),
+        let (delete, add) = match &local.withdrawn_mx {
+            Some((primary, hosts)) if *kind == RecordType::MX => mx_changes(wanted, &found, primary, hosts),
+            _ if wanted.is_empty() && exclusive.contains(&(name.clone(), *kind)) => {
+                (found.iter().map(deletion).collect(), Vec::new())
+            }
+            _ => changes(wanted, &found, &ours),
         };
+        if add.len() < wanted.len() {
+            plan.notes.push(format!(
+                "{} {kind} is someone else's and stays. Test it with `everpost domain check`.",
+                plain(name)
+            ));
+        }
         let ttl = add.iter().map(|record| record.ttl).min();
         let is_present = |record: &Record| found.iter().any(|one| text(&one.data) == text(&record.data));
         is_changed |= !delete.is_empty() || !add.iter().all(is_present);
@@ -258,6 +200,7 @@ async fn compare(
         deletions.extend(delete);
         additions.extend(add);
     }
+    plan.notes.dedup();
     published.extend(additions.iter().map(listed));
     // Records that are there already are added too: a wildcard may have answered for them.
     deletions.append(&mut additions);
@@ -267,6 +210,30 @@ async fn compare(
         published,
         stored: stored.records,
     })
+}
+
+/// The names at which someone else's SRV record leads to another calendar or contacts server.
+async fn other_dav_servers(
+    session: &mut Session<'_>,
+    entries: &[Entry],
+    ours: &BTreeSet<DnsRecord>,
+    belongs: &(dyn Fn(&Name) -> bool + Sync),
+) -> Result<BTreeSet<Name>, String> {
+    let mut names = BTreeSet::new();
+    for entry in entries {
+        let is_dav = entry.role == Role::Dav && entry.kind() == RecordType::SRV && belongs(&entry.name);
+        let is_foreign = |record: &Record| text(&record.data) != text(&entry.data) && !ours.contains(&listed(record));
+        if is_dav
+            && session
+                .query(&entry.name, RecordType::SRV)
+                .await?
+                .iter()
+                .any(is_foreign)
+        {
+            names.insert(entry.name.clone());
+        }
+    }
+    Ok(names)
 }
 
 /// The records to delete from one RRset, and those that it is to have. `ours` were sent earlier.
@@ -299,6 +266,24 @@ fn changes(wanted: &[&Entry], found: &[Record], ours: &BTreeSet<DnsRecord>) -> (
     (delete, add.into_iter().map(Entry::record).collect())
 }
 
+/// As [`changes`], for a replica that may be outdated. If the domain's mail no longer goes to `primary`, it is.
+fn mx_changes(wanted: &[&Entry], found: &[Record], primary: &Name, withdrawn: &[Name]) -> (Vec<Record>, Vec<Record>) {
+    if !found.iter().any(|record| is_mx_of(&record.data, primary)) {
+        return Default::default();
+    }
+    let delete = found
+        .iter()
+        .filter(|record| withdrawn.iter().any(|host| is_mx_of(&record.data, host)));
+    (
+        delete.map(deletion).collect(),
+        wanted.iter().map(|entry| entry.record()).collect(),
+    )
+}
+
+fn is_mx_of(data: &RData, host: &Name) -> bool {
+    matches!(data, RData::MX(mx) if mx.exchange == *host)
+}
+
 /// RFC 2136 2.5.4.
 fn deletion(record: &Record) -> Record {
     let mut deletion = record.clone();
@@ -322,7 +307,7 @@ fn listed(record: &Record) -> DnsRecord {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::{domain, entry, snapshot, view};
+    use crate::testing::{domain, entry, name, snapshot, view};
 
     fn changed(role: Role, kind: &str, wanted: &[&str], found: &[&str], ours: &[&str]) -> Vec<String> {
         let entries =
@@ -388,6 +373,15 @@ mod tests {
             .map(|one| format!("{} {}", plain(&one.name), one.value));
         assert_eq!(Vec::from_iter(sent), ["mail.a.test 192.0.2.1"]);
         assert!(snapshot.domains[&domain].error.is_some());
+    }
+
+    #[test]
+    fn an_outdated_replica_withdraws_only_the_mx_of_a_dead_uplink() {
+        let found =
+            ["10 mail", "20 dsl", "30 backup"].map(|mx| entry(&format!("a.test MX {mx}.a.test"), Role::Mx).record());
+        let deleted = |found| mx_changes(&[], found, &name("mail.a.test"), &[name("dsl.a.test")]).0;
+        assert_eq!(deleted(&found[..]), [deletion(&found[1])]);
+        assert_eq!(deleted(&found[1..]), []);
     }
 
     #[test]

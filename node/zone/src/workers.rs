@@ -13,6 +13,7 @@ use directory::{RecordError, is_reserved_name};
 use state::Refusal;
 use state::records::Scope;
 use tokio::time::{Instant, sleep};
+use uplink::TargetKind;
 
 use crate::addresses::{NodeAddresses, View};
 use crate::authority::{Catalog, Key};
@@ -27,10 +28,12 @@ pub(crate) const INTERVAL: Duration = Duration::from_secs(2);
 const RESIGN_SECONDS: u32 = 3600;
 /// Between two lookups of the parent zone's name servers.
 const PARENT_INTERVAL: Duration = Duration::from_secs(3600);
-/// The same after a failure.
+/// The same after a failure. It doubles from the fourth on.
 const PARENT_RETRY: Duration = Duration::from_secs(20);
 /// How long the replica counts as current after a quorum confirmed it.
 const CONFIRMATION_LIFETIME: Duration = Duration::from_secs(15);
+/// Between two confirmations while they may cross a metered uplink, and no node or address comes or goes.
+const METERED_CONFIRMATION_INTERVAL: Duration = Duration::from_secs(600);
 /// Between two checks of a domain.
 const CHECK_INTERVAL: Duration = Duration::from_secs(24 * 3600);
 /// Before the first check, and after one that was not clean.
@@ -52,9 +55,9 @@ pub(crate) async fn follow(zones: Arc<Zones>) {
                 (outdated, built) = (checked, None);
             }
             // While the replica is closed, the last snapshot serves.
-            let confirmed_at = zones.shared().confirmed_at;
+            let was_confirmed = is_confirmed_within(&zones, CONFIRMATION_LIFETIME);
             is_confirmed = match read(&zones, serves).await {
-                Ok(is_new) => is_new && confirmed_at.is_some_and(|at| begin < at + CONFIRMATION_LIFETIME),
+                Ok(is_new) => is_new && was_confirmed,
                 Err(error) => {
                     run.fail(&error);
                     false
@@ -65,7 +68,7 @@ pub(crate) async fn follow(zones: Arc<Zones>) {
         }
         let mut to_update = None;
         if let Some(snapshot) = zones.snapshot().filter(|snapshot| serves || snapshot.sends_updates()) {
-            peers::poll(&zones, &snapshot).await;
+            peers::poll(&zones, &snapshot, true).await;
             let (view, now) = (peers::view(&zones, &snapshot), zones.cluster.clock.now().seconds());
             let is_current = built.as_ref().is_some_and(|(from, seen, _, at)| {
                 *from == snapshot && *seen == view && now.abs_diff(*at) < RESIGN_SECONDS
@@ -82,7 +85,7 @@ pub(crate) async fn follow(zones: Arc<Zones>) {
                 zones.shared().catalog = catalog;
                 built = Some((Arc::clone(&snapshot), view, plan, now));
             }
-            let sends = snapshot.sends_updates() && peers::is_updater(&zones);
+            let sends = snapshot.sends_updates() && peers::is_updater(&zones, &snapshot);
             to_update = built
                 .as_ref()
                 .filter(|_| sends)
@@ -90,11 +93,29 @@ pub(crate) async fn follow(zones: Arc<Zones>) {
                     true => (Arc::clone(from), Arc::clone(plan)),
                     false => update::addresses_only(from, plan),
                 });
+        } else if let Some(snapshot) = zones.snapshot().filter(|snapshot| snapshot.serves_dns()) {
+            peers::poll(&zones, &snapshot, false).await;
         }
         zones.shared().to_update = to_update;
         run.finish();
         worker.tick(INTERVAL).await;
     }
+}
+
+/// Whether a quorum has confirmed the replica lately.
+fn is_confirmed_within(zones: &Zones, lifetime: Duration) -> bool {
+    let (confirmed, snapshot) = (
+        zones.shared().confirmed.as_ref().map(|(at, _)| at.elapsed()),
+        zones.snapshot(),
+    );
+    let (Some(age), Some(snapshot)) = (confirmed, snapshot) else {
+        return false;
+    };
+    age < lifetime
+        || age < lifetime + METERED_CONFIRMATION_INTERVAL && peers::any_is_metered(zones) && {
+            let view = peers::view(zones, &snapshot);
+            zones.shared().confirmed.as_ref().is_some_and(|(_, then)| *then == view)
+        }
 }
 
 /// Returns whether the snapshot was replaced.
@@ -115,21 +136,28 @@ async fn read(zones: &Zones, serves: bool) -> Result<bool, RecordError> {
             .wrong_records
             .retain(|domain, _| !snapshot.is_check_off && snapshot.domains.contains_key(domain));
         shared.unsaved.retain(|domain, _| snapshot.domains.contains_key(domain));
+        shared.told.retain(|node, _| snapshot.nodes.contains_key(node));
+        shared
+            .dyndns
+            .retain(|name, _| snapshot.domains.keys().any(|domain| domain.as_str() == name));
         shared.snapshot = Some(Arc::new(snapshot));
     }
     Ok(is_usable)
 }
 
-/// Writes what other nodes need, and finds the servers that uplinks are probed against.
+/// Writes what other nodes need.
 pub(crate) async fn store(zones: Arc<Zones>) {
     let worker = zones.cluster.workers.register("dns-directory");
-    let mut parent_at = Instant::now();
     loop {
         worker.tick(INTERVAL).await;
         let Some(snapshot) = zones.snapshot() else { continue };
         let (run, is_following) = (worker.start(), zones.is_following(&snapshot));
-        if snapshot.sends_updates() && zones.directory().confirm().await.is_ok() {
-            zones.shared().confirmed_at = Some(Instant::now());
+        if snapshot.sends_updates()
+            && !is_confirmed_within(&zones, Duration::ZERO)
+            && zones.directory().confirm().await.is_ok()
+        {
+            let view = peers::view(&zones, &snapshot);
+            zones.shared().confirmed = Some((Instant::now(), view));
         }
         let has_records = zones
             .cluster
@@ -144,16 +172,48 @@ pub(crate) async fn store(zones: Arc<Zones>) {
         {
             run.fail(&error);
         }
-        let needs_targets = !zones.cluster.config.uplinks.is_empty() && snapshot.probe_targets.is_empty();
-        if has_records && is_following && needs_targets && Instant::now() >= parent_at {
-            let is_stored = store_parent_servers(&zones, &snapshot).await.is_some();
-            parent_at = Instant::now() + if is_stored { PARENT_INTERVAL } else { PARENT_RETRY };
+    }
+}
+
+/// Gives the uplink layer the name servers of the parent zone to probe against.
+pub(crate) async fn find_parent_servers(zones: Arc<Zones>) {
+    let (worker, uplinks) = (
+        zones.cluster.workers.register("dns-parent-servers"),
+        &zones.cluster.uplinks,
+    );
+    let (mut due, mut failures, mut given) = (Instant::now(), 0_u32, Vec::new());
+    while zones.snapshot().is_none() {
+        sleep(INTERVAL / 10).await;
+    }
+    while let Some(snapshot) = zones.snapshot() {
+        if given != snapshot.parent_servers {
+            given.clone_from(&snapshot.parent_servers);
+            uplinks.set_targets(TargetKind::ParentZone, given.clone());
         }
+        let has_uplinks = !zones.cluster.config.uplinks.is_empty();
+        let is_needed =
+            snapshot.has_public_domain() && !is_local_only(&zones) || has_uplinks && zones.is_following(&snapshot);
+        if is_needed && Instant::now() >= due && (given.is_empty() || !uplinks.is_metered_only()) {
+            let _run = worker.start();
+            failures = store_parent_servers(&zones, &snapshot)
+                .await
+                .map_or(failures.saturating_add(1), |()| 0);
+            due = Instant::now()
+                + match failures {
+                    0 => PARENT_INTERVAL,
+                    _ => PARENT_INTERVAL.min(PARENT_RETRY * (1 << failures.saturating_sub(3).min(8))),
+                };
+        }
+        worker.tick(INTERVAL).await;
     }
 }
 
 async fn store_parent_servers(zones: &Zones, snapshot: &Snapshot) -> Option<()> {
     let servers = probe::parent_servers(zones, snapshot).await?;
+    zones
+        .cluster
+        .uplinks
+        .set_targets(TargetKind::ParentZone, servers.clone());
     let mut stored = zones
         .directory()
         .load::<ParentServers>(&Scope::Cluster, "")
@@ -188,7 +248,7 @@ async fn write(zones: &Zones, snapshot: &Snapshot) -> Result<(), AdminError> {
     for (domain, published) in unsaved {
         let scope = Scope::Domain(domain.clone());
         let mut stored = directory.load::<Published>(&scope, "").await?;
-        stored.value = published.clone();
+        stored.value.records.clone_from(&published);
         directory.save(&scope, stored).await?;
         zones
             .shared()
@@ -198,6 +258,15 @@ async fn write(zones: &Zones, snapshot: &Snapshot) -> Result<(), AdminError> {
     if cluster::leads(&zones.cluster.groups, GroupId::DIRECTORY) {
         directory.pin_host_name().await?;
         for (domain, local) in &snapshot.domains {
+            let status = zones.shared().dyndns.get(domain.as_str()).cloned();
+            if let Some(status) = status {
+                let scope = Scope::Domain(domain.clone());
+                let mut stored = directory.load::<Published>(&scope, "").await?;
+                if status.is_newer_than(&stored.value.dyndns) {
+                    stored.value.dyndns = status;
+                    directory.save(&scope, stored).await?;
+                }
+            }
             if local.settings.key.is_none() && snapshot.serves_dns() {
                 ensure_key(zones, domain).await?;
             }
@@ -227,16 +296,18 @@ pub(crate) async fn check_daily(zones: Arc<Zones>) {
         return;
     }
     let worker = zones.cluster.workers.register("dns-check");
-    let mut schedule = Schedule::default();
+    let (mut schedule, mut checked_at) = (Schedule::default(), None::<Instant>);
     loop {
         sleep(Duration::from_secs(60)).await;
         let Some(snapshot) = zones.snapshot().filter(|snapshot| !snapshot.is_check_off) else {
             continue;
         };
         let (run, due) = (worker.start(), schedule.due(&snapshot));
-        if due.is_empty() {
+        let is_recent = checked_at.is_some_and(|at| at.elapsed() < CHECK_INTERVAL);
+        if due.is_empty() || is_recent && zones.cluster.uplinks.is_metered_only() {
             continue;
         }
+        checked_at = Some(Instant::now());
         let (snapshot, view) = match current(&zones).await {
             Ok(current) => current,
             Err(error) => {

@@ -17,6 +17,7 @@ use tokio::time::{Instant, timeout};
 use super::{Group, Inner};
 use crate::config::Timers;
 use crate::frame::{self, Attempt, IdleGroup};
+use crate::node_heartbeat::{Pace, SLOW_INTERVAL, SLOW_TIMEOUT};
 use crate::types::{self, TypeConfig, Vote};
 
 /// A replica's quiescence state.
@@ -38,8 +39,15 @@ struct State {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Phase {
     Active,
-    Leading { idle: IdleGroup, since: Instant },
-    Following { idle: IdleGroup, heard: Instant },
+    Leading {
+        idle: IdleGroup,
+        since: Instant,
+    },
+    Following {
+        idle: IdleGroup,
+        heard: Instant,
+        pace: Pace,
+    },
 }
 
 #[derive(Clone, Copy)]
@@ -49,6 +57,8 @@ struct Confirmation {
     sent: Instant,
     /// Until when the member needs no heartbeats of the group.
     expires: Instant,
+    /// For a slow heartbeat, when it was really sent. The other times advance while the member stays reachable.
+    slow_sent: Option<Instant>,
 }
 
 /// Another member of an idle group, as the leader sees it.
@@ -56,6 +66,8 @@ pub(crate) struct Member {
     pub(crate) node: NodeId,
     pub(crate) is_voter: bool,
     pub(crate) is_confirmed: bool,
+    /// It has confirmed a slow heartbeat, and the next one is not due.
+    pub(crate) can_wait: bool,
 }
 
 impl Default for Quiescence {
@@ -72,6 +84,13 @@ impl Default for Quiescence {
 }
 
 impl Quiescence {
+    /// Makes the next node heartbeat to `node` due, because that member misses its leader.
+    pub(super) fn end_slow_pace(&self, node: NodeId) {
+        if let Some(last) = self.0.lock().confirmed.get_mut(&node) {
+            last.slow_sent = None;
+        }
+    }
+
     /// Whether `node` has just confirmed all that this heartbeat would tell it.
     pub(crate) fn covers(&self, node: NodeId, heartbeat: &AppendEntriesRequest<TypeConfig>) -> bool {
         let state = self.0.lock();
@@ -151,7 +170,7 @@ impl Inner {
         let (idle, silence) = match phase {
             Phase::Active => return None,
             Phase::Leading { idle, .. } => (idle, self.quorum_confirmed()?),
-            Phase::Following { idle, heard } => (idle, heard.elapsed()),
+            Phase::Following { idle, heard, .. } => (idle, heard.elapsed()),
         };
         let (vote, last) = (self.vote_if_at(idle)?, types::log_id(idle.term, idle.index));
         (silence < self.timers().election_max).then(|| VoteResponse::new(vote, Some(last), false))
@@ -159,11 +178,21 @@ impl Inner {
 
     /// Wakes a follower whose leader is silent or whose state has changed. Otherwise returns when to check again.
     pub(crate) fn watch_leader(&self) -> Option<Instant> {
-        let Phase::Following { idle, heard } = self.quiescence().phase else {
+        let Phase::Following { idle, heard, pace } = self.quiescence().phase else {
             return None;
         };
         if let Some(vote) = self.vote_if_at(idle) {
             let (now, mut deadline) = (Instant::now(), heard + self.timers().node_timeout());
+            if pace == Pace::Slow {
+                if now < heard + SLOW_TIMEOUT && self.network.rpc.is_reachable(NodeId(vote.leader_id.voted_for)) {
+                    self.led.lock().heard = now;
+                }
+                deadline = match self.membership().voters.contains(&self.node()) {
+                    true => self.led.lock().heard + self.timers().node_timeout(),
+                    // A learner cannot ask for a heartbeat, so it waits for the route to return.
+                    false => heard + SLOW_TIMEOUT,
+                };
+            }
             if now >= deadline {
                 deadline += self.election_delay(vote);
             }
@@ -186,7 +215,7 @@ impl Inner {
     }
 
     /// Whether this replica follows `leader` in exactly that state. If so, it quiesces.
-    pub(crate) async fn confirm_idle(&self, leader: NodeId, idle: IdleGroup) -> bool {
+    pub(crate) async fn confirm_idle(&self, leader: NodeId, idle: IdleGroup, pace: Pace) -> bool {
         let follows = || self.vote_if_at(idle) == Some(Vote::new_committed(idle.term, leader.0));
         if leader == self.node() || !follows() {
             return false;
@@ -207,7 +236,7 @@ impl Inner {
         (led.heard, led.is_level, led.was_level) = (heard, true, Some(heard));
         drop(led);
         let mut state = self.quiescence();
-        state.phase = Phase::Following { idle, heard };
+        state.phase = Phase::Following { idle, heard, pace };
         self.set_ticking(&mut state, false);
         true
     }
@@ -225,6 +254,7 @@ impl Inner {
             }
             return None;
         };
+        self.extend_slow_confirmations(idle);
         let membership = self.membership();
         let silence = self.quorum_confirmed().unwrap_or(Duration::MAX).min(now - since);
         if self.vote_if_at(idle).is_none() || (membership.voters.len() > 1 && silence >= timers.node_timeout()) {
@@ -240,6 +270,11 @@ impl Inner {
             node: *node,
             is_voter: membership.voters.contains(node),
             is_confirmed: state.has_confirmed(*node, idle, now),
+            can_wait: state
+                .confirmed
+                .get(node)
+                .and_then(|last| last.slow_sent)
+                .is_some_and(|sent| now < sent + SLOW_INTERVAL),
         };
         let members: Vec<Member> = others.filter(|node| **node != self.node()).map(member).collect();
         let needs_heartbeats = |member: &Member| !member.is_confirmed && self.network.rpc.is_reachable(member.node);
@@ -254,6 +289,22 @@ impl Inner {
             });
         }
         Some((idle, members))
+    }
+
+    /// Between two slow heartbeats, a member counts as confirming for as long as the transport reaches it.
+    fn extend_slow_confirmations(&self, idle: IdleGroup) {
+        let (now, mut is_extended) = (Instant::now(), false);
+        for (node, last) in &mut self.quiescence().confirmed {
+            last.slow_sent = last
+                .slow_sent
+                .filter(|sent| now < *sent + SLOW_TIMEOUT && self.network.rpc.is_reachable(*node));
+            if last.slow_sent.is_some() {
+                (last.sent, last.expires, is_extended) = (now, now + self.timers().node_timeout(), true);
+            }
+        }
+        if is_extended {
+            self.note_confirmations(idle, now, Pace::Slow, &[]);
+        }
     }
 
     async fn try_quiesce(self: Arc<Self>, begun: Instant) {
@@ -273,7 +324,7 @@ impl Inner {
     }
 
     /// Records which members have confirmed the node heartbeat that was sent at `sent`.
-    pub(crate) fn note_confirmations(&self, idle: IdleGroup, sent: Instant, answers: &[(NodeId, bool)]) {
+    pub(crate) fn note_confirmations(&self, idle: IdleGroup, sent: Instant, pace: Pace, answers: &[(NodeId, bool)]) {
         let members = Arc::clone(&self.raft.metrics().borrow_watched().membership_config);
         let (mut state, now) = (self.quiescence(), Instant::now());
         if state.leading() != Some(idle) {
@@ -281,16 +332,28 @@ impl Inner {
         }
         for &(node, is_confirmed) in answers {
             let last = state.confirmed.get_mut(&node);
-            if last.as_ref().is_some_and(|last| last.sent > sent) {
+            if last
+                .as_ref()
+                .is_some_and(|last| last.slow_sent.unwrap_or(last.sent) > sent)
+            {
                 continue;
             }
             if is_confirmed {
                 let expires = now + self.timers().node_timeout();
-                state.confirmed.insert(node, Confirmation { idle, sent, expires });
+                let slow_sent = (pace == Pace::Slow).then_some(sent);
+                state.confirmed.insert(
+                    node,
+                    Confirmation {
+                        idle,
+                        sent,
+                        expires,
+                        slow_sent,
+                    },
+                );
                 continue;
             }
             if let Some(last) = last {
-                last.expires = now;
+                (last.expires, last.slow_sent) = (now, None);
             }
             if self.network.rpc.is_reachable(node) {
                 self.set_ticking(&mut state, true);

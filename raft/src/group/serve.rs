@@ -31,6 +31,9 @@ impl Inner {
             request,
             Request::Vote(_) | Request::PreVote(_) | Request::TransferLeader(_)
         );
+        if is_election {
+            self.network.quiescence.end_slow_pace(from);
+        }
         if is_election && self.replica.behind().is_some() {
             return Err(Rejection::Behind);
         }
@@ -96,9 +99,10 @@ impl Inner {
                 patience: timeout,
             } => Ok(self.answer(LeaderRequest::Change(change), until(timeout)).await),
             Request::TakeOut { patience: timeout } => Ok(self.remove_member(from, until(timeout)).await),
-            Request::Bundle(_) | Request::HandedDown { .. } | Request::NodeHeartbeat(_) => {
-                Err(Rejection::Invalid("not for a replica".to_owned()))
-            }
+            Request::Bundle(_)
+            | Request::HandedDown { .. }
+            | Request::NodeHeartbeat(_)
+            | Request::SlowNodeHeartbeat(_) => Err(Rejection::Invalid("not for a replica".to_owned())),
             Request::Digests => Ok(Response::Digests(self.comparable().await)),
             Request::CompareDigest(theirs) => {
                 self.compare_with_majority(theirs).await;

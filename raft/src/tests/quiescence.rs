@@ -284,3 +284,42 @@ async fn only_a_real_loss_is_recorded_or_starts_survivor_mode() {
     sleep(AFTER + 3 * SECOND).await;
     assert!(site.faces[&leader].alone(MAIL).is_some());
 }
+
+async fn set_metered(cluster: &Cluster, node: u64) {
+    cluster.net.metered.lock().insert(NodeId(node));
+    sleep(2 * SECOND).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_behind_a_metered_line_stays_with_rare_heartbeats() {
+    let (mut cluster, leader, follower) = idle(4).await;
+    set_metered(&cluster, leader).await;
+    cluster.net.record();
+    for _ in 0..100 {
+        sleep(SECOND).await;
+        assert!((1..=4).all(|node| cluster.group(node).status().leader == Some(NodeId(leader))));
+    }
+    assert_eq!(cluster.net.count(GROUP, |_| true), 3 * 5);
+    cluster.set(follower, "a", "1").await.unwrap();
+    until_quiescent(&cluster).await;
+    cluster.net.metered.lock().clear();
+    assert!(requests(&cluster).await.0 >= 3 * 59);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_unreachable_leader_behind_a_metered_line_is_replaced_and_confirms_no_read() {
+    let (cluster, leader, _) = idle(3).await;
+    set_metered(&cluster, leader).await;
+    cluster.net.cut_off(leader);
+    assert_fails_over(&cluster, leader).await;
+    assert!(cluster.group(leader).read_barrier(SECOND).await.is_err());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_voter_behind_a_metered_line_does_not_delay_an_election() {
+    let (cluster, leader, follower) = idle(3).await;
+    set_metered(&cluster, follower).await;
+    // The leader still counts as reachable.
+    cluster.net.set_far(leader, 60 * SECOND);
+    assert_fails_over(&cluster, leader).await;
+}

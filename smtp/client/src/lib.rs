@@ -19,7 +19,7 @@ pub use client::{RelayClient, Settings, Way};
 pub use dns::{Addresses, Dns, DnsError, Dnssec, MailExchanger};
 pub use listener::Fingerprint;
 pub use outbound::{ClientTls, Outbound};
-pub use outcome::{NO_EXIT, is_connection_failure};
+pub use outcome::{NO_CONNECTION, NO_EXIT, is_connection_failure};
 pub use task::{
     Body, Envelope, Fate, Login, Outcome, Permission, Recipient, Route, RouteTls, Signer, SmartHost, Status, Task,
 };
@@ -35,4 +35,9 @@ pub trait Relay: Send + Sync {
 
     /// Whether a server for the domain accepts a connection. Nothing is sent on it.
     async fn can_connect(&self, domain: &core_types::Domain, route: &Route) -> bool;
+
+    /// Changes whenever an uplink fails or returns.
+    fn network_epoch(&self) -> u64 {
+        0
+    }
 }

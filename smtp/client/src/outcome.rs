@@ -8,7 +8,8 @@ use smtp_proto::{Enhanced, Reply};
 
 use crate::{Fate, Outcome, Status};
 
-pub(crate) const NO_CONNECTION: &str = "no connection to the server";
+/// The reason for a deferral when no server took a connection.
+pub const NO_CONNECTION: &str = "no connection to the server";
 pub(crate) const NO_DNS: &str = "DNS does not answer";
 /// The reason for a deferral when every uplink is unusable.
 pub const NO_EXIT: &str = "no uplink that passes its tests is available for outbound mail";
@@ -22,6 +23,13 @@ pub fn is_connection_failure(reason: &str) -> bool {
 }
 
 impl Outcome {
+    /// Whether no server heard of the message for a reason that may be the path's: no connection, no DNS, or no address
+    /// of its family.
+    #[must_use]
+    pub fn is_path_failure(&self) -> bool {
+        self.fate == Fate::Later && self.is_unreached && matches!(self.status, Status(4, 4, 1 | 3 | 4))
+    }
+
     /// Given up, for a reason on this side.
     pub(crate) fn never(status: Status, text: impl Into<String>) -> Self {
         Self::new(Fate::Never, status, text.into())
@@ -51,6 +59,7 @@ impl Outcome {
             is_unreached: false,
             is_busy: false,
             is_rcpt_refusal: false,
+            is_address_refusal: false,
         }
     }
 
@@ -142,7 +151,10 @@ impl Outcome {
             // RFC 7504: such a host never takes mail.
             End::Refused(Stage::Connection, reply) if matches!(reply.code, 521 | 556) => Self::refused(reply),
             // Of the others a 5xx is mostly a block of our address, which passes.
-            End::Refused(_, reply) => Self::not_now(reply),
+            End::Refused(stage, reply) => Self {
+                is_address_refusal: reply.is_permanent() && matches!(stage, Stage::Connection | Stage::Hello),
+                ..Self::not_now(reply)
+            },
             End::NoTls => Self::later(
                 Status(4, 7, 10),
                 "the server does not offer TLS, which is demanded of it: see its settings, or change the route",

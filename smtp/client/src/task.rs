@@ -51,6 +51,16 @@ pub struct Envelope {
 }
 
 impl Envelope {
+    /// The envelope for the recipients at these positions.
+    #[must_use]
+    pub fn only(&self, positions: &[usize]) -> Self {
+        let recipients = positions.iter().filter_map(|position| self.recipients.get(*position));
+        Self {
+            recipients: recipients.cloned().collect(),
+            ..self.clone()
+        }
+    }
+
     /// Whether it may not leave without TLS that is good. A report may: nobody would hear of its loss (RFC 8689 4.2.1 and 5).
     pub(crate) fn demands_tls(&self) -> bool {
         self.require_tls && self.reverse_path.is_some()
@@ -180,6 +190,8 @@ pub struct Outcome {
     pub is_busy: bool,
     /// The server refused for good in its reply to RCPT.
     pub is_rcpt_refusal: bool,
+    /// The server refused our IP address, and may accept the message from another one.
+    pub is_address_refusal: bool,
 }
 
 /// See [`Outcome`].

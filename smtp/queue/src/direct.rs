@@ -10,9 +10,10 @@ use core_types::limits::RELAY_ATTEMPT_TIME;
 use core_types::{Address, BoxFuture};
 use directory::Directory;
 use mailstore::MailStore;
-use relay::{Body, Envelope, Fate, Outcome, Permission, Recipient, Relay, Status, Task};
+use relay::{Body, Envelope, Fate, Outcome, Permission, Recipient, Relay, Route, Status, Task};
 use tokio::time::Instant;
 
+use crate::fallback::Fallback;
 use crate::identity::Signing;
 use crate::remote::later;
 use crate::routes::RouteNames;
@@ -89,17 +90,35 @@ impl Message<'_> {
                 original: None,
             }],
         };
-        let task = Task {
+        let task = self.task(&route.next_hop, &envelope, permission, deadline);
+        let mut outcomes = tokio::time::timeout_at(deadline, relay.hand_over(task))
+            .await
+            .unwrap_or_default();
+        if let Some(fallback) = Fallback::after(directory, &route, &outcomes).await {
+            self.bytes = signatures::apply(fallback.route.signatures(), self.signing.as_mut(), self.bytes.clone());
+            let task = self.task(&route.next_hop, &envelope, permission, deadline);
+            fallback.run(relay, task, &mut outcomes).await;
+        }
+        outcomes
+            .pop()
+            .unwrap_or_else(|| later(Status(4, 4, 2), "no answer in time".to_owned()))
+    }
+
+    fn task<'a>(
+        &'a self,
+        route: &'a Route,
+        envelope: &'a Envelope,
+        permission: &'a dyn Permission,
+        deadline: Instant,
+    ) -> Task<'a> {
+        Task {
             destination: &self.to.domain,
-            route: &route.next_hop,
-            envelope: &envelope,
-            body: &*self,
+            route,
+            envelope,
+            body: self,
             permission,
             deadline,
-        };
-        let outcomes = tokio::time::timeout_at(deadline, relay.hand_over(task)).await;
-        let outcome = outcomes.unwrap_or_default().pop();
-        outcome.unwrap_or_else(|| later(Status(4, 4, 2), "no answer in time".to_owned()))
+        }
     }
 }
 

@@ -16,6 +16,7 @@ mod counters;
 mod direct;
 mod dsn;
 mod due;
+mod fallback;
 mod finish;
 mod identity;
 mod lease;

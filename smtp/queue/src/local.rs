@@ -236,6 +236,7 @@ fn settled(status: Status, reply: &str) -> Outcome {
         is_unreached: false,
         is_busy: false,
         is_rcpt_refusal: false,
+        is_address_refusal: false,
     }
 }
 

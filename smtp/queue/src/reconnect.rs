@@ -1,6 +1,6 @@
 //! Retries deferred mail as soon as its destination is reachable again, whatever its backoff.
 //!
-//! Nothing tells a node that an ISP's line is back, so it probes: the home group for local mail, and a bare connection
+//! The node probes, at once when an uplink returns: the home group for local mail, and a bare connection
 //! for mail that found none. The destinations come from the queue itself, so a new leader continues. Without deferred
 //! mail nothing is read or sent.
 
@@ -15,7 +15,7 @@ use state::MailboxOp;
 use state::command::QueueAction;
 use state::rows::{Destination, QueueEntry};
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep_until, timeout_at};
 
 use crate::routes::{RouteNames, Routes};
 use crate::scan::{Seen, Standing, for_each_scheduled, last_reply};
@@ -58,9 +58,14 @@ pub(crate) async fn run(worker: Worker, times: Arc<Times>) -> Infallible {
         probes: JoinSet::new(),
     };
     let (mut scanned, mut rescan_at, mut pause) = (None, None, TICK);
+    let mut epoch = links.worker.relay.network_epoch();
     loop {
-        sleep(pause).await;
-        let (reached, begun) = (links.reached(), Instant::now());
+        let finished = links.wait(pause).await;
+        let (reached, begun) = (links.reached(finished), Instant::now());
+        let has_network_changed = std::mem::replace(&mut epoch, links.worker.relay.network_epoch()) != epoch;
+        if has_network_changed {
+            links.start_over();
+        }
         let mut led = links.worker.store.groups().groups();
         led.retain(|group| *group != GroupId::DIRECTORY && (links.worker.leads)(*group));
         let state = Some((led.clone(), links.worker.counters.counts().deferred));
@@ -74,15 +79,37 @@ pub(crate) async fn run(worker: Worker, times: Arc<Times>) -> Infallible {
         for key in &reached {
             links.retry(key).await;
         }
-        links.start_probes(!reached.is_empty());
+        links.start_probes(has_network_changed || !reached.is_empty());
     }
 }
 
 impl Links {
-    /// Collects the finished probes, and returns the destinations that answered.
-    fn reached(&mut self) -> BTreeSet<DestinationKey> {
+    /// Forgets the probes under way and the retries so far, which took other uplinks.
+    fn start_over(&mut self) {
+        self.probes = JoinSet::new();
+        for link in self.links.values_mut() {
+            (link.next_probe, link.retries_left) = (Some(Instant::now()), RETRIES_PER_OUTAGE);
+        }
+    }
+
+    /// Returns the probes that finish during the pause. A group that answers ends it, unless scans are slow.
+    async fn wait(&mut self, pause: Duration) -> Vec<(DestinationKey, bool)> {
+        let (mut finished, end) = (Vec::new(), Instant::now() + pause);
+        while let Ok(Some(Ok(result))) = timeout_at(end, self.probes.join_next()).await {
+            let is_group_back = matches!(result, (DestinationKey::Here(_), true));
+            finished.push(result);
+            if is_group_back && pause == TICK {
+                return finished;
+            }
+        }
+        sleep_until(end).await;
+        finished
+    }
+
+    /// Schedules the next probes, and returns the destinations that answered.
+    fn reached(&mut self, finished: Vec<(DestinationKey, bool)>) -> BTreeSet<DestinationKey> {
         let mut reached = BTreeSet::new();
-        while let Some(Ok((key, is_reached))) = self.probes.try_join_next() {
+        for (key, is_reached) in finished {
             let Some(link) = self.links.get_mut(&key) else { continue };
             let pause = match link.target {
                 _ if is_reached && link.retries_left == 0 => PROBE_PAUSE_MAX,
@@ -195,9 +222,12 @@ async fn make_due(worker: &Worker, times: &Times, EntryRef { group, id }: EntryR
 
 async fn probe(worker: &Worker, target: Target) -> bool {
     match target {
-        Target::Group(group) => worker.store.try_group(group, TICK / 2).await.is_ok(),
+        Target::Group(group) => worker.store.probe_group(group, TICK - TICK / 10).await.is_ok(),
         Target::Domain(domain, names) => match names.resolve(worker.store.directory()).await {
-            Ok(route) => worker.relay.can_connect(&domain, &route.next_hop).await,
+            Ok(route) => match crate::fallback::route_after(worker.store.directory(), &route).await {
+                Some(fallback) if worker.relay.can_connect(&domain, &fallback.next_hop).await => true,
+                _ => worker.relay.can_connect(&domain, &route.next_hop).await,
+            },
             Err(_) => false,
         },
     }

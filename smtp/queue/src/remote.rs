@@ -12,6 +12,7 @@ use state::mailbox::Reader;
 use state::rows::{QueueEntry, QueuedRecipient};
 use tokio::time::Instant;
 
+use crate::fallback::Fallback;
 use crate::routes::RouteNames;
 use crate::signatures::{self, Edited};
 use crate::worker::Worker;
@@ -100,6 +101,22 @@ pub(crate) async fn hand_over(
         ),
         Err(_) => not_now(Status(4, 4, 2), "the attempt took too long".to_owned()),
     };
+    if let Some(fallback) = Fallback::after(directory, &route, &outcomes).await {
+        let beginning = edited.beginning;
+        let edited = Edited {
+            beginning: signatures::apply(fallback.route.signatures(), body.signing.as_mut(), beginning),
+            body: &body,
+        };
+        let task = Task {
+            destination: domain,
+            route: &route.next_hop,
+            envelope: &envelope,
+            body: &edited,
+            permission: &permission,
+            deadline,
+        };
+        fallback.run(worker.relay.as_ref(), task, &mut outcomes).await;
+    }
     // A failure on another route must not delay the mail that this entry was scheduled with.
     for outcome in &mut outcomes {
         outcome.is_unreached &= is_as_scheduled;
@@ -145,6 +162,7 @@ pub(crate) const fn later(status: Status, reply: String) -> Outcome {
         is_unreached: false,
         is_busy: false,
         is_rcpt_refusal: false,
+        is_address_refusal: false,
     }
 }
 

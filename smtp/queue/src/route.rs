@@ -99,7 +99,9 @@ impl RouteSpec {
         self.smart_host()?.login.as_ref()?.oauth.as_deref()
     }
 
-    pub(crate) const fn smart_host(&self) -> Option<&SmartHost> {
+    /// Its smart host, unless it follows the MX records.
+    #[must_use]
+    pub const fn smart_host(&self) -> Option<&SmartHost> {
         match &self.next_hop {
             Route::SmartHost(host) => Some(host),
             Route::Mx => None,

@@ -191,5 +191,6 @@ fn answer(fate: Fate, status: Status, reply: &str, domain: Option<&Domain>) -> O
         is_unreached: false,
         is_busy: false,
         is_rcpt_refusal: false,
+        is_address_refusal: false,
     }
 }

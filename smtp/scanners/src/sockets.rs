@@ -1,11 +1,12 @@
 //! TCP and Unix sockets, behind an interface that tests replace.
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::{fmt, io};
 
 use async_trait::async_trait;
 use listener::{BoxStream, Listener};
-use tokio::net::{TcpListener, UnixStream};
+use outbound::dial::{self, Traffic};
+use tokio::net::{TcpListener, UdpSocket, UnixStream};
 
 /// Where a scanner listens.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -35,10 +36,8 @@ impl Sockets for SystemSockets {
         match endpoint {
             Endpoint::Unix(path) => Ok((Box::new(UnixStream::connect(path).await?), None)),
             Endpoint::Tcp(host, port) => {
-                let stream = listener::connect_host(host, *port).await?;
-                stream.set_nodelay(true)?;
-                let local = stream.local_addr()?.ip();
-                Ok((Box::new(stream), Some(local)))
+                let (stream, peer) = dial::connect_host(host, *port, Traffic::Normal).await?;
+                Ok((stream, local_address(peer).await.ok()))
             }
         }
     }
@@ -46,6 +45,17 @@ impl Sockets for SystemSockets {
     async fn listen(&self, address: SocketAddr) -> io::Result<Box<dyn Listener>> {
         Ok(Box::new(TcpListener::bind(address).await?))
     }
+}
+
+/// This machine's address on the route to `peer`. Connecting a UDP socket sends nothing.
+async fn local_address(peer: SocketAddr) -> io::Result<IpAddr> {
+    let any: IpAddr = match peer {
+        SocketAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
+        SocketAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
+    };
+    let socket = UdpSocket::bind((any, 0)).await?;
+    socket.connect(peer).await?;
+    Ok(socket.local_addr()?.ip())
 }
 
 impl Endpoint {

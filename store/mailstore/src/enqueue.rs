@@ -412,6 +412,11 @@ impl MailStore {
         groups.rotate_left(first);
         let proven = senders.filter(|group| self.inner.last_enqueued.is_recent(*group));
         groups.sort_by_cached_key(|group| (homes.contains(group), !self.is_local(*group), Some(*group) != proven));
+        if let Some(first) = groups.first()
+            && self.is_remote(*first).await
+        {
+            self.sort_remote_queues(&mut groups, entries).await;
+        }
         let mut last = StoreError::Unavailable("no mailbox group on this node".to_owned());
         // Usually the first one answers. Where it does not, the others are not asked one after the other.
         let first = Instant::now() + FIRST_GROUP_TIMEOUT;
@@ -455,6 +460,20 @@ impl MailStore {
             }
         }
         Err(last.into())
+    }
+
+    /// At a site without groups, a recipient's own group comes first, so that the message crosses the WAN once. Other
+    /// groups behind a metered line come last.
+    async fn sort_remote_queues(&self, groups: &mut [GroupId], entries: &[QueueEntry]) {
+        let local = entries.iter().find(|entry| entry.destination == Destination::Local);
+        let account = local.and_then(|entry| entry.recipients.first()?.account);
+        let read = self.directory().query(|reader| {
+            let row = account.map(|account| reader.account(account)).transpose()?.flatten();
+            Ok((row.map(|row| row.group), reader.groups()?))
+        });
+        let (home, mut metered) = read.await.unwrap_or_default();
+        metered.retain(|row| row.voters.iter().any(|voter| self.inner.rpc.is_metered(*voter)));
+        groups.sort_by_cached_key(|group| (Some(*group) != home, metered.iter().any(|row| row.group == *group)));
     }
 
     /// Puts all entries of a message into the queue of this group. Those that it has or had are passed over. `is_shared`: others may have

@@ -121,6 +121,14 @@ impl MailStore {
         if let Some((_, error)) = known.filter(|(at, _)| at.elapsed() < SILENCE_MEMORY) {
             return Err(error);
         }
+        self.probe_group(group, timeout).await
+    }
+
+    /// As [`Self::try_group`], but it asks even a group that has just failed.
+    ///
+    /// # Errors
+    /// [`StoreError`], when the group does not answer.
+    pub async fn probe_group(&self, group: GroupId, timeout: Duration) -> Result<(), StoreError> {
         let answer = self.sync_group(group, timeout).await;
         let mut known = self.inner.asking.locked();
         match &answer {

@@ -9,7 +9,7 @@ use blobstore::{BlobError, ColdTier, Stub, run};
 use bytes::Bytes;
 use core_types::{BlobId, BlockingPool, Entropy};
 use encryption::Key;
-use objects::{RetryLimits, Store};
+use objects::{RetryLimits, Store, Traffic};
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
@@ -96,12 +96,12 @@ impl Archive {
         if let Some(target) = targets.get(location) {
             return Ok(target.clone());
         }
-        let store = Store::open(location, RETRY_LIMITS, Arc::clone(&self.entropy)).map_err(|error| {
-            match error.0.contains("AWS_") {
+        let store = Store::open(location, RETRY_LIMITS, Traffic::Normal, Arc::clone(&self.entropy)).map_err(
+            |error| match error.0.contains("AWS_") {
                 true => failed(format!("{error} (the node's environment counts, not a command's)")),
                 false => failed(error),
-            }
-        })?;
+            },
+        )?;
         let target = Target {
             store,
             threads: Arc::new(Semaphore::new(FOLDER_THREADS_MAX)),

@@ -70,6 +70,7 @@ const SYSTEM_ALLOWED: &[&str] = &[
     "web/webmail/build.rs",
     "node/src/",
     "node/config/",
+    "node/routing/",
     "node/vip/",
     "base/dns/",
     "base/objects/",

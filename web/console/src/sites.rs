@@ -88,6 +88,8 @@ async fn uplinks(cx: Cx) -> Reply {
         "sites.uplink",
         "common.address",
         "common.state",
+        "sites.sent",
+        "sites.received",
     ];
     let mut table = Table::new(&cx, &headings.map(|key| cx.t(key))).empty(cx.t("sites.no_uplinks"));
     let mut choice = Field::select("uplink", cx.t("sites.uplink"));
@@ -113,12 +115,28 @@ async fn uplinks(cx: Cx) -> Reply {
                     .hidden("time", "0s")
                     .when(may_drain && uplink.state == "rests"),
             ]);
+            let metered = uplink.metered.then(|| ui::badge(Tone::Neutral, cx.t("sites.metered")));
+            // The counters of a node that does not answer are missing, not zero.
+            let traffic = |bytes| {
+                if uplink.state == "unknown" {
+                    "—".to_owned()
+                } else {
+                    ui::size(bytes)
+                }
+            };
             table.push(row![
                 &node.site,
                 &node.name,
-                &uplink.name,
+                ui::inline(row![&uplink.name, metered]),
                 uplink.address.as_ref().map(ui::code),
-                state
+                ui::lines(
+                    [state]
+                        .into_iter()
+                        .chain(uplink.problem.as_ref().map(ui::muted))
+                        .collect()
+                ),
+                traffic(uplink.sent_bytes),
+                traffic(uplink.received_bytes),
             ]);
         }
     }
@@ -128,9 +146,25 @@ async fn uplinks(cx: Cx) -> Reply {
         .field(time.value("1h").required())
         .field(Field::checkbox("force", cx.t("sites.force_drain"), false));
     let has_uplinks = nodes.iter().any(|node| !node.uplinks.is_empty());
+    let has_sites = nodes
+        .iter()
+        .zip(nodes.iter().skip(1))
+        .any(|(one, next)| one.site != next.site);
+    let lines = Card::plain()
+        .with(table)
+        .with(has_uplinks.then(|| ui::paragraph(ui::muted(cx.t("sites.traffic_hint")))))
+        .with(ui::paragraph(row![
+            cx.t("sites.add_uplink"),
+            " ",
+            ui::code("everpost uplink add NAME DEVICE")
+        ]));
     page(&cx)
-        .with(Card::plain().with(table))
-        .with(Card::new(cx.t("sites.connections")).with(connections(&cx, &nodes)))
+        .with(lines)
+        .with(
+            Card::new(cx.t("sites.connections"))
+                .with(connections(&cx, &nodes))
+                .when(has_sites),
+        )
         .with(Card::new(cx.t("sites.drain")).with(form).when(may_drain && has_uplinks))
         .reply()
 }

@@ -56,7 +56,10 @@ endpoints! {
     /// Test and set the server that gets updates by RFC 2136; returns the first changes (`domain nsupdate`).
     SET_UPDATE_SERVER = Put "/v1/domains/{domain}/dns/updates", str, dns::UpdateServer => dns::UpdatePlan,
         policy: (OWNER, Cluster), audit: act("domain.nsupdate");
-    /// End those updates (`domain nsupdate --stop`).
+    /// Test and set the DNS provider that gets updates instead; returns the first changes (`domain provider`).
+    SET_DNS_PROVIDER = Put "/v1/domains/{domain}/dns/provider", str, dns::DnsProvider => dns::UpdatePlan,
+        policy: (OWNER, Cluster), audit: act("domain.provider");
+    /// End either kind of updates (`domain nsupdate --stop`, `domain provider --stop`).
     STOP_UPDATES = Delete "/v1/domains/{domain}/dns/updates", str, () => (),
         policy: (OWNER, Cluster), audit: act("domain.nsupdate.stop");
 

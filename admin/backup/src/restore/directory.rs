@@ -294,6 +294,7 @@ const LEFT_OUT: &[&str] = &[
     "added-groups",
     "backup",
     "daily-report",
+    "edges",
     "expiry-clock",
     "front-only",
     "hold-clock",

@@ -58,6 +58,33 @@ pub enum DomainDns {
         #[command(flatten)]
         consent: Consent,
     },
+    /// Keep a domain's records up to date at its DNS provider, which replaces its MX records there; or only addresses,
+    /// by dyndns2.
+    Provider {
+        /// The domain.
+        domain: String,
+        /// The provider, or dyndns2 for a dynamic DNS service.
+        #[arg(required_unless_present = "stop", requires = "key_file", ignore_case = true, value_parser = admin_api::dns::PROVIDERS)]
+        name: Option<String>,
+        /// A file with the API token; with KEY_ID:SECRET for route53; with USER:PASSWORD for dyndns2.
+        #[arg(long, value_name = "FILE")]
+        key_file: Option<PathBuf>,
+        /// The zone at the provider, if it is not the domain.
+        #[arg(long)]
+        zone: Option<String>,
+        /// The https URL of the dynamic DNS service, or of the API if it is not the usual one.
+        #[arg(long, value_name = "URL")]
+        endpoint: Option<String>,
+        /// A name that dyndns2 updates (default: the cluster's host name). It can be repeated.
+        #[arg(long = "host", value_name = "NAME")]
+        hosts: Vec<String>,
+        /// End the updates. The provider keeps the records.
+        #[arg(long, conflicts_with_all = ["name", "key_file", "zone", "endpoint", "hosts", "dry_run"])]
+        stop: bool,
+        /// Confirmation options.
+        #[command(flatten)]
+        consent: Consent,
+    },
 }
 
 /// `everpost domain record VERB`

@@ -24,6 +24,7 @@ pub(super) const EXAMPLES: &[&str] = &[
     "domain record add example.org www A 192.0.2.80",
     "domain delegate example.org --zone mail.example.org",
     "domain nsupdate example.org --server ns1.example.net --key-file everpost.key",
+    "domain provider example.org cloudflare --key-file token.txt",
     "domain set example.org --catch-all ann@example.org",
     "domain footer example.org --text footer.txt",
     "key generate /etc/everpost/data.key",
@@ -160,6 +161,9 @@ pub(super) const EXAMPLES: &[&str] = &[
     "site add berlin",
     "site token berlin mx4",
     "mirror set --site site-1 --at berlin --fail-over-after 10m",
+    "uplink add dsl eth1 --hostname mx2.example.org",
+    "uplink add mobile usb0 --metered",
+    "edge add edge1 192.0.2.101 --hostname edge1.example.org --code CODE",
     "uplink drain dsl --node mx1 --for 2h",
 ];
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use admin_api::values::parse_duration;
 use clap::{Args, CommandFactory as _, Subcommand};
 
-use super::{Cli, Consent, Password};
+use super::{Cli, Consent, NewUplink, Password};
 use crate::Failure;
 
 /// The commands that install a node on this machine.
@@ -67,6 +67,10 @@ pub struct Setup {
     /// Number of mailbox groups at the site. `everpost group add` adds more.
     #[arg(long, default_value_t = 16, value_parser = clap::value_parser!(u32).range(1..=256))]
     pub mailbox_groups: u32,
+    /// An ISP line: NAME=DEVICE or NAME=ADDRESS, then options of `uplink add` after commas, as in
+    /// `mobile=usb0,metered`. May be repeated, with the preferred line first.
+    #[arg(long, value_name = "LINE", value_parser = NewUplink::parse)]
+    pub uplink: Vec<NewUplink>,
     /// The contents of the configuration file.
     #[command(flatten)]
     pub file: SetupFile,

@@ -42,6 +42,26 @@ pub enum Local {
         /// Print JSON.
         json: bool,
     },
+    /// `uplink add` and `uplink remove`
+    Uplink {
+        /// Which of them.
+        command: super::LocalUplink,
+        /// The data directory, unless it is the default one.
+        dir: Option<PathBuf>,
+        /// The node's configuration file, if one was given.
+        config: Option<PathBuf>,
+        /// Print JSON.
+        json: bool,
+    },
+    /// `edge setup` and `edge run`
+    Edge {
+        /// Which of them.
+        command: super::LocalEdge,
+        /// The edge's directory, if one was given.
+        dir: Option<PathBuf>,
+        /// Print JSON.
+        json: bool,
+    },
     /// `run`
     Run {
         /// The node's configuration file.

@@ -100,7 +100,8 @@ pub enum QueueState {
 pub enum Route {
     /// Set the outbound route of a domain. That of a local domain takes its unknown recipients.
     Set {
-        /// The recipients' domain, `from:DOMAIN` for the senders' domain, or `*` for all other mail.
+        /// The recipients' domain, `from:DOMAIN` for the senders' domain, `*` for all other mail, or `fallback` for
+        /// mail that cannot be delivered directly.
         domain: String,
         /// `smtps://HOST`, `smtp+starttls://HOST`, `smtp://HOST`, or `mx:`. With `USER@` before the host the password is read from
         /// standard input.

@@ -8,6 +8,7 @@ use std::time::Duration;
 use admin_api::values::{decode_text, trim};
 use hyper::Uri;
 use listener::BoxStream;
+use outbound::dial::{self, Traffic};
 use rustls::pki_types::ServerName;
 use tokio_rustls::TlsConnector;
 
@@ -39,8 +40,7 @@ impl Remote {
 
     pub(super) async fn connect(&self) -> io::Result<BoxStream> {
         let connecting = async {
-            let stream = listener::connect_host(&self.name.to_str(), self.port).await?;
-            stream.set_nodelay(true)?;
+            let (stream, _) = dial::connect_host(&self.name.to_str(), self.port, Traffic::Normal).await?;
             self.connector.connect(self.name.clone(), stream).await
         };
         match tokio::time::timeout(CONNECT_TIMEOUT, connecting).await? {

@@ -15,6 +15,12 @@ use crate::{Exit, Failure};
 /// Bytes of a key file that are read at most.
 const KEY_FILE_BYTES_MAX: u64 = 16 * 1024;
 
+/// Where a domain's updates are to go.
+enum Target {
+    Server(api::UpdateServer),
+    Provider(api::DnsProvider),
+}
+
 impl Session {
     pub(super) async fn domain_dns(&self, command: DomainDns) -> Result<(), Failure> {
         match command {
@@ -55,10 +61,32 @@ impl Session {
                     key: read_key(&path)?,
                     dry_run: true,
                 };
-                self.start_updates(&clean_address(&domain), request, consent).await
+                self.start_updates(&clean_address(&domain), Target::Server(request), consent)
+                    .await
+            }
+            DomainDns::Provider {
+                domain,
+                name: Some(name),
+                key_file: Some(path),
+                zone,
+                endpoint,
+                hosts,
+                consent,
+                ..
+            } => {
+                let request = api::DnsProvider {
+                    name: name.to_ascii_lowercase(),
+                    key: read_key(&path)?,
+                    zone,
+                    endpoint,
+                    hosts,
+                    dry_run: true,
+                };
+                self.start_updates(&clean_address(&domain), Target::Provider(request), consent)
+                    .await
             }
             // The grammar asks for a server and a key, or for `--stop`.
-            DomainDns::Nsupdate { domain, .. } => {
+            DomainDns::Nsupdate { domain, .. } | DomainDns::Provider { domain, .. } => {
                 let domain = clean_address(&domain);
                 let done = format!("the records of {domain} are no longer sent");
                 self.change(endpoints::STOP_UPDATES.at(&domain), &(), &done).await
@@ -66,20 +94,40 @@ impl Session {
         }
     }
 
-    async fn start_updates(
-        &self,
-        domain: &str,
-        mut request: api::UpdateServer,
-        consent: Consent,
-    ) -> Result<(), Failure> {
-        let changes = self
-            .client
-            .send(endpoints::SET_UPDATE_SERVER.at(domain), &request)
-            .await?;
-        let server = visible(&request.server);
-        let plan = update_plan(domain, &server, &changes);
+    async fn set_target(&self, domain: &str, target: &mut Target, dry_run: bool) -> Result<api::UpdatePlan, Failure> {
+        match target {
+            Target::Server(request) => {
+                request.dry_run = dry_run;
+                self.client.send(endpoints::SET_UPDATE_SERVER.at(domain), request).await
+            }
+            Target::Provider(request) => {
+                request.dry_run = dry_run;
+                self.client.send(endpoints::SET_DNS_PROVIDER.at(domain), request).await
+            }
+        }
+    }
+
+    async fn start_updates(&self, domain: &str, mut target: Target, consent: Consent) -> Result<(), Failure> {
+        let changes = self.set_target(domain, &mut target, true).await?;
+        let (server, is_dyndns) = match &target {
+            Target::Server(request) => (visible(&request.server), false),
+            Target::Provider(api::DnsProvider {
+                name,
+                endpoint: Some(url),
+                ..
+            }) if name == api::DYNDNS2 => (visible(url), true),
+            Target::Provider(request) => (visible(&request.name), false),
+        };
+        let heading = match is_dyndns {
+            true => format!("The cluster will send its address to {server}, now and whenever it changes."),
+            false => {
+                format!("{server} accepts the key. The cluster will keep the records of {domain} there up to date.")
+            }
+        };
+        let plan = update_plan(domain, heading, &changes);
         if consent.dry_run && self.json {
-            return output::json(&serde_json::json!({ "delete": changes.delete, "add": changes.add, "plan": plan }));
+            let api::UpdatePlan { delete, add, notes } = changes;
+            return output::json(&serde_json::json!({ "delete": delete, "add": add, "notes": notes, "plan": plan }));
         }
         for line in plan.lines() {
             output::note(line);
@@ -90,16 +138,13 @@ impl Session {
         if !consent.yes && !confirmed(&format!("Type {domain} to continue: "), domain)? {
             return Err(Failure::new(Exit::NotAllowed, "nothing was changed"));
         }
-        request.dry_run = false;
-        let changes = self
-            .client
-            .send(endpoints::SET_UPDATE_SERVER.at(domain), &request)
-            .await?;
+        let changes = self.set_target(domain, &mut target, false).await?;
         if self.json {
             return output::json(&changes);
         }
+        let what = if is_dyndns { "addresses" } else { "records" };
         output::line(&format!(
-            "the records of {domain} are sent to {server}; see `everpost domain check {domain}`"
+            "the {what} of {domain} are sent to {server}; see `everpost domain check {domain}`"
         ));
         Ok(())
     }
@@ -244,14 +289,13 @@ impl Session {
     }
 }
 
-fn update_plan(domain: &str, server: &str, changes: &api::UpdatePlan) -> String {
-    let mut lines = vec![format!(
-        "{server} accepts the key. The cluster will keep the records of {domain} there up to date."
-    )];
+fn update_plan(domain: &str, heading: String, changes: &api::UpdatePlan) -> String {
+    let mut lines = vec![heading];
     for (verb, records) in [("delete", &changes.delete), ("add", &changes.add)] {
         let line = |one: &api::DnsRecord| visible(&format!("  {verb:<6} {} {} {}", one.name, one.kind, one.value));
         lines.extend(records.iter().map(line));
     }
+    lines.extend(changes.notes.iter().map(|note| visible(note)));
     if changes
         .delete
         .iter()

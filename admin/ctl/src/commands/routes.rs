@@ -22,7 +22,7 @@ impl Removable for api::Route {
     }
 
     fn plan(&self) -> String {
-        let then = if self.domain == "*" {
+        let then = if self.domain == "*" || self.domain == route_url::FALLBACK {
             "by the MX records of each domain"
         } else {
             "by the default route (*) or the domain's MX records, or be delivered here if the domain is local"

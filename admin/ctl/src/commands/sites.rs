@@ -101,6 +101,8 @@ impl Session {
                 if uplink.metered { "metered" } else { "free" }.to_owned(),
                 uplink.state.clone(),
                 mail_in(uplink.inbound.as_ref()),
+                octets(uplink.sent_bytes),
+                octets(uplink.received_bytes),
             ]
         };
         let rows: Vec<_> = nodes
@@ -108,9 +110,11 @@ impl Session {
             .flat_map(|node| node.uplinks.iter().map(move |uplink| row(node, uplink)))
             .collect();
         output::table(
-            &["SITE", "NODE", "UPLINK", "ADDRESS", "COST", "STATE", "MAIL IN"],
+            &[
+                "SITE", "NODE", "UPLINK", "ADDRESS", "COST", "STATE", "MAIL IN", "SENT", "RECEIVED",
+            ],
             &rows,
-            "no uplinks are configured: the nodes reach other sites through their cluster sockets",
+            "no uplinks are configured: all traffic follows each node's system routing",
         );
         unanswered(&nodes);
         Ok(())

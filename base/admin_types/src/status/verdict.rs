@@ -119,6 +119,14 @@ impl Status {
                 HealthCode::TierMessagesLost,
                 "some messages in the cold tier cannot be read",
             ),
+            (
+                HealthCode::InternetDown,
+                "the Internet is unreachable; local mail works",
+            ),
+            (
+                HealthCode::InboundImpossible,
+                "mail and clients from the Internet cannot reach this site",
+            ),
             (HealthCode::SendNoGoodUplink, "outbound mail waits for an uplink"),
             (HealthCode::RouteUnusable, "some outbound mail waits for its route"),
             (HealthCode::TlsPolicyHoldsMail, "a TLS policy holds some outbound mail"),

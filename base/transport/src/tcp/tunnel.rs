@@ -1,4 +1,4 @@
-//! A QUIC endpoint whose socket is one TCP connection.
+//! A QUIC endpoint whose socket is one TCP connection, or another byte stream.
 //!
 //! The client sends [`PREFACE`]. Then both sides send datagrams, each after its length in two big-endian bytes. A full
 //! queue blocks QUIC instead of dropping datagrams, so stream priorities still apply.
@@ -15,9 +15,7 @@ use futures_util::task::AtomicWaker;
 use parking_lot::Mutex;
 use quinn::udp::{RecvMeta, Transmit};
 use quinn::{AsyncUdpSocket, Endpoint, EndpointConfig, ServerConfig, TokioRuntime, UdpPoller};
-use tokio::io::{AsyncReadExt, AsyncWriteExt, BufReader};
-use tokio::net::TcpStream;
-use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader, ReadHalf, WriteHalf};
 use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{sleep, timeout};
@@ -25,27 +23,45 @@ use tokio::time::{sleep, timeout};
 use super::Slot;
 use crate::link::CloseCode;
 
+/// A reliable byte stream that can carry a [`Tunnel`].
+pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
+
 /// An endpoint for one QUIC connection. It closes with the TCP connection, and dropping it closes both.
-pub(crate) struct Tunnel {
-    pub(crate) endpoint: Endpoint,
+pub struct Tunnel {
+    /// Dials or accepts the connection.
+    pub endpoint: Endpoint,
     socket: Arc<TunnelSocket>,
     _alive: oneshot::Sender<()>,
 }
 
 impl Tunnel {
+    /// A tunnel to or, with a `server` configuration, from `remote`.
+    ///
+    /// # Errors
+    /// The endpoint cannot be created.
+    pub fn over(stream: Box<dyn Stream>, remote: SocketAddr, server: Option<ServerConfig>) -> io::Result<Self> {
+        Self::open(
+            stream,
+            remote,
+            server.map(|config| (config, Slot::new(remote.ip()))),
+            None,
+        )
+    }
+
     pub(super) fn open(
-        stream: TcpStream,
+        stream: Box<dyn Stream>,
+        remote: SocketAddr,
         server: Option<(ServerConfig, Slot)>,
-        mut port_closed: watch::Receiver<Option<CloseCode>>,
+        port_closed: Option<watch::Receiver<Option<CloseCode>>>,
     ) -> io::Result<Self> {
-        stream.set_nodelay(true)?;
         let (config, slot) = server.unzip();
         let (expected, sent): (&[u8], &[u8]) = if slot.is_some() { (PREFACE, b"") } else { (b"", PREFACE) };
         let (received, inbound) = mpsc::channel(QUEUE_DATAGRAMS);
         let (outbound, to_send) = mpsc::channel(QUEUE_DATAGRAMS);
         let socket = Arc::new(TunnelSocket {
-            local: stream.local_addr()?,
-            remote: stream.peer_addr()?,
+            remote,
             inbound: Mutex::new(inbound),
             outbound,
             writable: AtomicWaker::new(),
@@ -64,11 +80,17 @@ impl Tunnel {
             _alive: alive,
         };
         tokio::spawn(async move {
-            let (reader, writer) = stream.into_split();
+            let (reader, writer) = tokio::io::split(stream);
+            let port_closed = async {
+                match port_closed {
+                    Some(mut closed) => closed.wait_for(Option::is_some).await.ok().and_then(|code| *code),
+                    None => std::future::pending().await,
+                }
+            };
             let close = async {
                 let code = tokio::select! {
                     biased;
-                    code = port_closed.wait_for(Option::is_some) => code.ok().and_then(|code| *code),
+                    code = port_closed => code,
                     _ = dropped => None,
                 };
                 let code = code.unwrap_or(CloseCode::Done);
@@ -90,14 +112,13 @@ impl Tunnel {
     }
 
     /// Lifts the limits on unauthenticated connections.
-    pub(crate) fn set_authenticated(&self) {
+    pub fn set_authenticated(&self) {
         *self.socket.slot.lock() = None;
     }
 }
 
 #[derive(Debug)]
 struct TunnelSocket {
-    local: SocketAddr,
     remote: SocketAddr,
     inbound: Mutex<mpsc::Receiver<Vec<u8>>>,
     /// Datagrams with their length.
@@ -109,7 +130,12 @@ struct TunnelSocket {
 }
 
 impl TunnelSocket {
-    async fn read(&self, reader: OwnedReadHalf, preface: &[u8], received: mpsc::Sender<Vec<u8>>) -> io::Result<()> {
+    async fn read(
+        &self,
+        reader: ReadHalf<Box<dyn Stream>>,
+        preface: &[u8],
+        received: mpsc::Sender<Vec<u8>>,
+    ) -> io::Result<()> {
         let mut reader = BufReader::new(reader);
         for expected in preface {
             if reader.read_u8().await? != *expected {
@@ -132,7 +158,7 @@ impl TunnelSocket {
 
     async fn write(
         &self,
-        mut writer: OwnedWriteHalf,
+        mut writer: WriteHalf<Box<dyn Stream>>,
         preface: &[u8],
         mut queue: mpsc::Receiver<Vec<u8>>,
     ) -> io::Result<()> {
@@ -140,6 +166,7 @@ impl TunnelSocket {
         while queue.recv_many(&mut batch, QUEUE_DATAGRAMS).await > 0 {
             self.writable.wake();
             writer.write_all(&batch.concat()).await?;
+            writer.flush().await?;
             batch.clear();
         }
         Ok(())
@@ -184,7 +211,11 @@ impl AsyncUdpSocket for TunnelSocket {
     }
 
     fn local_addr(&self) -> io::Result<SocketAddr> {
-        Ok(self.local)
+        // quinn needs only the address family.
+        Ok(match self.remote {
+            SocketAddr::V4(_) => ([0_u8; 4], 0).into(),
+            SocketAddr::V6(_) => ([0_u16; 8], 0).into(),
+        })
     }
 }
 

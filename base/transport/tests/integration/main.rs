@@ -6,4 +6,5 @@ mod net;
 mod refusals;
 mod requests;
 mod rotation;
+mod routes;
 mod uplinks;

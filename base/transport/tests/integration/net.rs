@@ -22,7 +22,7 @@ use rustls::{DigitallySignedStruct, SignatureScheme};
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer, ServerName, UnixTime};
 use transport::{
     Authority, Config, NodeIdentity, NodeKey, PeerLocation, Peers, Refused, RemoteUplink, SealKey, Service, Socket,
-    SystemResolver, Transport, Tuning, Uplink, Validity,
+    SystemResolver, TcpFallback, Transport, Tuning, Uplink, Validity,
 };
 
 pub(crate) const CLUSTER: u128 = 0xfeed;
@@ -68,6 +68,8 @@ pub(crate) struct Directory {
     levels: RwLock<BTreeMap<NodeId, std::ops::RangeInclusive<u32>>>,
     /// The border nodes of each node's site.
     pub(crate) borders: RwLock<BTreeMap<NodeId, Arc<[NodeId]>>>,
+    /// For tests with more than two sites.
+    pub(crate) sites: RwLock<BTreeMap<NodeId, SiteId>>,
     /// Who has other seal keys than the first alone.
     seal_keys: RwLock<BTreeMap<NodeId, Vec<u8>>>,
 }
@@ -127,7 +129,8 @@ impl Peers for SeenBy {
     }
 
     fn remote_site(&self, node: NodeId) -> Option<SiteId> {
-        self.1.far.read().contains_key(&(self.0, node)).then_some(SiteId(2))
+        let site = self.1.sites.read().get(&node).copied().unwrap_or(SiteId(2));
+        self.1.far.read().contains_key(&(self.0, node)).then_some(site)
     }
 
     fn border_nodes(&self, node: NodeId) -> Option<Arc<[NodeId]>> {
@@ -292,6 +295,8 @@ pub(crate) struct Net {
     pub(crate) authority: Authority,
     pub(crate) directory: Arc<Directory>,
     pub(crate) wires: Arc<Wires>,
+    /// Whether new nodes can dial TCP.
+    pub(crate) has_tcp: bool,
 }
 
 impl Net {
@@ -301,6 +306,14 @@ impl Net {
             authority,
             directory: Arc::default(),
             wires: Arc::default(),
+            has_tcp: false,
+        }
+    }
+
+    fn socket(&self, address: &str) -> (Socket, SocketAddr) {
+        match self.wires.socket(address) {
+            (socket, local) if self.has_tcp => (Socket::WithTcp(Box::new(socket), TcpFallback::default()), local),
+            plain => plain,
         }
     }
 
@@ -320,7 +333,7 @@ impl Net {
     /// Starts a member that has these uplinks, and the addresses of their sockets.
     pub(crate) fn start_with_uplinks(&self, node: u64, uplinks: &[(&str, bool)]) -> (Arc<Transport>, Vec<SocketAddr>) {
         let open = |(name, is_metered): &(&str, bool)| {
-            let (socket, address) = self.wires.socket("127.0.0.1:0");
+            let (socket, address) = self.socket("127.0.0.1:0");
             let uplink = Uplink {
                 name: (*name).to_owned(),
                 socket,
@@ -343,7 +356,7 @@ impl Net {
         uplinks: Vec<Uplink>,
     ) -> (Arc<Transport>, SocketAddr) {
         let identity = self.identity(node);
-        let (socket, local) = self.wires.socket(address);
+        let (socket, local) = self.socket(address);
         self.directory
             .set_member(node, &local.to_string(), identity.key().public());
         let config = Config {

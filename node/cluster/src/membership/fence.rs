@@ -223,6 +223,14 @@ impl Rpc for GatedRpc {
         self.rpc.repeat_count(to)
     }
 
+    fn is_metered(&self, to: NodeId) -> bool {
+        self.rpc.is_metered(to)
+    }
+
+    fn mirror_class(&self, to: NodeId) -> Class {
+        self.rpc.mirror_class(to)
+    }
+
     fn admits(&self, node: NodeId) -> bool {
         self.fence.has_heard(node)
     }

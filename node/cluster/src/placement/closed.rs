@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use core_types::{GroupId, NodeId};
 use parking_lot::{Mutex, MutexGuard};
+use transport::Rpc as _;
 
 use super::Known;
 use super::reachability::Reachability;
@@ -72,7 +73,8 @@ pub(super) fn look(cluster: &Cluster) {
 }
 
 /// Asks the nodes of this site. The directory's leader also asks its voters, and those that had a closed replica.
-pub(super) async fn hear(cluster: &Cluster, known: &Known) {
+/// Without `asks_metered`, the last answers of nodes behind a metered line stand.
+pub(super) async fn hear(cluster: &Cluster, known: &Known, asks_metered: bool) {
     let mut nodes = BTreeSet::from_iter(known.nodes_at(cluster.identity.site()));
     if let Some(directory) = known.group(GroupId::DIRECTORY)
         && crate::leads(&cluster.groups, GroupId::DIRECTORY)
@@ -81,8 +83,13 @@ pub(super) async fn hear(cluster: &Cluster, known: &Known) {
         nodes.extend(cluster.health.closed.heard().iter().map(|(_, node, _)| *node));
     }
     nodes.retain(|node| cluster.health.reach.missed(*node).is_none());
-    let heard = report::closed(cluster, &Vec::from_iter(nodes)).await;
-    *cluster.health.closed.heard() = heard;
+    let (asked, skipped): (Vec<NodeId>, Vec<NodeId>) = nodes
+        .iter()
+        .partition(|node| asks_metered || !cluster.transport.is_metered(**node));
+    let answers = report::closed(cluster, &asked).await;
+    let mut heard = cluster.health.closed.heard();
+    heard.retain(|(_, node, _)| skipped.contains(node));
+    heard.extend(answers);
 }
 
 #[cfg(test)]

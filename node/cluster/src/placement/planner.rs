@@ -52,6 +52,7 @@ pub(super) struct Planner {
     /// The last input for which there was nothing to do.
     at_rest: PlanInput,
     closed_asked: Option<Instant>,
+    closed_rounds: u64,
 }
 
 impl Planner {
@@ -63,7 +64,8 @@ impl Planner {
         }
         if self.closed_asked.is_none_or(|asked| asked.elapsed() >= CLOSED_INTERVAL) {
             self.closed_asked = Some(Instant::now());
-            closed::hear(cluster, known).await;
+            closed::hear(cluster, known, self.closed_rounds.is_multiple_of(METERED_CLOSED_ROUNDS)).await;
+            self.closed_rounds += 1;
         }
         let input = picture(cluster, known, &self.remote);
         let has_news = input.members != self.at_rest.members || input.closed != self.at_rest.closed;
@@ -217,3 +219,5 @@ const VOTER_RTT_MAX: Duration = Duration::from_millis(150);
 const LOST_AFTER: Duration = Duration::from_secs(10);
 /// Between two requests for the closed replicas.
 const CLOSED_INTERVAL: Duration = Duration::from_secs(10);
+/// Nodes behind a metered line are asked once in so many rounds.
+const METERED_CLOSED_ROUNDS: u64 = 30;

@@ -9,6 +9,7 @@ use futures_util::future::join_all;
 use state::rows::NodeUplink;
 use transport::{PathStatus, Peers, Rpc};
 
+use super::states::{self, UplinkState};
 use super::{PathInfo, keeps_open, resting, state_of, uplinks_of, ways};
 use crate::Cluster;
 use crate::report;
@@ -19,22 +20,19 @@ struct Gateway {
     /// Without those that rest.
     uplinks: Vec<NodeUplink>,
     ways: Vec<PathInfo>,
+    probed: Vec<UplinkState>,
 }
 
-/// What is wrong with the ways from this site to others.
+/// What is wrong with this site's uplinks.
 pub fn checks(cluster: &Cluster) -> BoxFuture<'_, Vec<Check>> {
     Box::pin(async move {
         let has_others = !cluster.members.gateway_nodes().is_empty();
         let own = uplinks_of(&cluster.config, &BTreeMap::new(), &[]);
-        let mut gateways = vec![Gateway::new(
-            cluster.identity.node(),
-            own,
-            &resting(cluster),
-            ways(cluster),
-        )];
-        if has_others {
-            gateways.extend(neighbours(cluster).await);
-        }
+        let mut gateways = vec![Gateway {
+            probed: states::own(cluster),
+            ..Gateway::new(cluster.identity.node(), own, &resting(cluster), ways(cluster))
+        }];
+        gateways.extend(neighbours(cluster).await);
         let peers = cluster.transport.peers_status();
         let mut far = peers.iter().filter(|peer| cluster.members.is_remote(peer.node));
         let is_reached = far.any(|peer| peer.connected || peer.via_relay.is_some())
@@ -44,15 +42,20 @@ pub fn checks(cluster: &Cluster) -> BoxFuture<'_, Vec<Check>> {
                 .any(|way| !way.is_silent);
         // A node that leaves the other sites to others of its own may have had nothing to do with them.
         let is_known = keeps_open(cluster) || gateways.len() > 1;
+        let has_other_entrance = is_reached || cluster.uplinks.edges().iter().any(|edge| edge.is_connected);
+        let mut checks = of_probes(&gateways, cluster.uplinks.is_offline(), has_other_entrance);
         if has_others && is_known && !is_reached {
-            return vec![HealthCode::SiteIsolated.check("no other site is reachable from this node.".to_owned())];
+            checks.push(HealthCode::SiteIsolated.check("no other site is reachable from this node.".to_owned()));
+            return checks;
         }
-        let mut checks = Vec::new();
-        for (name, left) in cluster.rests.all() {
-            checks.push(HealthCode::UplinkRests.check(format!(
-                "uplink {name} was drained by an administrator and stays out of service for another {} s.",
-                left.as_secs() + 1
-            )));
+        for uplink in cluster.uplinks.all() {
+            checks.extend(uplink.drained_for().map(|left| {
+                HealthCode::UplinkRests.check(format!(
+                    "uplink {} was drained by an administrator and stays out of service for another {} s.",
+                    uplink.spec.name,
+                    left.as_secs() + 1
+                ))
+            }));
         }
         for uplink in flapping(peers.iter().flat_map(|peer| &peer.paths)) {
             checks.push(HealthCode::UplinkFlapping.check(format!(
@@ -69,7 +72,12 @@ pub fn checks(cluster: &Cluster) -> BoxFuture<'_, Vec<Check>> {
 impl Gateway {
     fn new(node: NodeId, mut uplinks: Vec<NodeUplink>, resting: &[String], ways: Vec<PathInfo>) -> Self {
         uplinks.retain(|uplink| !resting.contains(&uplink.name));
-        Self { node, uplinks, ways }
+        Self {
+            node,
+            uplinks,
+            ways,
+            probed: Vec::new(),
+        }
     }
 }
 
@@ -83,21 +91,83 @@ async fn neighbours(cluster: &Cluster) -> Vec<Gateway> {
     let asked = rows
         .filter(|row| !row.uplinks.is_empty() && is_neighbour(row.node))
         .map(|row| async move {
-            let (links, resting) = tokio::join!(report::links(cluster, row.node), report::rests(cluster, row.node));
+            let (probed, links, resting) = tokio::join!(
+                states::states(cluster, row.node),
+                report::links(cluster, row.node),
+                report::rests(cluster, row.node)
+            );
             let ways = links.ok()?.into_iter().map(|link| link.way).collect();
-            Some(Gateway::new(row.node, row.uplinks, &resting, ways))
+            Some(Gateway {
+                probed: probed.unwrap_or_default(),
+                ..Gateway::new(row.node, row.uplinks, &resting, ways)
+            })
         });
     join_all(asked).await.into_iter().flatten().collect()
 }
 
+/// `has_other_entrance`: mail can arrive through an edge or another site.
+fn of_probes(gateways: &[Gateway], is_offline: bool, has_other_entrance: bool) -> Vec<Check> {
+    let all = || {
+        gateways
+            .iter()
+            .flat_map(|gateway| gateway.probed.iter().map(|state| (gateway.node, state)))
+    };
+    let named = || all().map(|(_, state)| state).filter(|state| !state.name.is_empty());
+    let mut checks = Vec::new();
+    for (node, UplinkState { name, problem, .. }) in all().filter(|(_, state)| !state.is_drained) {
+        let Some(problem) = problem else { continue };
+        if !name.is_empty() {
+            checks.push(down(name, format!("uplink {name} of node {node} is down: {problem}.")));
+        } else if !is_offline && named().all(UplinkState::is_usable) {
+            let message = format!("node {node} reaches the Internet only through other nodes: {problem}.");
+            checks.push(HealthCode::UplinkDown.check(message).about_node(node.0));
+        }
+    }
+    let usable = || named().filter(|state| state.is_usable());
+    if let Some(problem) = all()
+        .find_map(|(_, state)| state.problem.as_ref())
+        .filter(|_| is_offline)
+    {
+        checks.push(HealthCode::InternetDown.check(format!("no uplink reaches the Internet: {problem}.")));
+    } else if let Some(left) = usable().next()
+        && !has_other_entrance
+        && !usable().any(|state| state.accepts_connections)
+    {
+        checks.push(HealthCode::InboundImpossible.check(format!(
+            "inbound mail and IMAP from outside cannot work: the remaining uplink {} has no public address that \
+             accepts connections, and no edge is connected.",
+            left.name
+        )));
+    }
+    checks
+}
+
+/// Each line is a subject of its own, so that a second failure brings a second alert.
+fn down(name: &str, message: String) -> Check {
+    HealthCode::UplinkDown.check(message).about(format!("uplink/{name}"))
+}
+
 fn of_gateways(gateways: &[Gateway]) -> Vec<Check> {
     let mut checks = Vec::new();
-    for Gateway { node, uplinks, ways } in gateways {
-        for uplink in uplinks.iter().filter(|uplink| state_of(uplink, ways, true) == "down") {
-            checks.push(HealthCode::UplinkDown.check(format!(
-                "no other site is reachable over uplink {} of node {node}.",
-                uplink.name
-            )));
+    for Gateway {
+        node,
+        uplinks,
+        ways,
+        probed,
+    } in gateways
+    {
+        // A path through an edge shows no public address, and serves all uplinks.
+        let is_relayed = ways.iter().any(|way| !way.is_silent && way.observed.is_empty());
+        for NodeUplink { name, .. } in uplinks.iter().filter(|uplink| state_of(uplink, ways, true) == "down") {
+            if !probed
+                .iter()
+                .any(|state| state.name == *name && (state.problem.is_some() || is_relayed))
+            {
+                checks.push(down(
+                    name,
+                    format!("no other site is reachable over uplink {name} of node {node}."),
+                ));
+            }
         }
     }
     for (one, other) in not_separated(gateways.iter().flat_map(|gateway| &gateway.ways)) {
@@ -170,6 +240,25 @@ mod tests {
 
     fn told(gateways: &[Gateway]) -> Vec<String> {
         of_gateways(gateways).into_iter().map(|check| check.message).collect()
+    }
+
+    #[test]
+    fn a_single_site_names_its_dead_lines_and_what_follows() {
+        let keys = |dead: &[&str], has_edge: bool| {
+            let state = |name: &str| UplinkState {
+                name: name.to_owned(),
+                problem: dead.contains(&name).then(String::new),
+                accepts_connections: name != "mobile",
+                ..UplinkState::default()
+            };
+            let mut gateway = gateway(1, &[]);
+            gateway.probed = vec![state("fibre"), state("mobile")];
+            Vec::from_iter(of_probes(&[gateway], dead.len() == 2, has_edge).iter().map(Check::key))
+        };
+        assert_eq!(keys(&[], false), [""; 0]);
+        assert_eq!(keys(&["fibre"], true), ["UPLINK_DOWN:uplink/fibre"]);
+        assert_eq!(keys(&["fibre"], false)[1..], ["INBOUND_IMPOSSIBLE"]);
+        assert_eq!(keys(&["fibre", "mobile"], false)[2..], ["INTERNET_DOWN"]);
     }
 
     #[test]

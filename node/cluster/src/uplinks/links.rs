@@ -18,15 +18,15 @@ use crate::report;
 pub(crate) struct PathInfo {
     pub(super) node: NodeId,
     pub(super) uplink: String,
-    to: String,
+    pub(super) to: String,
     /// Starts with [`TCP_PREFIX`] on the TCP fallback.
     remote: String,
     pub(super) observed: String,
     pub(super) is_silent: bool,
     is_lossy: bool,
     rtt: Duration,
-    sent_bytes: u64,
-    received_bytes: u64,
+    pub(super) sent_bytes: u64,
+    pub(super) received_bytes: u64,
     /// For how long it has carried the requests, and why it took over.
     used: Option<(Duration, String)>,
 }
@@ -215,7 +215,7 @@ pub struct UplinkMetrics {
     pub name: String,
     /// Whether it is metered.
     pub is_metered: bool,
-    /// Whether another site is reachable over it.
+    /// Whether the Internet or another site is reachable over it.
     pub is_up: bool,
 }
 
@@ -242,19 +242,21 @@ pub struct LinkMetrics {
     pub received_bytes: u64,
 }
 
-/// This node's WAN metrics; `None` in a cluster with one site.
+/// This node's WAN metrics; `None` for a node without uplinks in a cluster with one site.
 pub fn metrics(cluster: &Cluster) -> BoxFuture<'_, Option<WanMetrics>> {
     Box::pin(async move {
-        if cluster.members.gateway_nodes().is_empty() {
+        if cluster.members.gateway_nodes().is_empty() && cluster.config.uplinks.is_empty() {
             return None;
         }
+        let probed = super::states::own(cluster);
         let mut links = links(cluster);
         let uplinks = cluster.config.uplinks.iter().map(|uplink| UplinkMetrics {
             name: uplink.name.clone(),
             is_metered: uplink.metered,
-            is_up: links
-                .iter()
-                .any(|link| link.way.uplink == uplink.name && !link.way.is_silent),
+            is_up: probed.iter().any(|state| state.name == uplink.name && state.is_up)
+                || links
+                    .iter()
+                    .any(|link| link.way.uplink == uplink.name && !link.way.is_silent),
         });
         let uplinks = uplinks.collect();
         // A path has two connections for a moment: the better one counts.

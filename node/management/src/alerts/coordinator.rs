@@ -13,9 +13,11 @@ use core_types::NodeId;
 use futures_util::future::join_all;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
+use transport::Rpc as _;
 
-use super::detector::{Detector, FIRE_ROUNDS, Reports};
+use super::detector::{Detector, FIRE_ROUNDS};
 use super::ledger::Alert;
+use super::metered::{MeteredReports, POLL_ROUNDS};
 use super::protocol::{Request, Response};
 use super::settings::{HEARTBEAT, Settings};
 use super::{Alerts, ROUND_INTERVAL};
@@ -24,6 +26,7 @@ pub(super) struct Coordinator {
     alerts: Arc<Alerts>,
     cluster: Arc<Cluster>,
     detector: Detector,
+    metered: MeteredReports,
     /// Rounds since this node became the coordinator.
     rounds: u32,
     /// The nodes that answered the last poll.
@@ -56,6 +59,7 @@ impl Coordinator {
             alerts,
             cluster,
             detector: Detector::default(),
+            metered: MeteredReports::default(),
             rounds: 0,
             nodes: Vec::new(),
             schedules: BTreeMap::new(),
@@ -76,17 +80,21 @@ impl Coordinator {
                 }
             }
             let (run, settings) = (worker.start(), self.alerts.settings());
-            let is_outranked = self
-                .alerts
-                .outranked
-                .lock()
-                .is_some_and(|at| at.elapsed() < TAKEOVER_AFTER);
+            let is_outranked = self.alerts.outranked.lock().is_some_and(|(by, at)| {
+                let skipped_rounds = if self.cluster.transport.is_metered(by) {
+                    POLL_ROUNDS
+                } else {
+                    0
+                };
+                at.elapsed() < TAKEOVER_AFTER + ROUND_INTERVAL * skipped_rounds
+            });
             if settings.destinations.is_empty() {
                 self.alerts.failing.lock().clear();
             }
             // Another node has taken over from a process that was suspended.
             if settings.destinations.is_empty() || is_outranked || waiting.elapsed() > TAKEOVER_AFTER {
                 (self.rounds, self.detector) = (0, Detector::default());
+                self.metered = MeteredReports::default();
                 self.schedules.retain(|_, schedule| schedule.is_busy);
                 continue;
             }
@@ -103,19 +111,25 @@ impl Coordinator {
         self.schedules
             .retain(|name, _| settings.destinations.contains_key(name));
         let (digest, failing) = (self.alerts.ledger.borrow().digest(), self.checks());
-        let members: Vec<NodeId> = settings.members.iter().copied().collect();
+        let mut reports = self.metered.start_round(|node| self.cluster.transport.is_metered(node));
+        let (skipped, members): (Vec<NodeId>, Vec<NodeId>) =
+            settings.members.iter().partition(|node| reports.contains_key(node));
         let responses = self.ask_all(&members, Request::Poll { digest, failing }).await;
-        let (now, mut reports, mut differs) = (self.cluster.clock.now().0, Reports::new(), false);
-        self.nodes.clear();
+        let (now, mut differs) = (self.cluster.clock.now().0, false);
+        self.nodes = skipped;
         for (node, response) in members.into_iter().zip(responses) {
             let Some(response) = response else { continue };
             self.nodes.push(node);
-            reports.extend(response.checks.map(|checks| (node, checks)));
+            if let Some(checks) = response.checks {
+                self.metered.record(node, &checks);
+                reports.insert(node, checks);
+            }
             if let Some(other) = response.ledger {
                 self.alerts.update(|ledger| ledger.merge(other, now));
                 differs = true;
             }
         }
+        self.nodes.sort_unstable();
         self.alerts
             .update(|ledger| self.detector.observe(ledger, &reports, settings, now));
         differs |= self.alerts.ledger.borrow().digest() != digest;

@@ -69,7 +69,7 @@ impl Alerts {
         match request {
             Request::Poll { digest, failing } => {
                 if from < backend.cluster.identity.node() {
-                    *self.outranked.lock() = Some(Instant::now());
+                    *self.outranked.lock() = Some((from, Instant::now()));
                 }
                 *self.failing.lock() = failing;
                 response.checks = self.recent_checks();

@@ -390,7 +390,7 @@ const LINKS: &[Metric] = &[
         name: "everpost_uplink_up",
         kind: Gauge,
         labels: &["uplink", "metered"],
-        help: "1 if the uplink reaches another site",
+        help: "1 if the uplink reaches the Internet or another site",
         read: |node, out| {
             let mut uplinks = node.wan.iter().flat_map(|wan| &wan.uplinks);
             uplinks.try_for_each(|uplink| out.integer(&[&uplink.name, &uplink.is_metered], u64::from(uplink.is_up)))

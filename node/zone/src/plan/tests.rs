@@ -190,3 +190,24 @@ fn each_name_leads_only_to_the_nodes_with_its_listener() {
         );
     }
 }
+
+#[test]
+fn an_edge_is_the_first_mx_and_an_address_of_the_client_name() {
+    let (mut snapshot, mut view) = (snapshot(&["example.org"]), view("10.0.0.1"));
+    for (name, host, state) in [("a.example.org", 1, State::Open), ("b.example.org", 2, State::Closed)] {
+        view.add_edge(name, [192, 0, 2, host].into(), state);
+        snapshot.names.as_mut().unwrap().mx.push(domain(name));
+    }
+    let plan = plan(&snapshot, &view);
+    let values = |name, kind| values(&plan, "example.org", name, kind);
+    assert_eq!(
+        values("example.org", RecordType::MX),
+        ["10 mail.example.org.", "5 a.example.org."]
+    );
+    assert_eq!(values("mail.example.org", RecordType::A), ["192.0.2.1"]);
+    assert_eq!(values("b.example.org", RecordType::A), ["192.0.2.2"]);
+    assert_eq!(
+        values("example.org", RecordType::TXT),
+        ["v=spf1 ip4:192.0.2.1 ip4:192.0.2.2 mx ~all"]
+    );
+}

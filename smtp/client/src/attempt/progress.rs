@@ -163,16 +163,21 @@ impl Progress {
                 self.defer(index, &said(Outcome::refused(&reply)));
                 return None;
             }
-            Verdict::Refused(stage, reply) => match self.family {
-                Some(family) if speaker.is_dual_stack && family.is_refused_by(stage, &reply) => {
-                    self.block(index, family, said(Outcome::refused(&reply)));
+            Verdict::Refused(stage, reply) => {
+                let family = self.family.filter(|family| family.is_refused_by(stage, &reply));
+                let refusal = Outcome {
+                    is_address_refusal: family.is_some(),
+                    ..Outcome::refused(&reply)
+                };
+                if let Some(family) = family.filter(|_| speaker.is_dual_stack) {
+                    self.block(index, family, said(refusal));
                     return None;
                 }
-                _ => Outcome {
+                Outcome {
                     is_rcpt_refusal: stage == Stage::Rcpt,
-                    ..Outcome::refused(&reply)
-                },
-            },
+                    ..refusal
+                }
+            }
             Verdict::Unfit(obstacle) => {
                 let outcome = match speaker.lacks_tls {
                     true => Outcome::unfit_in_clear(obstacle),

@@ -41,6 +41,7 @@ fn silence(until: Instant) -> Silence {
         is_unreached: true,
         is_busy: false,
         is_rcpt_refusal: false,
+        is_address_refusal: false,
     };
     let rest = RELAY_FIRST_RETRY;
     Silence { until, rest, outcome }

@@ -112,6 +112,10 @@ const TOPICS: &[(&str, &str, &[&str])] = &[
     ("postmaster", "aliases", &["POSTMASTER_"]),
     ("queue", "queue", &["MAIL_WAITS", "ROUTE_", "TLS_POLICY_"]),
     ("mirror", "mirrors", &["MIRROR_", "SITE_FAILED_OVER", "WITNESS_"]),
-    ("uplink", "sites", &["UPLINK_", "INBOUND_", "PTR_", "SEND_NO_", "SITE_"]),
+    (
+        "uplink",
+        "sites",
+        &["UPLINK_", "INBOUND_", "INTERNET_", "EDGE_", "PTR_", "SEND_NO_", "SITE_"],
+    ),
 ];
 const FINDINGS_SHOWN: usize = 3;

@@ -126,3 +126,13 @@ fn more_groups_are_advised_only_for_a_large_site_with_fewer_groups_than_store_no
         assert_eq!(advice.map(|text| text.contains("group add --count 8")), expected);
     }
 }
+
+#[test]
+fn a_front_only_site_works_while_it_reaches_a_store_node() {
+    for (down, verdict) in [(&[][..], "): mail works\n"), (&[1, 2, 3], "mailboxes are unavailable")] {
+        let mut front = status(4, down, |_| ());
+        front.groups.clear();
+        front.nodes[3].roles = vec!["front".to_owned()];
+        says(&front, &[verdict]);
+    }
+}

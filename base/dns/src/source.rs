@@ -1,0 +1,104 @@
+//! Sockets that leave by one uplink.
+
+use std::io;
+use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
+
+use core_types::BoxFuture;
+use hickory_resolver::net::runtime::iocompat::AsyncIoTokioAsStd;
+use hickory_resolver::net::runtime::{RuntimeProvider, TokioHandle, TokioRuntimeProvider, TokioTime};
+use socket2::{Domain, Socket, Type};
+use tokio::net::{TcpSocket, TcpStream, UdpSocket};
+
+/// The local end of an uplink.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Source {
+    /// The source address. An unspecified one selects only the address family.
+    pub address: IpAddr,
+    /// The network device.
+    pub device: Option<String>,
+}
+
+impl Source {
+    /// A non-blocking UDP socket on this port.
+    ///
+    /// # Errors
+    /// As the system reports them.
+    pub fn udp(&self, port: u16) -> io::Result<std::net::UdpSocket> {
+        self.bind(Type::DGRAM, port).map(Into::into)
+    }
+
+    /// Opens a TCP connection. The caller sets the timeout.
+    ///
+    /// # Errors
+    /// As the system reports them.
+    pub async fn connect(&self, to: SocketAddr) -> io::Result<TcpStream> {
+        let socket = TcpSocket::from_std_stream(self.bind(Type::STREAM, 0)?.into());
+        socket.set_nodelay(true)?;
+        socket.connect(to).await
+    }
+
+    fn bind(&self, kind: Type, port: u16) -> io::Result<Socket> {
+        let address = SocketAddr::new(self.address, port);
+        let socket = Socket::new(Domain::for_address(address), kind, None)?;
+        if let Some(device) = &self.device {
+            bind_to_device(&socket, device)?;
+        }
+        socket.bind(&address.into())?;
+        socket.set_nonblocking(true)?;
+        Ok(socket)
+    }
+}
+
+#[cfg(target_os = "linux")]
+fn bind_to_device(socket: &Socket, device: &str) -> io::Result<()> {
+    socket.bind_device(Some(device.as_bytes()))
+}
+
+#[cfg(not(target_os = "linux"))]
+fn bind_to_device(_: &Socket, _: &str) -> io::Result<()> {
+    let text = "binding to a network device is supported on Linux only";
+    Err(io::Error::new(io::ErrorKind::Unsupported, text))
+}
+
+/// hickory's sockets, from a [`Source`] if there is one.
+#[derive(Clone, Default)]
+pub(crate) struct Sockets {
+    pub(crate) source: Option<Source>,
+    pub(crate) tokio: TokioRuntimeProvider,
+}
+
+impl RuntimeProvider for Sockets {
+    type Handle = TokioHandle;
+    type Timer = TokioTime;
+    type Udp = UdpSocket;
+    type Tcp = AsyncIoTokioAsStd<TcpStream>;
+
+    fn create_handle(&self) -> TokioHandle {
+        self.tokio.create_handle()
+    }
+
+    fn connect_tcp(
+        &self,
+        server: SocketAddr,
+        local: Option<SocketAddr>,
+        timeout: Option<Duration>,
+    ) -> BoxFuture<'static, io::Result<Self::Tcp>> {
+        let Some(source) = self.source.clone() else {
+            return self.tokio.connect_tcp(server, local, timeout);
+        };
+        Box::pin(async move {
+            let connecting = tokio::time::timeout(timeout.unwrap_or(CONNECT_TIMEOUT), source.connect(server));
+            connecting.await?.map(AsyncIoTokioAsStd)
+        })
+    }
+
+    fn bind_udp(&self, local: SocketAddr, server: SocketAddr) -> BoxFuture<'static, io::Result<UdpSocket>> {
+        match self.source.clone() {
+            Some(source) => Box::pin(async move { UdpSocket::from_std(source.udp(local.port())?) }),
+            None => self.tokio.bind_udp(local, server),
+        }
+    }
+}
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);

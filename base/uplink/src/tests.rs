@@ -1,0 +1,261 @@
+//! An office with three lines, which are cut silently, in virtual time.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use core_types::Domain;
+use dns::{Addresses, DnsError, MailExchanger};
+use listener::BoxStream;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::time::{sleep, timeout};
+
+use super::*;
+
+const RESOLVER: &str = "192.0.2.53:53";
+const SERVER: &str = "192.0.2.25:25";
+const ROUTER: &str = "192.168.1.1:53";
+
+#[derive(Default)]
+struct World {
+    /// Lines and servers.
+    dead: BTreeSet<String>,
+    /// The lines on which anything was sent.
+    used: BTreeSet<String>,
+}
+
+#[derive(Clone, Default)]
+struct Net(Arc<Mutex<World>>);
+
+/// Servers answer with the name of the line.
+struct Path {
+    net: Net,
+    line: String,
+    server: String,
+}
+
+impl Net {
+    fn cut(&self, names: &[&str]) {
+        self.0.lock().dead = names.iter().map(ToString::to_string).collect();
+    }
+
+    fn path(&self, line: &str, server: Option<&SocketAddr>) -> Arc<Path> {
+        Arc::new(Path {
+            net: self.clone(),
+            line: if line.is_empty() { "fibre" } else { line }.to_owned(),
+            server: server.map(ToString::to_string).unwrap_or_default(),
+        })
+    }
+}
+
+impl Sockets for Net {
+    fn outbound(&self, line: &Spec) -> Arc<dyn Outbound> {
+        self.path(&line.name, None)
+    }
+
+    fn dns(&self, line: &Spec, servers: &[SocketAddr], _: Dnssec) -> io::Result<Arc<dyn Dns>> {
+        Ok(self.path(&line.name, servers.first()))
+    }
+
+    fn name_servers(&self, configured: &[SocketAddr]) -> Vec<SocketAddr> {
+        configured.to_vec()
+    }
+
+    fn is_system_route(&self, line: &Spec, _: IpAddr) -> bool {
+        line.name == "fibre"
+    }
+}
+
+impl Path {
+    async fn round_trip(&self, server: &str) {
+        self.net.0.lock().used.insert(self.line.clone());
+        if self
+            .net
+            .0
+            .lock()
+            .dead
+            .iter()
+            .any(|name| *name == self.line || name == server)
+        {
+            std::future::pending::<()>().await;
+        }
+        sleep(Duration::from_millis(30)).await;
+    }
+}
+
+#[async_trait]
+impl Outbound for Path {
+    async fn connect(&self, to: SocketAddr) -> io::Result<BoxStream> {
+        self.round_trip(&to.to_string()).await;
+        let (near, mut far) = tokio::io::duplex(64);
+        far.write_all(self.line.as_bytes()).await?;
+        tokio::spawn(async move { far.read_u8().await });
+        Ok(Box::new(near))
+    }
+}
+
+#[async_trait]
+impl Dns for Path {
+    async fn mail_exchangers(&self, _: &Domain) -> Result<Vec<MailExchanger>, DnsError> {
+        Err(DnsError::NoSuchName)
+    }
+
+    async fn addresses(&self, _: &str) -> Result<Addresses, DnsError> {
+        Err(DnsError::NoSuchName)
+    }
+
+    async fn names(&self, _: IpAddr) -> Result<Vec<String>, DnsError> {
+        self.round_trip(&self.server).await;
+        Ok(vec![self.line.clone()])
+    }
+
+    async fn ping(&self) -> bool {
+        self.round_trip(&self.server).await;
+        true
+    }
+}
+
+async fn start(net: &Net, names: &[&str]) -> Arc<Uplinks> {
+    let spec = |(name, subnet): (&&str, u8)| Spec {
+        name: (*name).to_owned(),
+        source: Some([192, 168, subnet, 10].into()),
+        device: None,
+        is_metered: *name == "mobile",
+        resolvers: vec![([192, 168, subnet, 1], 53).into()],
+    };
+    let uplinks = Uplinks::new(names.iter().zip(1..).map(spec).collect(), Arc::new(net.clone()), false);
+    uplinks.set_targets(TargetKind::Resolver, vec![RESOLVER.parse().unwrap()]);
+    let probed = Arc::clone(&uplinks);
+    tokio::spawn(async move { probed.probe(&|_| None).await });
+    wait(5).await;
+    uplinks
+}
+
+async fn office() -> (Net, Arc<Uplinks>) {
+    let net = Net::default();
+    let uplinks = start(&net, &["fibre", "dsl", "mobile"]).await;
+    (net, uplinks)
+}
+
+async fn wait(seconds: u64) {
+    sleep(Duration::from_secs(seconds)).await;
+}
+
+/// The line that connects within the time; empty if none does.
+async fn line(outbound: Arc<dyn Outbound>, to: &str, millis: u64) -> String {
+    let mut name = Vec::new();
+    if let Ok(Ok(mut stream)) = timeout(Duration::from_millis(millis), outbound.connect(to.parse().unwrap())).await {
+        stream.read_buf(&mut name).await.unwrap();
+    }
+    String::from_utf8(name).unwrap()
+}
+
+fn states(uplinks: &Uplinks) -> Vec<State> {
+    uplinks.all().iter().map(|uplink| uplink.state()).collect()
+}
+
+#[tokio::test(start_paused = true)]
+async fn connections_move_to_the_second_line_then_the_hotspot_and_back() {
+    let (net, uplinks) = office().await;
+    assert_eq!(line(uplinks.outbound(), SERVER, 50).await, "fibre");
+    net.cut(&["fibre"]);
+    assert_eq!(line(uplinks.outbound(), SERVER, 1100).await, "dsl");
+    wait(300).await;
+    assert_eq!(states(&uplinks), [State::Down, State::Up, State::Unknown]);
+    assert_eq!(line(uplinks.outbound(), SERVER, 50).await, "dsl");
+    assert!(!net.0.lock().used.contains("mobile"));
+    net.cut(&["fibre", "dsl"]);
+    assert_eq!(line(uplinks.outbound(), SERVER, 6000).await, "mobile");
+    assert!(uplinks.is_metered_only());
+    assert_eq!(line(uplinks.unmetered_outbound(), SERVER, 20_000).await, "");
+    net.cut(&[]);
+    wait(8).await;
+    assert_eq!(line(uplinks.outbound(), SERVER, 50).await, "fibre");
+    assert_eq!(uplinks.all()[2].traffic(), (0, 6));
+}
+
+#[tokio::test(start_paused = true)]
+async fn dns_survives_the_line_of_a_public_resolver_or_a_router() {
+    for server in [RESOLVER, ROUTER] {
+        let (net, uplinks) = office().await;
+        let dns = uplinks
+            .dns(&[server.parse().unwrap()], &Dnssec::default(), Scope::ALL)
+            .unwrap();
+        for (dead, expected) in [(&[][..], "fibre"), (&["fibre"], "dsl"), (&["fibre", "dsl"], "mobile")] {
+            net.cut(dead);
+            for millis in [7000, 100] {
+                let answer = timeout(Duration::from_millis(millis), dns.names([192, 0, 2, 1].into())).await;
+                assert_eq!(answer, Ok(Ok(vec![expected.to_owned()])), "{server} {millis}");
+            }
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_open_connection_fails_with_its_line() {
+    let (net, uplinks) = office().await;
+    let mut stream = uplinks.outbound().connect(SERVER.parse().unwrap()).await.unwrap();
+    net.cut(&["fibre"]);
+    let read = timeout(Duration::from_secs(11), stream.read_to_end(&mut Vec::new())).await;
+    assert_eq!(read.unwrap().unwrap_err().to_string(), WENT_DOWN);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_dead_probe_target_does_not_stop_traffic() {
+    let (net, uplinks) = office().await;
+    net.cut(&[RESOLVER]);
+    wait(60).await;
+    assert!(uplinks.is_offline());
+    assert_eq!(line(uplinks.outbound(), SERVER, 50).await, "fibre");
+    wait(300).await;
+    assert_eq!(states(&uplinks)[0], State::Up);
+}
+
+#[tokio::test(start_paused = true)]
+async fn silence_counts_only_from_a_server_that_has_answered() {
+    let net = Net::default();
+    net.cut(&[RESOLVER]);
+    let uplinks = start(&net, &[]).await;
+    wait(60).await;
+    assert_eq!(states(&uplinks), [State::Unknown]);
+    uplinks.add_proven_targets(&[RESOLVER.parse().unwrap()]);
+    wait(40).await;
+    assert_eq!(states(&uplinks), [State::Down]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_without_uplinks_goes_through_a_gateway() {
+    let net = Net::default();
+    let (uplinks, path) = (start(&net, &[]).await, net.path("gateway", None));
+    uplinks.set_gateways(vec![Gateway {
+        node: NodeId(2),
+        is_metered: true,
+        outbound: path.clone(),
+        dns: path,
+    }]);
+    assert_eq!(line(uplinks.outbound(), SERVER, 50).await, "fibre");
+    net.cut(&["fibre"]);
+    assert_eq!(line(uplinks.outbound(), SERVER, 6000).await, "gateway");
+    assert_eq!(line(uplinks.unmetered_outbound(), SERVER, 20_000).await, "");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_private_address_is_not_looked_for_behind_other_lines() {
+    let (net, uplinks) = office().await;
+    net.cut(&["fibre"]);
+    assert_eq!(line(uplinks.outbound(), "10.0.0.5:389", 20_000).await, "");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_drain_ends_by_itself_and_is_bounded() {
+    let (_, uplinks) = office().await;
+    let fibre = &uplinks.all()[0];
+    fibre.drain(Duration::MAX);
+    assert_eq!(fibre.drained_for(), Some(core_types::limits::UPLINK_REST_MAX));
+    fibre.drain(Duration::from_secs(60));
+    assert_eq!(line(uplinks.outbound(), SERVER, 50).await, "dsl");
+    assert!(!fibre.finish_drain());
+    wait(60).await;
+    assert_eq!([fibre.finish_drain(), fibre.finish_drain()], [true, false]);
+    assert_eq!(line(uplinks.outbound(), SERVER, 50).await, "fibre");
+}

@@ -1,0 +1,113 @@
+//! The probed state of each node's uplinks. It is asked for and never stored, so it needs no quorum.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use config::Config;
+use core_types::{BoxFuture, NodeId};
+use serde::{Deserialize, Serialize};
+use transport::{Class, Handler, Protocol, Refused, RequestError, ServiceId};
+use uplink::State;
+
+use crate::Cluster;
+
+/// What a node knows about one of its uplinks.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct UplinkState {
+    /// Empty for the system routing of a node without uplinks.
+    pub name: String,
+    /// Whether its traffic is paid for.
+    pub is_metered: bool,
+    /// Whether an administrator has taken it out of use.
+    pub is_drained: bool,
+    /// Whether its probes succeed.
+    pub is_up: bool,
+    /// Why it is down, if it is.
+    pub problem: Option<String>,
+    pub(super) accepts_connections: bool,
+    pub(super) sent_bytes: u64,
+    pub(super) received_bytes: u64,
+}
+
+impl UplinkState {
+    /// Whether it is neither down nor drained.
+    #[must_use]
+    pub const fn is_usable(&self) -> bool {
+        self.problem.is_none() && !self.is_drained
+    }
+}
+
+/// The uplinks of a node. One of an older version reports none, and `None` means that the node does not answer.
+pub fn states(cluster: &Cluster, node: NodeId) -> BoxFuture<'_, Option<Vec<UplinkState>>> {
+    Box::pin(async move {
+        if node == cluster.identity.node() {
+            return Some(own(cluster));
+        }
+        match StateProtocol::call(cluster.transport.as_ref(), node, Class::Store, &(), TIMEOUT).await {
+            Err(RequestError::Starting(_)) => Some(Vec::new()),
+            result => result.ok(),
+        }
+    })
+}
+
+pub(super) fn own(cluster: &Cluster) -> Vec<UplinkState> {
+    let all = cluster.uplinks.all().iter().map(|uplink| {
+        let (sent_bytes, received_bytes) = uplink.traffic();
+        UplinkState {
+            name: uplink.spec.name.clone(),
+            is_metered: uplink.spec.is_metered,
+            is_drained: uplink.drained_for().is_some(),
+            is_up: uplink.state() == State::Up,
+            problem: uplink.problem(),
+            accepts_connections: accepts_connections(&cluster.config, &uplink.spec.name),
+            sent_bytes,
+            received_bytes,
+        }
+    });
+    all.collect()
+}
+
+/// Whether the Internet may reach the node over an uplink. Unless the uplinks alone name the public addresses, any
+/// unmetered one may have one.
+fn accepts_connections(config: &Config, name: &str) -> bool {
+    let is_published = |uplink: &config::Uplink| uplink.advertised.is_some() || uplink.hostname.is_some();
+    let is_known = config.listen.public.is_empty() && config.uplinks.iter().any(is_published);
+    let uplink = config.uplinks.iter().find(|uplink| uplink.name == name);
+    uplink.is_none_or(|uplink| is_published(uplink) || !(uplink.metered || is_known))
+}
+
+pub(super) fn register(cluster: &Arc<Cluster>) {
+    let service = Arc::new(StateService(Arc::clone(cluster)));
+    cluster.transport.register(StateProtocol::SERVICE, service);
+}
+
+struct StateProtocol;
+
+impl Protocol for StateProtocol {
+    type Request = ();
+    type Response = Vec<UplinkState>;
+    const SERVICE: ServiceId = ServiceId(80);
+    const VERSION: u8 = 1;
+}
+
+struct StateService(Arc<Cluster>);
+
+impl Handler<StateProtocol> for StateService {
+    async fn handle(&self, _: NodeId, (): ()) -> Result<Vec<UplinkState>, Refused> {
+        Ok(own(&self.0))
+    }
+}
+
+transport::impl_service!(StateService, StateProtocol);
+
+const TIMEOUT: Duration = Duration::from_secs(2);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn messages_keep_their_bytes() {
+        fixtures::v8!().check::<UplinkState>("uplink-state", StateProtocol::VERSION);
+    }
+}

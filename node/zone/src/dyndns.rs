@@ -1,0 +1,249 @@
+//! Sends addresses to a dynamic DNS service by the dyndns2 protocol.
+//!
+//! Services block a client that repeats an address, or that goes on after a refusal. So what was last sent and answered
+//! is in every node's report, which needs no quorum, and in the directory, which survives a restart.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::time::Duration;
+
+use admin_api::dns::{DnsRecord, UpdatePlan};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use core_types::Domain;
+use serde::{Deserialize, Serialize};
+use state::records::Scope;
+use tokio::time::timeout;
+
+use crate::Zones;
+use crate::addresses::View;
+use crate::provider::http::Http;
+use crate::provider::{Provider, UpdateError};
+use crate::stored::Published;
+
+/// The pause that services ask for after a fault of their own.
+const FAULT_PAUSE: Duration = Duration::from_secs(30 * 60);
+/// For looking up a host's present address.
+const RESOLVE_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// What a domain's service was last sent, and what it answered.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Status {
+    /// The [`Provider::revision`] that it is about.
+    revision: u32,
+    /// Grows with each request. It follows the clock, which orders the requests of a partition's sides.
+    serial: u32,
+    sent: BTreeMap<String, IpAddr>,
+    /// Why no more requests may be sent.
+    refusal: Option<String>,
+    /// In seconds since 1970.
+    paused_until: u32,
+}
+
+impl Status {
+    pub(crate) fn is_newer_than(&self, other: &Self) -> bool {
+        (self.revision, self.serial) > (other.revision, other.serial)
+    }
+}
+
+/// The addresses that a host may have. The protocol sets one: an edge's if one works, and IPv4 if there is any.
+fn candidates(view: &View, host: &str) -> BTreeSet<IpAddr> {
+    let own = view.best(|one| one.takes_mail && one.endpoint.hostname.as_deref() == Some(host));
+    let mut all = if own.is_empty() { view.mail() } else { own };
+    let is_edge = |address: &IpAddr| {
+        view.addresses
+            .iter()
+            .any(|one| one.is_edge && one.endpoint.address == *address)
+    };
+    let rank = |address: &IpAddr| (address.is_ipv6(), !is_edge(address));
+    let best = all.iter().map(rank).min();
+    all.retain(|address| Some(rank(address)) == best);
+    all
+}
+
+async fn resolve(zones: &Zones, host: &str) -> Vec<IpAddr> {
+    let found = timeout(RESOLVE_TIMEOUT, zones.dns.addresses(host)).await;
+    found
+        .ok()
+        .and_then(Result::ok)
+        .map(|found| found.known)
+        .unwrap_or_default()
+}
+
+/// What the first update would change. The protocol cannot test a login without an update.
+pub(crate) async fn preview(zones: &Zones, provider: &Provider, view: &View) -> UpdatePlan {
+    let mut plan = UpdatePlan::default();
+    for host in &provider.hosts {
+        let Some(wanted) = candidates(view, host).pop_first() else {
+            continue;
+        };
+        let record = |address: IpAddr| DnsRecord {
+            name: host.clone(),
+            kind: if address.is_ipv6() { "AAAA" } else { "A" }.to_owned(),
+            value: address.to_string(),
+        };
+        let found = resolve(zones, host).await;
+        plan.add.extend((!found.contains(&wanted)).then(|| record(wanted)));
+        let replaced = found
+            .into_iter()
+            .filter(|one| *one != wanted && one.is_ipv6() == wanted.is_ipv6());
+        plan.delete.extend(replaced.map(record));
+    }
+    plan.notes
+        .push("dyndns2 sets only addresses. Copy the other records from `everpost domain dns`.".to_owned());
+    plan
+}
+
+/// Sends the first update, at the administrator's command.
+pub(crate) async fn start(zones: &Zones, provider: &Provider, view: &View) -> Result<Status, UpdateError> {
+    let mut status = Status {
+        revision: provider.revision,
+        ..Status::default()
+    };
+    send(zones, provider, view, &mut status).await.map(|()| status)
+}
+
+/// Sends the addresses that have changed.
+pub(crate) async fn update(
+    zones: &Zones,
+    domain: &Domain,
+    provider: &Provider,
+    view: &View,
+) -> Result<(), UpdateError> {
+    let known = zones.shared().dyndns.get(domain.as_str()).cloned().unwrap_or_default();
+    let stored = zones
+        .directory()
+        .load::<Published>(&Scope::Domain(domain.clone()), "")
+        .await;
+    let mut status = stored.map(|stored| stored.value.dyndns).unwrap_or_default();
+    if status.is_newer_than(&known) {
+        // Without a quorum, a later update was not stored.
+        for (host, address) in status.sent.clone() {
+            if !resolve(zones, &host).await.contains(&address) {
+                status.sent.remove(&host);
+            }
+        }
+    } else {
+        status = known;
+    }
+    if status.revision > provider.revision {
+        return Err("this node has not received the new login yet".to_owned().into());
+    } else if status.revision < provider.revision {
+        status = Status {
+            revision: provider.revision,
+            ..Status::default()
+        };
+    }
+    let result = send(zones, provider, view, &mut status).await;
+    zones.shared().note_dyndns(domain.as_str(), &status);
+    result
+}
+
+async fn send(zones: &Zones, provider: &Provider, view: &View, status: &mut Status) -> Result<(), UpdateError> {
+    let now = zones.cluster.clock.now().seconds();
+    if let Some(why) = &status.refusal {
+        return Err(UpdateError::Stopped(why.clone()));
+    }
+    for host in &provider.hosts {
+        let mut candidates = candidates(view, host);
+        let is_current = status.sent.get(host).is_some_and(|sent| candidates.contains(sent));
+        let Some(address) = candidates.pop_first().filter(|_| !is_current) else {
+            continue;
+        };
+        let pause = Duration::from_secs(status.paused_until.saturating_sub(now).into());
+        // A longer pause was noted under a wrong clock.
+        if !pause.is_zero() && pause <= 3 * FAULT_PAUSE {
+            return Err(UpdateError::Throttled(pause));
+        }
+        let result = request(zones, provider, host, address).await;
+        match &result {
+            Ok(()) => _ = status.sent.insert(host.clone(), address),
+            Err(UpdateError::Unreachable(_)) => return result,
+            Err(UpdateError::Stopped(why)) => status.refusal = Some(why.clone()),
+            Err(UpdateError::Throttled(pause)) => status.paused_until = now.saturating_add(pause.as_secs() as u32),
+            // The service may have either address now.
+            Err(_) => _ = status.sent.remove(host),
+        }
+        status.serial = now.max(status.serial.saturating_add(1));
+        result?;
+        tracing::info!(host, %address, "dynamic DNS updated");
+    }
+    Ok(())
+}
+
+async fn request(zones: &Zones, provider: &Provider, host: &str, address: IpAddr) -> Result<(), UpdateError> {
+    let http = Http::new(zones, provider, "")?;
+    let has_path = http.endpoint.trim_start_matches("https://").contains('/');
+    let path = format!(
+        "{}?hostname={host}&myip={address}",
+        if has_path { "" } else { "/nic/update" }
+    );
+    let login = format!("Basic {}", STANDARD.encode(&provider.secret));
+    let response = http
+        .send("GET", &path, &[("authorization", &login)], String::new())
+        .await?;
+    interpret(response.status().as_u16(), &String::from_utf8_lossy(response.body()))
+}
+
+/// The body has the return code, whatever the status is.
+fn interpret(status: u16, body: &str) -> Result<(), UpdateError> {
+    let mut words = body.split_whitespace();
+    let why = match (words.next().unwrap_or_default(), status) {
+        ("good", _) if words.next() == Some("127.0.0.1") => "it ignores this client",
+        ("good" | "nochg", _) => return Ok(()),
+        ("nohost", _) => "the account does not have this host (nohost)",
+        ("notfqdn", _) => "it does not accept the host name (notfqdn)",
+        ("numhost", _) => "the host has several addresses (numhost)",
+        ("abuse", _) => "it has blocked the host (abuse)",
+        ("badagent" | "badsys", _) => "it does not accept this client",
+        ("!donator", _) => "the account's plan does not allow this (!donator)",
+        ("badauth", _) | (_, 401 | 403) => "it does not accept the user name or password (badauth)",
+        ("911" | "dnserr", _) | (_, 500..) => return Err(UpdateError::Throttled(FAULT_PAUSE)),
+        _ => "its response is not one of dyndns2",
+    };
+    Err(UpdateError::Stopped(format!(
+        "{why}; correct that, then run `everpost domain provider` again"
+    )))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::addresses::State;
+    use crate::testing::{addresses, view};
+
+    #[test]
+    fn a_refusal_stops_the_updates_and_a_fault_pauses_them() {
+        for body in ["good", "good 192.0.2.1\r\n", "nochg 192.0.2.1"] {
+            interpret(200, body).unwrap();
+        }
+        for (status, body) in [
+            (200, "badauth"),
+            (401, ""),
+            (200, "abuse"),
+            (200, "good 127.0.0.1"),
+            (404, "<html>"),
+        ] {
+            assert!(
+                matches!(interpret(status, body), Err(UpdateError::Stopped(_))),
+                "{body}"
+            );
+        }
+        for (status, body) in [(200, "911"), (200, "dnserr"), (503, "<html>")] {
+            assert!(
+                matches!(interpret(status, body), Err(UpdateError::Throttled(FAULT_PAUSE))),
+                "{body}"
+            );
+        }
+    }
+
+    #[test]
+    fn the_name_of_an_uplink_keeps_its_line_and_any_other_follows() {
+        let mut view = view("192.0.2.1 192.0.2.2 2001:db8::1");
+        view.addresses[0].endpoint.hostname = Some("dsl.a.test".to_owned());
+        view.addresses[0].state = State::Closed;
+        assert_eq!(candidates(&view, "dsl.a.test"), addresses("192.0.2.1"));
+        assert_eq!(candidates(&view, "mail.a.test"), addresses("192.0.2.2"));
+    }
+}

@@ -1,0 +1,101 @@
+//! The fallback relay: a smart host for mail that no uplink can deliver directly, like Postfix's `smtp_fallback_relay`.
+
+use admin_types::route_url::FALLBACK;
+use directory::Directory;
+use relay::{Fate, NO_EXIT, Outcome, Relay, Route, Task};
+
+use crate::route::{ROUTE_PREFIX, RouteSpec, parse_route};
+
+/// A second attempt, for the recipients whose servers could not be reached or refused our address.
+pub(crate) struct Fallback {
+    pub(crate) route: RouteSpec,
+    positions: Vec<usize>,
+}
+
+/// The fallback of a route. A backup MX has none, because the relay would send the mail back to it.
+pub(crate) async fn route_after(directory: &Directory, route: &RouteSpec) -> Option<RouteSpec> {
+    if route.next_hop != Route::Mx || route.is_relay {
+        return None;
+    }
+    let value = directory.query(|reader| reader.setting(&format!("{ROUTE_PREFIX}{FALLBACK}")));
+    parse_route(&value.await.ok()??)
+        .ok()
+        .filter(|fallback| fallback.next_hop != Route::Mx)
+}
+
+impl Fallback {
+    /// `None` if no recipient needs it, or none is set.
+    pub(crate) async fn after(directory: &Directory, route: &RouteSpec, outcomes: &[Outcome]) -> Option<Self> {
+        let needs = |outcome: &Outcome| {
+            outcome.is_path_failure() || outcome.is_address_refusal || outcome.reply.starts_with(NO_EXIT)
+        };
+        let positions = Vec::from_iter((0..outcomes.len()).filter(|at| outcomes.get(*at).is_some_and(needs)));
+        if positions.is_empty() {
+            return None;
+        }
+        let route = route_after(directory, route).await?;
+        Some(Self { route, positions })
+    }
+
+    /// Repeats the task over the relay, and updates its outcomes.
+    pub(crate) async fn run(&self, relay: &dyn Relay, task: Task<'_>, outcomes: &mut [Outcome]) {
+        let (route, envelope) = (&self.route.next_hop, &task.envelope.only(&self.positions));
+        let relayed = tokio::time::timeout_at(
+            task.deadline,
+            relay.hand_over(Task {
+                route,
+                envelope,
+                ..task
+            }),
+        )
+        .await;
+        for (position, relayed) in self.positions.iter().zip(relayed.unwrap_or_default()) {
+            if let Some(direct) = outcomes.get_mut(*position) {
+                *direct = combined(direct.clone(), relayed);
+            }
+        }
+    }
+}
+
+/// Mail bounces only if both ways refuse it for good.
+fn combined(direct: Outcome, relayed: Outcome) -> Outcome {
+    let reply = format!("{:.480}; fallback relay: {:.480}", direct.reply, relayed.reply);
+    let is_unreached = direct.is_unreached && relayed.is_unreached;
+    match (direct.fate, relayed.fate) {
+        (_, Fate::Sent { .. }) => relayed,
+        (Fate::Never, Fate::Later) => Outcome {
+            reply,
+            is_unreached,
+            ..relayed
+        },
+        _ => Outcome {
+            reply,
+            is_unreached,
+            ..direct
+        },
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use relay::Fate::{Later, Never, Sent};
+
+    use super::*;
+
+    #[test]
+    fn mail_bounces_only_if_both_ways_refuse_it() {
+        let outcome = |fate| Outcome {
+            fate,
+            ..crate::remote::later(relay::Status(4, 4, 1), String::new())
+        };
+        let sent = Sent { reports: false };
+        for (direct, relayed, expected) in [
+            (Never, sent, sent),
+            (Never, Later, Later),
+            (Later, Never, Later),
+            (Never, Never, Never),
+        ] {
+            assert_eq!(combined(outcome(direct), outcome(relayed)).fate, expected);
+        }
+    }
+}
