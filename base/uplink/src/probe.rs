@@ -108,7 +108,8 @@ impl Prober<'_> {
             })
             .await;
             while !self.is_spare() {
-                let due = self.uplink.facts.lock().heard_at.unwrap_or(ended).max(ended) + self.interval();
+                let heard_at = self.uplink.facts.lock().heard_at;
+                let due = heard_at.unwrap_or(ended).max(ended) + self.interval();
                 if due <= Instant::now() {
                     break;
                 }

@@ -104,11 +104,8 @@ pub(crate) async fn follow(zones: Arc<Zones>) {
 
 /// Whether a quorum has confirmed the replica lately.
 fn is_confirmed_within(zones: &Zones, lifetime: Duration) -> bool {
-    let (confirmed, snapshot) = (
-        zones.shared().confirmed.as_ref().map(|(at, _)| at.elapsed()),
-        zones.snapshot(),
-    );
-    let (Some(age), Some(snapshot)) = (confirmed, snapshot) else {
+    let confirmed = zones.shared().confirmed.as_ref().map(|(at, _)| at.elapsed());
+    let (Some(age), Some(snapshot)) = (confirmed, zones.snapshot()) else {
         return false;
     };
     age < lifetime
