@@ -20,6 +20,7 @@ NAMED_CONF = """
 options {
     directory "/var/lib"; pid-file none; session-keyfile none; listen-on-v6 { none; };
     allow-recursion { any; }; dnssec-validation no; notify no; querylog yes; max-cache-size 2m;
+    empty-zones-enable no;
 };
 controls { };
 include "/var/lib/update.key";
