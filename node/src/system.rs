@@ -9,9 +9,12 @@ use std::time::Duration;
 use async_trait::async_trait;
 use core_types::{BlockingPool, KvEngine, KvError, limits};
 use ctl::Exit;
+use parking_lot::Mutex;
 use platform::{LockError, RealDisk, SystemClock, SystemEntropy, TokioPool};
+use pnet_datalink::NetworkInterface;
 use raft::index::{FlushPolicy, Quarantined, RedbEngine, SledEngine, Values, WriteBack, quarantine};
 use relay::{Dns, Outbound};
+use tokio::time::Instant;
 use transport::{Resolver, Socket, SystemResolver};
 
 use cluster::StartError;
@@ -90,6 +93,13 @@ impl Network for SystemNetwork {
         }
     }
 
+    fn is_on_link(&self, address: IpAddr) -> bool {
+        interfaces()
+            .iter()
+            .flat_map(|interface| &interface.ips)
+            .any(|subnet| subnet.contains(address))
+    }
+
     fn is_system_route(&self, to: IpAddr, source: IpAddr, device: Option<&str>) -> bool {
         // Connecting a UDP socket chooses its address, and sends nothing.
         let chosen = |source: dns::Source| {
@@ -108,11 +118,23 @@ impl Network for SystemNetwork {
         if source.is_ipv6() == to.is_ipv6() {
             return chosen(source_of(source, device)) == Some(system);
         }
-        pnet_datalink::interfaces().iter().any(|interface| {
+        interfaces().iter().any(|interface| {
             let has = |address: IpAddr| interface.ips.iter().any(|network| network.ip() == address);
             has(system) && (has(source) || device == Some(&interface.name))
         })
     }
+}
+
+/// The network interfaces, at most a second old. Each DNS query needs them.
+fn interfaces() -> Arc<[NetworkInterface]> {
+    static CACHE: Mutex<Option<(Instant, Arc<[NetworkInterface]>)>> = Mutex::new(None);
+    let mut cache = CACHE.lock();
+    cache.take_if(|(at, _)| at.elapsed() >= Duration::from_secs(1));
+    Arc::clone(
+        &cache
+            .get_or_insert_with(|| (Instant::now(), pnet_datalink::interfaces().into()))
+            .1,
+    )
 }
 
 fn source_of(address: IpAddr, device: Option<&str>) -> dns::Source {
@@ -187,10 +209,10 @@ pub(crate) async fn open(config: &Config) -> Result<Environment, StartError> {
 /// Opens the data directory. After a kill -9 the last thread of the dead process may hold the lock a moment longer than
 /// the process is seen: so the lock is tried for a while.
 async fn open_data_dir(data_dir: &Path) -> Result<RealDisk, LockError> {
-    let deadline = tokio::time::Instant::now() + LOCK_TIMEOUT;
+    let deadline = Instant::now() + LOCK_TIMEOUT;
     loop {
         match RealDisk::open(data_dir) {
-            Err(LockError::InUse(_)) if tokio::time::Instant::now() < deadline => {
+            Err(LockError::InUse(_)) if Instant::now() < deadline => {
                 tokio::time::sleep(LOCK_POLL).await;
             }
             opened => return opened,

@@ -71,7 +71,7 @@ impl Uplinks {
     /// Best first. Among equals, the system's choice wins, because servers may know this node by that address.
     pub(crate) fn routes(&self, to: IpAddr, scope: Scope) -> Vec<Route> {
         let is_configured = self.get("").is_none();
-        if !(outbound::is_public(to) || is_configured && self.allow_private) {
+        if !(self.sockets.is_on_internet(to) || is_configured && self.allow_private) {
             return vec![Route::System];
         }
         let system = self

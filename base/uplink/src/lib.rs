@@ -16,13 +16,14 @@ use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use core_types::NodeId;
 use dns::{Dns, Dnssec};
 use outbound::Outbound;
 use parking_lot::Mutex;
 use tokio::sync::watch;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout_at};
 
 pub use failover::Scope;
 pub use line::{Spec, State, Uplink};
@@ -45,6 +46,15 @@ pub trait Sockets: Send + Sync {
 
     /// Whether system routing sends packets for `to` over this line.
     fn is_system_route(&self, line: &Spec, to: IpAddr) -> bool;
+
+    /// Whether an address is in a subnet of this machine. Such a host answers although every line is dead.
+    fn is_on_link(&self, address: IpAddr) -> bool;
+}
+
+impl dyn Sockets {
+    fn is_on_internet(&self, address: IpAddr) -> bool {
+        outbound::is_public(address) && !self.is_on_link(address)
+    }
 }
 
 /// The uplinks of this node.
@@ -58,6 +68,8 @@ pub struct Uplinks {
     detours: Mutex<BTreeMap<SocketAddr, (failover::Route, Instant)>>,
     gateways: Mutex<Vec<Gateway>>,
     edges: Mutex<Vec<Edge>>,
+    /// The last moment at which an edge is known to have been connected.
+    edges_lost_at: Mutex<Option<Instant>>,
 }
 
 /// Another node of this site that reaches the Internet.
@@ -110,7 +122,7 @@ impl Uplinks {
             specs.push(Spec::default());
         }
         let changes = Arc::<Changes>::default();
-        let open = |spec: Spec| Arc::new(Uplink::new(sockets.outbound(&spec), spec, Arc::clone(&changes)));
+        let open = |spec: Spec| Arc::new(Uplink::new(Arc::clone(&sockets), spec, Arc::clone(&changes)));
         Arc::new(Self {
             all: specs.into_iter().map(open).collect(),
             sockets,
@@ -120,6 +132,7 @@ impl Uplinks {
             detours: Mutex::default(),
             gateways: Mutex::default(),
             edges: Mutex::default(),
+            edges_lost_at: Mutex::default(),
         })
     }
 
@@ -200,14 +213,28 @@ impl Uplinks {
     pub fn set_edges(&self, edges: Vec<Edge>) {
         let key = |edge: &Edge| (edge.hostname.clone(), edge.addresses.clone(), edge.is_connected);
         let before = std::mem::replace(&mut *self.edges.lock(), edges.clone());
+        if before.iter().any(|edge| edge.is_connected) {
+            *self.edges_lost_at.lock() = (!edges.is_empty()).then(Instant::now);
+        }
         if before.iter().map(key).ne(edges.iter().map(key)) {
             self.changes.announce();
         }
     }
 
+    /// Waits for an edge to be connected, if the last one was lost only just now: it is being dialled over another line.
+    pub async fn wait_for_edge(&self) {
+        let (mut changes, lost_at) = (self.changes(), *self.edges_lost_at.lock());
+        while let Some(lost_at) = lost_at
+            && !self.edges().iter().any(|edge| edge.is_connected)
+            && timeout_at(lost_at + REDIAL_TIME, changes.changed()).await.is_ok()
+        {}
+    }
+
     /// Whether an address is reached over an uplink. Behind another line, a private address is another host.
     #[must_use]
     pub fn is_external(&self, address: IpAddr) -> bool {
-        self.allow_private || outbound::is_public(address)
+        self.allow_private || self.sockets.is_on_internet(address)
     }
 }
+
+const REDIAL_TIME: Duration = Duration::from_secs(15);

@@ -10,8 +10,8 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, timeout};
 
-use crate::Changes;
 use crate::probe::ROUND_TIMEOUT;
+use crate::{Changes, Sockets};
 
 /// An uplink as it is configured.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -54,13 +54,17 @@ pub struct Uplink {
     pub spec: Spec,
     /// Its connections, whatever its state.
     pub(crate) connector: Arc<dyn Outbound>,
+    pub(crate) sockets: Arc<dyn Sockets>,
     pub(crate) facts: Mutex<Facts>,
     /// Asks for a probe.
     pub(crate) suspicion: Notify,
     /// Fires after each probe.
     pub(crate) probed: watch::Sender<()>,
-    /// Fires when its connections are to be given up.
+    /// Fires when it goes down, which ends attempts to connect.
     pub(crate) failures: watch::Sender<()>,
+    /// Fires while it is down and another route is known to work, which ends its open connections. Until then they may
+    /// outlast the outage.
+    pub(crate) replacements: watch::Sender<()>,
     changes: Arc<Changes>,
 }
 
@@ -73,19 +77,22 @@ pub(crate) struct Facts {
     drained_until: Option<Instant>,
     observed: Option<IpAddr>,
     has_alternative: bool,
+    pub(crate) is_site_link: bool,
     sent_bytes: u64,
     received_bytes: u64,
     /// When a server on the Internet was last heard.
     pub(crate) heard_at: Option<Instant>,
-    /// The last public address that accepted a connection.
+    /// The last mail server that accepted a connection.
     pub(crate) last_destination: Option<SocketAddr>,
 }
 
 impl Uplink {
-    pub(crate) fn new(connector: Arc<dyn Outbound>, spec: Spec, changes: Arc<Changes>) -> Self {
+    pub(crate) fn new(sockets: Arc<dyn Sockets>, spec: Spec, changes: Arc<Changes>) -> Self {
         Self {
+            connector: sockets.outbound(&spec),
             spec,
-            connector,
+            sockets,
+            replacements: watch::Sender::default(),
             facts: Mutex::default(),
             suspicion: Notify::new(),
             probed: watch::Sender::default(),
@@ -106,6 +113,13 @@ impl Uplink {
         self.facts.lock().problem.clone()
     }
 
+    /// Whether it reaches other sites and has never reached the Internet, like a leased line. It is no fault that such an
+    /// uplink is down.
+    #[must_use]
+    pub fn is_site_link(&self) -> bool {
+        self.facts.lock().is_site_link
+    }
+
     /// Whether it is neither down nor drained.
     #[must_use]
     pub fn is_usable(&self) -> bool {
@@ -121,7 +135,8 @@ impl Uplink {
     pub fn confirm(&self) {
         self.facts.lock().heard_at = Some(Instant::now());
         if self.state() == State::Down {
-            self.set_state(State::Up, None);
+            // The answer may have come back through the router from inside the office.
+            self.suspect();
         }
     }
 
@@ -206,7 +221,7 @@ impl Uplink {
         self.facts.lock().has_alternative = has_alternative;
     }
 
-    /// Whether its connections are given up when it fails. Without another way, they may as well outlast the outage.
+    /// Whether attempts to connect are given up when it fails, because the caller may have another way.
     pub(crate) fn fails_fast(&self) -> bool {
         self.spec.source.is_some() || self.facts.lock().has_alternative
     }

@@ -13,7 +13,7 @@ use futures_util::future::{join_all, select_ok};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use crate::stream::SUSPECT_AFTER;
-use crate::{State, Uplink, Uplinks};
+use crate::{Scope, State, Uplink, Uplinks};
 
 /// Why a server is probed, the preferred kind first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -40,8 +40,9 @@ pub(crate) struct Targets {
 }
 
 impl Uplinks {
-    /// Replaces the servers of one kind.
-    pub fn set_targets(&self, kind: TargetKind, servers: Vec<SocketAddr>) {
+    /// Replaces the servers of one kind. Unless the operator named them, only those on the Internet count.
+    pub fn set_targets(&self, kind: TargetKind, mut servers: Vec<SocketAddr>) {
+        servers.retain(|server| kind == TargetKind::Configured || self.sockets.is_on_internet(server.ip()));
         let before = self.targets.lock().by_kind.insert(kind, servers.clone());
         if before.unwrap_or_default() != servers {
             self.all.iter().for_each(|uplink| uplink.suspect());
@@ -70,6 +71,7 @@ impl Uplinks {
                 site_paths,
                 answered: None,
                 had_site_path: false,
+                had_answer: false,
                 rounds: 0,
             };
             prober.run()
@@ -87,6 +89,7 @@ struct Prober<'a> {
     /// Who answered in the last round.
     answered: Option<Target>,
     had_site_path: bool,
+    had_answer: bool,
     rounds: usize,
 }
 
@@ -100,6 +103,7 @@ impl Prober<'_> {
             }
             self.round().await;
             self.uplink.probed.send_replace(());
+            self.end_stranded_connections().await;
             let ended = Instant::now();
             sleep(if self.uplink.spec.is_metered {
                 METERED_PAUSE
@@ -124,6 +128,32 @@ impl Prober<'_> {
         }
     }
 
+    /// Ends the connections of uplinks that are down, once this uplink or a gateway has shown that it works.
+    async fn end_stranded_connections(&self) {
+        let mut works = self.uplink.state() == State::Up;
+        if self.uplink.state() == State::Down && self.uplink.replacements.receiver_count() > 0 {
+            let (gateways, (targets, _)) = (self.uplinks.usable_gateways(Scope::ALL), self.targets());
+            let mut attempts = Vec::new();
+            for gateway in &gateways {
+                attempts.extend(
+                    targets
+                        .iter()
+                        .take(2)
+                        .map(|(_, server)| gateway.outbound.connect(*server)),
+                );
+            }
+            works = !attempts.is_empty() && matches!(timeout(2 * ROUND_TIMEOUT, select_ok(attempts)).await, Ok(Ok(_)));
+        }
+        for uplink in self
+            .uplinks
+            .all
+            .iter()
+            .filter(|uplink| works && uplink.state() == State::Down)
+        {
+            uplink.replacements.send_replace(());
+        }
+    }
+
     fn is_spare(&self) -> bool {
         self.uplink.spec.is_metered && self.uplinks.has_unmetered()
     }
@@ -140,17 +170,18 @@ impl Prober<'_> {
     async fn round(&mut self) {
         let (begun, (targets, silence_counts)) = (Instant::now(), self.targets());
         let answered = timeout(ROUND_TIMEOUT, self.first_answer(&targets)).await.ok().flatten();
-        let answered_before = std::mem::replace(&mut self.answered, answered);
+        self.answered = answered;
+        self.had_answer |= answered.is_some();
         let site_path = (self.site_paths)(&self.uplink.spec.name);
         self.had_site_path |= site_path == Some(true);
         self.rounds += 1;
         let is_heard = silence_counts && self.uplink.facts.lock().heard_at.is_some_and(|at| at > begun);
-        // A leased line reaches only other sites. But right after a cut, their paths may still look alive.
-        let is_site_link = site_path == Some(true) && answered_before.is_none();
+        let is_site_link = site_path == Some(true) && !self.had_answer;
+        self.uplink.facts.lock().is_site_link = is_site_link;
         if let Some((_, server)) = answered {
             self.uplinks.add_proven_targets(&[server]);
         }
-        let (state, problem) = if answered.is_some() || is_heard || is_site_link {
+        let (state, problem) = if answered.is_some() || is_heard || (is_site_link && !silence_counts) {
             (State::Up, None)
         } else if silence_counts {
             let servers = Vec::from_iter(targets.iter().take(2).map(|(_, server)| server.to_string()));

@@ -12,7 +12,7 @@ use core_types::BoxFuture;
 use listener::BoxStream;
 use outbound::Outbound;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::time::timeout;
+use tokio::time::{Sleep, sleep, timeout};
 
 use crate::{State, Uplink};
 
@@ -53,10 +53,12 @@ impl Outbound for Connector {
             result = attempt => result?,
             _ = failures.changed() => return Err(went_down()),
         };
-        if !outbound::is_public(to.ip()) {
+        if !uplink.sockets.is_on_internet(to.ip()) {
             return Ok(stream);
         }
-        uplink.facts.lock().last_destination = Some(to);
+        if SMTP_PORTS.contains(&to.port()) && uplink.observed() != Some(to.ip()) {
+            uplink.facts.lock().last_destination = Some(to);
+        }
         uplink.confirm();
         Ok(Box::new(Tracked {
             stream,
@@ -64,6 +66,8 @@ impl Outbound for Connector {
             write_failure: Failure::of(uplink),
             uplink: Arc::clone(uplink),
             was_blocked: false,
+            awaits_reply: false,
+            reply_due: None,
         }))
     }
 }
@@ -75,6 +79,8 @@ struct Tracked {
     read_failure: Failure,
     write_failure: Failure,
     was_blocked: bool,
+    awaits_reply: bool,
+    reply_due: Option<Pin<Box<Sleep>>>,
 }
 
 /// The next failure of an uplink; `None` once it has happened.
@@ -82,7 +88,7 @@ struct Failure(Option<BoxFuture<'static, ()>>);
 
 impl Failure {
     fn of(uplink: &Uplink) -> Self {
-        let mut failures = uplink.failures.subscribe();
+        let mut failures = uplink.replacements.subscribe();
         Self(Some(Box::pin(async move {
             let _ = failures.changed().await;
         })))
@@ -105,8 +111,19 @@ impl AsyncRead for Tracked {
     ) -> Poll<io::Result<()>> {
         let before = buffer.filled().len();
         if Pin::new(&mut self.stream).poll_read(context, buffer)?.is_pending() {
+            if std::mem::take(&mut self.awaits_reply) && self.reply_due.is_none() {
+                self.reply_due = Some(Box::pin(sleep(SUSPECT_AFTER)));
+            }
+            if self
+                .reply_due
+                .take_if(|due| due.as_mut().poll(context).is_ready())
+                .is_some()
+            {
+                self.uplink.suspect();
+            }
             return self.read_failure.poll(context);
         }
+        (self.awaits_reply, self.reply_due) = (false, None);
         if buffer.filled().len() > before {
             self.uplink.add_traffic(0, (buffer.filled().len() - before) as u64);
             self.uplink.confirm();
@@ -122,6 +139,7 @@ impl AsyncWrite for Tracked {
             return self.write_failure.poll(context);
         };
         self.uplink.add_traffic(count as u64, 0);
+        self.awaits_reply = true;
         // Only acknowledgements make room in a full send buffer. So an upload that crowds out the probes keeps its line.
         if std::mem::take(&mut self.was_blocked) {
             self.uplink.confirm();
@@ -142,6 +160,7 @@ fn went_down() -> io::Error {
     io::Error::new(io::ErrorKind::NetworkDown, WENT_DOWN)
 }
 
+const SMTP_PORTS: [u16; 3] = [25, 465, 587];
 /// How long a request may go unanswered before its uplink is probed and the next route is tried.
 pub(crate) const SUSPECT_AFTER: Duration = Duration::from_secs(1);
 /// For so long after a failure, connections are refused at once, so that work that had chosen the uplink moves on.

@@ -1,7 +1,6 @@
 //! An office with three lines, which are cut silently, in virtual time.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use async_trait::async_trait;
 use core_types::Domain;
@@ -63,6 +62,10 @@ impl Sockets for Net {
 
     fn is_system_route(&self, line: &Spec, _: IpAddr) -> bool {
         line.name == "fibre"
+    }
+
+    fn is_on_link(&self, address: IpAddr) -> bool {
+        address == IpAddr::from([198, 51, 100, 1])
     }
 }
 
@@ -126,7 +129,7 @@ async fn start(net: &Net, names: &[&str]) -> Arc<Uplinks> {
     let uplinks = Uplinks::new(names.iter().zip(1..).map(spec).collect(), Arc::new(net.clone()), false);
     uplinks.set_targets(TargetKind::Resolver, vec![RESOLVER.parse().unwrap()]);
     let probed = Arc::clone(&uplinks);
-    tokio::spawn(async move { probed.probe(&|_| None).await });
+    tokio::spawn(async move { probed.probe(&|name| (name == "leased").then_some(true)).await });
     wait(5).await;
     uplinks
 }
@@ -258,4 +261,36 @@ async fn a_drain_ends_by_itself_and_is_bounded() {
     wait(60).await;
     assert_eq!([fibre.finish_drain(), fibre.finish_drain()], [true, false]);
     assert_eq!(line(uplinks.outbound(), SERVER, 50).await, "fibre");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_connection_outlasts_an_outage_of_all_lines() {
+    let (net, uplinks) = office().await;
+    let mut stream = uplinks.outbound().connect(SERVER.parse().unwrap()).await.unwrap();
+    net.cut(&["fibre", "dsl", "mobile"]);
+    assert!(
+        timeout(Duration::from_secs(60), stream.read_to_end(&mut Vec::new()))
+            .await
+            .is_err()
+    );
+    assert!(uplinks.is_offline());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leased_line_does_not_stand_in_for_the_internet() {
+    let net = Net::default();
+    net.cut(&["leased"]);
+    let uplinks = start(&net, &["fibre", "leased", "mobile"]).await;
+    wait(30).await;
+    net.cut(&["leased", "fibre"]);
+    assert_eq!(line(uplinks.outbound(), SERVER, 7000).await, "mobile");
+    assert!(uplinks.all()[1].is_site_link());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_router_with_a_public_address_proves_nothing() {
+    let (_, uplinks) = office().await;
+    uplinks.set_targets(TargetKind::Resolver, vec!["198.51.100.1:53".parse().unwrap()]);
+    wait(10).await;
+    assert_eq!(states(&uplinks), [State::Unknown; 3]);
 }

@@ -89,6 +89,11 @@ pub trait Network: Send + Sync + 'static {
         false
     }
 
+    /// Whether an address is in a subnet of this machine.
+    fn is_on_link(&self, _address: IpAddr) -> bool {
+        false
+    }
+
     /// QUIC's settings on this network.
     fn tuning(&self) -> transport::Tuning {
         transport::Tuning::default()

@@ -29,12 +29,16 @@ pub struct ShutdownGuard {
     /// Triggers [`Cluster::shutdown`].
     pub stopper: Stopper,
     transport: Arc<Transport>,
+    uplinks: Arc<uplink::Uplinks>,
 }
 
 impl Drop for ShutdownGuard {
     fn drop(&mut self) {
         // Services hold the transport, and it holds them.
         self.transport.abandon();
+        // So do gateways and edges, and its resolver holds those.
+        self.uplinks.set_gateways(Vec::new());
+        self.uplinks.set_edges(Vec::new());
     }
 }
 
@@ -84,6 +88,7 @@ impl Cluster {
         let guard = ShutdownGuard {
             stopper,
             transport: Arc::clone(&transport),
+            uplinks: Arc::clone(&uplinks),
         };
 
         let fence = Fence::open(disk.as_ref());

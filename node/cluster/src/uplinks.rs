@@ -131,7 +131,7 @@ pub fn of_all(cluster: &Cluster) -> BoxFuture<'_, Result<Vec<api::NodeUplinks>, 
                 let state = match ways.as_ref().map(|ways| state_of(uplink, ways, has_others)) {
                     None => "unknown",
                     Some(_) if rests.contains(&uplink.name) => "rests",
-                    Some(_) if probed.problem.is_some() => "down",
+                    Some(_) if probed.problem.is_some() && !probed.is_site_link => "down",
                     Some(_) if probed.is_up => "works",
                     Some(by_other_sites) => by_other_sites,
                 };
@@ -141,7 +141,7 @@ pub fn of_all(cluster: &Cluster) -> BoxFuture<'_, Result<Vec<api::NodeUplinks>, 
                     metered: uplink.is_metered,
                     inbound: inbound(row.node, &uplink.name),
                     state: state.to_owned(),
-                    problem: probed.problem,
+                    problem: probed.problem.filter(|_| state == "down"),
                     sent_bytes: probed.sent_bytes,
                     received_bytes: probed.received_bytes,
                 }
@@ -237,7 +237,7 @@ pub(crate) fn spawn_all(cluster: &Arc<Cluster>, tasks: &mut JoinSet<()>) {
     tasks.spawn(async move {
         let site_paths = |name: &str| {
             let mut working = ways(&cluster);
-            working.retain(|way| !way.is_silent && !way.uplink.is_empty());
+            working.retain(|way| !way.is_silent && !way.uplink.is_empty() && !way.observed.is_empty());
             (!working.is_empty()).then(|| working.iter().any(|way| way.uplink == name))
         };
         cluster.uplinks.probe(&site_paths).await;
@@ -317,6 +317,12 @@ fn close_dead(cluster: &Cluster, worked: &mut BTreeMap<String, Instant>) -> bool
     for uplink in &cluster.config.uplinks {
         let since = worked.entry(uplink.name.clone()).or_insert(now);
         let is_used = ways.iter().any(|way| way.uplink == uplink.name && !way.is_silent);
+        let is_up = cluster
+            .uplinks
+            .get(&uplink.name)
+            .is_some_and(|line| line.state() == uplink::State::Up);
+        // Behind NAT, the one path through an edge may be at another node.
+        let is_used = is_used || (is_up && !cluster.uplinks.edges().is_empty());
         if is_used || !is_needed(uplink.metered, &ways) || resting(cluster).contains(&uplink.name) {
             *since = now;
         } else if now.duration_since(*since) >= DEAD_AFTER {

@@ -10,7 +10,12 @@ use crate::selection::{self, Candidate, Distance};
 use crate::{Egress, exits};
 
 pub(super) async fn run(egress: &Egress, task: Task<'_>) -> Vec<Outcome> {
+    let has_fallback = *task.route == Route::Mx && exits::has_fallback(egress).await;
+    if has_fallback && egress.port_25.is_blocked(egress.cluster.uplinks.epoch()) {
+        return not_tried(&task, NO_EXIT.to_owned());
+    }
     let mut attempt = Attempt {
+        has_fallback,
         egress,
         task,
         recipients: Recipients::new(task.envelope.recipients.len()),
@@ -33,8 +38,12 @@ pub(super) async fn run(egress: &Egress, task: Task<'_>) -> Vec<Outcome> {
         }
     }
     let outcomes = attempt.recipients.finish(attempt.is_degraded, &deferral(reason));
+    if has_fallback {
+        egress
+            .port_25
+            .note(egress.cluster.uplinks.epoch(), task.destination, &outcomes);
+    }
     // What every exit hears is more likely about the message, and its sender gets a bounce.
-    let has_fallback = !attempt.refusals.is_empty() && exits::has_fallback(egress).await;
     if has_fallback || outcomes.iter().any(|outcome| outcome.fate != Fate::Never) {
         for (candidate, refusal) in &attempt.refusals {
             egress.refusals.note(candidate, refusal);
@@ -46,6 +55,7 @@ pub(super) async fn run(egress: &Egress, task: Task<'_>) -> Vec<Outcome> {
 struct Attempt<'a> {
     egress: &'a Egress,
     task: Task<'a>,
+    has_fallback: bool,
     recipients: Recipients,
     tried: Vec<Candidate>,
     /// Those that got no connection although their lines work.
@@ -70,8 +80,8 @@ impl Attempt<'_> {
             all.retain(|one| one.distance != Distance::Line);
         }
         let is_poor = |one: &Candidate| one.is_down || (one.distance == Distance::Any && one.exit.is_metered);
-        if *self.task.route == Route::Mx && all.iter().any(is_poor) && exits::has_fallback(self.egress).await {
-            all.retain(|one| !is_poor(one));
+        if self.has_fallback {
+            all.retain(|one| !is_poor(one) && !self.unconnected.iter().any(|other| other.has_address_of(one)));
         }
         if self.failures > 0 {
             all.retain(|one| !one.is_down);
@@ -101,8 +111,9 @@ impl Attempt<'_> {
                 outcome.reply = format!("{NO_CONNECTION}: {:.900}", outcome.reply);
                 (outcome.status, outcome.is_unreached) = (Status(4, 4, 1), true);
             }
-            let is_degraded = self.is_degraded || egress.cluster.uplinks.epoch() != epoch;
-            outcome.is_address_refusal |= is_degraded && may_deny_relay(self.task.route, outcome);
+            let uplinks = &egress.cluster.uplinks;
+            let may_be_spare = self.is_degraded || uplinks.epoch() != epoch || uplinks.all().len() > 1;
+            outcome.is_address_refusal |= may_be_spare && may_deny_relay(self.task.route, outcome);
         }
         egress.blocked.note(&candidate, &outcomes, &self.unconnected);
         if let Some(refusal) = outcomes.iter().find(|outcome| outcome.is_address_refusal) {
@@ -155,7 +166,7 @@ pub(super) fn not_tried(task: &Task<'_>, reply: String) -> Vec<Outcome> {
     vec![deferral(reply); task.envelope.recipients.len()]
 }
 
-const fn deferral(reply: String) -> Outcome {
+pub(super) const fn deferral(reply: String) -> Outcome {
     Outcome {
         fate: Fate::Later,
         status: Status(4, 4, 4),
@@ -179,6 +190,8 @@ struct Findings {
     answer: Option<Outcome>,
     address_refusal: Option<Outcome>,
     path_failure: Option<Outcome>,
+    /// A better exit than the one that was refused got no connection.
+    was_unconnected: bool,
 }
 
 impl Recipients {
@@ -205,6 +218,7 @@ impl Recipients {
                 findings.answer.is_none(),
                 "a recipient with an answer is not tried again"
             );
+            findings.was_unconnected |= findings.address_refusal.is_none() && outcome.status == Status(4, 4, 1);
             let slot = if outcome.is_address_refusal {
                 &mut findings.address_refusal
             } else if outcome.is_path_failure() {
@@ -218,7 +232,7 @@ impl Recipients {
 
     /// A refusal of our address is not final while an exit `is_missing` that the server may accept.
     fn finish(self, is_missing: bool, untried: &Outcome) -> Vec<Outcome> {
-        let soften = |refusal: Outcome| match is_missing {
+        let soften = |refusal: Outcome, was_unconnected: bool| match is_missing || was_unconnected {
             false => refusal,
             true => Outcome {
                 fate: Fate::Later,
@@ -229,7 +243,10 @@ impl Recipients {
             },
         };
         let outcome = |findings: Findings| {
-            let known = findings.answer.or_else(|| findings.address_refusal.map(soften));
+            let refusal = findings
+                .address_refusal
+                .map(|refusal| soften(refusal, findings.was_unconnected));
+            let known = findings.answer.or(refusal);
             known.or(findings.path_failure).unwrap_or_else(|| untried.clone())
         };
         self.0.into_iter().map(outcome).collect()
@@ -273,6 +290,26 @@ mod tests {
             .into_iter()
             .map(|one| one.fate);
         assert_eq!(Vec::from_iter(fates), [sent, sent, Fate::Never, Fate::Later]);
+    }
+
+    #[test]
+    fn a_refusal_is_not_final_after_a_better_exit_got_no_connection() {
+        let unconnected = Outcome {
+            status: Status(4, 4, 1),
+            is_unreached: true,
+            ..deferral(String::new())
+        };
+        let refused = outcome(Fate::Never, true);
+        for (tries, fate) in [
+            ([&unconnected, &refused], Fate::Later),
+            ([&refused, &unconnected], Fate::Never),
+        ] {
+            let mut recipients = Recipients::new(1);
+            for tried in tries {
+                recipients.record(&[0], vec![tried.clone()]);
+            }
+            assert_eq!(recipients.finish(false, &unconnected)[0].fate, fate);
+        }
     }
 
     #[test]

@@ -27,6 +27,10 @@ pub(super) async fn for_route(egress: &Egress, route: &Route) -> Result<Vec<Cand
         return Ok(unnamed(egress));
     }
     let mut all = named(egress).await?;
+    if all.iter().any(|one| one.distance == Distance::Edge) && !all.iter().any(Candidate::is_good) {
+        egress.cluster.uplinks.wait_for_edge().await;
+        all = named(egress).await?;
+    }
     if all.iter().all(|one| one.distance == Distance::Edge) {
         all.extend(unnamed(egress));
     } else if !all

@@ -40,7 +40,7 @@ use transport::{Rpc, ServiceId};
 use uplink::Scope;
 
 pub use self::client::relay_client;
-use self::selection::{Blocked, Candidate, Distance, Refusals};
+use self::selection::{Blocked, Candidate, Distance, Port25, Refusals};
 use self::tunnel::{ANY_UNMETERED, ANY_UPLINK, Through, Tunnels};
 use cluster::uplinks;
 use cluster::{Cluster, StartError};
@@ -62,6 +62,7 @@ pub struct Egress {
     /// What the last test that came to an answer found, by the names of this node's uplinks.
     troubles: Mutex<BTreeMap<String, Option<String>>>,
     blocked: Blocked,
+    port_25: Port25,
     refusals: Refusals,
     states: Mutex<exits::StateCache>,
     /// Attempts through other nodes.
@@ -123,6 +124,7 @@ impl Egress {
             own: own.collect(),
             plain: Arc::new(plain),
             own_dns: own_dns.map_err(client::unusable_dns)?,
+            port_25: Port25::default(),
             refusals: Refusals::default(),
             states: Mutex::default(),
             troubles: Mutex::default(),
@@ -363,6 +365,10 @@ pub fn checks(egress: &Egress) -> BoxFuture<'_, Vec<api::Check>> {
     Box::pin(async move {
         let all = exits::named(egress).await.unwrap_or_default();
         let mut checks = inbound::Known::read(egress).await.unwrap_or_default().checks();
+        if egress.port_25.is_blocked(egress.cluster.uplinks.epoch()) {
+            let message = "no uplink could connect to the last three domains; mail goes to the fallback relay.";
+            checks.push(HealthCode::UplinkBlocked.check(message.to_owned()));
+        }
         checks.extend(egress.refusals.checks());
         for candidate @ Candidate { exit, is_blocked, .. } in &all {
             let name = candidate.title();

@@ -3,12 +3,12 @@
 //! Whether port 25 is open cannot be asked without somebody to connect to, and no stranger is called for that. The mail itself tells: an exit
 //! that got no connection where the next one did is *blocked*, and comes last for a while.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use admin_types::{Check, HealthCode};
 use core_types::limits::EXITS_PER_ATTEMPT_MAX;
-use core_types::{Entropy, NodeId};
+use core_types::{Domain, Entropy, NodeId};
 use parking_lot::Mutex;
 use relay::{Outcome, Status};
 use state::rows::Exit;
@@ -156,6 +156,41 @@ impl Refusals {
     }
 }
 
+/// Notices that every exit drops port 25, so that mail for the fallback relay does not wait for each server in turn.
+#[derive(Default)]
+pub(super) struct Port25(Mutex<Option<Streak>>);
+
+/// The domains that took no connection since the last one that did, within one state of the uplinks.
+struct Streak {
+    epoch: u64,
+    domains: BTreeSet<Domain>,
+    last: Instant,
+}
+
+impl Port25 {
+    pub(super) fn note(&self, epoch: u64, domain: &Domain, outcomes: &[Outcome]) {
+        let mut streak = self.0.lock();
+        if is_unconnected(outcomes) {
+            let current = streak.take().filter(|streak| streak.epoch == epoch);
+            let mut domains = current.map(|streak| streak.domains).unwrap_or_default();
+            domains.extend((domains.len() < BLOCKED_DOMAINS).then(|| domain.clone()));
+            *streak = Some(Streak {
+                epoch,
+                domains,
+                last: Instant::now(),
+            });
+        } else if outcomes.iter().any(|outcome| outcome.remote.is_some()) {
+            *streak = None;
+        }
+    }
+
+    pub(super) fn is_blocked(&self, epoch: u64) -> bool {
+        self.0.lock().as_ref().is_some_and(|streak| {
+            streak.epoch == epoch && streak.domains.len() == BLOCKED_DOMAINS && streak.last.elapsed() < BLOCKED_FOR
+        })
+    }
+}
+
 /// Since when exits have been blocked.
 #[derive(Default)]
 pub(super) struct Blocked(Mutex<BTreeMap<(NodeId, String), Instant>>);
@@ -187,6 +222,8 @@ impl Blocked {
 
 /// Reason: afterwards each message that comes waits for the exit in vain, until the first one has found that out.
 const BLOCKED_FOR: Duration = Duration::from_secs(600);
+/// Fewer domains in a row may just be down.
+const BLOCKED_DOMAINS: usize = 3;
 const REFUSAL_SHOWN_FOR: Duration = Duration::from_secs(3600);
 
 #[cfg(test)]
@@ -242,6 +279,22 @@ mod tests {
     }
 
     #[test]
+    fn port_25_is_blocked_after_three_domains_until_the_uplinks_change() {
+        let unconnected = [Outcome {
+            status: Status(4, 4, 1),
+            is_unreached: true,
+            ..crate::attempt::deferral(String::new())
+        }];
+        let port = Port25::default();
+        let blocked = ["a.example", "a.example", "b.example", "c.example"].map(|name| {
+            port.note(1, &Domain::parse(name).unwrap(), &unconnected);
+            port.is_blocked(1)
+        });
+        assert_eq!(blocked, [false, false, false, true]);
+        assert!(!port.is_blocked(2));
+    }
+
+    #[test]
     fn each_of_many_is_tried_some_time() {
         let all: Vec<_> = (1..=6).map(|node| candidate(node, "fibre", Distance::Site)).collect();
         let entropy = platform::SeededEntropy::new(1);
@@ -251,7 +304,7 @@ mod tests {
                 .map(|one| one.node.0)
                 .collect()
         };
-        let tried: std::collections::BTreeSet<Vec<u64>> = (0..50).map(nodes).collect();
+        let tried: BTreeSet<Vec<u64>> = (0..50).map(nodes).collect();
         assert_eq!(Vec::from_iter(tried), [[1, 2, 3], [1, 2, 4], [1, 2, 5], [1, 2, 6]]);
     }
 

@@ -80,11 +80,7 @@ pub(super) async fn smart_host(egress: &Egress, route: &str) -> Result<Option<Sm
 
 async fn refresh(egress: &Egress, hosts: &[SmartHost]) {
     let cluster = &egress.cluster;
-    let set = |kind: TargetKind, mut servers: Vec<SocketAddr>| {
-        servers.retain(|server| outbound::is_public(server.ip()));
-        cluster.uplinks.set_targets(kind, servers);
-    };
-    set(
+    cluster.uplinks.set_targets(
         TargetKind::Resolver,
         cluster.network.name_servers(&cluster.config.relay.dns),
     );
@@ -99,7 +95,9 @@ async fn refresh(egress: &Egress, hosts: &[SmartHost]) {
         let Ok(found) = found else { return };
         servers.extend(found.known.into_iter().map(|address| SocketAddr::new(address, *port)));
     }
-    set(TargetKind::SmartHost, Vec::from_iter(servers));
+    cluster
+        .uplinks
+        .set_targets(TargetKind::SmartHost, Vec::from_iter(servers));
 }
 
 /// The file of the servers that have answered a probe.

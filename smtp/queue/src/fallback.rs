@@ -2,8 +2,9 @@
 
 use admin_types::route_url::FALLBACK;
 use directory::Directory;
-use relay::{Fate, NO_EXIT, Outcome, Relay, Route, Task};
+use relay::{Fate, NO_EXIT, Outcome, Relay, Route, Status, Task};
 
+use crate::remote::later;
 use crate::route::{ROUTE_PREFIX, RouteSpec, parse_route};
 
 /// A second attempt, for the recipients whose servers could not be reached or refused our address.
@@ -49,7 +50,8 @@ impl Fallback {
             }),
         )
         .await;
-        for (position, relayed) in self.positions.iter().zip(relayed.unwrap_or_default()) {
+        let too_late = |_| vec![later(Status(4, 4, 2), "the attempt took too long".to_owned()); self.positions.len()];
+        for (position, relayed) in self.positions.iter().zip(relayed.unwrap_or_else(too_late)) {
             if let Some(direct) = outcomes.get_mut(*position) {
                 *direct = combined(direct.clone(), relayed);
             }
@@ -86,7 +88,7 @@ mod tests {
     fn mail_bounces_only_if_both_ways_refuse_it() {
         let outcome = |fate| Outcome {
             fate,
-            ..crate::remote::later(relay::Status(4, 4, 1), String::new())
+            ..later(Status(4, 4, 1), String::new())
         };
         let sent = Sent { reports: false };
         for (direct, relayed, expected) in [

@@ -44,6 +44,19 @@ pub fn checks(cluster: &Cluster) -> BoxFuture<'_, Vec<Check>> {
         let is_known = keeps_open(cluster) || gateways.len() > 1;
         let has_other_entrance = is_reached || cluster.uplinks.edges().iter().any(|edge| edge.is_connected);
         let mut checks = of_probes(&gateways, cluster.uplinks.is_offline(), has_other_entrance);
+        for edge in cluster
+            .uplinks
+            .edges()
+            .iter()
+            .filter(|edge| !edge.is_connected && !cluster.uplinks.is_offline())
+        {
+            let message = format!(
+                "node {} is not connected to edge {}.",
+                cluster.identity.node(),
+                edge.name
+            );
+            checks.push(HealthCode::EdgeDown.check(message).about(format!("edge/{}", edge.name)));
+        }
         if has_others && is_known && !is_reached {
             checks.push(HealthCode::SiteIsolated.check("no other site is reachable from this node.".to_owned()));
             return checks;
@@ -114,7 +127,8 @@ fn of_probes(gateways: &[Gateway], is_offline: bool, has_other_entrance: bool) -
     };
     let named = || all().map(|(_, state)| state).filter(|state| !state.name.is_empty());
     let mut checks = Vec::new();
-    for (node, UplinkState { name, problem, .. }) in all().filter(|(_, state)| !state.is_drained) {
+    for (node, UplinkState { name, problem, .. }) in all().filter(|(_, state)| !state.is_drained && !state.is_site_link)
+    {
         let Some(problem) = problem else { continue };
         if !name.is_empty() {
             checks.push(down(name, format!("uplink {name} of node {node} is down: {problem}.")));
@@ -157,7 +171,10 @@ fn of_gateways(gateways: &[Gateway]) -> Vec<Check> {
     } in gateways
     {
         // A path through an edge shows no public address, and serves all uplinks.
-        let is_relayed = ways.iter().any(|way| !way.is_silent && way.observed.is_empty());
+        let is_relayed = gateways
+            .iter()
+            .flat_map(|gateway| &gateway.ways)
+            .any(|way| !way.is_silent && way.observed.is_empty());
         for NodeUplink { name, .. } in uplinks.iter().filter(|uplink| state_of(uplink, ways, true) == "down") {
             if !probed
                 .iter()

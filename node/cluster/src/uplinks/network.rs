@@ -55,6 +55,10 @@ impl Sockets for Direct {
         self.0.name_servers(configured)
     }
 
+    fn is_on_link(&self, address: IpAddr) -> bool {
+        self.0.is_on_link(address)
+    }
+
     fn is_system_route(&self, line: &Spec, to: IpAddr) -> bool {
         line.source
             .is_none_or(|source| self.0.is_system_route(to, source, line.device.as_deref()))
@@ -125,6 +129,10 @@ impl Network for Failover {
 
     fn is_system_route(&self, to: IpAddr, source: IpAddr, device: Option<&str>) -> bool {
         self.network.is_system_route(to, source, device)
+    }
+
+    fn is_on_link(&self, address: IpAddr) -> bool {
+        self.network.is_on_link(address)
     }
 
     fn tuning(&self) -> transport::Tuning {

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use config::Config;
 use core_types::{BoxFuture, NodeId};
 use serde::{Deserialize, Serialize};
 use transport::{Class, Handler, Protocol, Refused, RequestError, ServiceId};
@@ -24,6 +23,8 @@ pub struct UplinkState {
     pub is_up: bool,
     /// Why it is down, if it is.
     pub problem: Option<String>,
+    /// It serves only to reach other sites, and does that.
+    pub(super) is_site_link: bool,
     pub(super) accepts_connections: bool,
     pub(super) sent_bytes: u64,
     pub(super) received_bytes: u64,
@@ -59,7 +60,8 @@ pub(super) fn own(cluster: &Cluster) -> Vec<UplinkState> {
             is_drained: uplink.drained_for().is_some(),
             is_up: uplink.state() == State::Up,
             problem: uplink.problem(),
-            accepts_connections: accepts_connections(&cluster.config, &uplink.spec.name),
+            is_site_link: uplink.is_site_link(),
+            accepts_connections: accepts_connections(cluster, &uplink.spec.name),
             sent_bytes,
             received_bytes,
         }
@@ -67,11 +69,12 @@ pub(super) fn own(cluster: &Cluster) -> Vec<UplinkState> {
     all.collect()
 }
 
-/// Whether the Internet may reach the node over an uplink. Unless the uplinks alone name the public addresses, any
-/// unmetered one may have one.
-fn accepts_connections(config: &Config, name: &str) -> bool {
+/// Whether the Internet may reach the node over an uplink. Unless uplinks and edges name all public addresses,
+/// any unmetered uplink may have one.
+fn accepts_connections(cluster: &Cluster, name: &str) -> bool {
+    let (config, has_edges) = (&cluster.config, !cluster.uplinks.edges().is_empty());
     let is_published = |uplink: &config::Uplink| uplink.advertised.is_some() || uplink.hostname.is_some();
-    let is_known = config.listen.public.is_empty() && config.uplinks.iter().any(is_published);
+    let is_known = config.listen.public.is_empty() && (has_edges || config.uplinks.iter().any(is_published));
     let uplink = config.uplinks.iter().find(|uplink| uplink.name == name);
     uplink.is_none_or(|uplink| is_published(uplink) || !(uplink.metered || is_known))
 }
