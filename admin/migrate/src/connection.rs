@@ -72,7 +72,7 @@ impl Server {
     }
 
     pub(crate) async fn connect(&self) -> io::Result<Connection> {
-        let connecting = dial::connect_host(&self.host, self.port, Traffic::Normal);
+        let connecting = dial::connect_host(&self.host, self.port, TRAFFIC);
         let (stream, _) = within(CONNECT_TIMEOUT, connecting).await?;
         let connection = Connection::new(Box::new(stream));
         match self.tls {
@@ -187,7 +187,7 @@ impl dns::Dns for Direct {
 #[async_trait::async_trait]
 impl Outbound for Direct {
     async fn connect(&self, address: SocketAddr) -> io::Result<listener::BoxStream> {
-        within(CONNECT_TIMEOUT, dial::connect(address, Traffic::Normal)).await
+        within(CONNECT_TIMEOUT, dial::connect(address, TRAFFIC)).await
     }
 }
 
@@ -196,6 +196,8 @@ async fn within<T>(time: Duration, work: impl Future<Output = io::Result<T>>) ->
     result.map_err(|_| io::Error::other(format!("no response within {} s", time.as_secs())))?
 }
 
+/// A migration is as large as a backup, and follows the same rule on a metered uplink.
+const TRAFFIC: Traffic = Traffic::Backup;
 const CLOSED: &str = "the server closed the connection";
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
 /// A server may have to index a large mailbox before it answers.

@@ -96,14 +96,17 @@ impl Archive {
         if let Some(target) = targets.get(location) {
             return Ok(target.clone());
         }
-        let store = Store::open(location, RETRY_LIMITS, Traffic::Normal, Arc::clone(&self.entropy)).map_err(
-            |error| match error.0.contains("AWS_") {
-                true => failed(format!("{error} (the node's environment counts, not a command's)")),
-                false => failed(error),
-            },
-        )?;
+        let open = |traffic| {
+            Store::open(location, RETRY_LIMITS, traffic, Arc::clone(&self.entropy)).map_err(|error| {
+                match error.0.contains("AWS_") {
+                    true => failed(format!("{error} (the node's environment counts, not a command's)")),
+                    false => failed(error),
+                }
+            })
+        };
         let target = Target {
-            store,
+            store: open(Traffic::Normal)?,
+            uploads: open(Traffic::Backup)?,
             threads: Arc::new(Semaphore::new(FOLDER_THREADS_MAX)),
         };
         targets.insert(location.to_owned(), target.clone());
@@ -134,7 +137,8 @@ impl ColdTier for Archive {
             file = run(&self.pool, move || key.seal(entropy.as_ref(), &file)).await?.into();
         }
         let target = self.target(&stub.target)?;
-        target.put(&stub.name, file).await?;
+        let (uploads, name) = (target.uploads.clone(), stub.name.clone());
+        target.bounded(async move { uploads.put(&name, file).await }).await?;
         if target.store.folder().is_some() {
             // If the folder was unmounted meanwhile, the object is in the mount point, and would read back from there.
             self.check(&stub.target).await?;
@@ -153,6 +157,8 @@ pub(crate) fn space(owner: &str, key_id: &str, target: &str) -> String {
 #[derive(Clone)]
 struct Target {
     store: Store,
+    /// The same place, for moves to the tier. Unlike a reader, they can wait for an unmetered uplink.
+    uploads: Store,
     threads: Arc<Semaphore>,
 }
 
