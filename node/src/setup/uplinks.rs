@@ -48,6 +48,9 @@ pub(crate) async fn run(
             dry_run,
             restart,
         } => {
+            if before.is_empty() && uplink.advertised.is_none() && !restart.force {
+                check_sites_stay_connected(&Client::of_node(&draft.config.data_dir)).await?;
+            }
             add_all(&mut draft, &[*uplink]).await?;
             (dry_run, restart)
         }
@@ -98,6 +101,20 @@ pub(crate) async fn run(
     };
     output::line(&format!("{} {outcome}", path.display()));
     Ok(())
+}
+
+/// A site with uplinks is no longer reached at its nodes' cluster addresses, such as those of a VPN.
+async fn check_sites_stay_connected(client: &Client) -> Result<(), Failure> {
+    let nodes = client.call(endpoints::UPLINKS).await.unwrap_or_default();
+    let has_sites = nodes
+        .first()
+        .is_some_and(|first| nodes.iter().any(|node| node.site != first.site));
+    if !has_sites || nodes.iter().any(|node| !node.uplinks.is_empty()) {
+        return Ok(());
+    }
+    let text = "other sites reach a site that has uplinks only through those, so this could cut it off: first add a \
+        line with --advertised HOST:PORT, or use --force if this site can dial the others over the Internet";
+    Err(Failure::new(Exit::NotAllowed, text))
 }
 
 fn remove(draft: &mut Draft, path: &Path, name: &str, consent: Consent) -> Result<(), Failure> {
