@@ -140,6 +140,17 @@ impl View {
                 }
             }));
         }
+        // A node that only names an address cannot see its line die. The nodes that have the line as an uplink can.
+        let lines = view
+            .addresses
+            .iter()
+            .filter(|one| one.endpoint.uplink.is_some() && one.state == State::Closed);
+        let closed = BTreeSet::from_iter(lines.map(|one| one.endpoint.address));
+        for one in &mut view.addresses {
+            if one.endpoint.uplink.is_none() && closed.contains(&one.endpoint.address) {
+                one.state = one.state.max(State::Closed);
+            }
+        }
         view
     }
 
@@ -260,6 +271,18 @@ mod tests {
             (2, &other, Some("192.0.2.2")),
         ];
         assert_eq!(answer(&nodes), addresses("192.0.2.1 192.0.2.2"));
+    }
+
+    #[test]
+    fn a_node_without_uplinks_does_not_keep_a_dead_line_in_the_answers() {
+        let both = "192.0.2.1 192.0.2.2";
+        let (mut gateway, other) = (node(both), node(both));
+        gateway.endpoints[1].uplink = Some("dsl".to_owned());
+        assert_eq!(
+            answer(&[(1, &gateway, Some("192.0.2.1")), (1, &other, Some(both))]),
+            addresses("192.0.2.1")
+        );
+        assert_eq!(answer(&[(1, &gateway, None), (1, &other, Some(both))]), addresses(both));
     }
 
     #[test]

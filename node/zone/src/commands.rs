@@ -414,6 +414,11 @@ fn zone_file(
         plain(name)
     );
     let dynamic_names = dynamic_names(snapshot, view);
+    let goes_stale = |entry: &Entry| {
+        let mut dynamic = view.addresses.iter().filter(|one| one.endpoint.is_dynamic());
+        let is_followed = view.ports.contains_key("dns") || snapshot.updates_host(&plain(&entry.name));
+        !is_followed && dynamic.any(|one| Some(one.endpoint.address) == entry.data.ip_addr())
+    };
     if let Some(server) = &local.settings.update {
         text += &format!("; The cluster sends them to {} by RFC 2136.\n", server.host);
     } else if let Some(provider) = local
@@ -445,6 +450,8 @@ fn zone_file(
         text += &format!("\n; {}\n", entry.purpose.replace(char::is_control, " "));
         if entry.kind().is_ip_addr() && dynamic_names.contains(plain(&entry.name).as_str()) {
             text += "; Dynamic DNS keeps this record current, so do not enter it:\n; ";
+        } else if entry.role == Role::NodeAddress && goes_stale(entry) {
+            text += "; The address is dynamic and this record is optional, so do not enter it:\n; ";
         } else if !name.zone_of(&entry.name) {
             text += "; This record belongs in another zone:\n; ";
         }

@@ -1,7 +1,7 @@
 //! Finds this node's public addresses: in its configuration, on its interfaces, or as other servers see them.
 //!
-//! An address that others see may be that of a carrier's NAT. It is published only if the configuration says that a port
-//! is forwarded, or if the cluster has answered at it.
+//! An address that others see may be that of a carrier's NAT. It is published only if the configuration says that a
+//! port is forwarded, or if the cluster has answered at it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -67,17 +67,23 @@ pub(crate) fn addresses(config: &Config, findings: &Findings) -> NodeAddresses {
         let public = config.listen.public_ports().into_iter();
         ports.extend(public.map(|(service, port)| (service.to_owned(), port)));
     }
-    let mut endpoints = Vec::new();
+    let mut endpoints: Vec<Endpoint> = Vec::new();
     for uplink in &config.uplinks {
         endpoints.extend(of_uplink(uplink, findings));
     }
     let system = findings.observed.get("").copied().filter(|address| is_public(*address));
     for host in &config.listen.public {
-        let found = match (host.parse::<IpAddr>(), system) {
+        let mut found = match (host.parse::<IpAddr>(), system) {
             (Ok(address), _) => vec![address.into()],
             (_, Some(address)) if findings.updated.contains(&host.to_ascii_lowercase()) => vec![learned(address)],
             _ => resolved(host, findings),
         };
+        // The state of an uplink decides for its address.
+        found.retain(|new| {
+            !endpoints
+                .iter()
+                .any(|one| one.address == new.address && !one.is_outbound_only)
+        });
         endpoints.extend(found.into_iter().map(|endpoint| Endpoint {
             is_configured: true,
             ..endpoint
@@ -303,6 +309,13 @@ mod tests {
         };
         let found = addresses(&config("smtp = 25\npublic = 'dyn.example'"), &findings).endpoints;
         assert_eq!(found, [learned([192, 0, 2, 7].into())]);
+    }
+
+    #[test]
+    fn listen_public_does_not_repeat_the_address_of_an_uplink() {
+        let text = "public = '192.0.2.1'\n[[uplink]]\nname = 'a'\nlisten = '10.0.0.2:1'\nadvertised = '192.0.2.1:1'";
+        let found = addresses(&config(text), &Findings::default()).endpoints;
+        assert!(matches!(found.as_slice(), [only] if only.uplink.is_some()), "{found:?}");
     }
 
     #[test]

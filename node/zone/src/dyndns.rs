@@ -162,6 +162,11 @@ async fn send(zones: &Zones, provider: &Provider, view: &View, status: &mut Stat
             Err(UpdateError::Unreachable(_)) => return result,
             Err(UpdateError::Stopped(why)) => status.refusal = Some(why.clone()),
             Err(UpdateError::Throttled(pause)) => status.paused_until = now.saturating_add(pause.as_secs() as u32),
+            // Such as a maintenance page. It is no refusal, so the updates resume by themselves.
+            Err(UpdateError::Malformed) => {
+                status.sent.remove(host);
+                status.paused_until = now.saturating_add(FAULT_PAUSE.as_secs() as u32);
+            }
             // The service may have either address now.
             Err(_) => _ = status.sent.remove(host),
         }
@@ -200,7 +205,7 @@ fn interpret(status: u16, body: &str) -> Result<(), UpdateError> {
         ("!donator", _) => "the account's plan does not allow this (!donator)",
         ("badauth", _) | (_, 401 | 403) => "it does not accept the user name or password (badauth)",
         ("911" | "dnserr", _) | (_, 500..) => return Err(UpdateError::Throttled(FAULT_PAUSE)),
-        _ => "its response is not one of dyndns2",
+        _ => return Err(UpdateError::Malformed),
     };
     Err(UpdateError::Stopped(format!(
         "{why}; correct that, then run `everpost domain provider` again"
@@ -218,18 +223,13 @@ mod tests {
         for body in ["good", "good 192.0.2.1\r\n", "nochg 192.0.2.1"] {
             interpret(200, body).unwrap();
         }
-        for (status, body) in [
-            (200, "badauth"),
-            (401, ""),
-            (200, "abuse"),
-            (200, "good 127.0.0.1"),
-            (404, "<html>"),
-        ] {
+        for (status, body) in [(200, "badauth"), (401, ""), (200, "abuse"), (200, "good 127.0.0.1")] {
             assert!(
                 matches!(interpret(status, body), Err(UpdateError::Stopped(_))),
                 "{body}"
             );
         }
+        assert!(matches!(interpret(200, "<html>"), Err(UpdateError::Malformed)));
         for (status, body) in [(200, "911"), (200, "dnserr"), (503, "<html>")] {
             assert!(
                 matches!(interpret(status, body), Err(UpdateError::Throttled(FAULT_PAUSE))),

@@ -19,7 +19,7 @@ use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use transport::Rpc;
-use uplink::State;
+use uplink::{State, Uplink};
 
 use crate::addresses::{Endpoint, NodeAddresses};
 use crate::discovery::{self, Findings};
@@ -408,18 +408,26 @@ async fn gets_in(zones: &Zones, endpoint: &Endpoint, witnesses: &[NodeId]) -> Ev
     evidence
 }
 
-/// The probed state of an address's uplink. An address without one needs any unmetered uplink.
+/// The probed state of an address's uplink. An address from `listen.public` belongs to the uplink that is seen at it,
+/// or if it is the only one to that of the default route. Any other needs some unmetered uplink.
 fn gets_out(zones: &Zones, endpoint: &Endpoint) -> Option<bool> {
-    let own = zones
-        .cluster
-        .uplinks
-        .all()
-        .iter()
-        .filter(|uplink| match &endpoint.uplink {
-            Some(name) => uplink.spec.name == *name,
-            None => !uplink.spec.is_metered && uplink.spec.can_reach(endpoint.address),
-        });
-    own.map(|uplink| uplink.state() != State::Down).max()
+    let (cluster, address) = (&zones.cluster, endpoint.address);
+    let state = |belongs: &dyn Fn(&Uplink) -> bool| {
+        let own = cluster
+            .uplinks
+            .all()
+            .iter()
+            .filter(|uplink| uplink.spec.can_reach(address) && belongs(uplink));
+        own.map(|uplink| uplink.state() != State::Down).max()
+    };
+    let is_default = |Uplink { spec, .. }: &Uplink| {
+        let is_routed = |source| cluster.network.is_system_route(address, source, spec.device.as_deref());
+        cluster.config.listen.public.len() == 1 && spec.source.is_some_and(is_routed)
+    };
+    state(&|uplink| Some(&uplink.spec.name) == endpoint.uplink.as_ref())
+        .or_else(|| state(&|uplink| uplink.observed() == Some(address)))
+        .or_else(|| state(&is_default))
+        .or_else(|| state(&|uplink| !uplink.spec.is_metered))
 }
 
 /// Connects to a public address of this site. It bypasses the uplink layer, which would take the router's answer for a
@@ -504,7 +512,7 @@ mod tests {
     use super::Greeting::{Received, Refused, Silence};
     use super::*;
 
-    const ADDRESS: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(192, 0, 2, 1));
+    const ADDRESS: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1));
 
     fn judge(history: &mut History, remote: &[Greeting], hairpin: Option<Greeting>, gets_out: Option<bool>) -> bool {
         let evidence = Evidence {

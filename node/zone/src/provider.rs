@@ -110,7 +110,7 @@ fn parse_endpoint(text: &str) -> Result<String, String> {
     let is_plain = |url: &Url| {
         url.scheme() == "https"
             && url.username().is_empty()
-            && url.password().or(url.query()).or(url.fragment()).is_none()
+            && [url.password(), url.query(), url.fragment()] == [None; 3]
     };
     let url = Url::parse(trim(text)).ok().filter(is_plain);
     let url = url.ok_or("the endpoint must be an https:// URL without a login or a query")?;

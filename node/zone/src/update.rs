@@ -48,7 +48,14 @@ pub(crate) fn addresses_only(snapshot: &Snapshot, plan: &Plan) -> (Arc<Snapshot>
 
 /// Refuses to replace a working zone's records with addresses that nobody can reach.
 pub(crate) fn check_addresses(domain: &Domain, view: &View) -> Result<(), String> {
-    match view.is_public() || is_reserved_name(domain.as_str()) && !view.mail().is_empty() {
+    match is_reserved_name(domain.as_str()) && !view.mail().is_empty() {
+        true => Ok(()),
+        false => check_public(view),
+    }
+}
+
+fn check_public(view: &View) -> Result<(), String> {
+    match view.is_public() {
         true => Ok(()),
         false => Err(
             "the cluster knows no public IPv4 address of its own: set `listen.public` on its nodes, \

@@ -194,7 +194,7 @@ pub(crate) async fn find_parent_servers(zones: Arc<Zones>) {
             let _run = worker.start();
             failures = store_parent_servers(&zones, &snapshot)
                 .await
-                .map_or(failures.saturating_add(1), |()| 0);
+                .map_or_else(|| failures.saturating_add(1), |()| 0);
             due = Instant::now()
                 + match failures {
                     0 => PARENT_INTERVAL,

@@ -109,7 +109,7 @@ impl Zones {
         domain: &Domain,
         target: &Target,
     ) -> Result<api::UpdatePlan, AdminError> {
-        update::check_addresses(domain, view).map_err(|why| {
+        target.check_addresses(domain, view).map_err(|why| {
             let causes = self.address_problems(snapshot);
             AdminError::new(Kind::NotAllowed, [vec![why], causes].concat().join(". "))
         })?;

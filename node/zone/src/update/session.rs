@@ -2,9 +2,11 @@
 
 use std::net::IpAddr;
 
+use core_types::Domain;
 use hickory_proto::rr::{Name, Record, RecordType};
 
 use crate::Zones;
+use crate::addresses::View;
 use crate::provider::{self, Provider, UpdateError};
 use crate::record::{Entry, parse_name};
 use crate::tsig::{self, UpdateServer};
@@ -27,6 +29,14 @@ impl Target {
         match self {
             Self::Server(server) => parse_name(&server.zone),
             Self::Provider(provider) => parse_name(&provider.zone),
+        }
+    }
+
+    /// Only one's own server may get private addresses, for a test domain.
+    pub(crate) fn check_addresses(&self, domain: &Domain, view: &View) -> Result<(), String> {
+        match self {
+            Self::Server(_) => super::check_addresses(domain, view),
+            Self::Provider(_) => super::check_public(view),
         }
     }
 

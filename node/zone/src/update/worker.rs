@@ -9,7 +9,7 @@ use core_types::Domain;
 use futures_util::{StreamExt, stream};
 use tokio::time::Instant;
 
-use super::{Session, Target, check_addresses, synchronise};
+use super::{Session, Target, synchronise};
 use crate::addresses::{State, View};
 use crate::plan::Plan;
 use crate::provider::UpdateError;
@@ -142,7 +142,7 @@ async fn attempt(
     entries: &[Entry],
     addresses: &mut Vec<IpAddr>,
 ) -> Result<(), UpdateError> {
-    check_addresses(domain, view).map_err(UpdateError::Stopped)?;
+    target.check_addresses(domain, view).map_err(UpdateError::Stopped)?;
     if let Some(provider) = target.dyndns() {
         return dyndns::update(zones, domain, provider, view).await;
     }
