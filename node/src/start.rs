@@ -134,6 +134,8 @@ impl Node {
             hold::bind_list_socket(&backend, &mut node.listeners).await?;
             node.tasks.spawn(management::send_quota_warnings(Arc::clone(&cluster)));
             backups::start(&cluster, &mut node.tasks);
+            node.tasks
+                .spawn(floating::inform_edges(Arc::clone(&cluster), Arc::clone(&backend.edges)));
             if let Some(address) = cluster.config.listen.floating {
                 node.tasks
                     .spawn(floating::run(Arc::clone(&cluster), address, Arc::clone(&node.floating)));

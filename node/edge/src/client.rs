@@ -6,6 +6,7 @@ mod session;
 use std::io::{self, ErrorKind};
 use std::net::{SocketAddr, UdpSocket};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU8, Ordering::Relaxed};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -23,7 +24,7 @@ use uplink::Uplinks;
 use self::session::Session;
 use crate::protocol::{Answer, MESSAGE_BYTES_MAX, Purpose, Request, receive_up_to, send};
 use crate::quic::Stream;
-use crate::{Connected, Error, Members, PairingCode, Refusal};
+use crate::{Connected, Error, Health, Members, PairingCode, Refusal};
 
 /// What a [`Client`] needs from its node.
 #[async_trait]
@@ -75,6 +76,7 @@ pub struct Client {
     status: watch::Sender<Result<Connection, String>>,
     /// Asks for a heartbeat now.
     probe: Notify,
+    health: AtomicU8,
 }
 
 impl Client {
@@ -86,6 +88,7 @@ impl Client {
             host,
             status: watch::Sender::new(Err("connecting".to_owned())),
             probe: Notify::new(),
+            health: AtomicU8::new(Health::Healthy as u8),
         })
     }
 
@@ -93,6 +96,13 @@ impl Client {
     #[must_use]
     pub fn problem(&self) -> Option<String> {
         self.status.borrow().as_ref().err().cloned()
+    }
+
+    /// Tells the edge how well this node can serve clients.
+    pub fn set_health(&self, health: Health) {
+        if self.health.swap(health as u8, Relaxed) != health as u8 {
+            self.probe.notify_waiters();
+        }
     }
 
     /// Claims an unpaired edge for this node's cluster. The same node can repeat this.
@@ -121,7 +131,7 @@ impl Client {
             let (mut changes, mut failures) = (self.host.uplinks().changes(), 0_u32);
             loop {
                 changes.mark_unchanged();
-                let (error, pause_max) = match self.dial(self.routes(), Purpose::Replace, failures).await {
+                let (error, pause_max) = match self.dial_any(failures).await {
                     Ok(session) => {
                         let begun = Instant::now();
                         let error = self.hold(session).await;

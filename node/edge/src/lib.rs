@@ -15,7 +15,7 @@ pub use client::{Client, Host, Target};
 pub use pairing::{PairingCode, State};
 #[doc(hidden)]
 pub use protocol::fuzz;
-pub use protocol::{Connected, Error, Line, Members, Refusal, SERVICES};
+pub use protocol::{Connected, Error, Health, Line, Members, Refusal, SERVICES};
 pub use server::{Server, Sockets, Store};
 
 #[cfg(test)]

@@ -2,7 +2,8 @@
 //!
 //! The node's first stream carries a [`Hello`], the answer, and then the edge's [`Notice`]s. Each later stream starts
 //! with a node's [`Request`] or an edge's [`Offer`] and the answer; a forwarded connection's bytes follow. A QUIC
-//! datagram is a heartbeat, and its acknowledgement is the reply. The types never change, but enums may grow.
+//! datagram is a heartbeat with the node's [`Health`] in one byte; its acknowledgement is the reply. The types never
+//! change, but enums may grow.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -119,6 +120,17 @@ impl Line {
     }
 }
 
+/// How well a node can serve clients. The edge prefers lower values.
+#[derive(Clone, Copy, Debug)]
+pub enum Health {
+    /// It serves all mailboxes.
+    Healthy = 0,
+    /// It is slow, or lacks a quorum.
+    Degraded = 1,
+    /// It would refuse logins or defer mail.
+    Failed = 2,
+}
+
 /// A node as the edge sees it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Connected {
@@ -220,7 +232,6 @@ pub(crate) async fn receive_up_to<T: DeserializeOwned>(
 }
 
 /// The fuzz target: whatever is accepted has a stable encoding.
-#[must_use]
 pub fn fuzz(input: &[u8]) -> bool {
     fn recode<T: Serialize + DeserializeOwned>(mut input: &[u8]) -> Option<Vec<u8>> {
         encode(&receive::<T>(&mut input).now_or_never()?.ok()?).ok()

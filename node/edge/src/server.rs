@@ -182,7 +182,7 @@ impl Server {
         }
     }
 
-    /// Offers a connection to one node after another. Earlier offers stay open, since a node may only be slow, and nodes
+    /// Offers a connection to one node after another. Earlier offers stay open, as a node may only be slow. Nodes
     /// that connect meanwhile are asked too.
     fn find_node(&self, offer: Offer, only: Option<NodeId>) -> BoxFuture<'_, Option<(Arc<Session>, Stream)>> {
         let search = async move {
@@ -211,7 +211,14 @@ impl Server {
     fn ranked(&self) -> Vec<Arc<Session>> {
         let mut sessions = self.sessions.lock().clone();
         sessions.retain(|session| !*session.is_superseded.borrow());
-        sessions.sort_by_cached_key(|it| (it.is_silent.load(Relaxed), it.hello.line.cost(), it.hello.node));
+        sessions.sort_by_cached_key(|it| {
+            (
+                it.is_silent.load(Relaxed),
+                it.health.load(Relaxed),
+                it.hello.line.cost(),
+                it.hello.node,
+            )
+        });
         sessions
     }
 }

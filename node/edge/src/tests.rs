@@ -173,6 +173,18 @@ async fn unmetered_nodes_come_first_and_a_silent_one_is_skipped() {
 }
 
 #[tokio::test]
+async fn a_node_that_cannot_serve_comes_last() {
+    let edge = Edge::start().await;
+    let first = edge.join(&edge.node(1, &["fibre"])).await;
+    edge.join(&edge.node(2, &["mobile"])).await;
+    for (health, expected) in [(Health::Failed, '2'), (Health::Healthy, '1')] {
+        first.set_health(health);
+        let switched = async { while !edge.greeting(CLIENT).await.starts_with(expected) {} };
+        timeout(PATIENCE, switched).await.unwrap();
+    }
+}
+
+#[tokio::test]
 async fn a_node_leaves_a_metered_line_without_cutting_its_clients_off() {
     let edge = Edge::start().await;
     let node = edge.node(1, &["fibre", "mobile"]);
@@ -376,6 +388,9 @@ impl uplink::Sockets for Loopback {
     }
     fn name_servers(&self, _: &[SocketAddr]) -> Vec<SocketAddr> {
         Vec::new()
+    }
+    fn is_on_link(&self, _: IpAddr) -> bool {
+        false
     }
     fn is_system_route(&self, _: &Spec, _: IpAddr) -> bool {
         false

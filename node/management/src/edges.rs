@@ -119,7 +119,7 @@ impl Edges {
         })
     }
 
-    /// Waits until [`Self::run`] has published the recorded edges, so that a starting node does not withdraw them from DNS.
+    /// Waits until [`Self::run`] has published the recorded edges, so that a starting node keeps them in DNS.
     #[must_use]
     pub fn until_published(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
@@ -133,6 +133,11 @@ impl Edges {
                 sleep(POLL_INTERVAL / 100).await;
             }
         })
+    }
+
+    /// Tells the edges how well this node can serve clients.
+    pub fn set_health(&self, health: edge::Health) {
+        self.clients.lock().iter().for_each(|it| it.client.set_health(health));
     }
 
     fn reconcile(&self, pairings: Vec<Pairing>, tasks: &mut JoinSet<()>) -> Vec<Running> {

@@ -1,4 +1,4 @@
-//! Tells the floating address how well this node can serve clients.
+//! Tells the floating address and the edges how well this node can serve clients.
 //!
 //! It sends no requests, so idle groups stay quiesced.
 
@@ -28,6 +28,20 @@ pub(super) async fn run(cluster: Arc<Cluster>, address: Ipv4Addr, trouble: Arc<v
         biased;
         () = vip::run(address, health, trouble, cluster.shutdown.clone()) => {}
         () = monitor => {}
+    }
+}
+
+/// Lets the edges prefer a healthier node.
+pub(super) async fn inform_edges(cluster: Arc<Cluster>, edges: Arc<management::Edges>) {
+    loop {
+        if !cluster.uplinks.edges().is_empty() {
+            edges.set_health(match timeout(ASSESS_TIMEOUT, assess(&cluster)).await {
+                Ok(Some(Health::Healthy)) => edge::Health::Healthy,
+                Ok(Some(Health::Degraded)) => edge::Health::Degraded,
+                _ => edge::Health::Failed,
+            });
+        }
+        sleep(ASSESS_INTERVAL).await;
     }
 }
 

@@ -64,13 +64,32 @@ impl Client {
             uplink: Some(uplink),
         }));
         if routes.iter().all(Route::is_down) {
-            routes.push(Route {
-                line: Line::Neighbour,
-                uplink: None,
-                outbound: uplinks.outbound(),
-            });
+            routes.insert(
+                0,
+                Route {
+                    line: Line::Neighbour,
+                    uplink: None,
+                    outbound: uplinks.outbound(),
+                },
+            );
         }
         routes
+    }
+
+    /// Dials by all routes, and starts over when a line goes down or returns.
+    pub(super) async fn dial_any(&self, mut failures: u32) -> Result<Session, Error> {
+        let mut changes = self.host.uplinks().changes();
+        let states = |routes: &[Route]| Vec::from_iter(routes.iter().map(|it| (it.line.clone(), it.is_down())));
+        loop {
+            let routes = self.routes();
+            let before = states(&routes);
+            let changed = async { while changes.changed().await.is_ok() && states(&self.routes()) == before {} };
+            tokio::select! {
+                biased;
+                result = self.dial(routes, Purpose::Replace, failures) => return result,
+                () = changed => failures = 0,
+            }
+        }
     }
 
     /// Waits for a session on a cheaper line than `current`, or on any other once `current` is drained.
@@ -145,7 +164,9 @@ impl Client {
             self.shake_hands(endpoint, None, route, address).await
         });
         let tcp = Box::pin(async move {
-            sleep(TCP_DELAY).await;
+            if route.uplink.is_some() {
+                sleep(TCP_DELAY).await;
+            }
             let mut stream: BoxStream = route.outbound.connect(address).await?;
             stream.write_all(TCP_PREFACE).await?;
             let tunnel = Tunnel::over(Box::new(stream), address, None)?;

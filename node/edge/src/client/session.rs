@@ -4,6 +4,7 @@ use std::convert::Infallible;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -61,9 +62,6 @@ impl Client {
             ended = read_notices(&link, control, &members_digest) => ended,
             ended = self.update_members(members_digest.subscribe()) => ended,
         };
-        if let (Error::Silent, Some(uplink)) = (&error, &link.route.uplink) {
-            uplink.suspect();
-        }
         error
     }
 
@@ -76,12 +74,15 @@ impl Client {
             let probe = pin!(self.probe.notified());
             let (acks, mut waited) = (connection.stats().frame_rx.acks, Duration::ZERO);
             connection
-                .send_datagram(Bytes::from_static(&[0]))
+                .send_datagram(Bytes::copy_from_slice(&[self.health.load(Relaxed)]))
                 .map_err(Error::failed)?;
             // In steps, so that a pause of this process does not count as the edge's silence.
             while connection.stats().frame_rx.acks == acks {
                 if waited >= pace.patience {
                     return Err(Error::Silent);
+                }
+                if let Some(uplink) = link.route.uplink.as_ref().filter(|_| waited == SUSPECT_AFTER) {
+                    uplink.suspect();
                 }
                 sleep(POLL_INTERVAL).await;
                 waited += POLL_INTERVAL;
@@ -186,4 +187,6 @@ fn outside(reported: SocketAddr) -> SocketAddr {
 /// The IPv4 dummy address of RFC 7600.
 const DUMMY_ADDRESS: Ipv4Addr = Ipv4Addr::new(192, 0, 0, 8);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// From an unanswered heartbeat until the line is probed.
+const SUSPECT_AFTER: Duration = POLL_INTERVAL.saturating_mul(6);
 const MEMBERS_INTERVAL: Duration = Duration::from_secs(1);

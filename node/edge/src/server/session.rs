@@ -3,8 +3,8 @@
 use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU8};
 use std::time::Duration;
 
 use core_types::BoxFuture;
@@ -28,6 +28,8 @@ pub(super) struct Session {
     is_tcp: bool,
     /// It has left an offer unanswered, and has not been heard since.
     pub(super) is_silent: AtomicBool,
+    /// From its last heartbeat.
+    pub(super) health: AtomicU8,
     /// Its node has a newer session.
     pub(super) is_superseded: watch::Sender<bool>,
 }
@@ -156,7 +158,10 @@ impl Server {
                 stream = Stream::accept(&session.connection) => {
                     requests.spawn(Arc::clone(self).serve_request(Arc::clone(session), stream?));
                 }
-                Ok(_) = session.connection.read_datagram() => session.is_silent.store(false, Relaxed),
+                Ok(heartbeat) = session.connection.read_datagram() => {
+                    session.is_silent.store(false, Relaxed);
+                    session.health.store(heartbeat.first().copied().unwrap_or_default(), Relaxed);
+                }
             }
         }
     }
@@ -215,6 +220,7 @@ async fn greet(incoming: Incoming, is_tcp: bool) -> Result<(Arc<Session>, Stream
         hello,
         is_tcp,
         is_silent: AtomicBool::new(false),
+        health: AtomicU8::default(),
         is_superseded: watch::Sender::new(false),
     };
     Ok((Arc::new(session), control))

@@ -5,13 +5,14 @@
 
 use std::collections::VecDeque;
 use std::io;
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures_util::FutureExt;
 use listener::BoxStream;
 use parking_lot::Mutex;
-use tokio::io::{AsyncWrite, AsyncWriteExt, BufReader, copy, copy_buf, sink, split};
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf, copy, sink, split};
 use tokio::sync::oneshot;
 use tokio::task::unconstrained;
 use tokio::time::timeout;
@@ -27,15 +28,17 @@ pub(super) struct Splicer {
 impl Splicer {
     /// Ends when the node ends its stream. The node enforces the timeouts of each protocol.
     pub(super) async fn splice(&self, mut outside: BoxStream, mut node: Stream) {
-        let (reader, mut writer) = split(&mut outside);
+        let (mut reader, mut writer) = split(&mut outside);
         let to_node = async {
-            let _ = copy_buf(&mut BufReader::with_capacity(BUFFER_BYTES, reader), &mut node.writer).await;
+            while let Some(bytes) = read(&mut reader).await
+                && node.writer.write_chunk(bytes).await.is_ok()
+            {}
             let _ = node.writer.finish();
             std::future::pending().await
         };
         let from_node = async {
             loop {
-                let mut chunks = [const { bytes::Bytes::new() }; CHUNKS_PER_WRITE];
+                let mut chunks = [const { Bytes::new() }; CHUNKS_PER_WRITE];
                 if node.reader.read_chunks(&mut chunks).await?.is_none() {
                     return io::Result::Ok(());
                 }
@@ -48,7 +51,7 @@ impl Splicer {
             ended = to_node => ended,
             ended = from_node => ended,
         };
-        drop((node, writer));
+        drop((node, reader, writer));
         if ended.is_ok() {
             close(outside).await;
         }
@@ -76,6 +79,16 @@ impl Splicer {
         stalled.push_back(place);
         evicted
     }
+}
+
+/// `None` at the end or on an error. An idle connection holds no buffer.
+fn read(reader: &mut (impl AsyncRead + Unpin)) -> impl Future<Output = Option<Bytes>> {
+    std::future::poll_fn(move |cx| {
+        let mut space = [0; BUFFER_BYTES];
+        let mut buffer = ReadBuf::new(&mut space);
+        let polled = Pin::new(&mut *reader).poll_read(cx, &mut buffer);
+        polled.map(|_| Some(Bytes::copy_from_slice(buffer.filled())).filter(|bytes| !bytes.is_empty()))
+    })
 }
 
 /// Closing a socket with unread input would reset it, and the peer could lose the last reply.
