@@ -67,6 +67,7 @@ targets! {
         managesieve_client, 500: import::managesieve_client;
         mta_sts, 2000: relay::policy::fuzzing::run;
         report, 500: reports::fuzzing::report;
+        edge_messages, 2000: edge::fuzz;
         report_destinations, 1000: authentication::report_destinations;
         saml, 500: saml::fuzzing::run;
         sendmail, 1000: smtp::fuzzing::sendmail;
