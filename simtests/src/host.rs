@@ -35,6 +35,7 @@ pub use self::tuning::tuning;
 pub(crate) use self::tuning::{COLLECT, GRACE};
 use crate::inspect::leaks::Remains;
 use crate::net::connections::Connections;
+use crate::net::line::device_name;
 use crate::net::{SimNetwork, Weather};
 use crate::os::EPOCH_SECONDS;
 use crate::outside::Outside;
@@ -671,7 +672,7 @@ impl Host {
         let uplink = |(line, port): (&u64, u16)| Uplink {
             name: format!("line-{line}"),
             listen: SocketAddr::from(([0, 0, 0, 0], port)),
-            device: None,
+            device: self.0.weather.is_outside_behind_lines().then(|| device_name(*line)),
             advertised: Some(
                 self.0
                     .weather

@@ -35,6 +35,7 @@ use simtests::tool::{Campaign, Fixed, Job, Totals, first_of_commit, fixed, shrin
   cargo sim --nodes=8                        seeds of one site with eight nodes; 2 to 99
   cargo sim --mirrors                        seeds in which a site is away, and its mirror takes over
   cargo sim --availability                   seeds that check how soon healthy nodes serve during an outage
+  cargo sim --lines                          the same for outbound mail while an ISP line is dead
   cargo sim --seed 103 --trace               one seed, with a timeline that people can read
   cargo sim --seed 103 --trace=all           also every datagram and disk call
   cargo sim --seed 103 --shrink              the fewest faults and clients with which it still fails
@@ -97,6 +98,10 @@ struct Cli {
     #[arg(long, conflicts_with_all = ["fixed", "scenario", "schedule", "survivors", "outbound", "sites", "followers"])]
     #[arg(conflicts_with_all = ["wide", "mirrors", "nodes"])]
     availability: bool,
+    /// As `--availability`, with a dead ISP line: mail for other domains must leave within a bound.
+    #[arg(long, conflicts_with_all = ["fixed", "scenario", "schedule", "survivors", "outbound", "sites", "followers"])]
+    #[arg(conflicts_with_all = ["wide", "mirrors", "nodes", "availability"])]
+    lines: bool,
     /// Runs at the same time.
     #[arg(long, default_value_t = 1)]
     jobs: usize,
@@ -161,6 +166,8 @@ impl Cli {
             Family::Nodes(nodes)
         } else if self.availability {
             Family::Availability
+        } else if self.lines {
+            Family::Lines
         } else if self.mirrors {
             Family::Mirrors
         } else if self.followers {

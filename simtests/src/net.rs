@@ -5,15 +5,16 @@
 
 pub mod connections;
 pub mod internet;
+pub mod line;
 
 use std::collections::BTreeMap;
 use std::fmt;
 use std::future::Future;
 use std::io::{self, IoSliceMut};
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll, ready};
+use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -26,7 +27,7 @@ use parking_lot::{Mutex, MutexGuard};
 use platform::SeededEntropy;
 use quinn::udp::{RecvMeta, Transmit};
 use quinn::{AsyncUdpSocket, UdpPoller};
-use relay::{Dns, Outbound};
+use relay::{Dns, Dnssec, Outbound};
 use tokio::sync::mpsc;
 use transport::{Resolver, Socket, Tuning};
 
@@ -34,9 +35,12 @@ use crate::outside::{Outside, Way};
 use crate::trace::Trace;
 use connections::Connections;
 use internet::{Datagram, Internet, Route, Traffic, site_of};
+use line::Line;
 
 /// Octets of a datagram. Larger ones make a run faster, and are as good a test.
 const MTU: u16 = 4000;
+/// The resolver of nodes whose outside world is behind lines.
+const PUBLIC_RESOLVER: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::new(192, 0, 2, 53)), 53);
 
 /// The state of the network between the nodes: the faults that last just now. Clones are the same.
 #[derive(Clone, Debug, Default)]
@@ -57,6 +61,9 @@ struct State {
     sent: BTreeMap<u64, Traffic>,
     /// Where sites stand behind routers.
     internet: Option<Internet>,
+    is_outside_behind_lines: bool,
+    /// The tasks that wait for a [`Line`].
+    stalled: Vec<Waker>,
 }
 
 /// Whether one of these faults loses what leaves by one line, or comes in by another.
@@ -90,6 +97,17 @@ impl Weather {
     /// Sites stand behind routers ([`internet`]); before any line is placed.
     pub fn set_routers(&self) {
         self.state().internet = Some(Internet::default());
+    }
+
+    /// From now on, a cut line also stops DNS and connections to the outside server.
+    pub fn put_outside_behind_lines(&self) {
+        self.state().is_outside_behind_lines = true;
+    }
+
+    /// See [`Self::put_outside_behind_lines`].
+    #[must_use]
+    pub fn is_outside_behind_lines(&self) -> bool {
+        self.state().is_outside_behind_lines
     }
 
     /// Which line a socket of a machine is behind.
@@ -181,6 +199,8 @@ impl Weather {
     /// From now on these faults last.
     pub fn set(&self, faults: Vec<Fault>) {
         self.state().faults = faults;
+        let stalled = std::mem::take(&mut self.state().stalled);
+        stalled.into_iter().for_each(Waker::wake);
     }
 
     fn hit(&self, by: &'static str) {
@@ -212,6 +232,17 @@ pub struct SimNetwork {
     pub trace: Trace,
     /// Decides which datagrams are hit.
     pub seed: u64,
+}
+
+impl SimNetwork {
+    fn way(&self, device: Option<&str>) -> Arc<Way> {
+        Arc::new(Way {
+            outside: self.outside.clone(),
+            connections: self.connections.clone(),
+            line: Line::of_device(&self.weather, device),
+            is_public: self.weather.is_outside_behind_lines(),
+        })
+    }
 }
 
 #[async_trait]
@@ -252,15 +283,27 @@ impl Network for SimNetwork {
     }
 
     fn outbound(&self) -> Arc<dyn Outbound> {
-        Arc::new(Way(self.outside.clone(), self.connections.clone()))
+        self.way(None)
     }
 
-    fn uplink_outbound(&self, _: IpAddr, _: Option<&str>) -> Arc<dyn Outbound> {
-        self.outbound()
+    fn uplink_outbound(&self, _: IpAddr, device: Option<&str>) -> Arc<dyn Outbound> {
+        self.way(device)
     }
 
     fn dns(&self, _: &[SocketAddr]) -> io::Result<Arc<dyn Dns>> {
-        Ok(Arc::new(Way(self.outside.clone(), self.connections.clone())))
+        Ok(self.way(None))
+    }
+
+    fn uplink_dns(&self, _: &[SocketAddr], _: Dnssec, _: IpAddr, device: Option<&str>) -> io::Result<Arc<dyn Dns>> {
+        Ok(self.way(device))
+    }
+
+    fn name_servers(&self, _: &[SocketAddr]) -> Vec<SocketAddr> {
+        Vec::from_iter(self.weather.is_outside_behind_lines().then_some(PUBLIC_RESOLVER))
+    }
+
+    fn is_system_route(&self, _: IpAddr, _: IpAddr, device: Option<&str>) -> bool {
+        device == Some(line::device_name(line::DEFAULT_LINE).as_str())
     }
 
     fn tuning(&self) -> Tuning {

@@ -123,8 +123,14 @@ impl Run {
         if site.is_wide() {
             weather.set_routers();
         }
+        let outside = Outside::new(schedule.seed, book.clone(), trace.clone());
+        if schedule.knob(atlas::OUTSIDE_BEHIND_LINES, 0) > 0 {
+            weather.put_outside_behind_lines();
+            // No bound holds against a server that defers mail.
+            outside.calm_down();
+        }
         Self {
-            outside: Outside::new(schedule.seed, book.clone(), trace.clone()),
+            outside,
             trace,
             book,
             entropy: SeededEntropy::new(schedule.seed ^ 0x66_6175_6c74),

@@ -1,4 +1,5 @@
 //! I42: while one healthy node is reachable, a delivery to every account becomes readable there within a bound.
+//! While that node or a neighbour has a working ISP line, mail for other domains also leaves within a bound.
 //!
 //! This module says which nodes are healthy and which bound applies, and judges where the probes are at the end.
 
@@ -16,6 +17,8 @@ pub const WITH_QUORUM: Duration = Duration::from_secs(5);
 pub const WITHOUT_QUORUM: Duration = Duration::from_secs(30);
 /// The bound after a lone boot, a site rollback or a failover.
 pub const AFTER_DISASTER: Duration = Duration::from_secs(60);
+/// The bound for outbound mail, where the node's own bound is shorter.
+pub const OUTBOUND: Duration = Duration::from_secs(15);
 
 /// The healthy nodes under these faults, each with its bound.
 #[must_use]
@@ -29,7 +32,7 @@ pub fn bounds(nodes: &[u64], faults: &[Fault]) -> BTreeMap<u64, Duration> {
         )
     });
     let bound = |node| {
-        let is_reached = |peer: &u64| !Link::under(faults, node, *peer).cut && !Link::under(faults, *peer, node).cut;
+        let is_reached = |peer: &u64| are_connected(faults, node, *peer);
         if is_disaster {
             AFTER_DISASTER
         } else if healthy().filter(is_reached).count() > nodes.len() / 2 {
@@ -39,6 +42,27 @@ pub fn bounds(nodes: &[u64], faults: &[Fault]) -> BTreeMap<u64, Duration> {
         }
     };
     healthy().map(|node| (node, bound(node))).collect()
+}
+
+/// The healthy nodes that have a working line or reach a healthy node with one, each with its bound for outbound mail.
+#[must_use]
+pub fn outbound_bounds(nodes: &[u64], faults: &[Fault], lines_of: impl Fn(u64) -> Vec<u64>) -> BTreeMap<u64, Duration> {
+    let works = |line: &u64| {
+        !faults
+            .iter()
+            .any(|fault| matches!(fault, Fault::LineCut { out, into } if out.contains(line) || into.contains(line)))
+    };
+    let healthy = bounds(nodes, faults);
+    let gateways = || healthy.keys().filter(|node| lines_of(**node).iter().any(works));
+    healthy
+        .iter()
+        .filter(|(node, _)| gateways().any(|gateway| are_connected(faults, **node, *gateway)))
+        .map(|(node, bound)| (*node, OUTBOUND.max(*bound)))
+        .collect()
+}
+
+fn are_connected(faults: &[Fault], one: u64, other: u64) -> bool {
+    !Link::under(faults, one, other).cut && !Link::under(faults, other, one).cut
 }
 
 fn unhealthy(fault: &Fault) -> Vec<u64> {
@@ -165,6 +189,21 @@ mod tests {
             }]),
             [(2, AFTER_DISASTER)]
         );
+    }
+
+    #[test]
+    fn outbound_mail_needs_one_healthy_node_with_a_working_line() {
+        let lines_of = |node| if node == 1 { vec![1, 2] } else { vec![1] };
+        let of = |faults: &[Fault]| Vec::from_iter(outbound_bounds(&[1, 2, 3], faults, lines_of));
+        let cut = |line| Fault::LineCut {
+            out: vec![line],
+            into: Vec::new(),
+        };
+        assert_eq!(of(&[cut(1)]), [(1, OUTBOUND), (2, OUTBOUND), (3, OUTBOUND)]);
+        assert_eq!(of(&[cut(1), cut(2)]), []);
+        assert_eq!(of(&[cut(1), Fault::Restart { node: 1 }]), []);
+        let groups = vec![vec![1], vec![2, 3]];
+        assert_eq!(of(&[cut(1), Fault::Partition { groups }]), [(1, WITHOUT_QUORUM)]);
     }
 
     #[test]

@@ -1,11 +1,12 @@
 //! How a node gets there: DNS, and connections that count what the node has read and can be broken off.
 
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::task::{Context, Poll, Waker, ready};
+use std::time::Duration;
 
 use async_trait::async_trait;
 use core_types::Domain;
@@ -17,27 +18,58 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use super::session::Step;
 use super::{DOMAINS, OUTSIDE, Outside};
 use crate::net::connections::{Connections, Descriptor};
+use crate::net::line::Line;
+
+/// How long a resolver waits for an answer, over all its attempts.
+const DNS_TIMEOUT: Duration = Duration::from_secs(10);
+/// The outside server's address behind lines. turmoil's addresses are private, and nodes look for those in their LAN.
+const PUBLIC_ADDRESS: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 0, 2, 25));
 
 /// The way of one node.
-pub(crate) struct Way(pub(crate) Outside, pub(crate) Connections);
+pub(crate) struct Way {
+    pub(crate) outside: Outside,
+    pub(crate) connections: Connections,
+    pub(crate) line: Line,
+    pub(crate) is_public: bool,
+}
+
+impl Way {
+    async fn reach_resolver(&self) -> Result<(), DnsError> {
+        let reached = tokio::time::timeout(DNS_TIMEOUT, self.line.wait_until_up()).await;
+        reached.map_err(|_| DnsError::Unavailable("no answer".to_owned()))
+    }
+}
 
 #[async_trait]
 impl Outbound for Way {
-    async fn connect(&self, address: SocketAddr) -> io::Result<BoxStream> {
+    async fn connect(&self, mut address: SocketAddr) -> io::Result<BoxStream> {
+        self.line.wait_until_up().await;
+        if address.ip() == PUBLIC_ADDRESS {
+            address.set_ip(turmoil::lookup(OUTSIDE));
+        }
         let stream = turmoil::net::TcpStream::connect(address).await?;
-        let connection = self.0.connected(stream.local_addr()?);
-        let stream = self.1.keep(stream);
-        Ok(Box::new(Counted { stream, connection }))
+        let connection = self.outside.connected(stream.local_addr()?);
+        let stream = self.connections.keep(stream);
+        Ok(Box::new(Counted {
+            stream,
+            connection,
+            line: self.line.clone(),
+        }))
     }
 }
 
 #[async_trait]
 impl Dns for Way {
+    async fn ping(&self) -> bool {
+        self.reach_resolver().await.is_ok()
+    }
+
     async fn mail_exchangers(&self, domain: &Domain) -> Result<Vec<MailExchanger>, DnsError> {
+        self.reach_resolver().await?;
         if !domain.as_str().ends_with(DOMAINS) {
             return Err(DnsError::NoSuchName);
         }
-        if self.0.has_no_dns(domain) {
+        if self.outside.has_no_dns(domain) {
             return Err(DnsError::Unavailable("no answer".to_owned()));
         }
         Ok(vec![MailExchanger {
@@ -47,10 +79,11 @@ impl Dns for Way {
     }
 
     async fn addresses(&self, host: &str) -> Result<Addresses, DnsError> {
-        if host == OUTSIDE {
-            Ok(vec![turmoil::lookup(OUTSIDE)].into())
-        } else {
-            Err(DnsError::NoSuchName)
+        self.reach_resolver().await?;
+        match host {
+            OUTSIDE if self.is_public => Ok(vec![PUBLIC_ADDRESS].into()),
+            OUTSIDE => Ok(vec![turmoil::lookup(OUTSIDE)].into()),
+            _ => Err(DnsError::NoSuchName),
         }
     }
 }
@@ -108,6 +141,7 @@ impl Connection {
 struct Counted {
     stream: Descriptor,
     connection: Connection,
+    line: Line,
 }
 
 impl AsyncRead for Counted {
@@ -115,6 +149,7 @@ impl AsyncRead for Counted {
         self.connection.check()?;
         let known = Arc::clone(&self.connection.0);
         *known.reader.lock() = Some(cx.waker().clone());
+        ready!(self.line.poll_up(cx));
         let before = buffer.filled().len();
         ready!(Pin::new(&mut self.stream).poll_read(cx, buffer))?;
         let read = buffer.filled().len().saturating_sub(before);
@@ -126,6 +161,7 @@ impl AsyncRead for Counted {
 impl AsyncWrite for Counted {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, octets: &[u8]) -> Poll<io::Result<usize>> {
         self.connection.check()?;
+        ready!(self.line.poll_up(cx));
         Pin::new(&mut self.stream).poll_write(cx, octets)
     }
 

@@ -1,6 +1,7 @@
 //! What may happen to a site: the shape of the schedules that seeds give.
 
 mod availability;
+mod lines;
 mod mirrors;
 mod sized;
 mod wide;
@@ -34,6 +35,8 @@ pub enum Family {
     Nodes(u64),
     /// One outage, during which probes check that healthy nodes serve every account.
     Availability,
+    /// An ISP line and up to two nodes fail, and probes also check that mail for other domains leaves.
+    Lines,
 }
 
 impl Family {
@@ -49,6 +52,7 @@ impl Family {
             Self::Survivors => "survivors",
             Self::Mirrors => "mirrors",
             Self::Availability => "availability",
+            Self::Lines => "lines",
             Self::Sites => "sites",
             Self::Followers => "followers",
             Self::Wide(sites) => return Some(format!("wide={sites}")),
@@ -61,7 +65,7 @@ impl Family {
     #[must_use]
     pub fn schedule(self, seed: u64, seconds: u64) -> Schedule {
         let mut schedule = self.mail_schedule(seed, seconds);
-        if self == Self::Availability {
+        if matches!(self, Self::Availability | Self::Lines) {
             return schedule;
         }
         // Added last and from their own random stream, so that they change no fault and no other client.
@@ -95,6 +99,7 @@ impl Family {
             Self::Mirrors => mirrors::schedule(seed, seconds),
             Self::Nodes(nodes) => sized::schedule(seed, seconds, nodes),
             Self::Availability => availability::schedule(seed, seconds),
+            Self::Lines => lines::schedule(seed, seconds),
             Self::Sites => sites(seed, seconds),
             Self::Followers => survivors(seed, seconds, Rng::named(seed, "followers").between(4, 5)),
         }
@@ -163,6 +168,9 @@ pub(super) const SITES: &str = "sites";
 
 /// The knob: how many lines each site has to the outside. Not there: all nodes reach each other directly.
 pub(super) const LINES: &str = "lines";
+
+/// The knob, with probes and one site: the resolver and the outside server are reached over the lines.
+pub(super) const OUTSIDE_BEHIND_LINES: &str = "outside_behind_lines";
 
 /// The knob: of more than two sites each line leads to one gateway only. Not there: to both.
 pub(super) const LINES_APART: &str = "lines_apart";

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use core_types::GroupId;
-use futures_util::future::LocalBoxFuture;
-use oracle::availability::{AFTER_DISASTER, bounds};
+use futures_util::future::{LocalBoxFuture, join};
+use oracle::availability::{AFTER_DISASTER, bounds, outbound_bounds};
 use oracle::schedule::{Fault, Step};
 use oracle::time::Time;
 use tokio::sync::mpsc;
@@ -15,6 +15,7 @@ use super::found::Slot;
 use super::{Run, mirror};
 use crate::host::Host;
 use crate::inspect::Inspect;
+use crate::net::line::DEFAULT_LINE;
 use crate::workload::probe::{Probes, Round};
 use crate::workload::world::World;
 
@@ -197,7 +198,25 @@ impl Run {
         let (probes, bounds) = (prober.probes.clone(), bounds(&self.plan.schedule.nodes, faults));
         let is_cut = |fault: &Fault| matches!(fault, Fault::FailoverFlap { .. });
         probes.set_line_down(self.active_faults().iter().any(is_cut));
-        self.run_job(sim, prober, async move { probes.run(&bounds, round).await })
+        let outbound = outbound_bounds(&self.plan.schedule.nodes, faults, |node| self.lines_to_outside(node));
+        let outside = self.outside.clone();
+        self.run_job(sim, prober, async move {
+            let (local, outbound) = join(probes.run(&bounds, round), probes.run_outbound(&outbound, &outside)).await;
+            local.and(outbound)
+        })
+    }
+
+    /// The lines over which a node itself reaches the outside server. None in runs without outbound probes.
+    fn lines_to_outside(&self, node: u64) -> Vec<u64> {
+        if !self.weather.is_outside_behind_lines() {
+            return Vec::new();
+        }
+        let uplinks = self.lines_of(node);
+        if uplinks.is_empty() {
+            vec![DEFAULT_LINE]
+        } else {
+            uplinks
+        }
     }
 
     /// Runs a job on the prober's host. Every job has a timeout of its own.

@@ -145,6 +145,7 @@ pub fn expected(family: Family) -> &'static [&'static str] {
         Family::Wide(_) => OF_WIDE,
         Family::Mirrors => OF_MIRRORS,
         Family::Availability => OF_AVAILABILITY,
+        Family::Lines => &["link.line_stalled", "branch.island_merged", "probe.outbound"],
         Family::Sites => OF_SITES,
         Family::Followers => OF_FOLLOWERS,
     }

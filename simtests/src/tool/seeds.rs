@@ -46,6 +46,7 @@ pub fn fixed(text: &str) -> Result<Vec<Fixed>, String> {
                 Family::Followers,
                 Family::Mirrors,
                 Family::Availability,
+                Family::Lines,
             ];
             let families = families.into_iter().chain((3..=SITES_MAX as u64).map(Family::Wide));
             let mut families = families.chain(Family::SIZES.map(Family::Nodes));
@@ -78,7 +79,7 @@ mod tests {
 
     #[test]
     fn the_gate_has_a_seed_of_every_family() {
-        let mut covered = [false; 9];
+        let mut covered = [false; 10];
         for seed in fixed(include_str!("../../seeds-core.txt")).unwrap() {
             let family = match seed.family {
                 Family::Faults => 0,
@@ -90,10 +91,11 @@ mod tests {
                 Family::Mirrors => 6,
                 Family::Nodes(_) => 7,
                 Family::Availability => 8,
+                Family::Lines => 9,
             };
             covered[family] = true;
         }
-        assert_eq!(covered, [true; 9]);
+        assert_eq!(covered, [true; 10]);
     }
 
     #[test]

@@ -4,6 +4,7 @@
 
 mod accounts;
 mod calendar;
+mod outbound;
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;

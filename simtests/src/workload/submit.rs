@@ -14,6 +14,14 @@ const DOMAIN_COUNT: usize = 4;
 /// Recipients of a message.
 const RECIPIENTS_MAX: usize = 4;
 
+/// The fields that the server would add at the header's end (RFC 6409 8). What follows the token must not change.
+pub(super) fn submission_header(token: Token) -> String {
+    format!(
+        "Date: Thu, 1 Jan 2026 00:00:00 +0000\r\nMessage-ID: <{}@example.test>\r\n",
+        token.0
+    )
+}
+
 impl Client {
     pub(super) async fn submit_something(&mut self) -> (&'static str, Answer<()>) {
         if self.roams {
@@ -33,12 +41,7 @@ impl Client {
 
     async fn submit(&mut self) -> Answer<()> {
         let (token, body) = self.message();
-        // The server would add these at the header's end (RFC 6409 8), and what follows the token has to stay as it is.
-        let head = format!(
-            "Date: Thu, 1 Jan 2026 00:00:00 +0000\r\nMessage-ID: <{}@example.test>\r\n",
-            token.0
-        );
-        let bytes = [head.as_bytes(), &body].concat();
+        let bytes = [submission_header(token).as_bytes(), &body].concat();
         let node = self.world.hosts[self.node].address();
         let mut smtp = Smtp::log_in(node, SENDER, PASSWORD).await?;
         let to: Vec<String> = (0..=self.below(RECIPIENTS_MAX))

@@ -13,6 +13,11 @@ const MILLISECOND: Duration = Duration::from_millis(1);
 const SECOND: Duration = Duration::from_secs(1);
 
 pub(super) fn schedule(seed: u64, seconds: u64) -> Schedule {
+    with_outage(seed, seconds, outage)
+}
+
+/// A schedule with probes around the one or two faults that `outage` draws.
+pub(super) fn with_outage(seed: u64, seconds: u64, outage: fn(u64, &mut Rng) -> Vec<Fault>) -> Schedule {
     let rng = &mut Rng::named(seed, "availability");
     let mut schedule = Schedule {
         seed,
