@@ -18,6 +18,7 @@ RELEASES = {"8f7f76c": "debug", "33f21abf": "release"}
 
 ROOT = Path(__file__).resolve().parents[1]
 SCENARIOS = sorted(path.stem for path in ROOT.glob("simtests/scenarios/*.txt"))
+NETWORK_TESTS = sorted(path.stem for path in ROOT.glob("node/tests/uplinks/test_*.py"))
 MUTANTS = re.findall(r'Self::\w+ => "([\w-]+)"', (ROOT / "base/core/src/mutants.rs").read_text())
 # The simulation's tests that the gate or another step covers.
 COVERED = ["determinism::", "mutants::", *(f"scenarios::{name}" for name in SCENARIOS)]
@@ -61,6 +62,14 @@ def e2e(
     name = f"e2e-{program}-{variant}" if variant else f"e2e-{program}"
     command = f"{python} node/tests/e2e/{program}.py --binary $OUT/{build}/everpost {options}"
     return Step(name, minutes, command, build, ("peers", *needs), load, isolated=True)
+
+
+def network_test(module: str) -> Step:
+    """The cases mostly wait, so two run at a time. The log has the measured times."""
+    options = f"--binary=$OUT/{E2E_BUILD}/everpost --numprocesses 2"
+    command = f"target/pytest/bin/pytest node/tests/uplinks/{module}.py {options}"
+    name = f"lines-{module.removeprefix('test_')}"
+    return Step(name, 40, command, E2E_BUILD, ("internet",), ALONE, isolated=True, show_log=True)
 
 
 def on_redb(program: str, options: str = "", load: Load = Load.WAITS) -> Step:
@@ -301,6 +310,7 @@ DEFAULT = {
         e2e("tcp_fallback", 20, needs=["namespace"], load=ALONE),
         e2e("jmap", 15, "--front", variant="front"),
     ],
+    "lines": [network_test(module) for module in NETWORK_TESTS],
     "scenarios": [
         *(simulation(f"scenario-{name}", 20, f"simulation_tests --exact scenarios::{name}") for name in SCENARIOS),
         simulation("simulation-checker", 20, f"simulation_tests --test-threads 1 --skip {' --skip '.join(COVERED)}"),
@@ -311,6 +321,7 @@ DEFAULT = {
         fresh("faults", "--seconds 30"),
         fresh("survivors", "--survivors --seconds 45"),
         fresh("availability", "--availability --seconds 20"),
+        fresh("lines", "--lines --seconds 15"),
         fresh("large-site", "--nodes=7 --seconds 30"),
         fresh("sites", "--sites --seconds 30", seeds=12, minutes=1),
     ],
@@ -338,6 +349,7 @@ ONLY_IF_NAMED = {
         campaign("outbound", "--outbound"),
         campaign("survivors", "--survivors"),
         campaign("availability", "--availability"),
+        campaign("lines", "--lines"),
         campaign("followers", "--followers"),
         campaign("sites", "--sites"),
         campaign("two-nodes", "--nodes=2"),

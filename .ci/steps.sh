@@ -194,6 +194,15 @@ need_namespace() {
     return 1
 }
 
+# pytest, and the programs of the small Internet in node/tests/harness.
+need_internet() {
+    need_namespace && debian $(
+        not_installed bind9:named bind9-dnsutils:dig bind9-utils:dnssec-signzone postfix:postfix nftables:nft \
+            sasl2-bin:saslpasswd2 tcpdump:tcpdump iproute2:ip procps:pgrep openssl:openssl pebble:pebble
+        dpkg -s libsasl2-modules >/dev/null 2>&1 || echo libsasl2-modules
+    ) && install_once target/pytest venv target/pytest $(grep -v '^#' node/tests/requirements.txt)
+}
+
 need_browser() {
     need_namespace && debian $(not_installed chromium:chromium chromium-driver:chromedriver) && need_clients
 }

@@ -61,6 +61,9 @@ class Table(unittest.TestCase):
                 if module in modules:
                     self.assertTrue(step.isolated and need in step.needs, f"{step.name} needs {need}")
 
+    def test_network_tests_are_found(self):
+        self.assertIn("lines-failover", [step.name for step in STEPS])
+
     def test_scenarios_and_mutants_are_found(self):
         self.assertIn("paused_leader", SCENARIOS)
         self.assertEqual(len(MUTANTS), (ROOT / "simtests/tests/simulation/mutants.rs").read_text().count("#[test]"))
