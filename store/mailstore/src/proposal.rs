@@ -105,7 +105,11 @@ impl MailStore {
     ) -> Result<Outcome, StoreError> {
         let unless_doubted = |may_be_done, error| if may_be_done { StoreError::Unknown } else { error };
         loop {
-            let receipts = self.store_blob(group, message).await;
+            // A blob crosses to another site once, and a node there copies it to the voters.
+            let receipts = match self.is_forwarded(group).await && self.is_remote(group).await {
+                true => Box::pin(self.forward_blob(group, message, crate::GROUP_TIMEOUT)).await,
+                false => self.store_blob(group, message).await,
+            };
             let receipts = receipts.map_err(|error| unless_doubted(may_be_done, error))?;
             let ticket = self.inner.op_ids.next(group);
             let command = Command {
