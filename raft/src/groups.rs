@@ -29,7 +29,7 @@ use transport::{Handler, Refused, Rpc};
 
 use crate::blocking;
 use crate::config::{Config, GroupError, OpenError, Timers};
-use crate::frame::{Attempt, Frame, RaftProtocol, Rejection, Reply, Request};
+use crate::frame::{Attempt, Frame, RaftProtocol, Rejection, Reply};
 use crate::generation::GroupRows;
 use crate::group::{Group, MembershipStatus};
 use crate::incarnations::{Behind, LatestIncarnations, Staging};
