@@ -62,7 +62,7 @@ def test_fallback_relay_takes_mail_when_the_last_line_blocks_port_25(internet, r
     # A blocked port looks like a slow server, so the direct attempt has to time out.
     with Stopwatch(record_property) as watch:
         for node in office.nodes:
-            watch.expect(f"outbound from {node.name}", 60, office.send, node, office.second.address, RELAYED)
+            watch.expect(f"outbound from {node.name}", 30, office.send, node, office.second.address, RELAYED)
 
 
 def test_dns_follows_a_new_address(internet, record_property):
