@@ -74,14 +74,8 @@ impl Cluster {
         let node = identity.node();
         let log = open_log(node, &config, tuning.log_segment_bytes, &disk, &pool, entropy.as_ref())?;
         let members = Arc::new(load_members(node, disk.as_ref())?);
-        let transport = Arc::new(start_transport(
-            &config,
-            &identity,
-            &members,
-            &clock,
-            &entropy,
-            network.as_ref(),
-        )?);
+        let transport = start_transport(&config, &identity, &members, &clock, &entropy, network.as_ref())?;
+        let transport = Arc::new(transport);
         transport.set_edges(crate::sites::lines::saved_edges(disk.as_ref()));
         let rpc: Arc<dyn Rpc> = Arc::clone(&transport) as Arc<dyn Rpc>;
         let (stopper, shutdown) = Stopper::new();

@@ -237,7 +237,7 @@ mod tests {
     #[test]
     fn records_cross_unchanged() {
         let records = vec![
-            RData::TXT(TXT::new(vec!["v=spf1 ".to_owned(), "-all".to_owned()])),
+            RData::TXT(TXT::try_new(b"v=spf1 -all".chunks(7)).unwrap()),
             RData::MX(MX::new(10, Name::from_ascii("mx.example.").unwrap())),
         ];
         assert_eq!(decode(&encode(records.clone()).unwrap()), Ok(records));

@@ -40,6 +40,7 @@ fn check_typed(records: &mut Records) {
     records.typed::<acme::record_types::Certificate>();
     records.typed::<acme::record_types::LeaseRecord>();
     records.typed::<acme::record_types::Report>();
+    records.typed_part::<acme::record_types::ZoneProvider>("provider");
     records.typed::<admin::record_types::History>();
     records.typed::<admin::record_types::Migration>();
     records.typed::<admin::record_types::MigrationAccount>();
@@ -63,6 +64,7 @@ fn check_typed(records: &mut Records) {
     records.typed::<directory::record_types::ExpiredPassword>();
     records.typed::<directory::record_types::Imported>();
     records.typed_part::<directory::record_types::NodePorts>("ports");
+    records.typed_part::<directory::record_types::EdgeNames>("names");
     records.typed::<directory::record_types::ForwardingAuthor>();
     records.typed::<directory::record_types::SendAs>();
     records.typed::<directory::record_types::Stored>();
@@ -112,6 +114,7 @@ fn check_typed(records: &mut Records) {
     records.typed::<mailstore::Preferences>();
     records.typed::<mailstore::record_types::Share>();
     records.typed::<mailstore::record_types::SharedNames>();
+    records.typed::<management::record_types::PairedEdges>();
     records.typed::<management::record_types::QuotaWarning>();
     records.typed::<oidc::record_types::Stored>();
     records.typed::<reminders::record_types::Schedule>();

@@ -94,10 +94,9 @@ impl Inner {
                 Ok(self.serve_confirmed_read(from, vote, until(patience)).await)
             }
             Request::ReadIndex { patience: timeout } => Ok(self.answer(LeaderRequest::ReadIndex, until(timeout)).await),
-            Request::Change {
-                change,
-                patience: timeout,
-            } => Ok(self.answer(LeaderRequest::Change(change), until(timeout)).await),
+            Request::Change { change, patience } => {
+                Ok(self.answer(LeaderRequest::Change(change), until(patience)).await)
+            }
             Request::TakeOut { patience: timeout } => Ok(self.remove_member(from, until(timeout)).await),
             Request::Bundle(_)
             | Request::HandedDown { .. }

@@ -151,7 +151,7 @@ const BEHIND_A_FACE: &[(&str, &[&str])] = &[
     ("openraft", &["raft"]),
     ("sled", &["raft"]),
     ("redb", &["raft"]),
-    ("quinn", &["transport", "everpost", "simtests"]),
+    ("quinn", &["transport", "edge", "everpost", "simtests"]),
     ("hickory-resolver", &["dns"]),
 ];
 
