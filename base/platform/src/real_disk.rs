@@ -351,9 +351,9 @@ mod tests {
             fs::write(dir.path().join("format"), format).unwrap();
             RealDisk::open(dir.path()).map_err(|error| error.to_string())
         };
-        let error = open("8\n").unwrap_err();
+        let error = open("9\n").unwrap_err();
         assert!(
-            error.contains("has format version 8") && error.contains("up to format version 7"),
+            error.contains("has format version 9") && error.contains("up to format version 8"),
             "{error}"
         );
         assert!(open("two").unwrap_err().contains("no version number"));
