@@ -1,5 +1,7 @@
 //! Binding the sockets for clients and handing their connections to the servers.
 
+mod traffic;
+
 use std::io;
 use std::net::SocketAddr;
 use std::os::unix::fs::{FileTypeExt, PermissionsExt};
@@ -19,6 +21,8 @@ use tokio::task::JoinSet;
 use cluster::environment::AnyListener;
 use cluster::{Cluster, StartError};
 use config::PlainLogin;
+
+use self::traffic::CountingListener;
 
 const POP3_BUSY: &[u8] = b"-ERR [SYS/TEMP] Too many connections, try again later\r\n";
 
@@ -209,7 +213,11 @@ pub(crate) async fn bind(
         error: with_cure(error, service),
     })?;
     tracing::debug!(service, %address, "listening");
-    Ok(Some(listener))
+    if cluster.config.uplinks.is_empty() {
+        return Ok(Some(listener));
+    }
+    let uplinks = Arc::clone(&cluster.uplinks);
+    Ok(Some(Box::new(CountingListener { listener, uplinks })))
 }
 
 /// Replaces only a socket on which nobody listens.

@@ -81,8 +81,12 @@ impl Network for SystemNetwork {
         dnssec: dns::Dnssec,
         source: IpAddr,
         device: Option<&str>,
+        traffic: &dns::TrafficCounter,
     ) -> io::Result<Arc<dyn Dns>> {
-        let source = source_of(source, device);
+        let source = dns::Source {
+            traffic: traffic.clone(),
+            ..source_of(source, device)
+        };
         Ok(Arc::new(dns::Resolver::with_source(servers, dnssec, Some(&source))?))
     }
 
@@ -126,7 +130,7 @@ impl Network for SystemNetwork {
 }
 
 /// The network interfaces, at most a second old. Each DNS query needs them.
-fn interfaces() -> Arc<[NetworkInterface]> {
+pub(crate) fn interfaces() -> Arc<[NetworkInterface]> {
     static CACHE: Mutex<Option<(Instant, Arc<[NetworkInterface]>)>> = Mutex::new(None);
     let mut cache = CACHE.lock();
     cache.take_if(|(at, _)| at.elapsed() >= Duration::from_secs(1));
@@ -139,7 +143,11 @@ fn interfaces() -> Arc<[NetworkInterface]> {
 
 fn source_of(address: IpAddr, device: Option<&str>) -> dns::Source {
     let device = device.map(str::to_owned);
-    dns::Source { address, device }
+    dns::Source {
+        address,
+        device,
+        traffic: dns::TrafficCounter::default(),
+    }
 }
 
 #[async_trait]

@@ -294,7 +294,14 @@ impl Network for SimNetwork {
         Ok(self.way(None))
     }
 
-    fn uplink_dns(&self, _: &[SocketAddr], _: Dnssec, _: IpAddr, device: Option<&str>) -> io::Result<Arc<dyn Dns>> {
+    fn uplink_dns(
+        &self,
+        _: &[SocketAddr],
+        _: Dnssec,
+        _: IpAddr,
+        device: Option<&str>,
+        _: &uplink::TrafficCounter,
+    ) -> io::Result<Arc<dyn Dns>> {
         Ok(self.way(device))
     }
 

@@ -5,6 +5,7 @@ mod dnssec;
 mod publish;
 mod resolver;
 mod source;
+mod traffic;
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -17,6 +18,7 @@ pub use hickory_proto::rr::{RData, RecordType};
 pub use publish::{RecordSource, ZoneRecord};
 pub use resolver::{Resolver, system_servers};
 pub use source::Source;
+pub use traffic::{Counted, TrafficCounter};
 
 /// DNS as far as mail to other domains needs it.
 #[async_trait]

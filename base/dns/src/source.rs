@@ -10,13 +10,17 @@ use hickory_resolver::net::runtime::{RuntimeProvider, TokioHandle, TokioRuntimeP
 use socket2::{Domain, Socket, Type};
 use tokio::net::{TcpSocket, TcpStream, UdpSocket};
 
+use crate::{Counted, TrafficCounter};
+
 /// The local end of an uplink.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 pub struct Source {
     /// The source address. An unspecified one selects only the address family.
     pub address: IpAddr,
     /// The network device.
     pub device: Option<String>,
+    /// Counts the bytes of a resolver that uses it.
+    pub traffic: TrafficCounter,
 }
 
 impl Source {
@@ -71,8 +75,8 @@ pub(crate) struct Sockets {
 impl RuntimeProvider for Sockets {
     type Handle = TokioHandle;
     type Timer = TokioTime;
-    type Udp = UdpSocket;
-    type Tcp = AsyncIoTokioAsStd<TcpStream>;
+    type Udp = Counted<UdpSocket>;
+    type Tcp = AsyncIoTokioAsStd<Counted<TcpStream>>;
 
     fn create_handle(&self) -> TokioHandle {
         self.tokio.create_handle()
@@ -84,20 +88,34 @@ impl RuntimeProvider for Sockets {
         local: Option<SocketAddr>,
         timeout: Option<Duration>,
     ) -> BoxFuture<'static, io::Result<Self::Tcp>> {
-        let Some(source) = self.source.clone() else {
-            return self.tokio.connect_tcp(server, local, timeout);
-        };
+        let sockets = self.clone();
         Box::pin(async move {
-            let connecting = tokio::time::timeout(timeout.unwrap_or(CONNECT_TIMEOUT), source.connect(server));
-            connecting.await?.map(AsyncIoTokioAsStd)
+            let stream = match &sockets.source {
+                Some(source) => {
+                    tokio::time::timeout(timeout.unwrap_or(CONNECT_TIMEOUT), source.connect(server)).await??
+                }
+                None => sockets.tokio.connect_tcp(server, local, timeout).await?.0,
+            };
+            Ok(AsyncIoTokioAsStd(sockets.counted(stream)))
         })
     }
 
-    fn bind_udp(&self, local: SocketAddr, server: SocketAddr) -> BoxFuture<'static, io::Result<UdpSocket>> {
-        match self.source.clone() {
-            Some(source) => Box::pin(async move { UdpSocket::from_std(source.udp(local.port())?) }),
-            None => self.tokio.bind_udp(local, server),
-        }
+    fn bind_udp(&self, local: SocketAddr, server: SocketAddr) -> BoxFuture<'static, io::Result<Self::Udp>> {
+        let sockets = self.clone();
+        Box::pin(async move {
+            let socket = match &sockets.source {
+                Some(source) => UdpSocket::from_std(source.udp(local.port())?)?,
+                None => sockets.tokio.bind_udp(local, server).await?,
+            };
+            Ok(sockets.counted(socket))
+        })
+    }
+}
+
+impl Sockets {
+    fn counted<S>(&self, socket: S) -> Counted<S> {
+        let traffic = self.source.as_ref().map(|source| source.traffic.clone());
+        traffic.unwrap_or_default().wrap(socket)
     }
 }
 

@@ -52,7 +52,7 @@ impl Uplinks {
         self.outbound_within(Scope::ALL)
     }
 
-    /// The same for bulk transfers, which fail instead of using a metered uplink.
+    /// The same, except that they fail instead of using a metered uplink.
     #[must_use]
     pub fn unmetered_outbound(self: &Arc<Self>) -> Arc<dyn Outbound> {
         self.outbound_within(Scope {

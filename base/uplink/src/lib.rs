@@ -25,6 +25,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 
+pub use dns::TrafficCounter;
 pub use failover::Scope;
 pub use line::{Spec, State, Uplink};
 pub use probe::{SitePaths, TargetKind};
@@ -35,11 +36,17 @@ pub trait Sockets: Send + Sync {
     /// TCP connections over a line.
     fn outbound(&self, line: &Spec) -> Arc<dyn Outbound>;
 
-    /// A resolver that asks these servers over a line; the system's servers if there are none.
+    /// A resolver that asks these servers over a line, and counts its bytes; the system's servers if there are none.
     ///
     /// # Errors
     /// The resolver cannot be set up.
-    fn dns(&self, line: &Spec, servers: &[SocketAddr], dnssec: Dnssec) -> io::Result<Arc<dyn Dns>>;
+    fn dns(
+        &self,
+        line: &Spec,
+        servers: &[SocketAddr],
+        dnssec: Dnssec,
+        traffic: &TrafficCounter,
+    ) -> io::Result<Arc<dyn Dns>>;
 
     /// The addresses that such a resolver asks.
     fn name_servers(&self, configured: &[SocketAddr]) -> Vec<SocketAddr>;
@@ -183,6 +190,20 @@ impl Uplinks {
         !self.has_unmetered()
             && gateways.iter().all(|gateway| gateway.is_metered)
             && (!gateways.is_empty() || self.all.iter().any(|uplink| uplink.spec.is_metered))
+    }
+
+    /// Whether system routing sends packets for `to` over a metered uplink.
+    #[must_use]
+    pub fn is_system_route_metered(&self, to: IpAddr) -> bool {
+        let mut metered = self.all.iter().filter(|uplink| uplink.spec.is_metered);
+        metered.any(|uplink| self.sockets.is_system_route(&uplink.spec, to))
+    }
+
+    /// Whether the node's resolver may have died with a line: one is out of use, or none can be probed.
+    #[must_use]
+    pub fn needs_standby_resolvers(&self) -> bool {
+        let is_unprobed = self.all.len() > 1 && self.all.iter().all(|uplink| uplink.state() == State::Unknown);
+        is_unprobed || self.all.iter().any(|uplink| !uplink.is_usable())
     }
 
     /// Whether neither an uplink nor a gateway is usable.

@@ -1,10 +1,12 @@
 //! One uplink and its state.
 
+use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
 use core_types::limits::UPLINK_REST_MAX;
+use dns::{Dns, Dnssec, TrafficCounter};
 use outbound::Outbound;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
@@ -52,6 +54,8 @@ pub enum State {
 pub struct Uplink {
     /// Its configuration.
     pub spec: Spec,
+    /// The bytes that it has carried. Users of its sockets add what does not pass [`Self::outbound`].
+    pub traffic: TrafficCounter,
     /// Its connections, whatever its state.
     pub(crate) connector: Arc<dyn Outbound>,
     pub(crate) sockets: Arc<dyn Sockets>,
@@ -78,8 +82,6 @@ pub(crate) struct Facts {
     observed: Option<IpAddr>,
     has_alternative: bool,
     pub(crate) is_site_link: bool,
-    sent_bytes: u64,
-    received_bytes: u64,
     /// When a server on the Internet was last heard.
     pub(crate) heard_at: Option<Instant>,
     /// The last mail server that accepted a connection.
@@ -91,6 +93,7 @@ impl Uplink {
         Self {
             connector: sockets.outbound(&spec),
             spec,
+            traffic: TrafficCounter::default(),
             sockets,
             replacements: watch::Sender::default(),
             facts: Mutex::default(),
@@ -140,20 +143,6 @@ impl Uplink {
         }
     }
 
-    /// Counts traffic that does not pass [`Self::outbound`].
-    pub fn add_traffic(&self, sent: u64, received: u64) {
-        let mut facts = self.facts.lock();
-        facts.sent_bytes += sent;
-        facts.received_bytes += received;
-    }
-
-    /// The bytes sent and received.
-    #[must_use]
-    pub fn traffic(&self) -> (u64, u64) {
-        let facts = self.facts.lock();
-        (facts.sent_bytes, facts.received_bytes)
-    }
-
     /// The address at which the Internet sees it.
     #[must_use]
     pub fn observed(&self) -> Option<IpAddr> {
@@ -193,6 +182,11 @@ impl Uplink {
             .drained_until
             .take_if(|until| *until <= Instant::now());
         ended.inspect(|_| self.changes.announce()).is_some()
+    }
+
+    /// A resolver that asks these servers over it.
+    pub(crate) fn dns(&self, servers: &[SocketAddr], dnssec: Dnssec) -> io::Result<Arc<dyn Dns>> {
+        self.sockets.dns(&self.spec, servers, dnssec, &self.traffic)
     }
 
     /// Lower is better. One that has just returned yields to those that stayed up.

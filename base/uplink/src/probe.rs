@@ -235,13 +235,13 @@ impl Prober<'_> {
     fn ask(&self, target @ (kind, server): Target) -> BoxFuture<'_, Result<Target, ()>> {
         Box::pin(async move {
             let answers = if kind == TargetKind::Resolver {
-                let dns = self
-                    .uplinks
-                    .sockets
-                    .dns(&self.uplink.spec, &[server], Dnssec::default());
+                let dns = self.uplink.dns(&[server], Dnssec::default());
                 dns.map_err(drop)?.ping().await
             } else {
-                self.uplink.connector.connect(server).await.is_ok()
+                let connected = self.uplink.connector.connect(server).await;
+                connected
+                    .inspect(|_| self.uplink.traffic.add(TCP_PROBE_SENT_BYTES, TCP_PROBE_RECEIVED_BYTES))
+                    .is_ok()
             };
             answers.then_some(target).ok_or(())
         })
@@ -258,4 +258,8 @@ const DOWN_INTERVAL: Duration = Duration::from_secs(3);
 /// The least time between two probes, however many requests fail.
 const PAUSE: Duration = Duration::from_millis(500);
 const METERED_PAUSE: Duration = Duration::from_secs(8);
+/// A TCP probe has no payload, so its headers are counted: SYN, ACK, FIN and ACK, with the usual options over IPv4.
+const TCP_PROBE_SENT_BYTES: u64 = 60 + 3 * 52;
+/// The server's SYN and FIN.
+const TCP_PROBE_RECEIVED_BYTES: u64 = 60 + 52;
 const SERVERS_PER_KIND: usize = 3;

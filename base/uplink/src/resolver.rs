@@ -13,11 +13,11 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use core_types::{BoxFuture, Domain};
-use dns::{Addresses, Answer, Dns, DnsError, Dnssec, MailExchanger, RecordType, Validated};
+use dns::{Addresses, Answer, Dns, DnsError, Dnssec, MailExchanger, RecordType, TrafficCounter, Validated};
 
 use crate::failover::{Attempt, Route};
 use crate::stream::SUSPECT_AFTER;
-use crate::{Scope, Spec, State, Uplinks};
+use crate::{Scope, Spec, Uplinks};
 
 impl Uplinks {
     /// A resolver that asks the `configured` servers, or else the system's.
@@ -25,13 +25,16 @@ impl Uplinks {
     /// # Errors
     /// It cannot be set up.
     pub fn dns(self: &Arc<Self>, configured: &[SocketAddr], dnssec: &Dnssec, scope: Scope) -> io::Result<Arc<dyn Dns>> {
-        let open = |line: &Spec, servers: &[SocketAddr]| self.sockets.dns(line, servers, dnssec.clone());
-        let (servers, system) = (self.sockets.name_servers(configured), Spec::default());
+        let by_system_routing = |servers: &[SocketAddr]| {
+            self.sockets
+                .dns(&Spec::default(), servers, dnssec.clone(), &TrafficCounter::default())
+        };
+        let servers = self.sockets.name_servers(configured);
         let mut resolver = Resolver {
             uplinks: Arc::clone(self),
             scope,
             first: servers.first().map(SocketAddr::ip),
-            system: open(&system, configured)?,
+            system: by_system_routing(configured)?,
             public: BTreeMap::new(),
             local: Vec::new(),
             of_lines: BTreeMap::new(),
@@ -39,18 +42,21 @@ impl Uplinks {
             is_first_failing: AtomicBool::new(false),
         };
         for server in servers.iter().skip(1).filter(|server| !self.is_external(server.ip())) {
-            resolver.local.push(open(&system, &[*server])?);
+            resolver.local.push(by_system_routing(&[*server])?);
         }
-        for line in self.all.iter().map(|uplink| &uplink.spec) {
+        for uplink in &self.all {
+            let line = &uplink.spec;
             let mut public = servers.clone();
             public.retain(|server| self.is_external(server.ip()) && line.can_reach(server.ip()));
             if !public.is_empty() && line.source.is_some() {
-                resolver.public.insert(line.name.clone(), open(line, &public)?);
+                resolver
+                    .public
+                    .insert(line.name.clone(), uplink.dns(&public, dnssec.clone())?);
             }
             if !line.resolvers.is_empty() {
                 resolver
                     .of_lines
-                    .insert(line.name.clone(), open(line, &line.resolvers)?);
+                    .insert(line.name.clone(), uplink.dns(&line.resolvers, dnssec.clone())?);
             }
         }
         Ok(Arc::new(resolver))
@@ -95,9 +101,7 @@ impl Resolver {
         if all.is_empty() {
             all.push(&self.system);
         }
-        let lines = self.uplinks.all();
-        let is_unprobed = lines.len() > 1 && lines.iter().all(|line| line.state() == State::Unknown);
-        if is_unprobed || lines.iter().any(|line| !line.is_usable()) {
+        if self.uplinks.needs_standby_resolvers() {
             for line in self.uplinks.preferred().iter().filter(|line| line.is_usable()) {
                 if !line.spec.is_metered || !self.uplinks.has_unmetered() {
                     all.extend(self.public.get(&line.spec.name));

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use core_types::BoxFuture;
+use dns::Counted;
 use listener::BoxStream;
 use outbound::Outbound;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -61,7 +62,7 @@ impl Outbound for Connector {
         }
         uplink.confirm();
         Ok(Box::new(Tracked {
-            stream,
+            stream: uplink.traffic.wrap(stream),
             read_failure: Failure::of(uplink),
             write_failure: Failure::of(uplink),
             uplink: Arc::clone(uplink),
@@ -73,7 +74,7 @@ impl Outbound for Connector {
 }
 
 struct Tracked {
-    stream: BoxStream,
+    stream: Counted<BoxStream>,
     uplink: Arc<Uplink>,
     /// One for each direction, since different tasks may wait for them.
     read_failure: Failure,
@@ -125,7 +126,6 @@ impl AsyncRead for Tracked {
         }
         (self.awaits_reply, self.reply_due) = (false, None);
         if buffer.filled().len() > before {
-            self.uplink.add_traffic(0, (buffer.filled().len() - before) as u64);
             self.uplink.confirm();
         }
         Poll::Ready(Ok(()))
@@ -138,7 +138,6 @@ impl AsyncWrite for Tracked {
             self.was_blocked = true;
             return self.write_failure.poll(context);
         };
-        self.uplink.add_traffic(count as u64, 0);
         self.awaits_reply = true;
         // Only acknowledgements make room in a full send buffer. So an upload that crowds out the probes keeps its line.
         if std::mem::take(&mut self.was_blocked) {

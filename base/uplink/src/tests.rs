@@ -52,7 +52,7 @@ impl Sockets for Net {
         self.path(&line.name, None)
     }
 
-    fn dns(&self, line: &Spec, servers: &[SocketAddr], _: Dnssec) -> io::Result<Arc<dyn Dns>> {
+    fn dns(&self, line: &Spec, servers: &[SocketAddr], _: Dnssec, _: &TrafficCounter) -> io::Result<Arc<dyn Dns>> {
         Ok(self.path(&line.name, servers.first()))
     }
 
@@ -174,7 +174,7 @@ async fn connections_move_to_the_second_line_then_the_hotspot_and_back() {
     net.cut(&[]);
     wait(8).await;
     assert_eq!(line(uplinks.outbound(), SERVER, 50).await, "fibre");
-    assert_eq!(uplinks.all()[2].traffic(), (0, 6));
+    assert_eq!(uplinks.all()[2].traffic.totals(), (0, 6));
 }
 
 #[tokio::test(start_paused = true)]

@@ -75,6 +75,7 @@ pub trait Network: Send + Sync + 'static {
         dnssec: Dnssec,
         _source: IpAddr,
         _device: Option<&str>,
+        _traffic: &uplink::TrafficCounter,
     ) -> io::Result<Arc<dyn Dns>> {
         self.validating_dns(servers, dnssec)
     }

@@ -10,7 +10,7 @@ mod states;
 pub use checks::checks;
 pub(crate) use links::{Link, PathInfo, Waiting, links, waiting, ways};
 pub use links::{LinkMetrics, UplinkMetrics, WanMetrics, metrics};
-pub(crate) use network::with_failover;
+pub use network::with_failover;
 pub use states::{UplinkState, states};
 
 use std::collections::BTreeMap;
@@ -260,7 +260,7 @@ fn count_traffic(cluster: &Cluster, before: &mut PathTraffic) {
         let last = before.get(path).filter(|last| last.0 <= *sent && last.1 <= *received);
         let last = last.copied().unwrap_or_default();
         if let Some(uplink) = cluster.uplinks.get(&path.0) {
-            uplink.add_traffic(sent - last.0, received - last.1);
+            uplink.traffic.add(sent - last.0, received - last.1);
         }
     }
     *before = now;

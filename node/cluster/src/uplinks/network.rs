@@ -11,12 +11,13 @@ use core_types::BoxFuture;
 use futures_util::future::select_ok;
 use relay::{Dns, Dnssec, Outbound};
 use transport::{Resolver, Socket};
-use uplink::{Scope, Sockets, Spec, Uplinks};
+use uplink::{Scope, Sockets, Spec, TrafficCounter, Uplinks};
 
 use crate::environment::{AnyListener, Network};
 
 /// The configured uplinks, and a network that uses them.
-pub(crate) fn with_failover(config: &Config, network: Arc<dyn Network>) -> (Arc<Uplinks>, Arc<dyn Network>) {
+#[must_use]
+pub fn with_failover(config: &Config, network: Arc<dyn Network>) -> (Arc<Uplinks>, Arc<dyn Network>) {
     let specs = config.uplinks.iter().map(|uplink| Spec {
         name: uplink.name.clone(),
         source: Some(uplink.listen.ip()),
@@ -44,9 +45,17 @@ impl Sockets for Direct {
         }
     }
 
-    fn dns(&self, line: &Spec, servers: &[SocketAddr], dnssec: Dnssec) -> io::Result<Arc<dyn Dns>> {
+    fn dns(
+        &self,
+        line: &Spec,
+        servers: &[SocketAddr],
+        dnssec: Dnssec,
+        traffic: &TrafficCounter,
+    ) -> io::Result<Arc<dyn Dns>> {
         match line.source {
-            Some(source) => self.0.uplink_dns(servers, dnssec, source, line.device.as_deref()),
+            Some(source) => self
+                .0
+                .uplink_dns(servers, dnssec, source, line.device.as_deref(), traffic),
             None => self.0.validating_dns(servers, dnssec),
         }
     }
@@ -119,8 +128,9 @@ impl Network for Failover {
         dnssec: Dnssec,
         source: IpAddr,
         device: Option<&str>,
+        traffic: &TrafficCounter,
     ) -> io::Result<Arc<dyn Dns>> {
-        self.network.uplink_dns(servers, dnssec, source, device)
+        self.network.uplink_dns(servers, dnssec, source, device, traffic)
     }
 
     fn name_servers(&self, configured: &[SocketAddr]) -> Vec<SocketAddr> {
@@ -151,8 +161,8 @@ struct HostResolver {
 impl Resolver for HostResolver {
     async fn resolve(&self, host_port: &str) -> io::Result<Vec<SocketAddr>> {
         let system = self.system.resolve(host_port);
-        let has_outage = self.uplinks.all().iter().any(|uplink| !uplink.is_usable());
-        let (true, Some(dns), Some((host, port))) = (has_outage, &self.dns, host_port.rsplit_once(':')) else {
+        let standby = self.dns.as_ref().filter(|_| self.uplinks.needs_standby_resolvers());
+        let Some((dns, (host, port))) = standby.zip(host_port.rsplit_once(':')) else {
             return system.await;
         };
         let standby: BoxFuture<'_, _> = Box::pin(async move {

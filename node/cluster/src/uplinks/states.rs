@@ -53,7 +53,7 @@ pub fn states(cluster: &Cluster, node: NodeId) -> BoxFuture<'_, Option<Vec<Uplin
 
 pub(super) fn own(cluster: &Cluster) -> Vec<UplinkState> {
     let all = cluster.uplinks.all().iter().map(|uplink| {
-        let (sent_bytes, received_bytes) = uplink.traffic();
+        let (sent_bytes, received_bytes) = uplink.traffic.totals();
         UplinkState {
             name: uplink.spec.name.clone(),
             is_metered: uplink.spec.is_metered,

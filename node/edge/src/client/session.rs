@@ -93,7 +93,7 @@ impl Client {
                 if link.tunnel.is_none() {
                     let stats = connection.stats();
                     let total = (on_wire(stats.udp_tx), on_wire(stats.udp_rx));
-                    uplink.add_traffic(total.0 - counted.0, total.1 - counted.1);
+                    uplink.traffic.add(total.0 - counted.0, total.1 - counted.1);
                     counted = total;
                 }
             }
