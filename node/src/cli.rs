@@ -15,7 +15,7 @@ use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, Layer};
 
-use crate::{allocator, commands, quickstart, trust};
+use crate::{allocator, commands, dialer, quickstart, trust};
 
 /// Runs the command line of this process.
 #[must_use]
@@ -65,9 +65,13 @@ async fn carry_out(mut cli: Cli) -> Result<(), Failure> {
     if !matches!(cli.command, ctl::cli::Command::Run) {
         trust::install_for_command(cli.config.clone());
     }
+    let config = cli.config.clone();
     let Some(local) = ctl::run(cli).await? else {
         return Ok(());
     };
+    if matches!(local, Local::Import { .. } | Local::Backup { .. }) {
+        dialer::install_for_command(config.as_deref());
+    }
     match local {
         Local::Quickstart { dir, options, json } => quickstart::run(&dir, options, json).await,
         Local::Run { config } => {

@@ -8,6 +8,7 @@ mod authentication;
 mod certificate;
 pub mod cli;
 pub mod commands;
+mod dialer;
 #[cfg(feature = "failpoints")]
 mod failpoints;
 mod first_login;

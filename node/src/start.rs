@@ -4,7 +4,6 @@ mod account_cleanup;
 mod acme;
 mod auditing;
 mod backups;
-mod dialer;
 mod filter;
 mod floating;
 mod hold;
@@ -67,6 +66,11 @@ pub struct Node {
 }
 
 impl Node {
+    /// Sends the process's outbound connections through this node's uplinks.
+    pub(crate) fn install_dialer(&self) {
+        crate::dialer::install_for_node(&self.cluster);
+    }
+
     /// Starts a node on this computer, with its admin socket and metrics, and returns when it takes connections. Needs a
     /// multi-threaded tokio runtime.
     ///

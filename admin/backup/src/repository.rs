@@ -264,7 +264,7 @@ impl Repository {
 
     fn new(target: &str, key_file: Option<&Path>, limits: RetryLimits) -> Result<Self, Failure> {
         Ok(Self {
-            store: Store::open(target, limits, objects::Traffic::Backup, Arc::new(SystemEntropy))
+            store: Store::open(target, limits, objects::Traffic::Bulk, Arc::new(SystemEntropy))
                 .map_err(|error| Failure::new(Exit::Configuration, error.0))?,
             key: key_file.map(Key::read).transpose()?,
         })

@@ -136,10 +136,10 @@ pub struct Job {
 }
 
 impl Job {
-    /// Whether its target is reached through an uplink.
+    /// Why it has to wait for another uplink, if it has to.
     #[must_use]
-    pub fn needs_internet(&self) -> BoxFuture<'_, bool> {
-        Box::pin(objects::is_on_internet(&self.target))
+    pub fn reason_to_wait(&self) -> BoxFuture<'_, Option<&'static str>> {
+        Box::pin(objects::reason_to_wait(&self.target))
     }
 }
 

@@ -197,7 +197,7 @@ async fn within<T>(time: Duration, work: impl Future<Output = io::Result<T>>) ->
 }
 
 /// A migration is as large as a backup, and follows the same rule on a metered uplink.
-const TRAFFIC: Traffic = Traffic::Backup;
+const TRAFFIC: Traffic = Traffic::Bulk;
 const CLOSED: &str = "the server closed the connection";
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
 /// A server may have to index a large mailbox before it answers.

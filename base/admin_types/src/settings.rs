@@ -516,6 +516,8 @@ pub enum Unset {
     Initial(u64),
     /// The same for a switch that is on in a new cluster.
     InitiallyOn,
+    /// A switch that is off in a new cluster and cannot be cleared. The text describes the behaviour without a value.
+    InitiallyOff(&'static str),
 }
 
 /// The setting that `name` belongs to, and the address or domain in `name`, which is not validated.
@@ -549,6 +551,7 @@ impl Definition {
         match self.default {
             Unset::Initial(number) => Some(number.to_string()),
             Unset::InitiallyOn => Some(ON.to_owned()),
+            Unset::InitiallyOff(_) => Some(OFF.to_owned()),
             Unset::Number(_) | Unset::Means(_) => None,
         }
     }
@@ -601,6 +604,10 @@ impl fmt::Display for Unset {
             Self::Initial(number) => write!(f, "{number} in a new cluster; this setting cannot be cleared"),
             Self::InitiallyOn => f.write_str(
                 "on in a new cluster, off in one created by a version without this setting; it cannot be cleared",
+            ),
+            Self::InitiallyOff(text) => write!(
+                f,
+                "off in a new cluster; in one created by a version without this setting, {text}; it cannot be cleared"
             ),
         }
     }

@@ -85,19 +85,15 @@ pub fn has_versions_option(target: &str) -> bool {
     matches!(s3::Location::parse(target), Ok(Some(location)) if location.versions.is_some())
 }
 
-/// Whether a target is a bucket outside the private networks. A name that cannot be resolved counts as outside.
-pub async fn is_on_internet(target: &str) -> bool {
-    let Ok(Some(location)) = s3::Location::parse(target) else {
-        return false;
+/// Why [`Traffic::Bulk`] to a target has to wait for another uplink, if it has to. A folder never waits.
+pub async fn reason_to_wait(target: &str) -> Option<&'static str> {
+    let location = s3::Location::parse(target).ok()??;
+    let environment = |name: &str| std::env::var(name).ok();
+    let host = match location.endpoint(environment).ok()? {
+        Some(url) => url.host_str()?.to_owned(),
+        None => s3::aws_host(&location.region(environment)),
     };
-    let Ok(Some(url)) = location.endpoint(|name| std::env::var(name).ok()) else {
-        return true;
-    };
-    let addresses = outbound::dial::resolve(url.host_str().unwrap_or_default(), 0).await;
-    addresses
-        .iter()
-        .flatten()
-        .all(|address| outbound::is_public(address.ip()))
+    outbound::dial::reason_to_wait(&host).await
 }
 
 /// A folder, or a prefix in an S3 bucket. It displays as its location.
@@ -122,9 +118,13 @@ impl Store {
     pub fn open(target: &str, limits: RetryLimits, traffic: Traffic, entropy: Arc<dyn Entropy>) -> Result<Self, Error> {
         let (location, backend) = match s3::Location::parse(target)? {
             Some(location) => {
-                let bucket = s3::Bucket::open(&location, limits, entropy, &connector::Connector(traffic), |name| {
-                    std::env::var(name).ok()
-                })?;
+                let bucket = s3::Bucket::open(
+                    &location,
+                    limits,
+                    entropy,
+                    &connector::Connector::from_env(traffic),
+                    |name| std::env::var(name).ok(),
+                )?;
                 (location.to_string(), Backend::S3(Arc::new(bucket)))
             }
             None => (target.to_owned(), Backend::Folder(target.into())),

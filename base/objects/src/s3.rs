@@ -17,6 +17,7 @@ use object_store::aws::{AmazonS3, AmazonS3Builder, AwsCredential};
 use object_store::client::HttpConnector;
 use object_store::path::Path;
 use object_store::{ClientOptions, ObjectStore, ObjectStoreExt, RetryConfig};
+use url::Url;
 
 use self::transport::Transport;
 use crate::{Error, Object, RetryLimits};
@@ -78,21 +79,38 @@ impl Location {
     }
 
     /// The server that the URL or the environment names. `None` means AWS.
-    pub(crate) fn endpoint(
-        &self,
-        environment: impl Fn(&str) -> Option<String>,
-    ) -> Result<Option<reqwest::Url>, String> {
-        let variable = |name| Some(environment(name)?.trim().to_owned()).filter(|value| !value.is_empty());
+    pub(crate) fn endpoint(&self, environment: impl Fn(&str) -> Option<String>) -> Result<Option<Url>, String> {
+        let variable = |name| trimmed(environment(name));
         let mut names = ["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL", "AWS_ENDPOINT"].into_iter();
         let Some(endpoint) = self.endpoint.clone().or_else(|| names.find_map(variable)) else {
             return Ok(None);
         };
         let scheme = if endpoint.contains("://") { "" } else { "https://" };
-        match reqwest::Url::parse(&format!("{scheme}{endpoint}")) {
+        match Url::parse(&format!("{scheme}{endpoint}")) {
             Ok(url) if matches!(url.scheme(), "http" | "https") => Ok(Some(url)),
             _ => Err(format!("the endpoint {endpoint:?} is not an HTTP or HTTPS URL")),
         }
     }
+
+    /// The region that the URL or the environment names, or else AWS's default.
+    pub(crate) fn region(&self, environment: impl Fn(&str) -> Option<String>) -> String {
+        let mut names = ["AWS_REGION", "AWS_DEFAULT_REGION"].into_iter();
+        let named = || names.find_map(|name| trimmed(environment(name)));
+        self.region
+            .clone()
+            .or_else(named)
+            .unwrap_or_else(|| "us-east-1".to_owned())
+    }
+}
+
+/// AWS's server for a region.
+pub(crate) fn aws_host(region: &str) -> String {
+    format!("s3.{region}.amazonaws.com")
+}
+
+/// The value of an environment variable, unless it is blank.
+fn trimmed(value: Option<String>) -> Option<String> {
+    Some(value?.trim().to_owned()).filter(|value| !value.is_empty())
 }
 
 impl fmt::Display for Location {
@@ -120,15 +138,13 @@ impl Bucket {
         environment: impl Fn(&str) -> Option<String>,
     ) -> Result<Self, Error> {
         let failed = |cause: &str| Error(format!("cannot open {location}: {cause}"));
-        let variable = |name: &str| Some(environment(name)?.trim().to_owned()).filter(|value| !value.is_empty());
+        let variable = |name: &str| trimmed(environment(name));
         let (Some(id), Some(secret)) = (variable("AWS_ACCESS_KEY_ID"), variable("AWS_SECRET_ACCESS_KEY")) else {
             return Err(failed(
                 "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY in the environment",
             ));
         };
-        let region = location.region.clone().or_else(|| variable("AWS_REGION"));
-        let region = region.or_else(|| variable("AWS_DEFAULT_REGION"));
-        let region = region.unwrap_or_else(|| "us-east-1".to_owned());
+        let region = location.region(&environment);
         let token = variable("AWS_SESSION_TOKEN");
         // `object_store` panics on a header or URL that is malformed.
         let is_header = |text: &str| text.chars().all(|c| c.is_ascii_graphic());
@@ -140,7 +156,7 @@ impl Bucket {
         if region.is_empty() || !region.chars().all(|c| c.is_ascii_alphanumeric() || "-_".contains(c)) {
             return Err(failed(&format!("{region:?} is not a region")));
         }
-        let mut base = format!("https://s3.{region}.amazonaws.com");
+        let mut base = format!("https://{}", aws_host(&region));
         let mut options = ClientOptions::new();
         if let Some(url) = location.endpoint(&environment).map_err(|cause| failed(&cause))? {
             let is_plain = url.scheme() == "http";

@@ -1,10 +1,11 @@
 //! Connections by host name, for code that runs both in a node and in a command: S3, migrations, LDAP and scanners.
 //!
-//! A node installs a [`Dialer`] for its process, as it does trusted roots, so that these connections fail over between
-//! its uplinks. A command has none and follows system routing. Simulated nodes share a process and do not use this.
+//! A node or command installs a [`Dialer`] for its process, as it does trusted roots, so that these connections fail
+//! over between the machine's uplinks. Without one they follow system routing. Simulated nodes share a process and do
+//! not use this.
 
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::OnceLock;
 use std::time::Duration;
 
@@ -20,15 +21,18 @@ use tokio::time::timeout;
 pub enum Traffic {
     /// It may use any uplink.
     Normal,
-    /// It uses a metered uplink only if the administrator allows that.
-    Backup,
+    /// A large transfer that can wait. It uses a metered uplink only if the administrator allows that.
+    Bulk,
 }
 
-/// A node's way to the Internet.
+/// A machine's way to the Internet.
 #[async_trait]
 pub trait Dialer: Send + Sync {
     /// Looks up `HOST:PORT`.
     async fn resolve(&self, host_port: &str) -> io::Result<Vec<SocketAddr>>;
+
+    /// Why [`Traffic::Bulk`] to a public address has to wait, if it has to.
+    async fn reason_to_wait(&self, address: IpAddr) -> Option<&'static str>;
 
     /// Connects to a public address.
     async fn connect(&self, address: SocketAddr, traffic: Traffic) -> io::Result<BoxStream>;
@@ -48,6 +52,22 @@ pub fn resolve(host: &str, port: u16) -> BoxFuture<'_, io::Result<Vec<SocketAddr
             (Err(_), Some(dialer)) => dialer.resolve(&format!("{host}:{port}")).await,
             (Err(_), None) => Ok(lookup_host((host, port)).await?.collect()),
         }
+    })
+}
+
+/// Why [`Traffic::Bulk`] to a host has to wait, if it has to at each of the host's addresses.
+#[must_use]
+pub fn reason_to_wait(host: &str) -> BoxFuture<'_, Option<&'static str>> {
+    Box::pin(async move {
+        let dialer = DIALER.get()?;
+        let mut reason = None;
+        for address in resolve(host, 0).await.ok()? {
+            if !crate::is_public(address.ip()) {
+                return None;
+            }
+            reason = Some(dialer.reason_to_wait(address.ip()).await?);
+        }
+        reason
     })
 }
 

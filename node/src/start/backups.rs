@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use admin_api::settings::{BACKUP_METERED, ON};
 use backup::schedule::Schedule;
 use cluster::Cluster;
 use tokio::task::JoinSet;
@@ -22,8 +21,8 @@ pub(super) fn start(cluster: &Arc<Cluster>, tasks: &mut JoinSet<()>) {
                 schedule.retry_now();
             }
             let Some(job) = schedule.due().await else { continue };
-            if cluster.uplinks.is_metered_only() && !may_use_metered(&cluster).await && job.needs_internet().await {
-                let reason = format!("it waits for an unmetered uplink, because {METERED_ONLY}");
+            if let Some(cause) = job.reason_to_wait().await {
+                let reason = format!("it waits for an unmetered uplink, because {cause}");
                 worker.start().fail(&reason);
                 schedule.postpone(job, reason).await;
                 continue;
@@ -41,13 +40,4 @@ pub(super) fn start(cluster: &Arc<Cluster>, tasks: &mut JoinSet<()>) {
     });
 }
 
-pub(super) async fn may_use_metered(cluster: &Cluster) -> bool {
-    let setting = cluster
-        .store
-        .directory()
-        .query(|reader| reader.setting(BACKUP_METERED.name));
-    setting.await.is_ok_and(|value| value.as_deref() == Some(ON))
-}
-
-pub(super) const METERED_ONLY: &str = "only a metered uplink is left and the setting `backup.metered` is off";
 const POLL_INTERVAL: Duration = Duration::from_secs(10);

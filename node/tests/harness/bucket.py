@@ -1,6 +1,8 @@
-"""An S3 server on the private Internet."""
+"""An S3 server on the private Internet, and a proxy that leads to it."""
 
 import http.server
+import select
+import socket
 import socketserver
 import ssl
 import threading
@@ -31,6 +33,37 @@ class Bucket(socketserver.ThreadingTCPServer):
     def __exit__(self, *_):
         self.shutdown()
         self.server_close()
+
+
+class Proxy(socketserver.ThreadingTCPServer):
+    """Answers CONNECT for the bucket on port 3128, and records its clients' addresses."""
+
+    address = "192.0.2.134"
+    daemon_threads = True
+    request_queue_size = 64
+
+    def __init__(self, internet):
+        self.clients, self.host = set(), internet.public_host("proxy", self.address)
+        with self.host.network():
+            super().__init__((self.address, 3128), _Tunnel)
+        threading.Thread(target=self.serve_forever, daemon=True).start()
+
+    def __exit__(self, *_):
+        self.shutdown()
+        self.server_close()
+
+
+class _Tunnel(http.server.BaseHTTPRequestHandler):
+    def do_CONNECT(self):
+        assert self.path == "s3.example.net:443"
+        self.server.clients.add(self.client_address[0])
+        with self.server.host.network():
+            bucket = socket.create_connection((ADDRESS, 443))
+        self.wfile.write(b"HTTP/1.1 200 OK\r\n\r\n")
+        other_end = {self.connection: bucket, bucket: self.connection}
+        with bucket:
+            while data := (readable := select.select(other_end, [], [])[0][0]).recv(65536):
+                other_end[readable].sendall(data)
 
 
 class _Handler(http.server.BaseHTTPRequestHandler):

@@ -1,5 +1,6 @@
 """A machine on which Everpost is installed, and the steps of docs/start/production.md."""
 
+import contextlib
 import json
 import re
 
@@ -32,6 +33,27 @@ class Node(Host):
     def checks(self, code):
         """The messages with this health code in `status`."""
         return [check["message"] for check in self.json("status")["checks"] if check["code"] == code]
+
+    def wait_for_uplinks(self, **expected):
+        """Waits until the first node's uplinks have these states."""
+
+        def states():
+            return {uplink["name"]: uplink["state"] for uplink in self.json("uplink list")[0]["uplinks"]}
+
+        wait_for(f"the uplinks {expected}", lambda: states() == expected, interval=1)
+
+    def kill(self):
+        """Kills the server. Unlike after `power_off`, the machine then refuses its peers' packets."""
+        pid = self.run("pgrep --oldest --exact everpost").stdout.strip()
+        self.run(f"kill -KILL {pid}")
+
+    @contextlib.contextmanager
+    def stopped(self):
+        """Kills the server, and starts it again after the block."""
+        self.kill()
+        yield
+        self.spawn("everpost run --config /etc/everpost/everpost.toml")
+        wait_for("the server", lambda: "checks" in self.json("status"), 120, interval=1)
 
     def submit(self, **message):
         """Sends a message through this node as a user in the office, and returns the subject."""

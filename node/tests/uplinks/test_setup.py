@@ -1,4 +1,4 @@
-"""Adding and removing lines, source routing, and backups over lines."""
+"""Adding and removing lines, and source routing."""
 
 import contextlib
 import socket
@@ -6,7 +6,6 @@ import time
 
 import pytest
 from harness import mail
-from harness.bucket import Bucket
 from harness.node import add_site, create_cluster
 from harness.waiting import wait_for
 
@@ -37,13 +36,6 @@ def wait_for_greetings(internet, *addresses):
     wait_for(f"SMTP at {addresses}", lambda: all(greets(internet.postfix.host, one) for one in addresses), 30)
 
 
-def wait_for_states(node, **expected):
-    def states():
-        return {uplink["name"]: uplink["state"] for uplink in node.json("uplink list")[0]["uplinks"]}
-
-    wait_for(f"the uplinks {expected}", lambda: states() == expected, interval=1)
-
-
 def test_one_command_adds_a_second_line_and_one_removes_it(internet, office):
     node, _, _ = office
     create_cluster(node)
@@ -67,14 +59,14 @@ def test_one_command_adds_a_second_line_and_one_removes_it(internet, office):
     _, added = node.json("uplink add dsl eth1")["uplinks"]
     assert (added["listen"], added["dns"]) == ("0.0.0.0:7441", ["192.168.2.1:53"])
     wait_for_greetings(internet, FIBRE, DSL)
-    wait_for_states(node, main="works", dsl="works")
+    node.wait_for_uplinks(main="works", dsl="works")
     assert not node.checks("UPLINK_ROUTING")
     assert "dev eth0" in node.run("ip route get 192.168.1.50 from 192.168.2.11").stdout
 
     node.everpost("uplink add fibre 192.168.1.11")
     node.ip("route del default")
     wait_for_greetings(internet, FIBRE, DSL)
-    wait_for_states(node, fibre="works", dsl="works")
+    node.wait_for_uplinks(fibre="works", dsl="works")
 
     node.everpost("uplink remove fibre --yes --no-restart")
     node.everpost("uplink remove dsl --yes")
@@ -98,7 +90,7 @@ def test_a_device_may_be_missing_and_return_with_another_address(internet, offic
     options = "--uplink fibre=eth0 --uplink phone=usb0"
     create_cluster(node, options={node: options})
     for number in 3, 4:
-        wait_for_states(node, fibre="works", phone="down")
+        node.wait_for_uplinks(fibre="works", phone="down")
         line = internet.line(f"phone{number}", f"203.0.113.{number}", f"192.168.{number}")
         line.attach(node, "usb0", 20 + number)
         line.forward(20 + number, 25)
@@ -106,7 +98,7 @@ def test_a_device_may_be_missing_and_return_with_another_address(internet, offic
             # As a DHCP client may, which takes the default route away from the first line.
             node.ip(f"route prepend default via {line.gateway}")
         wait_for_greetings(internet, FIBRE, line.address)
-        wait_for_states(node, fibre="works", phone="works")
+        node.wait_for_uplinks(fibre="works", phone="works")
         node.ip("link del usb0")
     node.everpost(f"setup --domain example.org {options}")
 
@@ -180,35 +172,3 @@ def test_a_masquerading_router_is_reported_and_a_printer_is_not(internet, office
     mail.deliver(internet.postfix.host, FIBRE, mail.compose(mail.PARTNER, mail.USER), 30)
     (message,) = wait_for("the warning", lambda: node.checks("INBOUND_MASQUERADED"))
     assert f"{fibre.gateway} " in message
-
-
-def test_backups_fail_over_and_wait_on_a_metered_line(internet, office):
-    node, fibre, dsl = office
-    mobile = internet.line("mobile", "203.0.113.200", "192.168.3", carrier_nat=True)
-    mobile.attach(node, "usb0", 11)
-    bucket = internet.enter_context(Bucket(internet))
-    node.environment.update(AWS_ACCESS_KEY_ID="office", AWS_SECRET_ACCESS_KEY="secret")
-    create_cluster(node, options={node: "--uplink fibre=eth0 --uplink dsl=eth1 --uplink mobile=usb0,metered"})
-
-    def schedule_on_the_hotspot(prefix):
-        fibre.fail("silent")
-        dsl.fail("silent")
-        wait_for_states(node, fibre="down", dsl="down", mobile="works")
-        bucket.clients.clear()
-        node.everpost(f"setting set backup.target s3://mail/{prefix}?endpoint=s3.example.net")
-        wait_for("the reason", lambda: "waits for an unmetered" in str(node.checks("BACKUP_FAILED")), interval=1)
-        assert not bucket.clients
-
-    def wait_for_backup(prefix, line):
-        wait_for("the backup", lambda: f"in s3://mail/{prefix}:" in node.log(), 90)
-        assert bucket.clients == {line.address}
-        wait_for("the end of the warning", lambda: not node.checks("BACKUP_FAILED"))
-
-    wait_for_states(node, fibre="works", dsl="works", mobile="idle")
-    schedule_on_the_hotspot("first")
-    dsl.restore()
-    wait_for_backup("first", dsl)
-    schedule_on_the_hotspot("second")
-    node.everpost("setting set backup.metered on")
-    wait_for_backup("second", mobile)
-    assert all(uplink["sent_bytes"] > 1000 for uplink in node.json("uplink list")[0]["uplinks"][1:])

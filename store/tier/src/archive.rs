@@ -106,7 +106,7 @@ impl Archive {
         };
         let target = Target {
             store: open(Traffic::Normal)?,
-            uploads: open(Traffic::Backup)?,
+            uploads: open(Traffic::Bulk)?,
             threads: Arc::new(Semaphore::new(FOLDER_THREADS_MAX)),
         };
         targets.insert(location.to_owned(), target.clone());
@@ -157,7 +157,7 @@ pub(crate) fn space(owner: &str, key_id: &str, target: &str) -> String {
 #[derive(Clone)]
 struct Target {
     store: Store,
-    /// The same place, for moves to the tier. Unlike a reader, they can wait for an unmetered uplink.
+    /// The same place, for moves to the tier, which stop at once when only a metered uplink is left.
     uploads: Store,
     threads: Arc<Semaphore>,
 }

@@ -32,7 +32,7 @@ pub use archive::Archive;
 pub use policy::PolicyError;
 
 use crate::mover::Mover;
-use crate::pass::{Pass, Slice};
+use crate::pass::{Finished, Pass, Slice};
 use crate::policy::Policies;
 use crate::site::{ClaimService, Site};
 
@@ -179,7 +179,10 @@ impl Tier {
                     Some(true) => Slice::All,
                     _ => Slice::between(verified_until, now, self.site.node()),
                 };
-                let mut report = Pass::new(&self, &policies, slice, number).run().await;
+                let Finished {
+                    mut report,
+                    has_postponed_verification,
+                } = Pass::new(&self, &policies, slice, number).run().await;
                 for key_id in old_keys {
                     if let Err(error) = old_key::erase(&self, &policies, &key_id, &mut report).await {
                         report.error = Some(error.to_string());
@@ -202,7 +205,11 @@ impl Tier {
                 }
                 self.save_lost().await;
                 self.state.lock().last_pass = Some(report);
-                (applied, due, verified_until) = (policies, Instant::now() + pause, now);
+                applied = policies;
+                due = Instant::now() + pause;
+                if !has_postponed_verification {
+                    verified_until = now;
+                }
             }
         })
     }

@@ -73,6 +73,14 @@ pub(crate) struct Pass<'a> {
     /// What failed for a whole batch is not tried again in this pass.
     blocked: BTreeSet<Action>,
     report: StoragePass,
+    has_postponed_verification: bool,
+}
+
+/// The result of a pass.
+pub(crate) struct Finished {
+    pub(crate) report: StoragePass,
+    /// Part of the slice was left unverified to spare a metered uplink.
+    pub(crate) has_postponed_verification: bool,
 }
 
 impl<'a> Pass<'a> {
@@ -88,14 +96,17 @@ impl<'a> Pass<'a> {
                 number,
                 ..StoragePass::default()
             },
+            has_postponed_verification: false,
         }
     }
 
-    pub(crate) async fn run(mut self) -> StoragePass {
+    pub(crate) async fn run(mut self) -> Finished {
         let targets: BTreeSet<&String> = self.policies.values().flat_map(|policy| &policy.tier).collect();
         for target in Vec::from_iter(targets) {
             // A tier that is down is reported even if nothing has to move.
-            if let Err(error) = self.tier.mover.archive.check(target).await {
+            if objects::reason_to_wait(target).await.is_none()
+                && let Err(error) = self.tier.mover.archive.check(target).await
+            {
                 self.note(&error);
             }
         }
@@ -106,7 +117,10 @@ impl<'a> Pass<'a> {
             self.carry_out(action, ids).await;
         }
         self.report.cold_by_tier.retain(|_, count| *count > 0);
-        self.report
+        Finished {
+            report: self.report,
+            has_postponed_verification: self.has_postponed_verification,
+        }
     }
 
     async fn walk(&mut self) -> Result<(), BlobError> {
@@ -237,9 +251,13 @@ impl<'a> Pass<'a> {
     }
 
     /// Returns the size or error of each blob that was tried.
-    async fn run_batch(&self, action: &Action, ids: Vec<BlobId>) -> Result<Vec<Result<u64, BlobError>>, BlobError> {
+    async fn run_batch(&mut self, action: &Action, ids: Vec<BlobId>) -> Result<Vec<Result<u64, BlobError>>, BlobError> {
         let mover = &self.tier.mover;
         if let Action::Evict { target } | Action::Recall { target, .. } | Action::Verify { target } = action {
+            if let Some(reason) = objects::reason_to_wait(target).await {
+                self.has_postponed_verification |= matches!(action, Action::Verify { .. });
+                return Err(failed(reason));
+            }
             mover.archive.check(target).await?;
         }
         let is_plain = match action {

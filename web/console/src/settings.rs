@@ -178,6 +178,7 @@ fn shown(cx: &Cx, setting: &Definition, value: &str) -> String {
 fn unset(cx: &Cx, setting: &Definition) -> String {
     match setting.default {
         Unset::Initial(_) | Unset::InitiallyOn => cx.t("common.off"),
+        Unset::InitiallyOff(text) => translated(cx, "setting_default", setting, text.to_owned()),
         other => {
             let english = shown(cx, setting, &other.to_string().replace('`', ""));
             translated(cx, "setting_default", setting, english)

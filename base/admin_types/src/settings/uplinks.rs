@@ -13,20 +13,21 @@ pub const DNS_PROBE: Definition = Definition {
     guide: "guides/sites.md#checking-uplinks",
 };
 
-/// Backups over metered uplinks.
+/// Backups and other bulk transfers over metered uplinks.
 pub const BACKUP_METERED: Definition = Definition {
     name: "backup.metered",
     scope: Scope::Cluster,
     value: ValueType::Switch,
-    default: Unset::Means("off"),
+    default: Unset::InitiallyOff("only an uplink that has the default route"),
     secret: false,
-    help: "Whether backups to the Internet may use a metered uplink. If off, they wait for an unmetered one.",
+    help: "Whether backups, migrations and the cold tier's background work may use a metered uplink. If off, they wait.",
     guide: "guides/sites.md#metered-uplinks",
 };
 
 /// Mirrors over metered uplinks.
 pub const MIRROR_METERED: Definition = Definition {
     name: "mirror.metered",
+    default: Unset::Means("off"),
     help: "Whether mirrors may copy messages over a metered uplink. If off, they wait for an unmetered one.",
     ..BACKUP_METERED
 };

@@ -13,14 +13,14 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use core_types::Entropy;
 use http_body_util::BodyExt;
+use hyper::header::{HeaderValue, RETRY_AFTER};
+use hyper::{Method, StatusCode};
 use md5::{Digest, Md5};
 use object_store::ClientOptions;
 use object_store::aws::{AwsAuthorizer, AwsCredential};
 use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
 };
-use reqwest::header::{HeaderValue, RETRY_AFTER};
-use reqwest::{Method, StatusCode};
 use tokio::time::{Instant, sleep};
 
 use super::{CAUSE_CHARS_MAX, cause};

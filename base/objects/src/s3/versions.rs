@@ -6,11 +6,11 @@
 use std::collections::BTreeMap;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
+use hyper::Method;
 use object_store::client::{HttpRequest, HttpRequestBody, HttpResponse, HttpService};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use quick_xml::Reader;
 use quick_xml::events::Event;
-use reqwest::Method;
 
 use super::{Bucket, Versions, cause};
 use crate::{Retained, S3_REQUESTS};
