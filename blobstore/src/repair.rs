@@ -40,6 +40,14 @@ pub trait References: Send + Sync {
     /// # Errors
     /// When that cannot be told now.
     async fn are_referenced(&self, ids: &[BlobId]) -> Result<Vec<bool>, BlobError>;
+
+    /// The blobs of queued mail for the cluster's own mailboxes that is being delivered, or is about to be.
+    ///
+    /// # Errors
+    /// When that cannot be told now.
+    async fn being_delivered(&self) -> Result<BTreeSet<BlobId>, BlobError> {
+        Ok(BTreeSet::new())
+    }
 }
 
 /// The references of each group of this node.
@@ -203,6 +211,11 @@ impl Repair {
         Box::pin(async move {
             let this = self.rpc.node();
             let goes_far = self.crosses_sites();
+            // Their delivery may be bringing these to this site, and a metered link must not carry them twice.
+            let postponed = match goes_far && self.mirrors_over_metered_link() {
+                true => references.being_delivered().await?,
+                false => BTreeSet::new(),
+            };
             for page in self.copies.lacking(this).chunks(BLOB_PAGE_MAX) {
                 let page = self.still_referenced(references, page).await?;
                 let has = self.store.has_all(page.clone()).await?;
@@ -210,7 +223,8 @@ impl Repair {
                 for (id, _) in here {
                     self.has_locally(id);
                 }
-                self.fetch(lacking.into_iter().map(|(id, _)| id).collect(), goes_far)
+                let lacking = lacking.into_iter().map(|(id, _)| id);
+                self.fetch(lacking.filter(|id| !postponed.contains(id)).collect(), goes_far)
                     .await?;
             }
             for voter in self.copies.voters().clone() {
@@ -388,6 +402,12 @@ impl Repair {
     fn is_mirror(&self) -> bool {
         let voters = self.copies.voters();
         !voters.contains(&self.rpc.node()) && voters.iter().any(|voter| self.rpc.is_remote(*voter))
+    }
+
+    /// Whether this node is a mirror that may fetch over a metered link, and has to.
+    fn mirrors_over_metered_link(&self) -> bool {
+        let mut voters = self.copies.voters().iter();
+        self.is_mirror() && voters.any(|voter| self.rpc.mirror_class(*voter) != Class::Bulk)
     }
 
     /// Whether this node fetches from another site. Of a mirror's nodes the first one does, and the others have it from there: bytes cross once.

@@ -3,6 +3,7 @@
 //! The answers are the replica's of this node at this moment. Whether it is as new as it has to be is for whoever asks to
 //! find out.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use async_trait::async_trait;
@@ -11,6 +12,7 @@ use consensus::{Consensus, QueryError};
 use core_types::mutants::{self, Mutant};
 use core_types::{BlobId, GroupId};
 use state::mailbox::Reader;
+use state::rows::Destination;
 
 use crate::Spool;
 
@@ -35,6 +37,18 @@ impl References for GroupReferences {
             ids.iter().map(|id| reader.references_blob(*id)).collect()
         });
         read.await.map_err(|error| unreadable(&error))
+    }
+
+    async fn being_delivered(&self) -> Result<BTreeSet<BlobId>, BlobError> {
+        let read = self
+            .groups
+            .query(self.group, |view| Reader::new(view).queue(None, QUEUE_ENTRIES_MAX));
+        let mut entries = read.await.map_err(|error| unreadable(&error))?;
+        entries.retain(|entry| {
+            let awaits_first_attempt = entry.attempts == 0 && entry.held.is_none();
+            entry.destination == Destination::Local && (awaits_first_attempt || entry.attempt.is_some())
+        });
+        Ok(entries.iter().map(|entry| entry.blob).collect())
     }
 }
 
@@ -75,3 +89,6 @@ pub fn is_referenced(groups: &Arc<dyn Consensus>, asked: Vec<GroupId>, spool: &S
 fn unreadable(error: &QueryError) -> BlobError {
     BlobError::Peer(error.to_string())
 }
+
+/// The queue entries that are read to find deliveries in progress. Cost of missing one: its blob crosses a link twice.
+const QUEUE_ENTRIES_MAX: usize = 1000;
