@@ -3,6 +3,7 @@
 The head office has three nodes, of which mx3 has no uplinks. The branch has one node.
 """
 
+import os
 import re
 import time
 
@@ -14,7 +15,8 @@ from harness.waiting import wait_for
 
 EVA, EDGE = "eva@example.org", "192.0.2.101"
 IDLE_MB_PER_DAY_MAX = 50
-SETTLE_SECONDS, SAMPLE_SECONDS, SURVIVOR_SECONDS = 100, 120, 15
+SETTLE_SECONDS, SURVIVOR_SECONDS, REDIAL_SECONDS = 100, 15, 15
+SAMPLE_SECONDS = int(os.environ.get("IDLE_SECONDS", 120))
 ATTACHMENT_BYTES = 2_000_000
 
 each_failure = pytest.mark.parametrize("how", ["down", "silent"])
@@ -53,6 +55,8 @@ class Company:
             self.cable.forward(14, 7440)
             uplink += f",advertised={self.cable.address}:7440"
         add_site(self.head[1], "berlin", self.branch, uplink)
+        if is_public:
+            wait_for("the branch's address", lambda: f"{self.cable.address}:7440" in self.everpost("uplink list"))
         self.everpost(f"account add {EVA} --site berlin", input=mail.PASSWORD)
         self.to_branch(self.head[2])
         self.from_branch(self.head[2])
@@ -64,15 +68,31 @@ class Company:
         subject = wait_for("submission", lambda: self.branch.submit(sender=EVA, to=mail.USER))
         wait_for("the INBOX", lambda: node.wait_for_mail(subject))
 
+    def move_traffic_to_first_line(self):
+        """Of two equal lines, a gateway keeps the one that connected first. The failure must hit the one in use."""
+
+        def all_use_fibre():
+            gateways = [node for node in self.head if node.name != "mx3"]
+            return all("by fibre" in node.everpost("site ping berlin --count 1", check=False) for node in gateways)
+
+        self.second.fail("down")
+        wait_for("paths over the first line", all_use_fibre)
+        self.second.restore()
+        time.sleep(REDIAL_SECONDS)
+        assert all_use_fibre()
+
+    def lose_two_nodes(self):
+        self.head.pop().power_off()
+        self.head.pop(0).power_off()
+
     def fail_first_line(self, how, nodes, limit_seconds, record_property):
         if nodes == 1:
-            self.head.pop().power_off()
-            self.head.pop(0).power_off()
+            self.lose_two_nodes()
         self.first.fail(how)
         with Stopwatch(record_property) as watch:
             for node in self.head:
                 watch.expect(f"{node.name} reaches the branch", limit_seconds, self._ping, node)
-            # A lone node stores no mail until it has entered survivor mode.
+            # A node that has just lost its peers stores no mail until it has entered survivor mode.
             limit_seconds = SURVIVOR_SECONDS if nodes == 1 else limit_seconds
             watch.expect("mail to the branch", limit_seconds, self.to_branch, self.head[-1])
             watch.expect("mail from the branch", limit_seconds, self.from_branch, self.head[-1])
@@ -104,7 +124,29 @@ class Company:
 def test_second_line(internet, how, nodes, record_property):
     company = Company(internet, second_is_metered=False, is_public=True)
     company.add_branch(is_public=True)
+    company.move_traffic_to_first_line()
     company.fail_first_line(how, nodes, 5, record_property)
+
+
+@each_failure
+def test_second_line_while_two_nodes_are_killed(internet, how, record_property):
+    company = Company(internet, second_is_metered=False, is_public=True)
+    company.add_branch(is_public=True)
+    company.move_traffic_to_first_line()
+    company.head.pop().kill()
+    company.head.pop(0).kill()
+    company.fail_first_line(how, None, 5, record_property)
+
+
+@each_failure
+def test_second_line_of_a_survivor(internet, how, record_property):
+    company = Company(internet, second_is_metered=False, is_public=True)
+    company.add_branch(is_public=True)
+    company.lose_two_nodes()
+    company.to_branch(company.head[0])
+    company.from_branch(company.head[0])
+    company.move_traffic_to_first_line()
+    company.fail_first_line(how, None, 5, record_property)
 
 
 @each_failure
@@ -139,6 +181,15 @@ def test_cost_with_an_edge_and_a_mirror(internet, record_property):
     assert any(mirror["lacking"] for mirror in mirrors())
     company.everpost("setting set mirror.metered on")
     wait_for("the mirrored message", lambda: not any(mirror["lacking"] for mirror in mirrors()), 90, interval=1)
+
+    def mirrored_mail(**message):
+        company.to_branch(company.head[2], **message)
+        time.sleep(15)
+
+    crossings = company.crossings(mirrored_mail)
+    record_property("crossings of mail for the mirror's site", f"{crossings:.2f}")
+    assert 1 < crossings < 1.6
+    assert not any(mirror["lacking"] for mirror in mirrors())
 
 
 def test_cost_with_a_public_front_only_site(internet, record_property):

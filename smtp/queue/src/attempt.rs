@@ -191,6 +191,9 @@ impl Attempt<'_> {
             tracing::warn!(queue_id = %self.entry.id, %error, "the result of a delivery attempt is not committed yet");
             UncommittedResult::finished(finished, self.deadline)
         });
+        if self.is_here && untold.is_none() && outcomes.iter().any(|outcome| outcome.status == local::UNAVAILABLE) {
+            worker.counters.group_unavailable.notify_one();
+        }
         let end = match (silence, silent) {
             _ if self.is_here => End::NotTried,
             (Some(_), _) => End::NotTried,

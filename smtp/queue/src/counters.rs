@@ -2,6 +2,8 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use tokio::sync::Notify;
+
 /// Counts as they go. Recipients, where nothing else is said.
 #[derive(Debug, Default)]
 pub struct Counters {
@@ -11,6 +13,8 @@ pub struct Counters {
     pub(crate) expired: AtomicU64,
     pub(crate) under_way: AtomicU64,
     pub(crate) damaged: AtomicU64,
+    /// Fires when the deferral of local mail whose group did not answer has been committed.
+    pub(crate) group_unavailable: Notify,
 }
 
 /// [`Counters`] at one moment.

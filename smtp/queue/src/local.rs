@@ -241,8 +241,10 @@ fn settled(status: Status, reply: &str) -> Outcome {
 }
 
 fn not_now(reason: &str) -> Outcome {
-    later(Status(4, 3, 0), reason.to_owned())
+    later(UNAVAILABLE, reason.to_owned())
 }
 
+/// The status of mail whose mailbox cannot be reached now.
+pub(crate) const UNAVAILABLE: Status = Status(4, 3, 0);
 /// How long a group may take to answer at all.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);

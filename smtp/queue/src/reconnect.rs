@@ -58,9 +58,16 @@ pub(crate) async fn run(worker: Worker, times: Arc<Times>) -> Infallible {
         probes: JoinSet::new(),
     };
     let (mut scanned, mut rescan_at, mut pause) = (None, None, TICK);
+    let (counters, mut woken_at) = (Arc::clone(&links.worker.counters), None::<Instant>);
     let mut epoch = links.worker.relay.network_epoch();
     loop {
-        let finished = links.wait(pause).await;
+        // The first deferral of an outage starts the probes at once, so that a short outage delays mail no further.
+        let may_wake = links.links.is_empty() && pause == TICK && woken_at.is_none_or(|at| at + TICK <= Instant::now());
+        let (finished, is_woken) = tokio::select! {
+            biased;
+            finished = links.wait(pause) => (finished, false),
+            () = counters.group_unavailable.notified(), if may_wake => (Vec::new(), true),
+        };
         let (reached, begun) = (links.reached(finished), Instant::now());
         let has_network_changed = std::mem::replace(&mut epoch, links.worker.relay.network_epoch()) != epoch;
         if has_network_changed {
@@ -74,6 +81,11 @@ pub(crate) async fn run(worker: Worker, times: Arc<Times>) -> Infallible {
             // The result of an attempt may be committed after it was counted.
             rescan_at = (state != scanned || !links.links.is_empty()).then(|| begun + RESCAN_AFTER);
             scanned = state;
+        }
+        if is_woken {
+            // Other attempts may have been counted and not committed yet, so the next tick scans again.
+            scanned = None;
+            woken_at = Some(begun);
         }
         pause = (begun.elapsed() * SCAN_PAUSE_FACTOR).clamp(TICK, RESCAN_AFTER);
         for key in &reached {

@@ -78,6 +78,23 @@ async fn a_late_result_stops_the_attempt_of_the_next_node() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn local_mail_that_just_missed_its_group_is_retried_at_once() {
+    let test = TestStore::new(1).await;
+    let account = &test.accounts[0];
+    queued(&test, account, from(None), 0).await;
+    let worker = worker(&test, 1);
+    let counters = Arc::clone(&worker.counters);
+    start(worker);
+    while counters.counts().deferred == 0 {
+        tokio::task::yield_now().await;
+        tokio::time::advance(SECOND / 1000).await;
+    }
+    test.set_available(account.group, true);
+    tokio::time::sleep(SECOND / 2).await;
+    assert_eq!(inbox(&test, account).await.len(), 1);
+}
+
+#[tokio::test(start_paused = true)]
 async fn local_mail_is_retried_when_its_group_returns() {
     let test = TestStore::new(1).await;
     let account = &test.accounts[0];
