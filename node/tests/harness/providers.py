@@ -35,6 +35,8 @@ class Provider:
         # Client addresses that are refused, and responses that replace the next real ones.
         self.refused, self.scripted = set(), []
         self._dns, self._ids, self._lock = internet.dns, itertools.count(1), threading.Lock()
+        # The RRsets that cannot be changed, as name and type, and the comments of values.
+        self.locked, self.comments = set(), {}
         self._published = set()
         host, provider = internet.public_host("provider", ADDRESS), self
         internet.dns.name("api.example.net", ADDRESS)
@@ -104,6 +106,8 @@ class Provider:
         try:
             body = json.loads(body) if body.startswith(("{", "[")) else body
             content = self.handle([request.command, *url.path.split("/")[1:]], dict(parse_qsl(url.query)), body)
+            changed = {record[:2] for record in set(before.values()) ^ set(self.records.values())}
+            assert not changed & self.locked, "a locked record was changed"
             self._publish()
         except (AssertionError, KeyError, TypeError) as error:
             self.records = before
@@ -155,6 +159,7 @@ class Cloudflare(Provider):
 
     def _shown(self, key, record):
         shown = {"id": str(key), "name": full(record.name), "type": record.kind, "ttl": record.ttl}
+        shown["meta"] = {"read_only": record[:2] in self.locked}
         data = {
             "SRV": "priority weight port target",
             "TLSA": "usage selector matching_type certificate",
@@ -203,6 +208,9 @@ class DigitalOcean(Provider):
                         "CAA": '{flags:d} {tag} "{data}"',
                         "TXT": "{text}",
                     }
+                    if body["type"] == "CAA":
+                        assert body["data"].endswith("."), "an issuer needs the final dot"
+                        body["data"] = body["data"][:-1]
                     text = " ".join(json.dumps(part) for part in re.findall(".{1,255}", body["data"]))
                     self.add(body["name"], body["type"], body["ttl"], forms[body["type"]].format(text=text, **body))
                 return {}
@@ -243,11 +251,7 @@ class Hetzner(Provider):
         match route:
             case ["GET", "zones", "example.org", "rrsets"]:
                 sets, following = page(self.sets(), query["page"])
-                shown = [
-                    {"name": name, "type": kind, "ttl": ttl, "records": [{"value": value} for value in values]}
-                    for name, kind, ttl, values in sets
-                ]
-                return {"rrsets": shown, "meta": {"pagination": {"next_page": following}}}
+                return {"rrsets": [self._shown(*one) for one in sets], "meta": {"pagination": {"next_page": following}}}
             case ["POST", "zones", "example.org", "rrsets"]:
                 assert not self.values(body["name"], body["type"])
                 self.replace(body["name"], body["type"], body["ttl"], given)
@@ -258,10 +262,16 @@ class Hetzner(Provider):
                 rest = [value for value in old if value not in given]
                 new = {"add_records": old + given, "remove_records": rest, "set_records": given, "change_ttl": old}
                 self.replace(name, kind, body.get("ttl", ttl), new[action])
+                self.comments |= {record["value"]: record.get("comment") for record in body.get("records", [])}
                 return {"action": {"id": 1, "status": "running", "error": None}}
             case _ if route != ["GET", "actions", "1"]:
                 return None
         return {"action": {"id": 1, "status": "success", "error": None}}
+
+    def _shown(self, name, kind, ttl, values):
+        records = [{"value": value, "comment": self.comments.get(value)} for value in values]
+        protection = {"change": (name, kind) in self.locked}
+        return {"name": name, "type": kind, "ttl": ttl, "records": records, "protection": protection}
 
 
 class Route53(Provider):

@@ -106,6 +106,45 @@ def test_provider_gets_the_records_and_keeps_those_of_others(internet, api):
     assert providers.TOKEN not in "".join(shown)
 
 
+@pytest.mark.parametrize("api", [providers.Cloudflare, providers.Hetzner])
+def test_locked_records_are_left_out(internet, api):
+    node, _ = single_node(internet)
+    provider = api(internet)
+    provider.seed("@ MX 10 mx.other.example.")
+    provider.locked = {("@", "MX")}
+    assert "example.org MX is left out" in connect(node, provider).stderr
+    wait_for("the SPF record", lambda: provider.faults or provider.values("@", "TXT"))
+    assert not provider.faults
+
+
+def test_hetzner_keeps_the_comments_of_others(internet):
+    node, _ = single_node(internet)
+    provider = providers.Hetzner(internet)
+    provider.seed('@ TXT "site-verification=1"')
+    provider.comments = {'"site-verification=1"': "for the shop"}
+    connect(node, provider)
+    wait_for("the MX record", lambda: provider.values("@", "MX"))
+    node.everpost("domain record add example.org @ TXT 'v=spf1 mx -all'")
+    wait_for("the new SPF record", lambda: '"v=spf1 mx -all"' in provider.values("@", "TXT"))
+    assert provider.comments['"site-verification=1"'] == "for the shop"
+
+
+def test_throttling_of_route53_is_a_pause(internet):
+    node, _ = single_node(internet)
+    provider = providers.Route53(internet)
+    provider.scripted = [(400, {}, providers.xml(ErrorResponse=providers.xml(Error=providers.xml(Code="Throttling"))))]
+    assert "asks for a pause" in connect(node, provider, check=False).stderr
+
+
+def test_long_ttl_fits_desec(internet):
+    node, _ = single_node(internet)
+    provider = providers.Desec(internet)
+    node.everpost("domain record add example.org old A 192.0.2.1 --ttl 604800")
+    connect(node, provider)
+    wait_for("the record", lambda: provider.faults or provider.values("old", "A"))
+    assert not provider.faults
+
+
 def test_pause_of_a_provider_is_obeyed_and_stop_ends_the_updates(internet):
     node, _ = single_node(internet)
     provider = providers.Desec(internet)
@@ -210,6 +249,48 @@ def test_dyndns2_is_silent_after_a_refusal_even_across_a_restart(internet, code,
     connect(node, service)
     wait_for_addresses(service, NEWER)
     wait_for("the warning to end", lambda: not warns(), interval=2)
+
+
+def lone_survivor(internet, api):
+    """The last of three nodes, on a line whose address changes."""
+    line = internet.line("dsl", DSL, "192.168.1")
+    nodes = [internet.node(f"mx{number}", 10 + number, eth0=line) for number in (1, 2, 3)]
+    create_cluster(*nodes, options=dict.fromkeys(nodes, "--uplink dsl=eth0,advertised=:7440"))
+    nodes[0].everpost(LEARN)
+    provider = api(internet)
+    connect(nodes[0], provider)
+    wait_for_addresses(provider, DSL)
+    time.sleep(5)
+    for node in nodes[:2]:
+        node.power_off()
+    wait_for("survivor mode", lambda: nodes[2].submit(), interval=1)
+    return nodes[2], line, provider
+
+
+def test_restarted_survivor_knows_its_own_records(internet):
+    node, line, provider = lone_survivor(internet, providers.Cloudflare)
+    line.renumber(NEW)
+    wait_for("the node's record", lambda: provider.values("mx3", "A") == [NEW], 90)
+    time.sleep(3)
+    with node.stopped():
+        line.renumber(NEWER)
+    wait_for("the node's record after the restart", lambda: provider.values("mx3", "A") == [NEWER], 150)
+
+
+def test_restarted_survivor_remembers_a_refusal(internet):
+    node, line, service = lone_survivor(internet, providers.Dyndns2)
+
+    def warns():
+        return "has blocked the host" in str(node.checks("DNS_UPDATE_FAILED"))
+
+    service.scripted = [(200, {}, "abuse")]
+    line.renumber(NEW)
+    wait_for("the warning", warns, 120, interval=2)
+    requests = len(service.requests)
+    with node.stopped():
+        pass
+    wait_for("the warning after the restart", lambda: len(service.requests) > requests or warns(), 150, interval=2)
+    assert len(service.requests) == requests
 
 
 @pytest.mark.parametrize("options", ["", "--uplink dsl=eth0"], ids=["no_uplink", "uplink"])

@@ -1,7 +1,7 @@
 //! Sends addresses to a dynamic DNS service by the dyndns2 protocol.
 //!
 //! Services block a client that repeats an address, or that goes on after a refusal. So what was last sent and answered
-//! is in every node's report, which needs no quorum, and in the directory, which survives a restart.
+//! is in every node's report and on its disk, which need no quorum, and in the directory.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -101,7 +101,11 @@ pub(crate) async fn start(zones: &Zones, provider: &Provider, view: &View) -> Re
         revision: provider.revision,
         ..Status::default()
     };
-    send(zones, provider, view, &mut status).await.map(|()| status)
+    match send(zones, provider, view, &mut status).await {
+        // The login works, and the other hosts follow after the pause.
+        Err(UpdateError::Throttled(_)) if !status.sent.is_empty() => Ok(status),
+        result => result.map(|()| status),
+    }
 }
 
 /// Sends the addresses that have changed.
@@ -117,8 +121,12 @@ pub(crate) async fn update(
         .load::<Published>(&Scope::Domain(domain.clone()), "")
         .await;
     let mut status = stored.map(|stored| stored.value.dyndns).unwrap_or_default();
+    let on_disk = zones.shared().on_disk.dyndns.get(domain.as_str()).cloned();
+    if let Some(newer) = on_disk.filter(|on_disk| on_disk.is_newer_than(&status)) {
+        status = newer;
+    }
     if status.is_newer_than(&known) {
-        // Without a quorum, a later update was not stored.
+        // Without a quorum, another node may have sent a later update that was not stored.
         for (host, address) in status.sent.clone() {
             if !resolve(zones, &host).await.contains(&address) {
                 status.sent.remove(&host);
@@ -179,16 +187,27 @@ async fn send(zones: &Zones, provider: &Provider, view: &View, status: &mut Stat
 
 async fn request(zones: &Zones, provider: &Provider, host: &str, address: IpAddr) -> Result<(), UpdateError> {
     let http = Http::new(zones, provider, "")?;
-    let has_path = http.endpoint.trim_start_matches("https://").contains('/');
-    let path = format!(
-        "{}?hostname={host}&myip={address}",
-        if has_path { "" } else { "/nic/update" }
-    );
+    let path = request_path(&http.endpoint, host, address);
     let login = format!("Basic {}", STANDARD.encode(&provider.secret));
     let response = http
         .send("GET", &path, &[("authorization", &login)], String::new())
         .await?;
     interpret(response.status().as_u16(), &String::from_utf8_lossy(response.body()))
+}
+
+/// What follows the endpoint in the URL of an update.
+fn request_path(endpoint: &str, host: &str, address: IpAddr) -> String {
+    let endpoint = endpoint.trim_start_matches("https://");
+    let (server, path) = endpoint
+        .split_once('/')
+        .map_or((endpoint, "/nic/update"), |(server, _)| (server, ""));
+    // deSEC would otherwise replace or delete the host's address of the other family.
+    let other_family = match (server.ends_with(".dedyn.io"), address) {
+        (false, _) => "",
+        (true, IpAddr::V4(_)) => "&myipv6=preserve",
+        (true, IpAddr::V6(_)) => "&myipv4=preserve",
+    };
+    format!("{path}?hostname={host}&myip={address}{other_family}")
 }
 
 /// The body has the return code, whatever the status is.
@@ -198,6 +217,8 @@ fn interpret(status: u16, body: &str) -> Result<(), UpdateError> {
         ("good", _) if words.next() == Some("127.0.0.1") => "it ignores this client",
         ("good" | "nochg", _) => return Ok(()),
         ("nohost", _) => "the account does not have this host (nohost)",
+        ("!yours", _) => "the host belongs to another account (!yours)",
+        ("!active", _) => "the host is not active (!active)",
         ("notfqdn", _) => "it does not accept the host name (notfqdn)",
         ("numhost", _) => "the host has several addresses (numhost)",
         ("abuse", _) => "it has blocked the host (abuse)",
@@ -223,7 +244,13 @@ mod tests {
         for body in ["good", "good 192.0.2.1\r\n", "nochg 192.0.2.1"] {
             interpret(200, body).unwrap();
         }
-        for (status, body) in [(200, "badauth"), (401, ""), (200, "abuse"), (200, "good 127.0.0.1")] {
+        for (status, body) in [
+            (200, "badauth"),
+            (401, ""),
+            (200, "abuse"),
+            (200, "!yours"),
+            (200, "good 127.0.0.1"),
+        ] {
             assert!(
                 matches!(interpret(status, body), Err(UpdateError::Stopped(_))),
                 "{body}"
@@ -236,6 +263,16 @@ mod tests {
                 "{body}"
             );
         }
+    }
+
+    #[test]
+    fn desec_is_told_to_keep_the_other_address_family() {
+        let path = |endpoint| request_path(endpoint, "a.test", [192, 0, 2, 1].into());
+        assert_eq!(path("https://dyn.test/update"), "?hostname=a.test&myip=192.0.2.1");
+        assert_eq!(
+            path("https://update.dedyn.io"),
+            "/nic/update?hostname=a.test&myip=192.0.2.1&myipv6=preserve"
+        );
     }
 
     #[test]

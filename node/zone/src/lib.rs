@@ -53,6 +53,7 @@ use crate::authority::Catalog;
 use crate::peers::Report;
 use crate::plan::Plan;
 use crate::stored::Snapshot;
+use crate::update::SentUpdates;
 
 /// The types of stored records, for the test of released formats.
 #[doc(hidden)]
@@ -101,6 +102,8 @@ struct Shared {
     unsaved: BTreeMap<Domain, BTreeSet<DnsRecord>>,
     /// The newest status of each domain's dynamic DNS that any node has reported.
     dyndns: BTreeMap<String, dyndns::Status>,
+    /// These two as the node's file has them. After a restart, its statuses may be outdated.
+    on_disk: SentUpdates,
     /// When an update of this node last failed, and its [`Report::turn`] since then.
     handed_over: Option<(Instant, u32)>,
     /// Whether this node sends the updates, and none of them fails.
@@ -133,11 +136,16 @@ impl Zones {
     /// The resolver cannot be set up.
     pub fn new(cluster: &Arc<Cluster>, sources: Vec<Arc<dyn RecordSource>>) -> Result<Arc<Self>, StartError> {
         let dns = cluster.network.dns(&cluster.config.relay.dns);
+        let on_disk = SentUpdates::load(cluster.disk.as_ref());
         Ok(Arc::new(Self {
             cluster: Arc::clone(cluster),
             dns: dns.map_err(|error| StartError::Configuration(format!("relay.dns: {error}")))?,
             sources,
-            shared: Mutex::default(),
+            shared: Mutex::new(Shared {
+                unsaved: on_disk.unsaved.clone(),
+                on_disk,
+                ..Shared::default()
+            }),
             rediscover: Notify::new(),
         }))
     }

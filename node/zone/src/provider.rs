@@ -155,7 +155,8 @@ trait Api: Send + Sync {
 
     fn ttl_min(&self) -> u32;
 
-    fn supports(&self, _: RecordType) -> bool {
+    /// Whether it takes a record of this type and value.
+    fn supports(&self, _: &Entry) -> bool {
         true
     }
 }
@@ -165,6 +166,8 @@ trait Api: Send + Sync {
 struct Row {
     /// What the API names it by, if anything.
     id: String,
+    /// Its owner's note, where a change has to repeat that.
+    comment: String,
     ttl: u32,
     /// As in a zone file.
     value: String,
@@ -175,7 +178,7 @@ struct Row {
 struct Listing {
     apex: Name,
     sets: BTreeMap<(Name, RecordType), Vec<Row>>,
-    /// RRsets with features of the provider that a change would lose.
+    /// RRsets that are locked, or have features of the provider that a change would lose.
     special: BTreeSet<(Name, RecordType)>,
 }
 
@@ -368,10 +371,10 @@ impl Session {
             let records = self.query(name, *kind);
             records.is_empty() || !records.iter().all(&is_replaceable)
         };
-        if !self.api.supports(entry.kind()) {
-            Some("the provider does not have this type of record")
+        if !self.api.supports(entry) {
+            Some("the provider does not take this type or value")
         } else if special.contains(&(entry.name.clone(), entry.kind())) {
-            Some("the provider has an alias or a routing policy there")
+            Some("the provider has an alias, a routing policy or a locked record there")
         } else if sets.keys().chain(special).filter(conflicts).any(stays) {
             Some("the name has another record, and a CNAME must be alone")
         } else {

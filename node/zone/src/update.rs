@@ -3,6 +3,7 @@
 //! The server's records are read and compared first, so that any node can take over, and so that records which someone
 //! else put there can stay.
 
+mod sent;
 mod session;
 mod worker;
 
@@ -15,6 +16,7 @@ use directory::is_reserved_name;
 use hickory_proto::rr::{DNSClass, Name, RData, Record, RecordType};
 use state::records::Scope;
 
+pub(crate) use self::sent::SentUpdates;
 use self::session::Session;
 pub(crate) use self::session::Target;
 pub(crate) use self::worker::run;

@@ -245,7 +245,11 @@ async fn write(zones: &Zones, snapshot: &Snapshot) -> Result<(), AdminError> {
     for (domain, published) in unsaved {
         let scope = Scope::Domain(domain.clone());
         let mut stored = directory.load::<Published>(&scope, "").await?;
-        stored.value.records.clone_from(&published);
+        // Another node may have sent more records since, so only the current updater removes any from the list.
+        if zones.shared().has_updated {
+            stored.value.records.clear();
+        }
+        stored.value.records.extend(published.iter().cloned());
         directory.save(&scope, stored).await?;
         zones
             .shared()

@@ -81,12 +81,26 @@ impl Api for Cloudflare {
                 rest,
             } in page.result
             {
+                // Email Routing locks its records, and a batch that touches one fails.
+                if rest.pointer("/meta/read_only") == Some(&Value::Bool(true)) {
+                    zone.special.extend(Listing::key(&name, &kind));
+                    continue;
+                }
                 let names = fields(&kind);
                 let data = rest.get("data").filter(|_| !names.contains(&"content"));
                 let value = join_fields(&kind, data.unwrap_or(&rest), names);
                 // The proxy passes no mail, so a record of the cluster is then patched as one with too long a TTL.
                 let ttl = if ttl == TTL_AUTOMATIC { u32::MAX } else { ttl };
-                zone.add(&name, &kind, Row { id, ttl, value });
+                zone.add(
+                    &name,
+                    &kind,
+                    Row {
+                        id,
+                        ttl,
+                        value,
+                        ..Row::default()
+                    },
+                );
             }
             if number >= page.result_info.total_pages {
                 break;

@@ -8,6 +8,7 @@ use super::http::Http;
 use super::{Api, Change, Listing, UpdateError};
 
 pub(super) const ENDPOINT: &str = "https://desec.io/api/v1";
+const TTL_MAX: u32 = 86400;
 
 pub(super) struct Desec {
     http: Http,
@@ -59,7 +60,7 @@ impl Api for Desec {
             json!({
                 "subname": change.relative.trim_matches('@'),
                 "type": change.kind.to_string(),
-                "ttl": change.ttl.max(self.ttl_min),
+                "ttl": change.ttl.max(self.ttl_min).min(TTL_MAX),
                 "records": change.values(),
             })
         };

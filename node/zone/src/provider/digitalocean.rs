@@ -1,15 +1,17 @@
 //! DigitalOcean's API v2: one request for each record.
 
 use async_trait::async_trait;
-use hickory_proto::rr::RecordType;
+use hickory_proto::rr::{RData, RecordType};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
 use super::http::{Http, join_fields, split_fields};
 use super::{Api, Change, Listing, Row, UpdateError};
-use crate::record::unquote;
+use crate::record::{Entry, unquote};
 
 pub(super) const ENDPOINT: &str = "https://api.digitalocean.com/v2";
+/// Of a TXT record with its quotes. A DKIM key of RSA-2048 fits.
+const TXT_BYTES_MAX: usize = 509;
 
 pub(super) struct DigitalOcean {
     http: Http,
@@ -59,7 +61,16 @@ impl Api for DigitalOcean {
             } in page.domain_records
             {
                 let (id, value) = (id.to_string(), join_fields(&kind, &rest, fields(&kind)));
-                zone.add(&zone.absolute(&name), &kind, Row { id, ttl, value });
+                zone.add(
+                    &zone.absolute(&name),
+                    &kind,
+                    Row {
+                        id,
+                        ttl,
+                        value,
+                        ..Row::default()
+                    },
+                );
             }
             if !page.links.pointer("/pages/next").is_some_and(Value::is_string) {
                 break;
@@ -93,9 +104,23 @@ impl Api for DigitalOcean {
         30
     }
 
-    fn supports(&self, kind: RecordType) -> bool {
-        use RecordType::{A, AAAA, CAA, CNAME, MX, NS, SRV, TXT};
-        matches!(kind, A | AAAA | CAA | CNAME | MX | NS | SRV | TXT)
+    fn supports(&self, entry: &Entry) -> bool {
+        supports(entry)
+    }
+}
+
+/// One record that DigitalOcean refuses would hold up all changes behind it.
+pub(super) fn supports(entry: &Entry) -> bool {
+    match &entry.data {
+        RData::A(_) | RData::AAAA(_) | RData::CNAME(_) | RData::NS(_) => true,
+        RData::MX(mx) => !mx.exchange.is_root(),
+        RData::SRV(srv) => srv.port != 0 && !srv.target.is_root(),
+        RData::CAA(_) => !entry.value.contains(';'),
+        RData::TXT(text) => {
+            let mut bytes = text.txt_data.iter().flat_map(|string| string.iter());
+            entry.zone_value().len() <= TXT_BYTES_MAX && !bytes.any(|byte| *byte == b'\\')
+        }
+        _ => false,
     }
 }
 
@@ -105,6 +130,13 @@ fn record(change: &Change, value: &str) -> Result<Value, UpdateError> {
         RecordType::TXT => Map::from_iter([("data".to_owned(), unquote(value)?.into())]),
         _ => split_fields(value, fields(&kind)),
     };
+    // It wants an issuer's name with the final dot, and lists it without.
+    if change.kind == RecordType::CAA
+        && record.get("tag").is_some_and(|tag| tag != "iodef")
+        && let Some(Value::String(issuer)) = record.get_mut("data")
+    {
+        issuer.push('.');
+    }
     let common = [
         ("name", json!(change.relative)),
         ("type", json!(kind)),

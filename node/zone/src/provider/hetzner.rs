@@ -3,12 +3,14 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
+use hickory_proto::rr::RecordType;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
 use super::http::{Http, decode, excerpt};
-use super::{Api, Change, Listing, UpdateError};
+use super::{Api, Change, Listing, Row, UpdateError};
+use crate::record::Entry;
 
 pub(super) const ENDPOINT: &str = "https://api.hetzner.cloud/v1";
 /// Between two requests for the status of an action, and their number.
@@ -33,11 +35,14 @@ struct RecordSet {
     /// `None` for the zone's default.
     ttl: Option<u32>,
     records: Vec<Record>,
+    #[serde(default)]
+    protection: Value,
 }
 
 #[derive(Deserialize)]
 struct Record {
     value: String,
+    comment: Option<String>,
 }
 
 #[derive(Deserialize)]
@@ -94,13 +99,20 @@ impl Api for Hetzner {
                 .await?;
             next = page.meta.pointer("/pagination/next_page").and_then(Value::as_u64);
             for set in page.rrsets {
-                let values = set.records.into_iter().map(|record| record.value);
-                zone.add_set(
-                    &zone.absolute(&set.name),
-                    &set.r#type,
-                    set.ttl.unwrap_or(u32::MAX),
-                    values,
-                );
+                let name = zone.absolute(&set.name);
+                if set.protection.get("change") == Some(&Value::Bool(true)) {
+                    zone.special.extend(Listing::key(&name, &set.r#type));
+                    continue;
+                }
+                for record in set.records {
+                    let row = Row {
+                        comment: record.comment.unwrap_or_default(),
+                        ttl: set.ttl.unwrap_or(u32::MAX),
+                        value: record.value,
+                        ..Row::default()
+                    };
+                    zone.add(&name, &set.r#type, row);
+                }
             }
         }
         Ok(())
@@ -124,10 +136,11 @@ impl Api for Hetzner {
             let steps = match added.is_empty() || removed.is_empty() {
                 true => vec![("add_records", added), ("remove_records", removed)],
                 // In one step, because two SPF records or two CNAMEs are invalid.
-                false => vec![(
-                    "set_records",
-                    change.values().iter().map(|value| json!({ "value": value })).collect(),
-                )],
+                false => {
+                    let staying = change.kept.iter().chain(&change.retimed);
+                    let staying = staying.map(|row| json!({ "value": row.value, "comment": row.comment }));
+                    vec![("set_records", staying.chain(added).collect())]
+                }
             };
             for (action, records) in steps {
                 if !records.is_empty() {
@@ -153,5 +166,9 @@ impl Api for Hetzner {
 
     fn ttl_min(&self) -> u32 {
         60
+    }
+
+    fn supports(&self, entry: &Entry) -> bool {
+        entry.kind() != RecordType::SSHFP
     }
 }

@@ -1,5 +1,7 @@
 //! Amazon Route 53's API of 2013-04-01: RRsets in XML, changed in atomic batches, signed with Signature Version 4.
 
+use std::time::Duration;
+
 use async_trait::async_trait;
 use core_types::calendar::UtcTime;
 use core_types::hex;
@@ -18,6 +20,9 @@ pub(super) const ENDPOINT: &str = "https://route53.amazonaws.com";
 const VERSION: &str = "2013-04-01";
 /// All but the unreserved characters of RFC 3986 2.3.
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+const THROTTLING_CODES: [&str; 2] = ["Throttling", "PriorRequestNotComplete"];
+/// An account may send five requests a second.
+const THROTTLING_PAUSE: Duration = Duration::from_secs(2);
 
 pub(super) struct Route53 {
     http: Http,
@@ -44,9 +49,14 @@ impl Route53 {
             ("authorization", &authorization),
             ("content-type", "application/xml"),
         ];
-        let response = self
-            .http
-            .accept(method, self.http.send(method, path, &headers, body).await?)?;
+        let response = self.http.send(method, path, &headers, body).await?;
+        // It throttles with status 400, not 429.
+        let text = String::from_utf8_lossy(response.body());
+        if response.status() == 400 && field(&text, "Code").is_ok_and(|code| THROTTLING_CODES.contains(&code.as_str()))
+        {
+            return Err(UpdateError::Throttled(THROTTLING_PAUSE));
+        }
+        let response = self.http.accept(method, response)?;
         String::from_utf8(response.into_body().into()).map_err(|_| UpdateError::Malformed)
     }
 
@@ -85,9 +95,14 @@ impl Api for Route53 {
             let xml = self.call("GET", &path, String::new()).await?;
             for set in elements(&xml, "ResourceRecordSet")? {
                 let (name, kind) = (field(&set, "Name")?.replace("\\052", "*"), field(&set, "Type")?);
-                if ["<AliasTarget>", "<SetIdentifier>", "<HealthCheckId>"]
-                    .iter()
-                    .any(|tag| set.contains(tag))
+                if [
+                    "<AliasTarget>",
+                    "<SetIdentifier>",
+                    "<HealthCheckId>",
+                    "<TrafficPolicyInstanceId>",
+                ]
+                .iter()
+                .any(|tag| set.contains(tag))
                 {
                     zone.special.extend(Listing::key(&name, &kind));
                     continue;
@@ -96,7 +111,16 @@ impl Api for Route53 {
                 for listed in texts(&set, "Value")? {
                     // A host name is absolute even without the final dot.
                     let value = super::http::with_final_dot(&kind, convert_escapes(&listed, 8));
-                    zone.add(&name, &kind, super::Row { id: listed, ttl, value });
+                    zone.add(
+                        &name,
+                        &kind,
+                        super::Row {
+                            id: listed,
+                            ttl,
+                            value,
+                            ..Default::default()
+                        },
+                    );
                 }
             }
             if field(&xml, "IsTruncated")? != "true" {

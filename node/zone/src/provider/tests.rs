@@ -75,3 +75,15 @@ fn route53_requests_are_signed_as_by_botocore() {
         "{authorization}"
     );
 }
+
+#[test]
+fn digitalocean_is_not_sent_values_that_it_refuses() {
+    let supports = |record: &str| digitalocean::supports(&entry(&format!("a.test {record}"), Role::Other));
+    let (key, longer) = ("k".repeat(420), "k".repeat(600));
+    for record in ["MX 10 mail.a.test.", "CAA 0 issue ca.test", &format!("TXT {key}")] {
+        assert!(supports(record), "{record}");
+    }
+    for record in ["MX 0 .", "SRV 0 0 0 .", "TLSA 3 1 1 AA", &format!("TXT {longer}")] {
+        assert!(!supports(record), "{record}");
+    }
+}

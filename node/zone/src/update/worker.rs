@@ -9,7 +9,7 @@ use core_types::Domain;
 use futures_util::{StreamExt, stream};
 use tokio::time::Instant;
 
-use super::{Session, Target, synchronise};
+use super::{Session, Target, sent, synchronise};
 use crate::addresses::{State, View};
 use crate::plan::Plan;
 use crate::provider::UpdateError;
@@ -82,6 +82,9 @@ pub(crate) async fn run(zones: Arc<Zones>) {
             // Failures count on while nodes take turns, until one of them succeeds.
             let is_cured = peers::another_has_updated(&zones);
             all.retain(|_, (_, progress)| progress.failures > 0 && !is_cured);
+        }
+        if let Err(error) = sent::save(&zones, &snapshot) {
+            run.fail(&error);
         }
         let is_failing = |domain: &Domain| all.get(domain).is_some_and(|(_, progress)| progress.failures > 0);
         let mut shared = zones.shared();
