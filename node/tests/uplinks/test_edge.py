@@ -191,7 +191,7 @@ def test_disk_and_capture_hold_no_mail_or_secret(internet, node):
     assert [file.name for file in edge.host.path(STATE).iterdir() if file.stat().st_size] == ["edge.json"]
 
 
-def test_memory_with_a_thousand_connections(internet, edge, record_property):
+def test_memory_with_a_thousand_connections(internet, edge, record_property, pytestconfig):
     resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
     crowd, sources = internet.public_host("crowd", "192.0.2.149"), [f"192.0.2.{150 + n}" for n in range(50)]
     crowd.ip(*(f"address add {source}/24 dev eth0" for source in sources))
@@ -204,8 +204,10 @@ def test_memory_with_a_thousand_connections(internet, edge, record_property):
         assert all(client.recv(3) == b"250" for client in clients)
         megabytes, code = edge.megabytes("RssAnon"), edge.megabytes("RssFile")
     record_property("memory of the edge", f"{megabytes:.1f} MB ({idle:.1f} idle), and {code:.1f} MB of code")
-    # The rest of 40 MB is for the program's code, whose size depends on the build.
     assert megabytes < 27
+    # The code of a debug build is several times as large.
+    if pytestconfig.getoption("--binary").parent.name == "release":
+        assert megabytes + code < 40
 
 
 def test_two_edges_back_each_other_up(internet, node, edge, record_property):

@@ -1,5 +1,6 @@
 """Resolvers, refusals, new addresses and the cost of a hotspot, in the offices of the guide."""
 
+import os
 import re
 import time
 from pathlib import Path
@@ -12,7 +13,7 @@ from harness.waiting import wait_for
 
 from uplinks.layouts import DIRECT, EDGE, RELAYED, carrier_nat, dynamic_address, two_lines
 
-IDLE_SAMPLE_SECONDS = 60
+IDLE_SAMPLE_SECONDS = int(os.environ.get("IDLE_SECONDS", 60))
 
 
 def test_the_guide_has_only_commands_that_these_tests_run():
