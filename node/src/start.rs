@@ -222,7 +222,7 @@ impl Node {
 
     /// Returns, with the reason, when the node is no member of its cluster any more.
     pub async fn removed(&self) -> String {
-        self.cluster.health.removal.told().await
+        self.cluster.health.removal.wait().await
     }
 
     /// Returns, with the reason, when the node cannot go on: a sync failed.

@@ -21,17 +21,13 @@ impl Cluster {
         let founding: Option<Founding> =
             files::read_value(self.disk.as_ref(), FOUNDING).map_err(|error| StartError::File(error.to_string()))?;
         let Some(founding) = founding else { return Ok(()) };
-        let failed = |error: String| StartError::Storage("initializing the cluster", error);
         let node = self.identity.node();
-        let alone = BTreeSet::from([node]);
+        let voters = BTreeSet::from([node]);
         let directory = self
             .groups
             .group(GroupId::DIRECTORY)
-            .ok_or_else(|| failed("no directory".to_owned()))?;
-        directory
-            .initialize(&alone)
-            .await
-            .map_err(|error| failed(error.to_string()))?;
+            .ok_or_else(|| failed("no directory"))?;
+        directory.initialize(&voters).await.map_err(failed)?;
         let ops = [
             DirectoryOp::FoundCluster {
                 cluster: founding.cluster,
@@ -53,8 +49,11 @@ impl Cluster {
         }
         for setting in settings::ALL {
             if let Some(value) = setting.initial() {
-                let (name, value) = (setting.name.to_owned(), Some(value));
-                self.bootstrap_op(DirectoryOp::SetSetting { name, value }).await?;
+                let op = DirectoryOp::SetSetting {
+                    name: setting.name.to_owned(),
+                    value: Some(value),
+                };
+                self.bootstrap_op(op).await?;
             }
         }
         for group in 0..=founding.mailbox_groups {
@@ -67,18 +66,13 @@ impl Cluster {
                             .await?
                     }
                 };
-                opened
-                    .initialize(&alone)
-                    .await
-                    .map_err(|error| failed(error.to_string()))?;
+                opened.initialize(&voters).await.map_err(failed)?;
             }
             // Until the new replica knows that it votes, a proposal would be sent to other nodes.
             let elected = self.store.groups().read_barrier(group, ELECTION_WAIT);
-            elected.await.map_err(|error| failed(error.to_string()))?;
+            elected.await.map_err(failed)?;
             // The directory comes first, as in an upgrade.
-            upgrade::raise_group(self, group, FEATURE_LEVEL)
-                .await
-                .map_err(|error| failed(error.to_string()))?;
+            upgrade::raise_group(self, group, FEATURE_LEVEL).await.map_err(failed)?;
             self.bootstrap_op(DirectoryOp::SetPlacement {
                 group,
                 voters: vec![node],
@@ -86,17 +80,20 @@ impl Cluster {
             })
             .await?;
         }
-        files::remove(self.disk.as_ref(), FOUNDING).map_err(|error| failed(error.to_string()))?;
+        files::remove(self.disk.as_ref(), FOUNDING).map_err(failed)?;
         tracing::info!("cluster created");
         Ok(())
     }
 
     async fn bootstrap_op(&self, op: DirectoryOp) -> Result<(), StartError> {
-        match self.store.directory().propose(op).await {
-            Ok(Outcome::Refused(Refusal::AlreadyExists)) => Ok(()),
-            Ok(Outcome::Refused(refusal)) => Err(StartError::Storage("initializing the cluster", refusal.to_string())),
-            Ok(_) => Ok(()),
-            Err(error) => Err(StartError::Storage("initializing the cluster", error.to_string())),
+        match self.store.directory().propose(op).await.map_err(failed)? {
+            Outcome::Refused(Refusal::AlreadyExists) => Ok(()),
+            Outcome::Refused(refusal) => Err(failed(refusal)),
+            _ => Ok(()),
         }
     }
+}
+
+fn failed(error: impl std::fmt::Display) -> StartError {
+    StartError::Storage("initializing the cluster", error.to_string())
 }

@@ -4,7 +4,6 @@
 //! The authority's key is in every replica of the directory, so a renewal needs no quorum and no peer. A node that was
 //! off until after its certificate expired renews it while it starts.
 
-use std::error::Error;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -16,13 +15,12 @@ use parking_lot::Mutex;
 use state::records::Scope;
 use transport::{Authority, NodeIdentity};
 
+use crate::error::BoxError;
 use crate::files::{self, IDENTITY};
 use crate::{Cluster, upgrade};
 
 /// How often the certificate's end is compared with the clock. A node with an expired one waits this long to start.
 const INTERVAL: Duration = Duration::from_secs(1);
-
-type Failure = Box<dyn Error + Send + Sync>;
 
 /// The state of the renewal.
 #[derive(Debug, Default)]
@@ -71,8 +69,9 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
     }
 }
 
-async fn renew(cluster: &Cluster) -> Result<(), Failure> {
-    let (identity, now) = (cluster.transport.identity(), latest_time(cluster));
+async fn renew(cluster: &Cluster) -> Result<(), BoxError> {
+    let identity = cluster.transport.identity();
+    let now = latest_time(cluster);
     if !identity.is_due_for_renewal(now) {
         return Ok(());
     }
@@ -90,7 +89,7 @@ async fn renew(cluster: &Cluster) -> Result<(), Failure> {
 
 /// Takes a new key or authority into use, and then records that. After a crash in between, peers accept the new key as
 /// the successor of the recorded one, and the next pass records it.
-async fn rotate(cluster: &Cluster) -> Result<(), Failure> {
+async fn rotate(cluster: &Cluster) -> Result<(), BoxError> {
     if pending_rotation(cluster).await?.is_none() {
         return Ok(());
     }
@@ -101,11 +100,9 @@ async fn rotate(cluster: &Cluster) -> Result<(), Failure> {
         return Ok(());
     };
     let authority = Authority::load(&stored.certificate, &stored.key)?;
-    let (identity, now, entropy) = (
-        cluster.transport.identity(),
-        latest_time(cluster),
-        cluster.entropy.as_ref(),
-    );
+    let identity = cluster.transport.identity();
+    let now = latest_time(cluster);
+    let entropy = cluster.entropy.as_ref();
     let recorded = record.value.key.unwrap_or_else(|| identity.first_key());
     if !identity.matches(&recorded) && cluster.members.seed().nodes.len() > 1 {
         return Err(format!("the file `{IDENTITY}` has a key that was replaced: replace this node").into());
@@ -119,15 +116,18 @@ async fn rotate(cluster: &Cluster) -> Result<(), Failure> {
     }
     let key = cluster.transport.identity().key().public();
     if key != recorded {
-        (record.value.key, record.value.since) = (Some(key), Some(cluster.clock.now().0));
+        record.value.key = Some(key);
+        record.value.since = Some(cluster.clock.now().0);
     }
-    (record.value.is_due, record.value.issuer) = (false, stored.issuer());
+    record.value.is_due = false;
+    record.value.issuer = stored.issuer();
     Ok(directory.save(&Scope::Cluster, record).await?)
 }
 
 /// The authority and this node's record, unless they agree with the identity in use.
-async fn pending_rotation(cluster: &Cluster) -> Result<Option<(AuthorityKey, Typed<MemberKey>)>, Failure> {
-    let (directory, identity) = (cluster.store.directory(), cluster.transport.identity());
+async fn pending_rotation(cluster: &Cluster) -> Result<Option<(AuthorityKey, Typed<MemberKey>)>, BoxError> {
+    let directory = cluster.store.directory();
+    let identity = cluster.transport.identity();
     let Some(authority) = directory.query(cluster_keys::authority).await? else {
         return Ok(None);
     };
@@ -142,7 +142,7 @@ async fn pending_rotation(cluster: &Cluster) -> Result<Option<(AuthorityKey, Typ
 }
 
 /// No peer sees an identity before it is durable.
-fn install(cluster: &Cluster, identity: NodeIdentity) -> Result<(), Failure> {
+fn install(cluster: &Cluster, identity: NodeIdentity) -> Result<(), BoxError> {
     let _file = cluster.health.certificate.file.lock();
     write(cluster, &identity)?;
     Ok(cluster.transport.set_identity(identity)?)
@@ -158,12 +158,12 @@ fn latest_time(cluster: &Cluster) -> UnixMillis {
 }
 
 /// Stores the identity in use in the format of the data directory's level.
-pub(crate) fn rewrite_identity(cluster: &Cluster) -> Result<(), Failure> {
+pub(crate) fn rewrite_identity(cluster: &Cluster) -> Result<(), BoxError> {
     let _file = cluster.health.certificate.file.lock();
     write(cluster, &cluster.transport.identity())
 }
 
-fn write(cluster: &Cluster, identity: &NodeIdentity) -> Result<(), Failure> {
+fn write(cluster: &Cluster, identity: &NodeIdentity) -> Result<(), BoxError> {
     let disk = cluster.disk.as_ref();
     let bytes = match upgrade::stored_level(disk) {
         Some(2..) => identity.to_upgraded_bytes()?,

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use core_types::limits::OP_TIME_STEP_MAX;
 use core_types::{Clock, NodeId, UnixMillis};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tokio::time::Instant;
 use transport::{Peers as _, Rpc as _};
 
@@ -30,11 +30,11 @@ const INTERVAL_LONG: Duration = Duration::from_secs(600);
 /// The system clock and what is known of the other nodes' clocks.
 pub struct Clocks {
     system: Arc<dyn Clock>,
-    known: Mutex<Known>,
+    peer_clocks: Mutex<PeerClocks>,
 }
 
 #[derive(Default)]
-struct Known {
+struct PeerClocks {
     /// Of reachable members.
     peers: BTreeMap<NodeId, Reading>,
     /// When nodes last answered, also those whose version does not tell its time.
@@ -70,7 +70,7 @@ impl Clocks {
     pub(crate) fn new(system: Arc<dyn Clock>) -> Self {
         Self {
             system,
-            known: Mutex::default(),
+            peer_clocks: Mutex::default(),
         }
     }
 
@@ -81,8 +81,9 @@ impl Clocks {
 
     /// The clocks that differ from this node's, and how many other clocks are known.
     pub fn skews(&self) -> (Vec<Skew>, usize) {
-        let (own, known) = (self.system.now(), self.lock());
-        let skews = known.peers.iter().map(|(node, reading)| {
+        let own = self.system.now();
+        let peer_clocks = self.peer_clocks.lock();
+        let skews = peer_clocks.peers.iter().map(|(node, reading)| {
             let theirs = reading.now();
             Skew {
                 node: *node,
@@ -92,39 +93,42 @@ impl Clocks {
         });
         (
             skews.filter(|skew| skew.by > SKEW_TOLERANCE).collect(),
-            known.peers.len(),
+            peer_clocks.peers.len(),
         )
     }
 
     /// Takes in new answers, forgets nodes that are not `reachable`, and finds the median.
     fn update(&self, answers: Vec<(NodeId, Option<Reading>)>, reachable: &[NodeId]) {
-        let (own, at, mut known) = (self.system.now(), Instant::now(), self.lock());
+        let own = self.system.now();
+        let at = Instant::now();
+        let mut peer_clocks = self.peer_clocks.lock();
         for (node, reading) in answers {
-            known.answered.insert(node, at);
-            known.peers.remove(&node);
-            known.peers.extend(reading.map(|reading| (node, reading)));
+            peer_clocks.answered.insert(node, at);
+            peer_clocks.peers.remove(&node);
+            peer_clocks.peers.extend(reading.map(|reading| (node, reading)));
         }
-        known.peers.retain(|node, _| reachable.contains(node));
-        known.answered.retain(|node, _| reachable.contains(node));
-        let mut times: Vec<UnixMillis> = known.peers.values().map(|reading| reading.now()).chain([own]).collect();
+        peer_clocks.peers.retain(|node, _| reachable.contains(node));
+        peer_clocks.answered.retain(|node, _| reachable.contains(node));
+        let mut times: Vec<UnixMillis> = peer_clocks
+            .peers
+            .values()
+            .map(|reading| reading.now())
+            .chain([own])
+            .collect();
         // The previous median breaks a tie. Without one, the later time wins and no clock is overruled.
         if times.len().is_multiple_of(2) {
-            times.extend(known.median.map(Reading::now));
+            times.extend(peer_clocks.median.map(Reading::now));
         }
         times.sort_unstable();
-        let median = times.get(times.len() / 2).filter(|_| !known.peers.is_empty());
-        known.median = median.map(|&time| Reading { time, at });
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Known> {
-        self.known.lock()
+        let median = times.get(times.len() / 2).filter(|_| !peer_clocks.peers.is_empty());
+        peer_clocks.median = median.map(|&time| Reading { time, at });
     }
 }
 
 impl Clock for Clocks {
     fn now(&self) -> UnixMillis {
         let own = self.system.now();
-        match self.lock().median.map(Reading::now) {
+        match self.peer_clocks.lock().median.map(Reading::now) {
             Some(median) if own > median.saturating_add(millis(LEAD_MAX)) => median,
             _ => own,
         }
@@ -147,12 +151,9 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
 
 /// Asks the reachable members whose readings are due.
 pub(crate) async fn compare(cluster: &Cluster) {
-    let members = cluster.members.seed().nodes.into_iter().map(|(node, ..)| node);
-    let reachable: Vec<NodeId> = members
-        .filter(|node| *node != cluster.identity.node() && cluster.transport.is_reachable(*node))
-        .collect();
+    let reachable = cluster.reachable_peers();
     let (skews, _) = cluster.clocks.skews();
-    let answered = cluster.clocks.lock().answered.clone();
+    let answered = cluster.clocks.peer_clocks.lock().answered.clone();
     let is_due = |node: &&NodeId| {
         let differs = skews.iter().any(|skew| skew.node == **node);
         let interval = match (cluster.transport.is_remote(**node), differs) {

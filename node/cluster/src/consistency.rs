@@ -1,7 +1,9 @@
 //! The proof that copies agree: a pure function of what all nodes say of their replicas.
 //!
-//! Copies are compared after the same entry of their group's log, the last one after which most of them know their digest. What
-//! could not be seen (a node that is away, a replica that is behind, blobs that were not looked at since the question) never
+//! Copies are compared after the same entry of their group's log, the last one after which most of them know their
+//! digest. What
+//! could not be seen (a node that is away, a replica that is behind, blobs that were not looked at since the question)
+//! never
 //! counts as agreement: the result is incomplete then.
 //!
 //! Not here: asking (`report`).
@@ -14,51 +16,60 @@ use state::digest::Digest;
 use state::rows::GroupRow;
 
 use crate::membership::decommission::{Reports, leader_of, replicas_of};
-use crate::placement::Known;
+use crate::placement::ClusterLayout;
 use crate::report::ReplicaReport;
 
 /// What is known when the judgement is made.
 pub(crate) struct Evidence<'a> {
-    pub(crate) known: &'a Known,
+    pub(crate) layout: &'a ClusterLayout,
     pub(crate) reports: &'a Reports,
     /// The look at all blobs that has to have ended on each node.
-    pub(crate) looks: &'a BTreeMap<NodeId, u64>,
+    pub(crate) scans: &'a BTreeMap<NodeId, u64>,
     /// The nodes that may have had unmerged changes before the reports were made.
     pub(crate) unmerged: &'a [NodeId],
 }
 
-/// The judgement, and which nodes differ from the majority in a group whose mailboxes should be compared.
-pub(crate) fn judge(evidence: &Evidence<'_>) -> Agreement {
+/// Compares the replicas of every group.
+pub(crate) fn check(evidence: &Evidence<'_>) -> Agreement {
     let mut agreement = Agreement {
         agree: true,
         complete: true,
         ..Agreement::default()
     };
     for (node, report) in evidence.reports {
-        if let Err(why) = report {
-            agreement.complete = false;
-            agreement.problems.push(format!("node {node} does not answer: {why}"));
+        if let Err(error) = report {
+            mark_incomplete(&mut agreement, format!("node {node} does not answer: {error}"));
         } else if evidence.unmerged.contains(node) {
-            agreement.complete = false;
-            agreement.problems.push(format!(
-                "node {node} has not merged its changes from survivor mode or a recovery"
-            ));
+            let problem = format!("node {node} has not merged its changes from survivor mode or a recovery");
+            mark_incomplete(&mut agreement, problem);
         }
     }
-    // What has not begun yet has no copies.
-    let begun = |row: &&GroupRow| !evidence.known.unfounded.contains(&row.group);
-    for row in evidence.known.groups.iter().filter(begun) {
-        let group = of_group(evidence, row, &mut agreement);
+    // A group that is not bootstrapped has no replicas yet.
+    let is_bootstrapped = |row: &&GroupRow| !evidence.layout.unbootstrapped.contains(&row.group);
+    for row in evidence.layout.groups.iter().filter(is_bootstrapped) {
+        let group = check_group(evidence, row, &mut agreement);
         agreement.groups.push(group);
     }
     agreement
 }
 
+/// Records something that could not be verified.
+fn mark_incomplete(agreement: &mut Agreement, problem: String) {
+    agreement.complete = false;
+    agreement.problems.push(problem);
+}
+
+/// Records something that is known to be wrong.
+fn mark_inconsistent(agreement: &mut Agreement, problem: String) {
+    agreement.agree = false;
+    agreement.problems.push(problem);
+}
+
 /// Whether the replicas of a group agree: `agree`, `differ`, or `unknown`.
-pub(crate) fn digests(reports: &Reports, row: &GroupRow) -> &'static str {
+pub(crate) fn digest_state(reports: &Reports, row: &GroupRow) -> &'static str {
     let members: BTreeSet<NodeId> = row.voters.iter().chain(&row.learners).copied().collect();
     let open: BTreeMap<NodeId, &ReplicaReport> = open_replicas(reports, row.group);
-    let compared = compare(&open);
+    let compared = compare_digests(&open);
     if compared.states.values().any(|state| *state == "differs") {
         "differ"
     } else if members.iter().all(|node| compared.states.get(node) == Some(&"agrees")) {
@@ -75,14 +86,14 @@ fn open_replicas(reports: &Reports, group: GroupId) -> BTreeMap<NodeId, &Replica
 }
 
 #[derive(Debug, Default)]
-struct Compared {
+struct Comparison {
     at: Option<u64>,
     /// `agrees`, `differs`, `behind`.
     states: BTreeMap<NodeId, &'static str>,
 }
 
 /// Compares after the entry after which most replicas know their digest; of several such entries, the last one.
-fn compare(open: &BTreeMap<NodeId, &ReplicaReport>) -> Compared {
+fn compare_digests(open: &BTreeMap<NodeId, &ReplicaReport>) -> Comparison {
     let mut at: BTreeMap<u64, BTreeMap<NodeId, Digest>> = BTreeMap::new();
     for (node, replica) in open {
         for (index, digest) in &replica.digests {
@@ -90,25 +101,25 @@ fn compare(open: &BTreeMap<NodeId, &ReplicaReport>) -> Compared {
         }
     }
     let Some((index, digests)) = at.into_iter().max_by_key(|(index, digests)| (digests.len(), *index)) else {
-        return Compared::default();
+        return Comparison::default();
     };
     let mut holders: BTreeMap<Digest, usize> = BTreeMap::new();
     for digest in digests.values() {
         *holders.entry(*digest).or_default() += 1;
     }
-    let right = holders.iter().find(|(_, count)| **count * 2 > digests.len());
-    let state = |node: &NodeId| match (digests.get(node), right) {
+    let majority = holders.iter().find(|(_, count)| **count * 2 > digests.len());
+    let state = |node: &NodeId| match (digests.get(node), majority) {
         (None, _) => "behind",
-        (Some(digest), Some((right, _))) if digest == right => "agrees",
+        (Some(digest), Some((majority, _))) if digest == majority => "agrees",
         (Some(_), _) => "differs",
     };
-    Compared {
+    Comparison {
         at: Some(index),
         states: open.keys().map(|node| (*node, state(node))).collect(),
     }
 }
 
-fn of_group(evidence: &Evidence<'_>, row: &GroupRow, agreement: &mut Agreement) -> GroupAgreement {
+fn check_group(evidence: &Evidence<'_>, row: &GroupRow, agreement: &mut Agreement) -> GroupAgreement {
     let group = row.group;
     let leader = leader_of(evidence.reports, group);
     let voters: BTreeSet<NodeId> =
@@ -119,7 +130,7 @@ fn of_group(evidence: &Evidence<'_>, row: &GroupRow, agreement: &mut Agreement) 
     );
     let members: BTreeSet<NodeId> = voters.union(&learners).copied().collect();
     let open = open_replicas(evidence.reports, group);
-    let compared = compare(&open);
+    let compared = compare_digests(&open);
     let mut result = GroupAgreement {
         group: group.0,
         compared_at: compared.at,
@@ -127,34 +138,33 @@ fn of_group(evidence: &Evidence<'_>, row: &GroupRow, agreement: &mut Agreement) 
         ..GroupAgreement::default()
     };
     if leader.is_none() {
-        agreement.complete = false;
-        agreement
-            .problems
-            .push(format!("group {group} has no reachable leader"));
+        mark_incomplete(agreement, format!("group {group} has no reachable leader"));
     }
-    let mut good = 0;
+    let mut intact_voters: u64 = 0;
     for node in &members {
         let replica = replicas_of(evidence.reports, group)
             .find(|(of, _)| of == node)
             .map(|(_, replica)| replica);
-        let answers = evidence.reports.get(node).is_some_and(Result::is_ok);
+        let is_reachable = evidence.reports.get(node).is_some_and(Result::is_ok);
         let state = match replica {
-            _ if !answers => "unreachable",
+            _ if !is_reachable => "unreachable",
             None => "absent",
             Some(replica) if replica.closed.is_some() => "closed",
             Some(_) => compared.states.get(node).copied().unwrap_or("behind"),
         };
-        let votes = voters.contains(node);
-        let lacking = lacking(evidence, group, *node, replica);
-        let is_whole = group == GroupId::DIRECTORY || lacking == Some(0);
-        good += u64::from(votes && state == "agrees" && is_whole);
-        tell(agreement, group, *node, state, votes, lacking, replica);
+        let is_voter = voters.contains(node);
+        let lacking = lacking_blobs(evidence, group, *node, replica);
+        let has_all_blobs = group == GroupId::DIRECTORY || lacking == Some(0);
+        if is_voter && state == "agrees" && has_all_blobs {
+            intact_voters += 1;
+        }
+        add_replica_problems(agreement, group, *node, state, is_voter, lacking, replica);
         if let Some(blobs) = replica.and_then(|replica| replica.blobs) {
             result.messages = result.messages.max(blobs.messages);
         }
         result.replicas.push(ReplicaAgreement {
             node: node.0,
-            votes,
+            votes: is_voter,
             state: state.to_owned(),
             applied: replica.map_or(0, |replica| replica.applied),
             lacking_blobs: lacking,
@@ -166,87 +176,88 @@ fn of_group(evidence: &Evidence<'_>, row: &GroupRow, agreement: &mut Agreement) 
         .map(|blobs| blobs.missing)
         .max();
     if let Some(count) = missing.filter(|count| *count > 0) {
-        agreement.agree = false;
-        agreement.problems.push(format!(
-            "group {group}: the bodies of {count} messages are not on any reachable node"
-        ));
+        let problem = format!("group {group}: the bodies of {count} messages are not on any reachable node");
+        mark_inconsistent(agreement, problem);
     }
     let majority = voters.len() as u64 / 2 + 1;
-    result.bears_losses = good.checked_sub(majority);
+    result.bears_losses = intact_voters.checked_sub(majority);
     if result.bears_losses.is_none() {
-        agreement.complete = false;
-        agreement.problems.push(format!(
-            "group {group}: {good} of {} voters are known to be intact; {majority} are needed",
-            voters.len()
-        ));
+        let count = voters.len();
+        let problem =
+            format!("group {group}: {intact_voters} of {count} voters are known to be intact; {majority} are needed");
+        mark_incomplete(agreement, problem);
     }
     result
 }
 
 /// Blobs that a replica should have and does not, if that was looked at since the question.
-fn lacking(evidence: &Evidence<'_>, group: GroupId, node: NodeId, replica: Option<&ReplicaReport>) -> Option<u64> {
+fn lacking_blobs(
+    evidence: &Evidence<'_>,
+    group: GroupId,
+    node: NodeId,
+    replica: Option<&ReplicaReport>,
+) -> Option<u64> {
     let report = evidence.reports.get(&node)?.as_ref().ok()?;
-    let is_fresh = evidence.looks.get(&node).is_some_and(|look| report.last_look >= *look);
+    let is_fresh = evidence
+        .scans
+        .get(&node)
+        .is_some_and(|scan| report.finished_scan >= *scan);
     let blobs = replica?.blobs.filter(|_| is_fresh && group != GroupId::DIRECTORY)?;
     Some(blobs.lacking_here)
 }
 
 /// Notes what is wrong with one replica.
-fn tell(
+fn add_replica_problems(
     agreement: &mut Agreement,
     group: GroupId,
     node: NodeId,
     state: &str,
-    votes: bool,
+    is_voter: bool,
     lacking: Option<u64>,
     replica: Option<&ReplicaReport>,
 ) {
-    let problem = match state {
-        "differs" => Some((false, "differs from the others".to_owned())),
+    let problem = |text: &str| format!("group {group}: the replica on node {node} {text}");
+    match state {
+        "differs" => mark_inconsistent(agreement, problem("differs from the others")),
         "closed" => {
-            let why = replica.and_then(|replica| replica.closed.clone()).unwrap_or_default();
-            Some((false, format!("is closed: {why}")))
+            let reason = replica.and_then(|replica| replica.closed.clone()).unwrap_or_default();
+            mark_inconsistent(agreement, problem(&format!("is closed: {reason}")));
         }
-        "absent" => Some((false, "is missing".to_owned())),
-        "behind" => Some((
-            true,
-            "could not be compared with the others at the same log index".to_owned(),
-        )),
-        // Said once for the node.
+        "absent" => mark_inconsistent(agreement, problem("is missing")),
+        "behind" => {
+            let text = "could not be compared with the others at the same log index";
+            mark_incomplete(agreement, problem(text));
+        }
+        // `check` reports an unreachable node once, and not for each of its replicas.
         "unreachable" => {
             agreement.complete = false;
             return;
         }
-        _ => None,
-    };
-    let blobs = match lacking {
-        // Whoever only follows may still be fetching: nothing depends on it.
-        Some(count) if count > 0 && votes => Some((false, format!("lacks the bodies of {count} messages"))),
-        None if votes && group != GroupId::DIRECTORY => Some((true, "has not verified all its blobs yet".to_owned())),
-        _ => None,
-    };
-    for (is_doubt, text) in problem.into_iter().chain(blobs) {
-        agreement
-            .problems
-            .push(format!("group {group}: the replica on node {node} {text}"));
-        if is_doubt {
-            agreement.complete = false;
-        } else {
-            agreement.agree = false;
+        _ => {}
+    }
+    // A learner may still be fetching blobs. No acknowledged message depends on its copies.
+    if !is_voter {
+        return;
+    }
+    match lacking {
+        Some(count @ 1..) => mark_inconsistent(agreement, problem(&format!("lacks the bodies of {count} messages"))),
+        None if group != GroupId::DIRECTORY => {
+            mark_incomplete(agreement, problem("has not verified all its blobs yet"))
         }
+        _ => {}
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::report::{BlobReport, NodeReport};
+    use crate::report::{BlobReport, NodeReport, ReportError};
     use core_types::{Incarnation, SiteId};
 
     struct Bench {
-        known: Known,
+        layout: ClusterLayout,
         reports: Reports,
-        looks: BTreeMap<NodeId, u64>,
+        scans: BTreeMap<NodeId, u64>,
         unmerged: Vec<NodeId>,
     }
 
@@ -277,16 +288,16 @@ mod tests {
                     }),
                     ..ReplicaReport::default()
                 }],
-                last_look: 5,
+                finished_scan: 5,
                 ..NodeReport::default()
             };
             Self {
-                known: Known {
+                layout: ClusterLayout {
                     groups: vec![row.clone()],
-                    ..Known::default()
+                    ..ClusterLayout::default()
                 },
                 reports: (1..=4).map(|node| (NodeId(node), Ok(report(node)))).collect(),
-                looks: (1..=4).map(|node| (NodeId(node), 5)).collect(),
+                scans: (1..=4).map(|node| (NodeId(node), 5)).collect(),
                 unmerged: Vec::new(),
             }
         }
@@ -295,11 +306,11 @@ mod tests {
             &mut self.reports.get_mut(&NodeId(node)).unwrap().as_mut().unwrap().replicas[0]
         }
 
-        fn judge(&self) -> Agreement {
-            judge(&Evidence {
-                known: &self.known,
+        fn check(&self) -> Agreement {
+            check(&Evidence {
+                layout: &self.layout,
                 reports: &self.reports,
-                looks: &self.looks,
+                scans: &self.scans,
                 unmerged: &self.unmerged,
             })
         }
@@ -311,9 +322,9 @@ mod tests {
     }
 
     #[test]
-    fn copies_that_are_the_same_and_whole_agree() {
+    fn identical_and_complete_replicas_agree() {
         let bench = Bench::new();
-        let agreement = bench.judge();
+        let agreement = bench.check();
         assert!(agreement.agree && agreement.complete, "{agreement:?}");
         assert_eq!(agreement.problems, Vec::<String>::new());
         let group = &agreement.groups[0];
@@ -321,7 +332,7 @@ mod tests {
             (group.compared_at, group.messages, group.bears_losses),
             (Some(130), 9, Some(1))
         );
-        assert_eq!(digests(&bench.reports, &bench.known.groups[0]), "agree");
+        assert_eq!(digest_state(&bench.reports, &bench.layout.groups[0]), "agree");
     }
 
     #[test]
@@ -329,27 +340,27 @@ mod tests {
         let mut bench = Bench::new();
         // Further on: the last entry that all know is 128.
         bench.replica(3).digests = vec![(64, [1; 4]), (128, [2; 4]), (192, [9; 4])];
-        let agreement = bench.judge();
+        let agreement = bench.check();
         assert!(agreement.agree && agreement.complete);
         assert_eq!(agreement.groups[0].compared_at, Some(128));
         bench.replica(3).digests = vec![(192, [9; 4])];
-        let agreement = bench.judge();
+        let agreement = bench.check();
         assert!(agreement.agree && !agreement.complete);
         assert_eq!(state(&agreement, 3), "behind");
-        assert_eq!(digests(&bench.reports, &bench.known.groups[0]), "unknown");
+        assert_eq!(digest_state(&bench.reports, &bench.layout.groups[0]), "unknown");
     }
 
     #[test]
-    fn the_odd_one_is_named_and_a_tie_names_all() {
+    fn a_divergent_replica_is_named_and_a_tie_names_all() {
         let mut bench = Bench::new();
         bench.replica(2).digests = vec![(130, [7; 4])];
-        let agreement = bench.judge();
+        let agreement = bench.check();
         assert!(!agreement.agree);
         assert_eq!((state(&agreement, 1), state(&agreement, 2)), ("agrees", "differs"));
         assert_eq!(agreement.groups[0].bears_losses, Some(0));
-        assert_eq!(digests(&bench.reports, &bench.known.groups[0]), "differ");
+        assert_eq!(digest_state(&bench.reports, &bench.layout.groups[0]), "differ");
         bench.replica(1).digests = vec![(130, [7; 4])];
-        let agreement = bench.judge();
+        let agreement = bench.check();
         assert!((1..=4).all(|node| state(&agreement, node) == "differs"));
         assert_eq!(agreement.groups[0].bears_losses, None);
     }
@@ -360,7 +371,7 @@ mod tests {
             unmerged: vec![NodeId(3)],
             ..Bench::new()
         }
-        .judge();
+        .check();
         assert!(agreement.agree && !agreement.complete);
         assert!(
             agreement.problems[0].starts_with("node 3 has not merged"),
@@ -369,34 +380,34 @@ mod tests {
     }
 
     #[test]
-    fn what_was_not_seen_is_no_agreement() {
+    fn missing_evidence_makes_the_check_incomplete() {
         let mut bench = Bench::new();
-        bench.reports.insert(NodeId(3), Err("away".to_owned()));
-        let agreement = bench.judge();
+        bench.reports.insert(NodeId(3), Err(ReportError::UnexpectedResponse));
+        let agreement = bench.check();
         assert!(agreement.agree && !agreement.complete);
         assert_eq!(state(&agreement, 3), "unreachable");
         assert_eq!(agreement.groups[0].bears_losses, Some(0));
 
         let mut bench = Bench::new();
-        bench.looks.insert(NodeId(1), 6);
-        let agreement = bench.judge();
+        bench.scans.insert(NodeId(1), 6);
+        let agreement = bench.check();
         assert!(agreement.agree && !agreement.complete);
         assert_eq!(agreement.problems.len(), 1);
 
         let mut bench = Bench::new();
         bench.replica(2).leads = false;
-        assert!(!bench.judge().complete);
+        assert!(!bench.check().complete);
     }
 
     #[test]
-    fn a_voter_that_lacks_bytes_or_is_closed_or_gone_does_not_agree() {
+    fn a_voter_that_lacks_blobs_or_is_closed_or_absent_fails_the_check() {
         let mut bench = Bench::new();
         bench.replica(1).blobs = Some(BlobReport {
             messages: 9,
             lacking_here: 2,
             ..BlobReport::default()
         });
-        let agreement = bench.judge();
+        let agreement = bench.check();
         assert!(!agreement.agree);
         assert_eq!(
             agreement.problems,
@@ -406,7 +417,7 @@ mod tests {
 
         let mut bench = Bench::new();
         bench.replica(3).closed = Some("damage".to_owned());
-        let agreement = bench.judge();
+        let agreement = bench.check();
         assert!(!agreement.agree && state(&agreement, 3) == "closed");
 
         let mut bench = Bench::new();
@@ -418,20 +429,20 @@ mod tests {
             .unwrap()
             .replicas
             .clear();
-        let agreement = bench.judge();
+        let agreement = bench.check();
         assert!(!agreement.agree && state(&agreement, 1) == "absent");
 
         // Nobody has them: that is so before every node has looked again, and whoever says it.
         for node in [1, 4] {
             let mut bench = Bench::new();
-            bench.looks.insert(NodeId(node), 6);
+            bench.scans.insert(NodeId(node), 6);
             bench.replica(node).blobs = Some(BlobReport {
                 messages: 9,
                 lacking_here: 2,
                 missing: 2,
                 ..BlobReport::default()
             });
-            let agreement = bench.judge();
+            let agreement = bench.check();
             assert!(!agreement.agree);
             let told = "group 1: the bodies of 2 messages are not on any reachable node".to_owned();
             assert!(agreement.problems.contains(&told), "{agreement:?}");
@@ -443,6 +454,6 @@ mod tests {
             lacking_here: 2,
             ..BlobReport::default()
         });
-        assert!(bench.judge().agree);
+        assert!(bench.check().agree);
     }
 }

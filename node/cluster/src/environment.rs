@@ -25,7 +25,8 @@ pub trait Network: Send + Sync + 'static {
     /// As the system reports them.
     fn cluster_socket(&self, address: SocketAddr) -> io::Result<Socket>;
 
-    /// The socket of an uplink, by which the node talks to other sites. Its datagrams leave by `device` where one is named.
+    /// The socket of an uplink, by which the node talks to other sites. Its datagrams leave by `device` where one is
+    /// named.
     ///
     /// # Errors
     /// As the system reports them.

@@ -1,8 +1,65 @@
-//! Errors that keep a node from starting.
+//! The errors of a node's start and of the control plane's operations.
 
 use std::net::SocketAddr;
 
+use admin_error::AdminError;
+use blobstore::BlobError;
+use consensus::{ProposeError, QueryError};
+use core_types::codec::CodecError;
+use core_types::{DiskError, GroupId};
+use directory::LookupError;
+use mailstore::StoreError;
 use platform::LockError;
+use raft::log::LogError;
+use raft::{GroupError, OpenError};
+use state::Refusal;
+use transport::RequestError;
+
+/// Why an operation of the control plane failed. Background tasks report the error and retry.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ClusterError {
+    #[error(transparent)]
+    Directory(#[from] LookupError),
+    #[error(transparent)]
+    Query(#[from] QueryError),
+    #[error(transparent)]
+    Propose(#[from] ProposeError),
+    #[error(transparent)]
+    Refused(#[from] Refusal),
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    #[error(transparent)]
+    Group(#[from] GroupError),
+    #[error(transparent)]
+    Open(#[from] OpenError),
+    #[error(transparent)]
+    Log(#[from] LogError),
+    #[error(transparent)]
+    Disk(#[from] DiskError),
+    #[error(transparent)]
+    Blob(#[from] BlobError),
+    #[error(transparent)]
+    Request(#[from] RequestError),
+    #[error(transparent)]
+    Codec(#[from] CodecError),
+    #[error(transparent)]
+    Recovery(AdminError),
+    #[error(transparent)]
+    Merge(BoxError),
+    #[error("cannot salvage its mail: {0}")]
+    Salvage(BoxError),
+    #[error("it keeps its old replica until the new state is complete and the link is stable")]
+    Superseded,
+    #[error("group {0} is not open")]
+    NotOpen(GroupId),
+    #[error("the mirror does not have the current incarnation of group {0}")]
+    MirrorOutdated(GroupId),
+    #[error("the mirror of group {0} does not have all of its data yet")]
+    MirrorBehind(GroupId),
+}
+
+/// An error that callers only log or show.
+pub(crate) type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
 /// Why a node does not start.
 #[derive(Debug, thiserror::Error)]
@@ -19,7 +76,8 @@ pub enum StartError {
     /// The log, the index or the blobs cannot be opened.
     #[error("{0}: {1}")]
     Storage(&'static str, String),
-    /// The index could not be opened in time and was set aside; a thread of this process may be at it for ever. The next
+    /// The index could not be opened in time and was set aside; a thread of this process may be at it for ever. The
+    /// next
     /// process makes it anew.
     #[error("the index was quarantined: {0}; it is rebuilt at the next start")]
     IndexStuck(String),

@@ -1,6 +1,7 @@
 //! The node's own small files: who it is, and what it was told when it joined.
 //!
-//! Each is written whole: to a temporary file, synced, renamed, and the directory synced. Each has a checksum, so that rot is
+//! Each is written whole: to a temporary file, synced, renamed, and the directory synced. Each has a checksum, so that
+//! rot is
 //! not taken for another address, another key, or another place of a node's log.
 
 use core_types::codec::{self, CodecError};
@@ -16,7 +17,8 @@ pub struct Seed {
     pub nodes: Vec<(NodeId, String, [u8; 32])>,
 }
 
-/// Where the nodes stand, and by which uplinks they are reached, as the directory said last: before this node has the directory, it has
+/// Where the nodes stand, and by which uplinks they are reached, as the directory said last: before this node has the
+/// directory, it has
 /// to find other sites by it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Places {
@@ -77,7 +79,8 @@ pub const SEAL_KEYS: &str = "seal.keys";
 pub const EDGES: &str = "edges";
 /// [`Founding`]
 pub const FOUNDING: &str = "founding";
-/// Empty. It is there from when a node that was removed joins again until its directory is known to be the present one: what that says of
+/// Empty. It is there from when a node that was removed joins again until its directory is known to be the present one:
+/// what that says of
 /// the removal is old news.
 pub const RETURNED: &str = "returned";
 
@@ -115,10 +118,10 @@ pub fn read(disk: &dyn Disk, path: &str) -> Result<Option<Vec<u8>>, DiskError> {
 
 /// Writes bytes with their checksum.
 pub fn write_sealed(disk: &dyn Disk, path: &str, bytes: &[u8]) -> Result<(), DiskError> {
-    let mut sealed = vec![SEALED];
-    sealed.extend_from_slice(&crc32c::crc32c(bytes).to_le_bytes());
-    sealed.extend_from_slice(bytes);
-    write(disk, path, &sealed)
+    let mut framed = vec![CHECKSUMMED];
+    framed.extend_from_slice(&crc32c::crc32c(bytes).to_le_bytes());
+    framed.extend_from_slice(bytes);
+    write(disk, path, &framed)
 }
 
 /// Reads what [`write_sealed`] wrote; or, of an older program, what it wrote without a checksum.
@@ -126,8 +129,8 @@ pub fn read_sealed(disk: &dyn Disk, path: &str) -> Result<Option<Vec<u8>>, FileE
     let Some(stored) = read(disk, path)? else {
         return Ok(None);
     };
-    match stored.split_first_chunk::<{ 1 + CHECKSUM }>() {
-        Some(([SEALED, checksum @ ..], bytes)) if crc32c::crc32c(bytes).to_le_bytes() == *checksum => {
+    match stored.split_first_chunk::<{ 1 + CHECKSUM_BYTES }>() {
+        Some(([CHECKSUMMED, checksum @ ..], bytes)) if crc32c::crc32c(bytes).to_le_bytes() == *checksum => {
             Ok(Some(bytes.to_vec()))
         }
         _ if stored.first() == Some(&VERSION) => Ok(Some(stored)),
@@ -168,9 +171,9 @@ pub fn remove(disk: &dyn Disk, path: &str) -> Result<(), DiskError> {
 /// Of a value, and of a whole file that has no checksum.
 const VERSION: u8 = 1;
 /// Of a file with a checksum. The two differ in more than one bit, so that none becomes the other by rot.
-const SEALED: u8 = 2;
+const CHECKSUMMED: u8 = 2;
 /// Octets of the checksum.
-const CHECKSUM: usize = 4;
+const CHECKSUM_BYTES: usize = 4;
 /// Octets of a small file.
 const BYTES_MAX: u64 = 1 << 20;
 

@@ -29,14 +29,15 @@ use std::sync::Arc;
 
 use blobstore::{Fetcher, Manifest};
 use config::Config;
-use core_types::{Clock, Disk, Entropy, GroupId, KvEngine};
+use core_types::{Clock, Disk, Entropy, GroupId, KvEngine, NodeId};
+use directory::LookupError;
 use listener::Shutdown;
 use mailstore::MailStore;
 use raft::Groups;
 use raft::log::SharedLog;
 use raft::survivor::GroupRouter;
 use tokio::sync::{Semaphore, watch};
-use transport::{NodeIdentity, Transport};
+use transport::{NodeIdentity, Rpc as _, Transport};
 use worker::Workers;
 
 use crate::environment::{Intervals, Network};
@@ -101,13 +102,52 @@ pub struct Cluster {
     /// The log holds it weakly.
     _blob_sink: Arc<dyn consensus::piggyback::BlobSink>,
     /// Counts the events after which blobs are checked again.
-    moves: watch::Sender<u64>,
-    repair_turns: Semaphore,
+    replica_changes: watch::Sender<u64>,
+    repair_permits: Semaphore,
     manifest: Manifest,
     manifests: Manifests,
     fence: Arc<Fence>,
     /// The first failed sync of the data directory.
     sync_failure: watch::Sender<Option<String>>,
+}
+
+impl Cluster {
+    /// The other members, as this node knows them without reading the directory.
+    fn peers(&self) -> Vec<NodeId> {
+        let members = self.members.seed().nodes.into_iter().map(|(node, ..)| node);
+        members.filter(|node| *node != self.identity.node()).collect()
+    }
+
+    /// The other members that are reachable now. Asking also makes the transport dial those that are not.
+    fn reachable_peers(&self) -> Vec<NodeId> {
+        let mut peers = self.peers();
+        peers.retain(|node| self.transport.is_reachable(*node));
+        peers
+    }
+
+    /// The stored value of a cluster setting, from the local replica of the directory.
+    async fn setting(&self, name: &str) -> Result<Option<String>, LookupError> {
+        self.store.directory().query(|reader| reader.setting(name)).await
+    }
+
+    /// Wakes the tasks that wait for a change of replicas or connections.
+    fn notify_replica_change(&self) {
+        self.replica_changes.send_modify(|count| *count = count.wrapping_add(1));
+    }
+}
+
+/// Waits until the channel holds a reason, and returns it.
+async fn wait_for_reason(channel: &watch::Sender<Option<String>>) -> String {
+    let mut receiver = channel.subscribe();
+    let reason = receiver
+        .wait_for(Option::is_some)
+        .await
+        .ok()
+        .and_then(|reason| reason.clone());
+    match reason {
+        Some(reason) => reason,
+        None => std::future::pending().await,
+    }
 }
 
 /// Whether this node leads the group.

@@ -35,20 +35,22 @@ impl Cluster {
             self.open_directory(tasks).await?;
             self.bootstrap(tasks).await?;
             tasks.spawn(repair::run(Arc::clone(self)));
-            watch::come_back(self).await.map_err(StartError::File)?;
-            watch::renew_members(self).await;
+            let rejoined = watch::finish_rejoin(self).await;
+            rejoined.map_err(|error| StartError::File(error.to_string()))?;
+            watch::refresh_members(self).await;
             if let Some(reason) = self.health.removal.reason() {
                 return Err(StartError::Removed(reason));
             }
-            self.transport.register_join(Arc::new(join::Joining(Arc::clone(self))));
-            let placed = watch::placed_here(self).await;
+            self.transport
+                .register_join(Arc::new(join::JoinHandler(Arc::clone(self))));
+            let placed = watch::placed_groups(self).await;
             for (group, incarnation) in placed {
                 if self.groups.group(group).is_some() {
                     continue;
                 }
                 // One group that cannot be opened here does not keep the others, nor the front ends, from working.
                 if let Err(error) = self.open_group(group, incarnation, MachineKind::Mailbox, tasks).await {
-                    self.not_opened(group, &error);
+                    self.report_open_error(group, &error);
                 }
             }
             tasks.spawn(watch::follow_directory(Arc::clone(self)));
@@ -67,7 +69,7 @@ impl Cluster {
             tasks.spawn(survival::run(Arc::clone(self)));
             tasks.spawn(placement::retire::run(Arc::clone(self)));
             tasks.spawn(incarnations::run(Arc::clone(self)));
-            crate::sites::offer(self, tasks);
+            crate::sites::spawn_all(self, tasks);
             rollback::until_settled(self).await;
             watch::apply_lifecycle_state(self).await;
             Ok(())
@@ -110,13 +112,13 @@ impl Cluster {
     ) -> Result<Group, StartError> {
         match self.groups.open_group(group, incarnation, kind).await {
             Ok(opened) => {
-                self.health.opened(group);
+                self.health.clear_open_error(group);
                 self.spawn_group_tasks(&opened, kind, tasks);
                 Ok(opened)
             }
             Err(error) => {
                 if let OpenError::NeedsRepair { reason, .. } = &error {
-                    let ailing = FailedReplica {
+                    let failed = FailedReplica {
                         group,
                         incarnation,
                         kind,
@@ -124,8 +126,8 @@ impl Cluster {
                     };
                     let remains = self.groups.remains(raft::log::GroupKey { group, incarnation }).await;
                     match remains {
-                        Ok(raft::Remains::Empty) if group != GroupId::DIRECTORY => self.repairs.found_empty(ailing),
-                        _ => self.repairs.found(ailing, false),
+                        Ok(raft::Remains::Empty) if group != GroupId::DIRECTORY => self.repairs.add_empty(failed),
+                        _ => self.repairs.add(failed, false),
                     }
                 }
                 Err(StartError::Storage("group", error.to_string()))
@@ -135,25 +137,27 @@ impl Cluster {
 
     /// Starts what goes with a replica for as long as it is here.
     pub(crate) fn spawn_group_tasks(self: &Arc<Self>, opened: &Group, kind: MachineKind, tasks: &mut JoinSet<()>) {
-        let (group, incarnation, store) = (opened.group(), opened.incarnation(), self.store.clone());
+        let group = opened.group();
+        let store = self.store.clone();
         tasks.spawn(async move { store.follow(group).await });
-        tasks.spawn(manifests::write(Arc::clone(self), group, incarnation, kind));
+        tasks.spawn(manifests::write(Arc::clone(self), group, opened.incarnation(), kind));
         tasks.spawn(maintenance::copies::run(Arc::clone(self), group));
     }
 
     /// One group that is not open here does not keep the others from working.
-    pub(crate) fn not_opened(&self, group: GroupId, error: &StartError) {
+    pub(crate) fn report_open_error(&self, group: GroupId, error: &StartError) {
         // One that is repaired was told of.
-        if !self.repairs.contains(group) && self.health.not_opened(group, error.to_string()) {
+        if !self.repairs.contains(group) && self.health.set_open_error(group, error.to_string()) {
             tracing::error!(%group, %error, "cannot open the group; retrying");
         }
     }
 
     /// Opens the directory, without which there is nothing to do, and has it repaired first where it needs that.
     async fn open_directory(self: &Arc<Self>, tasks: &mut JoinSet<()>) -> Result<(), StartError> {
-        let (group, kind) = (GroupId::DIRECTORY, MachineKind::Directory);
-        let life = self.groups.latest(group);
-        match self.open_group(group, life, kind, tasks).await {
+        let group = GroupId::DIRECTORY;
+        let kind = MachineKind::Directory;
+        let incarnation = self.groups.latest(group);
+        match self.open_group(group, incarnation, kind, tasks).await {
             Ok(_) => Ok(()),
             Err(_) if self.repairs.contains(group) => {
                 if let Some(opened) = repair::until_open(self, group).await {
@@ -168,27 +172,22 @@ impl Cluster {
 
     /// Hands every group that this node leads to another live voter, so that nobody has to wait for an election.
     async fn transfer_leadership(&self) {
-        let handing = self
-            .groups
-            .list()
-            .into_iter()
-            .filter(Group::is_leader)
-            .map(|group| async move {
-                let voters = group.membership().voters;
-                let to = voters
-                    .into_iter()
-                    .find(|node| *node != self.identity.node() && self.transport.is_reachable(*node));
-                if let Some(to) = to {
-                    let _ = tokio::time::timeout(LEADER_TRANSFER_TIMEOUT, group.transfer_leader(to)).await;
-                }
-            });
-        futures_util::future::join_all(handing).await;
+        let led = self.groups.list().into_iter().filter(Group::is_leader);
+        let transfers = led.map(|group| async move {
+            let mut voters = group.membership().voters.into_iter();
+            let to = voters.find(|node| *node != self.identity.node() && self.transport.is_reachable(*node));
+            if let Some(to) = to {
+                let _ = tokio::time::timeout(LEADER_TRANSFER_TIMEOUT, group.transfer_leader(to)).await;
+            }
+        });
+        futures_util::future::join_all(transfers).await;
     }
 }
 
 /// How long the blob journal may take to become files when the node stops. What is left is taken up at the next start.
 const STOP_TIMEOUT: Duration = Duration::from_secs(3);
-/// How long a node that stops waits for its index, which may hang: long enough for one write that is only slow, and one more.
+/// How long a node that stops waits for its index, which may hang: long enough for one write that is only slow, and one
+/// more.
 const INDEX_TIMEOUT: Duration = Duration::from_secs(2 * limits::INDEX_WRITE_TIME_MAX.as_secs());
 /// How long a leader may take to hand over.
 const LEADER_TRANSFER_TIMEOUT: Duration = Duration::from_secs(1);

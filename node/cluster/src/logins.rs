@@ -132,7 +132,7 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
     match on_disk(&cluster, read).await {
         Ok(logins) => directory.known_logins().merge(&logins),
         Err(error) => tracing::warn!(
-            error,
+            error = error.to_string(),
             "cannot read the file `{FILE}`; it is learned again from the other nodes"
         ),
     }
@@ -140,14 +140,14 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
     cluster.transport.register(ServiceId::LOGINS, service);
     let worker = cluster.workers.register("known-logins");
     join3(
-        keep_saved(&cluster, &worker),
-        keep_fetching(&cluster, &worker),
+        save_loop(&cluster, &worker),
+        exchange_loop(&cluster, &worker),
         pending::run(&cluster),
     )
     .await;
 }
 
-async fn keep_saved(cluster: &Cluster, worker: &Worker) -> Infallible {
+async fn save_loop(cluster: &Cluster, worker: &Worker) -> Infallible {
     let known = cluster.store.directory().known_logins();
     let mut saved = known.cursor();
     loop {
@@ -168,7 +168,7 @@ async fn keep_saved(cluster: &Cluster, worker: &Worker) -> Infallible {
     }
 }
 
-async fn keep_fetching(cluster: &Cluster, worker: &Worker) -> Infallible {
+async fn exchange_loop(cluster: &Cluster, worker: &Worker) -> Infallible {
     let mut cursors: BTreeMap<NodeId, LoginCursor> = BTreeMap::new();
     let mut pushed: BTreeMap<NodeId, LoginCursor> = BTreeMap::new();
     let mut remote_due = Instant::now();
@@ -178,11 +178,10 @@ async fn keep_fetching(cluster: &Cluster, worker: &Worker) -> Infallible {
         if level < feature_level::LOGIN_SERVICE {
             continue;
         }
-        let (mut peers, mut remote) = (Vec::new(), BTreeMap::new());
-        for (node, ..) in cluster.members.seed().nodes {
-            if node == cluster.identity.node() || !cluster.transport.is_reachable(node) {
-                continue;
-            }
+        let mut peers = Vec::new();
+        // One node of each other site.
+        let mut remote = BTreeMap::new();
+        for node in cluster.reachable_peers() {
             match cluster.transport.remote_site(node) {
                 Some(site) => remote.extend([(site, node)]),
                 None => peers.push(node),
@@ -218,7 +217,8 @@ async fn push(cluster: &Cluster, node: NodeId, mut cursor: LoginCursor) -> (Node
         if logins.is_empty() {
             return (node, next);
         }
-        let (is_last, request) = (logins.len() < PAGE_ENTRIES, Request::Merge(logins));
+        let is_last = logins.len() < PAGE_ENTRIES;
+        let request = Request::Merge(logins);
         match LoginsProtocol::call(cluster.transport.as_ref(), node, Class::Store, &request, TIMEOUT).await {
             Ok(_) if is_last => return (node, next),
             Ok(_) => cursor = next,
@@ -247,38 +247,52 @@ async fn fetch(cluster: &Cluster, node: NodeId, mut cursor: LoginCursor) -> (Nod
     }
 }
 
+/// Runs `job` on the blocking pool.
 async fn on_disk<T: Send + 'static>(
     cluster: &Cluster,
-    job: impl FnOnce(&dyn Disk) -> Result<T, FileError> + Send + 'static,
-) -> Result<T, String> {
-    let (disk, (done, result)) = (Arc::clone(&cluster.disk), tokio::sync::oneshot::channel());
+    job: impl FnOnce(&dyn Disk) -> Result<T, LoginFileError> + Send + 'static,
+) -> Result<T, LoginFileError> {
+    let disk = Arc::clone(&cluster.disk);
+    let (done, result) = tokio::sync::oneshot::channel();
     cluster.log.pool().execute(Box::new(move || {
-        let _ = done.send(job(disk.as_ref()).map_err(|error| error.to_string()));
+        let _ = done.send(job(disk.as_ref()));
     }));
-    result.await.map_err(|_| "the node is stopping".to_owned())?
+    result.await.map_err(|_| LoginFileError::Stopping)?
 }
 
-type FileError = Box<dyn std::error::Error>;
+#[derive(Debug, thiserror::Error)]
+enum LoginFileError {
+    #[error(transparent)]
+    Disk(#[from] core_types::DiskError),
+    #[error(transparent)]
+    Codec(#[from] codec::CodecError),
+    #[error(transparent)]
+    File(#[from] files::FileError),
+    #[error("checksum mismatch")]
+    Checksum,
+    #[error("the node is stopping")]
+    Stopping,
+}
 
 /// The table is larger than [`files`] allows: its codec form, then the CRC-32C of that.
-fn write(disk: &dyn Disk, logins: &[KnownLogin]) -> Result<(), FileError> {
+fn write(disk: &dyn Disk, logins: &[KnownLogin]) -> Result<(), LoginFileError> {
     let mut bytes = codec::encode(VERSION, logins, FILE_BYTES_MAX)?;
     bytes.extend(crc32c::crc32c(&bytes).to_le_bytes());
     Ok(files::write(disk, FILE, &bytes)?)
 }
 
-fn read(disk: &dyn Disk) -> Result<Vec<KnownLogin>, FileError> {
+fn read(disk: &dyn Disk) -> Result<Vec<KnownLogin>, LoginFileError> {
     let file = match disk.open(FILE, OpenMode::Read) {
         Err(error) if error.kind == DiskErrorKind::NotFound => return Ok(Vec::new()),
         file => file?,
     };
-    let mut bytes = vec![0; usize::try_from(file.len()?.min(FILE_BYTES_MAX))?];
+    let mut bytes = vec![0; usize::try_from(file.len()?.min(FILE_BYTES_MAX)).unwrap_or(0)];
     file.read_exact_at(0, &mut bytes)?;
     match bytes.split_last_chunk() {
         Some((value, checksum)) if crc32c::crc32c(value).to_le_bytes() == *checksum => {
             Ok(codec::decode(VERSION, value, FILE_BYTES_MAX)?)
         }
-        _ => Err("checksum mismatch".into()),
+        _ => Err(LoginFileError::Checksum),
     }
 }
 

@@ -25,22 +25,21 @@ use state::Outcome;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
-use transport::Rpc;
 use worker::Run;
 
 use crate::Cluster;
 use crate::membership::watch::Removal;
-use crate::placement::closed::Closed;
+use crate::placement::closed::ClosedReplicas;
 use crate::placement::reachability::Reachability;
 
 /// What was found last.
 #[derive(Debug, Default)]
 pub struct Health {
-    found: Mutex<Found>,
+    findings: Mutex<Findings>,
     /// For how long nodes have not been reached.
-    pub(crate) reach: Reachability,
+    pub(crate) reachability: Reachability,
     /// Which replicas are closed, and for how long.
-    pub(crate) closed: Closed,
+    pub(crate) closed: ClosedReplicas,
     /// Whether this node is a member still.
     pub removal: Removal,
     /// How far the voters have confirmed this node's blobs, while it leaves.
@@ -59,189 +58,170 @@ pub struct Health {
 }
 
 #[derive(Debug, Default)]
-struct Found {
-    repairs: BTreeMap<GroupId, RepairReport>,
-    /// Since when this node has lacked bytes of a group without a break.
-    lacking: BTreeMap<GroupId, Instant>,
+struct Findings {
+    blob_reports: BTreeMap<GroupId, RepairReport>,
+    /// Since when this node has lacked blobs of each group without interruption.
+    lacking_since: BTreeMap<GroupId, Instant>,
     manifest_gaps: BTreeSet<GroupId>,
-    not_opened: BTreeMap<GroupId, String>,
-    /// What was here before a group was recovered from another node, and is not handed in; why.
-    not_handed_in: BTreeMap<GroupId, String>,
-    /// What a group that is led here waits for before it goes on towards its plan.
-    waits: BTreeMap<GroupId, String>,
-    /// Accounts that are to come to a group that is led here, and why they cannot.
-    relocations: BTreeMap<AccountId, String>,
-    /// Looks at all blobs that were wanted.
-    look: u64,
-    /// The last of them that has ended.
-    looks: BTreeMap<GroupId, u64>,
+    open_errors: BTreeMap<GroupId, String>,
+    merge_errors: BTreeMap<GroupId, String>,
+    wait_reasons: BTreeMap<GroupId, String>,
+    move_errors: BTreeMap<AccountId, String>,
+    requested_scan: u64,
+    finished_scans: BTreeMap<GroupId, u64>,
 }
 
 impl Health {
-    fn lock(&self) -> MutexGuard<'_, Found> {
-        self.found.lock()
+    fn lock(&self) -> MutexGuard<'_, Findings> {
+        self.findings.lock()
     }
 
-    /// Wants each group's blobs here to be looked at once more; the number of that look.
-    pub(crate) fn look_again(&self) -> u64 {
-        let mut found = self.lock();
-        found.look += 1;
-        found.look
+    /// Requests a blob scan: a check that this node has every blob of its groups. Returns the scan's number.
+    pub(crate) fn request_scan(&self) -> u64 {
+        let mut findings = self.lock();
+        findings.requested_scan += 1;
+        findings.requested_scan
     }
 
-    /// The number of the last look that was wanted.
-    pub(crate) fn look(&self) -> u64 {
-        self.lock().look
+    /// The number of the latest blob scan that was requested.
+    pub(crate) fn requested_scan(&self) -> u64 {
+        self.lock().requested_scan
     }
 
-    /// A look at a group's blobs has ended.
-    pub(crate) fn looked(&self, group: GroupId, look: u64) {
-        self.lock().looks.insert(group, look);
+    pub(crate) fn set_finished_scan(&self, group: GroupId, scan: u64) {
+        self.lock().finished_scans.insert(group, scan);
     }
 
-    /// The last look at a group's blobs that has ended.
-    pub(crate) fn last_look(&self, group: GroupId) -> u64 {
-        self.lock().looks.get(&group).copied().unwrap_or(0)
+    /// The number of the latest blob scan that a group has finished.
+    pub(crate) fn finished_scan(&self, group: GroupId) -> u64 {
+        self.lock().finished_scans.get(&group).copied().unwrap_or(0)
     }
 
-    /// How a group's blobs were when they were looked at last.
-    pub(crate) fn blobs_of(&self, group: GroupId) -> Option<RepairReport> {
-        self.lock().repairs.get(&group).cloned()
+    /// The latest counts of a group's missing and under-replicated blobs.
+    pub(crate) fn blob_report(&self, group: GroupId) -> Option<RepairReport> {
+        self.lock().blob_reports.get(&group).cloned()
     }
 
-    /// Notes what a group waits for; `None` when for nothing.
-    pub(crate) fn waits(&self, group: GroupId, what: Option<String>) {
-        let mut found = self.lock();
-        match what {
-            Some(what) => found.waits.insert(group, what),
-            None => found.waits.remove(&group),
-        };
-    }
-
-    pub(crate) fn waiting(&self, group: GroupId) -> Option<String> {
-        self.lock().waits.get(&group).cloned()
-    }
-
-    pub(crate) fn repaired(&self, group: GroupId, report: RepairReport) {
-        let mut found = self.lock();
+    pub(crate) fn set_blob_report(&self, group: GroupId, report: RepairReport) {
+        let mut findings = self.lock();
         if report.lacking_here == 0 {
-            found.lacking.remove(&group);
+            findings.lacking_since.remove(&group);
         } else {
-            found.lacking.entry(group).or_insert_with(Instant::now);
+            findings.lacking_since.entry(group).or_insert_with(Instant::now);
         }
-        found.repairs.insert(group, report);
+        findings.blob_reports.insert(group, report);
     }
 
-    /// For how long this node has lacked bytes of a group.
+    /// The numbers of under-replicated blobs and of blobs that no reachable node has, over all groups.
+    pub fn blob_totals(&self) -> (u64, u64) {
+        let findings = self.lock();
+        let sum = |field: fn(&RepairReport) -> u64| findings.blob_reports.values().map(field).sum();
+        (sum(|report| report.under_replicated), sum(|report| report.missing))
+    }
+
+    /// How long this node has lacked blobs of a group.
     pub(crate) fn lacking_for(&self, group: GroupId) -> Duration {
-        self.lock().lacking.get(&group).map_or(Duration::ZERO, Instant::elapsed)
+        let since = self.lock().lacking_since.get(&group).copied();
+        since.map_or(Duration::ZERO, |since| since.elapsed())
     }
 
-    /// A group has no replica here any more.
+    /// Why a group's next membership change, or the retirement of its local replica, has to wait.
+    pub(crate) fn wait_reason(&self, group: GroupId) -> Option<String> {
+        self.lock().wait_reasons.get(&group).cloned()
+    }
+
+    pub(crate) fn set_wait_reason(&self, group: GroupId, reason: Option<String>) {
+        update(&mut self.lock().wait_reasons, group, reason);
+    }
+
+    /// Drops the blob and manifest findings of a group that no longer has a replica on this node.
     pub(crate) fn forget(&self, group: GroupId) {
-        let mut found = self.lock();
-        found.repairs.remove(&group);
-        found.lacking.remove(&group);
-        found.manifest_gaps.remove(&group);
+        let mut findings = self.lock();
+        findings.blob_reports.remove(&group);
+        findings.lacking_since.remove(&group);
+        findings.manifest_gaps.remove(&group);
     }
 
-    pub(crate) fn manifest_gap(&self, group: GroupId) {
-        self.lock().manifest_gaps.insert(group);
-    }
-
-    pub(crate) fn manifest_whole(&self, group: GroupId) {
-        self.lock().manifest_gaps.remove(&group);
-    }
-
-    /// Groups whose manifest has missed changes.
+    /// The groups whose manifest has missed changes.
     pub fn manifest_gaps(&self) -> Vec<GroupId> {
         self.lock().manifest_gaps.iter().copied().collect()
     }
 
-    /// A group that is placed here could not be opened; why. Returns whether that is news.
-    pub(crate) fn not_opened(&self, group: GroupId, reason: String) -> bool {
-        self.lock().not_opened.insert(group, reason.clone()) != Some(reason)
+    pub(crate) fn set_manifest_gap(&self, group: GroupId) {
+        self.lock().manifest_gaps.insert(group);
     }
 
-    /// What was here before a group was recovered from another node could not be handed in, and why; `None`: it is. Returns whether
-    /// that is news.
-    pub(crate) fn handed_in(&self, group: GroupId, error: Option<String>) -> bool {
-        let mut found = self.lock();
-        match error {
-            Some(error) => found.not_handed_in.insert(group, error.clone()) != Some(error),
-            None => found.not_handed_in.remove(&group).is_some(),
-        }
+    pub(crate) fn clear_manifest_gap(&self, group: GroupId) {
+        self.lock().manifest_gaps.remove(&group);
     }
 
-    /// Groups with changes that could not be submitted for merge, and why.
-    pub fn all_unmerged(&self) -> Vec<(GroupId, String)> {
-        let found = self.lock();
-        let all = found.not_handed_in.iter();
-        all.map(|(group, reason)| (*group, reason.clone())).collect()
-    }
-
-    /// An account was moved, or cannot be now; why.
-    pub(crate) fn relocated(&self, account: AccountId, error: Option<String>) {
-        let mut found = self.lock();
-        match error {
-            Some(error) => found.relocations.insert(account, error),
-            None => found.relocations.remove(&account),
-        };
-    }
-
-    /// No other accounts are to be moved by this node.
-    pub(crate) fn relocate_only(&self, accounts: &BTreeSet<AccountId>) {
-        self.lock().relocations.retain(|account, _| accounts.contains(account));
-    }
-
-    /// Accounts that cannot be moved, and why.
-    pub fn all_relocations(&self) -> Vec<(AccountId, String)> {
-        let found = self.lock();
-        let all = found.relocations.iter();
-        all.map(|(account, reason)| (*account, reason.clone())).collect()
-    }
-
-    /// A group was opened.
-    pub(crate) fn opened(&self, group: GroupId) {
-        self.lock().not_opened.remove(&group);
-    }
-
-    /// Groups that could not be opened and are not open now, and why. A repair or a failover may have opened them since.
-    pub fn all_not_opened(&self, groups: &Groups) -> Vec<(GroupId, String)> {
+    /// The groups whose replica failed to open, with the reason. Those that a repair or a failover has opened since are
+    /// left out.
+    pub fn open_errors(&self, groups: &Groups) -> Vec<(GroupId, String)> {
         let open: BTreeSet<GroupId> = groups.list().iter().map(Group::group).collect();
-        let mut found = self.lock();
-        found.not_opened.retain(|group, _| !open.contains(group));
-        found
-            .not_opened
-            .iter()
-            .map(|(group, reason)| (*group, reason.clone()))
-            .collect()
+        let mut findings = self.lock();
+        findings.open_errors.retain(|group, _| !open.contains(group));
+        findings.open_errors.clone().into_iter().collect()
     }
 
-    /// Blobs with too few copies, and blobs that nobody has, over all groups.
-    pub fn repairs(&self) -> (u64, u64) {
-        let found = self.lock();
-        let sum = |field: fn(&RepairReport) -> u64| found.repairs.values().map(field).sum();
-        (sum(|report| report.under_replicated), sum(|report| report.missing))
+    /// Returns whether the error is new, so that the caller logs it only once.
+    pub(crate) fn set_open_error(&self, group: GroupId, error: String) -> bool {
+        update(&mut self.lock().open_errors, group, Some(error))
+    }
+
+    pub(crate) fn clear_open_error(&self, group: GroupId) {
+        self.lock().open_errors.remove(&group);
+    }
+
+    /// The groups whose changes from before a recovery cannot be merged, with the reason.
+    pub fn merge_errors(&self) -> Vec<(GroupId, String)> {
+        self.lock().merge_errors.clone().into_iter().collect()
+    }
+
+    /// Sets or clears a group's merge error. Returns whether it changed.
+    pub(crate) fn set_merge_error(&self, group: GroupId, error: Option<String>) -> bool {
+        update(&mut self.lock().merge_errors, group, error)
+    }
+
+    /// The accounts that cannot be moved into a group that this node leads, with the reason.
+    pub fn move_errors(&self) -> Vec<(AccountId, String)> {
+        self.lock().move_errors.clone().into_iter().collect()
+    }
+
+    pub(crate) fn set_move_error(&self, account: AccountId, error: Option<String>) {
+        update(&mut self.lock().move_errors, account, error);
+    }
+
+    /// Drops the move errors of all accounts but these.
+    pub(crate) fn retain_move_errors(&self, accounts: &BTreeSet<AccountId>) {
+        self.lock().move_errors.retain(|account, _| accounts.contains(account));
+    }
+}
+
+/// Sets or removes an entry. Returns whether the map changed.
+fn update<K: Ord>(map: &mut BTreeMap<K, String>, key: K, text: Option<String>) -> bool {
+    match text {
+        Some(text) => map.insert(key, text.clone()) != Some(text),
+        None => map.remove(&key).is_some(),
     }
 }
 
 pub(crate) fn spawn_all(cluster: &Arc<Cluster>, tasks: &mut JoinSet<()>) {
-    tasks.spawn(copies::watch_moves(Arc::clone(cluster)));
+    tasks.spawn(copies::watch_replicas(Arc::clone(cluster)));
     tasks.spawn(vitals::run(Arc::clone(cluster)));
-    tasks.spawn(refetch(Arc::clone(cluster)));
+    tasks.spawn(refetch_corrupt_blobs(Arc::clone(cluster)));
     tasks.spawn(islands::run(Arc::clone(cluster)));
     tasks.spawn(relocations::run(Arc::clone(cluster)));
     tasks.spawn(census::count_files(Arc::clone(cluster)));
     tasks.spawn(scrub::Scrubber::of(cluster).run());
-    tasks.spawn(collect(Arc::clone(cluster)));
+    tasks.spawn(collect_garbage(Arc::clone(cluster)));
     tasks.spawn(prune(Arc::clone(cluster)));
     tasks.spawn(retention::run(Arc::clone(cluster)));
     tasks.spawn(expiry::run(Arc::clone(cluster)));
     tasks.spawn(derived::write_columns(Arc::clone(cluster)));
     tasks.spawn(derived::link_threads(Arc::clone(cluster)));
     tasks.spawn(sync_manifest(Arc::clone(cluster)));
-    tasks.spawn(release_log(Arc::clone(cluster)));
+    tasks.spawn(compact_log(Arc::clone(cluster)));
     tasks.spawn(keep_connections(Arc::clone(cluster)));
     tasks.spawn(crate::logins::run(Arc::clone(cluster)));
     let store = cluster.store.clone();
@@ -251,37 +231,25 @@ pub(crate) fn spawn_all(cluster: &Arc<Cluster>, tasks: &mut JoinSet<()>) {
 /// Returns, with the reason, when a sync failed.
 pub fn watch_syncs(cluster: &Arc<Cluster>) -> BoxFuture<'_, String> {
     Box::pin(async move {
-        let mut told = cluster.sync_failure.subscribe();
-        let anywhere = async move {
-            let reason = told
-                .wait_for(Option::is_some)
-                .await
-                .ok()
-                .and_then(|reason| reason.clone());
-            match reason {
-                Some(reason) => reason,
-                None => std::future::pending().await,
-            }
-        };
         tokio::select! {
-            biased;
-            error = cluster.log.failed() => error.to_string(),
-            reason = anywhere => reason,
-            reason = cluster.store.blobs().sync_failed() => reason,
-            reason = cluster.groups.failed() => reason,
-        }
+                    biased;
+                    error = cluster.log.failed() => error.to_string(),
+        reason = crate::wait_for_reason(&cluster.sync_failure) => reason,
+                    reason = cluster.store.blobs().sync_failed() => reason,
+                    reason = cluster.groups.failed() => reason,
+                }
     })
 }
 
 /// Fetches blobs that turned out to be wrong.
-async fn refetch(cluster: Arc<Cluster>) {
+async fn refetch_corrupt_blobs(cluster: Arc<Cluster>) {
     let worker = cluster.workers.register("blob-refetch");
-    let (sender, mut wrong) = mpsc::channel(REFETCH_WAITING_MAX);
+    let (sender, mut corrupt) = mpsc::channel(REFETCH_WAITING_MAX);
     cluster.store.blobs().set_corrupt_hook(Arc::new(move |blob| {
         // Full: the scrubber or the next comparison finds it again.
         let _ = sender.try_send(blob);
     }));
-    while let Some(blob) = wrong.recv().await {
+    while let Some(blob) = corrupt.recv().await {
         let run = worker.start();
         match cluster.fetcher.fetch(blob, &cluster.store.blob_nodes()).await {
             Ok(()) => tracing::info!(%blob, "a corrupt blob was repaired from another node"),
@@ -297,7 +265,7 @@ async fn refetch(cluster: Arc<Cluster>) {
 const FULL_DISK_COLLECTIONS: u32 = 10;
 
 /// Removes blobs that nothing refers to, only while every group of the node is open and well.
-async fn collect(cluster: Arc<Cluster>) {
+async fn collect_garbage(cluster: Arc<Cluster>) {
     let worker = cluster.workers.register("blob-gc");
     loop {
         for _ in 0..FULL_DISK_COLLECTIONS {
@@ -308,7 +276,7 @@ async fn collect(cluster: Arc<Cluster>) {
         }
         let run = worker.start();
         let groups = cluster.groups.list();
-        let well = groups.iter().all(|group| {
+        let mut is_current = groups.iter().all(|group| {
             let status = group.status();
             status.closed.is_none()
                 && status.alarm.is_none()
@@ -319,34 +287,26 @@ async fn collect(cluster: Arc<Cluster>) {
             .map(Group::group)
             .filter(|id| *id != GroupId::DIRECTORY)
             .collect();
-        // A node that is cut off knows neither what was committed nor what will be: it may not remove anything.
-        let mut well = well;
-        // But for mirrors: they give no receipts, and fetch again what they lack.
+        // A node that is cut off does not know what was committed, so each group must pass a read barrier. Mirrors are
+        // exempt: they give no receipts, and fetch again what they lack.
         let mut own: Vec<&Group> = groups.iter().filter(|group| group.mirror().is_none()).collect();
-        // The directory refers to no blob, and a site may be without it for weeks. It stands for the others where there are none.
+        // The directory refers to no blob, and a site may be without its quorum for weeks. Its barrier is needed only
+        // on a node that has no other group.
         if own.len() > 1 {
             own.retain(|group| group.group() != GroupId::DIRECTORY);
         }
         for group in own {
-            well = well && group.read_barrier(BARRIER_TIMEOUT).await.is_ok();
+            is_current = is_current && group.read_barrier(BARRIER_TIMEOUT).await.is_ok();
         }
-        let placed = crate::membership::watch::placed_here(&cluster).await;
+        let placed = crate::membership::watch::placed_groups(&cluster).await;
         let placed: BTreeSet<GroupId> = placed.into_iter().map(|(group, _)| group).collect();
-        // Also what is placed here and not open has references, and what is not handed in: after a recovery, of a lost survivor, or of what this
-        // node did alone.
-        let is_handed_in = cluster.groups.ended().is_empty()
-            && cluster.survivors.copied().await == 0
-            && cluster.survivors.unmerged_groups().await == 0
-            && cluster.survivors.island_statuses().is_empty();
-        let is_known = !ids.is_empty() || has_no_placement(&cluster).await;
-        let all_placed = is_known && is_handed_in && placed == ids.iter().copied().collect();
-        let is_referenced = crate::placement::retire::references(&cluster, ids.clone()).await;
-        match cluster
-            .store
-            .blobs()
-            .collect_pass(is_referenced, well && all_placed)
-            .await
-        {
+        // Unmerged changes, and groups that are placed here but not open, have references that cannot be looked up.
+        let is_merged = is_everything_merged(&cluster).await;
+        let is_placement_known = !ids.is_empty() || has_no_placement(&cluster).await;
+        let knows_all_references = is_placement_known && is_merged && placed == ids.iter().copied().collect();
+        let is_referenced = crate::placement::retire::references(&cluster, ids).await;
+        let may_delete = is_current && knows_all_references;
+        match cluster.store.blobs().collect_pass(is_referenced, may_delete).await {
             Ok(report) if report.removed > 0 => {
                 tracing::info!(
                     removed = report.removed,
@@ -363,14 +323,27 @@ async fn collect(cluster: Arc<Cluster>) {
     }
 }
 
+/// Whether this node has no ended incarnation, journal replica or island that is still to be merged.
+async fn is_everything_merged(cluster: &Cluster) -> bool {
+    cluster.groups.ended().is_empty()
+        && cluster.survivors.copied().await == 0
+        && cluster.survivors.unmerged_groups().await == 0
+        && cluster.survivors.island_statuses().is_empty()
+}
+
 /// Whether the directory says that other nodes hold all of the site's mailbox groups. `false` if it cannot be read.
 async fn has_no_placement(cluster: &Cluster) -> bool {
-    let (node, site) = (cluster.identity.node(), cluster.identity.site());
-    crate::placement::Known::read(cluster).await.is_ok_and(|known| {
-        let rows = known.groups.iter().filter(|row| row.group != GroupId::DIRECTORY);
-        let mut holders = rows.clone().flat_map(|row| row.voters.iter().chain(&row.learners));
-        known.is_bounded && rows.clone().any(|row| row.site == Some(site)) && holders.all(|holder| *holder != node)
-    })
+    let node = cluster.identity.node();
+    let site = cluster.identity.site();
+    crate::placement::ClusterLayout::read(cluster)
+        .await
+        .is_ok_and(|layout| {
+            let rows = layout.groups.iter().filter(|row| row.group != GroupId::DIRECTORY);
+            let mut holders = rows.clone().flat_map(|row| row.voters.iter().chain(&row.learners));
+            layout.limits_replicas
+                && rows.clone().any(|row| row.site == Some(site))
+                && holders.all(|holder| *holder != node)
+        })
 }
 
 /// Lets the groups that this node leads forget what is past its time.
@@ -408,23 +381,22 @@ async fn sync_manifest(cluster: Arc<Cluster>) {
     }
 }
 
-/// Keeps a connection to every member, also to those with whom there is nothing to talk about just now: who is reached is
+/// Keeps a connection to every member, also to those with whom there is nothing to talk about just now: who is reached
+/// is
 /// shown in `status`, and a relay has to be there before it is needed.
 async fn keep_connections(cluster: Arc<Cluster>) {
     let worker = cluster.workers.register("connections");
     loop {
         let run = worker.start();
-        for (member, ..) in cluster.members.seed().nodes {
-            // Asking is enough: a member that is not connected is dialled.
-            let _ = member == cluster.identity.node() || cluster.transport.is_reachable(member);
-        }
+        // The call dials each member that is not connected.
+        cluster.reachable_peers();
         run.finish();
         worker.tick(CONNECTIONS_POLL).await;
     }
 }
 
 /// Has groups that keep old segments of the log from being let go make a snapshot.
-async fn release_log(cluster: Arc<Cluster>) {
+async fn compact_log(cluster: Arc<Cluster>) {
     let worker = cluster.workers.register("log-compaction");
     loop {
         tokio::time::sleep(LOG_POLL).await;

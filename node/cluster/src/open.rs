@@ -68,7 +68,7 @@ impl Cluster {
             network,
             tuning,
         } = environment;
-        let (disk, sync_failure) = watched(disk);
+        let (disk, sync_failure) = watch_sync_failures(disk);
         let (uplinks, network) = uplinks::with_failover(&config, network);
         let identity = load_identity(disk.as_ref(), &config.data_dir)?;
         let node = identity.node();
@@ -94,7 +94,7 @@ impl Cluster {
             log: log.clone(),
         };
         let groups = open_groups((tuning.raft)(node), raft, &transport, &fence);
-        let (blobs, manifest, spool) = open_messages(tuning.blobs, &disk, &pool, &entropy).await?;
+        let (blobs, manifest, spool) = open_message_stores(tuning.blobs, &disk, &pool, &entropy).await?;
 
         let clocks = Arc::new(Clocks::new(clock));
         let clock: Arc<dyn Clock> = Arc::<Clocks>::clone(&clocks);
@@ -119,13 +119,13 @@ impl Cluster {
             op_ids,
         };
         let store = MailStore::with_cache(parts, config.cache_sizes().mailboxes, config.cache_sizes().remote);
-        answer_for(&store, &transport);
+        register_store_services(&store, &transport);
         let cluster = Arc::new(Self {
-            moves: watch::Sender::new(0),
+            replica_changes: watch::Sender::new(0),
             uplinks,
             workers: worker::Workers::default(),
             request_memory: memory::Budget::new(config.request_memory_bytes()),
-            repair_turns: Semaphore::new(maintenance::copies::TURNS),
+            repair_permits: Semaphore::new(maintenance::copies::CONCURRENT_REPAIRS),
             config,
             identity,
             disk,
@@ -196,7 +196,8 @@ fn load_identity(disk: &dyn Disk, data_dir: &Path) -> Result<NodeIdentity, Start
     }
 }
 
-/// The nodes that this one was told of. A damaged list is as good as none: the directory's replica has them too, and the list
+/// The nodes that this one was told of. A damaged list is as good as none: the directory's replica has them too, and
+/// the list
 /// is written again from it.
 fn load_seed(disk: &dyn Disk) -> Result<Seed, StartError> {
     let none = Seed { nodes: Vec::new() };
@@ -210,11 +211,12 @@ fn load_seed(disk: &dyn Disk) -> Result<Seed, StartError> {
     }
 }
 
-/// The other nodes, as far as they are known without the directory. Its replica says where they stand, too: of that, what cannot be read
+/// The other nodes, as far as they are known without the directory. Its replica says where they stand, too: of that,
+/// what cannot be read
 /// is as good as nothing.
 fn load_members(node: NodeId, disk: &dyn Disk) -> Result<Members, StartError> {
     let places: Places = files::read_value(disk, PLACES).ok().flatten().unwrap_or_default();
-    let members = Members::of_seed(node, &load_seed(disk)?, &places);
+    let members = Members::from_seed(node, &load_seed(disk)?, &places);
     members.raise_level(upgrade::stored_level(disk).unwrap_or(1));
     members.keyring().load(disk, !members.gateway_nodes().is_empty());
     Ok(members)
@@ -266,7 +268,7 @@ fn open_log(
 }
 
 /// The messages on this node, what is said of them in plain text, and those that no group could take yet.
-async fn open_messages(
+async fn open_message_stores(
     config: BlobConfig,
     disk: &Arc<dyn Disk>,
     pool: &Arc<dyn BlockingPool>,
@@ -284,15 +286,15 @@ async fn open_messages(
 }
 
 /// The disk, of which no failed sync goes unheard, whoever made the call.
-fn watched(disk: Arc<dyn Disk>) -> (Arc<dyn Disk>, watch::Sender<Option<String>>) {
+fn watch_sync_failures(disk: Arc<dyn Disk>) -> (Arc<dyn Disk>, watch::Sender<Option<String>>) {
     let sync_failure = watch::Sender::new(None);
     let sender = sync_failure.clone();
-    let tell = move |error: &DiskError| drop(sender.send_replace(Some(error.to_string())));
-    (Arc::new(WatchedDisk::new(disk, Box::new(tell))), sync_failure)
+    let on_failure = move |error: &DiskError| drop(sender.send_replace(Some(error.to_string())));
+    (Arc::new(WatchedDisk::new(disk, Box::new(on_failure))), sync_failure)
 }
 
 /// Has the mail store answer other nodes.
-fn answer_for(store: &MailStore, transport: &Transport) {
+fn register_store_services(store: &MailStore, transport: &Transport) {
     let blobs = BlobService::new(store.blobs().clone()).with_references(mailstore::references_of(store.groups()));
     transport.register(ServiceId::BLOB, Arc::new(blobs));
     transport.register(ServiceId::SPOOL, Arc::new(SpoolService(store.clone())));
@@ -327,7 +329,7 @@ mod tests {
     use platform::FaultyDisk;
 
     #[test]
-    fn a_missing_identity_beside_the_data_of_a_node_is_no_new_node() {
+    fn a_missing_identity_beside_existing_data_is_not_a_new_node() {
         let disk = FaultyDisk::new();
         let refused = |disk: &dyn Disk| load_identity(disk, Path::new("/d")).unwrap_err();
         assert!(matches!(refused(&disk), StartError::NoIdentity(_)));
@@ -341,7 +343,7 @@ mod tests {
     }
 
     #[test]
-    fn a_damaged_list_of_nodes_is_as_good_as_none() {
+    fn a_corrupt_member_list_counts_as_empty() {
         let disk = FaultyDisk::new();
         files::write(&disk, SEED, b"").unwrap();
         assert!(load_seed(&disk).unwrap().nodes.is_empty());

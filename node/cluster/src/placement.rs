@@ -1,11 +1,13 @@
 //! Where replicas are to be, and how groups get there.
 //!
 //! One node of each site *plans* ([`planner`]): it writes for each group which nodes vote and which only follow. The
-//! leader of each group *reconciles* ([`steps`]): it adds learners, waits until they have caught up and verified their blobs
+//! leader of each group *reconciles* ([`steps`]): it adds learners, waits until they have caught up and verified their
+//! blobs
 //! (`CaughtUp` in the log), and exchanges voters one at a time. Who was removed from the cluster leaves its groups.
 //! A node drops its surplus replicas itself ([`retire`]).
 //!
-//! Invariant: whoever acts has first made sure that it knows the newest plan. But a site that is cut off from the directory gives a voter
+//! Invariant: whoever acts has first made sure that it knows the newest plan. But a site that is cut off from the
+//! directory gives a voter
 //! that was repaired its place back by the plan that it has ([`steps::only_restores`]).
 
 pub(crate) mod closed;
@@ -33,6 +35,7 @@ use worker::{IdleGate, Run};
 use self::plan::{balanced_leaders, learners, preferred_leader};
 use self::planner::Planner;
 use self::steps::{Step, StepInput};
+use crate::error::ClusterError;
 use crate::membership::profile;
 use crate::repair::incarnations;
 use crate::{Cluster, report};
@@ -42,12 +45,12 @@ const LAG_MAX: u64 = 64;
 
 /// What the directory says of nodes and groups.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Known {
+pub(crate) struct ClusterLayout {
     pub(crate) nodes: Vec<NodeRow>,
     pub(crate) duties: BTreeMap<NodeId, NodeDuty>,
     pub(crate) groups: Vec<GroupRow>,
     /// Mailbox groups that have not begun yet.
-    pub(crate) unfounded: BTreeSet<GroupId>,
+    pub(crate) unbootstrapped: BTreeSet<GroupId>,
     pub(crate) mirrors: Vec<(MirrorRow, GroupRow)>,
     pub(crate) pinned: BTreeSet<GroupId>,
     pub(crate) removed: BTreeSet<NodeId>,
@@ -58,19 +61,21 @@ pub(crate) struct Known {
     /// `None` for never.
     pub(crate) replace_after: Option<Duration>,
     /// The feature level limits the replicas of a mailbox group at each site.
-    pub(crate) is_bounded: bool,
+    pub(crate) limits_replicas: bool,
     pub(crate) front_only: BTreeSet<NodeId>,
     pub(crate) failure_domains: BTreeMap<NodeId, String>,
 }
 
-impl Known {
+impl ClusterLayout {
     /// As this node's replica of the directory has it.
-    pub(crate) async fn read(cluster: &Cluster) -> Result<Self, String> {
+    pub(crate) async fn read(cluster: &Cluster) -> Result<Self, ClusterError> {
         let now = cluster.clock.now();
         let read = cluster.store.directory().query(|reader| {
             let nodes = reader.nodes()?;
             let removed = reader.removed_nodes()?;
-            let (mut duties, mut front_only, mut failure_domains) = (BTreeMap::new(), BTreeSet::new(), BTreeMap::new());
+            let mut duties = BTreeMap::new();
+            let mut front_only = BTreeSet::new();
+            let mut failure_domains = BTreeMap::new();
             for row in &nodes {
                 duties.insert(row.node, reader.duty(row.node)?);
                 front_only.extend(reader.is_front_only(row)?.then_some(row.node));
@@ -78,13 +83,13 @@ impl Known {
                 failure_domains.extend(label.map(|label| (row.node, label)));
             }
             Ok(Self {
-                is_bounded: reader.has_large_sites()?,
+                limits_replicas: reader.has_large_sites()?,
                 front_only,
                 failure_domains,
                 nodes,
                 duties,
                 groups: reader.groups()?,
-                unfounded: reader.foundings()?.into_iter().map(|row| row.group).collect(),
+                unbootstrapped: reader.foundings()?.into_iter().map(|row| row.group).collect(),
                 mirrors: reader.mirrors()?,
                 pinned: reader.pinned_groups()?.into_iter().collect(),
                 forgotten: removed
@@ -97,13 +102,12 @@ impl Known {
                 replace_after: REPLACE_AFTER.duration(reader.setting(REPLACE_AFTER.name)?.as_deref()),
             })
         });
-        read.await.map_err(|error| error.to_string())
+        Ok(read.await?)
     }
 
     /// The newest that the directory's majority has.
-    pub(crate) async fn read_newest(cluster: &Cluster) -> Result<Self, String> {
-        let confirmed = cluster.store.directory().confirm().await;
-        confirmed.map_err(|error| error.to_string())?;
+    pub(crate) async fn read_confirmed(cluster: &Cluster) -> Result<Self, ClusterError> {
+        cluster.store.directory().confirm().await?;
         Self::read(cluster).await
     }
 
@@ -126,6 +130,10 @@ impl Known {
             .collect()
     }
 
+    pub(crate) fn node_ids(&self) -> Vec<NodeId> {
+        self.nodes.iter().map(|row| row.node).collect()
+    }
+
     pub(crate) fn nodes_at(&self, site: SiteId) -> Vec<NodeId> {
         let there = self.nodes.iter().filter(|row| row.site == site);
         there.map(|row| row.node).collect()
@@ -137,7 +145,7 @@ impl Known {
 
     /// Whether a node is to drop its replica of a group.
     pub(crate) fn is_surplus(&self, row: &GroupRow, node: NodeId) -> bool {
-        self.is_bounded && row.site.is_some() && row.learners.contains(&node) && !self.kept(row).contains(&node)
+        self.limits_replicas && row.site.is_some() && row.learners.contains(&node) && !self.kept(row).contains(&node)
     }
 
     /// Whether a site holds replicas of a mailbox group, as its home or its mirror.
@@ -161,16 +169,15 @@ impl Known {
         row: &GroupRow,
         voters: Vec<NodeId>,
         learners: Vec<NodeId>,
-    ) -> Result<Outcome, String> {
-        let compared = row.learners.iter().filter(|_| self.is_bounded);
+    ) -> Result<Outcome, ClusterError> {
+        let compared = row.learners.iter().filter(|_| self.limits_replicas);
         let op = DirectoryOp::ChangePlacement {
             group: row.group,
             expected: row.voters.iter().chain(compared).copied().collect(),
             voters,
             learners,
         };
-        let outcome = cluster.store.directory().propose(op).await;
-        outcome.map_err(|error| error.to_string())
+        Ok(cluster.store.directory().propose(op).await?)
     }
 }
 
@@ -180,7 +187,8 @@ fn is_forgotten(row: &RemovedNodeRow, now: UnixMillis) -> bool {
     row.removed.saturating_add(memory) < now
 }
 
-/// The nodes whose slots are freed. A removed node may still rejoin and merge, so its slot is taken only when a `wanted`
+/// The nodes whose slots are freed. A removed node may still rejoin and merge, so its slot is taken only when a
+/// `wanted`
 /// node would get none otherwise, and only once clients have `forgotten` the UIDs that it gave.
 fn slots_to_free(
     slots: &BTreeSet<NodeId>,
@@ -197,57 +205,57 @@ fn slots_to_free(
 
 /// Up to where in the log of a group a node that is to vote has to have everything, as its leader has asked for it.
 #[derive(Debug, Default)]
-struct Asked(BTreeMap<(GroupId, NodeId), u64>);
+struct CatchUpTargets(BTreeMap<(GroupId, NodeId), u64>);
 
-impl Asked {
+impl CatchUpTargets {
     /// The index that was asked for first; `now` when nothing was.
     fn index(&mut self, group: GroupId, node: NodeId, now: u64) -> u64 {
         *self.0.entry((group, node)).or_insert(now)
     }
 
     /// Forgets what is not asked any more.
-    fn keep(&mut self, group: GroupId, coming: &BTreeSet<NodeId>) {
-        self.0.retain(|(of, node), _| *of != group || coming.contains(node));
+    fn retain(&mut self, group: GroupId, joining: &BTreeSet<NodeId>) {
+        self.0.retain(|(of, node), _| *of != group || joining.contains(node));
     }
 }
 
 /// Plans and reconciles for ever.
 pub(crate) async fn run(cluster: Arc<Cluster>) {
     let worker = cluster.workers.register("placement");
-    let asked = tokio::sync::Mutex::new(Asked::default());
-    let (mut planner, mut gate, mut known) = (Planner::default(), IdleGate::default(), Known::default());
+    let targets = tokio::sync::Mutex::new(CatchUpTargets::default());
+    let mut planner = Planner::default();
+    let mut gate = IdleGate::default();
+    let mut layout = ClusterLayout::default();
     let mut last_spread = Instant::now();
     loop {
         let run = worker.start();
         let mut reachable = Vec::new();
-        for row in &known.nodes {
+        for row in &layout.nodes {
             let is_reachable = cluster.transport.is_reachable(row.node);
-            cluster.health.reach.note(row.node, is_reachable);
+            cluster.health.reachability.note(row.node, is_reachable);
             reachable.push(is_reachable);
         }
         // Mail changes no placement, unless a group waits for a replica to catch up.
         let progress = |group: &Group| {
-            let is_relevant = group.group() == GroupId::DIRECTORY || cluster.health.waiting(group.group()).is_some();
+            let is_relevant =
+                group.group() == GroupId::DIRECTORY || cluster.health.wait_reason(group.group()).is_some();
             let applied = is_relevant.then(|| group.applied_index());
-            (
-                group.group(),
-                group.is_leader().then(|| group.membership_index()),
-                applied,
-            )
+            let led_membership = group.is_leader().then(|| group.membership_index());
+            (group.group(), led_membership, applied)
         };
         let groups: Vec<_> = cluster.groups.list().iter().map(progress).collect();
         if gate.is_due((reachable, groups)) {
-            closed::look(&cluster);
-            match Known::read(&cluster).await {
+            closed::update_local(&cluster);
+            match ClusterLayout::read(&cluster).await {
                 Ok(read) => {
-                    wake_new_voters(&cluster, &known, &read);
-                    known = read;
-                    round(&cluster, &known, &mut planner, &asked, &run).await;
-                    spread_leaders(&cluster, &known, &mut last_spread).await;
+                    wake_new_voters(&cluster, &layout, &read);
+                    layout = read;
+                    round(&cluster, &layout, &mut planner, &targets, &run).await;
+                    spread_leaders(&cluster, &layout, &mut last_spread).await;
                 }
                 Err(error) => {
                     run.fail(&error);
-                    tracing::debug!(error, "the directory could not be read now");
+                    tracing::debug!(error = error.to_string(), "cannot read the directory now");
                 }
             }
         }
@@ -257,54 +265,53 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
 }
 
 /// Has a learner that is to vote verify its blobs now, instead of at its next comparison.
-fn wake_new_voters(cluster: &Cluster, before: &Known, now: &Known) {
+fn wake_new_voters(cluster: &Cluster, before: &ClusterLayout, now: &ClusterLayout) {
     let votes = |row: &&GroupRow| row.voters.contains(&cluster.identity.node());
     let is_new = |row: &GroupRow| before.group(row.group).filter(votes).is_none();
     if now.groups.iter().filter(votes).any(is_new) {
-        cluster.moves.send_modify(|count| *count = count.wrapping_add(1));
+        cluster.notify_replica_change();
     }
 }
 
 async fn round(
     cluster: &Cluster,
-    known: &Known,
+    layout: &ClusterLayout,
     planner: &mut Planner,
-    asked: &tokio::sync::Mutex<Asked>,
+    targets: &tokio::sync::Mutex<CatchUpTargets>,
     run: &Run<'_>,
 ) {
-    if let Err(error) = planner.round(cluster, known).await {
+    if let Err(error) = planner.round(cluster, layout).await {
         run.fail(&error);
-        tracing::debug!(error, "the placement could not be planned now");
+        tracing::debug!(error = error.to_string(), "cannot plan the placement now");
     }
     let led: Vec<Group> = cluster.groups.list().into_iter().filter(Group::is_leader).collect();
     let steps = led.iter().map(|group| async move {
-        if let Err(error) = reconcile(cluster, group, known, asked).await {
+        if let Err(error) = reconcile(cluster, group, layout, targets).await {
             run.fail(&error);
-            tracing::debug!(group = %group.group(), error, "the membership could not be changed now");
+            tracing::debug!(group = %group.group(), error = error.to_string(), "cannot change the membership now");
         }
     });
     futures_util::future::join_all(steps).await;
 }
 
-async fn spread_leaders(cluster: &Cluster, known: &Known, last: &mut Instant) {
-    let (leaving, site) = (known.leaving(), cluster.identity.site());
+async fn spread_leaders(cluster: &Cluster, layout: &ClusterLayout, last: &mut Instant) {
+    let leaving = layout.leaving();
+    let site = cluster.identity.site();
     let is_leaving = leaving.contains(&cluster.identity.node());
-    if last.elapsed()
-        < if is_leaving {
-            DRAIN_SPREAD_INTERVAL
-        } else {
-            SPREAD_INTERVAL
-        }
-    {
+    let interval = match is_leaving {
+        true => DRAIN_SPREAD_INTERVAL,
+        false => SPREAD_INTERVAL,
+    };
+    if last.elapsed() < interval {
         return;
     }
     *last = Instant::now();
-    let stores = known
+    let stores = layout
         .nodes_at(site)
         .into_iter()
-        .filter(|node| !known.front_only.contains(node));
-    let is_large = known.is_bounded && stores.count() > SITE_REPLICAS;
-    let rows: Vec<&GroupRow> = known
+        .filter(|node| !layout.front_only.contains(node));
+    let is_large = layout.limits_replicas && stores.count() > SITE_REPLICAS;
+    let rows: Vec<&GroupRow> = layout
         .groups
         .iter()
         .filter(|row| is_large && row.site == Some(site))
@@ -321,25 +328,22 @@ async fn spread_leaders(cluster: &Cluster, known: &Known, last: &mut Instant) {
         let preferred = preferred.map(|node| group.healthier_voter(node).filter(|_| is_leaving).unwrap_or(node));
         let condition = |node| cluster.groups.health().condition(node);
         if let Some(preferred) = preferred.filter(|node| condition(*node) <= condition(cluster.identity.node())) {
-            hand_over(cluster, group, preferred).await;
+            transfer_leadership(cluster, group, preferred).await;
         }
     }
 }
 
 /// Hands a group over to the voter that should lead it, when that one is up and has everything.
-async fn hand_over(cluster: &Cluster, group: &Group, preferred: NodeId) {
+async fn transfer_leadership(cluster: &Cluster, group: &Group, preferred: NodeId) {
     let status = group.status();
     // An idle group's dead voter has no lag either.
-    let is_reached = cluster
-        .transport
-        .peers_status()
-        .iter()
-        .any(|peer| peer.node == preferred && peer.connected);
-    if preferred == cluster.identity.node() || status.lag.get(&preferred) != Some(&0) || !is_reached {
+    let peers = cluster.transport.peers_status();
+    let is_connected = peers.iter().any(|peer| peer.node == preferred && peer.connected);
+    if preferred == cluster.identity.node() || status.lag.get(&preferred) != Some(&0) || !is_connected {
         return;
     }
     if let Err(error) = group.transfer_leader(preferred).await {
-        tracing::debug!(group = %group.group(), %preferred, %error, "the group was not handed over");
+        tracing::debug!(group = %group.group(), %preferred, %error, "cannot transfer the leadership");
     }
 }
 
@@ -347,13 +351,13 @@ async fn hand_over(cluster: &Cluster, group: &Group, preferred: NodeId) {
 async fn reconcile(
     cluster: &Cluster,
     group: &Group,
-    known: &Known,
-    asked: &tokio::sync::Mutex<Asked>,
-) -> Result<(), String> {
+    layout: &ClusterLayout,
+    targets: &tokio::sync::Mutex<CatchUpTargets>,
+) -> Result<(), ClusterError> {
     let id = group.group();
-    let Some(row) = known.group(id) else { return Ok(()) };
+    let Some(row) = layout.group(id) else { return Ok(()) };
     if group.incarnation() > row.incarnation {
-        return incarnations::note_incarnation(cluster, group).await;
+        return incarnations::record_incarnation(cluster, group).await;
     }
     if group.incarnation() < row.incarnation {
         // The plan is that of a later life. This one ends within a moment.
@@ -364,21 +368,21 @@ async fn reconcile(
     let wanted: BTreeSet<NodeId> = row.voters.iter().chain(&row.learners).copied().collect();
     let mut new: Vec<NodeId> = wanted.difference(&members).copied().collect();
     let replicas = Replicas::read(cluster, id, &wanted.union(&members).copied().collect()).await?;
-    let step = next_step(cluster, group, known, row, &membership, &replicas, asked).await;
-    if let Step::Wait(why) = &step {
-        cluster.health.waits(id, Some(why.clone()));
-    } else {
-        cluster.health.waits(id, None);
-    }
+    let step = next_step(cluster, group, layout, row, &membership, &replicas, targets).await;
+    let wait_reason = match &step {
+        Step::Wait(reason) => Some(reason.clone()),
+        _ => None,
+    };
+    cluster.health.set_wait_reason(id, wait_reason);
     let was_mirror = |node: &NodeId| row.site.is_some() && cluster.transport.is_remote(*node) && !wanted.contains(node);
-    let has_left = |node: &NodeId| known.is_bounded && row.site.is_some() && !wanted.contains(node);
+    let has_left = |node: &NodeId| layout.limits_replicas && row.site.is_some() && !wanted.contains(node);
     let learners = membership.learners.iter().copied();
-    let mut gone: BTreeSet<NodeId> = learners
-        .filter(|node| known.removed.contains(node) || was_mirror(node) || has_left(node))
+    let mut departed: BTreeSet<NodeId> = learners
+        .filter(|node| layout.removed.contains(node) || was_mirror(node) || has_left(node))
         .collect();
-    let is_quiet = matches!(step, Step::Rest | Step::Wait(_)) && new.is_empty() && gone.is_empty();
+    let is_quiet = matches!(step, Step::Done | Step::Wait(_)) && new.is_empty() && departed.is_empty();
     if !is_quiet {
-        match Known::read_newest(cluster).await {
+        match ClusterLayout::read_confirmed(cluster).await {
             Ok(newest) if newest.group(id) == Some(row) => {}
             // The plan is another one by now.
             Ok(_) => return Ok(()),
@@ -387,65 +391,69 @@ async fn reconcile(
                     tracing::info!(group = %id, "restoring a voter although the directory does not answer");
                 }
                 new.retain(|node| row.voters.contains(node));
-                gone.clear();
+                departed.clear();
             }
             Err(error) => return Err(error),
         }
     }
-    let text = |error: raft::GroupError| error.to_string();
     for node in new {
         tracing::info!(group = %id, %node, "replica added");
-        group.add_learner(node).await.map_err(text)?;
+        group.add_learner(node).await?;
     }
-    if !gone.is_empty() {
-        tracing::info!(group = %id, nodes = ?gone, "removing replicas that have left");
-        group.remove_learners(&gone).await.map_err(text)?;
+    if !departed.is_empty() {
+        tracing::info!(group = %id, nodes = ?departed, "removing replicas that have left");
+        group.remove_learners(&departed).await?;
     }
-    // A mirror that never took over gave no UIDs.
+    // A mirror that never took over has assigned no UIDs, so its slots can be freed at once.
     let is_unused = |node: &NodeId| was_mirror(node) && row.incarnation.recoveries() == 0;
     let left: BTreeSet<NodeId> = replicas.slots.difference(&members).copied().collect();
     let mut unused: Vec<NodeId> = left.iter().copied().filter(is_unused).collect();
     if unused.is_empty() && replicas.slots.len() > SLOTS_KEPT {
-        unused = retired(cluster, id, left.iter().copied().filter(has_left).collect()).await;
+        unused = retired_nodes(cluster, id, left.iter().copied().filter(has_left).collect()).await;
     }
-    let forgotten = left.intersection(&known.forgotten).copied();
+    let forgotten = left.intersection(&layout.forgotten).copied();
     for replica in slots_to_free(&replicas.slots, &wanted, unused, forgotten.collect()) {
-        propose(cluster, id, GroupOp::FreeSlot { replica }).await?;
+        let op = GroupOp::FreeSlot { replica };
+        cluster.store.propose_group_op(id, op).await?;
     }
-    // Nobody takes mail in the directory, and it may have more replicas than there are slots.
-    let has_slots = row.site.is_some() || replicas.slots.len() < usize::from(SLOTS_MAX);
-    for node in wanted.iter().filter(|node| has_slots && !replicas.slots.contains(node)) {
-        let assigned = cluster
-            .store
-            .propose_group_op(id, GroupOp::AssignSlot { replica: *node })
-            .await;
-        match assigned {
-            Ok(_) => {}
-            // Without a slot, a replica does all but accept mail on its own: nothing waits for it.
-            Err(StoreError::Refused(refusal)) => tracing::debug!(group = %id, %node, %refusal, "no slot is free"),
-            Err(error) => return Err(error.to_string()),
-        }
+    // The directory assigns no UIDs, and it may have more replicas than there are slots.
+    if row.site.is_some() || replicas.slots.len() < usize::from(SLOTS_MAX) {
+        assign_slots(cluster, id, wanted.difference(&replicas.slots).copied().collect()).await?;
     }
     match step {
-        Step::Rest if group.is_in_joint_change() => group
-            .change_voters_keeping(&membership.voters, membership.index)
-            .await
-            .map_err(text),
-        Step::Rest | Step::Wait(_) => Ok(()),
-        Step::HandOver(to) => group.transfer_leader(to).await.map_err(text),
+        // An earlier change was interrupted in its joint configuration, and has to be completed.
+        Step::Done if group.is_in_joint_change() => {
+            group
+                .change_voters_keeping(&membership.voters, membership.index)
+                .await?
+        }
+        Step::Done | Step::Wait(_) => {}
+        Step::TransferLeader(to) => group.transfer_leader(to).await?,
         Step::Voters(voters) => {
             tracing::info!(group = %id, ?voters, "voters changed");
-            group
-                .change_voters_keeping(&voters, membership.index)
-                .await
-                .map_err(text)
+            group.change_voters_keeping(&voters, membership.index).await?;
         }
     }
+    Ok(())
 }
 
-/// Those of these nodes that confirm that they have deleted their replica. Their islands are merged, so the group's UIDs
+async fn assign_slots(cluster: &Cluster, group: GroupId, nodes: Vec<NodeId>) -> Result<(), ClusterError> {
+    for node in nodes {
+        let op = GroupOp::AssignSlot { replica: node };
+        match cluster.store.propose_group_op(group, op).await {
+            Ok(_) => {}
+            // A slot is needed only to accept mail in survivor mode, so nothing has to wait for one.
+            Err(StoreError::Refused(refusal)) => tracing::debug!(%group, %node, %refusal, "no slot is free"),
+            Err(error) => return Err(error.into()),
+        }
+    }
+    Ok(())
+}
+
+/// Those of these nodes that confirm that they have deleted their replica. Their islands are merged, so the group's
+/// UIDs
 /// are above all that they announced, and another node can use their slot.
-async fn retired(cluster: &Cluster, group: GroupId, nodes: Vec<NodeId>) -> Vec<NodeId> {
+async fn retired_nodes(cluster: &Cluster, group: GroupId, nodes: Vec<NodeId>) -> Vec<NodeId> {
     let ask = |node: NodeId| async move {
         (cluster.transport.is_reachable(node) && report::has_retired(cluster, node, group).await).then_some(node)
     };
@@ -461,7 +469,11 @@ pub(crate) struct Replicas {
 }
 
 impl Replicas {
-    pub(crate) async fn read(cluster: &Cluster, group: GroupId, nodes: &BTreeSet<NodeId>) -> Result<Self, String> {
+    pub(crate) async fn read(
+        cluster: &Cluster,
+        group: GroupId,
+        nodes: &BTreeSet<NodeId>,
+    ) -> Result<Self, ClusterError> {
         let read = cluster.store.groups().query(group, |view| {
             let reader = state::group::Reader::new(view);
             let mut rows = BTreeMap::new();
@@ -471,7 +483,7 @@ impl Replicas {
             let slots = reader.slots()?.into_iter().map(|(_, node)| node).collect();
             Ok(Self { slots, rows })
         });
-        read.await.map_err(|error| error.to_string())
+        Ok(read.await?)
     }
 
     /// Up to which entry a replica has everything and has verified every blob; 0 for never.
@@ -483,48 +495,46 @@ impl Replicas {
 async fn next_step(
     cluster: &Cluster,
     group: &Group,
-    known: &Known,
+    layout: &ClusterLayout,
     row: &GroupRow,
     membership: &MembershipStatus,
     replicas: &Replicas,
-    asked: &tokio::sync::Mutex<Asked>,
+    targets: &tokio::sync::Mutex<CatchUpTargets>,
 ) -> Step {
     let status = group.status();
     let wanted: BTreeSet<NodeId> = row.voters.iter().copied().collect();
-    let coming: BTreeSet<NodeId> = wanted.difference(&membership.voters).copied().collect();
-    let mut asked = asked.lock().await;
-    asked.keep(row.group, &coming);
+    let joining: BTreeSet<NodeId> = wanted.difference(&membership.voters).copied().collect();
+    let mut targets = targets.lock().await;
+    targets.retain(row.group, &joining);
     let now = status.applied.unwrap_or(0);
     let mut is_ready = |node: &NodeId| {
         let caught_up = replicas.caught_up(*node);
-        let enough = asked.index(row.group, *node, now);
-        may_vote(caught_up, enough.max(membership.index), status.lag.get(node).copied())
+        let target = targets.index(row.group, *node, now);
+        may_vote(caught_up, target.max(membership.index), status.lag.get(node).copied())
     };
-    let ready = coming.iter().copied().filter(|node| is_ready(node)).collect();
+    let ready = joining.iter().copied().filter(|node| is_ready(node)).collect();
     let verified = membership
         .voters
         .iter()
         .copied()
         .filter(|node| replicas.caught_up(*node) >= membership.index)
         .collect();
-    let everybody = wanted.union(&membership.voters).copied();
+    let all_voters = wanted.union(&membership.voters).copied();
     steps::next(&StepInput {
         me: cluster.identity.node(),
         voting: membership.voters.clone(),
         ready,
         verified,
-        reachable: everybody.filter(|node| cluster.transport.is_reachable(*node)).collect(),
-        forced: known.forced(),
+        reachable: all_voters
+            .filter(|node| cluster.transport.is_reachable(*node))
+            .collect(),
+        forced: layout.forced(),
         wanted,
     })
 }
 
-async fn propose(cluster: &Cluster, group: GroupId, op: GroupOp) -> Result<(), String> {
-    let proposed = cluster.store.propose_group_op(group, op).await;
-    proposed.map(|_| ()).map_err(|error| error.to_string())
-}
-
-/// Whether a learner may vote: it has caught up since it became a member and was asked to, and still has. What it had when it
+/// Whether a learner may vote: it has caught up since it became a member and was asked to, and still has. What it had
+/// when it
 /// was a member the last time says nothing, since it may have begun anew.
 fn may_vote(caught_up: u64, needed: u64, lag: Option<u64>) -> bool {
     caught_up > 0 && caught_up >= needed && lag.is_some_and(|lag| lag <= LAG_MAX)
@@ -583,13 +593,13 @@ mod tests {
     }
 
     #[test]
-    fn what_was_asked_for_first_counts_until_it_is_not_asked_any_more() {
-        let mut asked = Asked::default();
-        assert_eq!(asked.index(GroupId(1), NodeId(4), 10), 10);
-        assert_eq!(asked.index(GroupId(1), NodeId(4), 20), 10);
-        assert_eq!(asked.index(GroupId(2), NodeId(4), 30), 30);
-        asked.keep(GroupId(1), &BTreeSet::new());
-        assert_eq!(asked.index(GroupId(1), NodeId(4), 20), 20);
-        assert_eq!(asked.index(GroupId(2), NodeId(4), 40), 30);
+    fn a_catch_up_target_is_fixed_until_it_is_dropped() {
+        let mut targets = CatchUpTargets::default();
+        assert_eq!(targets.index(GroupId(1), NodeId(4), 10), 10);
+        assert_eq!(targets.index(GroupId(1), NodeId(4), 20), 10);
+        assert_eq!(targets.index(GroupId(2), NodeId(4), 30), 30);
+        targets.retain(GroupId(1), &BTreeSet::new());
+        assert_eq!(targets.index(GroupId(1), NodeId(4), 20), 20);
+        assert_eq!(targets.index(GroupId(2), NodeId(4), 40), 30);
     }
 }

@@ -1,6 +1,8 @@
-//! Replicas of this node that cannot go on: which they are, and having them repaired from the others until they are well.
+//! Replicas of this node that cannot go on: which they are, and having them repaired from the others until they are
+//! well.
 //!
-//! A replica that needs it takes no part in its group. One that is repaired begins empty, and comes back as any new replica
+//! A replica that needs it takes no part in its group. One that is repaired begins empty, and comes back as any new
+//! replica
 //! does: the placement adds it, it catches up, and it votes again.
 //!
 //! Not here: how a replica is repaired, and why that is safe (`raft`).
@@ -15,7 +17,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use consensus::Consensus as _;
-use core_types::{GroupId, NodeId};
+use core_types::GroupId;
 use parking_lot::{Mutex, MutexGuard};
 use raft::{FailedReplica, Group, RepairError};
 use tokio::task::JoinSet;
@@ -34,11 +36,11 @@ pub struct Repairs {
 
 #[derive(Clone, Debug)]
 struct RepairState {
-    ailing: FailedReplica,
+    failed: FailedReplica,
     /// It was open when it was found: what attends to its group goes on with the new replica.
-    is_attended: bool,
+    has_tasks: bool,
     /// Why it did not work the last time.
-    wanting: Option<String>,
+    last_error: Option<String>,
     /// When the status begins to show it.
     reported_from: Instant,
 }
@@ -54,15 +56,18 @@ impl Repairs {
     }
 
     /// A replica was found that cannot go on, while it was open or when it was to be opened.
-    pub(crate) fn found(&self, ailing: FailedReplica, was_open: bool) {
+    pub(crate) fn add(&self, failed: FailedReplica, was_open: bool) {
         let mut repairs = self.lock();
-        let group = ailing.group;
+        let group = failed.group;
         repairs.entry(group).or_insert_with(|| {
-            tracing::error!(%group, reason = ailing.reason, "the replica failed and is being repaired from the other nodes");
+            tracing::error!(
+                %group, reason = failed.reason,
+                "the replica failed and is being repaired from the other nodes"
+            );
             RepairState {
-                ailing,
-                is_attended: was_open,
-                wanting: None,
+                failed,
+                has_tasks: was_open,
+                last_error: None,
                 reported_from: Instant::now(),
             }
         });
@@ -70,12 +75,12 @@ impl Repairs {
 
     /// A node that once lost its log cannot prove that it never voted in a group, so each new replica starts with a
     /// repair. That is a problem only if it lasts.
-    pub(crate) fn found_empty(&self, ailing: FailedReplica) {
-        tracing::info!(group = %ailing.group, reason = ailing.reason, "an empty replica is reset before it joins");
-        self.lock().entry(ailing.group).or_insert_with(|| RepairState {
-            ailing,
-            is_attended: false,
-            wanting: None,
+    pub(crate) fn add_empty(&self, failed: FailedReplica) {
+        tracing::info!(group = %failed.group, reason = failed.reason, "an empty replica is reset before it joins");
+        self.lock().entry(failed.group).or_insert_with(|| RepairState {
+            failed,
+            has_tasks: false,
+            last_error: None,
             reported_from: Instant::now() + EMPTY_GRACE,
         });
     }
@@ -93,16 +98,16 @@ impl Repairs {
 
     /// Its replica is open again; gives whether its group is attended to already.
     fn mark_healthy(&self, group: GroupId) -> bool {
-        self.lock().remove(&group).is_some_and(|ailment| ailment.is_attended)
+        self.lock().remove(&group).is_some_and(|state| state.has_tasks)
     }
 
-    fn wants(&self, group: GroupId, error: &RepairError) {
-        let wanting = error.to_string();
-        if let Some(ailment) = self.lock().get_mut(&group)
-            && ailment.wanting.as_ref() != Some(&wanting)
+    fn set_error(&self, group: GroupId, error: &RepairError) {
+        let error = error.to_string();
+        if let Some(state) = self.lock().get_mut(&group)
+            && state.last_error.as_ref() != Some(&error)
         {
-            tracing::warn!(%group, wanting, "the replica is not repaired yet");
-            ailment.wanting = Some(wanting);
+            tracing::warn!(%group, wanting = error, "the replica is not repaired yet");
+            state.last_error = Some(error);
         }
     }
 
@@ -120,43 +125,44 @@ impl Repairs {
 
     /// The groups concerned, each with what is wrong and what becomes of it.
     pub fn all(&self) -> Vec<(GroupId, String)> {
-        let text = |ailment: &RepairState| {
-            let reason = &ailment.ailing.reason;
-            match &ailment.wanting {
+        let text = |state: &RepairState| {
+            let reason = &state.failed.reason;
+            match &state.last_error {
                 None => format!("{reason}; being rebuilt from the other replicas"),
-                Some(wanting) => {
-                    format!("{reason}; to be rebuilt from the other replicas, but not yet possible: {wanting}")
+                Some(error) => {
+                    format!("{reason}; to be rebuilt from the other replicas, but not yet possible: {error}")
                 }
             }
         };
         let repairs = self.lock();
-        repairs.iter().map(|(group, ailment)| (*group, text(ailment))).collect()
+        repairs.iter().map(|(group, state)| (*group, text(state))).collect()
     }
 
     fn list(&self) -> Vec<FailedReplica> {
-        self.lock().values().map(|ailment| ailment.ailing.clone()).collect()
+        self.lock().values().map(|state| state.failed.clone()).collect()
     }
 }
 
 /// Repairs for ever.
 pub(crate) async fn run(cluster: Arc<Cluster>) {
     let worker = cluster.workers.register("replica-repair");
-    let mut attendants = JoinSet::new();
+    let mut group_tasks = JoinSet::new();
     loop {
         let run = worker.start();
-        for ailing in cluster.groups.failed_replicas() {
-            cluster.repairs.found(ailing, true);
+        for failed in cluster.groups.failed_replicas() {
+            cluster.repairs.add(failed, true);
         }
-        let repairs = cluster.repairs.list().into_iter().map(|ailing| {
-            let (cluster, run) = (Arc::clone(&cluster), &run);
+        let repairs = cluster.repairs.list().into_iter().map(|failed| {
+            let cluster = Arc::clone(&cluster);
+            let run = &run;
             async move {
-                let repaired = once(&cluster, &ailing).await.inspect_err(|error| run.fail(error));
-                Some((ailing, repaired.ok()?))
+                let repaired = try_repair(&cluster, &failed).await.inspect_err(|error| run.fail(error));
+                Some((failed, repaired.ok()?))
             }
         });
-        for (ailing, repaired) in futures_util::future::join_all(repairs).await.into_iter().flatten() {
-            if let Repaired::Unattended(opened) = repaired {
-                cluster.spawn_group_tasks(&opened, ailing.kind, &mut attendants);
+        for (failed, repaired) in futures_util::future::join_all(repairs).await.into_iter().flatten() {
+            if let Repaired::NeedsTasks(opened) = repaired {
+                cluster.spawn_group_tasks(&opened, failed.kind, &mut group_tasks);
             }
         }
         run.finish();
@@ -167,36 +173,34 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
 /// A replica that is open again.
 enum Repaired {
     /// Nobody attends to its group yet.
-    Unattended(Group),
-    Attended,
+    NeedsTasks(Group),
+    HasTasks,
 }
 
 /// Repairs one replica that could not be opened, and returns when it is open.
 pub(crate) async fn until_open(cluster: &Arc<Cluster>, group: GroupId) -> Option<Group> {
     loop {
-        let ailing = cluster
+        let failed = cluster
             .repairs
             .list()
             .into_iter()
-            .find(|ailing| ailing.group == group)?;
-        if let Ok(Repaired::Unattended(opened)) = once(cluster, &ailing).await {
+            .find(|failed| failed.group == group)?;
+        if let Ok(Repaired::NeedsTasks(opened)) = try_repair(cluster, &failed).await {
             return Some(opened);
         }
         tokio::time::sleep(PAUSE).await;
     }
 }
 
-/// Returns once a group that was repaired shows what the others have. It reads its log from the beginning: what it says before it has all of it was
-/// true once. It may have to be repaired more than once for that, and a disk that goes on refusing closes it, and it is opened again.
+/// Returns once a group that was repaired shows what the others have. It reads its log from the beginning: what it says
+/// before it has all of it was
+/// true once. It may have to be repaired more than once for that, and a disk that goes on refusing closes it, and it is
+/// opened again.
 pub(crate) async fn until_current(cluster: &Arc<Cluster>, group: GroupId) {
     while cluster.groups.read_barrier(group, CURRENT_POLL).await.is_err() {
-        for ailing in cluster
-            .groups
-            .failed_replicas()
-            .into_iter()
-            .filter(|ailing| ailing.group == group)
-        {
-            cluster.repairs.found(ailing, true);
+        let replicas = cluster.groups.failed_replicas().into_iter();
+        for failed in replicas.filter(|failed| failed.group == group) {
+            cluster.repairs.add(failed, true);
         }
         // What attends to it goes on with the new one.
         until_open(cluster, group).await;
@@ -204,25 +208,18 @@ pub(crate) async fn until_current(cluster: &Arc<Cluster>, group: GroupId) {
     }
 }
 
-async fn once(cluster: &Arc<Cluster>, ailing: &FailedReplica) -> Result<Repaired, RepairError> {
-    let node = cluster.identity.node();
-    let members = cluster.members.seed().nodes;
-    let others: Vec<NodeId> = members
-        .into_iter()
-        .map(|(member, ..)| member)
-        .filter(|member| *member != node)
-        .collect();
-    match cluster.groups.repair_group(ailing, &others).await {
+async fn try_repair(cluster: &Arc<Cluster>, failed: &FailedReplica) -> Result<Repaired, RepairError> {
+    match cluster.groups.repair_group(failed, &cluster.peers()).await {
         Ok(opened) => {
-            tracing::info!(group = %ailing.group, "the replica was reset and is being rebuilt from the other nodes");
-            cluster.health.opened(ailing.group);
-            Ok(match cluster.repairs.mark_healthy(ailing.group) {
-                true => Repaired::Attended,
-                false => Repaired::Unattended(opened),
+            tracing::info!(group = %failed.group, "the replica was reset and is being rebuilt from the other nodes");
+            cluster.health.clear_open_error(failed.group);
+            Ok(match cluster.repairs.mark_healthy(failed.group) {
+                true => Repaired::HasTasks,
+                false => Repaired::NeedsTasks(opened),
             })
         }
         Err(error) => {
-            cluster.repairs.wants(ailing.group, &error);
+            cluster.repairs.set_error(failed.group, &error);
             Err(error)
         }
     }
@@ -253,41 +250,41 @@ mod tests {
             kind: MachineKind::Mailbox,
             reason: "lost".to_owned(),
         };
-        repairs.found(replica(1), false);
-        repairs.found_empty(replica(2));
+        repairs.add(replica(1), false);
+        repairs.add_empty(replica(2));
         assert_eq!(repairs.reported(), repairs.all()[..1]);
         tokio::time::sleep(EMPTY_GRACE).await;
         assert_eq!(repairs.reported().len(), 2);
     }
 
     #[test]
-    fn what_is_wrong_and_what_is_wanting_are_said_together() {
+    fn a_repair_reports_its_cause_and_its_last_error() {
         let repairs = Repairs::default();
-        let ailing = |reason: &str| FailedReplica {
+        let failed = |reason: &str| FailedReplica {
             group: GroupId(3),
             incarnation: Incarnation(1),
             kind: MachineKind::Mailbox,
             reason: reason.to_owned(),
         };
-        repairs.found(
-            ailing("log damaged: a record is damaged, at offset 512 of log/1.seg"),
+        repairs.add(
+            failed("log damaged: a record is damaged, at offset 512 of log/1.seg"),
             false,
         );
-        repairs.found(ailing("something later"), true);
+        repairs.add(failed("something later"), true);
         let said = repairs.all();
         assert_eq!(said[0].0, GroupId(3));
         assert_eq!(
             said[0].1,
             "log damaged: a record is damaged, at offset 512 of log/1.seg; being rebuilt from the other replicas"
         );
-        repairs.wants(GroupId(3), &RepairError::Open(OpenError::IsOpen(GroupId(3))));
+        repairs.set_error(GroupId(3), &RepairError::Open(OpenError::IsOpen(GroupId(3))));
         assert!(repairs.all()[0].1.contains("not yet possible: group 3 is open already"));
         assert!(repairs.contains(GroupId(3)));
         assert!(
             !repairs.mark_healthy(GroupId(3)),
             "it was found when it was to be opened"
         );
-        repairs.found(ailing("something else"), true);
+        repairs.add(failed("something else"), true);
         assert!(repairs.mark_healthy(GroupId(3)));
         assert!(repairs.all().is_empty());
     }

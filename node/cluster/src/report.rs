@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use core_types::{GroupId, Incarnation, NodeId, UnixMillis};
+use futures_util::future::join_all;
 use raft::{Group, Role};
 use serde::{Deserialize, Serialize};
 use state::digest::{Digest, MailboxDigest};
@@ -24,7 +25,10 @@ use crate::uplinks::{self, Link, PathInfo, Waiting};
 #[derive(Clone, Debug, Serialize, Deserialize)]
 enum Request {
     /// Everything; with `afresh`, all blobs are to be looked at once more, in the background.
-    Report { afresh: bool },
+    Report {
+        #[serde(rename = "afresh")]
+        rescan: bool,
+    },
     /// The digest of each mailbox of a group.
     Mailboxes { group: GroupId },
     /// The replicas that are closed.
@@ -86,6 +90,17 @@ enum Response {
     HasUnmerged(bool),
 }
 
+/// Why a node gave no usable answer.
+#[derive(Debug, thiserror::Error)]
+pub enum ReportError {
+    /// The request failed.
+    #[error(transparent)]
+    Request(#[from] RequestError),
+    /// The response belongs to another kind of request.
+    #[error("unexpected response type")]
+    UnexpectedResponse,
+}
+
 struct ReportProtocol;
 
 impl Protocol for ReportProtocol {
@@ -104,9 +119,11 @@ pub(crate) struct NodeReport {
     /// Replicas that should be here and could not be opened; why.
     pub(crate) not_opened: Vec<(GroupId, String)>,
     /// The last look at the blobs of all groups that has ended.
-    pub(crate) last_look: u64,
+    #[serde(rename = "last_look")]
+    pub(crate) finished_scan: u64,
     /// The look that was wanted last: once it has ended, what is said of blobs is younger than the question.
-    pub(crate) wanted_look: u64,
+    #[serde(rename = "wanted_look")]
+    pub(crate) requested_scan: u64,
     /// Of the answers to questions of their own; `None` when there were none.
     #[serde(skip)]
     pub(crate) spool: Option<SpoolReport>,
@@ -179,12 +196,12 @@ transport::impl_service!(ReportService, ReportProtocol);
 
 async fn answer(cluster: &Cluster, request: Request) -> Response {
     match request {
-        Request::Report { afresh } => Response::Report(here(cluster, afresh).await),
+        Request::Report { rescan } => Response::Report(own_report(cluster, rescan).await),
         Request::Mailboxes { group } => {
-            let (index, mailboxes) = mailboxes_here(cluster, group).await;
+            let (index, mailboxes) = own_mailbox_digests(cluster, group).await;
             Response::Mailboxes(index, mailboxes)
         }
-        Request::Closed => Response::Closed(cluster.health.closed.here()),
+        Request::Closed => Response::Closed(cluster.health.closed.local()),
         Request::Spool => {
             let status = cluster.store.spool().status();
             Response::Spool(SpoolReport {
@@ -195,17 +212,13 @@ async fn answer(cluster: &Cluster, request: Request) -> Response {
         }
         Request::SetAside => Response::SetAside(cluster.store.spool().status().damaged),
         Request::Alone => {
-            let lonely: u64 = cluster
-                .survivors
-                .island_statuses()
-                .iter()
-                .map(|lonely| lonely.ops)
-                .sum();
-            let alone = lonely.saturating_add(cluster.survivors.just_merged().await);
-            // Of a replica that is still to be handed in nobody knows how many there are.
+            let islands = cluster.survivors.island_statuses();
+            let island_ops: u64 = islands.iter().map(|island| island.ops).sum();
+            let ops = island_ops.saturating_add(cluster.survivors.just_merged().await);
+            // The number of changes in an ended incarnation is unknown, so each counts as one.
             let ended = cluster.groups.ended().len() as u64;
-            let held = cluster.survivors.copied().await + cluster.survivors.unmerged_groups().await;
-            Response::Alone(alone.saturating_add(ended).saturating_add(held))
+            let journals = cluster.survivors.copied().await + cluster.survivors.unmerged_groups().await;
+            Response::Alone(ops.saturating_add(ended).saturating_add(journals))
         }
         Request::Leaving => Response::Leaving(cluster.store.spool().is_closed()),
         Request::Ways => Response::Ways(uplinks::ways(cluster)),
@@ -227,35 +240,32 @@ async fn answer(cluster: &Cluster, request: Request) -> Response {
 }
 
 /// What this node says.
-async fn here(cluster: &Cluster, afresh: bool) -> NodeReport {
-    let wanted_look = if afresh {
-        let look = cluster.health.look_again();
-        cluster.moves.send_modify(|count| *count = count.wrapping_add(1));
-        look
+async fn own_report(cluster: &Cluster, rescan: bool) -> NodeReport {
+    let requested_scan = if rescan {
+        let scan = cluster.health.request_scan();
+        cluster.notify_replica_change();
+        scan
     } else {
-        cluster.health.look()
+        cluster.health.requested_scan()
     };
-    let looks = cluster.groups.list().into_iter().map(|group| group.group());
-    let looks = looks.filter(|group| *group != GroupId::DIRECTORY);
-    let last_look = looks
-        .map(|group| cluster.health.last_look(group))
+    let groups = cluster.groups.list().into_iter().map(|group| group.group());
+    let finished_scan = groups
+        .filter(|group| *group != GroupId::DIRECTORY)
+        .map(|group| cluster.health.finished_scan(group))
         .min()
-        .unwrap_or(wanted_look);
+        .unwrap_or(requested_scan);
     let mut replicas = Vec::new();
     for group in cluster.groups.list() {
         replicas.push(replica_report(cluster, &group).await);
     }
+    let mut not_opened = cluster.health.open_errors(&cluster.groups);
+    not_opened.extend(cluster.repairs.all());
     NodeReport {
         node: cluster.identity.node(),
         replicas,
-        not_opened: cluster
-            .health
-            .all_not_opened(&cluster.groups)
-            .into_iter()
-            .chain(cluster.repairs.all())
-            .collect(),
-        last_look,
-        wanted_look,
+        not_opened,
+        finished_scan,
+        requested_scan,
         spool: None,
         alone: None,
         is_leaving: false,
@@ -288,13 +298,13 @@ async fn replica_report(cluster: &Cluster, group: &Group) -> ReplicaReport {
         caught_up: members.iter().map(|node| (*node, replicas.caught_up(*node))).collect(),
         digests,
         closed: status.closed.or(status.alarm),
-        waits: cluster.health.waiting(id),
+        waits: cluster.health.wait_reason(id),
         blobs: blob_report(cluster, id).await,
     }
 }
 
 async fn blob_report(cluster: &Cluster, group: GroupId) -> Option<BlobReport> {
-    let found = cluster.health.blobs_of(group)?;
+    let found = cluster.health.blob_report(group)?;
     let counted = cluster
         .store
         .groups()
@@ -308,7 +318,7 @@ async fn blob_report(cluster: &Cluster, group: GroupId) -> Option<BlobReport> {
     })
 }
 
-async fn mailboxes_here(cluster: &Cluster, group: GroupId) -> (Option<u64>, Vec<MailboxDigest>) {
+async fn own_mailbox_digests(cluster: &Cluster, group: GroupId) -> (Option<u64>, Vec<MailboxDigest>) {
     let Some(replica) = cluster.groups.group(group) else {
         return (None, Vec::new());
     };
@@ -319,23 +329,23 @@ async fn mailboxes_here(cluster: &Cluster, group: GroupId) -> (Option<u64>, Vec<
 }
 
 /// What all members say; the error of each that does not.
-pub(crate) async fn of_all(
+pub(crate) async fn collect_reports(
     cluster: &Cluster,
     members: &[NodeId],
-    afresh: bool,
-) -> BTreeMap<NodeId, Result<NodeReport, String>> {
+    rescan: bool,
+) -> BTreeMap<NodeId, Result<NodeReport, ReportError>> {
     let asked = members.iter().map(|node| async move {
         let (answer, leaving, alone) = tokio::join!(
-            ask(cluster, *node, Request::Report { afresh }, TIMEOUT),
+            ask(cluster, *node, Request::Report { rescan }, TIMEOUT),
             ask(cluster, *node, Request::Leaving, TIMEOUT),
             ask(cluster, *node, Request::Alone, TIMEOUT),
         );
         // Afterwards: what comes into its spool still was announced by these answers.
-        let (spool, aside) = tokio::join!(
+        let (spool, quarantined) = tokio::join!(
             ask(cluster, *node, Request::Spool, TIMEOUT),
             ask(cluster, *node, Request::SetAside, TIMEOUT),
         );
-        let spool = spool_of(spool, aside);
+        let spool = spool_report(spool, quarantined);
         // A program that does not know the question does not say it either.
         let is_leaving = matches!(leaving, Ok(Response::Leaving(true)) | Err(RequestError::Unknown(_)));
         let alone = match alone {
@@ -350,22 +360,26 @@ pub(crate) async fn of_all(
                 is_leaving,
                 ..report
             }),
-            Ok(_) => Err("unexpected response type".to_owned()),
-            Err(error) => Err(error.to_string()),
+            Ok(_) => Err(ReportError::UnexpectedResponse),
+            Err(error) => Err(error.into()),
         };
         (*node, report)
     });
-    futures_util::future::join_all(asked).await.into_iter().collect()
+    join_all(asked).await.into_iter().collect()
 }
 
-/// What a node says of its spool; `None` when it does not. A program that does not know a question has nothing to tell there.
-fn spool_of(spool: Result<Response, RequestError>, aside: Result<Response, RequestError>) -> Option<SpoolReport> {
+/// What a node says of its spool; `None` when it does not. A program that does not know a question has nothing to tell
+/// there.
+fn spool_report(
+    spool: Result<Response, RequestError>,
+    quarantined: Result<Response, RequestError>,
+) -> Option<SpoolReport> {
     let spool = match spool {
         Ok(Response::Spool(spool)) => spool,
         Err(RequestError::Unknown(_)) => SpoolReport::default(),
         _ => return None,
     };
-    let damaged = match aside {
+    let damaged = match quarantined {
         Ok(Response::SetAside(damaged)) => damaged,
         Err(RequestError::Unknown(_)) => 0,
         _ => return None,
@@ -378,35 +392,34 @@ pub(crate) async fn mailboxes(
     cluster: &Cluster,
     node: NodeId,
     group: GroupId,
-) -> Result<(Option<u64>, Vec<MailboxDigest>), String> {
-    match ask(cluster, node, Request::Mailboxes { group }, MAILBOXES_TIMEOUT).await {
-        Ok(Response::Mailboxes(index, mailboxes)) => Ok((index, mailboxes)),
-        Ok(_) => Err("unexpected response type".to_owned()),
-        Err(error) => Err(error.to_string()),
+) -> Result<(Option<u64>, Vec<MailboxDigest>), ReportError> {
+    match ask(cluster, node, Request::Mailboxes { group }, MAILBOXES_TIMEOUT).await? {
+        Response::Mailboxes(index, mailboxes) => Ok((index, mailboxes)),
+        _ => Err(ReportError::UnexpectedResponse),
     }
 }
 
 /// The mail for other sites in the queues of a node, if it says.
 pub(crate) async fn waiting(cluster: &Cluster, node: NodeId) -> Option<Waiting> {
-    match ask(cluster, node, Request::Waiting, CLOSED_TIMEOUT).await {
+    match ask(cluster, node, Request::Waiting, QUICK_TIMEOUT).await {
         Ok(Response::Waiting(waiting)) => waiting,
         _ => None,
     }
 }
 
 /// The version that a node runs at this moment.
-pub(crate) async fn version(cluster: &Cluster, node: NodeId) -> Result<NodeVersion, String> {
+pub(crate) async fn version(cluster: &Cluster, node: NodeId) -> Result<NodeVersion, ReportError> {
     match ask(cluster, node, Request::Version, TIMEOUT).await {
         Ok(Response::Version(version)) => Ok(version),
         Err(RequestError::Unknown(_)) => Ok(NodeVersion::first_release()),
-        Ok(_) => Err("unexpected response type".to_owned()),
-        Err(error) => Err(error.to_string()),
+        Ok(_) => Err(ReportError::UnexpectedResponse),
+        Err(error) => Err(error.into()),
     }
 }
 
 /// The time by a node's system clock; `None` from a version that does not tell.
 pub(crate) async fn time(cluster: &Cluster, node: NodeId) -> Result<Option<UnixMillis>, RequestError> {
-    match ask(cluster, node, Request::Time, CLOSED_TIMEOUT).await {
+    match ask(cluster, node, Request::Time, QUICK_TIMEOUT).await {
         Ok(Response::Time(time)) => Ok(Some(time)),
         Ok(_) | Err(RequestError::Unknown(_)) => Ok(None),
         Err(error) => Err(error),
@@ -414,18 +427,18 @@ pub(crate) async fn time(cluster: &Cluster, node: NodeId) -> Result<Option<UnixM
 }
 
 /// What only a leaving node may still have. A version that does not know the request reports nothing.
-pub(crate) async fn handover(cluster: &Cluster, node: NodeId, groups: Vec<GroupId>) -> Result<Handover, String> {
+pub(crate) async fn handover(cluster: &Cluster, node: NodeId, groups: Vec<GroupId>) -> Result<Handover, ReportError> {
     match ask(cluster, node, Request::Handover { groups }, HANDOVER_TIMEOUT).await {
         Ok(Response::Handover(handover)) => Ok(handover),
         Err(RequestError::Unknown(_)) => Ok(Handover::default()),
-        Ok(_) => Err("unexpected response type".to_owned()),
-        Err(error) => Err(error.to_string()),
+        Ok(_) => Err(ReportError::UnexpectedResponse),
+        Err(error) => Err(error.into()),
     }
 }
 
 /// The voters of a node's groups; none if it does not answer.
 pub(crate) async fn voters(cluster: &Cluster, node: NodeId) -> Vec<Voters> {
-    match ask(cluster, node, Request::Voters, CLOSED_TIMEOUT).await {
+    match ask(cluster, node, Request::Voters, QUICK_TIMEOUT).await {
         Ok(Response::Voters(voters)) => voters,
         _ => Vec::new(),
     }
@@ -438,7 +451,7 @@ pub fn fails_to_serve<'a>(
     groups: &'a [GroupId],
 ) -> core_types::BoxFuture<'a, bool> {
     Box::pin(async move {
-        match ask(cluster, node, Request::Voters, CLOSED_TIMEOUT).await {
+        match ask(cluster, node, Request::Voters, QUICK_TIMEOUT).await {
             Ok(Response::Voters(served)) => groups.iter().any(|group| served.iter().all(|it| it.group != *group)),
             answer => matches!(answer, Err(RequestError::Starting(_))),
         }
@@ -453,7 +466,7 @@ pub fn members(cluster: &Cluster) -> BTreeMap<NodeId, String> {
 
 /// Whether a node confirms that it has deleted its replica of a group.
 pub(crate) async fn has_retired(cluster: &Cluster, node: NodeId, group: GroupId) -> bool {
-    let answer = ask(cluster, node, Request::HasRetired { group }, CLOSED_TIMEOUT).await;
+    let answer = ask(cluster, node, Request::HasRetired { group }, QUICK_TIMEOUT).await;
     matches!(answer, Ok(Response::HasRetired(true)))
 }
 
@@ -465,64 +478,54 @@ pub(crate) async fn unmerged(cluster: &Cluster, members: &[NodeId]) -> Vec<NodeI
             _ => Some(*node),
         }
     });
-    futures_util::future::join_all(asked)
-        .await
-        .into_iter()
-        .flatten()
-        .collect()
+    join_all(asked).await.into_iter().flatten().collect()
 }
 
 /// The paths of a node to other sites.
-pub(crate) async fn links(cluster: &Cluster, node: NodeId) -> Result<Vec<Link>, String> {
-    let answer = match ask(cluster, node, Request::Links, CLOSED_TIMEOUT).await {
-        Err(RequestError::Unknown(_)) => ask(cluster, node, Request::Ways, CLOSED_TIMEOUT).await,
+pub(crate) async fn links(cluster: &Cluster, node: NodeId) -> Result<Vec<Link>, ReportError> {
+    let answer = match ask(cluster, node, Request::Links, QUICK_TIMEOUT).await {
+        Err(RequestError::Unknown(_)) => ask(cluster, node, Request::Ways, QUICK_TIMEOUT).await,
         answer => answer,
     };
-    match answer {
-        Ok(Response::Links(links)) => Ok(links),
-        Ok(Response::Ways(ways)) => Ok(ways.into_iter().map(Link::from).collect()),
-        Ok(_) => Err("unexpected response type".to_owned()),
-        Err(error) => Err(error.to_string()),
+    match answer? {
+        Response::Links(links) => Ok(links),
+        Response::Ways(ways) => Ok(ways.into_iter().map(Link::from).collect()),
+        _ => Err(ReportError::UnexpectedResponse),
     }
 }
 
 /// How long a node takes to answer.
-pub(crate) async fn ping(cluster: &Cluster, node: NodeId) -> Result<Duration, String> {
-    let begun = Instant::now();
-    let answer = ask(cluster, node, Request::Resting, CLOSED_TIMEOUT).await;
-    answer.map(|_| begun.elapsed()).map_err(|error| error.to_string())
+pub(crate) async fn ping(cluster: &Cluster, node: NodeId) -> Result<Duration, ReportError> {
+    let started = Instant::now();
+    ask(cluster, node, Request::Resting, QUICK_TIMEOUT).await?;
+    Ok(started.elapsed())
 }
 
 /// The uplinks of a node that rest; none where it does not say.
 pub(crate) async fn rests(cluster: &Cluster, node: NodeId) -> Vec<String> {
-    match ask(cluster, node, Request::Resting, CLOSED_TIMEOUT).await {
+    match ask(cluster, node, Request::Resting, QUICK_TIMEOUT).await {
         Ok(Response::Resting(names)) => names,
         _ => Vec::new(),
     }
 }
 
 /// Has an uplink of a node rest for so long; whether it has one of that name.
-pub async fn rest(cluster: &Cluster, node: NodeId, uplink: String, time: Duration) -> Result<bool, String> {
-    match ask(cluster, node, Request::Rest { uplink, time }, TIMEOUT).await {
-        Ok(Response::Rest(is_known)) => Ok(is_known),
-        Ok(_) => Err("unexpected response type".to_owned()),
-        Err(error) => Err(error.to_string()),
+pub async fn rest(cluster: &Cluster, node: NodeId, uplink: String, time: Duration) -> Result<bool, ReportError> {
+    match ask(cluster, node, Request::Rest { uplink, time }, TIMEOUT).await? {
+        Response::Rest(is_known) => Ok(is_known),
+        _ => Err(ReportError::UnexpectedResponse),
     }
 }
 
 /// The replicas that are closed on these nodes, each with for how long. A node that does not answer says nothing.
 pub(crate) async fn closed(cluster: &Cluster, nodes: &[NodeId]) -> Vec<(GroupId, NodeId, Duration)> {
     let asked = nodes.iter().map(|node| async move {
-        match ask(cluster, *node, Request::Closed, CLOSED_TIMEOUT).await {
+        match ask(cluster, *node, Request::Closed, QUICK_TIMEOUT).await {
             Ok(Response::Closed(closed)) => closed.into_iter().map(|(group, time)| (group, *node, time)).collect(),
             _ => Vec::new(),
         }
     });
-    futures_util::future::join_all(asked)
-        .await
-        .into_iter()
-        .flatten()
-        .collect()
+    join_all(asked).await.into_iter().flatten().collect()
 }
 
 async fn ask(cluster: &Cluster, node: NodeId, request: Request, timeout: Duration) -> Result<Response, RequestError> {
@@ -536,7 +539,7 @@ const VERSION: u8 = 1;
 /// How long a node may take to answer.
 const TIMEOUT: Duration = Duration::from_secs(3);
 /// The same for what it knows without looking.
-const CLOSED_TIMEOUT: Duration = Duration::from_secs(1);
+const QUICK_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a node may take to confirm a page of blobs with the voters.
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a node may take to read all mailboxes of a group.
@@ -547,22 +550,25 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_program_that_does_not_know_the_question_has_an_empty_spool_unasked() {
+    fn only_a_version_without_the_request_counts_as_an_empty_spool() {
         let held = SpoolReport {
             messages: 3,
             alone: 1,
             damaged: 0,
         };
-        let (spool, aside) = (|| Ok(Response::Spool(held)), || Ok(Response::SetAside(2)));
+        let (spool, quarantined) = (|| Ok(Response::Spool(held)), || Ok(Response::SetAside(2)));
         let unknown = || Err(RequestError::Unknown("variant 3".to_owned()));
         let late = || Err(RequestError::Call(transport::CallError::NoAnswer(NodeId(2))));
-        assert_eq!(spool_of(spool(), aside()), Some(SpoolReport { damaged: 2, ..held }));
-        assert_eq!(spool_of(spool(), unknown()), Some(held));
-        assert_eq!(spool_of(unknown(), unknown()), Some(SpoolReport::default()));
+        assert_eq!(
+            spool_report(spool(), quarantined()),
+            Some(SpoolReport { damaged: 2, ..held })
+        );
+        assert_eq!(spool_report(spool(), unknown()), Some(held));
+        assert_eq!(spool_report(unknown(), unknown()), Some(SpoolReport::default()));
         for unanswered in [
-            spool_of(late(), aside()),
-            spool_of(spool(), late()),
-            spool_of(aside(), spool()),
+            spool_report(late(), quarantined()),
+            spool_report(spool(), late()),
+            spool_report(quarantined(), spool()),
         ] {
             assert_eq!(unanswered, None);
         }

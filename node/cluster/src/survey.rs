@@ -11,28 +11,31 @@ use tokio::time::Instant;
 
 use crate::Cluster;
 use crate::consistency::{self, Evidence};
-use crate::membership::decommission::{self, leader_of};
-use crate::placement::Known;
+use crate::membership::decommission::{self, Reports, leader_of};
+use crate::placement::ClusterLayout;
 use crate::report;
 
-/// The newest that the directory's majority has; what this node has, where there is no majority: that is when people ask.
-async fn known(cluster: &Cluster) -> Result<Known, AdminError> {
+/// The newest that the directory's majority has; what this node has, where there is no majority: that is when people
+/// ask.
+async fn read_layout(cluster: &Cluster) -> Result<ClusterLayout, AdminError> {
     let unreachable = |error: String| AdminError::new(Kind::Unreachable, error);
-    let known = match Known::read_newest(cluster).await {
-        Ok(known) => known,
-        Err(_) => Known::read(cluster).await.map_err(unreachable)?,
+    let layout = match ClusterLayout::read_confirmed(cluster).await {
+        Ok(layout) => layout,
+        Err(_) => ClusterLayout::read(cluster)
+            .await
+            .map_err(|error| unreachable(error.to_string()))?,
     };
-    if known.nodes.is_empty() {
+    if layout.nodes.is_empty() {
         return Err(unreachable("this node does not have the directory yet".to_owned()));
     }
-    Ok(known)
+    Ok(layout)
 }
 
 /// Every group, as its replicas report it.
 pub fn groups(cluster: &Cluster) -> BoxFuture<'_, Result<Vec<api::Group>, AdminError>> {
     Box::pin(async move {
-        let known = known(cluster).await?;
-        let reports = report::of_all(cluster, &decommission::members(&known), false).await;
+        let layout = read_layout(cluster).await?;
+        let reports = report::collect_reports(cluster, &layout.node_ids(), false).await;
         let numbers = |nodes: &mut dyn Iterator<Item = &NodeId>| nodes.map(|node| node.0).collect::<Vec<_>>();
         let group = |row: &state::rows::GroupRow| {
             let leader = leader_of(&reports, row.group);
@@ -40,10 +43,10 @@ pub fn groups(cluster: &Cluster) -> BoxFuture<'_, Result<Vec<api::Group>, AdminE
                 group: row.group.0,
                 incarnation: row.incarnation.0,
                 wanted: numbers(&mut row.voters.iter()),
-                digests: consistency::digests(&reports, row).to_owned(),
+                digests: consistency::digest_state(&reports, row).to_owned(),
                 accounts: row.account_count,
-                pinned: known.pinned.contains(&row.group),
-                recoveries: known
+                pinned: layout.pinned.contains(&row.group),
+                recoveries: layout
                     .recovered
                     .iter()
                     .filter(|of| of.group == row.group)
@@ -63,7 +66,7 @@ pub fn groups(cluster: &Cluster) -> BoxFuture<'_, Result<Vec<api::Group>, AdminE
             }
             group
         };
-        Ok(known.groups.iter().map(group).collect())
+        Ok(layout.groups.iter().map(group).collect())
     })
 }
 
@@ -80,19 +83,19 @@ fn recovery(row: &state::rows::RecoveredGroupRow) -> api::Recovery {
 /// The progress of decommissioning a node.
 pub fn departure(cluster: &Cluster, node: u64) -> BoxFuture<'_, Result<api::Departure, AdminError>> {
     Box::pin(async move {
-        let known = known(cluster).await?;
-        let row = known.nodes.iter().find(|row| row.node.0 == node);
+        let layout = read_layout(cluster).await?;
+        let row = layout.nodes.iter().find(|row| row.node.0 == node);
         let Some(row) = row else {
-            if known.removed.contains(&NodeId(node)) {
+            if layout.removed.contains(&NodeId(node)) {
                 return Ok(decommission::removed(NodeId(node)));
             }
             return Err(AdminError::new(Kind::NoSuchObject, format!("there is no node {node}")));
         };
-        let reports = report::of_all(cluster, &decommission::members(&known), false).await;
-        let mut departure = decommission::departure(&known, &reports, row);
+        let reports = report::collect_reports(cluster, &layout.node_ids(), false).await;
+        let mut departure = decommission::departure(&layout, &reports, row);
         if departure.state == "drained" && departure.reachable {
             // After the reports, which show that it has nothing left to merge.
-            let groups = decommission::groups_of(&known, row).map(|group| group.group);
+            let groups = decommission::groups_of(&layout, row).map(|group| group.group);
             let groups = groups.filter(|group| *group != GroupId::DIRECTORY).collect();
             decommission::add_handover(&mut departure, report::handover(cluster, row.node, groups).await);
         }
@@ -102,38 +105,38 @@ pub fn departure(cluster: &Cluster, node: u64) -> BoxFuture<'_, Result<api::Depa
 
 /// For how long this node has been unable to reach another one. `None` if it reaches it.
 pub fn unreachable_for(cluster: &Cluster, node: NodeId) -> Option<Duration> {
-    let missed = cluster.health.reach.missed(node);
+    let missed = cluster.health.reachability.unreachable_for(node);
     missed.filter(|_| node != cluster.identity.node())
 }
 
 /// Has every node look at its blobs, and asks until all is seen or the time is up.
 pub fn agreement(cluster: &Cluster) -> BoxFuture<'_, Result<api::Agreement, AdminError>> {
     Box::pin(async move {
-        let begun = Instant::now();
-        let known = known(cluster).await?;
-        let members = decommission::members(&known);
+        let started = Instant::now();
+        let layout = read_layout(cluster).await?;
+        let members = layout.node_ids();
         let mut unmerged = report::unmerged(cluster, &members).await;
-        let mut reports = report::of_all(cluster, &members, true).await;
-        let mut looks = BTreeMap::new();
-        note_looks(&mut looks, &reports);
+        let mut reports = report::collect_reports(cluster, &members, true).await;
+        let mut scans = BTreeMap::new();
+        record_requested_scans(&mut scans, &reports);
         loop {
             let evidence = Evidence {
-                known: &known,
+                layout: &layout,
                 reports: &reports,
-                looks: &looks,
+                scans: &scans,
                 unmerged: &unmerged,
             };
-            let mut agreement = consistency::judge(&evidence);
-            let is_certain = agreement.groups.iter().any(|group| differs(group).is_some());
+            let mut agreement = consistency::check(&evidence);
+            let has_diverged = agreement.groups.iter().any(|group| divergent_replicas(group).is_some());
             let timeout = if reports.values().all(Result::is_ok) {
                 TIMEOUT
             } else {
                 TIMEOUT_WITH_NODES_DOWN
             };
-            if (agreement.agree && agreement.complete) || is_certain || begun.elapsed() >= timeout {
+            if (agreement.agree && agreement.complete) || has_diverged || started.elapsed() >= timeout {
                 for group in &mut agreement.groups {
-                    if let Some((one, others)) = differs(group) {
-                        group.mailboxes = different_mailboxes(cluster, GroupId(group.group), one, &others).await;
+                    if let Some((reference, others)) = divergent_replicas(group) {
+                        group.mailboxes = divergent_mailboxes(cluster, GroupId(group.group), reference, &others).await;
                     }
                 }
                 return Ok(agreement);
@@ -142,44 +145,48 @@ pub fn agreement(cluster: &Cluster) -> BoxFuture<'_, Result<api::Agreement, Admi
             let before = std::mem::replace(&mut unmerged, report::unmerged(cluster, &members).await);
             if before.iter().any(|node| !unmerged.contains(node)) {
                 // The scans so far have not seen the merged mail.
-                looks.clear();
+                scans.clear();
             }
             // A node that was starting missed the request for a fresh scan.
-            let afresh = reports
+            let rescan = reports
                 .iter()
-                .any(|(node, report)| report.is_ok() && !looks.contains_key(node));
-            reports = report::of_all(cluster, &members, afresh).await;
-            if afresh {
-                note_looks(&mut looks, &reports);
+                .any(|(node, report)| report.is_ok() && !scans.contains_key(node));
+            reports = report::collect_reports(cluster, &members, rescan).await;
+            if rescan {
+                record_requested_scans(&mut scans, &reports);
             }
         }
     })
 }
 
 /// Notes which scan of its blobs each node has to finish, unless that is known.
-fn note_looks(looks: &mut BTreeMap<NodeId, u64>, reports: &BTreeMap<NodeId, Result<report::NodeReport, String>>) {
+fn record_requested_scans(scans: &mut BTreeMap<NodeId, u64>, reports: &Reports) {
     for (node, report) in reports {
         if let Ok(report) = report {
-            looks.entry(*node).or_insert(report.wanted_look);
+            scans.entry(*node).or_insert(report.requested_scan);
         }
     }
 }
 
 /// A node whose copy is to be compared with those of others, mailbox by mailbox.
-fn differs(group: &api::GroupAgreement) -> Option<(NodeId, Vec<NodeId>)> {
+fn divergent_replicas(group: &api::GroupAgreement) -> Option<(NodeId, Vec<NodeId>)> {
     let in_state = |state: &str| {
         let found = group.replicas.iter().filter(|replica| replica.state == state);
         found.map(|replica| NodeId(replica.node)).collect::<Vec<_>>()
     };
-    let (right, wrong) = (in_state("agrees"), in_state("differs"));
-    match right.first().or_else(|| wrong.first()) {
-        Some(one) if !wrong.is_empty() => Some((*one, wrong.iter().copied().filter(|node| node != one).collect())),
+    let agreeing = in_state("agrees");
+    let divergent = in_state("differs");
+    match agreeing.first().or_else(|| divergent.first()) {
+        Some(reference) if !divergent.is_empty() => Some((
+            *reference,
+            divergent.iter().copied().filter(|node| node != reference).collect(),
+        )),
         _ => None,
     }
 }
 
-async fn different_mailboxes(cluster: &Cluster, group: GroupId, one: NodeId, others: &[NodeId]) -> Vec<String> {
-    let Ok((index, mine)) = report::mailboxes(cluster, one, group).await else {
+async fn divergent_mailboxes(cluster: &Cluster, group: GroupId, reference: NodeId, others: &[NodeId]) -> Vec<String> {
+    let Ok((index, expected)) = report::mailboxes(cluster, reference, group).await else {
         return Vec::new();
     };
     let mut different: Vec<MailboxDigest> = Vec::new();
@@ -187,8 +194,8 @@ async fn different_mailboxes(cluster: &Cluster, group: GroupId, one: NodeId, oth
         match report::mailboxes(cluster, *other, group).await {
             // Otherwise they are of different times, and it says nothing that they differ.
             Ok((theirs_index, theirs)) if index.is_some() && theirs_index == index => {
-                different.extend(mine.iter().filter(|mailbox| !theirs.contains(mailbox)).cloned());
-                different.extend(theirs.into_iter().filter(|mailbox| !mine.contains(mailbox)));
+                different.extend(expected.iter().filter(|mailbox| !theirs.contains(mailbox)).cloned());
+                different.extend(theirs.into_iter().filter(|mailbox| !expected.contains(mailbox)));
             }
             _ => {}
         }

@@ -21,7 +21,7 @@ const RESERVE_DIVISOR: u64 = 4;
 
 /// Looks after groups that lose their majority, for as long as the node runs.
 pub(crate) async fn run(cluster: Arc<Cluster>) {
-    let (tell, settings) = watch::channel(Settings {
+    let (sender, settings) = watch::channel(Settings {
         after: None,
         after_if_behind: cluster.intervals.alone_if_behind,
         is_stranger: false,
@@ -32,14 +32,11 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
             let run = worker.start();
             let peers = cluster.transport.peers_status();
             let is_stranger = peers.iter().any(|peer| peer.refuses_as_stranger);
-            tell.send_modify(|settings| settings.is_stranger = is_stranger);
-            let read = cluster
-                .store
-                .directory()
-                .query(|reader| reader.setting(SURVIVOR_AFTER.name));
+            sender.send_modify(|settings| settings.is_stranger = is_stranger);
+            let read = cluster.setting(SURVIVOR_AFTER.name);
             // What was known stays known while the directory cannot be read.
             if let Ok(setting) = read.await.inspect_err(|error| run.fail(error)) {
-                tell.send_modify(|settings| settings.after = SURVIVOR_AFTER.duration(setting.as_deref()));
+                sender.send_modify(|settings| settings.after = SURVIVOR_AFTER.duration(setting.as_deref()));
             }
             check_member_list(&cluster).await;
             if pass.is_multiple_of(RESERVE_PASSES)

@@ -14,7 +14,9 @@ use serde::{Deserialize, Serialize};
 use state::{FEATURE_LEVEL, GroupOp};
 use worker::IdleGate;
 
+use crate::error::BoxError;
 use crate::files::{self, FORMAT};
+use crate::report::ReportError;
 use crate::{Cluster, certificate, report};
 
 /// How often a node compares its data directory and the groups that it leads with the cluster's level.
@@ -55,7 +57,7 @@ pub fn versions(cluster: &Cluster) -> BoxFuture<'_, Result<api::Versions, AdminE
         let members = cluster.store.directory().query(|reader| reader.nodes()).await?;
         let asked = members.into_iter().map(|member| async move {
             let answer = report::version(cluster, member.node).await;
-            let not_ready = not_ready(&answer);
+            let not_ready = upgrade_blocker(&answer);
             let (version, max_level) = answer.ok().map(|answer| (answer.version, answer.level)).unzip();
             api::NodeVersion {
                 node: member.node.0,
@@ -73,7 +75,7 @@ pub fn versions(cluster: &Cluster) -> BoxFuture<'_, Result<api::Versions, AdminE
     })
 }
 
-fn not_ready(answer: &Result<NodeVersion, String>) -> Option<String> {
+fn upgrade_blocker(answer: &Result<NodeVersion, ReportError>) -> Option<String> {
     match answer {
         Ok(NodeVersion { level, .. }) if *level >= FEATURE_LEVEL => None,
         Ok(NodeVersion { version, level }) => Some(format!(
@@ -95,10 +97,11 @@ pub(crate) async fn raise_group(cluster: &Cluster, group: GroupId, level: u32) -
 /// Follows the cluster's level.
 pub(crate) async fn run(cluster: Arc<Cluster>) {
     let worker = cluster.workers.register("feature-level");
-    let (mut marked, mut gate) = (1, IdleGate::default());
+    let mut marked = 1;
+    let mut gate = IdleGate::default();
     loop {
         let run = worker.start();
-        if let Err(error) = follow(&cluster, &mut marked, &mut gate).await {
+        if let Err(error) = apply_level(&cluster, &mut marked, &mut gate).await {
             run.fail(&error);
             tracing::debug!(%error, "cannot apply the cluster's feature level; retrying");
         }
@@ -107,11 +110,11 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
     }
 }
 
-async fn follow(
+async fn apply_level(
     cluster: &Cluster,
     marked: &mut u32,
     gate: &mut IdleGate<(u32, Vec<GroupId>)>,
-) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+) -> Result<(), BoxError> {
     let groups = cluster.store.groups();
     let level = groups.level().await?;
     cluster.members.raise_level(level);
@@ -133,7 +136,7 @@ async fn follow(
 }
 
 /// Makes older versions refuse the data directory.
-fn mark_data_directory(cluster: &Cluster, level: u32) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+fn mark_data_directory(cluster: &Cluster, level: u32) -> Result<(), BoxError> {
     let disk = cluster.disk.as_ref();
     if stored_level(disk).is_none_or(|stored| stored < level) {
         files::write(disk, FORMAT, format!("{level}\n").as_bytes())?;

@@ -150,7 +150,7 @@ pub fn of_all(cluster: &Cluster) -> BoxFuture<'_, Result<Vec<api::NodeUplinks>, 
                 node: row.node.0,
                 name: row.name.clone(),
                 site: site_of(row.node).unwrap_or_default(),
-                unanswered: answer.as_ref().err().cloned(),
+                unanswered: answer.as_ref().err().map(ToString::to_string),
                 uplinks: own.unwrap_or_default().iter().map(uplink).collect(),
                 waiting: waiting.get(&row.site).cloned(),
                 ways: links
@@ -180,7 +180,7 @@ pub fn ping(cluster: &Cluster, site: SiteId) -> BoxFuture<'_, Result<Vec<api::Po
                     .as_ref()
                     .ok()
                     .map(|time| u64::try_from(time.as_micros()).unwrap_or(u64::MAX)),
-                unanswered: answer.err(),
+                unanswered: answer.err().map(|error| error.to_string()),
                 uplink: used.map_or_else(String::new, |path| path.uplink.clone()),
                 to: used.map_or_else(String::new, |path| path.to.clone()),
                 through: peer.and_then(|peer| peer.via_relay).map(|relay| relay.0),
@@ -298,7 +298,7 @@ async fn run(cluster: Arc<Cluster>) {
         }
         if let Err(error) = seal_keys::rotate_if_due(&cluster).await {
             run.fail(&error);
-            tracing::debug!(error, "what crosses sites has no new key yet");
+            tracing::debug!(error = error.to_string(), "what crosses sites has no new key yet");
         }
         run.finish();
         worker.tick(POLL_INTERVAL).await;

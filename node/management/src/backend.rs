@@ -538,7 +538,7 @@ impl Backend {
 
     fn blob_status(&self) -> BlobStatus {
         let status = self.cluster.store.blobs().status();
-        let (under_replicated, _) = self.cluster.health.repairs();
+        let (under_replicated, _) = self.cluster.health.blob_totals();
         BlobStatus {
             count: status.blobs,
             bytes: status.bytes,

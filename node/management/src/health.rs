@@ -134,7 +134,7 @@ fn of_groups(cluster: &Cluster, groups: &[GroupStatus], checks: &mut Vec<Check>)
             ..HealthCode::GroupAlone.check(message)
         });
     }
-    for (group, reason) in cluster.health.all_unmerged() {
+    for (group, reason) in cluster.health.merge_errors() {
         checks.push(HealthCode::NotHandedIn.check(format!(
             "group {group} was recovered on another node, and this node's earlier data has not been submitted \
                  for merging yet: {reason}."
@@ -147,10 +147,10 @@ fn of_groups(cluster: &Cluster, groups: &[GroupStatus], checks: &mut Vec<Check>)
             folder.display()
         )));
     }
-    for (account, reason) in cluster.health.all_relocations() {
+    for (account, reason) in cluster.health.move_errors() {
         checks.push(HealthCode::AccountMoveWaits.check(format!("the move of account {account} is stalled: {reason}.")));
     }
-    for (group, reason) in cluster.health.all_not_opened(&cluster.groups) {
+    for (group, reason) in cluster.health.open_errors(&cluster.groups) {
         checks.push(HealthCode::ReplicaNotOpened.check(format!(
             "the replica of group {group} on this node could not be opened: {reason}."
         )));
@@ -213,7 +213,7 @@ fn of_blobs(cluster: &Cluster, blobs: &BlobStatus, checks: &mut Vec<Check>) {
             );
         }
     }
-    let (_, missing) = cluster.health.repairs();
+    let (_, missing) = cluster.health.blob_totals();
     if missing > 0 {
         checks.push(HealthCode::BlobsMissing.check(format!(
             "the bodies of {missing} messages are not on any reachable node."

@@ -16,7 +16,7 @@ use raft::log::GroupKey;
 use serde::{Deserialize, Serialize};
 use state::directory::logins::{LoginChange, PendingLogins};
 use tokio::time::{Instant, sleep};
-use transport::{Class, Handler, Protocol, Refused, Rpc as _, ServiceId};
+use transport::{Class, Handler, Protocol, Refused, ServiceId};
 
 use super::{INTERVAL, TIMEOUT, on_disk};
 use crate::{Cluster, files};
@@ -35,7 +35,7 @@ pub(crate) fn open(cluster: &Arc<Cluster>) {
 }
 
 pub(super) async fn run(cluster: &Cluster) {
-    join(keep_shared(cluster), keep_merging(cluster)).await;
+    join(share_loop(cluster), merge_loop(cluster)).await;
 }
 
 /// Keeps the lockouts and passwords of an ended directory replica in force, in case the link fails before its merge.
@@ -102,17 +102,18 @@ impl PendingStore for Store {
 
     async fn share(&self, change: LoginChange) {
         if let Some(cluster) = self.0.upgrade() {
-            push(&cluster, reachable(&cluster), vec![change]).await;
+            push(&cluster, cluster.reachable_peers(), vec![change]).await;
         }
     }
 }
 
-async fn keep_shared(cluster: &Cluster) -> Infallible {
+async fn share_loop(cluster: &Cluster) -> Infallible {
     let directory = cluster.store.directory();
     let mut pushed: BTreeMap<NodeId, Arc<PendingLogins>> = BTreeMap::new();
     loop {
         directory.wait_for_pending_logins().await;
-        let (pending, mut peers) = (directory.pending_logins(), reachable(cluster));
+        let pending = directory.pending_logins();
+        let mut peers = cluster.reachable_peers();
         pushed.retain(|node, sent| peers.contains(node) && Arc::ptr_eq(sent, &pending));
         peers.retain(|node| !pushed.contains_key(node));
         let changes = pending.values().cloned().collect();
@@ -123,27 +124,25 @@ async fn keep_shared(cluster: &Cluster) -> Infallible {
     }
 }
 
-async fn keep_merging(cluster: &Cluster) -> Infallible {
-    let (directory, worker) = (cluster.store.directory(), cluster.workers.register("pending-logins"));
+async fn merge_loop(cluster: &Cluster) -> Infallible {
+    let directory = cluster.store.directory();
+    let worker = cluster.workers.register("pending-logins");
     loop {
         directory.wait_for_pending_logins().await;
-        let (pending, since) = (directory.pending_logins(), Instant::now());
+        let pending = directory.pending_logins();
+        let since = Instant::now();
         while Arc::ptr_eq(&pending, &directory.pending_logins()) && !pending.is_empty() {
             let run = worker.start();
-            if let Err(error) = directory.merge_pending_logins(since.elapsed() > REFUSED_TIME).await {
+            if let Err(error) = directory
+                .merge_pending_logins(since.elapsed() > UNKNOWN_ACCOUNT_GRACE)
+                .await
+            {
                 run.fail(&error);
             }
             run.finish();
             sleep(INTERVAL).await;
         }
     }
-}
-
-fn reachable(cluster: &Cluster) -> Vec<NodeId> {
-    let members = cluster.members.seed().nodes.into_iter().map(|(node, ..)| node);
-    members
-        .filter(|node| *node != cluster.identity.node() && cluster.transport.is_reachable(*node))
-        .collect()
 }
 
 /// Returns the nodes that have stored the changes.
@@ -158,7 +157,7 @@ async fn push(cluster: &Cluster, nodes: Vec<NodeId>, changes: Vec<LoginChange>) 
 
 const FILE: &str = "pending-logins";
 /// How long a change of an unknown account is kept. After a recovery, the account may still return from an old replica.
-const REFUSED_TIME: Duration = Duration::from_secs(3600);
+const UNKNOWN_ACCOUNT_GRACE: Duration = Duration::from_secs(3600);
 
 #[cfg(test)]
 mod tests {

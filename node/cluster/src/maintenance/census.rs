@@ -32,7 +32,8 @@ pub fn messages_in_sled(cluster: &Cluster) -> BoxFuture<'_, Option<u64>> {
         if last.is_none_or(|(_, expires)| Instant::now() >= expires) {
             // A replica cannot be read while it writes a large merge.
             let counted = timeout(COUNT_TIMEOUT, count(cluster)).await;
-            let (messages, rows) = counted.unwrap_or_else(|_| (last.map_or(0, |last| last.0), 0));
+            let previous = last.map_or(0, |(messages, _)| messages);
+            let (messages, rows) = counted.unwrap_or((previous, 0));
             let expires =
                 Instant::now() + LIFETIME + Duration::from_millis(rows.saturating_mul(LIFETIME_MILLIS_PER_ROW));
             *cluster.health.messages.0.lock() = Some((messages, expires));
@@ -44,7 +45,8 @@ pub fn messages_in_sled(cluster: &Cluster) -> BoxFuture<'_, Option<u64>> {
 
 /// The messages, and the rows that were read.
 async fn count(cluster: &Cluster) -> (u64, u64) {
-    let (mut messages, mut rows) = (0, 0);
+    let mut messages = 0;
+    let mut rows = 0;
     for group in cluster.groups.list() {
         let mut counts = None;
         if group.group() != GroupId::DIRECTORY {

@@ -1,8 +1,11 @@
 //! Keeping a group's blobs where they belong: a task for each group that has a replica here.
 //!
-//! It hears of every blob that the group refers to from now on, and of whom the receipts name; fetches at once what this node
-//! lacks; asks voters that come back for what they lacked; compares everything when it starts or has missed something, and
-//! then again and again in the background, at a small part of the time. Once this node has everything for the first time, it says
+//! It hears of every blob that the group refers to from now on, and of whom the receipts name; fetches at once what
+//! this node
+//! lacks; asks voters that come back for what they lacked; compares everything when it starts or has missed something,
+//! and
+//! then again and again in the background, at a small part of the time. Once this node has everything for the first
+//! time, it says
 //! so in the log (`CaughtUp`).
 //!
 //! Not here: what is compared and counted, and how (`blobstore::Repair`).
@@ -23,7 +26,7 @@ use transport::Rpc;
 use worker::Run;
 
 use crate::Cluster;
-use crate::placement::Known;
+use crate::placement::ClusterLayout;
 
 /// Repairs one group's blobs until the group is gone.
 pub(crate) async fn run(cluster: Arc<Cluster>, group: GroupId) {
@@ -33,46 +36,46 @@ pub(crate) async fn run(cluster: Arc<Cluster>, group: GroupId) {
     };
     let rpc = Arc::clone(&cluster.transport) as Arc<dyn Rpc>;
     let worker = cluster.workers.register(&format!("blob-repair/{}", group.0));
-    let mut keeper = BlobKeeper {
+    let mut task = RepairTask {
         repair: Repair::new(cluster.store.blobs().clone(), rpc, group),
         references: mailstore::references_of(cluster.store.groups())(group),
         group,
         effects,
-        moves: cluster.moves.subscribe(),
-        mend_at: Instant::now(),
+        replica_changes: cluster.replica_changes.subscribe(),
+        next_fetch: Instant::now(),
         caught_up_at: None,
-        look: 0,
-        gone: false,
+        scan: 0,
+        is_closed: false,
         cluster,
     };
-    while !keeper.gone {
-        let pause = keeper.step(&worker.start()).await;
+    while !task.is_closed {
+        let pause = task.step(&worker.start()).await;
         // Idle groups wake together.
         let aligned = worker.tick(PAUSE_MAX).deadline() - Instant::now();
-        keeper.wait(if pause == PAUSE_MAX { aligned } else { pause }).await;
+        task.wait(if pause == PAUSE_MAX { aligned } else { pause }).await;
     }
-    keeper.cluster.health.forget(group);
+    task.cluster.health.forget(group);
 }
 
-struct BlobKeeper {
+struct RepairTask {
     cluster: Arc<Cluster>,
     group: GroupId,
     repair: Repair,
     references: Arc<dyn References>,
     effects: Receiver<Arc<[Effect]>>,
-    moves: watch::Receiver<u64>,
-    mend_at: Instant,
+    replica_changes: watch::Receiver<u64>,
+    next_fetch: Instant,
     /// The entry up to which the state here is the whole one, as long as `CaughtUp` is not written.
     caught_up_at: Option<u64>,
     /// The look at all blobs that was begun last, by an administrator's wish.
-    look: u64,
-    gone: bool,
+    scan: u64,
+    is_closed: bool,
 }
 
-impl BlobKeeper {
+impl RepairTask {
     /// Does what is due. Returns how long there is time.
     async fn step(&mut self, run: &Run<'_>) -> Duration {
-        self.hear();
+        self.drain_effects();
         let node = self.cluster.identity.node();
         let Some(group) = self.cluster.groups.group(self.group) else {
             return PAUSE_MAX;
@@ -84,18 +87,19 @@ impl BlobKeeper {
             return PAUSE_MAX;
         }
         self.repair.set_members(&membership.voters, &membership.learners);
-        let look = self.cluster.health.look();
+        let scan = self.cluster.health.requested_scan();
         // The other nodes of a mirror may be waiting for this one to fetch from the home site.
-        if !membership.voters.contains(&node) && group.mirror().is_none() && self.is_only_handing_in(node).await {
+        if !membership.voters.contains(&node) && group.mirror().is_none() && self.is_surplus_on_drained_node(node).await
+        {
             self.cluster
                 .health
-                .repaired(self.group, blobstore::RepairReport::default());
-            self.cluster.health.looked(self.group, look);
+                .set_blob_report(self.group, blobstore::RepairReport::default());
+            self.cluster.health.set_finished_scan(self.group, scan);
             return REPAIR_EVERY;
         }
-        if look > self.look && (!membership.voters.contains(&node) || is_current(&self.cluster, &group).await) {
-            self.look = look;
-            self.hear();
+        if scan > self.scan && (!membership.voters.contains(&node) || is_current(&self.cluster, &group).await) {
+            self.scan = scan;
+            self.drain_effects();
             self.repair.invalidate_local();
         }
         let catching_up = self.begin_catching_up(&group, membership, node).await;
@@ -103,7 +107,7 @@ impl BlobKeeper {
         if self.group != GroupId::DIRECTORY {
             if self.repair.has_missing_blobs() {
                 // Told before it is fetched, which may take long: who has the bytes must not be removed meanwhile.
-                self.cluster.health.repaired(self.group, self.repair.report());
+                self.cluster.health.set_blob_report(self.group, self.repair.report());
             }
             match self.repair_step().await {
                 Ok(next) => pause = next,
@@ -114,15 +118,15 @@ impl BlobKeeper {
                     tracing::warn!(group = %self.group, %error, "cannot repair blobs now");
                 }
             }
-            self.cluster.health.repaired(self.group, self.repair.report());
+            self.cluster.health.set_blob_report(self.group, self.repair.report());
             if self.repair.is_verified_locally() {
-                self.cluster.health.looked(self.group, self.look);
+                self.cluster.health.set_finished_scan(self.group, self.scan);
             }
         }
         if catching_up {
             self.end_catching_up(node).await;
         }
-        if catching_up || look > self.look {
+        if catching_up || scan > self.scan {
             pause = pause.min(REPAIR_EVERY);
         }
         pause
@@ -130,16 +134,17 @@ impl BlobKeeper {
 
     async fn repair_step(&mut self) -> Result<Duration, blobstore::BlobError> {
         // Not all groups at once: each step reads names and looks at files.
-        let turns = match self.cluster.store.groups().mirror(self.group) {
-            Some(_) => &self.cluster.health.mirrors.turns,
-            None => &self.cluster.repair_turns,
+        let permits = match self.cluster.store.groups().mirror(self.group) {
+            Some(_) => &self.cluster.health.mirrors.permits,
+            None => &self.cluster.repair_permits,
         };
-        let Ok(_turn) = turns.acquire().await else {
+        let Ok(_permit) = permits.acquire().await else {
             return Ok(PAUSE_MAX);
         };
         let references = Arc::clone(&self.references);
-        if self.repair.has_missing_blobs() && Instant::now() >= self.mend_at {
-            let (began, before) = (Instant::now(), self.repair.report());
+        if self.repair.has_missing_blobs() && Instant::now() >= self.next_fetch {
+            let began = Instant::now();
+            let before = self.repair.report();
             self.repair.repair_missing(references.as_ref()).await?;
             let after = self.repair.report();
             let has_helped =
@@ -147,25 +152,27 @@ impl BlobKeeper {
             let pause = match has_helped {
                 // There may be more: not everything that is lacking is listed at once.
                 true => REPAIR_EVERY,
-                false => (began.elapsed() * COST).clamp(REPAIR_EVERY, PAUSE_MAX),
+                false => (began.elapsed() * PAUSE_FACTOR).clamp(REPAIR_EVERY, PAUSE_MAX),
             };
-            self.mend_at = Instant::now() + pause;
+            self.next_fetch = Instant::now() + pause;
         }
         let began = Instant::now();
         let compared = self.repair.compare_when_due(references.as_ref()).await?;
         let pause = match compared {
             Compared::Soon => Duration::ZERO,
-            Compared::Page => (began.elapsed() * COST).clamp(PAGE_PAUSE_MIN, PAUSE_MAX),
+            Compared::Page => (began.elapsed() * PAUSE_FACTOR).clamp(PAGE_PAUSE_MIN, PAUSE_MAX),
             Compared::End => PAUSE_MAX,
         };
         if self.repair.has_missing_blobs() {
-            return Ok(pause.min(self.mend_at.saturating_duration_since(Instant::now())));
+            return Ok(pause.min(self.next_fetch.saturating_duration_since(Instant::now())));
         }
         Ok(pause)
     }
 
-    /// Whether this replica is to say that it has everything: under each membership anew, so that whoever voted before may let
-    /// its blobs go, and what was said before a replica was added anew says nothing; and again and again while it is to vote and
+    /// Whether this replica is to say that it has everything: under each membership anew, so that whoever voted before
+    /// may let
+    /// its blobs go, and what was said before a replica was added anew says nothing; and again and again while it is to
+    /// vote and
     /// does not yet. The state here has to be the whole one before it can say which blobs are needed.
     async fn begin_catching_up(&mut self, group: &raft::Group, membership: &MembershipStatus, node: NodeId) -> bool {
         let recorded = self
@@ -178,7 +185,7 @@ impl BlobKeeper {
             return false;
         };
         let is_old = recorded.caught_up < membership.index.max(1);
-        if !is_old && (membership.voters.contains(&node) || !self.is_to_vote(node).await) {
+        if !is_old && (membership.voters.contains(&node) || !self.is_planned_voter(node).await) {
             self.caught_up_at = None;
             return false;
         }
@@ -189,7 +196,7 @@ impl BlobKeeper {
         }
         if self.caught_up_at.is_none() && group.read_barrier(BARRIER_TIMEOUT).await.is_ok() {
             self.caught_up_at = group.status().applied;
-            self.hear();
+            self.drain_effects();
             self.repair.invalidate_local();
         }
         true
@@ -197,57 +204,60 @@ impl BlobKeeper {
 
     /// Whether this is a surplus replica on a drained node, which copies no blobs. A removed node that returns has one
     /// of every group, and its disk may be too small for them.
-    async fn is_only_handing_in(&self, node: NodeId) -> bool {
+    async fn is_surplus_on_drained_node(&self, node: NodeId) -> bool {
         let directory = self.cluster.store.directory();
         if !directory.query(|reader| reader.is_leaving(node)).await.unwrap_or(false) {
             return false;
         }
-        let known = Known::read(&self.cluster).await.unwrap_or_default();
-        known.group(self.group).is_some_and(|row| known.is_surplus(row, node))
+        let layout = ClusterLayout::read(&self.cluster).await.unwrap_or_default();
+        layout.group(self.group).is_some_and(|row| layout.is_surplus(row, node))
     }
 
     /// Whether the plan wants this node to vote in the group.
-    async fn is_to_vote(&self, node: NodeId) -> bool {
+    async fn is_planned_voter(&self, node: NodeId) -> bool {
         let directory = self.cluster.store.directory();
         let row = directory.query(|reader| reader.group(self.group)).await;
         row.is_ok_and(|row| row.is_some_and(|row| row.voters.contains(&node)))
     }
 
     async fn end_catching_up(&mut self, node: NodeId) {
-        let is_whole = self.group == GroupId::DIRECTORY || self.repair.is_complete_locally() || self.has_what_is_left();
-        let Some(index) = self.caught_up_at.filter(|_| is_whole) else {
+        let has_all_blobs =
+            self.group == GroupId::DIRECTORY || self.repair.is_complete_locally() || self.has_all_surviving_blobs();
+        let Some(index) = self.caught_up_at.filter(|_| has_all_blobs) else {
             return;
         };
         let op = GroupOp::CaughtUp { replica: node, index };
         if let Err(error) = self.cluster.store.propose_group_op(self.group, op).await {
-            tracing::debug!(group = %self.group, %error, "caught up, but that could not be written now");
+            tracing::debug!(group = %self.group, %error, "cannot commit `CaughtUp` now");
         }
     }
 
-    /// Whether this node has every blob that anybody has, in a group that was recovered from one replica. What was lost then would
-    /// keep every new node from voting, and the group from bearing another loss. Should the bytes come back, they are copied.
-    fn has_what_is_left(&self) -> bool {
+    /// Whether this node has every blob that anybody has, in a group that was recovered from one replica. What was lost
+    /// then would
+    /// keep every new node from voting, and the group from bearing another loss. Should the bytes come back, they are
+    /// copied.
+    fn has_all_surviving_blobs(&self) -> bool {
         let group = self.cluster.groups.group(self.group);
         let is_recovered = group.is_some_and(|group| group.incarnation().recoveries() > 0);
         is_recovered && self.repair.has_what_is_left()
     }
 
     /// Takes the changes that are there already.
-    fn hear(&mut self) {
+    fn drain_effects(&mut self) {
         loop {
             match self.effects.try_recv() {
-                Ok(changes) => self.take(&changes),
+                Ok(changes) => self.apply_effects(&changes),
                 Err(TryRecvError::Lagged(_)) => self.repair.missed_changes(),
                 Err(TryRecvError::Empty) => return,
                 Err(TryRecvError::Closed) => {
-                    self.gone = true;
+                    self.is_closed = true;
                     return;
                 }
             }
         }
     }
 
-    fn take(&mut self, changes: &[Effect]) {
+    fn apply_effects(&mut self, changes: &[Effect]) {
         for change in changes {
             match change {
                 Effect::BlobAdded { blob, holders } => self.repair.added(*blob, holders),
@@ -261,35 +271,35 @@ impl BlobKeeper {
     /// Waits so long, or until something has happened that makes a step worth while.
     async fn wait(&mut self, pause: Duration) {
         let mut until = Instant::now() + pause;
-        while !self.gone && Instant::now() < until {
+        while !self.is_closed && Instant::now() < until {
             tokio::select! {
-                biased;
-                moved = self.moves.changed() => {
-                    self.gone |= moved.is_err();
-                    self.mend_at = Instant::now();
-                    return;
-                }
-                heard = self.effects.recv() => match heard {
-                    Ok(changes) => {
-                        let was_lacking = self.repair.has_missing_blobs();
-                        self.take(&changes);
-                        if !was_lacking && self.repair.has_missing_blobs() {
-                            // A little later: a put that was slow may still come to its end.
-                            self.mend_at = self.mend_at.max(Instant::now() + REPAIR_FIRST);
-                            until = until.min(self.mend_at);
+                            biased;
+            changed = self.replica_changes.changed() => {
+            self.is_closed |= changed.is_err();
+                                self.next_fetch = Instant::now();
+                                return;
+                            }
+                            received = self.effects.recv() => match received {
+                                Ok(changes) => {
+                                    let was_lacking = self.repair.has_missing_blobs();
+                                    self.apply_effects(&changes);
+                                    if !was_lacking && self.repair.has_missing_blobs() {
+                                        // A little later: a put that was slow may still come to its end.
+                                        self.next_fetch = self.next_fetch.max(Instant::now() + REPAIR_FIRST);
+                                        until = until.min(self.next_fetch);
+                                    }
+                                    if changes.contains(&Effect::Replaced) {
+                                        return;
+                                    }
+                                }
+                                Err(RecvError::Lagged(_)) => {
+                                    self.repair.missed_changes();
+                                    return;
+                                }
+                                Err(RecvError::Closed) => self.is_closed = true,
+                            },
+                            () = tokio::time::sleep_until(until) => {}
                         }
-                        if changes.contains(&Effect::Replaced) {
-                            return;
-                        }
-                    }
-                    Err(RecvError::Lagged(_)) => {
-                        self.repair.missed_changes();
-                        return;
-                    }
-                    Err(RecvError::Closed) => self.gone = true,
-                },
-                () = tokio::time::sleep_until(until) => {}
-            }
         }
         // Steps that follow each other at once let others go on.
         tokio::task::yield_now().await;
@@ -303,9 +313,9 @@ async fn is_current(cluster: &Cluster, group: &raft::Group) -> bool {
 }
 
 /// What makes a look at a group's blobs worth while when it changes: groups, memberships, and who is connected.
-type Moves = (Vec<(GroupId, u64)>, Vec<NodeId>);
+type ReplicaState = (Vec<(GroupId, u64)>, Vec<NodeId>);
 
-fn what_moves(cluster: &Cluster) -> Moves {
+fn replica_state(cluster: &Cluster) -> ReplicaState {
     let groups = cluster.groups.list();
     let memberships = groups
         .iter()
@@ -321,24 +331,24 @@ fn what_moves(cluster: &Cluster) -> Moves {
 }
 
 /// Tells every group's task when something has moved: whoever waits for `CaughtUp` or for a copy is not to wait long.
-pub(crate) async fn watch_moves(cluster: Arc<Cluster>) {
+pub(crate) async fn watch_replicas(cluster: Arc<Cluster>) {
     let worker = cluster.workers.register("blob-repair-trigger");
-    let mut before = what_moves(&cluster);
+    let mut before = replica_state(&cluster);
     loop {
-        worker.tick(MOVES_POLL).await;
+        worker.tick(REPLICA_POLL).await;
         let _run = worker.start();
-        let now = what_moves(&cluster);
+        let now = replica_state(&cluster);
         if now != before {
             before = now;
-            cluster.moves.send_modify(|count| *count = count.wrapping_add(1));
+            cluster.notify_replica_change();
         }
     }
 }
 
 /// How many groups repair at a time.
-pub(crate) const TURNS: usize = 4;
+pub(crate) const CONCURRENT_REPAIRS: usize = 4;
 /// What is done in the background, or again and again, is followed by a pause of this many times its length.
-const COST: u32 = 20;
+const PAUSE_FACTOR: u32 = 20;
 /// The longest pause.
 const PAUSE_MAX: Duration = Duration::from_secs(30);
 /// The shortest pause between two pages in the background.
@@ -350,4 +360,4 @@ const REPAIR_FIRST: Duration = Duration::from_millis(500);
 /// How long a confirmation by the majority may take.
 const BARRIER_TIMEOUT: Duration = Duration::from_secs(5);
 /// Between two looks at memberships and connections.
-const MOVES_POLL: Duration = Duration::from_millis(250);
+const REPLICA_POLL: Duration = Duration::from_millis(250);

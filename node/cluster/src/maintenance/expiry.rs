@@ -20,7 +20,8 @@ const RECHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 pub(super) async fn run(cluster: Arc<Cluster>) {
     let worker = cluster.workers.register("trash-expiry");
-    let (mut expiries, mut last_pass) = (BTreeMap::new(), Instant::now());
+    let mut expiries = BTreeMap::new();
+    let mut last_pass = Instant::now();
     loop {
         worker.tick(SETTING_INTERVAL).await;
         let run = worker.start();
@@ -32,7 +33,7 @@ pub(super) async fn run(cluster: Arc<Cluster>) {
         }
         last_pass = Instant::now();
         for group in cluster.store.groups().groups_at_home() {
-            if !leads(&cluster, group) {
+            if !leads_mailbox_group(&cluster, group) {
                 continue;
             }
             let expiry = expiries
@@ -40,7 +41,7 @@ pub(super) async fn run(cluster: Arc<Cluster>) {
                 .or_insert_with(|| Expiry::new(cluster.store.clone(), group));
             // An administrator who has set too short a time can stop the pass.
             let outdated = async {
-                while leads(&cluster, group) && lifetime(&cluster).await == Some(wanted) {
+                while leads_mailbox_group(&cluster, group) && lifetime(&cluster).await == Some(wanted) {
                     sleep(RECHECK_INTERVAL).await;
                 }
             };
@@ -59,11 +60,10 @@ pub(super) async fn run(cluster: Arc<Cluster>) {
 
 /// `None` if expiry is off or the directory cannot be read.
 async fn lifetime(cluster: &Cluster) -> Option<Duration> {
-    let directory = cluster.store.directory();
-    let stored = directory.query(|reader| reader.setting(TRASH_EXPIRE_AFTER.name)).await;
+    let stored = cluster.setting(TRASH_EXPIRE_AFTER.name).await;
     TRASH_EXPIRE_AFTER.duration(stored.ok()?.as_deref())
 }
 
-fn leads(cluster: &Cluster, group: GroupId) -> bool {
-    group != GroupId::DIRECTORY && cluster.groups.group(group).is_some_and(|group| group.is_leader())
+fn leads_mailbox_group(cluster: &Cluster, group: GroupId) -> bool {
+    group != GroupId::DIRECTORY && crate::leads(&cluster.groups, group)
 }

@@ -1,6 +1,7 @@
 //! The bytes of messages that came to other nodes while these were alone, and of whose changes this node has a copy.
 //!
-//! New ones are stored here as on any voter. Here are those that came before this node had caught up, or that it refused: without them
+//! New ones are stored here as on any voter. Here are those that came before this node had caught up, or that it
+//! refused: without them
 //! a copy would hand in messages that nobody can read.
 
 use std::collections::VecDeque;
@@ -15,7 +16,7 @@ use crate::Cluster;
 /// Between two looks.
 const PAUSE: Duration = Duration::from_secs(1);
 /// Blobs that are tried again with each look.
-const TRIED_AGAIN: usize = 16;
+const RETRIES_PER_PASS: usize = 16;
 
 pub(super) async fn run(cluster: Arc<Cluster>) {
     let worker = cluster.workers.register("survivor-blobs");
@@ -47,7 +48,7 @@ pub(super) async fn run(cluster: Arc<Cluster>) {
             // Merged: the group's own repair looks after them.
             lacking.clear();
         }
-        for _ in 0..lacking.len().min(TRIED_AGAIN) {
+        for _ in 0..lacking.len().min(RETRIES_PER_PASS) {
             if let Some(blob) = lacking.pop_front()
                 && !fetch(&cluster, blob).await
             {

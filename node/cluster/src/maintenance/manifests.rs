@@ -1,8 +1,10 @@
 //! Writing each group's manifest, and making it right when it missed changes.
 //!
-//! Invariant: behind a mark `applied` stands every change up to that entry of the log. Where the last mark of an earlier life
+//! Invariant: behind a mark `applied` stands every change up to that entry of the log. Where the last mark of an
+//! earlier life
 //! is below what the replica has applied before anybody listened, or the listener lagged, or a snapshot was installed,
-//! everything is told anew (`resync`) while changes go on. The same is done, in a new file, when the greater part of a group's
+//! everything is told anew (`resync`) while changes go on. The same is done, in a new file, when the greater part of a
+//! group's
 //! manifest is dead; the files from before are removed only when all that is on the disk.
 //!
 //! Not here: what a line says (`state::manifest`), files (`blobstore`).
@@ -12,7 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use blobstore::{BlobError, Manifest, ManifestLine};
-use consensus::Consensus;
+use consensus::{Consensus, QueryError};
 use core_types::limits::PROPOSE_RESERVE_BYTES;
 use core_types::{GroupId, Incarnation};
 use parking_lot::{Mutex, MutexGuard};
@@ -25,6 +27,7 @@ use tokio::time::{Instant, timeout_at};
 use worker::{Run, Worker};
 
 use crate::Cluster;
+use crate::error::BoxError;
 use crate::maintenance::Health;
 
 /// The writers of this node's manifests.
@@ -50,8 +53,19 @@ impl Manifests {
     }
 }
 
+/// Why a manifest cannot be rebuilt now.
+#[derive(Debug, thiserror::Error)]
+enum ManifestError {
+    #[error(transparent)]
+    Query(#[from] QueryError),
+    #[error(transparent)]
+    File(#[from] BlobError),
+    #[error("changes were missed meanwhile")]
+    MissedChanges,
+}
+
 /// What a writer works with.
-struct Book<'a> {
+struct Context<'a> {
     manifest: &'a Manifest,
     groups: &'a Arc<dyn Consensus>,
     health: &'a Health,
@@ -73,7 +87,7 @@ struct Writer {
     /// Changes were missed since the last resync began.
     has_missed: bool,
     /// Octets that the files had when they were last looked at to be made smaller.
-    looked_bytes: u64,
+    checked_bytes: u64,
 }
 
 /// Writes the group's manifest until it is aborted. It subscribes before it is polled, so that [`finish`] finds every
@@ -95,7 +109,7 @@ pub(crate) fn write(
             marked: None,
             has_gap: false,
             has_missed: false,
-            looked_bytes: 0,
+            checked_bytes: 0,
         }));
         let locked = Arc::clone(&writer).try_lock_owned().ok();
         cluster.manifests.writers.lock().insert(group, writer);
@@ -106,20 +120,20 @@ pub(crate) fn write(
             return;
         };
         let applied_by = applied_by(&cluster);
-        let book = Book {
+        let context = Context {
             manifest: &cluster.manifest,
             groups: cluster.store.groups(),
             health: &cluster.health,
             applied: &applied_by,
         };
-        writer.read_mark(&book).await;
+        writer.read_mark(&context).await;
         let worker = cluster.workers.register(&format!("manifest/{}", group.0));
-        writer.run(&book, &worker, &cluster.manifests).await;
+        writer.run(&context, &worker, &cluster.manifests).await;
     }
 }
 
 /// Deletes the manifest of a replica that this node has deleted.
-pub(crate) async fn remove(cluster: &Cluster, group: GroupId) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+pub(crate) async fn remove(cluster: &Cluster, group: GroupId) -> Result<(), BoxError> {
     let writers = &cluster.manifests.writers;
     let writer = writers.lock().get(&group).cloned();
     // A writer holds its lock until it ends.
@@ -146,7 +160,8 @@ fn applied_by(cluster: &Cluster) -> impl Fn(GroupId) -> Option<u64> + Send + Syn
     move |group| groups.group(group)?.applied_index()
 }
 
-/// Takes what is left when no group applies anything any more. The tasks that write have ended; `replicas` are the ones that
+/// Takes what is left when no group applies anything any more. The tasks that write have ended; `replicas` are the ones
+/// that
 /// were open, which are not found any more once they are stopped.
 pub(crate) async fn finish(cluster: &Cluster, replicas: &[Group]) {
     let writers = std::mem::take(&mut *cluster.manifests.writers.lock());
@@ -154,7 +169,7 @@ pub(crate) async fn finish(cluster: &Cluster, replicas: &[Group]) {
         let replica = replicas.iter().find(|replica| replica.group() == group)?;
         replica.status().applied
     };
-    let book = Book {
+    let context = Context {
         manifest: &cluster.manifest,
         groups: cluster.store.groups(),
         health: &cluster.health,
@@ -163,9 +178,9 @@ pub(crate) async fn finish(cluster: &Cluster, replicas: &[Group]) {
     for writer in writers.into_values() {
         let mut writer = writer.lock().await;
         if writer.applied_before.is_some() {
-            writer.read_mark(&book).await;
+            writer.read_mark(&context).await;
         }
-        writer.mark(&book);
+        writer.mark(&context);
     }
     if let Err(error) = cluster.manifest.sync().await {
         tracing::warn!(%error, "cannot sync the manifest");
@@ -173,8 +188,8 @@ pub(crate) async fn finish(cluster: &Cluster, replicas: &[Group]) {
 }
 
 impl Writer {
-    async fn read_mark(&mut self, book: &Book<'_>) {
-        let marked = last_mark(book.manifest, self.group, self.incarnation).await;
+    async fn read_mark(&mut self, context: &Context<'_>) {
+        let marked = last_mark(context.manifest, self.group, self.incarnation).await;
         self.marked = marked.unwrap_or_else(|error| {
             tracing::warn!(group = %self.group, %error, "cannot read the manifest; rebuilding it");
             None
@@ -182,16 +197,16 @@ impl Writer {
         self.has_gap = self.marked < self.applied_before.take();
     }
 
-    async fn run(&mut self, book: &Book<'_>, worker: &Worker, manifests: &Manifests) {
+    async fn run(&mut self, context: &Context<'_>, worker: &Worker, manifests: &Manifests) {
         let mut mark_at = worker.tick(MARK_EVERY).deadline();
         let mut compact_at = Instant::now() + COMPACT_POLL;
         loop {
             let run = worker.start();
             if self.has_gap {
-                self.close_gap(book, &run).await;
+                self.close_gap(context, &run).await;
             }
             if let Some(request) = manifests.rewrite_request(self.group).filter(|_| !self.has_gap) {
-                match self.rewrite(book).await {
+                match self.rewrite(context).await {
                     Ok(()) => manifests
                         .rewrites()
                         .retain(|group, latest| (*group, *latest) != (self.group, request)),
@@ -199,201 +214,202 @@ impl Writer {
                 }
             }
             if Instant::now() >= compact_at {
-                self.look_and_compact(book, &run).await;
+                self.try_compact(context, &run).await;
                 compact_at = Instant::now() + COMPACT_POLL;
             }
             if Instant::now() >= mark_at {
-                self.mark(book);
+                self.mark(context);
                 mark_at = worker.tick(MARK_EVERY).deadline();
             }
             run.finish();
             match timeout_at(mark_at, self.effects.recv()).await {
-                Ok(Ok(changes)) => self.take(book, &changes),
-                Ok(Err(RecvError::Lagged(missed))) => self.lagged(book, missed),
+                Ok(Ok(changes)) => self.apply_effects(context, &changes),
+                Ok(Err(RecvError::Lagged(missed))) => self.handle_lagged(context, missed),
                 Ok(Err(RecvError::Closed)) => return,
                 Err(_) => {}
             }
         }
     }
 
-    fn take(&mut self, book: &Book<'_>, changes: &[Effect]) {
+    fn apply_effects(&mut self, context: &Context<'_>, changes: &[Effect]) {
         for effect in changes {
             match effect {
                 Effect::Manifest(entry) => {
-                    self.append(book, &entry.line);
+                    self.append(context, &entry.line);
                 }
-                Effect::Replaced => self.replaced(book),
+                Effect::Replaced => self.handle_replaced(context),
                 _ => {}
             }
         }
     }
 
     /// Adds a line; octets that wait to be written.
-    fn append(&mut self, book: &Book<'_>, line: &str) -> usize {
-        match book.manifest.append(self.group, line) {
+    fn append(&mut self, context: &Context<'_>, line: &str) -> usize {
+        match context.manifest.append(self.group, line) {
             Ok(waiting) => waiting,
             Err(error) => {
                 tracing::warn!(group = %self.group, %error, "cannot write a manifest line");
-                book.health.manifest_gap(self.group);
+                context.health.set_manifest_gap(self.group);
                 0
             }
         }
     }
 
     /// The replica has another state now.
-    fn replaced(&mut self, book: &Book<'_>) {
+    fn handle_replaced(&mut self, context: &Context<'_>) {
         tracing::info!(group = %self.group, "the replica's state was replaced; rebuilding its manifest");
-        self.missed(book);
+        self.note_missed_changes(context);
     }
 
-    fn lagged(&mut self, book: &Book<'_>, missed: u64) {
+    fn handle_lagged(&mut self, context: &Context<'_>, missed: u64) {
         tracing::info!(group = %self.group, missed, "the manifest missed changes; rebuilding it");
-        self.missed(book);
+        self.note_missed_changes(context);
     }
 
-    fn missed(&mut self, book: &Book<'_>) {
-        book.health.manifest_gap(self.group);
+    fn note_missed_changes(&mut self, context: &Context<'_>) {
+        context.health.set_manifest_gap(self.group);
         self.has_gap = true;
         self.has_missed = true;
     }
 
-    /// Takes what is there already. Whatever was applied before is told then, unless there is a gap. Returns whether the replica
+    /// Takes what is there already. Whatever was applied before is told then, unless there is a gap. Returns whether
+    /// the replica
     /// is still the one that is listened to.
-    fn drain(&mut self, book: &Book<'_>) -> bool {
+    fn drain(&mut self, context: &Context<'_>) -> bool {
         loop {
             match self.effects.try_recv() {
-                Ok(changes) => self.take(book, &changes),
-                Err(TryRecvError::Lagged(missed)) => self.lagged(book, missed),
+                Ok(changes) => self.apply_effects(context, &changes),
+                Err(TryRecvError::Lagged(missed)) => self.handle_lagged(context, missed),
                 Err(TryRecvError::Empty) => return true,
                 Err(TryRecvError::Closed) => return false,
             }
         }
     }
 
-    fn mark(&mut self, book: &Book<'_>) {
-        let applied = (book.applied)(self.group);
-        let is_heard = self.drain(book);
+    fn mark(&mut self, context: &Context<'_>) {
+        let applied = (context.applied)(self.group);
+        let is_subscribed = self.drain(context);
         if let Some(index) = applied
             && self.marked != applied
-            && is_heard
+            && is_subscribed
             && !self.has_gap
         {
-            self.append(book, &manifest::applied(self.incarnation, index));
+            self.append(context, &manifest::applied(self.incarnation, index));
             self.marked = applied;
         }
     }
 
-    async fn close_gap(&mut self, book: &Book<'_>, run: &Run<'_>) {
-        match self.resync(book).await {
+    async fn close_gap(&mut self, context: &Context<'_>, run: &Run<'_>) {
+        match self.resync(context).await {
             Ok(()) if self.has_gap => {}
             Ok(()) => {
-                self.mark(book);
-                book.health.manifest_whole(self.group);
+                self.mark(context);
+                context.health.clear_manifest_gap(self.group);
             }
             // The replica is leaving this node, or is being rebuilt.
-            Err(_) if !book.groups.groups().contains(&self.group) => {}
+            Err(_) if !context.groups.groups().contains(&self.group) => {}
             Err(error) => {
                 run.fail(&error);
                 tracing::warn!(group = %self.group, %error, "cannot rebuild the manifest now");
-                book.health.manifest_gap(self.group);
-                tokio::time::sleep(RESYNC_AGAIN).await;
+                context.health.set_manifest_gap(self.group);
+                tokio::time::sleep(RESYNC_RETRY_INTERVAL).await;
             }
         }
     }
 
-    /// Tells everything anew. Each page is followed by the changes since, so that the last word on a message is the right
-    /// one. There is a gap until it has come to its end: wherever it is stopped, no mark follows. Ends early, with the gap, when
+    /// Tells everything anew. Each page is followed by the changes since, so that the last word on a message is the
+    /// right
+    /// one. There is a gap until it has come to its end: wherever it is stopped, no mark follows. Ends early, with the
+    /// gap, when
     /// changes were missed meanwhile.
-    async fn resync(&mut self, book: &Book<'_>) -> Result<(), String> {
+    async fn resync(&mut self, context: &Context<'_>) -> Result<(), ManifestError> {
         self.has_gap = true;
         self.has_missed = false;
-        self.append(book, &manifest::resync());
+        self.append(context, &manifest::resync());
         let mut place = Some(Place::default());
         while let Some(from) = place {
-            let kind = self.kind;
-            let page = book
-                .groups
-                .query(self.group, |view| manifest::page(view, kind, from, PAGE_LINES))
-                .await
-                .map_err(|error| error.to_string())?;
+            let page = self.read_page(context, from).await?;
             let mut waiting = 0;
             for line in &page.lines {
-                waiting = self.append(book, line);
+                waiting = self.append(context, line);
             }
-            self.drain(book);
+            self.drain(context);
             if self.has_missed {
                 return Ok(());
             }
             if waiting > WAITING_BYTES_MAX {
-                book.manifest.sync().await.map_err(|error| error.to_string())?;
+                context.manifest.sync().await?;
             }
             place = page.next;
         }
-        self.append(book, &manifest::resync_end());
+        self.append(context, &manifest::resync_end());
         self.has_gap = false;
         Ok(())
     }
 
-    async fn look_and_compact(&mut self, book: &Book<'_>, run: &Run<'_>) {
-        match self.compact(book, COMPACT_BYTES_MIN).await {
+    async fn try_compact(&mut self, context: &Context<'_>, run: &Run<'_>) {
+        match self.compact(context, COMPACT_BYTES_MIN).await {
             Ok(false) => {}
             Ok(true) => tracing::info!(group = %self.group, "manifest compacted"),
             Err(error) => {
                 run.fail(&error);
                 tracing::warn!(group = %self.group, %error, "cannot compact the manifest now");
-                self.looked_bytes = 0;
+                self.checked_bytes = 0;
             }
         }
     }
 
-    /// Tells everything anew in a new file and removes the others, if they have so many octets and the greater part of them is
+    /// Tells everything anew in a new file and removes the others, if they have so many octets and the greater part of
+    /// them is
     /// dead. A crash at any time leaves the old files, or the new one with all of it, or both, which say the same.
-    async fn compact(&mut self, book: &Book<'_>, bytes_min: u64) -> Result<bool, String> {
-        let told = |error: BlobError| error.to_string();
-        let bytes = book.manifest.size_bytes(self.group).await.map_err(told)?;
+    async fn compact(&mut self, context: &Context<'_>, bytes_min: u64) -> Result<bool, ManifestError> {
+        let bytes = context.manifest.size_bytes(self.group).await?;
         // Counting what lives reads the whole state: not again before there is some more.
-        if bytes < bytes_min.max(self.looked_bytes + self.looked_bytes / 4) {
+        if bytes < bytes_min.max(self.checked_bytes + self.checked_bytes / 4) {
             return Ok(false);
         }
-        let live_bytes = self.live_bytes(book).await?;
-        self.looked_bytes = bytes;
-        let has_room = book.manifest.free_bytes().await.map_err(told)? > live_bytes + PROPOSE_RESERVE_BYTES;
+        let live_bytes = self.live_bytes(context).await?;
+        self.checked_bytes = bytes;
+        let has_room = context.manifest.free_bytes().await? > live_bytes + PROPOSE_RESERVE_BYTES;
         if bytes <= 2 * live_bytes || !has_room || self.has_gap {
             return Ok(false);
         }
-        self.rewrite(book).await?;
-        self.looked_bytes = live_bytes;
+        self.rewrite(context).await?;
+        self.checked_bytes = live_bytes;
         Ok(true)
     }
 
-    async fn rewrite(&mut self, book: &Book<'_>) -> Result<(), String> {
-        let told = |error: BlobError| error.to_string();
-        let old = book.manifest.begin_file(self.group).await.map_err(told)?;
+    async fn rewrite(&mut self, context: &Context<'_>) -> Result<(), ManifestError> {
+        let old = context.manifest.begin_file(self.group).await?;
         // What was begun and does not come to its end leaves a gap.
-        self.resync(book).await?;
+        self.resync(context).await?;
         if self.has_gap {
-            return Err("changes were missed meanwhile".to_owned());
+            return Err(ManifestError::MissedChanges);
         }
-        self.mark(book);
-        book.manifest.sync().await.map_err(told)?;
-        book.manifest.remove_files(old).await.map_err(told)
+        self.mark(context);
+        context.manifest.sync().await?;
+        Ok(context.manifest.remove_files(old).await?)
     }
 
     /// Octets of the lines that would be written now.
-    async fn live_bytes(&mut self, book: &Book<'_>) -> Result<u64, String> {
-        let (mut place, mut bytes) = (Some(Place::default()), 0);
+    async fn live_bytes(&mut self, context: &Context<'_>) -> Result<u64, ManifestError> {
+        let mut place = Some(Place::default());
+        let mut bytes = 0;
         while let Some(from) = place {
-            let kind = self.kind;
-            let page = book
-                .groups
-                .query(self.group, |view| manifest::page(view, kind, from, PAGE_LINES))
-                .await
-                .map_err(|error| error.to_string())?;
+            let page = self.read_page(context, from).await?;
             bytes += page.lines.iter().map(|line| Manifest::line_bytes(line)).sum::<u64>();
-            self.drain(book);
+            self.drain(context);
             place = page.next;
         }
         Ok(bytes)
+    }
+
+    async fn read_page(&self, context: &Context<'_>, from: Place) -> Result<manifest::Page, QueryError> {
+        let kind = self.kind;
+        context
+            .groups
+            .query(self.group, |view| manifest::page(view, kind, from, PAGE_LINES))
+            .await
     }
 }
 
@@ -409,9 +425,9 @@ pub async fn last_mark(written: &Manifest, group: GroupId, incarnation: Incarnat
     for line in marks {
         match line {
             Line::Applied {
-                incarnation: life,
+                incarnation: marked,
                 index,
-            } if life == incarnation => newest = newest.or(Some(index)),
+            } if marked == incarnation => newest = newest.or(Some(index)),
             Line::ResyncEnd => is_ended = true,
             // One that did not end: what it was to mend is not mended, whatever mark stands behind it.
             Line::Resync => return Ok(newest.filter(|_| is_ended)),
@@ -424,7 +440,7 @@ pub async fn last_mark(written: &Manifest, group: GroupId, incarnation: Incarnat
 /// Between two marks of a group to which something happens: what a crash may cost is one more resync.
 const MARK_EVERY: Duration = Duration::from_secs(2);
 /// Between two attempts of a resync.
-const RESYNC_AGAIN: Duration = Duration::from_secs(5);
+const RESYNC_RETRY_INTERVAL: Duration = Duration::from_secs(5);
 /// Lines of one page of a resync: the state is locked while it is read.
 const PAGE_LINES: usize = 256;
 /// Octets of lines that wait in memory.

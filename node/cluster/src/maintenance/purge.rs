@@ -17,11 +17,10 @@ use transport::Protocol;
 
 use self::closed::{PurgeProtocol, PurgeService};
 use crate::Cluster;
+use crate::error::BoxError;
 
 /// Removes messages from the search index, and returns whether that is finished.
 pub type ForgetIndexed = Box<dyn Fn(Vec<BlobId>) -> BoxFuture<'static, bool> + Send + Sync>;
-
-type Error = Box<dyn std::error::Error + Send + Sync>;
 
 /// Between two looks at the jobs. It doubles after each failure.
 const POLL_INTERVAL: Duration = Duration::from_secs(3);
@@ -56,7 +55,9 @@ pub fn run(cluster: Arc<Cluster>, forget: ForgetIndexed) -> BoxFuture<'static, (
         let mut last_freed = String::new();
         let mut watcher = JoinSet::new();
         watcher.spawn(watch_new_jobs(Arc::clone(&cluster)));
-        let (mut interval, mut pass, mut finished) = (POLL_INTERVAL, Pass::default(), BTreeMap::new());
+        let mut interval = POLL_INTERVAL;
+        let mut pass = Pass::default();
+        let mut finished = BTreeMap::new();
         loop {
             sleep(interval).await;
             let run = worker.start();
@@ -65,7 +66,7 @@ pub fn run(cluster: Arc<Cluster>, forget: ForgetIndexed) -> BoxFuture<'static, (
             }
             // A directory that cannot be read has its own health check.
             let jobs = cluster.store.purge_jobs().await.unwrap_or_default();
-            interval = match work(&cluster, &forget, &jobs, &mut pass, &mut finished).await {
+            interval = match run_pass(&cluster, &forget, &jobs, &mut pass, &mut finished).await {
                 Ok(()) => POLL_INTERVAL,
                 Err(error) => {
                     run.fail(&error);
@@ -93,17 +94,18 @@ async fn watch_new_jobs(cluster: Arc<Cluster>) {
     }
 }
 
-async fn work(
+async fn run_pass(
     cluster: &Cluster,
     forget: &ForgetIndexed,
     jobs: &[String],
     pass: &mut Pass,
     finished: &mut BTreeMap<String, Instant>,
-) -> Result<(), Error> {
+) -> Result<(), BoxError> {
     if jobs.is_empty() {
         return Ok(());
     }
-    let (store, node) = (&cluster.store, cluster.identity.node());
+    let store = &cluster.store;
+    let node = cluster.identity.node();
     let mut progress = store.purge_progress(node).await?;
     progress.done.retain(|job, _| jobs.binary_search(job).is_ok());
     let room = PASS_JOBS_MAX.min(DONE_JOBS_MAX.saturating_sub(progress.done.len()));
@@ -133,9 +135,11 @@ async fn work(
 }
 
 /// Returns each job with the number of its blobs that stay for other mail.
-async fn erase(cluster: &Cluster, forget: &ForgetIndexed, pass: &mut Pass) -> Result<BTreeMap<String, u64>, Error> {
-    let (store, started) = (&cluster.store, Instant::now());
-    let (mut jobs, mut groups) = (Vec::new(), BTreeSet::new());
+async fn erase(cluster: &Cluster, forget: &ForgetIndexed, pass: &mut Pass) -> Result<BTreeMap<String, u64>, BoxError> {
+    let store = &cluster.store;
+    let started = Instant::now();
+    let mut jobs = Vec::new();
+    let mut groups = BTreeSet::new();
     for name in &pass.jobs {
         if let Some(job) = store.purge_job(name).await? {
             let blobs: Vec<BlobId> = job.blobs.iter().filter_map(|blob| BlobId::parse_hex(blob)).collect();
@@ -159,7 +163,8 @@ async fn erase(cluster: &Cluster, forget: &ForgetIndexed, pass: &mut Pass) -> Re
     // A client that stored the same bytes before the job existed has committed them by then, or stores them again.
     sleep_until(started + PURGE_DELAY / 3).await;
     let is_referenced = crate::placement::retire::references(cluster, replicas.clone()).await;
-    let (mut shared, mut unused) = (BTreeMap::new(), Vec::new());
+    let mut shared = BTreeMap::new();
+    let mut unused = Vec::new();
     for (name, blobs) in jobs {
         let mut count = 0;
         for blob in blobs {
@@ -172,7 +177,7 @@ async fn erase(cluster: &Cluster, forget: &ForgetIndexed, pass: &mut Pass) -> Re
     }
     let deadline = Instant::now() + STEP_TIMEOUT;
     while unused.iter().any(|blob| store.blobs().is_recently_put(*blob)) {
-        wait(deadline, "the same message is being stored again").await?;
+        poll_pause(deadline, "the same message is being stored again").await?;
     }
     if catch_up(cluster, &groups).await? != replicas {
         return Err("its replicas are being opened or moved".into());
@@ -188,12 +193,12 @@ async fn erase(cluster: &Cluster, forget: &ForgetIndexed, pass: &mut Pass) -> Re
     store.purge_columns(&unused).await?;
     let deadline = Instant::now() + STEP_TIMEOUT;
     while !forget(unused.clone()).await {
-        wait(deadline, "the search index is not rewritten yet").await?;
+        poll_pause(deadline, "the search index is not rewritten yet").await?;
     }
     let deadline = Instant::now() + STEP_TIMEOUT;
     for blob in &unused {
         while !store.blobs().released_stubs(*blob).await?.is_empty() {
-            wait(deadline, "the cold tier's copy is not deleted yet").await?;
+            poll_pause(deadline, "the cold tier's copy is not deleted yet").await?;
         }
     }
     tracing::info!(blobs = unused.len(), "purged mail was erased from this node");
@@ -201,10 +206,11 @@ async fn erase(cluster: &Cluster, forget: &ForgetIndexed, pass: &mut Pass) -> Re
 }
 
 /// Ensures that this node knows every reference to a blob, as garbage collection does. Returns its mailbox groups.
-async fn catch_up(cluster: &Cluster, purged: &BTreeSet<GroupId>) -> Result<Vec<GroupId>, Error> {
+async fn catch_up(cluster: &Cluster, purged: &BTreeSet<GroupId>) -> Result<Vec<GroupId>, BoxError> {
     let mut ids = BTreeSet::new();
     for group in cluster.groups.list() {
-        let (id, status) = (group.group(), group.status());
+        let id = group.group();
+        let status = group.status();
         if status.closed.is_some() && super::vitals::is_full(cluster) {
             return Err(format!("its replica of group {id} is closed: enlarge its disk, or delete other files").into());
         }
@@ -219,7 +225,7 @@ async fn catch_up(cluster: &Cluster, purged: &BTreeSet<GroupId>) -> Result<Vec<G
         ids.insert(id);
     }
     ids.remove(&GroupId::DIRECTORY);
-    let placed = crate::membership::watch::placed_here(cluster).await;
+    let placed = crate::membership::watch::placed_groups(cluster).await;
     if ids != placed.into_iter().map(|(group, _)| group).collect::<BTreeSet<_>>() {
         return Err("its replicas are being opened or moved".into());
     }
@@ -227,21 +233,17 @@ async fn catch_up(cluster: &Cluster, purged: &BTreeSet<GroupId>) -> Result<Vec<G
     Ok(ids.into_iter().collect())
 }
 
-async fn check_merged(cluster: &Cluster) -> Result<(), Error> {
-    let survivors = &cluster.survivors;
-    let is_merged = cluster.groups.ended().is_empty()
-        && survivors.copied().await == 0
-        && survivors.unmerged_groups().await == 0
-        && survivors.island_statuses().is_empty();
-    if !is_merged {
+async fn check_merged(cluster: &Cluster) -> Result<(), BoxError> {
+    if !super::is_everything_merged(cluster).await {
         return Err("it has changes from survivor mode or a recovery that are not merged yet".into());
     }
     Ok(())
 }
 
-/// A move from another site stores many blobs before one op refers to them. On a slow link that outlasts [`PURGE_DELAY`],
+/// A move from another site stores many blobs before one op refers to them. On a slow link that outlasts
+/// [`PURGE_DELAY`],
 /// so these blobs stay until the move ends or garbage collection deletes them.
-async fn check_account_moves(cluster: &Cluster, unused: &[BlobId]) -> Result<(), Error> {
+async fn check_account_moves(cluster: &Cluster, unused: &[BlobId]) -> Result<(), BoxError> {
     if is_account_arriving(cluster).await? {
         for blob in unused {
             if cluster.store.blobs().has(*blob).await? {
@@ -252,7 +254,7 @@ async fn check_account_moves(cluster: &Cluster, unused: &[BlobId]) -> Result<(),
     Ok(())
 }
 
-async fn is_account_arriving(cluster: &Cluster) -> Result<bool, Error> {
+async fn is_account_arriving(cluster: &Cluster) -> Result<bool, BoxError> {
     let home = cluster.store.groups().groups_at_home();
     let moves = cluster.store.directory().query(|reader| reader.relocations()).await?;
     Ok(moves
@@ -260,7 +262,7 @@ async fn is_account_arriving(cluster: &Cluster) -> Result<bool, Error> {
         .any(|row| !row.is_there && !row.is_stopped && home.contains(&row.to) && !home.contains(&row.from)))
 }
 
-async fn compact_manifests(cluster: &Cluster, mut groups: Vec<GroupId>, pass: &mut Pass) -> Result<(), Error> {
+async fn compact_manifests(cluster: &Cluster, mut groups: Vec<GroupId>, pass: &mut Pass) -> Result<(), BoxError> {
     // The directory's manifest has the addresses of removed accounts.
     groups.push(GroupId::DIRECTORY);
     if !std::mem::replace(&mut pass.has_requested_manifests, true) {
@@ -273,13 +275,13 @@ async fn compact_manifests(cluster: &Cluster, mut groups: Vec<GroupId>, pass: &m
         .iter()
         .any(|group| cluster.manifests.rewrite_request(*group).is_some())
     {
-        wait(deadline, "the manifest is not rewritten yet").await?;
+        poll_pause(deadline, "the manifest is not rewritten yet").await?;
     }
     Ok(())
 }
 
 /// Log entries and snapshots have the header fields and the preview of each message.
-async fn compact_log(cluster: &Cluster, pass: &mut Pass) -> Result<(), Error> {
+async fn compact_log(cluster: &Cluster, pass: &mut Pass) -> Result<(), BoxError> {
     let segment = match pass.segment {
         Some(segment) => segment,
         None => cluster.log.begin_segment().await?,
@@ -292,12 +294,12 @@ async fn compact_log(cluster: &Cluster, pass: &mut Pass) -> Result<(), Error> {
                 group.release_log().await;
             }
         }
-        wait(deadline, "the Raft log is not compacted yet").await?;
+        poll_pause(deadline, "the Raft log is not compacted yet").await?;
     }
     Ok(())
 }
 
-async fn wait(deadline: Instant, problem: &str) -> Result<(), Error> {
+async fn poll_pause(deadline: Instant, problem: &str) -> Result<(), BoxError> {
     if Instant::now() >= deadline {
         return Err(problem.into());
     }
@@ -310,11 +312,12 @@ async fn remove_finished(
     cluster: &Cluster,
     jobs: &[String],
     since: &mut BTreeMap<String, Instant>,
-) -> Result<(), Error> {
+) -> Result<(), BoxError> {
     if !crate::leads(&cluster.groups, GroupId::DIRECTORY) {
         return Ok(());
     }
-    let (store, mut finished) = (&cluster.store, jobs.to_vec());
+    let store = &cluster.store;
+    let mut finished = jobs.to_vec();
     for row in store.directory().query(|reader| reader.nodes()).await? {
         let progress = store.purge_progress(row.node).await?;
         finished.retain(|job| progress.done.contains_key(job));

@@ -33,7 +33,7 @@ pub(super) async fn keep_time(store: &MailStore) -> Result<Option<Duration>, Sto
 /// A group or a directory without a quorum has its own health check, and is no error here.
 async fn apply_cap(cluster: &Cluster, enforcers: &mut BTreeMap<GroupId, CapEnforcer>) -> Result<(), StoreError> {
     let store = &cluster.store;
-    let stored = store.directory().query(|reader| reader.setting(DELETED_CAP.name)).await;
+    let stored = cluster.setting(DELETED_CAP.name).await;
     let cap = match stored.ok().flatten().as_deref().and_then(DeletedCap::parse) {
         Some(DeletedCap::Percent(percent)) => Cap::Percent(percent),
         Some(DeletedCap::Bytes(bytes)) => Cap::Bytes(bytes),
@@ -54,8 +54,10 @@ async fn apply_cap(cluster: &Cluster, enforcers: &mut BTreeMap<GroupId, CapEnfor
 }
 
 pub(super) async fn run(cluster: Arc<Cluster>) {
-    let (worker, store) = (cluster.workers.register("retention"), &cluster.store);
-    let (mut last_pass, mut enforcers) = (Instant::now(), BTreeMap::new());
+    let worker = cluster.workers.register("retention");
+    let store = &cluster.store;
+    let mut enforcers = BTreeMap::new();
+    let mut last_pass = Instant::now();
     let mut last_sweep = Instant::now();
     loop {
         worker.tick(SETTING_INTERVAL).await;

@@ -80,7 +80,8 @@ impl Scrubber {
                 let since = self.clock.now().0.checked_sub(progress.started.0);
                 let since = since.map_or(self.interval, Duration::from_millis);
                 tokio::time::sleep(self.interval.saturating_sub(since)).await;
-                (progress.started, progress.position) = (self.clock.now(), Some(0));
+                progress.started = self.clock.now();
+                progress.position = Some(0);
             }
             self.pass(&mut progress, &self.worker.start()).await;
         }
@@ -88,14 +89,16 @@ impl Scrubber {
 
     async fn pass(&self, progress: &mut Progress, run: &Run<'_>) {
         let mut scrub = self.blobs.scrub(progress.position.unwrap_or(0), self.bytes_per_second);
-        let (mut saved, mut is_complete) = (Instant::now(), true);
+        let mut saved = Instant::now();
+        let mut is_complete = true;
         while let Some(step) = scrub.step().await.transpose() {
             match step {
                 Ok(position) => progress.position = Some(position),
                 Err(error) => {
-                    if std::mem::take(&mut is_complete) {
+                    if is_complete {
                         tracing::warn!(%error, "the scrub skips directories that it cannot list");
                     }
+                    is_complete = false;
                     run.fail(&error);
                 }
             }

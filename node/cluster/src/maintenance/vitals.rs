@@ -88,7 +88,8 @@ impl Reports {
 /// Whether clients should use another node: this one is sick, and a healthier one of its site accepts mail.
 #[must_use]
 pub fn should_shed_clients(cluster: &Cluster) -> bool {
-    let (health, rpc) = (cluster.groups.health(), &cluster.transport);
+    let health = cluster.groups.health();
+    let rpc = &cluster.transport;
     let own = health.condition(cluster.identity.node());
     let is_better = |node: NodeId| {
         health
@@ -97,7 +98,7 @@ pub fn should_shed_clients(cluster: &Cluster) -> bool {
             && !rpc.is_remote(node)
             && rpc.is_reachable(node)
     };
-    own != NodeCondition::Healthy && peers(cluster).any(is_better)
+    own != NodeCondition::Healthy && cluster.peers().into_iter().any(is_better)
 }
 
 /// Whether this node's free space is below the leader's reserve.
@@ -112,16 +113,14 @@ pub(super) async fn run(cluster: Arc<Cluster>) {
     let service = HealthService(Arc::clone(&cluster));
     cluster.transport.register(ServiceId::HEALTH, Arc::new(service));
     let boot = u64::from_le_bytes(cluster.entropy.as_ref().bytes());
-    let (mut monitor, mut announcer, mut transfers) = (Monitor::default(), Announcer::default(), Transfers::default());
+    let mut monitor = Monitor::default();
+    let mut announcer = Announcer::default();
+    let mut transfers = Transfers::default();
     for (sequence, interval) in (0_u64..).zip(INTERVALS_MILLIS.into_iter().cycle()) {
         monitor.start_probe(&cluster, sequence);
         let due = Instant::now() + Duration::from_millis(interval);
-        let timer = cluster
-            .health
-            .vitals
-            .thread_timer
-            .get()
-            .map(|start| start(due - Instant::now()));
+        let timer = cluster.health.vitals.thread_timer.get();
+        let timer = timer.map(|start| start(due - Instant::now()));
         sleep_until(due).await;
         let lateness = due.elapsed();
         let stall = match timer {
@@ -135,22 +134,20 @@ pub(super) async fn run(cluster: Arc<Cluster>) {
         let is_peer = |node: NodeId| node != cluster.identity.node() && !cluster.transport.is_remote(node);
         let near = recent.iter().filter(|(node, _)| is_peer(**node));
         let baseline = near.filter_map(|(_, report)| report.worst_delay).min();
+        let vitals = monitor.sample(lateness, announcer.network_delay(&cluster), baseline);
+        let worst_delay = monitor.local_delays.into_iter().max();
         let report = Report {
             boot,
             sequence,
-            vitals: monitor.sample(lateness, announcer.network_delay(&cluster), baseline),
-            worst_delay: monitor
-                .local_delays
-                .into_iter()
-                .max()
-                .filter(|_| monitor.writing_samples >= BASELINE_SAMPLES_MIN),
+            vitals,
+            worst_delay: worst_delay.filter(|_| monitor.writing_samples >= BASELINE_SAMPLES_MIN),
             is_suspect: monitor.latency.is_suspect(),
             can_survive: BTreeMap::new(),
         };
         exchange::record(&cluster, cluster.identity.node(), report.clone());
-        if has_level(&cluster) {
+        if is_exchange_enabled(&cluster) {
             announcer.announce(&cluster, &report);
-            relieve(&cluster, &recent, &mut transfers);
+            shed_load(&cluster, &recent, &mut transfers);
         }
     }
 }
@@ -163,7 +160,7 @@ struct Transfers {
 }
 
 /// Hands leaderships to healthier voters, and suspends or resumes replicas.
-fn relieve(cluster: &Cluster, reports: &BTreeMap<NodeId, Report>, transfers: &mut Transfers) {
+fn shed_load(cluster: &Cluster, reports: &BTreeMap<NodeId, Report>, transfers: &mut Transfers) {
     while let Some(Ok(id)) = transfers.tasks.try_join_next() {
         transfers.groups.remove(&id);
     }
@@ -191,7 +188,7 @@ fn relieve(cluster: &Cluster, reports: &BTreeMap<NodeId, Report>, transfers: &mu
             transfers.tasks.spawn(async move {
                 match group.transfer_leader(to).await {
                     Ok(()) => tracing::info!(group = %id, %to, "leadership transferred to a healthier node"),
-                    Err(error) => tracing::debug!(group = %id, %to, %error, "the group was not handed over"),
+                    Err(error) => tracing::debug!(group = %id, %to, %error, "cannot transfer the leadership"),
                 }
                 id
             });
@@ -199,13 +196,8 @@ fn relieve(cluster: &Cluster, reports: &BTreeMap<NodeId, Report>, transfers: &mu
     }
 }
 
-fn has_level(cluster: &Cluster) -> bool {
+fn is_exchange_enabled(cluster: &Cluster) -> bool {
     *cluster.members.levels().start() >= feature_level::NODE_HEALTH
-}
-
-pub(super) fn peers(cluster: &Cluster) -> impl Iterator<Item = NodeId> {
-    let members = cluster.members.seed().nodes.into_iter().map(|(node, ..)| node);
-    members.filter(move |node| *node != cluster.identity.node())
 }
 
 /// This node's measurements.
@@ -249,7 +241,8 @@ impl Monitor {
     fn sample(&mut self, lateness: Duration, network_delay: Duration, baseline: Option<Duration>) -> Vitals {
         let mut disk_delay = self.probe_started.map(|at| at.elapsed()).unwrap_or_default();
         if let Some(Ok((probe, time))) = self.probe.try_join_next() {
-            (disk_delay, self.probe_started) = (time, None);
+            disk_delay = time;
+            self.probe_started = None;
             if let Some(free_bytes) = probe.free_bytes {
                 self.space.record(Instant::now(), free_bytes, probe.capacity_bytes);
             }

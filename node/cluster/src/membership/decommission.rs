@@ -1,9 +1,12 @@
 //! How far a node is on its way out, and what its removal would cost: a pure function of what all nodes say.
 //!
-//! Invariant: a node is `drained` only when every group has a leader that says that it votes no more, and when every voter of
-//! every group has verified since then that it has all blobs and says that it lacks none, when what the node did alone was merged a minute
+//! Invariant: a node is `drained` only when every group has a leader that says that it votes no more, and when every
+//! voter of
+//! every group has verified since then that it has all blobs and says that it lacks none, when what the node did alone
+//! was merged a minute
 //! ago, and when no accepted mail waits in its spool, nor can come there any more. Whoever does not
-//! answer proves nothing. The spool of a node that cannot be reached may never be seen again: that is not waited for, but told as
+//! answer proves nothing. The spool of a node that cannot be reached may never be seen again: that is not waited for,
+//! but told as
 //! what would be lost, and takes force.
 //!
 //! Last, the node confirms its blobs with the voters (`handover`).
@@ -18,12 +21,12 @@ use state::rows::{GroupRow, NodeDuty, NodeRow};
 use transport::RequestError;
 
 use super::handover::Handover;
-use crate::placement::Known;
+use crate::placement::ClusterLayout;
 use crate::placement::plan::learners::holds;
-use crate::report::{NodeReport, ReplicaReport};
+use crate::report::{NodeReport, ReplicaReport, ReportError};
 
 /// What all nodes say, or why one says nothing.
-pub(crate) type Reports = BTreeMap<NodeId, Result<NodeReport, String>>;
+pub(crate) type Reports = BTreeMap<NodeId, Result<NodeReport, ReportError>>;
 
 /// The leader's report of a group: of several that believe that they lead, the one of the latest life and term.
 pub(crate) fn leader_of(reports: &Reports, group: GroupId) -> Option<&ReplicaReport> {
@@ -43,7 +46,7 @@ pub(crate) fn replicas_of(reports: &Reports, group: GroupId) -> impl Iterator<It
 }
 
 /// Voters of whom the log does not say that they have verified all blobs under the present membership.
-fn unverified(leader: &ReplicaReport) -> Vec<NodeId> {
+fn voters_without_caught_up(leader: &ReplicaReport) -> Vec<NodeId> {
     let caught_up: BTreeMap<NodeId, u64> = leader.caught_up.iter().copied().collect();
     let has_verified = |node: &NodeId| caught_up.get(node).is_some_and(|index| *index >= leader.membership);
     leader
@@ -64,34 +67,32 @@ pub(crate) fn removed(node: NodeId) -> api::Departure {
 }
 
 /// How things stand with one node.
-pub(crate) fn departure(known: &Known, reports: &Reports, row: &NodeRow) -> api::Departure {
+pub(crate) fn departure(layout: &ClusterLayout, reports: &Reports, row: &NodeRow) -> api::Departure {
     let node = row.node;
-    let duty = known.duty(node);
+    let duty = layout.duty(node);
     let mut departure = api::Departure {
         node: node.0,
         name: row.name.clone(),
         reachable: reports.get(&node).is_some_and(Result::is_ok),
-        refusal: refusal(known, row),
+        refusal: drain_refusal(layout, row),
         ..api::Departure::default()
     };
-    for group in groups_of(known, row) {
-        of_group(&mut departure, reports, group, node);
-        departure.waits.extend(retirement(known, reports, group, node));
+    for group in groups_of(layout, row) {
+        check_group(&mut departure, reports, group, node);
+        departure.waits.extend(retirement_wait(layout, reports, group, node));
     }
-    of_spool(&mut departure, reports, node);
-    of_islands(&mut departure, reports, node);
+    check_spool(&mut departure, reports, node);
+    check_islands(&mut departure, reports, node);
     departure.state = match duty {
         NodeDuty::Active => "active",
         NodeDuty::Leaving { heir, forced } => {
-            if reports
-                .get(&node)
-                .is_some_and(|report| report.as_ref().is_ok_and(|report| !report.is_leaving))
-            {
+            if matches!(reports.get(&node), Some(Ok(report)) if !report.is_leaving) {
                 let text = "it does not know yet that it is being drained, and may still accept messages that no \
                      other node has";
                 departure.waits.push(text.to_owned());
             }
-            (departure.heir, departure.forced) = (heir.map(|heir| heir.0), forced);
+            departure.heir = heir.map(|heir| heir.0);
+            departure.forced = forced;
             if departure.votes_in.is_empty() && departure.waits.is_empty() {
                 "drained"
             } else {
@@ -104,17 +105,18 @@ pub(crate) fn departure(known: &Known, reports: &Reports, row: &NodeRow) -> api:
 }
 
 /// The groups that may depend on a node.
-pub(crate) fn groups_of<'a>(known: &'a Known, row: &'a NodeRow) -> impl Iterator<Item = &'a GroupRow> {
-    known.groups.iter().filter(|group| {
+pub(crate) fn groups_of<'a>(layout: &'a ClusterLayout, row: &'a NodeRow) -> impl Iterator<Item = &'a GroupRow> {
+    layout.groups.iter().filter(|group| {
         // Of another site only what it may have had before a fail-over depends on it.
-        let had = group.incarnation.recoveries() > 0 && group.learners.contains(&row.node);
-        let may_hold = !known.is_bounded || holds(group, row.node);
-        (group.site.is_none_or(|site| site == row.site && may_hold) || had) && !known.unfounded.contains(&group.group)
+        let had_before_recovery = group.incarnation.recoveries() > 0 && group.learners.contains(&row.node);
+        let may_hold = !layout.limits_replicas || holds(group, row.node);
+        (group.site.is_none_or(|site| site == row.site && may_hold) || had_before_recovery)
+            && !layout.unbootstrapped.contains(&group.group)
     })
 }
 
 /// Adds the answer of a node that is drained in every other respect.
-pub(crate) fn add_handover(departure: &mut api::Departure, handover: Result<Handover, String>) {
+pub(crate) fn add_handover(departure: &mut api::Departure, handover: Result<Handover, ReportError>) {
     let Handover { waits, salvaged } = handover.unwrap_or_else(|error| Handover {
         waits: vec![format!(
             "it has not confirmed its message bodies with the voters: {error}"
@@ -134,23 +136,19 @@ pub(crate) fn add_handover(departure: &mut api::Departure, handover: Result<Hand
 
 /// Waits for a surplus replica to retire, so that its replacement is complete. A replica that is down or closed would
 /// block that, and the drain is safe without it.
-fn retirement(known: &Known, reports: &Reports, row: &GroupRow, node: NodeId) -> Option<String> {
+fn retirement_wait(layout: &ClusterLayout, reports: &Reports, row: &GroupRow, node: NodeId) -> Option<String> {
     let open =
         |node: NodeId| replicas_of(reports, row.group).find(|(at, replica)| *at == node && replica.closed.is_none());
-    let (_, replica) = open(node).filter(|_| known.is_surplus(row, node))?;
+    let (_, replica) = open(node).filter(|_| layout.is_surplus(row, node))?;
     let why = replica.waits.as_ref().map(|why| format!(": {why}")).unwrap_or_default();
-    let can_retire = known.kept(row).into_iter().all(|kept| open(kept).is_some());
+    let can_retire = layout.kept(row).into_iter().all(|kept| open(kept).is_some());
     can_retire.then(|| format!("group {}: its replica is still being replaced{why}", row.group))
 }
 
-fn of_spool(departure: &mut api::Departure, reports: &Reports, node: NodeId) {
-    if reports
-        .get(&node)
-        .is_some_and(|report| report.as_ref().is_err_and(|why| why == RequestError::STARTING))
-    {
-        departure
-            .waits
-            .push("it is starting and has not reported its data yet".to_owned());
+fn check_spool(departure: &mut api::Departure, reports: &Reports, node: NodeId) {
+    if let Some(Err(ReportError::Request(RequestError::Starting(_)))) = reports.get(&node) {
+        let text = "it is starting and has not reported its data yet";
+        departure.waits.push(text.to_owned());
     }
     let Some(Ok(NodeReport { spool, .. })) = reports.get(&node) else {
         let text = "it cannot be reached: it may hold the only copy of spooled messages and survivor-mode changes";
@@ -173,7 +171,8 @@ fn of_spool(departure: &mut api::Departure, reports: &Reports, node: NodeId) {
     }
     if spool.damaged > 0 {
         let text = format!(
-            "the recipients of {} accepted messages in its spool cannot be read (`spool/*.damaged`); another node may have delivered them",
+            "the recipients of {} accepted messages in its spool cannot be read (`spool/*.damaged`); another node \
+             may have delivered them",
             spool.damaged
         );
         departure.would_lose.push(text);
@@ -181,7 +180,7 @@ fn of_spool(departure: &mut api::Departure, reports: &Reports, node: NodeId) {
 }
 
 /// What it did without the others, or has a copy of, goes with it, unless it is merged first.
-fn of_islands(departure: &mut api::Departure, reports: &Reports, node: NodeId) {
+fn check_islands(departure: &mut api::Departure, reports: &Reports, node: NodeId) {
     let text = match reports.get(&node) {
         Some(Ok(NodeReport { alone: Some(0), .. })) | Some(Err(_)) | None => return,
         Some(Ok(NodeReport { alone: Some(ops), .. })) => {
@@ -193,28 +192,28 @@ fn of_islands(departure: &mut api::Departure, reports: &Reports, node: NodeId) {
     departure.would_lose.push(text);
 }
 
-fn of_group(departure: &mut api::Departure, reports: &Reports, row: &GroupRow, node: NodeId) {
+fn check_group(departure: &mut api::Departure, reports: &Reports, row: &GroupRow, node: NodeId) {
     let group = row.group;
-    let reached = |other: &NodeId| reports.get(other).is_some_and(Result::is_ok);
+    let is_reachable = |other: &NodeId| reports.get(other).is_some_and(Result::is_ok);
     let leader = leader_of(reports, group);
     // Where no leader says who votes: as it is planned, as long as the node itself may be part of the majority.
-    let planned = reached(&node).then(|| row.voters.iter().copied().collect());
+    let planned = is_reachable(&node).then(|| row.voters.iter().copied().collect());
     let voters: BTreeSet<NodeId> = leader
         .map(|leader| leader.voters.clone())
         .or(planned)
         .unwrap_or_default();
-    let left: Vec<NodeId> = voters
+    let remaining: Vec<NodeId> = voters
         .iter()
         .copied()
-        .filter(|other| *other != node && reached(other))
+        .filter(|other| *other != node && is_reachable(other))
         .collect();
-    if voters.contains(&node) && left.len() * 2 <= voters.len() {
+    if voters.contains(&node) && remaining.len() * 2 <= voters.len() {
         departure.would_stop.push(group.0);
         departure.would_lose.push(format!(
             "group {group}: of its {} voters only {} would be reachable, which is not a quorum: it would stop \
              permanently",
             voters.len(),
-            left.len()
+            remaining.len()
         ));
     }
     let has_caught_up = |leader: &ReplicaReport| {
@@ -223,7 +222,7 @@ fn of_group(departure: &mut api::Departure, reports: &Reports, row: &GroupRow, n
             .iter()
             .any(|(other, index)| *other == node && *index > 0)
     };
-    if row.incarnation.recoveries() > 0 && !reached(&node) && !leader.is_some_and(has_caught_up) {
+    if row.incarnation.recoveries() > 0 && !is_reachable(&node) && !leader.is_some_and(has_caught_up) {
         departure.would_lose.push(format!(
             "group {group}: it has not been back since the group was recovered without it: its unreplicated data is \
              not merged"
@@ -239,7 +238,7 @@ fn of_group(departure: &mut api::Departure, reports: &Reports, row: &GroupRow, n
     if leader.leader == Some(node) {
         departure.leads.push(group.0);
     }
-    let late = unverified(leader);
+    let unverified_voters = voters_without_caught_up(leader);
     let votes = leader.voters.contains(&node);
     if votes || row.voters.contains(&node) {
         departure.votes_in.push(group.0);
@@ -250,22 +249,22 @@ fn of_group(departure: &mut api::Departure, reports: &Reports, row: &GroupRow, n
                 .waits
                 .push(format!("group {group}: no other node is available yet to replace it"));
         }
-    } else if !late.is_empty() {
+    } else if !unverified_voters.is_empty() {
         departure.waits.push(format!(
             "group {group}: node {} has not verified all blobs yet",
-            names(&late)
+            names(&unverified_voters)
         ));
     } else {
-        of_copies(departure, reports, leader, node);
+        check_blob_copies(departure, reports, leader, node);
     }
-    let sure = leader
+    let verified_count = leader
         .voters
         .iter()
-        .filter(|other| **other != node && !late.contains(other) && reached(other))
+        .filter(|other| **other != node && !unverified_voters.contains(other) && is_reachable(other))
         .count();
-    if votes && sure < leader.voters.len().min(3) {
+    if votes && verified_count < leader.voters.len().min(3) {
         departure.would_lose.push(format!(
-            "group {group}: only {sure} other nodes are known to have all the data of its {} accounts",
+            "group {group}: only {verified_count} other nodes are known to have all the data of its {} accounts",
             row.account_count
         ));
     }
@@ -282,7 +281,7 @@ fn of_group(departure: &mut api::Departure, reports: &Reports, row: &GroupRow, n
 }
 
 /// What other voters still have to copy, that they may have to copy from this node.
-fn of_copies(departure: &mut api::Departure, reports: &Reports, leader: &ReplicaReport, node: NodeId) {
+fn check_blob_copies(departure: &mut api::Departure, reports: &Reports, leader: &ReplicaReport, node: NodeId) {
     let group = leader.group;
     // What came by a merge was on the node that had been alone, and nowhere else.
     let lacks = |(other, replica): (NodeId, &ReplicaReport)| {
@@ -297,61 +296,61 @@ fn of_copies(departure: &mut api::Departure, reports: &Reports, leader: &Replica
         ));
     }
     // What came while a voter was away may have its third copy on this node.
-    let reached = |other: &NodeId| reports.get(other).is_some_and(Result::is_ok);
-    let away: Vec<NodeId> = leader.voters.iter().copied().filter(|other| !reached(other)).collect();
-    let few = leader.blobs.map_or(0, |blobs| blobs.under_replicated);
-    if !away.is_empty() && few > 0 {
+    let is_reachable = |other: &NodeId| reports.get(other).is_some_and(Result::is_ok);
+    let away: Vec<NodeId> = leader
+        .voters
+        .iter()
+        .copied()
+        .filter(|other| !is_reachable(other))
+        .collect();
+    let under_replicated = leader.blobs.map_or(0, |blobs| blobs.under_replicated);
+    if !away.is_empty() && under_replicated > 0 {
         departure.waits.push(format!(
-            "group {group}: the bodies of {few} messages have yet to be copied to node {}, which cannot be reached",
+            "group {group}: the bodies of {under_replicated} messages have yet to be copied to node {}, which \
+             cannot be reached",
             names(&away)
         ));
     }
 }
 
 /// What the directory would say to draining the node.
-fn refusal(known: &Known, row: &NodeRow) -> Option<String> {
+fn drain_refusal(layout: &ClusterLayout, row: &NodeRow) -> Option<String> {
     let neighbours = || {
-        known
+        layout
             .nodes
             .iter()
             .filter(|other| other.site == row.site && other.node != row.node)
     };
-    let is_active = |other: &&NodeRow| known.duty(other.node) == NodeDuty::Active;
-    let stores = |other: &&NodeRow| !known.front_only.contains(&other.node);
+    let is_active = |other: &&NodeRow| layout.duty(other.node) == NodeDuty::Active;
+    let stores = |other: &&NodeRow| !layout.front_only.contains(&other.node);
     let others = neighbours().filter(is_active).filter(stores).count();
-    let mut going: BTreeSet<NodeId> = neighbours()
+    let mut leaving: BTreeSet<NodeId> = neighbours()
         .filter(|other| !is_active(other))
         .map(|other| other.node)
         .collect();
-    going.insert(row.node);
-    let needed = known
+    leaving.insert(row.node);
+    let needed = layout
         .groups
         .iter()
-        .filter(|group| group.voters.iter().any(|node| going.contains(node)))
+        .filter(|group| group.voters.iter().any(|node| leaving.contains(node)))
         .map(|group| group.voters.len())
         .max()?;
     (others < needed).then(|| {
-        if going.len() == 1 {
+        if leaving.len() == 1 {
             format!("it votes in groups of {needed}, and only {others} other nodes are available to replace it")
         } else {
-            let going: Vec<NodeId> = going.into_iter().collect();
+            let leaving: Vec<NodeId> = leaving.into_iter().collect();
             format!(
                 "one of the nodes that would leave ({}) votes in a group of {needed}, and only {others} other nodes \
                  are available to replace it",
-                names(&going)
+                names(&leaving)
             )
         }
     })
 }
 
-pub(crate) fn names(nodes: &[NodeId]) -> String {
+fn names(nodes: &[NodeId]) -> String {
     nodes.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
-}
-
-/// All nodes that are asked.
-pub(crate) fn members(known: &Known) -> Vec<NodeId> {
-    let nodes: BTreeSet<NodeId> = known.nodes.iter().map(|row| row.node).collect();
-    nodes.into_iter().collect()
 }
 
 #[cfg(test)]
@@ -365,7 +364,7 @@ mod tests {
         forced: false,
     };
 
-    fn known(nodes: u64, voters: &[u64]) -> Known {
+    fn layout(nodes: u64, voters: &[u64]) -> ClusterLayout {
         let row = |node| NodeRow {
             node: NodeId(node),
             site: SiteId(1),
@@ -381,10 +380,10 @@ mod tests {
             learners: vec![],
             account_count: 7,
         };
-        Known {
+        ClusterLayout {
             nodes: (1..=nodes).map(row).collect(),
             groups: vec![group],
-            ..Known::default()
+            ..ClusterLayout::default()
         }
     }
 
@@ -404,7 +403,7 @@ mod tests {
         };
         let report = |node: u64| {
             if away.contains(&node) {
-                return Err("away".to_owned());
+                return Err(ReportError::UnexpectedResponse);
             }
             Ok(NodeReport {
                 node: NodeId(node),
@@ -420,25 +419,25 @@ mod tests {
 
     #[test]
     fn a_node_is_drained_when_it_votes_nowhere_and_all_voters_have_verified() {
-        let mut known = known(5, &[1, 3, 4]);
-        let of = |known: &Known, reports: &Reports| departure(known, reports, &known.nodes[1]);
-        assert_eq!(of(&known, &reports(&[1, 3, 4], &[1, 3, 4], &[])).state, "active");
-        known.duties.insert(NodeId(2), LEAVING);
-        let drained = of(&known, &reports(&[1, 3, 4], &[1, 3, 4], &[]));
+        let mut layout = layout(5, &[1, 3, 4]);
+        let of = |layout: &ClusterLayout, reports: &Reports| departure(layout, reports, &layout.nodes[1]);
+        assert_eq!(of(&layout, &reports(&[1, 3, 4], &[1, 3, 4], &[])).state, "active");
+        layout.duties.insert(NodeId(2), LEAVING);
+        let drained = of(&layout, &reports(&[1, 3, 4], &[1, 3, 4], &[]));
         assert_eq!((drained.state.as_str(), drained.waits.len()), ("drained", 0));
         assert_eq!(drained.would_lose, Vec::<String>::new());
         // It still votes, whatever the plan says.
-        let votes = of(&known, &reports(&[1, 2, 3], &[1, 2, 3], &[]));
+        let votes = of(&layout, &reports(&[1, 2, 3], &[1, 2, 3], &[]));
         assert_eq!((votes.state.as_str(), votes.votes_in), ("draining", vec![1]));
         // The new voter may lack something.
-        let unsure = of(&known, &reports(&[1, 3, 4], &[1, 3], &[]));
+        let unsure = of(&layout, &reports(&[1, 3, 4], &[1, 3], &[]));
         assert_eq!(unsure.state, "draining");
         assert_eq!(unsure.waits, ["group 1: node 4 has not verified all blobs yet"]);
         // Nobody can tell.
-        let nobody = of(&known, &reports(&[1, 3, 4], &[1, 3, 4], &[1]));
+        let nobody = of(&layout, &reports(&[1, 3, 4], &[1, 3, 4], &[1]));
         assert_eq!((nobody.state.as_str(), nobody.waits.len()), ("draining", 1));
         // It is planned to vote again.
-        let mut back = known.clone();
+        let mut back = layout.clone();
         back.groups[0].voters = vec![NodeId(1), NodeId(2), NodeId(3)];
         let back = of(&back, &reports(&[1, 3, 4], &[1, 3, 4], &[]));
         assert_eq!((back.state.as_str(), back.waits.len()), ("draining", 1));
@@ -446,20 +445,20 @@ mod tests {
 
     #[test]
     fn a_drain_waits_for_a_surplus_replica_unless_it_cannot_retire() {
-        let mut known = known(5, &[1, 3, 4]);
-        known.duties.insert(NodeId(2), LEAVING);
-        (known.is_bounded, known.front_only) = (true, [NodeId(2)].into());
-        known.groups[0].learners = vec![NodeId(5), NodeId(2)];
+        let mut layout = layout(5, &[1, 3, 4]);
+        layout.duties.insert(NodeId(2), LEAVING);
+        (layout.limits_replicas, layout.front_only) = (true, [NodeId(2)].into());
+        layout.groups[0].learners = vec![NodeId(5), NodeId(2)];
         for (away, state) in [(&[][..], "draining"), (&[2], "drained"), (&[5], "drained")] {
             let reports = reports(&[1, 3, 4], &[1, 3, 4], away);
-            assert_eq!(departure(&known, &reports, &known.nodes[1]).state, state, "{away:?}");
+            assert_eq!(departure(&layout, &reports, &layout.nodes[1]).state, state, "{away:?}");
         }
     }
 
     #[test]
-    fn accepted_mail_in_its_spool_keeps_a_node_from_going() {
-        let mut known = known(5, &[1, 3, 4]);
-        known.duties.insert(NodeId(2), LEAVING);
+    fn a_drain_waits_for_spooled_mail() {
+        let mut layout = layout(5, &[1, 3, 4]);
+        layout.duties.insert(NodeId(2), LEAVING);
         let mut reports = reports(&[1, 3, 4], &[1, 3, 4], &[]);
         let report = reports.get_mut(&NodeId(2)).unwrap().as_mut().unwrap();
         report.spool = Some(SpoolReport {
@@ -467,29 +466,29 @@ mod tests {
             alone: 1,
             damaged: 0,
         });
-        let departure = departure(&known, &reports, &known.nodes[1]);
+        let departure = departure(&layout, &reports, &layout.nodes[1]);
         assert_eq!(departure.state, "draining");
         assert_eq!(departure.waits, ["3 accepted messages in its spool are not queued yet"]);
         assert_eq!(departure.would_lose, ["1 accepted messages exist only in its spool"]);
     }
 
     #[test]
-    fn what_it_did_without_the_others_is_waited_for() {
-        let mut known = known(5, &[1, 3, 4]);
-        known.duties.insert(NodeId(2), LEAVING);
+    fn a_drain_waits_for_unmerged_changes() {
+        let mut layout = layout(5, &[1, 3, 4]);
+        layout.duties.insert(NodeId(2), LEAVING);
         for (alone, state) in [(Some(0), "drained"), (Some(7), "draining"), (None, "draining")] {
             let mut reports = reports(&[1, 3, 4], &[1, 3, 4], &[]);
             reports.get_mut(&NodeId(2)).unwrap().as_mut().unwrap().alone = alone;
-            let departure = departure(&known, &reports, &known.nodes[1]);
+            let departure = departure(&layout, &reports, &layout.nodes[1]);
             assert_eq!(departure.state, state);
             assert_eq!(departure.would_lose.len(), usize::from(state == "draining"));
         }
     }
 
     #[test]
-    fn a_node_does_not_go_while_voters_lack_bytes() {
-        let mut known = known(5, &[1, 3, 4]);
-        known.duties.insert(NodeId(2), LEAVING);
+    fn a_drain_waits_while_voters_lack_blobs() {
+        let mut layout = layout(5, &[1, 3, 4]);
+        layout.duties.insert(NodeId(2), LEAVING);
         for (lacks, state) in [(3, "draining"), (2, "drained"), (5, "drained")] {
             let mut reports = reports(&[1, 3, 4], &[1, 3, 4], &[]);
             let report = reports.get_mut(&NodeId(lacks)).unwrap().as_mut().unwrap();
@@ -498,7 +497,7 @@ mod tests {
                 ..Default::default()
             });
             assert_eq!(
-                departure(&known, &reports, &known.nodes[1]).state,
+                departure(&layout, &reports, &layout.nodes[1]).state,
                 state,
                 "node {lacks}"
             );
@@ -506,9 +505,9 @@ mod tests {
     }
 
     #[test]
-    fn a_node_does_not_go_while_a_voter_is_away_that_others_know_to_lack_bytes() {
-        let mut known = known(5, &[1, 3, 4]);
-        known.duties.insert(NodeId(2), LEAVING);
+    fn a_drain_waits_for_an_unreachable_voter_while_blobs_are_under_replicated() {
+        let mut layout = layout(5, &[1, 3, 4]);
+        layout.duties.insert(NodeId(2), LEAVING);
         for (away, few, state) in [(4, 2, "draining"), (4, 0, "drained"), (5, 2, "drained")] {
             let mut reports = reports(&[1, 3, 4], &[1, 3, 4], &[away]);
             let leader = reports.get_mut(&NodeId(1)).unwrap().as_mut().unwrap();
@@ -516,13 +515,13 @@ mod tests {
                 under_replicated: few,
                 ..Default::default()
             });
-            let departure = departure(&known, &reports, &known.nodes[1]);
+            let departure = departure(&layout, &reports, &layout.nodes[1]);
             assert_eq!(departure.state, state, "node {away}, {few}");
         }
     }
 
     #[test]
-    fn a_node_does_not_go_before_the_voters_confirm_its_blobs() {
+    fn a_drain_waits_until_the_voters_confirm_the_blobs() {
         let after = |handover| {
             let mut departure = api::Departure {
                 state: "drained".to_owned(),
@@ -534,28 +533,31 @@ mod tests {
         let answer = |waits: Vec<String>, salvaged| Ok(Handover { waits, salvaged });
         assert_eq!(after(answer(vec![], 0)), ("drained".to_owned(), 0, 0));
         assert_eq!(after(answer(vec!["why".to_owned()], 0)), ("draining".to_owned(), 1, 0));
-        assert_eq!(after(Err("no answer".to_owned())), ("draining".to_owned(), 1, 0));
+        assert_eq!(
+            after(Err(ReportError::UnexpectedResponse)),
+            ("draining".to_owned(), 1, 0)
+        );
         assert_eq!(after(answer(vec![], 2)), ("drained".to_owned(), 0, 1));
     }
 
     #[test]
-    fn a_node_does_not_go_before_it_knows() {
-        let mut known = known(5, &[1, 3, 4]);
-        known.duties.insert(NodeId(2), LEAVING);
+    fn a_drain_waits_until_the_node_knows_of_it() {
+        let mut layout = layout(5, &[1, 3, 4]);
+        layout.duties.insert(NodeId(2), LEAVING);
         let mut reports = reports(&[1, 3, 4], &[1, 3, 4], &[]);
         reports.get_mut(&NodeId(2)).unwrap().as_mut().unwrap().is_leaving = false;
-        let departure = departure(&known, &reports, &known.nodes[1]);
+        let departure = departure(&layout, &reports, &layout.nodes[1]);
         assert_eq!((departure.state.as_str(), departure.waits.len()), ("draining", 1));
     }
 
     #[test]
-    fn a_spool_that_nobody_could_ask_is_not_taken_for_an_empty_one() {
-        let mut known = known(5, &[1, 3, 4]);
-        known.duties.insert(NodeId(2), LEAVING);
+    fn an_unreported_spool_does_not_count_as_empty() {
+        let mut layout = layout(5, &[1, 3, 4]);
+        layout.duties.insert(NodeId(2), LEAVING);
         let mut reports = reports(&[1, 3, 4], &[1, 3, 4], &[]);
         let mut of = |spool| {
             reports.get_mut(&NodeId(2)).unwrap().as_mut().unwrap().spool = spool;
-            let departure = departure(&known, &reports, &known.nodes[1]);
+            let departure = departure(&layout, &reports, &layout.nodes[1]);
             (departure.state, departure.waits.len(), departure.would_lose.len())
         };
         let damaged = SpoolReport {
@@ -566,20 +568,20 @@ mod tests {
         assert_eq!(of(None), ("draining".to_owned(), 1, 1));
         assert_eq!(of(Some(damaged)), ("drained".to_owned(), 0, 1));
         // Nobody waits for a node that is gone, and it does not go without a word.
-        reports.insert(NodeId(2), Err("away".to_owned()));
-        let away = departure(&known, &reports, &known.nodes[1]);
+        reports.insert(NodeId(2), Err(ReportError::UnexpectedResponse));
+        let away = departure(&layout, &reports, &layout.nodes[1]);
         assert_eq!((away.state.as_str(), away.would_lose.len()), ("drained", 1));
     }
 
     #[test]
-    fn what_a_lost_node_had_before_a_recovery_is_told() {
-        let mut known = known(3, &[1, 3]);
-        known.groups[0].incarnation = Incarnation(1).next(NodeId(1)).unwrap();
+    fn a_removal_warns_of_data_from_before_a_recovery() {
+        let mut layout = layout(3, &[1, 3]);
+        layout.groups[0].incarnation = Incarnation(1).next(NodeId(1)).unwrap();
         let told = |away: &[u64], caught_up: u64| {
             let mut reports = reports(&[1, 3], &[1, 3], away);
             let leader = reports.get_mut(&NodeId(1)).unwrap().as_mut().unwrap();
             leader.replicas[0].caught_up.push((NodeId(2), caught_up));
-            let departure = departure(&known, &reports, &known.nodes[1]);
+            let departure = departure(&layout, &reports, &layout.nodes[1]);
             departure
                 .would_lose
                 .iter()
@@ -591,16 +593,16 @@ mod tests {
     }
 
     #[test]
-    fn bytes_that_nobody_has_keep_a_node_from_going() {
-        let mut known = known(5, &[1, 3, 4]);
-        known.duties.insert(NodeId(2), LEAVING);
+    fn a_drain_waits_for_missing_blobs() {
+        let mut layout = layout(5, &[1, 3, 4]);
+        layout.duties.insert(NodeId(2), LEAVING);
         let mut reports = reports(&[1, 3, 4], &[1, 3, 4], &[2]);
         let report = reports.get_mut(&NodeId(3)).unwrap().as_mut().unwrap();
         report.replicas[0].blobs = Some(crate::report::BlobReport {
             missing: 2,
             ..Default::default()
         });
-        let departure = departure(&known, &reports, &known.nodes[1]);
+        let departure = departure(&layout, &reports, &layout.nodes[1]);
         assert_eq!((departure.state.as_str(), departure.reachable), ("draining", false));
         assert_eq!(
             departure.would_lose,
@@ -612,9 +614,9 @@ mod tests {
     }
 
     #[test]
-    fn a_voters_removal_says_how_few_others_are_sure() {
-        let known = known(3, &[1, 2, 3]);
-        let departure = departure(&known, &reports(&[1, 2, 3], &[1, 2], &[]), &known.nodes[1]);
+    fn a_voters_removal_warns_of_too_few_verified_voters() {
+        let layout = layout(3, &[1, 2, 3]);
+        let departure = departure(&layout, &reports(&[1, 2, 3], &[1, 2], &[]), &layout.nodes[1]);
         assert_eq!(
             departure
                 .refusal
@@ -630,11 +632,11 @@ mod tests {
     }
 
     #[test]
-    fn a_removal_that_would_leave_no_majority_is_told() {
-        let known = known(3, &[1, 2, 3]);
+    fn a_removal_warns_of_a_lost_quorum() {
+        let layout = layout(3, &[1, 2, 3]);
         let of = |away: &[u64], node: usize| {
             let reports = reports(&[1, 2, 3], &[1, 2, 3], away);
-            departure(&known, &reports, &known.nodes[node - 1])
+            departure(&layout, &reports, &layout.nodes[node - 1])
         };
         assert!(of(&[], 1).would_stop.is_empty());
         assert!(of(&[2], 2).would_stop.is_empty(), "that it is away stops nothing");

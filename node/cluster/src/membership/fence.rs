@@ -1,12 +1,17 @@
-//! The fence: nodes remember how far each other node's log was durable, so that one that comes back with an older disk (a
+//! The fence: nodes remember how far each other node's log was durable, so that one that comes back with an older disk
+//! (a
 //! restored image) is told so before it votes or acknowledges anything.
 //!
-//! A node asks the others for the highest that they remember of its log, acts on that, and only then tells them where its log is
-//! now: who is told a higher place forgets the one before. Until a node has answered, nothing of Raft goes to it or is taken from it ([`GatedRpc`], [`GatedService`]): so
-//! no vote and no entry passes between two nodes before the one was checked by the other's memory. This exchange needs no
+//! A node asks the others for the highest that they remember of its log, acts on that, and only then tells them where
+//! its log is
+//! now: who is told a higher place forgets the one before. Until a node has answered, nothing of Raft goes to it or is
+//! taken from it ([`GatedRpc`], [`GatedService`]): so
+//! no vote and no entry passes between two nodes before the one was checked by the other's memory. This exchange needs
+//! no
 //! group, and no quorum: nodes that start together answer each other at once.
 //!
-//! What is remembered is written down now and then, without hurry: what of it is lost makes an old image less likely to be
+//! What is remembered is written down now and then, without hurry: what of it is lost makes an old image less likely to
+//! be
 //! noticed, and nothing else worse. Not noticed is an image whose successors no node remembers that is up.
 //!
 //! Not here: what a fenced node does with its replicas (`raft`, and [`crate::repair`]).
@@ -33,61 +38,61 @@ use crate::files::{self, REMEMBERED};
 
 /// What is remembered of the others, and who has told what it remembers of this node.
 pub(crate) struct Fence {
-    remembered: Mutex<Remembered>,
-    heard: Mutex<BTreeSet<NodeId>>,
+    remembered: Mutex<PeerPositions>,
+    checked_by: Mutex<BTreeSet<NodeId>>,
 }
 
 #[derive(Debug, Default)]
-struct Remembered {
+struct PeerPositions {
     nodes: BTreeMap<NodeId, LogPosition>,
     is_written: bool,
     /// The position of this node that each peer has taken since that peer started.
-    told: BTreeMap<NodeId, LogPosition>,
+    reported: BTreeMap<NodeId, LogPosition>,
     /// The nonce of the first start of each peer that this process has met, and whether it has met another since.
     starts: BTreeMap<NodeId, (u64, bool)>,
 }
 
 /// The file.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-struct Book {
+struct PositionsFile {
     nodes: Vec<(NodeId, LogPosition)>,
 }
 
 /// The answer: what was remembered of the asker before.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-struct Memory {
+struct FenceResponse {
     highest: Option<LogPosition>,
 }
 
 impl Fence {
     /// Reads what was remembered; what cannot be read is forgotten.
     pub(crate) fn open(disk: &dyn Disk) -> Arc<Self> {
-        let book: Option<Book> = files::read_value(disk, REMEMBERED).unwrap_or_else(|error| {
+        let file: Option<PositionsFile> = files::read_value(disk, REMEMBERED).unwrap_or_else(|error| {
             tracing::warn!(%error, "cannot read the recorded log positions of the other nodes");
             None
         });
         Arc::new(Self {
-            remembered: Mutex::new(Remembered {
-                nodes: book.unwrap_or_default().nodes.into_iter().collect(),
+            remembered: Mutex::new(PeerPositions {
+                nodes: file.unwrap_or_default().nodes.into_iter().collect(),
                 is_written: true,
-                told: BTreeMap::new(),
+                reported: BTreeMap::new(),
                 starts: BTreeMap::new(),
             }),
-            heard: Mutex::default(),
+            checked_by: Mutex::default(),
         })
     }
 
-    fn remembered(&self) -> MutexGuard<'_, Remembered> {
+    fn remembered(&self) -> MutexGuard<'_, PeerPositions> {
         self.remembered.lock()
     }
 
     /// The peers that have checked this node's log position.
     pub(crate) fn checked_by(&self) -> BTreeSet<NodeId> {
-        self.heard.lock().clone()
+        self.checked_by.lock().clone()
     }
 
     /// The peers that have restarted while this process ran.
-    pub(crate) fn outlived(&self) -> BTreeSet<NodeId> {
+    pub(crate) fn restarted_peers(&self) -> BTreeSet<NodeId> {
         let remembered = self.remembered();
         let restarted = remembered
             .starts
@@ -96,21 +101,21 @@ impl Fence {
         restarted.map(|(node, _)| *node).collect()
     }
 
-    fn has_heard(&self, node: NodeId) -> bool {
-        self.heard.lock().contains(&node)
+    fn is_checked_by(&self, node: NodeId) -> bool {
+        self.checked_by.lock().contains(&node)
     }
 
-    fn hears(&self, node: NodeId) {
-        self.heard.lock().insert(node);
+    fn mark_checked_by(&self, node: NodeId) {
+        self.checked_by.lock().insert(node);
     }
 
     /// Takes over where a node says its log is; gives what was the highest before.
     fn remember(&self, node: NodeId, now: LogPosition) -> Option<LogPosition> {
         let mut remembered = self.remembered();
         let before = remembered.nodes.get(&node).copied();
-        if now == NOWHERE {
+        if now == NO_POSITION {
             // It has restarted, and may have lost what it was told.
-            remembered.told.remove(&node);
+            remembered.reported.remove(&node);
             return before;
         }
         let (first, has_restarted) = remembered.starts.entry(node).or_insert((now.nonce, false));
@@ -126,43 +131,47 @@ impl Fence {
         before
     }
 
-    /// Hears what a node remembers of this one, and tells it where the log is. Whether it answered, and `heed` dealt with what it
-    /// remembers. A node that was not heard yet is told nothing before that: an answer that is late or lost, a failure here, or the
+    /// Hears what a node remembers of this one, and tells it where the log is. Whether it answered, and `heed` dealt
+    /// with what it
+    /// remembers. A node that was not heard yet is told nothing before that: an answer that is late or lost, a failure
+    /// here, or the
     /// end of this process would leave nobody who knows.
     async fn exchange<F: Future<Output = bool>>(
         &self,
         rpc: &dyn Rpc,
         node: NodeId,
         position: impl Fn() -> LogPosition,
-        heed: impl Fn(LogPosition) -> F,
+        check: impl Fn(LogPosition) -> F,
     ) -> bool {
-        let told = [(!self.has_heard(node)).then_some(NOWHERE), Some(position())];
-        for now in told.into_iter().flatten() {
-            let Some(Memory { highest }) = ask(rpc, node, now).await else {
+        // A peer that has not checked this node yet is first asked without a position, which leaves its record
+        // unchanged.
+        let query = (!self.is_checked_by(node)).then_some(NO_POSITION);
+        for now in query.into_iter().chain([position()]) {
+            let Some(FenceResponse { highest }) = ask(rpc, node, now).await else {
                 return false;
             };
             if let Some(highest) = highest
-                && !heed(highest).await
+                && !check(highest).await
             {
                 return false;
             }
-            self.remembered().told.insert(node, now);
+            self.remembered().reported.insert(node, now);
         }
-        self.hears(node);
+        self.mark_checked_by(node);
         true
     }
 
     fn write(&self, disk: &dyn Disk) {
-        let book = {
+        let file = {
             let mut remembered = self.remembered();
             if std::mem::replace(&mut remembered.is_written, true) {
                 return;
             }
-            Book {
+            PositionsFile {
                 nodes: remembered.nodes.iter().map(|(node, at)| (*node, *at)).collect(),
             }
         };
-        if let Err(error) = files::write_value(disk, REMEMBERED, &book) {
+        if let Err(error) = files::write_value(disk, REMEMBERED, &file) {
             tracing::warn!(%error, "cannot save the log positions of the other nodes");
             self.remembered().is_written = false;
         }
@@ -174,7 +183,7 @@ struct FenceProtocol;
 
 impl Protocol for FenceProtocol {
     type Request = LogPosition;
-    type Response = Memory;
+    type Response = FenceResponse;
     const SERVICE: ServiceId = ServiceId::FENCE;
     const VERSION: u8 = VERSION;
     const REQUEST_BYTES_MAX: u64 = MESSAGE_BYTES_MAX;
@@ -182,24 +191,25 @@ impl Protocol for FenceProtocol {
 }
 
 impl Handler<FenceProtocol> for Fence {
-    async fn handle(&self, from: NodeId, now: LogPosition) -> Result<Memory, Refused> {
+    async fn handle(&self, from: NodeId, now: LogPosition) -> Result<FenceResponse, Refused> {
         let highest = self.remember(from, now);
-        Ok(Memory { highest })
+        Ok(FenceResponse { highest })
     }
 }
 
 transport::impl_service!(Fence, FenceProtocol);
 
-/// Whether a position that another node remembers is one that this node's log never had: `found` when it was opened, `now`
+/// Whether a position that another node remembers is one that this node's log never had: `found` when it was opened,
+/// `now`
 /// since then.
-fn is_older(found: LogPosition, now: LogPosition, remembered: LogPosition) -> bool {
-    let of = |ours: LogPosition| remembered.nonce != ours.nonce || remembered.seq > ours.seq;
+fn is_rolled_back(at_open: LogPosition, now: LogPosition, remembered: LogPosition) -> bool {
+    let is_beyond = |ours: LogPosition| remembered.nonce != ours.nonce || remembered.seq > ours.seq;
     if remembered.boot == now.boot {
-        of(now)
-    } else if remembered.boot == found.boot {
-        of(found)
+        is_beyond(now)
+    } else if remembered.boot == at_open.boot {
+        is_beyond(at_open)
     } else {
-        remembered.boot > found.boot
+        remembered.boot > at_open.boot
     }
 }
 
@@ -232,7 +242,7 @@ impl Rpc for GatedRpc {
     }
 
     fn admits(&self, node: NodeId) -> bool {
-        self.fence.has_heard(node)
+        self.fence.is_checked_by(node)
     }
 
     async fn call(
@@ -243,7 +253,7 @@ impl Rpc for GatedRpc {
         request: Bytes,
         timeout: Duration,
     ) -> Result<Bytes, CallError> {
-        if !self.fence.has_heard(to) {
+        if !self.fence.is_checked_by(to) {
             return Err(CallError::Unreachable(to));
         }
         self.rpc.call(to, class, service, request, timeout).await
@@ -254,7 +264,7 @@ impl Rpc for GatedRpc {
     }
 
     fn is_reachable(&self, to: NodeId) -> bool {
-        self.rpc.is_reachable(to) && self.fence.has_heard(to)
+        self.rpc.is_reachable(to) && self.fence.is_checked_by(to)
     }
 }
 
@@ -267,7 +277,7 @@ pub(crate) struct GatedService<S> {
 #[async_trait]
 impl<S: Service> Service for GatedService<S> {
     async fn serve(&self, from: NodeId, request: Bytes) -> Result<Bytes, Refused> {
-        if !self.fence.has_heard(from) {
+        if !self.fence.is_checked_by(from) {
             return Err(Refused(
                 "this node has not yet checked its log position with the requesting node".to_owned(),
             ));
@@ -276,50 +286,42 @@ impl<S: Service> Service for GatedService<S> {
     }
 }
 
-/// Asks all members at the start, before any group is open: returns when all have answered, or after a while. Whoever answers
+/// Asks all members at the start, before any group is open: returns when all have answered, or after a while. Whoever
+/// answers
 /// later is heard before anything of Raft passes to it or from it.
 pub(crate) async fn first_round(cluster: &Arc<Cluster>) {
     let deadline = Instant::now() + START_TIMEOUT;
-    while ask_all(cluster).await > 0 && Instant::now() < deadline {
-        tokio::time::sleep(SOON).await;
+    while ask_unchecked_peers(cluster).await > 0 && Instant::now() < deadline {
+        tokio::time::sleep(RETRY_INTERVAL).await;
     }
 }
 
 /// Asks for ever.
 pub(crate) async fn run(cluster: Arc<Cluster>) {
     let worker = cluster.workers.register("fence");
-    let mut told_all_at = Instant::now();
+    let mut reported_at = Instant::now();
     let mut reports = RemoteReports::default();
     loop {
         let run = worker.start();
-        let missing = ask_all(&cluster).await;
-        if told_all_at.elapsed() + SOON >= TELL_EVERY {
-            told_all_at = Instant::now();
+        let missing = ask_unchecked_peers(&cluster).await;
+        if reported_at.elapsed() + RETRY_INTERVAL >= REPORT_INTERVAL {
+            reported_at = Instant::now();
             report_position(&cluster, &mut reports).await;
-            let (fence, disk) = (Arc::clone(&cluster.fence), Arc::clone(&cluster.disk));
+            let fence = Arc::clone(&cluster.fence);
+            let disk = Arc::clone(&cluster.disk);
             cluster.log.pool().execute(Box::new(move || fence.write(disk.as_ref())));
         }
         run.finish();
-        worker.tick(if missing > 0 { SOON } else { POLL_INTERVAL }).await;
+        worker
+            .tick(if missing > 0 { RETRY_INTERVAL } else { POLL_INTERVAL })
+            .await;
     }
 }
 
-pub(crate) fn others(cluster: &Cluster) -> Vec<NodeId> {
-    let node = cluster.identity.node();
-    let members = cluster.members.seed().nodes;
-    members
-        .into_iter()
-        .map(|(member, ..)| member)
-        .filter(|member| *member != node)
-        .collect()
-}
-
 /// Asks those that were not heard yet; how many of them are left.
-async fn ask_all(cluster: &Arc<Cluster>) -> usize {
-    let missing: Vec<NodeId> = others(cluster)
-        .into_iter()
-        .filter(|node| !cluster.fence.has_heard(*node))
-        .collect();
+async fn ask_unchecked_peers(cluster: &Arc<Cluster>) -> usize {
+    let mut missing = cluster.peers();
+    missing.retain(|node| !cluster.fence.is_checked_by(*node));
     let asked = missing.iter().map(|node| exchange(cluster, *node));
     let heard = futures_util::future::join_all(asked).await;
     heard.into_iter().filter(|heard| !heard).count()
@@ -329,10 +331,12 @@ async fn ask_all(cluster: &Arc<Cluster>) -> usize {
 /// nodes that connect on demand, only the connected ones and the first border node of each site are considered.
 async fn report_position(cluster: &Arc<Cluster>, reports: &mut RemoteReports) {
     // In this order: only a position that is read after the log has settled covers the shared state.
-    let (shared, is_durable, position) = (shared_state(cluster), cluster.log.is_settled(), cluster.log.position());
+    let shared = shared_state(cluster);
+    let is_durable = cluster.log.is_settled();
+    let position = cluster.log.position();
     reports.observe(shared, is_durable, position);
     let members = &cluster.members;
-    let mut nodes = others(cluster);
+    let mut nodes = cluster.peers();
     let peers = cluster.transport.peers_status().into_iter();
     let distant: BTreeSet<NodeId> = peers
         .filter(|peer| peer.is_on_demand && !peer.connected)
@@ -340,7 +344,7 @@ async fn report_position(cluster: &Arc<Cluster>, reports: &mut RemoteReports) {
         .collect();
     let is_first = |node: &NodeId| members.border_nodes(*node).is_some_and(|all| all.first() == Some(node));
     nodes.retain(|node| !distant.contains(node) || is_first(node));
-    let reported = |node: NodeId| cluster.fence.remembered().told.get(&node).copied();
+    let reported = |node: NodeId| cluster.fence.remembered().reported.get(&node).copied();
     let remote: Vec<RemotePeer> = nodes
         .extract_if(.., |node| members.is_remote(*node))
         .map(|node| RemotePeer {
@@ -356,7 +360,7 @@ async fn report_position(cluster: &Arc<Cluster>, reports: &mut RemoteReports) {
 
 fn shared_state(cluster: &Cluster) -> SharedState {
     let mut shared = SharedState::new();
-    if !others(cluster).into_iter().any(|node| cluster.members.is_remote(node)) {
+    if !cluster.peers().into_iter().any(|node| cluster.members.is_remote(node)) {
         return shared;
     }
     for group in cluster.groups.list() {
@@ -365,12 +369,8 @@ fn shared_state(cluster: &Cluster) -> SharedState {
             group: group.group(),
             incarnation: group.incarnation(),
         };
-        if members
-            .voters
-            .iter()
-            .chain(&members.learners)
-            .any(|node| cluster.members.is_remote(*node))
-        {
+        let mut replicas = members.voters.iter().chain(&members.learners);
+        if replicas.any(|node| cluster.members.is_remote(*node)) {
             shared.extend(cluster.log.state(key).map(|state| (key, state.vote, state.last)));
         }
     }
@@ -378,21 +378,23 @@ fn shared_state(cluster: &Cluster) -> SharedState {
 }
 
 async fn exchange(cluster: &Cluster, node: NodeId) -> bool {
-    let (position, heed) = (|| cluster.log.position(), |highest| apply_fence(cluster, node, highest));
+    let position = || cluster.log.position();
+    let check = |highest| apply_fence(cluster, node, highest);
     cluster
         .fence
-        .exchange(cluster.transport.as_ref(), node, position, heed)
+        .exchange(cluster.transport.as_ref(), node, position, check)
         .await
 }
 
 /// Tells a node where this node's log is; what it remembered before.
-async fn ask(rpc: &dyn Rpc, node: NodeId, now: LogPosition) -> Option<Memory> {
+async fn ask(rpc: &dyn Rpc, node: NodeId, now: LogPosition) -> Option<FenceResponse> {
     FenceProtocol::call(rpc, node, Class::Control, &now, TIMEOUT).await.ok()
 }
 
-/// Sets every replica aside when what a node remembers shows that this disk is an older image. Whether that is done, or not needed.
+/// Sets every replica aside when what a node remembers shows that this disk is an older image. Whether that is done, or
+/// not needed.
 async fn apply_fence(cluster: &Cluster, node: NodeId, highest: LogPosition) -> bool {
-    if is_older(cluster.log.found(), cluster.log.position(), highest) {
+    if is_rolled_back(cluster.log.found(), cluster.log.position(), highest) {
         let used = if cluster.groups.list().iter().any(raft::Group::has_quorum_contact) {
             IN_USE
         } else {
@@ -405,7 +407,10 @@ async fn apply_fence(cluster: &Cluster, node: NodeId, highest: LogPosition) -> b
         tracing::error!(%node, reason, "every replica on this node will be rebuilt from the other nodes");
         let boot = highest.boot.saturating_add(BOOT_JUMP);
         if let Err(error) = cluster.groups.fence(&reason, boot).await {
-            tracing::error!(%error, "cannot quarantine the replicas; retrying, and refusing requests from that node meanwhile");
+            tracing::error!(
+                %error,
+                "cannot quarantine the replicas; retrying, and refusing requests from that node meanwhile"
+            );
             return false;
         }
         crate::repair::rollback::note_fenced(cluster).await;
@@ -414,7 +419,7 @@ async fn apply_fence(cluster: &Cluster, node: NodeId, highest: LogPosition) -> b
 }
 
 /// Said by a node that asks and tells nothing. No log is there: its first start has the number 1.
-const NOWHERE: LogPosition = LogPosition {
+const NO_POSITION: LogPosition = LogPosition {
     boot: 0,
     nonce: 0,
     seq: 0,
@@ -422,7 +427,8 @@ const NOWHERE: LogPosition = LogPosition {
 
 const VERSION: u8 = 1;
 /// How far a fenced node's start counter jumps. A node that is down may remember a later start of the same lost log.
-/// Without the jump it would have the rebuilt replicas closed again when it returns, and a group of two voters would stop.
+/// Without the jump it would have the rebuilt replicas closed again when it returns, and a group of two voters would
+/// stop.
 const BOOT_JUMP: u64 = 1 << 20;
 /// Octets of a message.
 const MESSAGE_BYTES_MAX: u64 = 256;
@@ -431,11 +437,11 @@ const TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a start waits for the members that do not answer.
 const START_TIMEOUT: Duration = Duration::from_millis(1500);
 /// Between two looks for members that were not heard yet, while there are any.
-const SOON: Duration = Duration::from_millis(100);
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// Between two such looks while there are none.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Between two rounds in which all are told how far the log is.
-const TELL_EVERY: Duration = Duration::from_secs(2);
+const REPORT_INTERVAL: Duration = Duration::from_secs(2);
 
 #[cfg(test)]
 mod tests {
@@ -449,9 +455,9 @@ mod tests {
     }
 
     #[test]
-    fn only_what_the_log_never_had_shows_an_older_image() {
+    fn only_a_position_that_the_log_never_reached_shows_a_rollback() {
         // Opened at the end of start 4, and now in start 5.
-        let (found, now) = (at(4, 40, 100), at(5, 50, 120));
+        let (at_open, now) = (at(4, 40, 100), at(5, 50, 120));
         for well in [
             at(3, 30, 9999),
             at(4, 40, 100),
@@ -459,19 +465,19 @@ mod tests {
             at(5, 50, 120),
             at(5, 50, 1),
         ] {
-            assert!(!is_older(found, now, well), "{well:?}");
+            assert!(!is_rolled_back(at_open, now, well), "{well:?}");
         }
         for older in [at(4, 40, 101), at(4, 41, 7), at(5, 51, 1), at(5, 50, 121), at(6, 60, 1)] {
-            assert!(is_older(found, now, older), "{older:?}");
+            assert!(is_rolled_back(at_open, now, older), "{older:?}");
         }
         // A log that was begun anew has never been anywhere.
-        assert!(is_older(LogPosition::default(), at(1, 5, 1), at(3, 30, 1)));
-        assert!(is_older(LogPosition::default(), at(1, 5, 1), at(1, 6, 1)));
-        assert!(!is_older(LogPosition::default(), at(1, 5, 1), at(1, 5, 1)));
+        assert!(is_rolled_back(LogPosition::default(), at(1, 5, 1), at(3, 30, 1)));
+        assert!(is_rolled_back(LogPosition::default(), at(1, 5, 1), at(1, 6, 1)));
+        assert!(!is_rolled_back(LogPosition::default(), at(1, 5, 1), at(1, 5, 1)));
     }
 
     #[test]
-    fn the_highest_is_remembered_over_a_restart_and_another_life_does_not_replace_it() {
+    fn the_highest_position_survives_a_restart_and_a_second_run_of_the_image() {
         let disk = FaultyDisk::new();
         let fence = Fence::open(&disk);
         assert_eq!(fence.remember(NodeId(2), at(3, 30, 10)), None);
@@ -489,13 +495,13 @@ mod tests {
     }
 
     /// The way to a node whose first answers are lost.
-    struct Way {
+    struct LossyRpc {
         to: Arc<Fence>,
         lost: AtomicU32,
     }
 
     #[async_trait]
-    impl Rpc for Way {
+    impl Rpc for LossyRpc {
         fn node(&self) -> NodeId {
             NodeId(1)
         }
@@ -522,10 +528,10 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_node_forgets_nothing_of_another_one_before_that_one_has_acted_on_it() {
+    async fn a_peer_keeps_its_record_until_the_node_has_acted_on_it() {
         let (peer, highest) = (Fence::open(&FaultyDisk::new()), at(9, 90, 5000));
         peer.remember(NodeId(1), highest);
-        let way = Way {
+        let way = LossyRpc {
             to: Arc::clone(&peer),
             lost: AtomicU32::new(2),
         };
@@ -536,21 +542,21 @@ mod tests {
             if attempt % 2 == 0 {
                 fence = Fence::open(&FaultyDisk::new());
             }
-            let heed = |highest| {
+            let check = |highest| {
                 let mut told = told.lock();
                 told.push(highest);
                 // The replicas are not set aside at once.
                 std::future::ready(told.len() > 3)
             };
             let position = || at(10, 100, attempt);
-            let heard = fence.exchange(&way, NodeId(2), position, heed).await;
-            assert_eq!((heard, fence.has_heard(NodeId(2))), (attempt == 5, attempt == 5));
+            let heard = fence.exchange(&way, NodeId(2), position, check).await;
+            assert_eq!((heard, fence.is_checked_by(NodeId(2))), (attempt == 5, attempt == 5));
         }
         assert_eq!(*told.lock(), [highest; 5]);
         // From now on it is told.
-        assert_eq!(peer.remember(NodeId(1), NOWHERE), Some(at(10, 100, 5)));
-        assert_eq!(peer.remember(NodeId(3), NOWHERE), None);
-        assert_eq!(peer.remember(NodeId(3), NOWHERE), None);
+        assert_eq!(peer.remember(NodeId(1), NO_POSITION), Some(at(10, 100, 5)));
+        assert_eq!(peer.remember(NodeId(3), NO_POSITION), None);
+        assert_eq!(peer.remember(NodeId(3), NO_POSITION), None);
     }
 
     #[tokio::test]
@@ -568,7 +574,7 @@ mod tests {
             fence: Arc::clone(&fence),
         };
         assert!(service.serve(NodeId(2), Bytes::new()).await.is_err());
-        fence.hears(NodeId(2));
+        fence.mark_checked_by(NodeId(2));
         assert!(service.serve(NodeId(2), Bytes::new()).await.is_ok());
         assert!(service.serve(NodeId(3), Bytes::new()).await.is_err());
     }
@@ -581,7 +587,7 @@ mod format_tests {
     #[test]
     fn messages_and_the_file_keep_their_bytes() {
         fixtures::v1!().check::<LogPosition>("fence-request", VERSION);
-        fixtures::v1!().check::<Memory>("fence-response", VERSION);
-        files::format_tests::check::<Book>(REMEMBERED);
+        fixtures::v1!().check::<FenceResponse>("fence-response", VERSION);
+        files::format_tests::check::<PositionsFile>(REMEMBERED);
     }
 }

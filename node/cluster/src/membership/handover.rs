@@ -1,7 +1,9 @@
 //! The last step of a drain: the leaving node asks the voters for each blob that it has and a group refers to.
 //!
-//! A merge refers to blobs without receipts, and a voter's own count of missing blobs may be old. So the node is drained
-//! only when every reachable voter, and at least a quorum, has confirmed each blob. A merge from this node or a membership
+//! A merge refers to blobs without receipts, and a voter's own count of missing blobs may be old. So the node is
+//! drained
+//! only when every reachable voter, and at least a quorum, has confirmed each blob. A merge from this node or a
+//! membership
 //! change starts the comparison again. It advances only while somebody asks for the progress of the drain.
 //!
 //! Not here: the other conditions (`decommission`); copying what is missing (`maintenance::copies`).
@@ -9,9 +11,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use blobstore::BlobError;
 use core_types::limits::BLOB_PAGE_MAX;
 use core_types::{BlobId, GroupId, Incarnation, NodeId};
 use futures_util::future::join_all;
+use raft::BarrierError;
 use raft::Group;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Mutex;
@@ -27,6 +31,27 @@ pub(crate) struct Handover {
     pub(crate) waits: Vec<String>,
     /// Files in its `salvaged/`.
     pub(crate) salvaged: u64,
+}
+
+/// Why the voters are not known to have a node's blobs.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum HandoverError {
+    #[error("the voters are changing")]
+    VotersChanged,
+    #[error("the voters are still confirming that they have its message bodies")]
+    InProgress,
+    #[error("its replica is not up to date: {0}")]
+    Stale(#[from] BarrierError),
+    #[error("it cannot reach every voter to confirm its message bodies")]
+    VoterUnreachable,
+    #[error("it cannot reach a quorum to confirm its message bodies")]
+    NoQuorum,
+    #[error("node {0} has not said which message bodies it has")]
+    NoAnswer(NodeId),
+    #[error("it has message bodies that node {0} has yet to copy")]
+    NotCopied(NodeId),
+    #[error(transparent)]
+    Blob(#[from] BlobError),
 }
 
 /// How far each group's blobs are confirmed.
@@ -68,7 +93,7 @@ pub(crate) async fn advance(cluster: &Cluster, groups: &[GroupId]) -> Handover {
 }
 
 /// Fails unless every voter has each of the group's blobs that this node has.
-pub(crate) async fn confirm_with_all_voters(cluster: &Cluster, group: &Group) -> Result<(), String> {
+pub(crate) async fn confirm_with_all_voters(cluster: &Cluster, group: &Group) -> Result<(), HandoverError> {
     let mut cursor = Cursor {
         needs_all_voters: true,
         ..Cursor::default()
@@ -77,7 +102,7 @@ pub(crate) async fn confirm_with_all_voters(cluster: &Cluster, group: &Group) ->
     compare(cluster, group, &mut cursor, None).await?;
     match group.membership().voters == voters {
         true => Ok(()),
-        false => Err("the voters are changing".to_owned()),
+        false => Err(HandoverError::VotersChanged),
     }
 }
 
@@ -86,7 +111,7 @@ async fn compare(
     group: &Group,
     cursor: &mut Cursor,
     deadline: Option<Instant>,
-) -> Result<(), String> {
+) -> Result<(), HandoverError> {
     let membership = group.membership();
     let basis = (
         group.incarnation(),
@@ -103,24 +128,22 @@ async fn compare(
     let references = mailstore::references_of(cluster.store.groups())(group.group());
     while !cursor.is_done {
         if deadline.is_some_and(|deadline| Instant::now() >= deadline) {
-            return Err("the voters are still confirming that they have its message bodies".to_owned());
+            return Err(HandoverError::InProgress);
         }
         if cursor.after.is_none() {
-            let current = group.read_barrier(BARRIER_TIMEOUT).await;
-            current.map_err(|error| format!("its replica is not up to date: {error}"))?;
+            group.read_barrier(BARRIER_TIMEOUT).await?;
         }
-        let page = references.page(cursor.after, BLOB_PAGE_MAX).await;
-        let page = page.map_err(|error| error.to_string())?;
+        let page = references.page(cursor.after, BLOB_PAGE_MAX).await?;
         if !page.is_empty() {
-            let here = cluster.store.blobs().has_all(page.clone()).await;
-            let here = here.map_err(|error| error.to_string())?;
+            let here = cluster.store.blobs().has_all(page.clone()).await?;
             let answers = ask_voters(cluster, &membership.voters, &page).await;
-            judge(&here, &answers, membership.voters.len())?;
+            check_answers(&here, &answers, membership.voters.len())?;
             if cursor.needs_all_voters && answers.len() < membership.voters.len() {
-                return Err("it cannot reach every voter to confirm its message bodies".to_owned());
+                return Err(HandoverError::VoterUnreachable);
             }
         }
-        (cursor.after, cursor.is_done) = (page.last().copied(), page.len() < BLOB_PAGE_MAX);
+        cursor.after = page.last().copied();
+        cursor.is_done = page.len() < BLOB_PAGE_MAX;
     }
     Ok(())
 }
@@ -134,16 +157,19 @@ async fn ask_voters(cluster: &Cluster, voters: &BTreeSet<NodeId>, page: &[BlobId
 }
 
 /// Whether the answers of the reachable voters prove that a page of blobs does not depend on this node.
-fn judge(here: &[bool], answers: &[(NodeId, Option<Vec<bool>>)], voter_count: usize) -> Result<(), String> {
+fn check_answers(
+    here: &[bool],
+    answers: &[(NodeId, Option<Vec<bool>>)],
+    voter_count: usize,
+) -> Result<(), HandoverError> {
     for (voter, has) in answers {
-        let has = has.as_ref();
-        let has = has.ok_or_else(|| format!("node {voter} has not said which message bodies it has"))?;
+        let has = has.as_ref().ok_or(HandoverError::NoAnswer(*voter))?;
         if here.iter().zip(has).any(|(here, there)| *here && !*there) {
-            return Err(format!("it has message bodies that node {voter} has yet to copy"));
+            return Err(HandoverError::NotCopied(*voter));
         }
     }
     if answers.len() * 2 <= voter_count {
-        return Err("it cannot reach a quorum to confirm its message bodies".to_owned());
+        return Err(HandoverError::NoQuorum);
     }
     Ok(())
 }
@@ -163,7 +189,7 @@ mod tests {
             let answers = answers.iter().map(|has| has.map(Vec::from));
             let answers: Vec<_> = (1..).map(NodeId).zip(answers).collect();
             // The second blob is not on the leaving node, so it loses nothing by leaving.
-            judge(&[true, false], &answers, 3)
+            check_answers(&[true, false], &answers, 3).map_err(|error| error.to_string())
         };
         let (has, lacks) = (Some([true, false]), Some([false, true]));
         assert_eq!(judged(&[has, has, has]), Ok(()));

@@ -58,13 +58,13 @@ pub const JOIN_MESSAGE_BYTES: u64 = 60 * 1024;
 /// What a machine is told that was never removed.
 pub const IS_MEMBER: &str = "this machine is a member of the cluster already";
 const IS_UNKNOWN: &str = "no removed node has this machine's key; a new node needs an empty data directory";
-const IS_NOT_TAKEN_BACK: &str = "it was removed from another site, or the token's name is taken, or it was removed too \
+const CANNOT_REJOIN: &str = "it was removed from another site, or the token's name is taken, or it was removed too \
      long ago for the cluster's feature level (see `everpost cluster upgrade`)";
 
 /// Lets nodes join, and those that were removed join again.
-pub(crate) struct Joining(pub(crate) Arc<Cluster>);
+pub(crate) struct JoinHandler(pub(crate) Arc<Cluster>);
 
-impl Joining {
+impl JoinHandler {
     /// Marks a node before it joins, so that it is never taken for a store node.
     async fn mark_front_only(&self, token_key: [u8; 32], key: [u8; 32]) -> Result<(), Refused> {
         let directory = self.0.store.directory();
@@ -88,11 +88,12 @@ impl Joining {
         Ok(())
     }
 
-    /// Refuses whoever must not get the id that its key has: data goes with the id under which it was written, and with no other.
-    async fn check(&self, token_key: [u8; 32], key: [u8; 32], is_back: bool) -> Result<(), String> {
+    /// Refuses whoever must not get the id that its key has: data goes with the id under which it was written, and with
+    /// no other.
+    async fn check(&self, token_key: [u8; 32], key: [u8; 32], is_rejoin: bool) -> Result<(), Refused> {
         let directory = self.0.store.directory();
-        if is_back {
-            directory.confirm().await.map_err(|error| error.to_string())?;
+        if is_rejoin {
+            directory.confirm().await.map_err(Refused::because)?;
         }
         let read = directory.query(|reader| {
             let was_removed = reader.removed_nodes()?.iter().any(|row| row.key == key);
@@ -100,40 +101,35 @@ impl Joining {
             let groups = reader.groups()?;
             let votes = |row: &NodeRow| groups.iter().any(|group| group.voters.contains(&row.node));
             // One that was taken back votes nowhere.
-            let has_returned = match &member {
+            let has_rejoined = match &member {
                 Some(row) => !votes(row) && reader.duty(row.node)? != NodeDuty::Active,
                 None => false,
             };
             // The answer may have been lost, and an administrator have decided otherwise since.
             let spent_by =
                 |row: &JoinTokenRow| row.token_key == token_key && row.spent.is_some_and(|(by, _)| by == key);
-            let has_answer = reader.join_tokens()?.iter().any(spent_by);
-            Ok((was_removed, member.map(|_| has_returned || has_answer)))
+            let is_retry = reader.join_tokens()?.iter().any(spent_by);
+            Ok((was_removed, member.map(|_| has_rejoined || is_retry)))
         });
-        let refusal = match read.await.map_err(|error| error.to_string())? {
-            (_, Some(false)) if is_back => IS_MEMBER.to_owned(),
-            (false, None) if is_back => IS_UNKNOWN.to_owned(),
-            (true, _) if !is_back => Refusal::AlreadyExists.to_string(),
-            _ => return Ok(()),
-        };
-        Err(refusal)
+        match read.await.map_err(Refused::because)? {
+            (_, Some(false)) if is_rejoin => Err(Refused::because(IS_MEMBER)),
+            (false, None) if is_rejoin => Err(Refused::because(IS_UNKNOWN)),
+            (true, _) if !is_rejoin => Err(Refused::because(Refusal::AlreadyExists)),
+            _ => Ok(()),
+        }
     }
 }
 
 #[async_trait]
-impl JoinService for Joining {
+impl JoinService for JoinHandler {
     async fn join(&self, token_key: [u8; 32], request: Bytes) -> Result<Bytes, Refused> {
         let cluster = &self.0;
-        let refused = |error: &dyn std::fmt::Display| Refused(error.to_string());
         let version =
             codec::version_of(&request).filter(|version| [RETURN_VERSION, FRONT_JOIN_VERSION].contains(version));
         let version = version.unwrap_or(JOIN_VERSION);
-        let is_back = version == RETURN_VERSION;
-        let request: JoinRequest =
-            codec::decode(version, &request, JOIN_MESSAGE_BYTES).map_err(|error| refused(&error))?;
-        self.check(token_key, request.node_key, is_back)
-            .await
-            .map_err(Refused)?;
+        let is_rejoin = version == RETURN_VERSION;
+        let request: JoinRequest = codec::decode(version, &request, JOIN_MESSAGE_BYTES).map_err(Refused::because)?;
+        self.check(token_key, request.node_key, is_rejoin).await?;
         if version == FRONT_JOIN_VERSION {
             self.mark_front_only(token_key, request.node_key).await?;
         }
@@ -143,33 +139,29 @@ impl JoinService for Joining {
             node_key: request.node_key,
             address: request.address,
         };
-        let node = match directory.propose(op).await.map_err(|error| refused(&error))? {
+        let node = match directory.propose(op).await.map_err(Refused::because)? {
             Outcome::NodeAdded { node } => node,
-            Outcome::Refused(Refusal::AlreadyExists) if is_back => return Err(Refused(IS_NOT_TAKEN_BACK.to_owned())),
-            Outcome::Refused(refusal) => return Err(refused(&refusal)),
+            Outcome::Refused(Refusal::AlreadyExists) if is_rejoin => return Err(Refused(CANNOT_REJOIN.to_owned())),
+            Outcome::Refused(refusal) => return Err(Refused::because(refusal)),
             outcome => return Err(Refused(format!("unexpected outcome {outcome:?}"))),
         };
         let read = directory.query(|reader| {
-            let (issuer, row) = (cluster_keys::authority(reader)?, reader.node(node)?);
+            let issuer = cluster_keys::authority(reader)?;
+            let row = reader.node(node)?;
             let seal_keys = match reader.sites()?.len() {
                 0 | 1 => Vec::new(),
                 _ => reader.seal_keys()?,
             };
-            Ok((
-                issuer,
-                row,
-                cluster_keys::members(reader)?,
-                reader.uplinks()?,
-                seal_keys,
-            ))
+            let nodes = cluster_keys::members(reader)?;
+            Ok((issuer, row, nodes, reader.uplinks()?, seal_keys))
         });
-        let (issuer, row, nodes, uplinks, seal_keys) = read.await.map_err(|error| refused(&error))?;
+        let (issuer, row, nodes, uplinks, seal_keys) = read.await.map_err(Refused::because)?;
         let (Some(issuer), Some(row)) = (issuer, row) else {
             return Err(Refused(
                 "this node's directory replica is not up to date; try again".to_owned(),
             ));
         };
-        let authority = Authority::load(&issuer.certificate, &issuer.key).map_err(|error| refused(&error))?;
+        let authority = Authority::load(&issuer.certificate, &issuer.key).map_err(Refused::because)?;
         let certificate = authority
             .issue_node_certificate(
                 &row.key,
@@ -178,7 +170,7 @@ impl JoinService for Joining {
                 Validity::usual(cluster.clock.now()),
                 cluster.entropy.as_ref(),
             )
-            .map_err(|error| refused(&error))?;
+            .map_err(Refused::because)?;
         tracing::info!(%node, name = row.name, address = row.address, "a node joined");
         let places = Places {
             sites: nodes.iter().map(|row| (row.node, row.site)).collect(),
@@ -193,7 +185,7 @@ impl JoinService for Joining {
             places,
             seal_keys,
         };
-        let bytes = codec::encode(JOINED_VERSION, &answer, JOIN_RESPONSE_BYTES).map_err(|error| refused(&error))?;
+        let bytes = codec::encode(JOINED_VERSION, &answer, JOIN_RESPONSE_BYTES).map_err(Refused::because)?;
         Ok(bytes.into())
     }
 }

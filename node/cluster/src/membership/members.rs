@@ -1,7 +1,9 @@
 //! The members of the cluster as the transport asks for them: a snapshot in memory, renewed when the directory changes.
 //!
-//! Who is a member, at which address, is taken back only on the word of the directory's majority. Where nodes stand, and by which uplinks
-//! they are reached, is taken as the directory here has it: a site that is cut off has to find the others by what it knows.
+//! Who is a member, at which address, is taken back only on the word of the directory's majority. Where nodes stand,
+//! and by which uplinks
+//! they are reached, is taken as the directory here has it: a site that is cut off has to find the others by what it
+//! knows.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
@@ -20,7 +22,10 @@ const BORDER_NODES: usize = 3;
 
 /// See the module.
 #[derive(Debug, Default)]
-pub struct Members(RwLock<Snapshot>, Keyring);
+pub struct Members {
+    snapshot: RwLock<Snapshot>,
+    keyring: Keyring,
+}
 
 /// Addresses and public keys.
 type Nodes = BTreeMap<NodeId, (String, [u8; 32])>;
@@ -29,9 +34,9 @@ type Nodes = BTreeMap<NodeId, (String, [u8; 32])>;
 struct Snapshot {
     nodes: Nodes,
     tokens: BTreeSet<[u8; 32]>,
-    places: Places,
+    places: Topology,
     /// The same as it was told.
-    told: files::Places,
+    topology_rows: files::Places,
     /// The cluster's feature level; 0 until it is known.
     level: u32,
     /// While the directory here may be outdated: the nodes that it knows to be removed.
@@ -40,14 +45,14 @@ struct Snapshot {
 
 /// Where nodes stand, and how they are reached from other sites.
 #[derive(Debug, Default, PartialEq, Eq)]
-struct Places {
+struct Topology {
     this: NodeId,
     sites: BTreeMap<NodeId, SiteId>,
     uplinks: BTreeMap<NodeId, Vec<RemoteUplink>>,
     borders: BTreeMap<SiteId, Arc<[NodeId]>>,
 }
 
-impl Places {
+impl Topology {
     fn new(this: NodeId, places: &files::Places) -> Self {
         let uplinks = places.uplinks.iter().map(|row| {
             let known = row.uplinks.iter().map(|uplink| RemoteUplink {
@@ -75,23 +80,23 @@ impl Places {
     }
 
     /// This node's site.
-    fn own(&self) -> Option<SiteId> {
+    fn own_site(&self) -> Option<SiteId> {
         self.sites.get(&self.this).copied()
     }
 
     /// The site of a node, where that is another one than this node's.
-    fn far(&self, node: NodeId) -> Option<SiteId> {
-        let own = self.own()?;
+    fn remote_site(&self, node: NodeId) -> Option<SiteId> {
+        let own = self.own_site()?;
         self.sites.get(&node).copied().filter(|site| *site != own)
     }
 
     /// Whether other sites get in by an uplink of the node.
-    fn lets_in(&self, node: NodeId) -> bool {
+    fn accepts_inbound(&self, node: NodeId) -> bool {
         let uplinks = self.uplinks.get(&node);
         uplinks.is_some_and(|uplinks| uplinks.iter().any(|uplink| uplink.address.is_some()))
     }
 
-    fn at(&self, site: SiteId) -> impl Iterator<Item = NodeId> {
+    fn nodes_at(&self, site: SiteId) -> impl Iterator<Item = NodeId> {
         self.sites
             .iter()
             .filter(move |(_, at)| **at == site)
@@ -100,22 +105,25 @@ impl Places {
 
     fn location(&self, node: NodeId, address: &str) -> PeerLocation {
         let direct = PeerLocation::near(address.to_owned());
-        let Some(site) = self.far(node) else { return direct };
-        let neighbours: Vec<NodeId> = self.at(site).filter(|other| *other != node).collect();
-        // Where nobody says anything of uplinks there is a VPN, or everybody reaches all addresses. Elsewhere those of a LAN lead nowhere,
+        let Some(site) = self.remote_site(node) else {
+            return direct;
+        };
+        let neighbours: Vec<NodeId> = self.nodes_at(site).filter(|other| *other != node).collect();
+        // Where nobody says anything of uplinks there is a VPN, or everybody reaches all addresses. Elsewhere those of
+        // a LAN lead nowhere,
         // or to other machines.
-        if !self.at(site).any(|node| self.uplinks.contains_key(&node)) {
+        if !self.nodes_at(site).any(|node| self.uplinks.contains_key(&node)) {
             return PeerLocation {
                 is_far: true,
                 neighbours,
                 ..direct
             };
         }
-        let gateways = neighbours.iter().copied().filter(|other| self.lets_in(*other));
+        let gateways = neighbours.iter().copied().filter(|other| self.accepts_inbound(*other));
         PeerLocation {
             is_far: true,
             uplinks: self.uplinks.get(&node).cloned().unwrap_or_default(),
-            gateways: if self.lets_in(node) {
+            gateways: if self.accepts_inbound(node) {
                 Vec::new()
             } else {
                 gateways.collect()
@@ -127,45 +135,46 @@ impl Places {
 
 impl Members {
     /// What a node knows before it has the directory.
-    pub(crate) fn of_seed(this: NodeId, seed: &Seed, places: &files::Places) -> Self {
+    pub(crate) fn from_seed(this: NodeId, seed: &Seed, places: &files::Places) -> Self {
         let nodes = seed
             .nodes
             .iter()
             .map(|(node, address, key)| (*node, (address.clone(), *key)))
             .collect();
-        Self(
-            RwLock::new(Snapshot {
+        Self {
+            snapshot: RwLock::new(Snapshot {
                 nodes,
-                places: Places::new(this, places),
-                told: places.clone(),
+                places: Topology::new(this, places),
+                topology_rows: places.clone(),
                 ..Snapshot::default()
             }),
-            Keyring::default(),
-        )
+            keyring: Keyring::default(),
+        }
     }
 
     /// Marks the list as possibly outdated, given the nodes that are known to be removed, or as current.
     pub(crate) fn set_outdated(&self, removed: Option<BTreeSet<NodeId>>) {
-        self.0.write().removed_if_outdated = removed;
+        self.snapshot.write().removed_if_outdated = removed;
     }
 
     /// From now on peers that do not support this feature level are refused.
     pub(crate) fn raise_level(&self, level: u32) {
-        let mut snapshot = self.0.write();
+        let mut snapshot = self.snapshot.write();
         snapshot.level = snapshot.level.max(level);
     }
 
     /// The keys for what crosses sites.
     pub(crate) const fn keyring(&self) -> &Keyring {
-        &self.1
+        &self.keyring
     }
 
-    /// Takes over where the nodes stand, and by which uplinks they are reached. What an old directory says, as while its log is read from
+    /// Takes over where the nodes stand, and by which uplinks they are reached. What an old directory says, as while
+    /// its log is read from
     /// the beginning, only adds. Returns everything when anything changed.
-    pub(crate) fn place(&self, mut places: files::Places, is_present: bool) -> Option<files::Places> {
-        let mut snapshot = self.0.write();
-        if !is_present {
-            let known = snapshot.told.clone();
+    pub(crate) fn update_topology(&self, mut places: files::Places, is_current: bool) -> Option<files::Places> {
+        let mut snapshot = self.snapshot.write();
+        if !is_current {
+            let known = snapshot.topology_rows.clone();
             places
                 .sites
                 .retain(|(node, _)| known.sites.iter().all(|(known, _)| known != node));
@@ -177,11 +186,11 @@ impl Members {
         }
         places.sites.sort();
         places.uplinks.sort_by_key(|row| row.node);
-        if snapshot.told == places {
+        if snapshot.topology_rows == places {
             return None;
         }
-        snapshot.places = Places::new(snapshot.places.this, &places);
-        snapshot.told = places.clone();
+        snapshot.places = Topology::new(snapshot.places.this, &places);
+        snapshot.topology_rows = places.clone();
         Some(places)
     }
 
@@ -189,8 +198,8 @@ impl Members {
     pub(crate) fn has_gateway(&self) -> bool {
         let places = &self.read().places;
         places
-            .own()
-            .is_some_and(|own| places.at(own).any(|node| places.lets_in(node)))
+            .own_site()
+            .is_some_and(|own| places.nodes_at(own).any(|node| places.accepts_inbound(node)))
     }
 
     /// The nodes of each other site by which it is reached best: those that let others in, where there are any.
@@ -200,29 +209,27 @@ impl Members {
             .sites
             .values()
             .copied()
-            .filter(|site| Some(*site) != places.own())
+            .filter(|site| Some(*site) != places.own_site())
             .collect();
-        let doors = |site: SiteId| {
-            let (mut open, closed): (Vec<NodeId>, Vec<NodeId>) =
-                places.at(site).partition(|node| places.lets_in(*node));
-            if open.is_empty() {
-                open = closed;
-            }
-            open
+        let entry_nodes = |site: SiteId| {
+            let (gateways, rest): (Vec<NodeId>, Vec<NodeId>) =
+                places.nodes_at(site).partition(|node| places.accepts_inbound(*node));
+            if gateways.is_empty() { rest } else { gateways }
         };
-        others.into_iter().map(doors).collect()
+        others.into_iter().map(entry_nodes).collect()
     }
 
     /// Takes over what the directory says. Returns whether a node or its address changed. An empty directory says
     /// nothing: this node is still to be told.
-    pub(crate) fn renew(&self, nodes: &[NodeRow], tokens: &[JoinTokenRow], now: UnixMillis) -> bool {
+    pub(crate) fn replace_all(&self, nodes: &[NodeRow], tokens: &[JoinTokenRow], now: UnixMillis) -> bool {
         if nodes.is_empty() {
             return false;
         }
         self.replace(by_node(nodes), tokens, now)
     }
 
-    /// Takes over what a directory says that may be an old one, as while its log is read from the beginning: it adds members,
+    /// Takes over what a directory says that may be an old one, as while its log is read from the beginning: it adds
+    /// members,
     /// but takes back nothing that is known.
     pub(crate) fn add(&self, nodes: &[NodeRow], tokens: &[JoinTokenRow], now: UnixMillis) -> bool {
         let mut all = by_node(nodes);
@@ -231,10 +238,10 @@ impl Members {
     }
 
     /// Whether the directory lacks a member that is known here, or says something else of one.
-    pub(crate) fn differ(&self, nodes: &[NodeRow]) -> bool {
-        let said = by_node(nodes);
+    pub(crate) fn conflicts_with(&self, nodes: &[NodeRow]) -> bool {
+        let listed = by_node(nodes);
         let known = self.read();
-        known.nodes.iter().any(|(node, known)| said.get(node) != Some(known))
+        known.nodes.iter().any(|(node, known)| listed.get(node) != Some(known))
     }
 
     fn replace(&self, nodes: Nodes, tokens: &[JoinTokenRow], now: UnixMillis) -> bool {
@@ -244,19 +251,20 @@ impl Members {
             .filter(|row| row.expires > now)
             .map(|row| row.token_key)
             .collect();
-        let mut snapshot = self.0.write();
+        let mut snapshot = self.snapshot.write();
         let changed = snapshot.nodes != nodes;
-        (snapshot.nodes, snapshot.tokens) = (nodes, tokens);
+        snapshot.nodes = nodes;
+        snapshot.tokens = tokens;
         changed
     }
 
     fn read(&self) -> RwLockReadGuard<'_, Snapshot> {
-        self.0.read()
+        self.snapshot.read()
     }
 
     /// All members.
     pub(crate) fn seed(&self) -> Seed {
-        let snapshot = self.0.read();
+        let snapshot = self.snapshot.read();
         Seed {
             nodes: snapshot
                 .nodes
@@ -288,7 +296,7 @@ impl Peers for Members {
     }
 
     fn remote_site(&self, node: NodeId) -> Option<SiteId> {
-        self.read().places.far(node)
+        self.read().places.remote_site(node)
     }
 
     fn seal_keys(&self) -> Arc<[SealKey]> {
@@ -301,7 +309,7 @@ impl Peers for Members {
     }
 
     fn member_key(&self, node: NodeId) -> Option<[u8; 32]> {
-        self.0.read().nodes.get(&node).map(|(_, key)| *key)
+        self.snapshot.read().nodes.get(&node).map(|(_, key)| *key)
     }
 
     fn may_have_joined(&self, node: NodeId) -> bool {
@@ -314,7 +322,7 @@ impl Peers for Members {
     }
 
     fn is_pending_token(&self, key: &[u8; 32]) -> bool {
-        self.0.read().tokens.contains(key)
+        self.snapshot.read().tokens.contains(key)
     }
 }
 
@@ -353,8 +361,8 @@ mod tests {
                 is_metered: false,
             }],
         };
-        let members = Members::of_seed(NodeId(1), &Seed { nodes: Vec::new() }, &files::Places::default());
-        members.renew(&nodes, &[], UnixMillis(1));
+        let members = Members::from_seed(NodeId(1), &Seed { nodes: Vec::new() }, &files::Places::default());
+        members.replace_all(&nodes, &[], UnixMillis(1));
         let seen = |node: u64| {
             let there = members.location(NodeId(node)).unwrap();
             let gateways: Vec<u64> = there.gateways.iter().map(|node| node.0).collect();
@@ -363,20 +371,24 @@ mod tests {
         };
         let lan = || vec![Some("lan".to_owned())];
         assert_eq!(seen(3), (false, lan(), vec![]), "nobody knows yet where it stands");
-        assert!(members.place(places(&[]), true).is_some());
+        assert!(members.update_topology(places(&[]), true).is_some());
         assert_eq!((seen(2), seen(3)), ((false, lan(), vec![]), (true, lan(), vec![])));
         assert_eq!(
             members.gateway_nodes(),
             [vec![NodeId(3), NodeId(4), NodeId(5)], vec![NodeId(6)]]
         );
         let known = places(&[uplinks(2, Some("out2")), uplinks(3, Some("out3")), uplinks(4, None)]);
-        assert_eq!(members.place(known.clone(), true), Some(known.clone()));
-        assert_eq!(members.place(known.clone(), true), None);
+        assert_eq!(members.update_topology(known.clone(), true), Some(known.clone()));
+        assert_eq!(members.update_topology(known.clone(), true), None);
         let old = files::Places {
             sites: vec![(NodeId(1), SiteId(1)), (NodeId(7), SiteId(2))],
             uplinks: vec![uplinks(3, Some("old"))],
         };
-        assert_eq!(members.place(old, false).unwrap().sites.len(), 7, "it only adds");
+        assert_eq!(
+            members.update_topology(old, false).unwrap().sites.len(),
+            7,
+            "it only adds"
+        );
         assert_eq!(seen(2), (false, lan(), vec![]), "within a site no uplink is used");
         assert_eq!(seen(3), (true, vec![Some("out3".to_owned())], vec![]));
         assert_eq!(
@@ -387,7 +399,7 @@ mod tests {
         assert_eq!(members.gateway_nodes(), [vec![NodeId(3)], vec![NodeId(6)]]);
         assert!(members.is_remote(NodeId(3)) && !members.is_remote(NodeId(2)));
         assert!(members.remote_site(NodeId(3)).is_some() && members.remote_site(NodeId(2)).is_none());
-        members.place(places(&[uplinks(6, None)]), true);
+        members.update_topology(places(&[uplinks(6, None)]), true);
         assert_eq!(
             seen(6),
             (true, vec![None], vec![]),
@@ -396,19 +408,19 @@ mod tests {
     }
 
     #[test]
-    fn an_old_directory_takes_back_no_member_and_a_present_one_does() {
+    fn only_a_confirmed_directory_drops_members() {
         let members = Members::default();
         let now = UnixMillis(1);
-        assert!(members.renew(&[row(1, "a"), row(2, "b")], &[], now));
-        assert!(!members.differ(&[row(1, "a"), row(2, "b"), row(3, "c")]));
+        assert!(members.replace_all(&[row(1, "a"), row(2, "b")], &[], now));
+        assert!(!members.conflicts_with(&[row(1, "a"), row(2, "b"), row(3, "c")]));
         let old = [row(1, "old"), row(4, "d")];
-        assert!(members.differ(&old));
+        assert!(members.conflicts_with(&old));
         assert!(members.add(&old, &[], now));
         assert_eq!(address(&members, 1).as_deref(), Some("a"));
         assert_eq!(address(&members, 2).as_deref(), Some("b"));
         assert_eq!(address(&members, 4).as_deref(), Some("d"));
-        assert!(members.renew(&[row(1, "new")], &[], now));
+        assert!(members.replace_all(&[row(1, "new")], &[], now));
         assert_eq!(address(&members, 2), None);
-        assert!(!members.renew(&[], &[], now));
+        assert!(!members.replace_all(&[], &[], now));
     }
 }

@@ -50,22 +50,23 @@ pub(super) fn marker(node_key: &[u8; 32], is_front_only: bool) -> DirectoryChang
 
 /// Writes this node's profile if it differs from its configuration. Needs feature level 6.
 pub(crate) async fn publish(cluster: &Cluster) -> Result<(), RecordError> {
-    let (directory, config, node) = (cluster.store.directory(), &cluster.config, cluster.identity.node());
+    let directory = cluster.store.directory();
+    let config = &cluster.config;
+    let node = cluster.identity.node();
     let found = directory.query(|reader| {
         let Some(row) = reader.node(node)? else { return Ok(None) };
-        let mut lacks_founder = false;
+        let mut needs_bootstrap_node = false;
         for founding in reader.foundings()?.iter().filter(|founding| founding.node.is_none()) {
-            lacks_founder |= reader
-                .group(founding.group)?
-                .is_some_and(|group| group.site == Some(row.site));
+            let group = reader.group(founding.group)?;
+            needs_bootstrap_node |= group.is_some_and(|group| group.site == Some(row.site));
         }
         Ok(Some((
             row.key,
             reader.is_front_only(&row)?,
-            lacks_founder && !reader.is_leaving(node)?,
+            needs_bootstrap_node && !reader.is_leaving(node)?,
         )))
     });
-    let Some((key, is_marked, lacks_founder)) = found.await? else {
+    let Some((key, is_marked, needs_bootstrap_node)) = found.await? else {
         return Ok(());
     };
     let roles = [(Role::Store, "store"), (Role::Front, "front")];
@@ -88,7 +89,7 @@ pub(crate) async fn publish(cluster: &Cluster) -> Result<(), RecordError> {
         directory
             .change_records(vec![change, marker(&key, config.is_front_only())])
             .await?;
-    } else if lacks_founder && !is_marked {
+    } else if needs_bootstrap_node && !is_marked {
         // The site had only front-only nodes until now. This op gives its groups to this node.
         let duty = NodeDuty::Active;
         directory.propose(DirectoryOp::SetNodeDuty { node, duty }).await?;

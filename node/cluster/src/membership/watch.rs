@@ -1,6 +1,8 @@
-//! Following the directory: who the members are, which groups have a replica here, and whether this node is a member at all.
+//! Following the directory: who the members are, which groups have a replica here, and whether this node is a member at
+//! all.
 //!
-//! A node that was removed hears it from the directory, if it still gets that entry, or from all others, who call it a stranger. When it
+//! A node that was removed hears it from the directory, if it still gets that entry, or from all others, who call it a
+//! stranger. When it
 //! joins again, the directory here says so still until it has caught up.
 
 use std::collections::BTreeSet;
@@ -20,15 +22,17 @@ use tokio::time::{Instant, sleep_until};
 use worker::Worker;
 
 use crate::Cluster;
+use crate::error::ClusterError;
 use crate::files::{self, PLACES, Places, RETURNED, SEED};
+use crate::placement::plan::learners::holds;
 use crate::sites::seal_keys;
 
 /// Between two looks at what the others say.
 const MEMBERSHIP_POLL: Duration = Duration::from_secs(1);
 /// How long most others have to call this node a stranger.
-const STRANGER_TIMEOUT: Duration = Duration::from_secs(10);
+const REFUSAL_TIMEOUT: Duration = Duration::from_secs(10);
 /// What somebody can do who reads that a node was removed.
-const WAY_BACK: &str =
+const REJOIN_ADVICE: &str =
     "To merge the data that only it has, rejoin it with its data directory: see `everpost node join --help`";
 
 /// Whether this node is no member of its cluster any more, and why.
@@ -36,13 +40,13 @@ const WAY_BACK: &str =
 pub struct Removal(watch::Sender<Option<String>>);
 
 impl Removal {
-    fn tell(&self, reason: &str) {
-        self.0.send_if_modified(|told| {
-            let is_first = told.is_none();
+    fn set(&self, reason: &str) {
+        self.0.send_if_modified(|stored| {
+            let is_first = stored.is_none();
             if is_first {
-                let reason = format!("{reason}. {WAY_BACK}");
-                tracing::error!(reason, "the node serves no more");
-                *told = Some(reason);
+                let reason = format!("{reason}. {REJOIN_ADVICE}");
+                tracing::error!(reason, "the node stops serving");
+                *stored = Some(reason);
             }
             is_first
         });
@@ -53,23 +57,15 @@ impl Removal {
     }
 
     /// Returns, with the reason, once the node is no member.
-    pub async fn told(&self) -> String {
-        let mut told = self.0.subscribe();
-        let reason = told
-            .wait_for(Option::is_some)
-            .await
-            .ok()
-            .and_then(|reason| reason.clone());
-        match reason {
-            Some(reason) => reason,
-            // It is not told any more.
-            None => std::future::pending().await,
-        }
+    pub async fn wait(&self) -> String {
+        crate::wait_for_reason(&self.0).await
     }
 }
 
-/// Hears from the other nodes that this one is a stranger. One that has just joined is a stranger for a moment to those that
-/// do not know it yet, and a lone one to nobody: only most others, for a while, while nobody is connected, are believed.
+/// Hears from the other nodes that this one is a stranger. One that has just joined is a stranger for a moment to those
+/// that
+/// do not know it yet, and a lone one to nobody: only most others, for a while, while nobody is connected, are
+/// believed.
 pub(crate) async fn watch_membership(cluster: Arc<Cluster>) {
     let worker = cluster.workers.register("membership");
     let mut since = None;
@@ -77,35 +73,30 @@ pub(crate) async fn watch_membership(cluster: Arc<Cluster>) {
         worker.tick(MEMBERSHIP_POLL).await;
         let _run = worker.start();
         let this = cluster.identity.node();
-        let others = cluster
-            .members
-            .seed()
-            .nodes
-            .iter()
-            .filter(|(node, ..)| *node != this)
-            .count();
+        let others = cluster.peers().len();
         let peers = cluster.transport.peers_status();
         let refusing = peers.iter().filter(|peer| peer.refuses_as_stranger).count();
         if others == 0 || refusing * 2 <= others || peers.iter().any(|peer| peer.connected) {
             since = None;
             continue;
         }
-        if since.get_or_insert_with(Instant::now).elapsed() >= STRANGER_TIMEOUT {
-            cluster.health.removal.tell(&format!(
+        if since.get_or_insert_with(Instant::now).elapsed() >= REFUSAL_TIMEOUT {
+            cluster.health.removal.set(&format!(
                 "node {this} is no longer a member of the cluster, according to {refusing} of {others} other nodes"
             ));
         }
     }
 }
 
-/// At the start of a node that was removed and has joined again: returns once the directory here is known to be the present one. Until then
-/// it may speak of the removal, or place no group here, and the node would end, or pass for one that has nothing to hand in.
+/// At the start of a node that was removed and has joined again: returns once the directory here is known to be the
+/// present one. Until then
+/// it may speak of the removal, or place no group here, and the node would end, or pass for one that has nothing to
+/// hand in.
 ///
 /// # Errors
 /// Why the log or a file failed.
-pub(crate) async fn come_back(cluster: &Arc<Cluster>) -> Result<(), String> {
-    let mark = files::read(cluster.disk.as_ref(), RETURNED).map_err(|error| error.to_string())?;
-    if mark.is_none() {
+pub(crate) async fn finish_rejoin(cluster: &Arc<Cluster>) -> Result<(), ClusterError> {
+    if files::read(cluster.disk.as_ref(), RETURNED)?.is_none() {
         return Ok(());
     }
     seal_keys::renew(cluster).await;
@@ -116,34 +107,36 @@ pub(crate) async fn come_back(cluster: &Arc<Cluster>) -> Result<(), String> {
                 && directory.read_barrier(CONFIRM_TIMEOUT).await.is_ok()
             {
                 // That it was recovered without those that answer is heard of within a moment.
-                let life = directory.incarnation();
-                tokio::time::sleep(2 * AGAIN).await;
+                let incarnation = directory.incarnation();
+                tokio::time::sleep(2 * RETRY_INTERVAL).await;
                 let now = cluster.groups.group(GroupId::DIRECTORY);
-                if now.is_some_and(|now| now.incarnation() == life) {
-                    break life;
+                if now.is_some_and(|now| now.incarnation() == incarnation) {
+                    break incarnation;
                 }
             }
-            tokio::time::sleep(AGAIN).await;
+            tokio::time::sleep(RETRY_INTERVAL).await;
         }
     };
     let incarnation = tokio::select! {
         biased;
         // It was removed once more before it was started.
-        _ = cluster.health.removal.told() => return Ok(()),
+        _ = cluster.health.removal.wait() => return Ok(()),
         () = watch_membership(Arc::clone(cluster)) => return Ok(()),
         incarnation = confirmed => incarnation,
     };
-    // What was decided is known here without a sync of its own. The next start has no mark any more, and must not find less.
+    // What was decided is known here without a sync of its own. The next start has no mark any more, and must not find
+    // less.
     let group = GroupId::DIRECTORY;
-    let written = cluster.log.write(GroupKey { group, incarnation }, Vec::new()).await;
-    written.map_err(|error| error.to_string())?;
-    files::remove(cluster.disk.as_ref(), RETURNED).map_err(|error| error.to_string())
+    cluster.log.write(GroupKey { group, incarnation }, Vec::new()).await?;
+    Ok(files::remove(cluster.disk.as_ref(), RETURNED)?)
 }
 
-/// Does what the directory says of this node: one that is to leave accepts nothing more that only it would have. It may be removed as soon
+/// Does what the directory says of this node: one that is to leave accepts nothing more that only it would have. It may
+/// be removed as soon
 /// as it has said so, and hear of that much later.
 pub(crate) async fn apply_lifecycle_state(cluster: &Cluster) {
-    let (this, site) = (cluster.identity.node(), cluster.identity.site());
+    let this = cluster.identity.node();
+    let site = cluster.identity.site();
     let read = cluster.store.directory().query(|reader| {
         let is_gone = reader.removed_sites()?.iter().any(|row| row.site == site);
         Ok((reader.is_leaving(this)?, is_gone || reader.is_closing(site)?))
@@ -157,47 +150,45 @@ pub(crate) async fn apply_lifecycle_state(cluster: &Cluster) {
     }
 }
 
-/// Takes over the members from the directory, and remembers them for the next start. Returns whether that has to be tried
+/// Takes over the members from the directory, and remembers them for the next start. Returns whether that has to be
+/// tried
 /// again: a member is taken back only when it is known that the directory here is not an old one.
-pub(crate) async fn renew_members(cluster: &Arc<Cluster>) -> bool {
+pub(crate) async fn refresh_members(cluster: &Arc<Cluster>) -> bool {
     let this = cluster.identity.node();
-    let removed = cluster
-        .store
-        .directory()
-        .query(|reader| reader.removed_node(this))
-        .await;
-    if let Ok(Some(row)) = removed {
+    let directory = cluster.store.directory();
+    if let Ok(Some(row)) = directory.query(|reader| reader.removed_node(this)).await {
         let reason = format!("node {this} ({}) was removed from the cluster", row.name);
-        cluster.health.removal.tell(&reason);
+        cluster.health.removal.set(&reason);
         // Whom it knows, it goes on knowing: it may have to hand in what it accepted while it was cut off.
         return false;
     }
     seal_keys::renew(cluster).await;
     cluster.health.certificate.check_soon();
-    let Some(mut read) = read_members(cluster).await else {
+    let Some(mut rows) = read_members(cluster).await else {
         return true;
     };
-    let mut is_open = false;
-    if !read.0.is_empty() && cluster.members.differ(&read.0) {
+    let mut is_unconfirmed = false;
+    if !rows.nodes.is_empty() && cluster.members.conflicts_with(&rows.nodes) {
         match confirmed_members(cluster).await {
-            Some(confirmed) => read = confirmed,
-            None => is_open = true,
+            Some(confirmed) => rows = confirmed,
+            None => is_unconfirmed = true,
         }
     }
-    let ((nodes, tokens, uplinks), now) = (read, cluster.clock.now());
+    let MemberRows { nodes, tokens, uplinks } = rows;
+    let now = cluster.clock.now();
     // First: what goes to a member at another site is sealed from the moment in which it is one.
     let sites = nodes.iter().map(|row| (row.node, row.site)).collect();
     let places = (!nodes.is_empty()).then_some(Places { sites, uplinks });
-    let moved = places.and_then(|places| cluster.members.place(places, !is_open));
-    let changed = if is_open {
+    let new_topology = places.and_then(|places| cluster.members.update_topology(places, !is_unconfirmed));
+    let changed = if is_unconfirmed {
         cluster.members.add(&nodes, &tokens, now)
     } else {
-        cluster.members.renew(&nodes, &tokens, now)
+        cluster.members.replace_all(&nodes, &tokens, now)
     };
-    if changed || moved.is_some() {
+    if changed || new_topology.is_some() {
         cluster.transport.peers_changed();
     }
-    if let Some(places) = moved
+    if let Some(places) = new_topology
         && let Err(error) = files::write_value(cluster.disk.as_ref(), PLACES, &places)
     {
         tracing::warn!(%error, "cannot save the cluster topology");
@@ -205,15 +196,22 @@ pub(crate) async fn renew_members(cluster: &Arc<Cluster>) -> bool {
     if changed && let Err(error) = files::write_value(cluster.disk.as_ref(), SEED, &cluster.members.seed()) {
         tracing::warn!(%error, "cannot save the member list");
     }
-    is_open
+    is_unconfirmed
 }
 
-type MemberRows = (Vec<NodeRow>, Vec<JoinTokenRow>, Vec<UplinksRow>);
+struct MemberRows {
+    nodes: Vec<NodeRow>,
+    tokens: Vec<JoinTokenRow>,
+    uplinks: Vec<UplinksRow>,
+}
 
 async fn read_members(cluster: &Arc<Cluster>) -> Option<MemberRows> {
     let read = cluster.store.directory().query(|reader| {
-        let (nodes, tokens) = (cluster_keys::members(reader)?, cluster_keys::join_tokens(reader)?);
-        Ok((nodes, tokens, reader.uplinks()?))
+        Ok(MemberRows {
+            nodes: cluster_keys::members(reader)?,
+            tokens: cluster_keys::join_tokens(reader)?,
+            uplinks: reader.uplinks()?,
+        })
     });
     read.await
         .inspect_err(|error| tracing::warn!(%error, "cannot read the member list"))
@@ -228,42 +226,28 @@ async fn confirmed_members(cluster: &Arc<Cluster>) -> Option<MemberRows> {
 }
 
 /// The mailbox groups of which this node is to hold a replica.
-pub(crate) async fn placed_here(cluster: &Cluster) -> Vec<(GroupId, Incarnation)> {
+pub(crate) async fn placed_groups(cluster: &Cluster) -> Vec<(GroupId, Incarnation)> {
     let node = cluster.identity.node();
-    let rows = cluster
-        .store
-        .directory()
-        .query(|reader| reader.groups())
-        .await
-        .unwrap_or_default();
-    rows.iter()
-        .filter(|row| row.group != GroupId::DIRECTORY)
-        .filter(|row| row.voters.contains(&node) || row.learners.contains(&node))
+    let rows = cluster.store.directory().query(|reader| reader.groups()).await;
+    rows.unwrap_or_default()
+        .iter()
+        .filter(|row| row.group != GroupId::DIRECTORY && holds(row, node))
         // Where a group was recovered here, the directory may still have to hear of it.
         .map(|row| (row.group, row.incarnation.max(cluster.groups.latest(row.group))))
         .collect()
 }
 
 /// Begins the mailbox groups of this node's site that the directory wants to be begun here. Every step can be repeated.
-async fn bootstrap_groups(cluster: &Arc<Cluster>) -> Result<(), String> {
+async fn bootstrap_groups(cluster: &Arc<Cluster>) -> Result<(), ClusterError> {
     let this = cluster.identity.node();
     let directory = cluster.store.directory();
-    let read = directory.query(|reader| reader.foundings()).await;
-    let foundings = read.map_err(|error| error.to_string())?;
-    for group in foundings
-        .iter()
-        .filter(|row| row.node == Some(this))
-        .map(|row| row.group)
-    {
-        let opened = cluster
-            .groups
-            .group(group)
-            .ok_or_else(|| format!("group {group} is not open"))?;
-        let begun = opened.initialize(&BTreeSet::from([this])).await;
-        begun.map_err(|error| error.to_string())?;
-        let told = directory.propose(DirectoryOp::GroupFounded { group, by: this }).await;
-        if let Outcome::Refused(refusal) = told.map_err(|error| error.to_string())? {
-            return Err(refusal.to_string());
+    let foundings = directory.query(|reader| reader.foundings()).await?;
+    for row in foundings.iter().filter(|row| row.node == Some(this)) {
+        let group = row.group;
+        let opened = cluster.groups.group(group).ok_or(ClusterError::NotOpen(group))?;
+        opened.initialize(&BTreeSet::from([this])).await?;
+        if let Outcome::Refused(refusal) = directory.propose(DirectoryOp::GroupFounded { group, by: this }).await? {
+            return Err(refusal.into());
         }
         tracing::info!(%group, "group bootstrapped");
     }
@@ -279,7 +263,7 @@ pub(crate) async fn follow_directory(cluster: Arc<Cluster>) {
         if let Ok(effects) = cluster.store.groups().effects(GroupId::DIRECTORY) {
             follow_replica(&cluster, effects, &mut tasks, &worker).await;
         }
-        tokio::time::sleep(AGAIN).await;
+        tokio::time::sleep(RETRY_INTERVAL).await;
     }
 }
 
@@ -290,16 +274,16 @@ async fn follow_replica(
     tasks: &mut JoinSet<()>,
     worker: &Worker,
 ) {
-    let mut moves = cluster.moves.subscribe();
+    let mut replica_changes = cluster.replica_changes.subscribe();
     loop {
         // One pass covers all changes so far.
         effects = effects.resubscribe();
         let run = worker.start();
         while tasks.try_join_next().is_some() {}
         apply_lifecycle_state(cluster).await;
-        let again = renew_members(cluster).await;
-        let mut again_at = again.then(|| Instant::now() + AGAIN);
-        for (group, incarnation) in placed_here(cluster).await {
+        let needs_retry = refresh_members(cluster).await;
+        let mut retry_at = needs_retry.then(|| Instant::now() + RETRY_INTERVAL);
+        for (group, incarnation) in placed_groups(cluster).await {
             cluster.groups.note_incarnation(group, incarnation);
             if cluster.groups.group(group).is_none()
                 && !cluster.repairs.contains(group)
@@ -308,30 +292,28 @@ async fn follow_replica(
                     .await
             {
                 run.fail(&error);
-                cluster.not_opened(group, &error);
+                cluster.report_open_error(group, &error);
                 // Room on the disk, for one, comes back without a word.
-                again_at.get_or_insert_with(|| Instant::now() + OPEN_AGAIN);
+                retry_at.get_or_insert_with(|| Instant::now() + OPEN_RETRY_INTERVAL);
             }
         }
         if let Err(error) = bootstrap_groups(cluster).await {
             run.fail(&error);
-            tracing::debug!(error, "groups of this site have not begun yet");
-            again_at.get_or_insert_with(|| Instant::now() + AGAIN);
+            tracing::debug!(error = error.to_string(), "cannot bootstrap this site's groups now");
+            retry_at.get_or_insert_with(|| Instant::now() + RETRY_INTERVAL);
         }
         run.finish();
         loop {
             let next = tokio::select! {
                 biased;
                 next = effects.recv() => next,
-                () = sleep_until(again_at.unwrap_or_else(Instant::now)), if again_at.is_some() => break,
+                () = sleep_until(retry_at.unwrap_or_else(Instant::now)), if retry_at.is_some() => break,
                 // A replica may have retired just as it was placed here again.
-                Ok(()) = moves.changed(), if again_at.is_none() => break,
+                Ok(()) = replica_changes.changed(), if retry_at.is_none() => break,
             };
+            let is_relevant = |effect: &Effect| matches!(effect, Effect::Directory | Effect::Replaced);
             match next {
-                Ok(changes)
-                    if !changes
-                        .iter()
-                        .any(|effect| matches!(effect, Effect::Directory | Effect::Replaced)) => {}
+                Ok(changes) if !changes.iter().any(is_relevant) => {}
                 Ok(_) | Err(RecvError::Lagged(_)) => break,
                 Err(RecvError::Closed) => return,
             }
@@ -342,6 +324,6 @@ async fn follow_replica(
 /// How long the confirmation by the directory's majority may take.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(2);
 /// Between two attempts to take over members that were not confirmed.
-const AGAIN: Duration = Duration::from_secs(1);
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// Between two attempts to open a group that could not be opened.
-const OPEN_AGAIN: Duration = Duration::from_secs(10);
+const OPEN_RETRY_INTERVAL: Duration = Duration::from_secs(10);

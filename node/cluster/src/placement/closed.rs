@@ -1,7 +1,9 @@
-//! Which replicas are closed on nodes that are there, and for how long: a disk that goes on refusing calls, a repair that does
+//! Which replicas are closed on nodes that are there, and for how long: a disk that goes on refusing calls, a repair
+//! that does
 //! not come to its end.
 //!
-//! Every node watches its own and tells whoever asks; the one that plans asks. What was before a process began is not known,
+//! Every node watches its own and tells whoever asks; the one that plans asks. What was before a process began is not
+//! known,
 //! as with nodes that are away (`reachability`).
 //!
 //! Not here: what follows from it (`plan`); opening and repairing them again, which goes on all the time.
@@ -13,83 +15,79 @@ use core_types::{GroupId, NodeId};
 use parking_lot::{Mutex, MutexGuard};
 use transport::Rpc as _;
 
-use super::Known;
+use super::ClusterLayout;
 use super::reachability::Reachability;
 use crate::Cluster;
 use crate::report;
 
 /// The replicas that are closed, here and elsewhere.
 #[derive(Debug, Default)]
-pub(crate) struct Closed {
-    here: Reachability<GroupId>,
+pub(crate) struct ClosedReplicas {
+    local: Reachability<GroupId>,
     /// What all nodes said when they were asked last; nothing at a node that does not plan.
-    heard: Mutex<Vec<(GroupId, NodeId, Duration)>>,
+    reported: Mutex<Vec<(GroupId, NodeId, Duration)>>,
 }
 
-impl Closed {
+impl ClosedReplicas {
     /// Notes which of this node's replicas are closed now.
     pub(crate) fn note(&self, closed: &BTreeSet<GroupId>) {
-        let known = self.here.all_away().into_iter().map(|(group, _)| group);
-        for group in known.chain(closed.iter().copied()).collect::<BTreeSet<GroupId>>() {
-            self.here.note(group, !closed.contains(&group));
+        let tracked = self.local.outages().into_iter().map(|(group, _)| group);
+        for group in tracked.chain(closed.iter().copied()).collect::<BTreeSet<GroupId>>() {
+            self.local.note(group, !closed.contains(&group));
         }
     }
 
     /// The replicas here that are closed, or open again for moments only; each with for how long.
-    pub(crate) fn here(&self) -> Vec<(GroupId, Duration)> {
-        self.here.all_away()
+    pub(crate) fn local(&self) -> Vec<(GroupId, Duration)> {
+        self.local.outages()
     }
 
     /// The replicas of all nodes that have been closed for so long; none where there is no limit.
     pub(crate) fn longer_than(&self, limit: Option<Duration>) -> BTreeSet<(GroupId, NodeId)> {
         let is_long = |time: Duration| limit.is_some_and(|limit| time >= limit);
-        let heard = self.heard();
-        let long = heard.iter().filter(|(.., time)| is_long(*time));
+        let reported = self.reported();
+        let long = reported.iter().filter(|(.., time)| is_long(*time));
         long.map(|(group, node, _)| (*group, *node)).collect()
     }
 
     /// Forgets what other nodes reported.
     pub(super) fn forget_others(&self) {
-        self.heard().clear();
+        self.reported().clear();
     }
 
-    fn heard(&self) -> MutexGuard<'_, Vec<(GroupId, NodeId, Duration)>> {
-        self.heard.lock()
+    fn reported(&self) -> MutexGuard<'_, Vec<(GroupId, NodeId, Duration)>> {
+        self.reported.lock()
     }
 }
 
 /// Notes the replicas of this node.
-pub(super) fn look(cluster: &Cluster) {
+pub(super) fn update_local(cluster: &Cluster) {
     let open = cluster.groups.list();
     let closed = open.iter().filter(|group| group.status().closed.is_some());
     let closed = closed.map(raft::Group::group);
-    let not_opened = cluster
-        .health
-        .all_not_opened(&cluster.groups)
-        .into_iter()
-        .chain(cluster.repairs.all());
-    let not_opened = not_opened.map(|(group, _)| group);
+    let not_opened = cluster.health.open_errors(&cluster.groups).into_iter();
+    let not_opened = not_opened.chain(cluster.repairs.all()).map(|(group, _)| group);
     cluster.health.closed.note(&closed.chain(not_opened).collect());
 }
 
 /// Asks the nodes of this site. The directory's leader also asks its voters, and those that had a closed replica.
 /// Without `asks_metered`, the last answers of nodes behind a metered line stand.
-pub(super) async fn hear(cluster: &Cluster, known: &Known, asks_metered: bool) {
-    let mut nodes = BTreeSet::from_iter(known.nodes_at(cluster.identity.site()));
-    if let Some(directory) = known.group(GroupId::DIRECTORY)
+pub(super) async fn poll_nodes(cluster: &Cluster, layout: &ClusterLayout, asks_metered: bool) {
+    let mut nodes = BTreeSet::from_iter(layout.nodes_at(cluster.identity.site()));
+    if let Some(directory) = layout.group(GroupId::DIRECTORY)
         && crate::leads(&cluster.groups, GroupId::DIRECTORY)
     {
         nodes.extend(&directory.voters);
-        nodes.extend(cluster.health.closed.heard().iter().map(|(_, node, _)| *node));
+        nodes.extend(cluster.health.closed.reported().iter().map(|(_, node, _)| *node));
     }
-    nodes.retain(|node| cluster.health.reach.missed(*node).is_none());
+    nodes.retain(|node| cluster.health.reachability.unreachable_for(*node).is_none());
     let (asked, skipped): (Vec<NodeId>, Vec<NodeId>) = nodes
         .iter()
         .partition(|node| asks_metered || !cluster.transport.is_metered(**node));
     let answers = report::closed(cluster, &asked).await;
-    let mut heard = cluster.health.closed.heard();
-    heard.retain(|(_, node, _)| skipped.contains(node));
-    heard.extend(answers);
+    let mut reported = cluster.health.closed.reported();
+    reported.retain(|(_, node, _)| skipped.contains(node));
+    reported.extend(answers);
 }
 
 #[cfg(test)]
@@ -98,27 +96,27 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_replica_is_closed_until_it_has_stayed_open() {
-        let closed = Closed::default();
+        let closed = ClosedReplicas::default();
         let (one, none) = ([GroupId(1)].into(), BTreeSet::new());
         closed.note(&none);
-        assert_eq!(closed.here(), []);
+        assert_eq!(closed.local(), []);
         closed.note(&one);
         tokio::time::advance(Duration::from_secs(50)).await;
         // Opened again, it closes again.
         closed.note(&none);
         closed.note(&one);
-        assert_eq!(closed.here(), [(GroupId(1), Duration::from_secs(50))]);
+        assert_eq!(closed.local(), [(GroupId(1), Duration::from_secs(50))]);
         closed.note(&none);
         tokio::time::advance(Duration::from_secs(20)).await;
         closed.note(&none);
-        assert_eq!(closed.here(), []);
+        assert_eq!(closed.local(), []);
     }
 
     #[test]
     fn only_those_that_are_closed_for_long_are_to_be_replaced() {
-        let closed = Closed::default();
-        let heard = |group, node, seconds| (GroupId(group), NodeId(node), Duration::from_secs(seconds));
-        *closed.heard() = vec![heard(1, 2, 59), heard(1, 3, 60), heard(2, 3, 5)];
+        let closed = ClosedReplicas::default();
+        let reported = |group, node, seconds| (GroupId(group), NodeId(node), Duration::from_secs(seconds));
+        *closed.reported() = vec![reported(1, 2, 59), reported(1, 3, 60), reported(2, 3, 5)];
         let limit = Duration::from_secs(60);
         assert_eq!(closed.longer_than(Some(limit)), [(GroupId(1), NodeId(3))].into());
         assert_eq!(closed.longer_than(None), BTreeSet::new());

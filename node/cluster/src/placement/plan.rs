@@ -1,14 +1,17 @@
 //! Where replicas are to be: a pure function of what is known.
 //!
-//! Invariants: a group gets another plan only when it has come to the last one, unless what the last one wants cannot be had
+//! Invariants: a group gets another plan only when it has come to the last one, unless what the last one wants cannot
+//! be had
 //! or a voter that was to stay has died; one voter is exchanged at a time; the number of voters falls only where an
 //! administrator has forced it; nothing moves without need: to take the place of a node that is dead or leaves, or
 //! to spread the voters over failure domains and nodes (`balance`).
 //!
-//! The directory's voters stand at three sites as soon as there are so many, so that any may be lost. Of two sites one has them all: it decides
+//! The directory's voters stand at three sites as soon as there are so many, so that any may be lost. Of two sites one
+//! has them all: it decides
 //! without the other one.
 //!
-//! Not here: how a group gets there (`steps`); who is reached, and for how long not (`reachability`); which replicas are closed
+//! Not here: how a group gets there (`steps`); who is reached, and for how long not (`reachability`); which replicas
+//! are closed
 //! (`closed`).
 
 mod balance;
@@ -57,7 +60,7 @@ impl Member {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct PlanInput {
     /// The feature level limits the replicas of a mailbox group at each site.
-    pub(crate) is_bounded: bool,
+    pub(crate) limits_replicas: bool,
     /// All groups, as they are to be.
     pub(crate) groups: Vec<GroupRow>,
     /// Who votes in them now.
@@ -82,16 +85,17 @@ pub(crate) struct Placement {
 }
 
 /// The groups that are to be placed otherwise than they are.
-pub(crate) fn plan(picture: &PlanInput) -> Vec<Placement> {
-    let (mut load, mut replicas) = (picture.load(), picture.replica_load());
+pub(crate) fn plan(input: &PlanInput) -> Vec<Placement> {
+    let mut load = input.load();
+    let mut replicas = input.replica_load();
     let mut placements = Vec::new();
-    for group in picture.own_groups().filter(|group| picture.is_known(group)) {
-        let wanted = picture.voters_of(group, &load);
-        count(&mut load, &group.voters, &wanted);
-        placements.extend(picture.placement(group, &wanted, &mut replicas, false));
+    for group in input.own_groups().filter(|group| input.is_known(group)) {
+        let wanted = input.next_voters(group, &load);
+        update_load(&mut load, &group.voters, &wanted);
+        placements.extend(input.placement(group, &wanted, &mut replicas, false));
     }
-    if placements.is_empty() && picture.own_groups().all(|group| picture.is_settled(group)) {
-        return picture.balance(load, replicas);
+    if placements.is_empty() && input.own_groups().all(|group| input.is_settled(group)) {
+        return input.balance(load, replicas);
     }
     placements
 }
@@ -99,10 +103,10 @@ pub(crate) fn plan(picture: &PlanInput) -> Vec<Placement> {
 /// How many votes, replicas or leaderships each node has.
 type Load = BTreeMap<NodeId, usize>;
 
-fn count(load: &mut Load, before: &[NodeId], after: &BTreeSet<NodeId>) {
+fn update_load(load: &mut Load, before: &[NodeId], after: &BTreeSet<NodeId>) {
     for node in before {
-        if let Some(places) = load.get_mut(node) {
-            *places = places.saturating_sub(1);
+        if let Some(votes) = load.get_mut(node) {
+            *votes = votes.saturating_sub(1);
         }
     }
     for node in after {
@@ -120,7 +124,7 @@ impl PlanInput {
     fn load(&self) -> Load {
         let mut load: Load = self.members.iter().map(|member| (member.node, 0)).collect();
         for group in &self.groups {
-            count(&mut load, &[], &group.voters.iter().copied().collect());
+            update_load(&mut load, &[], &group.voters.iter().copied().collect());
         }
         load
     }
@@ -168,13 +172,12 @@ impl PlanInput {
     }
 
     /// Those that are to vote. The same as now, one exchanged, or more where there are too few.
-    fn voters_of(&self, group: &GroupRow, load: &Load) -> BTreeSet<NodeId> {
+    fn next_voters(&self, group: &GroupRow, load: &Load) -> BTreeSet<NodeId> {
         let voting = self.voting(group);
         // Whoever does not vote yet and is lost or to leave is not waited for: another one is taken.
-        let may_be_had =
-            |member: &Member| voting.contains(&member.node) || (!member.lost && self.is_fit(group, member));
-        let known = |node: &NodeId| self.member(*node).is_some_and(may_be_had);
-        let mut voters: BTreeSet<NodeId> = group.voters.iter().copied().filter(known).collect();
+        let can_vote = |member: &Member| voting.contains(&member.node) || (!member.lost && self.is_fit(group, member));
+        let is_available = |node: &NodeId| self.member(*node).is_some_and(can_vote);
+        let mut voters: BTreeSet<NodeId> = group.voters.iter().copied().filter(is_available).collect();
         // Who votes now goes on where what should have come instead does not come.
         let returning = voting
             .iter()
@@ -195,15 +198,16 @@ impl PlanInput {
         if is_as_planned && self.is_settled(group) {
             self.exchange_one(group, &mut voters, load);
         } else if is_as_planned {
-            self.put_back_one(group, &voting, &mut voters);
+            self.revert_stuck_exchange(group, &voting, &mut voters);
         }
         voters
     }
 
-    /// While a group is under way, a voter that stays and died holds up everything: nobody leaves before it has verified its
+    /// While a group is under way, a voter that stays and died holds up everything: nobody leaves before it has
+    /// verified its
     /// blobs. One that was to leave stays in its place, and the dead one is what is exchanged.
-    fn put_back_one(&self, group: &GroupRow, voting: &BTreeSet<NodeId>, voters: &mut BTreeSet<NodeId>) {
-        if !self.is_majority_reached(group, voting) {
+    fn revert_stuck_exchange(&self, group: &GroupRow, voting: &BTreeSet<NodeId>, voters: &mut BTreeSet<NodeId>) {
+        if !self.has_reachable_quorum(group, voting) {
             return;
         }
         let is_given_up =
@@ -220,7 +224,7 @@ impl PlanInput {
     }
 
     /// Without a majority nothing can be changed, and what was acknowledged may be with those that are away.
-    fn is_majority_reached(&self, group: &GroupRow, voters: &BTreeSet<NodeId>) -> bool {
+    fn has_reachable_quorum(&self, group: &GroupRow, voters: &BTreeSet<NodeId>) -> bool {
         let is_reached = |node: &&NodeId| {
             !self.is_closed(group, **node) && self.member(**node).is_some_and(|member| member.reachable)
         };
@@ -229,18 +233,21 @@ impl PlanInput {
 
     /// Takes one unfit voter out: the dead ones first, then those that are away.
     fn exchange_one(&self, group: &GroupRow, voters: &mut BTreeSet<NodeId>, load: &Load) {
-        if !self.is_majority_reached(group, voters) {
+        if !self.has_reachable_quorum(group, voters) {
             return;
         }
         let unfit = voters.iter().filter_map(|node| self.member(*node));
         let mut unfit: Vec<Member> = unfit.filter(|member| !self.is_fit(group, member)).copied().collect();
         unfit.sort_by_key(|member| (!member.dead, !member.lost, member.node));
         for member in unfit {
-            let (heir, forced) = match member.duty {
+            let (replacement, forced) = match member.duty {
                 NodeDuty::Active => (None, false),
-                NodeDuty::Leaving { heir, forced } => (heir, forced),
+                NodeDuty::Leaving {
+                    heir: replacement,
+                    forced,
+                } => (replacement, forced),
             };
-            if let Some(node) = self.candidate(group, voters, load, heir) {
+            if let Some(node) = self.candidate(group, voters, load, replacement) {
                 voters.remove(&member.node);
                 voters.insert(node);
                 return;
@@ -262,13 +269,14 @@ impl PlanInput {
         group: &GroupRow,
         voters: &BTreeSet<NodeId>,
         load: &Load,
-        heir: Option<NodeId>,
+        replacement: Option<NodeId>,
     ) -> Option<NodeId> {
         let scope: Vec<&Member> = self.scope(group).collect();
         let start = usize::try_from(group.group.0).unwrap_or(0) % scope.len().max(1);
-        let may = |member: &Member| self.is_fit(group, member) && member.reachable && !voters.contains(&member.node);
+        let is_eligible =
+            |member: &Member| self.is_fit(group, member) && member.reachable && !voters.contains(&member.node);
         let in_turn = scope.iter().cycle().skip(start).take(scope.len());
-        let places = |node: NodeId| load.get(&node).copied().unwrap_or(0);
+        let votes = |node: NodeId| load.get(&node).copied().unwrap_or(0);
         let is_spread = self.is_spread(group);
         let neighbours = |site: SiteId| {
             let voters = voters.iter().filter_map(|node| self.member(*node));
@@ -280,18 +288,19 @@ impl PlanInput {
         let staying: BTreeSet<NodeId> = voters.iter().copied().filter(stays).collect();
         let is_large = group.site.is_some_and(|site| self.is_large(site));
         in_turn
-            .filter(|member| may(member))
+            .filter(|member| is_eligible(member))
             .min_by_key(|member| {
-                let is_other = Some(member.node) != heir;
+                let is_other = Some(member.node) != replacement;
                 let needs_copy = is_large && !group.learners.contains(&member.node);
-                let spread = (neighbours(member.site), self.in_domain_of(member, &staying));
-                (is_other, member.distant, spread, needs_copy, places(member.node))
+                let spread = (neighbours(member.site), self.count_in_domain(member, &staying));
+                (is_other, member.distant, spread, needs_copy, votes(member.node))
             })
             .map(|member| member.node)
     }
 
-    /// The directory with one voter exchanged for one at a site that has none, if its voters are to be spread and share a site.
-    fn spread_out(&self, load: &Load) -> Option<(&GroupRow, BTreeSet<NodeId>)> {
+    /// The directory with one voter exchanged for one at a site that has none, if its voters are to be spread and share
+    /// a site.
+    fn spread_over_sites(&self, load: &Load) -> Option<(&GroupRow, BTreeSet<NodeId>)> {
         let group = self.own_groups().find(|group| self.is_spread(group))?;
         let voters: BTreeSet<NodeId> = group.voters.iter().copied().collect();
         let site_of = |node: &NodeId| self.member(*node).map(|member| member.site);
@@ -301,27 +310,27 @@ impl PlanInput {
                 .any(|other| other != *node && site_of(other) == site_of(node))
         };
         // The first one leads, where it can.
-        let leaves = voters.iter().rev().find(has_neighbour)?;
-        let is_well = |node: &NodeId| {
+        let leaving = voters.iter().rev().find(has_neighbour)?;
+        let is_healthy = |node: &NodeId| {
             self.member(*node)
                 .is_some_and(|member| self.is_fit(group, member) && member.reachable)
         };
-        if !voters.iter().all(is_well) || voters.len() < VOTERS || self.pinned.contains(&group.group) {
+        if !voters.iter().all(is_healthy) || voters.len() < VOTERS || self.pinned.contains(&group.group) {
             return None;
         }
         let mut wanted = voters.clone();
-        wanted.remove(leaves);
-        let comes = self.candidate(group, &wanted, load, None)?;
-        let is_distant = self.member(comes).is_none_or(|member| member.distant);
-        if is_distant || wanted.iter().any(|other| site_of(other) == site_of(&comes)) {
+        wanted.remove(leaving);
+        let joining = self.candidate(group, &wanted, load, None)?;
+        let is_distant = self.member(joining).is_none_or(|member| member.distant);
+        if is_distant || wanted.iter().any(|other| site_of(other) == site_of(&joining)) {
             return None;
         }
-        wanted.insert(comes);
+        wanted.insert(joining);
         Some((group, wanted))
     }
 
     /// How many of these nodes are in a member's failure domain.
-    fn in_domain_of(&self, member: &Member, nodes: &BTreeSet<NodeId>) -> usize {
+    fn count_in_domain(&self, member: &Member, nodes: &BTreeSet<NodeId>) -> usize {
         let others = nodes.iter().filter_map(|node| self.member(*node));
         others.filter(|other| other.domain == member.domain).count()
     }
@@ -329,16 +338,17 @@ impl PlanInput {
 
 /// The leaders of a large site's groups, where [`preferred_leader`] alone would load some nodes much more than others.
 pub(crate) fn balanced_leaders(groups: &[&GroupRow], leaving: &BTreeSet<NodeId>) -> BTreeMap<GroupId, NodeId> {
-    let (mut leaders, mut load) = (BTreeMap::new(), Load::new());
+    let mut leaders = BTreeMap::new();
+    let mut load = Load::new();
     // Each change evens the load, so this ends.
     loop {
         let before = leaders.clone();
         for group in groups {
             let old = leaders.get(&group.group).copied();
-            count(&mut load, old.as_slice(), &BTreeSet::new());
+            update_load(&mut load, old.as_slice(), &BTreeSet::new());
             let staying = group.voters.iter().copied().filter(|node| !leaving.contains(node));
             let new = staying.min_by_key(|node| (load.get(node).copied().unwrap_or(0), Some(*node) != old));
-            count(&mut load, &[], &new.into_iter().collect());
+            update_load(&mut load, &[], &new.into_iter().collect());
             leaders.extend(new.map(|node| (group.group, node)));
         }
         if leaders == before {
@@ -347,7 +357,8 @@ pub(crate) fn balanced_leaders(groups: &[&GroupRow], leaving: &BTreeSet<NodeId>)
     }
 }
 
-/// The voter that should lead a group, so that leaders are spread: the one at the group's place among its voters that stay.
+/// The voter that should lead a group, so that leaders are spread: the one at the group's place among its voters that
+/// stay.
 pub(crate) fn preferred_leader(
     group: GroupId,
     voters: &BTreeSet<NodeId>,

@@ -16,7 +16,8 @@ use transport::Rpc as _;
 
 use super::plan::learners::holds;
 use super::plan::{self, Member, PlanInput};
-use super::{Known, closed};
+use super::{ClusterLayout, closed};
+use crate::error::ClusterError;
 use crate::{Cluster, leads, report};
 
 /// A group's voters, as one replica knows them.
@@ -50,42 +51,47 @@ pub(crate) fn local_voters(cluster: &Cluster) -> Vec<Voters> {
 pub(super) struct Planner {
     remote: BTreeMap<GroupId, Voters>,
     /// The last input for which there was nothing to do.
-    at_rest: PlanInput,
+    idle_input: PlanInput,
     closed_asked: Option<Instant>,
     closed_rounds: u64,
 }
 
 impl Planner {
-    pub(super) async fn round(&mut self, cluster: &Cluster, known: &Known) -> Result<(), String> {
-        if !is_planner(cluster, known) {
+    pub(super) async fn round(&mut self, cluster: &Cluster, layout: &ClusterLayout) -> Result<(), ClusterError> {
+        if !is_planner(cluster, layout) {
             *self = Self::default();
             cluster.health.closed.forget_others();
             return Ok(());
         }
         if self.closed_asked.is_none_or(|asked| asked.elapsed() >= CLOSED_INTERVAL) {
             self.closed_asked = Some(Instant::now());
-            closed::hear(cluster, known, self.closed_rounds.is_multiple_of(METERED_CLOSED_ROUNDS)).await;
+            closed::poll_nodes(
+                cluster,
+                layout,
+                self.closed_rounds.is_multiple_of(METERED_CLOSED_ROUNDS),
+            )
+            .await;
             self.closed_rounds += 1;
         }
-        let input = picture(cluster, known, &self.remote);
-        let has_news = input.members != self.at_rest.members || input.closed != self.at_rest.closed;
+        let input = plan_input(cluster, layout, &self.remote);
+        let has_changed = input.members != self.idle_input.members || input.closed != self.idle_input.closed;
         let is_settled = |row: &GroupRow| input.voting.get(&row.group) == Some(&row.voters.iter().copied().collect());
-        self.ask_voters(cluster, known, |row| has_news || !is_settled(row))
+        self.ask_voters(cluster, layout, |row| has_changed || !is_settled(row))
             .await;
-        let input = picture(cluster, known, &self.remote);
-        if input == self.at_rest || plan::plan(&input).is_empty() {
-            self.at_rest = input;
+        let input = plan_input(cluster, layout, &self.remote);
+        if input == self.idle_input || plan::plan(&input).is_empty() {
+            self.idle_input = input;
             return Ok(());
         }
-        let known = Known::read_newest(cluster).await?;
-        self.ask_voters(cluster, &known, |_| true).await;
-        for placement in plan::plan(&picture(cluster, &known, &self.remote)) {
-            let Some(row) = known.group(placement.group) else {
+        let layout = ClusterLayout::read_confirmed(cluster).await?;
+        self.ask_voters(cluster, &layout, |_| true).await;
+        for placement in plan::plan(&plan_input(cluster, &layout, &self.remote)) {
+            let Some(row) = layout.group(placement.group) else {
                 continue;
             };
-            let (voters, learners) = (placement.voters, placement.learners);
+            let plan::Placement { voters, learners, .. } = placement;
             tracing::info!(group = %row.group, ?voters, ?learners, "placement planned");
-            if let Outcome::Refused(refusal) = known.change_placement(cluster, row, voters, learners).await? {
+            if let Outcome::Refused(refusal) = layout.change_placement(cluster, row, voters, learners).await? {
                 tracing::info!(group = %row.group, %refusal, "the placement plan was not accepted");
             }
         }
@@ -93,14 +99,11 @@ impl Planner {
     }
 
     /// Asks the replicas of the selected groups for their voters, unless the local replica knows them.
-    async fn ask_voters(&mut self, cluster: &Cluster, known: &Known, select: impl Fn(&GroupRow) -> bool) {
+    async fn ask_voters(&mut self, cluster: &Cluster, layout: &ClusterLayout, select: impl Fn(&GroupRow) -> bool) {
         let mut nodes = BTreeSet::new();
-        for row in known
-            .groups
-            .iter()
-            .filter(|row| row.site == Some(cluster.identity.site()))
-        {
-            if is_known_locally(cluster, known, row) {
+        let site = Some(cluster.identity.site());
+        for row in layout.groups.iter().filter(|row| row.site == site) {
+            if is_known_locally(cluster, layout, row) {
                 self.remote.remove(&row.group);
             } else if select(row) {
                 self.remote.remove(&row.group);
@@ -118,31 +121,32 @@ impl Planner {
     }
 }
 
-fn is_known_locally(cluster: &Cluster, known: &Known, row: &GroupRow) -> bool {
+fn is_known_locally(cluster: &Cluster, layout: &ClusterLayout, row: &GroupRow) -> bool {
     let is_current = holds(row, cluster.identity.node()) && cluster.groups.can_serve(row.group);
-    is_current || !known.is_bounded || row.site.is_none()
+    is_current || !layout.limits_replicas || row.site.is_none()
 }
 
 /// Whether this node plans for its site: it leads the directory or, at other sites, the site's first group that has a
 /// leader. If two nodes think so for a moment, the directory takes the plan of one.
-fn is_planner(cluster: &Cluster, known: &Known) -> bool {
-    let (this, site) = (cluster.identity.node(), cluster.identity.site());
+fn is_planner(cluster: &Cluster, layout: &ClusterLayout) -> bool {
+    let this = cluster.identity.node();
+    let site = cluster.identity.site();
     let leader_of = |group: GroupId| cluster.groups.group(group).and_then(|group| group.status().leader);
     let is_here = |node: &NodeId| {
-        let row = known.nodes.iter().find(|row| row.node == *node);
+        let row = layout.nodes.iter().find(|row| row.node == *node);
         row.is_none_or(|row| row.site == site)
     };
     let is_reachable = |node: &NodeId| cluster.transport.is_reachable(*node);
     if let Some(leader) = leader_of(GroupId::DIRECTORY).filter(is_here) {
         return leader == this;
     }
-    for row in known.groups.iter().filter(|row| row.site == Some(site)) {
+    for row in layout.groups.iter().filter(|row| row.site == Some(site)) {
         let has_quorum = || row.voters.iter().copied().filter(is_reachable).count() * 2 > row.voters.len();
         match leader_of(row.group) {
             Some(leader) if is_here(&leader) => return leader == this,
             // The group is on its way back from its mirror.
             Some(_) => {
-                let mut nodes = known.nodes_at(site).into_iter();
+                let mut nodes = layout.nodes_at(site).into_iter();
                 return nodes.find(|node| holds(row, *node) && is_reachable(node)) == Some(this);
             }
             None if !holds(row, this) && has_quorum() => return false,
@@ -152,9 +156,9 @@ fn is_planner(cluster: &Cluster, known: &Known) -> bool {
     false
 }
 
-fn picture(cluster: &Cluster, known: &Known, remote: &BTreeMap<GroupId, Voters>) -> PlanInput {
-    let voting = known.groups.iter().filter_map(|row| {
-        let voters = match is_known_locally(cluster, known, row) {
+fn plan_input(cluster: &Cluster, layout: &ClusterLayout, remote: &BTreeMap<GroupId, Voters>) -> PlanInput {
+    let voting = layout.groups.iter().filter_map(|row| {
+        let voters = match is_known_locally(cluster, layout, row) {
             true => cluster.groups.group(row.group)?.membership().voters,
             false => remote
                 .get(&row.group)
@@ -171,39 +175,39 @@ fn picture(cluster: &Cluster, known: &Known, remote: &BTreeMap<GroupId, Voters>)
     };
     let mut domains = BTreeMap::new();
     let member = |row: &NodeRow| {
-        let label = known.failure_domains.get(&row.node);
-        let reach = &cluster.health.reach;
-        let missed = reach.missed(row.node);
+        let label = layout.failure_domains.get(&row.node);
+        let reach = &cluster.health.reachability;
+        let down_for = reach.unreachable_for(row.node);
         Member {
             node: row.node,
             site: row.site,
-            duty: known.duty(row.node),
-            reachable: missed.is_none() && reach.away(row.node).is_none_or(|away| away < LOST_AFTER),
-            lost: missed.is_some_and(|missed| missed >= LOST_AFTER),
-            dead: missed.is_some_and(|missed| known.replace_after.is_some_and(|limit| missed >= limit)),
+            duty: layout.duty(row.node),
+            reachable: down_for.is_none() && reach.outage(row.node).is_none_or(|away| away < LOST_AFTER),
+            lost: down_for.is_some_and(|down_for| down_for >= LOST_AFTER),
+            dead: down_for.is_some_and(|down_for| layout.replace_after.is_some_and(|limit| down_for >= limit)),
             distant: row.site != cluster.identity.site() && !is_near(row.node),
-            stores: !known.front_only.contains(&row.node),
+            stores: !layout.front_only.contains(&row.node),
             domain: label.map_or(row.node, |label| *domains.entry((row.site, label)).or_insert(row.node)),
         }
     };
     let leads_directory = leads(&cluster.groups, GroupId::DIRECTORY);
     let is_own = |row: &GroupRow| match row.site {
         None => leads_directory,
-        Some(site) => site == cluster.identity.site() && !known.unfounded.contains(&row.group),
+        Some(site) => site == cluster.identity.site() && !layout.unbootstrapped.contains(&row.group),
     };
     PlanInput {
-        is_bounded: known.is_bounded,
-        groups: known.groups.clone(),
+        limits_replicas: layout.limits_replicas,
+        groups: layout.groups.clone(),
         voting: voting.collect(),
-        pinned: known.pinned.clone(),
-        mirrors: known
+        pinned: layout.pinned.clone(),
+        mirrors: layout
             .mirrors
             .iter()
             .map(|(mirror, row)| (row.group, mirror.sides(row).1))
             .collect(),
-        members: known.nodes.iter().map(member).collect(),
-        closed: cluster.health.closed.longer_than(known.replace_after),
-        elsewhere: known
+        members: layout.nodes.iter().map(member).collect(),
+        closed: cluster.health.closed.longer_than(layout.replace_after),
+        elsewhere: layout
             .groups
             .iter()
             .filter(|row| !is_own(row))
@@ -212,7 +216,8 @@ fn picture(cluster: &Cluster, known: &Known, remote: &BTreeMap<GroupId, Voters>)
     }
 }
 
-/// A node of another site votes in the directory only if a question there takes no longer. Reason: an election has 450 ms, and two such nodes may
+/// A node of another site votes in the directory only if a question there takes no longer. Reason: an election has 450
+/// ms, and two such nodes may
 /// be twice as far from each other.
 const VOTER_RTT_MAX: Duration = Duration::from_millis(150);
 /// A node that is to vote and restarts meanwhile is waited for this long.

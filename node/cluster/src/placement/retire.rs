@@ -24,17 +24,17 @@ use transport::Rpc as _;
 use worker::IdleGate;
 
 use super::plan::learners::holds;
-use super::{Known, Replicas};
+use super::{ClusterLayout, Replicas};
 use crate::Cluster;
+use crate::error::BoxError;
 use crate::maintenance::manifests;
 use crate::membership::{handover, profile};
-
-type Error = Box<dyn std::error::Error + Send + Sync>;
 
 /// Publishes this node's profile and retires its replicas, until the future is dropped.
 pub(crate) async fn run(cluster: Arc<Cluster>) {
     let worker = cluster.workers.register("replica-retirement");
-    let (mut gate, mut state) = (IdleGate::default(), Retirement::default());
+    let mut gate = IdleGate::default();
+    let mut state = Retirement::default();
     loop {
         let directory = cluster.groups.group(GroupId::DIRECTORY);
         if gate.is_due(directory.map(|directory| directory.applied_index())) {
@@ -56,7 +56,9 @@ pub(crate) async fn references(cluster: &Cluster, groups: Vec<GroupId>) -> IsRef
     let is_referenced = mailstore::is_referenced(cluster.store.groups(), groups, cluster.store.spool());
     let open = cluster.groups.clone();
     Arc::new(move |blob| {
-        let (found, open, expected) = (is_referenced(blob), open.clone(), Arc::clone(&expected));
+        let found = is_referenced(blob);
+        let open = open.clone();
+        let expected = Arc::clone(&expected);
         Box::pin(async move {
             let found = found.await?;
             if found || (is_complete && open.groups().iter().eq(expected.iter())) {
@@ -69,10 +71,10 @@ pub(crate) async fn references(cluster: &Cluster, groups: Vec<GroupId>) -> IsRef
 
 /// Whether this node may have data of a group that the directory does not place on it.
 pub(crate) async fn has_unlisted_data(cluster: &Cluster) -> bool {
-    let Ok(known) = Known::read(cluster).await else {
+    let Ok(layout) = ClusterLayout::read(cluster).await else {
         return true;
     };
-    for row in unlisted(cluster, &known) {
+    for row in unlisted(cluster, &layout) {
         if has_data(cluster, row.group).await.unwrap_or(true) {
             return true;
         }
@@ -94,15 +96,15 @@ struct Retirement {
 }
 
 impl Retirement {
-    async fn round(&mut self, cluster: &Cluster) -> Result<(), Error> {
-        let known = Known::read(cluster).await?;
-        if !known.is_bounded {
+    async fn round(&mut self, cluster: &Cluster) -> Result<(), BoxError> {
+        let layout = ClusterLayout::read(cluster).await?;
+        if !layout.limits_replicas {
             return Ok(());
         }
         profile::publish(cluster).await?;
         let mut due = BTreeMap::new();
-        for row in &known.groups {
-            if known.is_surplus(row, cluster.identity.node()) {
+        for row in &layout.groups {
+            if layout.is_surplus(row, cluster.identity.node()) {
                 let first = Instant::now() + DELAY;
                 due.insert(row.group, self.due.get(&row.group).copied().unwrap_or(first));
             }
@@ -110,31 +112,25 @@ impl Retirement {
         self.due = due;
         for (group, due) in &mut self.due {
             let started = Instant::now();
-            if let Some(row) = known.group(*group).filter(|_| started >= *due) {
-                let reason = retire(cluster, &known, row).await.err().map(|error| error.to_string());
+            if let Some(row) = layout.group(*group).filter(|_| started >= *due) {
+                let reason = retire(cluster, &layout, row).await.err().map(|error| error.to_string());
                 cluster.groups.set_withdrawn(*group, false);
                 tracing::debug!(%group, ?reason, "tried to retire a surplus replica");
                 if !crate::leads(&cluster.groups, *group) {
-                    cluster.health.waits(*group, reason);
+                    cluster.health.set_wait_reason(*group, reason);
                 }
                 *due = Instant::now() + started.elapsed();
             }
         }
         let key = |group, incarnation| GroupKey { group, incarnation };
-        let groups = [
-            Vec::from_iter(
-                unlisted(cluster, &known)
-                    .iter()
-                    .map(|row| key(row.group, row.incarnation)),
-            ),
-            Vec::from_iter(
-                cluster
-                    .groups
-                    .list()
-                    .iter()
-                    .map(|open| key(open.group(), open.incarnation())),
-            ),
+        let unlisted = unlisted(cluster, &layout);
+        let open = cluster.groups.list();
+        let groups: [Vec<GroupKey>; 2] = [
+            unlisted.iter().map(|row| key(row.group, row.incarnation)).collect(),
+            open.iter().map(|open| key(open.group(), open.incarnation())).collect(),
         ];
+        // The handles must not outlive a replica that the sweep closes.
+        drop(open);
         let is_swept = |(swept, time): &(_, Instant)| *swept == groups && time.elapsed() < SWEEP_INTERVAL;
         if !self.swept.as_ref().is_some_and(is_swept) {
             self.swept = None;
@@ -145,15 +141,14 @@ impl Retirement {
     }
 }
 
-async fn retire(cluster: &Cluster, known: &Known, row: &GroupRow) -> Result<(), Error> {
-    let (id, this) = (row.group, cluster.identity.node());
-    let group = cluster
-        .groups
-        .group(id)
-        .filter(|open| open.incarnation() == row.incarnation);
+async fn retire(cluster: &Cluster, layout: &ClusterLayout, row: &GroupRow) -> Result<(), BoxError> {
+    let id = row.group;
+    let this = cluster.identity.node();
+    let group = cluster.groups.group(id);
+    let group = group.filter(|open| open.incarnation() == row.incarnation);
     let group = group.ok_or("the replica is not open")?;
     let merges = cluster.survivors.merge_op_count();
-    check_replaced(cluster, known, row, &group).await?;
+    check_replaced(cluster, layout, row, &group).await?;
     check_merged(cluster, id, merges).await?;
     cluster.store.directory().confirm().await?;
     handover::confirm_with_all_voters(cluster, &group).await?;
@@ -163,9 +158,9 @@ async fn retire(cluster: &Cluster, known: &Known, row: &GroupRow) -> Result<(), 
     check_merged(cluster, id, merges).await?;
 
     // Other surplus replicas may have left during the comparison.
-    let newest = Known::read_newest(cluster).await?;
+    let newest = ClusterLayout::read_confirmed(cluster).await?;
     let is_same = |now: &&GroupRow| {
-        (now.incarnation, &now.voters) == (row.incarnation, &row.voters) && newest.kept(now) == known.kept(row)
+        (now.incarnation, &now.voters) == (row.incarnation, &row.voters) && newest.kept(now) == layout.kept(row)
     };
     let row = newest.group(id).filter(is_same).ok_or("the placement has changed")?;
     let learners = row.learners.iter().copied().filter(|node| *node != this).collect();
@@ -179,12 +174,17 @@ async fn retire(cluster: &Cluster, known: &Known, row: &GroupRow) -> Result<(), 
 }
 
 /// Fails until the planned voters vote, and the replicas that stay at this site have all entries and blobs.
-async fn check_replaced(cluster: &Cluster, known: &Known, row: &GroupRow, group: &Group) -> Result<(), Error> {
+async fn check_replaced(
+    cluster: &Cluster,
+    layout: &ClusterLayout,
+    row: &GroupRow,
+    group: &Group,
+) -> Result<(), BoxError> {
     let membership = group.membership();
     if membership.voters != row.voters.iter().copied().collect() || group.is_in_joint_change() {
         return Err("the voters are changing".into());
     }
-    let mut kept = known.kept(row);
+    let mut kept = layout.kept(row);
     kept.retain(|node| !cluster.transport.is_remote(*node));
     let replicas = Replicas::read(cluster, row.group, &kept).await?;
     for node in kept {
@@ -196,7 +196,7 @@ async fn check_replaced(cluster: &Cluster, known: &Known, row: &GroupRow, group:
 }
 
 /// Fails if this node has anything to merge, or has merged anything since its count of merge ops was `merges`.
-async fn check_merged(cluster: &Cluster, group: GroupId, merges: u64) -> Result<(), Error> {
+async fn check_merged(cluster: &Cluster, group: GroupId, merges: u64) -> Result<(), BoxError> {
     let survivors = &cluster.survivors;
     let is_merged = !survivors.has_unmerged_changes(group).await
         && log_keys(cluster, group).len() == 1
@@ -208,26 +208,27 @@ async fn check_merged(cluster: &Cluster, group: GroupId, merges: u64) -> Result<
 }
 
 /// Deals with what this node has of groups that do not list it. One group's failure does not hold up the others.
-async fn sweep(cluster: &Cluster) -> Result<(), Error> {
-    let (known, mut result) = (Known::read(cluster).await?, Ok(()));
-    for row in unlisted(cluster, &known) {
-        result = result.and(sweep_group(cluster, &known, row).await);
+async fn sweep(cluster: &Cluster) -> Result<(), BoxError> {
+    let layout = ClusterLayout::read(cluster).await?;
+    let mut result = Ok(());
+    for row in unlisted(cluster, &layout) {
+        result = result.and(sweep_group(cluster, &layout, row).await);
     }
     result
 }
 
-async fn sweep_group(cluster: &Cluster, known: &Known, row: &GroupRow) -> Result<(), Error> {
+async fn sweep_group(cluster: &Cluster, layout: &ClusterLayout, row: &GroupRow) -> Result<(), BoxError> {
     let id = row.group;
     if has_data(cluster, id).await? {
         let learners = row.learners.iter().copied().chain([cluster.identity.node()]).collect();
-        confirm(cluster, row).await?;
+        check_placement_unchanged(cluster, row).await?;
         tracing::info!(group = %id, "this node has data of a group that does not list it; joining as a learner");
-        return set_learners(cluster, known, row, learners).await;
+        return set_learners(cluster, layout, row, learners).await;
     }
     for key in log_keys(cluster, id) {
         let is_ended = key.incarnation < row.incarnation;
         if is_ended || cluster.groups.remains(key).await? != Remains::Tombstone {
-            confirm(cluster, row).await?;
+            check_placement_unchanged(cluster, row).await?;
             cluster.groups.close_group(id).await;
             if cluster.repairs.contains(id) || has_data(cluster, id).await? {
                 return Err(format!("the replica of group {id} is in use").into());
@@ -240,20 +241,24 @@ async fn sweep_group(cluster: &Cluster, known: &Known, row: &GroupRow) -> Result
         manifests::remove(cluster, id).await?;
     }
     // An earlier failure to open it no longer matters.
-    cluster.health.opened(id);
+    cluster.health.clear_open_error(id);
     Ok(())
 }
 
 /// The groups of this site and its mirrors that do not list this node.
-fn unlisted<'a>(cluster: &Cluster, known: &'a Known) -> Vec<&'a GroupRow> {
-    let (this, site) = (cluster.identity.node(), cluster.identity.site());
+fn unlisted<'a>(cluster: &Cluster, layout: &'a ClusterLayout) -> Vec<&'a GroupRow> {
+    let this = cluster.identity.node();
+    let site = cluster.identity.site();
     let is_unlisted = |row: &&GroupRow| {
-        known.is_bounded && known.is_held_at(row, site) && !holds(row, this) && !known.unfounded.contains(&row.group)
+        layout.limits_replicas
+            && layout.is_held_at(row, site)
+            && !holds(row, this)
+            && !layout.unbootstrapped.contains(&row.group)
     };
-    known.groups.iter().filter(is_unlisted).collect()
+    layout.groups.iter().filter(is_unlisted).collect()
 }
 
-async fn has_data(cluster: &Cluster, group: GroupId) -> Result<bool, Error> {
+async fn has_data(cluster: &Cluster, group: GroupId) -> Result<bool, BoxError> {
     for key in log_keys(cluster, group) {
         if cluster.groups.remains(key).await? == Remains::Data {
             return Ok(true);
@@ -268,29 +273,32 @@ fn log_keys(cluster: &Cluster, group: GroupId) -> Vec<GroupKey> {
     keys.filter(|key| key.group == group).collect()
 }
 
-async fn confirm(cluster: &Cluster, row: &GroupRow) -> Result<(), Error> {
-    match Known::read_newest(cluster).await?.group(row.group) == Some(row) {
+async fn check_placement_unchanged(cluster: &Cluster, row: &GroupRow) -> Result<(), BoxError> {
+    match ClusterLayout::read_confirmed(cluster).await?.group(row.group) == Some(row) {
         true => Ok(()),
         false => Err(format!("the placement of group {} has changed", row.group).into()),
     }
 }
 
-async fn set_learners(cluster: &Cluster, known: &Known, row: &GroupRow, learners: Vec<NodeId>) -> Result<(), Error> {
-    match known
-        .change_placement(cluster, row, row.voters.clone(), learners)
-        .await?
-    {
+async fn set_learners(
+    cluster: &Cluster,
+    layout: &ClusterLayout,
+    row: &GroupRow,
+    learners: Vec<NodeId>,
+) -> Result<(), BoxError> {
+    let change = layout.change_placement(cluster, row, row.voters.clone(), learners);
+    match change.await? {
         Outcome::Refused(refusal) => Err(refusal.into()),
         _ => Ok(()),
     }
 }
 
-async fn delete(cluster: &Cluster, row: &GroupRow) -> Result<(), Error> {
-    let (group, incarnation) = (row.group, row.incarnation);
-    Ok(cluster
-        .groups
-        .retire_group(GroupKey { group, incarnation }, &row.voters)
-        .await?)
+async fn delete(cluster: &Cluster, row: &GroupRow) -> Result<(), BoxError> {
+    let key = GroupKey {
+        group: row.group,
+        incarnation: row.incarnation,
+    };
+    Ok(cluster.groups.retire_group(key, &row.voters).await?)
 }
 
 /// Between two rounds.

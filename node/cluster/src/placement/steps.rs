@@ -1,8 +1,11 @@
 //! One step of a group from where it is to where it is to be: a pure function of what its leader knows.
 //!
-//! Invariants: one voter leaves at a time, and none while there are fewer than three (or than are wanted) and another one
-//! could come; nobody votes before it has every entry and every blob; no voter leaves while another one has not verified,
-//! under the present membership, that it has all blobs: what the one that left before it held is then on those that stay.
+//! Invariants: one voter leaves at a time, and none while there are fewer than three (or than are wanted) and another
+//! one
+//! could come; nobody votes before it has every entry and every blob; no voter leaves while another one has not
+//! verified,
+//! under the present membership, that it has all blobs: what the one that left before it held is then on those that
+//! stay.
 //! Who leaves the voters goes on following.
 //!
 //! Not here: where groups are to be (`plan`).
@@ -35,98 +38,100 @@ pub(crate) struct StepInput {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Step {
     /// The group is where it is to be.
-    Rest,
+    Done,
     /// Not yet; why, for people.
     Wait(String),
     /// The leader is the last to leave: another one leads first.
-    HandOver(NodeId),
+    TransferLeader(NodeId),
     /// These vote from now on.
     Voters(BTreeSet<NodeId>),
 }
 
-/// The next step. Voters of whom no majority can be reached are never asked for: the change would not come to its end, and
+/// The next step. Voters of whom no majority can be reached are never asked for: the change would not come to its end,
+/// and
 /// the group could do nothing else, not even take it back.
-pub(crate) fn next(scene: &StepInput) -> Step {
-    match wished(scene) {
-        Step::Voters(voters) if !has_majority(scene, &voters) => {
+pub(crate) fn next(input: &StepInput) -> Step {
+    match desired_step(input) {
+        Step::Voters(voters) if !has_majority(input, &voters) => {
             Step::Wait("a majority of the new voters is unreachable".to_owned())
         }
         step => step,
     }
 }
 
-/// Whether voters are missing from a group that is as planned otherwise, and the step takes nobody's vote. That does no harm under a plan
+/// Whether voters are missing from a group that is as planned otherwise, and the step takes nobody's vote. That does no
+/// harm under a plan
 /// that is out of date.
 pub(crate) fn only_restores(step: &Step, voting: &BTreeSet<NodeId>, planned: &[NodeId]) -> bool {
     let are_missing = voting.len() < planned.len().min(VOTERS) && voting.iter().all(|node| planned.contains(node));
     are_missing
         && match step {
-            Step::Rest | Step::Wait(_) => true,
+            Step::Done | Step::Wait(_) => true,
             Step::Voters(voters) => voters.is_superset(voting),
-            Step::HandOver(_) => false,
+            Step::TransferLeader(_) => false,
         }
 }
 
-fn has_majority(scene: &StepInput, voters: &BTreeSet<NodeId>) -> bool {
-    let there = voters
+fn has_majority(input: &StepInput, voters: &BTreeSet<NodeId>) -> bool {
+    let reachable = voters
         .iter()
-        .filter(|node| **node == scene.me || scene.reachable.contains(node));
-    there.count() * 2 > voters.len()
+        .filter(|node| **node == input.me || input.reachable.contains(node));
+    reachable.count() * 2 > voters.len()
 }
 
-fn wished(scene: &StepInput) -> Step {
-    let coming: BTreeSet<NodeId> = scene.wanted.difference(&scene.voting).copied().collect();
-    let leaving: BTreeSet<NodeId> = scene.voting.difference(&scene.wanted).copied().collect();
-    if scene.wanted.is_empty() || (coming.is_empty() && leaving.is_empty()) {
-        return Step::Rest;
+fn desired_step(input: &StepInput) -> Step {
+    let joining: BTreeSet<NodeId> = input.wanted.difference(&input.voting).copied().collect();
+    let leaving: BTreeSet<NodeId> = input.voting.difference(&input.wanted).copied().collect();
+    if input.wanted.is_empty() || (joining.is_empty() && leaving.is_empty()) {
+        return Step::Done;
     }
     // An idle group's dead learner has everything, too.
-    let ready: BTreeSet<NodeId> = coming
-        .intersection(&scene.ready)
+    let ready: BTreeSet<NodeId> = joining
+        .intersection(&input.ready)
         .copied()
-        .filter(|node| scene.reachable.contains(node))
+        .filter(|node| input.reachable.contains(node))
         .collect();
-    let Some(out) = next_to_leave(scene, &leaving) else {
-        return grow(scene, &coming, &ready);
+    let Some(next_out) = next_to_leave(input, &leaving) else {
+        return grow(input, &joining, &ready);
     };
-    let few = scene.wanted.len().min(VOTERS);
-    if scene.voting.len() < few && !ready.is_empty() {
+    let voters_min = input.wanted.len().min(VOTERS);
+    if input.voting.len() < voters_min && !ready.is_empty() {
         // A voter was taken out to be repaired: nobody leaves until there are enough again.
-        let new = ready.iter().copied().take(few - scene.voting.len());
-        return Step::Voters(scene.voting.iter().copied().chain(new).collect());
+        let new = ready.iter().copied().take(voters_min - input.voting.len());
+        return Step::Voters(input.voting.iter().copied().chain(new).collect());
     }
     let new = ready.first().copied();
-    if new.is_none() && !coming.is_empty() {
-        return wait_for(&coming, "caught up with all entries and blobs");
+    if new.is_none() && !joining.is_empty() {
+        return wait_for(&joining, "caught up with all entries and blobs");
     }
-    let unverified: BTreeSet<NodeId> = scene
+    let unverified: BTreeSet<NodeId> = input
         .voting
-        .difference(&scene.verified)
+        .difference(&input.verified)
         .copied()
-        .filter(|node| *node != out)
+        .filter(|node| *node != next_out)
         .collect();
-    if !unverified.is_empty() && !scene.forced.contains(&out) {
+    if !unverified.is_empty() && !input.forced.contains(&next_out) {
         return wait_for(&unverified, "verified all blobs");
     }
-    let mut voters = scene.voting.clone();
+    let mut voters = input.voting.clone();
     voters.extend(new);
-    if out != scene.me {
-        voters.remove(&out);
+    if next_out != input.me {
+        voters.remove(&next_out);
         return Step::Voters(voters);
     }
-    let staying: Vec<NodeId> = scene
+    let staying: Vec<NodeId> = input
         .voting
-        .intersection(&scene.wanted)
+        .intersection(&input.wanted)
         .copied()
-        .filter(|node| scene.reachable.contains(node))
+        .filter(|node| input.reachable.contains(node))
         .collect();
     // One that has verified its blobs works: another one may be closed, and could not lead.
     let staying = staying
         .iter()
-        .find(|node| scene.verified.contains(node))
+        .find(|node| input.verified.contains(node))
         .or_else(|| staying.first());
     match staying {
-        Some(to) => Step::HandOver(*to),
+        Some(to) => Step::TransferLeader(*to),
         // The only voter: it leads until the new one can.
         None if new.is_some() => Step::Voters(voters),
         None => Step::Wait("no other node can become leader".to_owned()),
@@ -134,23 +139,23 @@ fn wished(scene: &StepInput) -> Step {
 }
 
 /// Those that are away first, the leader last.
-fn next_to_leave(scene: &StepInput, leaving: &BTreeSet<NodeId>) -> Option<NodeId> {
-    let rank = |node: &NodeId| (*node == scene.me, scene.reachable.contains(node), *node);
+fn next_to_leave(input: &StepInput, leaving: &BTreeSet<NodeId>) -> Option<NodeId> {
+    let rank = |node: &NodeId| (*node == input.me, input.reachable.contains(node), *node);
     leaving.iter().copied().min_by_key(rank)
 }
 
 /// All that can be reached at once: an even number of voters bears no more than one fewer.
-fn grow(scene: &StepInput, coming: &BTreeSet<NodeId>, ready: &BTreeSet<NodeId>) -> Step {
-    let late: BTreeSet<NodeId> = coming
+fn grow(input: &StepInput, joining: &BTreeSet<NodeId>, ready: &BTreeSet<NodeId>) -> Step {
+    let late: BTreeSet<NodeId> = joining
         .difference(ready)
         .copied()
-        .filter(|node| scene.reachable.contains(node))
+        .filter(|node| input.reachable.contains(node))
         .collect();
     if !late.is_empty() || ready.is_empty() {
-        let waited_for = if late.is_empty() { coming } else { &late };
+        let waited_for = if late.is_empty() { joining } else { &late };
         return wait_for(waited_for, "caught up with all entries and blobs");
     }
-    Step::Voters(scene.voting.union(ready).copied().collect())
+    Step::Voters(input.voting.union(ready).copied().collect())
 }
 
 fn wait_for(nodes: &BTreeSet<NodeId>, what: &str) -> Step {
@@ -166,7 +171,7 @@ mod tests {
         ids.iter().copied().map(NodeId).collect()
     }
 
-    fn scene(me: u64, voting: &[u64], wanted: &[u64], ready: &[u64]) -> StepInput {
+    fn input(me: u64, voting: &[u64], wanted: &[u64], ready: &[u64]) -> StepInput {
         StepInput {
             me: NodeId(me),
             voting: nodes(voting),
@@ -187,21 +192,21 @@ mod tests {
     }
 
     #[test]
-    fn nobody_leaves_when_the_rest_could_not_go_on() {
+    fn no_voter_leaves_if_the_rest_has_no_quorum() {
         // Node 2 is away for a moment, and node 3 is forced out: 1 and 2 would have to agree.
-        let mut scene = scene(1, &[1, 2, 3], &[1, 2], &[]);
-        scene.forced = nodes(&[3]);
-        scene.reachable = nodes(&[1, 3]);
-        assert!(matches!(next(&scene), Step::Wait(_)), "{:?}", next(&scene));
-        scene.reachable = nodes(&[1, 2]);
-        assert_eq!(next(&scene), to(&[1, 2]));
+        let mut input = input(1, &[1, 2, 3], &[1, 2], &[]);
+        input.forced = nodes(&[3]);
+        input.reachable = nodes(&[1, 3]);
+        assert!(matches!(next(&input), Step::Wait(_)), "{:?}", next(&input));
+        input.reachable = nodes(&[1, 2]);
+        assert_eq!(next(&input), to(&[1, 2]));
     }
 
     #[test]
     fn a_group_grows_at_once_and_waits_for_those_that_are_there() {
-        assert_eq!(next(&scene(1, &[1], &[1], &[])), Step::Rest);
-        assert_eq!(next(&scene(1, &[1], &[1, 2, 3], &[2, 3])), to(&[1, 2, 3]));
-        let mut one_late = scene(1, &[1], &[1, 2, 3], &[2]);
+        assert_eq!(next(&input(1, &[1], &[1], &[])), Step::Done);
+        assert_eq!(next(&input(1, &[1], &[1, 2, 3], &[2, 3])), to(&[1, 2, 3]));
+        let mut one_late = input(1, &[1], &[1, 2, 3], &[2]);
         assert!(waits(&next(&one_late)));
         one_late.reachable = nodes(&[1, 2]);
         assert_eq!(next(&one_late), to(&[1, 2]));
@@ -209,9 +214,9 @@ mod tests {
 
     #[test]
     fn a_voter_leaves_when_the_new_one_is_ready_and_the_others_have_verified() {
-        assert!(waits(&next(&scene(1, &[1, 2, 3], &[1, 2, 4], &[]))));
-        assert_eq!(next(&scene(1, &[1, 2, 3], &[1, 2, 4], &[4])), to(&[1, 2, 4]));
-        let mut unverified = scene(1, &[1, 2, 3], &[1, 2, 4], &[4]);
+        assert!(waits(&next(&input(1, &[1, 2, 3], &[1, 2, 4], &[]))));
+        assert_eq!(next(&input(1, &[1, 2, 3], &[1, 2, 4], &[4])), to(&[1, 2, 4]));
+        let mut unverified = input(1, &[1, 2, 3], &[1, 2, 4], &[4]);
         unverified.verified = nodes(&[1, 3]);
         assert!(waits(&next(&unverified)));
         // What the one that leaves has does not matter: it may be dead.
@@ -223,12 +228,12 @@ mod tests {
     }
 
     #[test]
-    fn nobody_votes_who_is_not_reached() {
+    fn an_unreachable_learner_is_not_promoted() {
         // An idle group's dead learner has everything, too.
-        let mut away = scene(2, &[1, 2, 3], &[2, 3, 4], &[4]);
+        let mut away = input(2, &[1, 2, 3], &[2, 3, 4], &[4]);
         away.reachable.remove(&NodeId(4));
         assert!(waits(&next(&away)), "{:?}", next(&away));
-        let mut growing = scene(1, &[1], &[1, 2, 3], &[2, 3]);
+        let mut growing = input(1, &[1], &[1, 2, 3], &[2, 3]);
         growing.reachable.remove(&NodeId(3));
         assert_eq!(next(&growing), to(&[1, 2]));
     }
@@ -236,38 +241,44 @@ mod tests {
     #[test]
     fn fewer_than_three_first_grow() {
         // A voter was taken out to be repaired while another one was to leave.
-        assert_eq!(next(&scene(2, &[1, 2], &[2, 3, 4], &[4])), to(&[1, 2, 4]));
-        assert_eq!(next(&scene(2, &[1, 2], &[2, 3, 4], &[3, 4])), to(&[1, 2, 3]));
-        assert_eq!(next(&scene(2, &[1, 2, 3], &[2, 3, 4], &[4])), to(&[2, 3, 4]));
-        assert_eq!(next(&scene(1, &[1], &[2, 3, 4], &[2, 3, 4])), to(&[1, 2, 3]));
-        assert!(waits(&next(&scene(2, &[1, 2], &[2, 3, 4], &[]))));
+        assert_eq!(next(&input(2, &[1, 2], &[2, 3, 4], &[4])), to(&[1, 2, 4]));
+        assert_eq!(next(&input(2, &[1, 2], &[2, 3, 4], &[3, 4])), to(&[1, 2, 3]));
+        assert_eq!(next(&input(2, &[1, 2, 3], &[2, 3, 4], &[4])), to(&[2, 3, 4]));
+        assert_eq!(next(&input(1, &[1], &[2, 3, 4], &[2, 3, 4])), to(&[1, 2, 3]));
+        assert!(waits(&next(&input(2, &[1, 2], &[2, 3, 4], &[]))));
     }
 
     #[test]
     fn voters_leave_one_at_a_time_the_dead_first_and_the_leader_last() {
-        let mut all = scene(1, &[1, 2, 3], &[4, 5, 6], &[4, 5, 6]);
+        let mut all = input(1, &[1, 2, 3], &[4, 5, 6], &[4, 5, 6]);
         assert_eq!(next(&all), to(&[1, 3, 4]));
         all.reachable.remove(&NodeId(3));
         assert_eq!(next(&all), to(&[1, 2, 4]));
-        assert_eq!(next(&scene(1, &[1, 4, 5], &[4, 5, 6], &[6])), Step::HandOver(NodeId(4)));
-        assert_eq!(next(&scene(4, &[1, 4, 5], &[4, 5, 6], &[6])), to(&[4, 5, 6]));
-        let mut doubtful = scene(1, &[1, 4, 5], &[4, 5, 6], &[6]);
+        assert_eq!(
+            next(&input(1, &[1, 4, 5], &[4, 5, 6], &[6])),
+            Step::TransferLeader(NodeId(4))
+        );
+        assert_eq!(next(&input(4, &[1, 4, 5], &[4, 5, 6], &[6])), to(&[4, 5, 6]));
+        let mut doubtful = input(1, &[1, 4, 5], &[4, 5, 6], &[6]);
         (doubtful.verified, doubtful.forced) = (nodes(&[5]), nodes(&[1]));
-        assert_eq!(next(&doubtful), Step::HandOver(NodeId(5)));
+        assert_eq!(next(&doubtful), Step::TransferLeader(NodeId(5)));
     }
 
     #[test]
     fn a_forced_departure_leaves_fewer_voters() {
-        assert_eq!(next(&scene(1, &[1, 2, 3], &[1, 3], &[])), to(&[1, 3]));
-        assert_eq!(next(&scene(2, &[1, 2, 3], &[1, 3], &[])), Step::HandOver(NodeId(1)));
+        assert_eq!(next(&input(1, &[1, 2, 3], &[1, 3], &[])), to(&[1, 3]));
+        assert_eq!(
+            next(&input(2, &[1, 2, 3], &[1, 3], &[])),
+            Step::TransferLeader(NodeId(1))
+        );
     }
 
     #[test]
     fn a_lone_voter_is_joined_before_it_leaves() {
-        assert_eq!(next(&scene(1, &[1], &[2], &[2])), to(&[1, 2]));
-        assert_eq!(next(&scene(1, &[1, 2], &[2], &[])), Step::HandOver(NodeId(2)));
-        assert_eq!(next(&scene(2, &[1, 2], &[2], &[])), to(&[2]));
-        assert!(waits(&next(&scene(1, &[1], &[2], &[]))));
+        assert_eq!(next(&input(1, &[1], &[2], &[2])), to(&[1, 2]));
+        assert_eq!(next(&input(1, &[1, 2], &[2], &[])), Step::TransferLeader(NodeId(2)));
+        assert_eq!(next(&input(2, &[1, 2], &[2], &[])), to(&[2]));
+        assert!(waits(&next(&input(1, &[1], &[2], &[]))));
     }
 
     #[test]
@@ -282,23 +293,23 @@ mod tests {
             if voting.len() < 3 || wanted.len() < 3 {
                 continue;
             }
-            let mut scene = scene(1, &[], &[], &[1, 2, 3, 4, 5, 6, 7]);
-            scene.me = *voting.first().unwrap();
-            (scene.voting, scene.wanted, scene.verified) = (voting.clone(), wanted.clone(), voting);
+            let mut input = input(1, &[], &[], &[1, 2, 3, 4, 5, 6, 7]);
+            input.me = *voting.first().unwrap();
+            (input.voting, input.wanted, input.verified) = (voting.clone(), wanted.clone(), voting);
             for _ in 0..10 {
-                match next(&scene) {
-                    Step::Rest => break,
-                    Step::Wait(why) => panic!("{why}: {scene:?}"),
-                    Step::HandOver(to) => scene.me = to,
+                match next(&input) {
+                    Step::Done => break,
+                    Step::Wait(why) => panic!("{why}: {input:?}"),
+                    Step::TransferLeader(to) => input.me = to,
                     Step::Voters(voters) => {
-                        assert!(voters.len() >= 3 && voters.contains(&scene.me));
-                        assert!(scene.voting.difference(&voters).count() <= 1);
-                        scene.verified = voters.clone();
-                        scene.voting = voters;
+                        assert!(voters.len() >= 3 && voters.contains(&input.me));
+                        assert!(input.voting.difference(&voters).count() <= 1);
+                        input.verified = voters.clone();
+                        input.voting = voters;
                     }
                 }
             }
-            assert_eq!(scene.voting, wanted);
+            assert_eq!(input.voting, wanted);
         }
     }
 

@@ -1,6 +1,8 @@
-//! Groups whose majority was lost for good: recovering them from what this node has, and handing in what it had where another one did.
+//! Groups whose majority was lost for good: recovering them from what this node has, and handing in what it had where
+//! another one did.
 //!
-//! The directory comes first, here and when something is handed in: it says which accounts there are, and which life each group is in.
+//! The directory comes first, here and when something is handed in: it says which accounts there are, and which life
+//! each group is in.
 //!
 //! Not here: how a life begins and ends (`raft`).
 
@@ -10,15 +12,15 @@ use std::time::Duration;
 use admin_error::{AdminError, Kind};
 use admin_types as api;
 use core_types::GroupId;
+use raft::Group;
 use raft::log::GroupKey;
 use raft::survivor::{RecoverError, RecoveryPreview};
-use raft::{Group, OpenError};
 use state::{DirectoryOp, Outcome, Refusal};
 
 use super::rollback;
 use super::salvage::Salvage;
 use crate::Cluster;
-use crate::membership::fence::others;
+use crate::error::ClusterError;
 
 /// Hands in what ended replicas here had, for ever.
 pub(crate) async fn run(cluster: Arc<Cluster>) {
@@ -33,60 +35,49 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
         if ended.is_empty()
             && let Some(result) = salvage.run(&cluster).await
         {
-            report(
-                &cluster,
-                GroupId::DIRECTORY,
-                result.inspect_err(|error| run.fail(error)),
-            );
+            let result = result.inspect_err(|error| run.fail(error));
+            report(&cluster, GroupId::DIRECTORY, result);
         }
         let is_directory = |key: &&GroupKey| key.group == GroupId::DIRECTORY;
-        let first = ended.iter().find(is_directory).map(|key| vec![*key]);
-        for key in first.unwrap_or(ended) {
+        let directory = ended.iter().find(is_directory).map(|key| vec![*key]);
+        for key in directory.unwrap_or(ended) {
             if cluster.groups.is_superseded(key.group) {
-                let waiting = "it keeps its old replica until the new state is complete and the link is stable";
-                report(&cluster, key.group, Err(waiting.to_owned()));
+                report(&cluster, key.group, Err(ClusterError::Superseded));
                 continue;
             }
             // An island of the old incarnation takes changes for up to a second after the switch.
-            if cluster
-                .survivors
-                .island_statuses()
-                .iter()
-                .any(|island| island.group == key.group)
-            {
+            let islands = cluster.survivors.island_statuses();
+            if islands.iter().any(|island| island.group == key.group) {
                 continue;
             }
             if key.group == GroupId::DIRECTORY && carried_over != Some(key) {
                 carried_over = crate::logins::pending::carry_over(&cluster, key).await.then_some(key);
             }
-            let result = hand_in(&cluster, key).await;
+            let result = merge_ended(&cluster, key).await;
             report(&cluster, key.group, result.inspect_err(|error| run.fail(error)));
         }
     }
 }
 
 /// Raises or clears the health check, and logs each new error once.
-fn report(cluster: &Cluster, group: GroupId, result: Result<(), String>) {
-    let error = result.err();
-    if cluster.health.handed_in(group, error.clone())
+fn report(cluster: &Cluster, group: GroupId, result: Result<(), ClusterError>) {
+    let error = result.err().map(|error| error.to_string());
+    if cluster.health.set_merge_error(group, error.clone())
         && let Some(error) = error
     {
         tracing::warn!(%group, error, "changes from before the group's recovery are not merged yet; retrying");
     }
 }
 
-async fn hand_in(cluster: &Cluster, key: GroupKey) -> Result<(), String> {
-    let queue = cluster.survivors.hand_in(key).await?;
+/// Merges the changes of an ended incarnation into the current one, spools its outbound mail, and deletes it.
+async fn merge_ended(cluster: &Cluster, key: GroupKey) -> Result<(), ClusterError> {
+    let merged = cluster.survivors.hand_in(key).await;
+    let queue = merged.map_err(|error| ClusterError::Merge(error.into()))?;
     if !queue.is_empty() {
-        let spooled = cluster.store.spool_left(key.group, queue).await;
-        spooled.map_err(|error| error.to_string())?;
+        cluster.store.spool_left(key.group, queue).await?;
     }
-    // Everything of it is merged, or durable elsewhere.
-    cluster
-        .groups
-        .forget(key)
-        .await
-        .map_err(|error: OpenError| error.to_string())?;
+    // All of its data is now merged or durable in the spool.
+    cluster.groups.forget(key).await?;
     tracing::info!(group = %key.group, life = %key.incarnation, "changes from before the group's recovery are merged");
     Ok(())
 }
@@ -99,7 +90,7 @@ pub async fn remains(cluster: &Arc<Cluster>) -> Vec<api::Remains> {
         .list()
         .into_iter()
         .filter(|group| group.mirror().is_none() && all.iter().all(|closed| closed.group != group.group().0));
-    let looks = own.map(|group| async move {
+    let previews = own.map(|group| async move {
         let id = group.group();
         let counts = cluster
             .store
@@ -109,9 +100,9 @@ pub async fn remains(cluster: &Arc<Cluster>) -> Vec<api::Remains> {
             GroupId::DIRECTORY => None,
             _ => counts.await.ok(),
         };
-        let missing = cluster.health.blobs_of(id).map_or(0, |blobs| blobs.lacking_here);
+        let missing = cluster.health.blob_report(id).map_or(0, |blobs| blobs.lacking_here);
         let (accounts, messages) = counts.map_or((0, 0), |counts| (counts.accounts, counts.messages));
-        let shown = api::Remains {
+        let preview = api::Remains {
             group: id.0,
             incarnation: group.incarnation().0,
             accounts,
@@ -120,21 +111,21 @@ pub async fn remains(cluster: &Arc<Cluster>) -> Vec<api::Remains> {
             ..api::Remains::default()
         };
         match cluster.survivors.remains(id).await {
-            Ok(remains) => described(shown, &remains),
+            Ok(remains) => with_details(preview, &remains),
             Err(error) => api::Remains {
                 unusable: Some(error.to_string()),
-                has_majority: cluster.groups.has_leader_among(id, &others(cluster)).await,
-                ..shown
+                has_majority: cluster.groups.has_leader_among(id, &cluster.peers()).await,
+                ..preview
             },
         }
     });
-    let open = futures_util::future::join_all(looks).await;
+    let open = futures_util::future::join_all(previews).await;
     all.extend(open);
     all.sort_by_key(|remains| remains.group);
     all
 }
 
-fn described(shown: api::Remains, remains: &RecoveryPreview) -> api::Remains {
+fn with_details(preview: api::Remains, remains: &RecoveryPreview) -> api::Remains {
     let numbers = |nodes: &[core_types::NodeId]| nodes.iter().map(|node| node.0).collect();
     api::Remains {
         has_majority: remains.has_majority(),
@@ -144,7 +135,7 @@ fn described(shown: api::Remains, remains: &RecoveryPreview) -> api::Remains {
         uncertain: remains.uncertain,
         alone: remains.alone,
         last_change: remains.last_change.map(|time| time.0),
-        ..shown
+        ..preview
     }
 }
 
@@ -164,7 +155,7 @@ async fn recover_here(cluster: &Cluster, group: GroupId) -> Result<api::Recovere
     }
     let recovered = if !is_fenced {
         cluster.survivors.recover(group).await
-    } else if cluster.groups.has_leader_among(group, &others(cluster)).await {
+    } else if cluster.groups.has_leader_among(group, &cluster.peers()).await {
         Err(RecoverError::HasMajority(group))
     } else {
         let incarnation = cluster.groups.latest(group);
@@ -173,7 +164,7 @@ async fn recover_here(cluster: &Cluster, group: GroupId) -> Result<api::Recovere
             .recover_rolled_back(GroupKey { group, incarnation })
             .await
     };
-    let (life, row) = recovered.map_err(|error| {
+    let (incarnation, row) = recovered.map_err(|error| {
         let kind = match &error {
             RecoverError::Unusable(..) | RecoverError::HasMajority(_) => Kind::NotAllowed,
             RecoverError::Failed(..) => Kind::Failed,
@@ -183,27 +174,27 @@ async fn recover_here(cluster: &Cluster, group: GroupId) -> Result<api::Recovere
     rollback::note_recovered(cluster, group);
     // Otherwise the group's leader, which is this node, does it within a moment.
     if let Some(opened) = cluster.groups.group(group)
-        && let Err(error) = note_incarnation(cluster, &opened).await
+        && let Err(error) = record_incarnation(cluster, &opened).await
     {
-        tracing::warn!(%group, error, "the group's recovery is not recorded in the directory yet");
+        tracing::warn!(%group, error = error.to_string(), "the group's recovery is not recorded in the directory yet");
     }
     Ok(api::Recovered {
         group: group.0,
-        incarnation: life.0,
+        incarnation: incarnation.0,
         ended: row.ended.0,
         applied: row.applied,
     })
 }
 
 /// Has the directory write down that a group is in a later life than it says.
-pub(crate) async fn note_incarnation(cluster: &Cluster, group: &Group) -> Result<(), String> {
-    let (id, incarnation) = (group.group(), group.incarnation());
-    let read = cluster
-        .store
-        .groups()
-        .query(id, |view| state::group::Reader::new(view).recoveries());
-    let lives = read.await.map_err(|error| error.to_string())?;
-    let Some((_, row)) = lives.into_iter().find(|(life, _)| *life == incarnation) else {
+pub(crate) async fn record_incarnation(cluster: &Cluster, group: &Group) -> Result<(), ClusterError> {
+    let id = group.group();
+    let incarnation = group.incarnation();
+    let groups = cluster.store.groups();
+    let recoveries = groups
+        .query(id, |view| state::group::Reader::new(view).recoveries())
+        .await?;
+    let Some((_, row)) = recoveries.into_iter().find(|(started, _)| *started == incarnation) else {
         return Ok(());
     };
     if id == GroupId::DIRECTORY {
@@ -217,11 +208,10 @@ pub(crate) async fn note_incarnation(cluster: &Cluster, group: &Group) -> Result
         by: row.by,
         applied: row.applied,
     };
-    match cluster.store.directory().propose(op).await {
-        Ok(Outcome::Refused(Refusal::AlreadyExists)) => Ok(()),
-        Ok(Outcome::Refused(refusal)) => Err(refusal.to_string()),
-        Ok(_) => Ok(()),
-        Err(error) => Err(error.to_string()),
+    match cluster.store.directory().propose(op).await? {
+        Outcome::Refused(Refusal::AlreadyExists) => Ok(()),
+        Outcome::Refused(refusal) => Err(refusal.into()),
+        _ => Ok(()),
     }
 }
 

@@ -1,6 +1,7 @@
 //! Recovers a site that was restored from snapshots or copies of its disks.
 //!
-//! A node that is fenced, or has the file [`RESTORED`], asks all nodes for their replicas. For each group that needs it,
+//! A node that is fenced, or has the file [`RESTORED`], asks all nodes for their replicas. For each group that needs
+//! it,
 //! one coordinator closes the older replicas and has the newest start a new incarnation, which skips the lost UIDs. The
 //! closed replicas rejoin by the ordinary repair. Their marks are durable, so an interrupted recovery resumes.
 //!
@@ -13,19 +14,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use admin_types as api;
-use core_types::{GroupId, NodeId, feature_level};
+use core_types::{DiskError, GroupId, NodeId, feature_level};
 use futures_util::future::join_all;
 use parking_lot::Mutex;
 use raft::images::{OLDER_IMAGE, ReplicaSummary};
 use raft::log::GroupKey;
+use raft::survivor::RecoverError;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
-use transport::{Class, Handler, Peers as _, Protocol, Refused, Rpc as _, ServiceId};
+use transport::{Class, Handler, Peers as _, Protocol, Refused, RequestError, Rpc as _, ServiceId};
 
 use self::plan::{Recovery, Report, Survey};
-use crate::membership::fence::others;
+use crate::error::BoxError;
 use crate::{Cluster, files, upgrade};
 
 /// An empty file in the data directory. `cluster restored` creates it, and the node removes it after the recovery.
@@ -36,6 +38,21 @@ pub const RESTORED: &str = "restored";
 pub struct Rollback {
     state: Mutex<State>,
     wake: Notify,
+}
+
+/// Why a step of the recovery failed.
+#[derive(Debug, thiserror::Error)]
+enum RollbackError {
+    #[error("cannot inspect this node's replicas")]
+    NoOwnReport,
+    #[error("node {0} is unreachable")]
+    Unreachable(NodeId),
+    #[error("node {0}: {1}")]
+    Request(NodeId, RequestError),
+    #[error(transparent)]
+    Disk(#[from] DiskError),
+    #[error(transparent)]
+    Recover(#[from] RecoverError),
 }
 
 #[derive(Debug, Default)]
@@ -96,11 +113,8 @@ pub(crate) async fn until_settled(cluster: &Arc<Cluster>) {
         let asked = nodes
             .into_iter()
             .map(|node| call(cluster, node, Request::IsPending, POLL_INTERVAL));
-        if !join_all(asked)
-            .await
-            .iter()
-            .any(|response| matches!(response, Ok(Response::IsPending(true))))
-        {
+        let is_pending = |response: &Result<_, _>| matches!(response, Ok(Response::IsPending(true)));
+        if !join_all(asked).await.iter().any(is_pending) {
             return;
         }
         sleep(POLL_INTERVAL / 4).await;
@@ -120,7 +134,8 @@ async fn read_declaration(cluster: &Cluster) {
 }
 
 async fn run(cluster: Arc<Cluster>) {
-    let (worker, rollback) = (cluster.workers.register("rollback"), &cluster.repairs.rollback);
+    let worker = cluster.workers.register("rollback");
+    let rollback = &cluster.repairs.rollback;
     let mut since = None;
     loop {
         let run = worker.start();
@@ -147,12 +162,13 @@ async fn run(cluster: Arc<Cluster>) {
     }
 }
 
-async fn round(cluster: &Arc<Cluster>, has_waited: bool) -> Result<(), String> {
-    let (rollback, site) = (&cluster.repairs.rollback, cluster.identity.site());
+async fn round(cluster: &Arc<Cluster>, has_waited: bool) -> Result<(), RollbackError> {
+    let rollback = &cluster.repairs.rollback;
+    let site = cluster.identity.site();
     let survey = survey(cluster).await;
     let mut plan = survey.plan(site);
     // Any node may have the newest image, or know of a failover.
-    let mut absent = others(cluster);
+    let mut absent = cluster.peers();
     absent.retain(|node| !survey.0.contains_key(node) && !has_waited);
     if plan.is_empty() && (absent.is_empty() || !survey.is_rolled_back(site)) {
         rollback.report(None);
@@ -173,20 +189,17 @@ async fn round(cluster: &Arc<Cluster>, has_waited: bool) -> Result<(), String> {
     if plan.is_empty() {
         return Ok(());
     }
-    carry_out(cluster, &plan).await?;
+    execute(cluster, &plan).await?;
     rollback.wake.notify_one();
     Ok(())
 }
 
 /// Withdraws what this node had reported to a survey that left nothing to do.
-async fn finish(cluster: &Cluster, survey: &Survey) -> Result<(), String> {
-    let own = survey
-        .0
-        .get(&cluster.identity.node())
-        .ok_or("cannot inspect this node's replicas")?;
+async fn finish(cluster: &Cluster, survey: &Survey) -> Result<(), RollbackError> {
+    let own = survey.0.get(&cluster.identity.node());
+    let own = own.ok_or(RollbackError::NoOwnReport)?;
     if own.is_declared {
-        let removed = cluster.survivors.on_disk(|disk| files::remove(disk, RESTORED)).await;
-        removed.map_err(|error| error.to_string())?;
+        cluster.survivors.on_disk(|disk| files::remove(disk, RESTORED)).await?;
     }
     let mut state = cluster.repairs.rollback.state.lock();
     state.is_declared &= !own.is_declared;
@@ -194,7 +207,7 @@ async fn finish(cluster: &Cluster, survey: &Survey) -> Result<(), String> {
     Ok(())
 }
 
-async fn carry_out(cluster: &Arc<Cluster>, plan: &[Recovery]) -> Result<(), String> {
+async fn execute(cluster: &Arc<Cluster>, plan: &[Recovery]) -> Result<(), RollbackError> {
     let mut older: BTreeMap<NodeId, Vec<GroupKey>> = BTreeMap::new();
     for recovery in plan {
         for node in &recovery.others {
@@ -207,21 +220,18 @@ async fn carry_out(cluster: &Arc<Cluster>, plan: &[Recovery]) -> Result<(), Stri
     join_all(closing).await.into_iter().collect::<Result<Vec<_>, _>>()?;
     let mut result = Ok(());
     for recovery in plan {
-        let recovered = call(
-            cluster,
-            recovery.source,
-            Request::Recover(recovery.key),
-            RECOVERY_TIMEOUT,
-        )
-        .await;
-        result = recovered.and(result);
+        // One group's failure does not hold up the others.
+        let request = Request::Recover(recovery.key);
+        if let Err(error) = call(cluster, recovery.source, request, RECOVERY_TIMEOUT).await {
+            result = Err(error);
+        }
     }
     result
 }
 
 async fn survey(cluster: &Arc<Cluster>) -> Survey {
     let mut nodes = if is_enabled(cluster) {
-        others(cluster)
+        cluster.peers()
     } else {
         Vec::new()
     };
@@ -242,7 +252,7 @@ pub(super) async fn preview_closed(cluster: &Arc<Cluster>) -> Vec<api::Remains> 
         .list()
         .into_iter()
         .map(|failed| (failed.group, failed.reason));
-    let mut closed: BTreeMap<GroupId, String> = failed.chain(cluster.health.all_not_opened(&cluster.groups)).collect();
+    let mut closed: BTreeMap<GroupId, String> = failed.chain(cluster.health.open_errors(&cluster.groups)).collect();
     let is_closed = |group| cluster.groups.group(group).is_none();
     let lacks_directory = is_closed(GroupId::DIRECTORY) || cluster.repairs.contains(GroupId::DIRECTORY);
     for key in cluster.log.groups() {
@@ -258,49 +268,54 @@ pub(super) async fn preview_closed(cluster: &Arc<Cluster>) -> Vec<api::Remains> 
     if closed.is_empty() {
         return Vec::new();
     }
-    let (survey, peers) = (&survey(cluster).await, &others(cluster));
+    let survey = &survey(cluster).await;
+    let peers = &cluster.peers();
     let previews = closed.into_iter().map(|(group, reason)| async move {
-        let mut shown = api::Remains {
+        let mut preview = api::Remains {
             group: group.0,
             incarnation: cluster.groups.latest(group).0,
             has_majority: cluster.groups.has_leader_among(group, peers).await,
             ..api::Remains::default()
         };
-        shown.unusable = match survey.newest(group, &[cluster.identity.site()].into()) {
+        preview.unusable = match survey.newest(group, &[cluster.identity.site()].into()) {
             Some((node, _)) if node != cluster.identity.node() => Some(format!(
                 "the local replica is closed, and node {node} has the newest one: run the command there"
             )),
-            Some((_, own)) if own.is_fenced() && !shown.has_majority => {
-                describe(cluster, survey, own, &mut shown).await.err()
+            Some((_, own)) if own.is_fenced() && !preview.has_majority => {
+                fill_preview(cluster, survey, own, &mut preview)
+                    .await
+                    .err()
+                    .map(|error| error.to_string())
             }
             _ => Some(format!("the local replica is closed: {reason}")),
         };
-        shown
+        preview
     });
     join_all(previews).await
 }
 
-async fn describe(
+async fn fill_preview(
     cluster: &Cluster,
     survey: &Survey,
     own: &ReplicaSummary,
-    shown: &mut api::Remains,
-) -> Result<(), String> {
+    preview: &mut api::Remains,
+) -> Result<(), BoxError> {
     let group = own.key.group;
     if group != GroupId::DIRECTORY && own.voters.iter().all(|voter| cluster.members.is_remote(*voter)) {
-        return Err("the local replica is a closed mirror".to_owned());
+        return Err("the local replica is a closed mirror".into());
     }
-    let (mut counts, mut time) = (None, None);
+    let mut counts = None;
+    let mut time = None;
     let read = &mut |view: &dyn core_types::KvRead| {
         counts = state::mailbox::Reader::new(view).counts().ok();
         time = state::group::Reader::new(view).time().ok().flatten();
     };
-    shown.applied = cluster.groups.read_fenced(group, read).await?;
-    (shown.accounts, shown.messages) = counts.map_or((0, 0), |counts| (counts.accounts, counts.messages));
-    shown.last_change = time.map(|time| time.0);
-    shown.uncertain = own.last.map_or(0, |last| last.index.saturating_sub(shown.applied));
-    shown.voters = own.voters.iter().map(|voter| voter.0).collect();
-    shown.answering = own
+    preview.applied = cluster.groups.read_fenced(group, read).await?;
+    (preview.accounts, preview.messages) = counts.map_or((0, 0), |counts| (counts.accounts, counts.messages));
+    preview.last_change = time.map(|time| time.0);
+    preview.uncertain = own.last.map_or(0, |last| last.index.saturating_sub(preview.applied));
+    preview.voters = own.voters.iter().map(|voter| voter.0).collect();
+    preview.answering = own
         .voters
         .iter()
         .filter(|voter| survey.0.contains_key(voter))
@@ -311,13 +326,8 @@ async fn describe(
 
 /// Records that a group has skipped its UIDs, by whichever kind of recovery.
 pub(super) fn note_recovered(cluster: &Cluster, group: GroupId) {
-    cluster
-        .repairs
-        .rollback
-        .state
-        .lock()
-        .recovered
-        .insert(group, Instant::now());
+    let mut state = cluster.repairs.rollback.state.lock();
+    state.recovered.insert(group, Instant::now());
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -350,34 +360,35 @@ impl Handler<RollbackProtocol> for RollbackService {
     async fn handle(&self, _: NodeId, request: Request) -> Result<Response, Refused> {
         // A recovery must finish even if the coordinator goes away.
         let answered = tokio::spawn(answer(Arc::clone(&self.0), request)).await;
-        answered.map_err(Refused::because)?.map_err(Refused)
+        answered.map_err(Refused::because)?.map_err(Refused::because)
     }
 }
 
 transport::impl_service!(RollbackService, RollbackProtocol);
 
-async fn call(cluster: &Arc<Cluster>, node: NodeId, request: Request, timeout: Duration) -> Result<Response, String> {
+async fn call(
+    cluster: &Arc<Cluster>,
+    node: NodeId,
+    request: Request,
+    timeout: Duration,
+) -> Result<Response, RollbackError> {
     if node == cluster.identity.node() {
         return answer(Arc::clone(cluster), request).await;
     }
     if !cluster.transport.is_reachable(node) {
-        return Err(format!("node {node} is unreachable"));
+        return Err(RollbackError::Unreachable(node));
     }
     let response = RollbackProtocol::call(cluster.transport.as_ref(), node, Class::Control, &request, timeout).await;
-    response.map_err(|error| format!("node {node}: {error}"))
+    response.map_err(|error| RollbackError::Request(node, error))
 }
 
-async fn answer(cluster: Arc<Cluster>, request: Request) -> Result<Response, String> {
+async fn answer(cluster: Arc<Cluster>, request: Request) -> Result<Response, RollbackError> {
     match request {
         Request::IsPending => return Ok(Response::IsPending(cluster.repairs.rollback.is_pending())),
         Request::Report => return Ok(Response::Report(own_report(&cluster).await)),
         Request::Close(keys) => {
             for key in keys {
-                cluster
-                    .groups
-                    .close_for_rollback(key)
-                    .await
-                    .map_err(|error| error.to_string())?;
+                cluster.groups.close_for_rollback(key).await?;
             }
         }
         Request::Recover(key) => {
@@ -388,7 +399,7 @@ async fn answer(cluster: Arc<Cluster>, request: Request) -> Result<Response, Str
                 && cluster.groups.latest(key.group) == key.incarnation
             {
                 cluster.repairs.rollback.state.lock().recovered.remove(&key.group);
-                return Err(error.to_string());
+                return Err(error.into());
             }
         }
     }
@@ -406,7 +417,7 @@ async fn own_report(cluster: &Cluster) -> Report {
         is_declared: state.is_declared,
         is_suspect: state.is_suspect,
         is_long_running: state.started.is_some_and(|started| started.elapsed() >= RECENT),
-        outlived: cluster.fence.outlived(),
+        outlived: cluster.fence.restarted_peers(),
         checked_by,
         recovered: recent.map(|(group, _)| *group).collect(),
         replicas,

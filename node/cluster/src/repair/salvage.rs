@@ -1,13 +1,13 @@
 //! Saves the mail that a failed replica of an ended incarnation can no longer place.
 //!
 //! A blob is durable before its message is acknowledged. So once everything readable is merged, whatever else this node
-//! accepted is among the blobs that nothing refers to. They are copied to `salvaged/` as plain files, which stay until an
+//! accepted is among the blobs that nothing refers to. They are copied to `salvaged/` as plain files, which stay until
+//! an
 //! administrator deletes them, or until a merge from another node brings the message back.
 //!
 //! Not here: opening and merging the failed replica (`raft::survivor`).
 
 use std::collections::BTreeSet;
-use std::error::Error;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -19,9 +19,8 @@ use raft::survivor::SALVAGED;
 use tokio::time::{Instant, timeout};
 
 use crate::Cluster;
-use crate::membership::watch::placed_here;
-
-type Failure = Box<dyn Error + Send + Sync>;
+use crate::error::{BoxError, ClusterError};
+use crate::membership::watch::placed_groups;
 
 /// The progress of the salvage in this process.
 #[derive(Default)]
@@ -48,7 +47,7 @@ impl Salvage {
     }
 
     /// Finishes a pending salvage and counts the files in `salvaged/`. Returns `None` if that is not due.
-    pub(super) async fn run(&mut self, cluster: &Cluster) -> Option<Result<(), String>> {
+    pub(super) async fn run(&mut self, cluster: &Cluster) -> Option<Result<(), ClusterError>> {
         if self.last_run.is_some_and(|last| last.elapsed() < INTERVAL) {
             return None;
         }
@@ -60,7 +59,7 @@ impl Salvage {
             false => Ok(()),
         };
         self.last_run = Some(Instant::now());
-        Some(result.map_err(|error| format!("cannot salvage its mail: {error}")))
+        Some(result.map_err(ClusterError::Salvage))
     }
 
     fn unsearched(&self, cluster: &Cluster) -> Vec<(GroupId, Incarnation)> {
@@ -70,12 +69,13 @@ impl Salvage {
             .collect()
     }
 
-    async fn copy_unreferenced(&self, cluster: &Cluster) -> Result<(), Failure> {
+    async fn copy_unreferenced(&self, cluster: &Cluster) -> Result<(), BoxError> {
         let is_referenced = self.current_references(cluster).await?;
         let blobs = cluster.store.blobs();
         // The walk sees only blobs that have a file.
         timeout(FLUSH_TIMEOUT, blobs.flush()).await??;
-        let (mut walk, mut unreferenced) = (blobs.walk(), Vec::new());
+        let mut walk = blobs.walk();
+        let mut unreferenced = Vec::new();
         while let Some(ids) = walk.next().await? {
             for id in ids {
                 if !is_referenced(id).await? {
@@ -98,10 +98,10 @@ impl Salvage {
     }
 
     /// What this node refers to, once all its replicas are merged, open and up to date.
-    async fn current_references(&self, cluster: &Cluster) -> Result<IsReferenced, Failure> {
+    async fn current_references(&self, cluster: &Cluster) -> Result<IsReferenced, BoxError> {
         cluster.groups.read_barrier(GroupId::DIRECTORY, BARRIER_TIMEOUT).await?;
         let mut groups = Vec::new();
-        for (group, incarnation) in placed_here(cluster).await {
+        for (group, incarnation) in placed_groups(cluster).await {
             cluster.groups.read_barrier(group, BARRIER_TIMEOUT).await?;
             if cluster.groups.latest(group) < incarnation {
                 return Err(format!("group {group} is still in its old incarnation on this node").into());
@@ -124,16 +124,18 @@ impl Salvage {
 }
 
 /// Writes a blob to `salvaged/`, durably.
-async fn copy(cluster: &Cluster, id: BlobId) -> Result<(), Failure> {
+async fn copy(cluster: &Cluster, id: BlobId) -> Result<(), BoxError> {
     if let Err(error @ BlobError::Corrupt(_)) = cluster.store.blobs().verify(id).await {
         tracing::error!(blob = %id, %error, "cannot salvage a corrupt message; it stays in quarantine");
         return Ok(());
     }
     let mut chunks = cluster.store.blobs().open_blob(id).await?.read_range(0..u64::MAX);
     let create = |disk: &dyn Disk| disk.open(TEMPORARY, OpenMode::CreateOrOpen);
-    let (file, mut length) = (cluster.survivors.on_disk(create).await?, 0);
+    let file = cluster.survivors.on_disk(create).await?;
+    let mut length = 0;
     while let Some(chunk) = chunks.next().await.transpose()? {
-        let (file, offset) = (Arc::clone(&file), length);
+        let file = Arc::clone(&file);
+        let offset = length;
         length += chunk.len() as u64;
         cluster
             .survivors
@@ -154,7 +156,7 @@ async fn copy(cluster: &Cluster, id: BlobId) -> Result<(), Failure> {
 }
 
 /// Deletes the files of messages that are in a group again, and counts the others.
-async fn count_files(cluster: &Cluster) -> Result<(), Failure> {
+async fn count_files(cluster: &Cluster) -> Result<(), BoxError> {
     let list = |disk: &dyn Disk| match disk.list(SALVAGED) {
         Err(error) if error.kind == DiskErrorKind::NotFound => Ok(Vec::new()),
         names => names,

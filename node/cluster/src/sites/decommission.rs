@@ -16,8 +16,10 @@ use state::rows::GroupRow;
 use super::unknown_groups::may_be_removed;
 use super::wire::{Request, ask};
 use crate::Cluster;
+use crate::error::ClusterError;
 use crate::membership::decommission::{Reports, leader_of, replicas_of};
-use crate::placement::Known;
+use crate::placement::ClusterLayout;
+use crate::placement::plan::learners::holds;
 use crate::report;
 
 /// Why the mirrors of these groups are needed still.
@@ -26,17 +28,18 @@ pub fn mirror_waits<'a>(
     groups: &'a [GroupId],
 ) -> BoxFuture<'a, Result<api::Closure, AdminError>> {
     Box::pin(async move {
-        let known = super::known(cluster).await?;
-        let reports = reports(cluster, &known).await;
-        let (mut waits, mut would_lose) = (Vec::new(), Vec::new());
-        for (mirror, row) in known.mirrors.iter().filter(|(_, row)| groups.contains(&row.group)) {
-            let nodes = known.nodes_at(mirror.sides(row).1);
-            waits.extend(votes(&reports, row, &nodes));
-            waits.extend(lives_on(&reports, row, &nodes));
-            would_lose.extend(lacks(&reports, row));
-            // Only a site that once had the group for itself can have more than the other one.
+        let layout = super::read_layout(cluster).await?;
+        let reports = report::collect_reports(cluster, &layout.node_ids(), false).await;
+        let mut waits = Vec::new();
+        let mut would_lose = Vec::new();
+        for (mirror, row) in layout.mirrors.iter().filter(|(_, row)| groups.contains(&row.group)) {
+            let nodes = layout.nodes_at(mirror.sides(row).1);
+            waits.extend(voter_blocker(&reports, row, &nodes));
+            waits.extend(old_incarnation_blocker(&reports, row, &nodes));
+            would_lose.extend(missing_blobs_blocker(&reports, row));
+            // The mirror's site can have mail of its own only if the group was ever recovered or failed over.
             if row.incarnation.recoveries() > 0 {
-                waits.extend(nodes.iter().filter_map(|node| keeps(&reports, *node)));
+                waits.extend(nodes.iter().filter_map(|node| unmerged_mail_blocker(&reports, *node)));
             }
         }
         waits.sort();
@@ -52,23 +55,24 @@ pub fn mirror_waits<'a>(
 /// Why a site that was closed is needed still.
 pub fn closure(cluster: &Cluster, site: SiteId) -> BoxFuture<'_, Result<api::Closure, AdminError>> {
     Box::pin(async move {
-        let known = super::known(cluster).await?;
-        let nodes = known.nodes_at(site);
+        let layout = super::read_layout(cluster).await?;
+        let nodes = layout.nodes_at(site);
         let mut closure = api::Closure::default();
         // Twice: mail goes from a spool to a queue, and its report to another one, while they are looked at.
         for _ in 0..2 {
-            let reports = reports(cluster, &known).await;
-            let followed = |row: &&GroupRow| {
+            let reports = report::collect_reports(cluster, &layout.node_ids(), false).await;
+            let has_replica_there = |row: &&GroupRow| {
                 row.site != Some(site) && row.voters.iter().chain(&row.learners).any(|node| nodes.contains(node))
             };
-            for row in known.groups.iter().filter(followed) {
-                closure.waits.extend(votes(&reports, row, &nodes));
+            for row in layout.groups.iter().filter(has_replica_there) {
+                closure.waits.extend(voter_blocker(&reports, row, &nodes));
+                let blocker = old_incarnation_blocker(&reports, row, &nodes);
                 closure
                     .would_lose
-                    .extend(lives_on(&reports, row, &nodes).or_else(|| lacks(&reports, row)));
+                    .extend(blocker.or_else(|| missing_blobs_blocker(&reports, row)));
             }
             for node in nodes.clone() {
-                let found = match keeps(&reports, node) {
+                let found = match unmerged_mail_blocker(&reports, node) {
                     Some(reason) => Ok(vec![reason]),
                     None => ask(cluster, node, Request::Queues).await,
                 };
@@ -86,13 +90,8 @@ pub fn closure(cluster: &Cluster, site: SiteId) -> BoxFuture<'_, Result<api::Clo
     })
 }
 
-async fn reports(cluster: &Cluster, known: &Known) -> Reports {
-    let nodes: Vec<NodeId> = known.nodes.iter().map(|row| row.node).collect();
-    report::of_all(cluster, &nodes, false).await
-}
-
 /// That a group may need the votes of these nodes.
-fn votes(reports: &Reports, row: &GroupRow, nodes: &[NodeId]) -> Option<String> {
+fn voter_blocker(reports: &Reports, row: &GroupRow, nodes: &[NodeId]) -> Option<String> {
     let group = row.group;
     let Some(leader) = leader_of(reports, group).filter(|leader| leader.incarnation == row.incarnation) else {
         return Some(format!("group {group}: no leader answers"));
@@ -109,7 +108,7 @@ fn votes(reports: &Reports, row: &GroupRow, nodes: &[NodeId]) -> Option<String> 
 }
 
 /// That one of these nodes is still in an earlier life of a group.
-fn lives_on(reports: &Reports, row: &GroupRow, nodes: &[NodeId]) -> Option<String> {
+fn old_incarnation_blocker(reports: &Reports, row: &GroupRow, nodes: &[NodeId]) -> Option<String> {
     let mut replicas = replicas_of(reports, row.group);
     let (node, _) = replicas.find(|(node, replica)| nodes.contains(node) && replica.incarnation != row.incarnation)?;
     Some(format!(
@@ -119,14 +118,12 @@ fn lives_on(reports: &Reports, row: &GroupRow, nodes: &[NodeId]) -> Option<Strin
 }
 
 /// That the voters of a mailbox group may lack bytes which others have.
-fn lacks(reports: &Reports, row: &GroupRow) -> Option<String> {
+fn missing_blobs_blocker(reports: &Reports, row: &GroupRow) -> Option<String> {
     let group = row.site.map(|_| row.group)?;
     row.voters.iter().find_map(|voter| {
         let replica = replicas_of(reports, group).find(|(node, _)| node == voter);
-        match replica
-            .and_then(|(_, replica)| replica.blobs)
-            .map(|blobs| blobs.lacking_here)
-        {
+        let blobs = replica.and_then(|(_, replica)| replica.blobs);
+        match blobs.map(|blobs| blobs.lacking_here) {
             Some(0) => None,
             Some(count) => Some(format!(
                 "group {group}: node {voter} lacks the bodies of {count} messages"
@@ -139,7 +136,7 @@ fn lacks(reports: &Reports, row: &GroupRow) -> Option<String> {
 }
 
 /// That a node may have accepted mail which no group has.
-fn keeps(reports: &Reports, node: NodeId) -> Option<String> {
+fn unmerged_mail_blocker(reports: &Reports, node: NodeId) -> Option<String> {
     let Some(Ok(report)) = reports.get(&node) else {
         return Some(format!(
             "node {node} does not answer: it may hold the only copy of some mail"
@@ -153,12 +150,12 @@ fn keeps(reports: &Reports, node: NodeId) -> Option<String> {
 }
 
 /// Why the queues of this site are not empty for good.
-pub(super) async fn queues(cluster: &Cluster) -> Vec<String> {
+pub(super) async fn queue_blockers(cluster: &Cluster) -> Vec<String> {
     if !cluster.store.intake().has_ended() {
         return vec![format!("node {} still accepts mail", cluster.identity.node())];
     }
     let groups = cluster.store.groups();
-    let looks = groups.groups_at_home().into_iter().map(|group| async move {
+    let checks = groups.groups_at_home().into_iter().map(|group| async move {
         let confirmed = groups.read_barrier(group, CONFIRM_TIMEOUT).await;
         let first = groups.query(group, |view| state::mailbox::Reader::new(view).queue(None, 1));
         match (confirmed, first.await) {
@@ -169,42 +166,36 @@ pub(super) async fn queues(cluster: &Cluster) -> Vec<String> {
             _ => Some(format!("group {group}: its queue cannot be read now")),
         }
     });
-    join_all(looks).await.into_iter().flatten().collect()
+    join_all(checks).await.into_iter().flatten().collect()
 }
 
 /// Removes the replicas here of mirrors that have ended. Their bytes are collected as all are that nothing refers to.
-pub(super) async fn let_go(cluster: &Cluster, known: &Known) -> Result<(), String> {
-    if ended(cluster, known).await?.is_empty() {
+pub(super) async fn remove_ended_mirrors(cluster: &Cluster, layout: &ClusterLayout) -> Result<(), ClusterError> {
+    if ended_mirrors(cluster, layout).await?.is_empty() {
         return Ok(());
     }
-    for GroupKey { group, incarnation } in ended(cluster, &Known::read_newest(cluster).await?).await? {
-        let removed = cluster.groups.remove_group(group, incarnation).await;
-        removed.map_err(|error| error.to_string())?;
-        let old = cluster
-            .manifest
-            .begin_file(group)
-            .await
-            .map_err(|error| error.to_string())?;
-        cluster
-            .manifest
-            .remove_files(old)
-            .await
-            .map_err(|error| error.to_string())?;
+    for GroupKey { group, incarnation } in
+        ended_mirrors(cluster, &ClusterLayout::read_confirmed(cluster).await?).await?
+    {
+        cluster.groups.remove_group(group, incarnation).await?;
+        let old = cluster.manifest.begin_file(group).await?;
+        cluster.manifest.remove_files(old).await?;
         tracing::info!(%group, "the group's mirror was removed from this node");
     }
     Ok(())
 }
 
-async fn ended(cluster: &Cluster, known: &Known) -> Result<Vec<GroupKey>, String> {
-    let (node, site) = (cluster.identity.node(), cluster.identity.site());
-    if !known.nodes_at(site).contains(&node) {
+async fn ended_mirrors(cluster: &Cluster, layout: &ClusterLayout) -> Result<Vec<GroupKey>, ClusterError> {
+    let node = cluster.identity.node();
+    let site = cluster.identity.site();
+    if !layout.nodes_at(site).contains(&node) {
         return Ok(Vec::new());
     }
     let is_unwanted = |key: &GroupKey| {
-        known.group(key.group).is_none_or(|row| {
-            let is_placed = row.voters.contains(&node) || row.learners.contains(&node);
+        layout.group(key.group).is_none_or(|row| {
+            let is_placed = holds(row, node);
             // While the mirror exists, `placement::retire` deletes its replicas.
-            let is_mirrored = known.is_bounded && known.is_held_at(row, site);
+            let is_mirrored = layout.limits_replicas && layout.is_held_at(row, site);
             row.site.is_some_and(|home| home != site)
                 && !is_placed
                 && !is_mirrored
@@ -218,9 +209,8 @@ async fn ended(cluster: &Cluster, known: &Known) -> Result<Vec<GroupKey>, String
     let mut keys = cluster.log.groups();
     keys.retain(|key| is_unwanted(key) && !is_used(key.group));
     if !keys.is_empty() {
-        let removed = cluster.store.directory().query(|reader| reader.removed_sites()).await;
-        let removed = removed.map_err(|error| error.to_string())?;
-        keys.retain(|key| known.group(key.group).is_some() || may_be_removed(key.group, &removed));
+        let removed = cluster.store.directory().query(|reader| reader.removed_sites()).await?;
+        keys.retain(|key| layout.group(key.group).is_some() || may_be_removed(key.group, &removed));
     }
     Ok(keys)
 }

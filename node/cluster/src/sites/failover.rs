@@ -1,7 +1,9 @@
 //! Site failover: a mirror takes over on an administrator's command, or when a third site confirms the outage.
 //!
-//! It is a recovery of the group from the mirror's best replica. Nothing rests on the other site being dead, nor on only one node doing it: whoever
-//! went on in an earlier life hands in what he did. All the care here only spares people that their mail is fetched again.
+//! It is a recovery of the group from the mirror's best replica. Nothing rests on the other site being dead, nor on
+//! only one node doing it: whoever
+//! went on in an earlier life hands in what he did. All the care here only spares people that their mail is fetched
+//! again.
 //!
 //! Not here: the recovery itself (`lives`).
 
@@ -16,29 +18,30 @@ use state::{DirectoryOp, Outcome, SiteOp};
 use tokio::time::Instant;
 use transport::Rpc;
 
-use super::lag::{self, Held};
+use super::lag::{self, MirrorReplica};
 use super::wire::{Request, ask, ask_all};
 use crate::Cluster;
-use crate::placement::Known;
+use crate::error::ClusterError;
+use crate::placement::ClusterLayout;
 use crate::repair::incarnations;
 
 /// By an administrator's word.
 pub fn fail_over(cluster: &Cluster, group: GroupId) -> BoxFuture<'_, Result<(), AdminError>> {
     Box::pin(async move {
         cluster.store.directory().confirm().await?;
-        let known = super::known(cluster).await?;
-        let Some((mirror, row)) = known.mirrors.iter().find(|(_, row)| row.group == group) else {
+        let layout = super::read_layout(cluster).await?;
+        let Some((mirror, row)) = layout.mirrors.iter().find(|(_, row)| row.group == group) else {
             return Err(AdminError::new(
                 Kind::NoSuchObject,
                 format!("group {group} has no mirror"),
             ));
         };
-        let held = lag::held_at(cluster, &known, mirror.sides(row).1).await;
-        let Some(best) = lag::best(&held, group) else {
+        let replicas = lag::replicas_at(cluster, &layout, mirror.sides(row).1).await;
+        let Some(best) = lag::best(&replicas, group) else {
             let text = format!("no node with a mirror of group {group} answers");
             return Err(AdminError::new(Kind::Unreachable, text));
         };
-        match hand_to(cluster, row, best).await {
+        match promote(cluster, row, best).await {
             Ok(()) => Ok(()),
             // The other site was lost while it got the group back, and the majority is still here.
             Err(_) if best.votes_here && best.incarnation == row.incarnation => {
@@ -51,17 +54,14 @@ pub fn fail_over(cluster: &Cluster, group: GroupId) -> BoxFuture<'_, Result<(), 
                     _ => Ok(()),
                 }
             }
-            Err(reason) => Err(AdminError::new(Kind::NotAllowed, reason)),
+            Err(error) => Err(AdminError::new(Kind::NotAllowed, error.to_string())),
         }
     })
 }
 
-async fn hand_to(cluster: &Cluster, row: &GroupRow, best: Held) -> Result<(), String> {
+async fn promote(cluster: &Cluster, row: &GroupRow, best: MirrorReplica) -> Result<(), ClusterError> {
     match best.incarnation.cmp(&row.incarnation) {
-        std::cmp::Ordering::Less => Err(format!(
-            "the mirror does not have the current incarnation of group {}",
-            row.group
-        )),
+        std::cmp::Ordering::Less => Err(ClusterError::MirrorOutdated(row.group)),
         std::cmp::Ordering::Equal => ask(cluster, best.node, Request::TakeOver(row.group)).await,
         // It has taken over already, and the directory is about to hear of it.
         std::cmp::Ordering::Greater => Ok(()),
@@ -69,77 +69,79 @@ async fn hand_to(cluster: &Cluster, row: &GroupRow, best: Held) -> Result<(), St
 }
 
 /// Has a group go on from the replica of this node.
-pub(super) async fn here(cluster: &Arc<Cluster>, group: GroupId) -> Result<(), String> {
+pub(super) async fn take_over(cluster: &Arc<Cluster>, group: GroupId) -> Result<(), ClusterError> {
     // It may have been recovered by another node a moment ago, and be on its way here.
-    let begun = Instant::now();
-    while cluster.store.directory().confirm().await.is_err() && begun.elapsed() < DIRECTORY_TIMEOUT {
+    let started = Instant::now();
+    while cluster.store.directory().confirm().await.is_err() && started.elapsed() < DIRECTORY_TIMEOUT {
         tokio::time::sleep(super::POLL_INTERVAL).await;
     }
     incarnations::recover(cluster, group)
         .await
-        .map_err(|error| error.to_string())?;
+        .map_err(ClusterError::Recovery)?;
     tracing::warn!(%group, "failover to the mirror completed");
     Ok(())
 }
 
 /// For how long this node has reached no node of a site; `None` when it reaches one.
-pub(super) fn missed(cluster: &Cluster, known: &Known, site: SiteId) -> Option<Duration> {
-    let nodes = known.nodes_at(site).into_iter();
-    nodes.map(|node| cluster.health.reach.missed(node)).min().flatten()
+pub(super) fn site_unreachable_for(cluster: &Cluster, layout: &ClusterLayout, site: SiteId) -> Option<Duration> {
+    let nodes = layout.nodes_at(site).into_iter();
+    nodes
+        .map(|node| cluster.health.reachability.unreachable_for(node))
+        .min()
+        .flatten()
 }
 
 /// Whether a third site is there, and the directory decides without the site at which a group votes.
-pub(super) fn has_witness(known: &Known, group: GroupId) -> bool {
-    let there = known
-        .group(group)
-        .and_then(|row| row.site)
-        .map(|site| known.nodes_at(site))
-        .unwrap_or_default();
-    let voters = known
-        .group(GroupId::DIRECTORY)
-        .map(|row| row.voters.as_slice())
-        .unwrap_or_default();
-    let sites: BTreeSet<SiteId> = known.nodes.iter().map(|row| row.site).collect();
-    sites.len() > 2 && voters.iter().filter(|voter| !there.contains(voter)).count() * 2 > voters.len()
+pub(super) fn has_witness(layout: &ClusterLayout, group: GroupId) -> bool {
+    let home = layout.group(group).and_then(|row| row.site);
+    let home_nodes = home.map(|site| layout.nodes_at(site)).unwrap_or_default();
+    let directory = layout.group(GroupId::DIRECTORY);
+    let voters = directory.map(|row| row.voters.as_slice()).unwrap_or_default();
+    let sites: BTreeSet<SiteId> = layout.nodes.iter().map(|row| row.site).collect();
+    sites.len() > 2 && voters.iter().filter(|voter| !home_nodes.contains(voter)).count() * 2 > voters.len()
 }
 
 /// Has the mirrors at this site take over whose time has come.
-pub(super) async fn where_due(cluster: &Cluster, known: &Known) {
+pub(super) async fn fail_over_if_due(cluster: &Cluster, layout: &ClusterLayout) {
     let own = cluster.identity.site();
     // The first node of the site sees to it, and each further one only where those before have not.
-    let before = known
+    let before = layout
         .nodes_at(own)
         .into_iter()
         .filter(|node| *node < cluster.identity.node());
-    let turn: Duration = before
+    let delay: Duration = before
         .filter(|node| cluster.transport.is_reachable(*node))
         .map(|_| NEXT_NODE_AFTER)
         .sum();
-    for (mirror, row) in &known.mirrors {
-        let (site, at) = mirror.sides(row);
-        let Some(after) = mirror.fail_over_seconds.map(Duration::from_secs).filter(|_| at == own) else {
+    for (mirror, row) in &layout.mirrors {
+        let (site, mirror_site) = mirror.sides(row);
+        let Some(after) = mirror
+            .fail_over_seconds
+            .map(Duration::from_secs)
+            .filter(|_| mirror_site == own)
+        else {
             continue;
         };
-        if missed(cluster, known, site) < Some(after.saturating_add(turn)) {
+        if site_unreachable_for(cluster, layout, site) < Some(after.saturating_add(delay)) {
             continue;
         }
-        let witnesses = known.nodes.iter().filter(|node| !mirror.concerns(node.site));
+        let witnesses = layout.nodes.iter().filter(|node| !mirror.concerns(node.site));
         let witnesses = witnesses.map(|row| row.node).collect();
-        if !agree(&ask_all(cluster, witnesses, Request::Missed(site)).await, after) {
+        if !witnesses_confirm(&ask_all(cluster, witnesses, Request::Missed(site)).await, after) {
             continue;
         }
         // To go on with a part of the mail is for a person to decide.
-        let best = lag::best(&lag::held_at(cluster, known, own).await, row.group);
+        let best = lag::best(&lag::replicas_at(cluster, layout, own).await, row.group);
         if let Some(best) = best.filter(|best| best.as_of.is_some() && best.lacking <= LACKING_MAX)
-            && let Err(error) = hand_to(cluster, row, best).await
+            && let Err(error) = promote(cluster, row, best).await
         {
-            tracing::warn!(group = %row.group, error, "cannot fail over to the mirror now");
+            tracing::warn!(group = %row.group, error = error.to_string(), "cannot fail over to the mirror now");
         }
     }
 }
 
 /// Whether no witness reaches the site, and one has not for so long: the others may have started since.
-fn agree(missed: &[Option<Duration>], after: Duration) -> bool {
+fn witnesses_confirm(missed: &[Option<Duration>], after: Duration) -> bool {
     missed.iter().all(Option::is_some) && missed.iter().any(|missed| *missed >= Some(after))
 }
 
@@ -155,9 +157,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_takes_a_witness_and_any_one_that_reaches_the_site_prevents_it() {
+    fn a_failover_needs_a_witness_and_none_that_reaches_the_site() {
         let (long, short) = (Duration::from_secs(600), Duration::from_secs(5));
-        assert!(agree(&[Some(long)], long) && agree(&[Some(short), Some(long)], long));
-        assert!(!agree(&[], long) && !agree(&[Some(short)], long) && !agree(&[Some(long), None], long));
+        assert!(witnesses_confirm(&[Some(long)], long) && witnesses_confirm(&[Some(short), Some(long)], long));
+        assert!(
+            !witnesses_confirm(&[], long)
+                && !witnesses_confirm(&[Some(short)], long)
+                && !witnesses_confirm(&[Some(long), None], long)
+        );
     }
 }

@@ -12,11 +12,12 @@ use state::rows::NodeDuty;
 
 use super::wire::{Request, ask_all};
 use crate::Cluster;
-use crate::placement::Known;
+use crate::error::ClusterError;
+use crate::placement::ClusterLayout;
 
 /// What a node has of a group.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Held {
+pub(super) struct MirrorReplica {
     pub(super) node: NodeId,
     pub(super) group: GroupId,
     pub(super) incarnation: Incarnation,
@@ -33,22 +34,19 @@ pub(super) struct Held {
 }
 
 /// Without the directory: that may just be recovered.
-pub(super) async fn held(cluster: &Cluster) -> Vec<Held> {
+pub(super) async fn local_replicas(cluster: &Cluster) -> Vec<MirrorReplica> {
     let mut all = Vec::new();
-    for replica in cluster
-        .groups
-        .list()
-        .iter()
-        .filter(|one| one.group() != GroupId::DIRECTORY)
-    {
+    let replicas = cluster.groups.list();
+    for replica in replicas.iter().filter(|one| one.group() != GroupId::DIRECTORY) {
         let group = replica.group();
-        let (status, mirror) = (replica.status(), replica.mirror());
+        let status = replica.status();
+        let mirror = replica.mirror();
         let Some(applied) = status.applied.filter(|_| status.closed.is_none()) else {
             continue;
         };
         let as_of = cluster.store.mirror_as_of(group).await;
         let age = as_of.map_or(0, |time| cluster.clock.now().0.saturating_sub(time.0));
-        all.push(Held {
+        all.push(MirrorReplica {
             node: cluster.identity.node(),
             group,
             incarnation: status.incarnation,
@@ -57,22 +55,22 @@ pub(super) async fn held(cluster: &Cluster) -> Vec<Held> {
             as_of,
             silent: mirror.map_or(Duration::ZERO, |mirror| mirror.silent),
             lag: Duration::from_millis(age).max(cluster.health.lacking_for(group)),
-            lacking: cluster.health.blobs_of(group).map_or(0, |blobs| blobs.lacking_here),
+            lacking: cluster.health.blob_report(group).map_or(0, |blobs| blobs.lacking_here),
         });
     }
     all
 }
 
 /// What the nodes of a site have, as far as they answer.
-pub(super) async fn held_at(cluster: &Cluster, known: &Known, site: SiteId) -> Vec<Held> {
-    ask_all::<Vec<Held>>(cluster, known.nodes_at(site), Request::Held)
+pub(super) async fn replicas_at(cluster: &Cluster, layout: &ClusterLayout, site: SiteId) -> Vec<MirrorReplica> {
+    ask_all::<Vec<MirrorReplica>>(cluster, layout.nodes_at(site), Request::Held)
         .await
         .concat()
 }
 
 /// The replica of a group that has the most. Bytes that it lacks its neighbours may have, so they count last.
-pub(super) fn best(held: &[Held], group: GroupId) -> Option<Held> {
-    let rank = |one: &&Held| {
+pub(super) fn best(replicas: &[MirrorReplica], group: GroupId) -> Option<MirrorReplica> {
+    let rank = |one: &&MirrorReplica| {
         (
             one.incarnation,
             one.votes_here,
@@ -81,31 +79,35 @@ pub(super) fn best(held: &[Held], group: GroupId) -> Option<Held> {
             Reverse((one.lacking, one.node)),
         )
     };
-    held.iter().filter(|one| one.group == group).max_by_key(rank).copied()
+    replicas
+        .iter()
+        .filter(|one| one.group == group)
+        .max_by_key(rank)
+        .copied()
 }
 
-fn state(best: Option<Held>, life: Incarnation) -> MirrorState {
+fn state(best: Option<MirrorReplica>, incarnation: Incarnation) -> MirrorState {
     match best {
         None => MirrorState::Unknown,
-        Some(held) if held.incarnation < life => MirrorState::Copying,
-        Some(held) if held.votes_here => MirrorState::Switching,
-        Some(held) if held.silent >= SILENT_AFTER => MirrorState::Silent,
-        Some(held) if held.as_of.is_none() => MirrorState::Copying,
-        Some(held) if held.lag >= BEHIND_AFTER => MirrorState::Behind,
+        Some(replica) if replica.incarnation < incarnation => MirrorState::Copying,
+        Some(replica) if replica.votes_here => MirrorState::Switching,
+        Some(replica) if replica.silent >= SILENT_AFTER => MirrorState::Silent,
+        Some(replica) if replica.as_of.is_none() => MirrorState::Copying,
+        Some(replica) if replica.lag >= BEHIND_AFTER => MirrorState::Behind,
         Some(_) => MirrorState::Current,
     }
 }
 
 /// Returns when the mirror of a group, if it has one, has an entry with the bytes that belong to it.
-pub(crate) async fn until_mirrored(cluster: &Cluster, group: GroupId, index: u64) -> Result<(), String> {
-    let known = Known::read(cluster).await?;
-    let Some((mirror, row)) = known.mirrors.iter().find(|(_, row)| row.group == group) else {
+pub(crate) async fn until_mirrored(cluster: &Cluster, group: GroupId, index: u64) -> Result<(), ClusterError> {
+    let layout = ClusterLayout::read(cluster).await?;
+    let Some((mirror, row)) = layout.mirrors.iter().find(|(_, row)| row.group == group) else {
         return Ok(());
     };
     // What it lacks it says a moment after it has the entry.
     let mut had_entry = false;
-    for _ in 0..MIRRORED_LOOKS {
-        let best = best(&held_at(cluster, &known, mirror.sides(row).1).await, group);
+    for _ in 0..MIRROR_POLLS_MAX {
+        let best = best(&replicas_at(cluster, &layout, mirror.sides(row).1).await, group);
         let best = best.filter(|best| best.incarnation == row.incarnation && best.applied >= index);
         if had_entry && best.is_some_and(|best| best.lacking == 0) {
             return Ok(());
@@ -113,41 +115,41 @@ pub(crate) async fn until_mirrored(cluster: &Cluster, group: GroupId, index: u64
         had_entry = best.is_some();
         tokio::time::sleep(super::POLL_INTERVAL).await;
     }
-    Err(format!("the mirror of group {group} does not have all of its data yet"))
+    Err(ClusterError::MirrorBehind(group))
 }
 
 /// All mirrors of the cluster.
 pub fn mirrors(cluster: &Cluster) -> BoxFuture<'_, Result<Vec<api::Mirror>, AdminError>> {
-    Box::pin(async move { of(cluster, &super::known(cluster).await?).await })
+    Box::pin(async move { mirror_statuses(cluster, &super::read_layout(cluster).await?).await })
 }
 
-pub(super) async fn of(cluster: &Cluster, known: &Known) -> Result<Vec<api::Mirror>, AdminError> {
+pub(super) async fn mirror_statuses(cluster: &Cluster, layout: &ClusterLayout) -> Result<Vec<api::Mirror>, AdminError> {
     let sites = cluster.store.directory().query(|reader| reader.sites()).await?;
     let name = |site: SiteId| {
         let row = sites.iter().find(|row| row.site == site);
         row.map_or_else(|| site.to_string(), |row| row.name.clone())
     };
-    let mut heard: BTreeMap<SiteId, Vec<Held>> = BTreeMap::new();
+    let mut by_site: BTreeMap<SiteId, Vec<MirrorReplica>> = BTreeMap::new();
     let mut all = Vec::new();
-    for (mirror, row) in &known.mirrors {
+    for (mirror, row) in &layout.mirrors {
         let (site, at) = mirror.sides(row);
-        let held = match heard.remove(&at) {
-            Some(held) => held,
-            None => held_at(cluster, known, at).await,
+        let replicas = match by_site.remove(&at) {
+            Some(replicas) => replicas,
+            None => replicas_at(cluster, layout, at).await,
         };
-        let best = best(&held, row.group);
+        let best = best(&replicas, row.group);
         let is_late = |node: &NodeId| {
-            let its = held.iter().find(|one| (one.node, one.group) == (*node, row.group));
-            known.duty(*node) == NodeDuty::Active && state(its.copied(), row.incarnation) != MirrorState::Current
+            let replica = replicas.iter().find(|one| (one.node, one.group) == (*node, row.group));
+            layout.duty(*node) == NodeDuty::Active && state(replica.copied(), row.incarnation) != MirrorState::Current
         };
-        let late_nodes = known
+        let late_nodes = layout
             .nodes_at(at)
             .into_iter()
             .filter(is_late)
             .map(|node| node.0)
             .collect();
-        heard.insert(at, held);
-        let whole = best.filter(|best| best.as_of.is_some());
+        by_site.insert(at, replicas);
+        let complete = best.filter(|best| best.as_of.is_some());
         all.push(api::Mirror {
             group: row.group.0,
             site: name(site),
@@ -156,7 +158,7 @@ pub(super) async fn of(cluster: &Cluster, known: &Known) -> Result<Vec<api::Mirr
             accounts: row.account_count,
             state: state(best, row.incarnation),
             late_nodes,
-            lag_seconds: whole.map(|best| best.lag.as_secs()),
+            lag_seconds: complete.map(|best| best.lag.as_secs()),
             lacking: best.map_or(0, |best| best.lacking),
             fail_over_seconds: mirror.fail_over_seconds,
         });
@@ -198,7 +200,7 @@ pub(super) fn checks(mirrors: &[api::Mirror], has_witness: impl Fn(GroupId) -> b
 }
 
 /// After so many looks it is told that a mirror is waited for.
-const MIRRORED_LOOKS: u32 = 10;
+const MIRROR_POLLS_MAX: u32 = 10;
 /// Reason: longer than an election and a change of the link take.
 const SILENT_AFTER: Duration = Duration::from_secs(5);
 /// Reason: a large message may take some of that.
@@ -208,47 +210,47 @@ const BEHIND_AFTER: Duration = Duration::from_secs(60);
 mod tests {
     use super::*;
 
-    fn whole(node: u64, applied: u64) -> Held {
-        Held {
+    fn complete(node: u64, applied: u64) -> MirrorReplica {
+        MirrorReplica {
             node: NodeId(node),
             incarnation: Incarnation(1),
             applied,
             as_of: Some(UnixMillis(1)),
-            ..Held::default()
+            ..MirrorReplica::default()
         }
     }
 
     #[test]
-    fn the_best_replica_is_of_the_latest_life_was_whole_and_has_the_most() {
-        let of = |held: &[Held]| best(held, GroupId::default()).unwrap().node.0;
-        assert_eq!(of(&[whole(4, 9), whole(5, 10), whole(6, 10)]), 5);
+    fn the_best_replica_has_the_latest_incarnation_was_complete_and_applied_most() {
+        let of = |replicas: &[MirrorReplica]| best(replicas, GroupId::default()).unwrap().node.0;
+        assert_eq!(of(&[complete(4, 9), complete(5, 10), complete(6, 10)]), 5);
         assert_eq!(
             of(&[
-                Held {
+                MirrorReplica {
                     lacking: 1,
-                    ..whole(4, 9)
+                    ..complete(4, 9)
                 },
-                whole(5, 9)
+                complete(5, 9)
             ]),
             5
         );
         assert_eq!(
             of(&[
-                Held {
+                MirrorReplica {
                     as_of: None,
-                    ..whole(4, 10)
+                    ..complete(4, 10)
                 },
-                whole(5, 9)
+                complete(5, 9)
             ]),
             5
         );
         assert_eq!(
             of(&[
-                whole(4, 10),
-                Held {
+                complete(4, 10),
+                MirrorReplica {
                     incarnation: Incarnation(2),
                     as_of: None,
-                    ..whole(5, 1)
+                    ..complete(5, 1)
                 }
             ]),
             5
@@ -256,24 +258,24 @@ mod tests {
     }
 
     #[test]
-    fn only_a_whole_replica_of_the_present_life_that_hears_its_leader_is_current() {
-        let (good, of) = (whole(4, 9), |held| state(Some(held), Incarnation(1)));
+    fn only_a_complete_replica_of_this_incarnation_with_a_leader_is_current() {
+        let (good, of) = (complete(4, 9), |replica| state(Some(replica), Incarnation(1)));
         assert_eq!(of(good), MirrorState::Current);
         assert_eq!(
-            of(Held {
+            of(MirrorReplica {
                 lag: BEHIND_AFTER,
                 ..good
             }),
             MirrorState::Behind
         );
         assert_eq!(
-            of(Held {
+            of(MirrorReplica {
                 silent: SILENT_AFTER,
                 ..good
             }),
             MirrorState::Silent
         );
-        assert_eq!(of(Held { as_of: None, ..good }), MirrorState::Copying);
+        assert_eq!(of(MirrorReplica { as_of: None, ..good }), MirrorState::Copying);
         assert_eq!(state(Some(good), Incarnation(2)), MirrorState::Copying);
     }
 }

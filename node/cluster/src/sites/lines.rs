@@ -11,7 +11,8 @@ use crate::Cluster;
 use crate::files::{self, EDGES};
 
 impl Cluster {
-    /// Sets the `host:port` of the edges that relay between sites. They are saved, because a node without a directory may
+    /// Sets the `host:port` of the edges that relay between sites. They are saved, because a node without a directory
+    /// may
     /// need an edge to get one. For the same reason, a directory that is still catching up removes none.
     pub fn set_edge_addresses(&self, mut addresses: Vec<String>) {
         let known = self.transport.edges();
@@ -44,11 +45,7 @@ pub(super) async fn redial_on_changes(cluster: Arc<Cluster>) {
 }
 
 pub(super) async fn apply_mirror_setting(cluster: &Cluster) -> Result<(), AdminError> {
-    let setting = cluster
-        .store
-        .directory()
-        .query(|reader| reader.setting(MIRROR_METERED.name))
-        .await?;
+    let setting = cluster.setting(MIRROR_METERED.name).await?;
     cluster
         .transport
         .allow_metered_mirrors(setting.as_deref() == Some("on"));

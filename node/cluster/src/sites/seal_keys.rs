@@ -1,4 +1,5 @@
-//! The keys with which what crosses sites is sealed: taken over from the directory, kept for the next start, and followed by new ones.
+//! The keys with which what crosses sites is sealed: taken over from the directory, kept for the next start, and
+//! followed by new ones.
 //!
 //! Not here: sealing (`transport`).
 
@@ -13,10 +14,12 @@ use state::DirectoryOp;
 use state::rows::{SealKeyRow, Secret};
 use transport::SealKey;
 
+use crate::error::ClusterError;
 use crate::files::{self, SEAL_KEYS};
 use crate::{Cluster, leads};
 
-/// All keys that this node has heard of. A directory that is read from its beginning, or that is gone and has to come from another site, takes
+/// All keys that this node has heard of. A directory that is read from its beginning, or that is gone and has to come
+/// from another site, takes
 /// none of them back.
 #[derive(Debug, Default)]
 pub(crate) struct Keyring(RwLock<Ring>);
@@ -26,7 +29,7 @@ struct Ring {
     rows: Vec<SealKeyRow>,
     keys: Arc<[SealKey]>,
     /// The same stand on the disk.
-    is_kept: bool,
+    is_saved: bool,
 }
 
 impl Keyring {
@@ -39,11 +42,12 @@ impl Keyring {
     pub(crate) fn load(&self, disk: &dyn Disk, has_other_sites: bool) {
         if let Ok(Some(rows)) = files::read_value(disk, SEAL_KEYS) {
             self.add(rows);
-            self.note_kept();
+            self.mark_saved();
         } else if has_other_sites {
             tracing::warn!(
                 file = SEAL_KEYS,
-                "taking the site encryption keys from the directory; if the directory is lost too, copy the file from another node"
+                "taking the site encryption keys from the directory; if the directory is lost too, copy the file from \
+                 another node"
             );
         }
     }
@@ -59,13 +63,14 @@ impl Keyring {
         }
         if all != ring.rows {
             ring.keys = all.iter().map(|row| SealKey::new(row.secret.0)).collect();
-            (ring.rows, ring.is_kept) = (all, false);
+            ring.rows = all;
+            ring.is_saved = false;
         }
-        (!ring.is_kept).then(|| ring.rows.clone())
+        (!ring.is_saved).then(|| ring.rows.clone())
     }
 
-    fn note_kept(&self) {
-        self.0.write().is_kept = true;
+    fn mark_saved(&self) {
+        self.0.write().is_saved = true;
     }
 }
 
@@ -77,28 +82,27 @@ pub(crate) async fn renew(cluster: &Cluster) {
     let keyring = cluster.members.keyring();
     if let Some(all) = keyring.add(rows).filter(|_| sites > 1) {
         match files::write_value(cluster.disk.as_ref(), SEAL_KEYS, &all) {
-            Ok(()) => keyring.note_kept(),
+            Ok(()) => keyring.mark_saved(),
             Err(error) => tracing::warn!(%error, "cannot save the site encryption keys"),
         }
     }
 }
 
 /// Makes another key when it is time, at the node that leads the directory of several sites.
-pub(crate) async fn rotate_if_due(cluster: &Cluster) -> Result<(), String> {
+pub(crate) async fn rotate_if_due(cluster: &Cluster) -> Result<(), ClusterError> {
     if !leads(&cluster.groups, GroupId::DIRECTORY) || cluster.members.gateway_nodes().is_empty() {
         return Ok(());
     }
     let directory = cluster.store.directory();
     let read = directory.query(|reader| Ok((reader.seal_keys()?, reader.removed_nodes()?)));
-    let (keys, removed) = read.await.map_err(|error| error.to_string())?;
+    let (keys, removed) = read.await?;
     let removals = removed.iter().map(|row| row.removed);
     if keys
         .last()
         .is_some_and(|newest| is_due(newest.made, removals, cluster.clock.now()))
     {
         let secret = Secret(cluster.entropy.bytes());
-        let rotated = directory.propose(DirectoryOp::RotateSealKey { secret }).await;
-        rotated.map_err(|error| error.to_string())?;
+        directory.propose(DirectoryOp::RotateSealKey { secret }).await?;
         tracing::info!("traffic between sites is encrypted with a new key");
     }
     Ok(())
@@ -116,7 +120,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_key_is_followed_by_another_after_a_month_and_after_a_removal() {
+    fn a_key_is_rotated_after_a_month_and_after_a_removal() {
         let day = |number: u64| UnixMillis(number * 86_400_000);
         let is_due = |removals: &[u64], now| is_due(day(10), removals.iter().copied().map(day), day(now));
         assert!(!is_due(&[9], 39) && is_due(&[], 40));
@@ -124,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn an_old_directory_takes_no_key_back_and_the_first_one_stays() {
+    fn an_old_directory_drops_no_key_and_the_first_key_stays() {
         let rows = |versions: std::ops::Range<u8>| -> Vec<SealKeyRow> {
             let row = |version: u8| SealKeyRow {
                 version: version.into(),
@@ -136,7 +140,7 @@ mod tests {
         let keyring = Keyring::default();
         assert_eq!(keyring.add(rows(0..3)), Some(rows(0..3)));
         assert_eq!(keyring.add(rows(0..1)), Some(rows(0..3)), "it was not written yet");
-        keyring.note_kept();
+        keyring.mark_saved();
         assert_eq!(keyring.add(rows(0..1)), None);
         assert_eq!(keyring.add(rows(3..100)), Some([rows(0..1), rows(37..100)].concat()));
     }

@@ -14,12 +14,13 @@ use transport::{Class, Handler, Protocol, Refused, Rpc, ServiceId};
 
 use super::{decommission, failover, lag};
 use crate::Cluster;
-use crate::placement::Known;
+use crate::error::ClusterError;
+use crate::placement::ClusterLayout;
 
 /// Each with what is answered.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(super) enum Request {
-    /// Its replicas of mailbox groups: a list of [`lag::Held`].
+    /// Its replicas of mailbox groups: a list of [`lag::MirrorReplica`].
     Held,
     /// For how long it has reached no node of a site: a duration, if it reaches none.
     Missed(SiteId),
@@ -54,27 +55,30 @@ impl Handler<SitesProtocol> for SitesService {
     async fn handle(&self, _: NodeId, request: Request) -> Result<Bytes, Refused> {
         let cluster = &self.0;
         let answer = match request {
-            Request::Held => encode(&lag::held(cluster).await),
-            Request::Missed(site) => Known::read(cluster)
+            Request::Held => encode(&lag::local_replicas(cluster).await),
+            Request::Missed(site) => ClusterLayout::read(cluster)
                 .await
-                .and_then(|known| encode(&failover::missed(cluster, &known, site))),
-            Request::TakeOver(group) => failover::here(cluster, group).await.and_then(|()| encode(&())),
-            Request::Queues => encode(&decommission::queues(cluster).await),
+                .and_then(|layout| encode(&failover::site_unreachable_for(cluster, &layout, site))),
+            Request::TakeOver(group) => failover::take_over(cluster, group).await.and_then(|()| encode(&())),
+            Request::Queues => encode(&decommission::queue_blockers(cluster).await),
         };
-        answer.map_err(Refused)
+        answer.map_err(Refused::because)
     }
 }
 
 transport::impl_service!(SitesService, SitesProtocol);
 
-pub(super) async fn ask<T: DeserializeOwned>(cluster: &Cluster, node: NodeId, question: Request) -> Result<T, String> {
+pub(super) async fn ask<T: DeserializeOwned>(
+    cluster: &Cluster,
+    node: NodeId,
+    question: Request,
+) -> Result<T, ClusterError> {
     let timeout = match question {
         Request::TakeOver(_) => FAILOVER_TIMEOUT,
         _ => TIMEOUT,
     };
     let asked = SitesProtocol::call(cluster.transport.as_ref(), node, Class::Store, &question, timeout);
-    let answer = asked.await.map_err(|error| error.to_string())?;
-    codec::decode(VERSION, &answer, FRAME_BYTES_MAX).map_err(|error| error.to_string())
+    Ok(codec::decode(VERSION, &asked.await?, FRAME_BYTES_MAX)?)
 }
 
 /// What those of these nodes say that are reached and answer.
@@ -88,9 +92,8 @@ pub(super) async fn ask_all<T: DeserializeOwned>(
     answers.into_iter().flatten().collect()
 }
 
-fn encode(value: &impl Serialize) -> Result<Bytes, String> {
-    let bytes = codec::encode(VERSION, value, FRAME_BYTES_MAX);
-    bytes.map(Bytes::from).map_err(|error| error.to_string())
+fn encode(value: &impl Serialize) -> Result<Bytes, ClusterError> {
+    Ok(codec::encode(VERSION, value, FRAME_BYTES_MAX)?.into())
 }
 
 const VERSION: u8 = 1;
@@ -105,7 +108,7 @@ mod format_tests {
     #[test]
     fn messages_keep_their_bytes() {
         fixtures::v1!().check::<Request>("sites-request", VERSION);
-        fixtures::v1!().check::<Vec<lag::Held>>("sites-held", VERSION);
+        fixtures::v1!().check::<Vec<lag::MirrorReplica>>("sites-held", VERSION);
         fixtures::v1!().check::<Option<Duration>>("sites-missed", VERSION);
     }
 }

@@ -40,7 +40,7 @@ impl Written {
             marked: None,
             has_gap: false,
             has_missed: false,
-            looked_bytes: 0,
+            checked_bytes: 0,
         };
         let mut account = test.add_account("user1@example.test", None).await;
         while account.group != group {
@@ -65,35 +65,38 @@ impl Written {
         for number in 0..count {
             let text = format!("Subject: {number}\r\n\r\n");
             self.test.deliver(&self.account, text.as_bytes()).await;
-            self.with(|writer, book| writer.drain(book));
+            self.with(|writer, context| writer.drain(context));
             let rows = self.messages().await;
             if rows.len() > kept {
                 let mail = self.test.store.account(&self.account);
                 let first = rows.iter().min_by_key(|(_, uid, ..)| *uid).unwrap();
                 mail.expunge(first.0, &[first.2], false).await.unwrap();
-                self.with(|writer, book| writer.drain(book));
+                self.with(|writer, context| writer.drain(context));
             }
         }
     }
 
-    fn with<T>(&mut self, act: impl FnOnce(&mut Writer, &Book<'_>) -> T) -> T {
-        let book = Book {
+    fn with<T>(&mut self, act: impl FnOnce(&mut Writer, &Context<'_>) -> T) -> T {
+        let context = Context {
             manifest: &self.manifest,
             groups: &self.groups,
             health: &self.health,
             applied: &|_| Some(7),
         };
-        act(&mut self.writer, &book)
+        act(&mut self.writer, &context)
     }
 
     async fn compact(&mut self, bytes_min: u64) -> Result<bool, String> {
-        let book = Book {
+        let context = Context {
             manifest: &self.manifest,
             groups: &self.groups,
             health: &self.health,
             applied: &|_| Some(7),
         };
-        self.writer.compact(&book, bytes_min).await
+        self.writer
+            .compact(&context, bytes_min)
+            .await
+            .map_err(|error| error.to_string())
     }
 
     /// What the state says.
@@ -136,7 +139,7 @@ async fn replayed(manifest: &Manifest, account: AccountId) -> BTreeSet<(MailboxG
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_manifest_that_is_mostly_dead_is_made_smaller_and_says_the_same() {
+async fn a_mostly_obsolete_manifest_is_compacted_without_loss() {
     let mut written = Written::new().await;
     written.deliver_and_expunge(120, 5).await;
     written.manifest.sync().await.unwrap();
@@ -168,7 +171,7 @@ async fn a_manifest_that_is_mostly_dead_is_made_smaller_and_says_the_same() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_manifest_that_mostly_lives_stays_and_is_not_looked_at_again_soon() {
+async fn a_mostly_live_manifest_is_not_compacted_or_measured_again_soon() {
     let mut written = Written::new().await;
     written.deliver_and_expunge(40, 30).await;
     written.manifest.sync().await.unwrap();
@@ -176,7 +179,7 @@ async fn a_manifest_that_mostly_lives_stays_and_is_not_looked_at_again_soon() {
     assert_eq!(written.compact(1).await, Ok(false));
     assert_eq!(
         (
-            written.writer.looked_bytes,
+            written.writer.checked_bytes,
             written.manifest.size_bytes(GroupId(1)).await.unwrap()
         ),
         (bytes, bytes)
@@ -187,7 +190,7 @@ async fn a_manifest_that_mostly_lives_stays_and_is_not_looked_at_again_soon() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_disk_that_fills_up_while_the_manifest_is_made_smaller_costs_nothing() {
+async fn a_full_disk_during_compaction_loses_nothing() {
     let mut written = Written::new().await;
     written.deliver_and_expunge(120, 5).await;
     written.manifest.sync().await.unwrap();
@@ -195,7 +198,7 @@ async fn a_disk_that_fills_up_while_the_manifest_is_made_smaller_costs_nothing()
     // There seems to be room, but there is none.
     written.disk.set_capacity(Some(bytes + PROPOSE_RESERVE_BYTES));
     assert_eq!(written.compact(1).await, Ok(false), "not without room for both");
-    written.writer.looked_bytes = 0;
+    written.writer.checked_bytes = 0;
     written.disk.set_capacity(None);
     written.disk.fail_syncs(1);
     assert!(written.compact(1).await.is_err());
@@ -252,7 +255,7 @@ async fn a_stop_in_the_middle_of_a_resync_leaves_no_mark_behind_it() {
             groups: Arc::clone(&written.groups),
             pages: AtomicUsize::new(usize::from(is_compaction)),
         });
-        let book = Book {
+        let context = Context {
             manifest: &written.manifest,
             groups: &stuck,
             health: &written.health,
@@ -261,17 +264,17 @@ async fn a_stop_in_the_middle_of_a_resync_leaves_no_mark_behind_it() {
         let writer = &mut written.writer;
         let writing = async {
             if is_compaction {
-                writer.compact(&book, 1).await.map(drop)
+                writer.compact(&context, 1).await.map(drop)
             } else {
                 let worker = worker::Workers::default().register("manifest");
-                writer.close_gap(&book, &worker.start()).await;
+                writer.close_gap(&context, &worker.start()).await;
                 Ok(())
             }
         };
         let stopped = tokio::time::timeout(Duration::from_secs(60), writing).await;
         assert!(stopped.is_err(), "it is in the middle: {stopped:?}");
         // What `finish` does.
-        written.with(|writer, book| writer.mark(book));
+        written.with(|writer, context| writer.mark(context));
         written.manifest.sync().await.unwrap();
         let lines = written.manifest.last_lines(GroupId(1)).await.unwrap();
         assert_eq!(lines.last(), Some(&ManifestLine::Good(manifest::resync())));
@@ -283,22 +286,22 @@ async fn a_stop_in_the_middle_of_a_resync_leaves_no_mark_behind_it() {
 #[tokio::test(start_paused = true)]
 async fn a_writer_whose_replica_is_gone_marks_nothing() {
     let mut written = Written::new().await;
-    written.with(|writer, book| writer.mark(book));
+    written.with(|writer, context| writer.mark(context));
     assert_eq!(written.writer.marked, Some(7));
     // Another replica of the group stands at 9; this writer heard nothing of what it applied.
     written.writer.effects = tokio::sync::broadcast::channel(1).1;
-    let book = Book {
+    let context = Context {
         manifest: &written.manifest,
         groups: &written.groups,
         health: &written.health,
         applied: &|_| Some(9),
     };
-    written.writer.mark(&book);
+    written.writer.mark(&context);
     assert_eq!(written.writer.marked, Some(7));
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_mark_behind_a_resync_that_did_not_end_is_not_believed() {
+async fn a_mark_after_an_unfinished_resync_is_ignored() {
     let (resync, end) = (manifest::resync(), manifest::resync_end());
     let mark = |index| manifest::applied(Incarnation(1), index);
     let older = manifest::applied(Incarnation(0), 99);

@@ -15,8 +15,9 @@ use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 use transport::{Class, Handler, Peers, Protocol, Refused, Rpc, ServiceId};
 
-use super::{Error, catch_up, check_merged, is_account_arriving};
+use super::{catch_up, check_merged, is_account_arriving};
 use crate::Cluster;
+use crate::error::BoxError;
 use crate::maintenance::vitals;
 use crate::placement::retire::{has_unlisted_data, references};
 
@@ -54,7 +55,7 @@ impl Handler<PurgeProtocol> for PurgeService {
 transport::impl_service!(PurgeService, PurgeProtocol);
 
 /// Removes the unused files of the jobs after `last`, and advances it. Does nothing on any other node.
-pub(super) async fn free_files(cluster: &Cluster, last: &mut String) -> Result<(), Error> {
+pub(super) async fn free_files(cluster: &Cluster, last: &mut String) -> Result<(), BoxError> {
     let is_closed = |id| cluster.groups.group(id).is_some_and(|it| it.status().closed.is_some());
     while vitals::is_full(cluster)
         && cluster.groups.groups().into_iter().any(is_closed)
@@ -74,7 +75,8 @@ pub(super) async fn free_files(cluster: &Cluster, last: &mut String) -> Result<(
             true => is_spooled(blob),
             false => Box::pin(async { Err(BlobError::Peer("the other nodes' answers have expired".to_owned())) }),
         });
-        let (store, blobs) = (cluster.store.blobs(), Vec::from_iter(unused.blobs));
+        let store = cluster.store.blobs();
+        let blobs = Vec::from_iter(unused.blobs);
         let left = store.erase_files(&blobs, &is_referenced).await?;
         if left.iter().any(|blob| store.is_recently_put(*blob)) {
             break;
@@ -85,9 +87,9 @@ pub(super) async fn free_files(cluster: &Cluster, last: &mut String) -> Result<(
 }
 
 async fn ask_peers(cluster: &Cluster, last: &String) -> Option<Unused> {
-    let (rpc, mut answers) = (&*cluster.transport, Vec::new());
-    let peers: Vec<NodeId> = vitals::peers(cluster).collect();
-    for node in peers {
+    let rpc = &*cluster.transport;
+    let mut answers = Vec::new();
+    for node in cluster.peers() {
         if !rpc.is_remote(node) && rpc.is_reachable(node) {
             match PurgeProtocol::call(rpc, node, Class::Control, last, TIMEOUT).await {
                 Ok(Ok(unused)) => answers.extend(unused),
@@ -111,7 +113,7 @@ fn combine(mut answers: Vec<Unused>, own: Vec<GroupId>) -> Option<Unused> {
     all.needed.is_subset(&all.checked).then_some(all)
 }
 
-async fn answer(cluster: &Cluster, from: NodeId, after: String) -> Result<Option<Unused>, Error> {
+async fn answer(cluster: &Cluster, from: NodeId, after: String) -> Result<Option<Unused>, BoxError> {
     let store = &cluster.store;
     let done = store.purge_progress(cluster.identity.node()).await?.done;
     let next = store.purge_jobs().await?.into_iter().find(|job| *job > after);
@@ -123,7 +125,8 @@ async fn answer(cluster: &Cluster, from: NodeId, after: String) -> Result<Option
     if is_account_arriving(cluster).await? {
         return Err("an account is being moved to its site".into());
     }
-    let (is_referenced, mut blobs) = (references(cluster, checked.clone()).await, BTreeSet::new());
+    let is_referenced = references(cluster, checked.clone()).await;
+    let mut blobs = BTreeSet::new();
     for blob in &job.blobs {
         if let Some(blob) = BlobId::parse_hex(blob)
             && !is_referenced(blob).await?

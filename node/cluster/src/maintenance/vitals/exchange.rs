@@ -12,7 +12,7 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 use transport::{Class, Handler, NodeCondition, Protocol, Refused, Rpc, ServiceId};
 
-use super::{LowSpace, Vitals, has_level, peers};
+use super::{LowSpace, Vitals, is_exchange_enabled};
 use crate::Cluster;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -50,21 +50,12 @@ impl Handler<HealthProtocol> for HealthService {
         }
         let needs_survivor = !report.vitals.condition.stores_blobs();
         record(cluster, from, report);
-        let own = cluster
-            .health
-            .vitals
-            .latest
-            .lock()
-            .get(&cluster.identity.node())
-            .cloned();
+        let this = cluster.identity.node();
+        let own = cluster.health.vitals.latest.lock().get(&this).cloned();
         let (mut own, _) = own.ok_or_else(|| Refused::because("the node has not measured its health yet"))?;
         if needs_survivor && own.vitals.condition.accepts_writes() && allows_survivor_mode(cluster).await {
-            for group in cluster
-                .groups
-                .list()
-                .iter()
-                .filter(|group| cluster.groups.can_serve(group.group()))
-            {
+            let groups = cluster.groups.list();
+            for group in groups.iter().filter(|group| cluster.groups.can_serve(group.group())) {
                 let end = (!group.is_current()).then(|| group.status().last_log.unwrap_or(0));
                 own.can_survive.insert(group.group(), end);
             }
@@ -76,19 +67,14 @@ impl Handler<HealthProtocol> for HealthService {
 transport::impl_service!(HealthService, HealthProtocol);
 
 async fn allows_survivor_mode(cluster: &Cluster) -> bool {
-    let setting = cluster
-        .store
-        .directory()
-        .query(|reader| reader.setting(SURVIVOR_AFTER.name));
-    setting
-        .await
-        .is_ok_and(|value| SURVIVOR_AFTER.duration(value.as_deref()).is_some())
+    let setting = cluster.setting(SURVIVOR_AFTER.name).await;
+    setting.is_ok_and(|value| SURVIVOR_AFTER.duration(value.as_deref()).is_some())
 }
 
 /// Stores a node's report, unless a later one has overtaken it.
 pub(super) fn record(cluster: &Cluster, node: NodeId, report: Report) {
     let condition = report.vitals.condition;
-    let is_used = node != cluster.identity.node() || has_level(cluster);
+    let is_used = node != cluster.identity.node() || is_exchange_enabled(cluster);
     let mut reports = cluster.health.vitals.latest.lock();
     let known = reports.get(&node).map(|(known, _)| known);
     if known.is_some_and(|known| known.boot == report.boot && known.sequence > report.sequence) {
@@ -131,7 +117,8 @@ impl Announcer {
     pub(super) fn poll_calls(&mut self) {
         while let Some(Ok((node, acknowledged, time))) = self.calls.try_join_next() {
             if let Some(sent) = self.sent.get_mut(&node) {
-                (sent.is_in_flight, sent.acknowledged) = (false, acknowledged);
+                sent.is_in_flight = false;
+                sent.acknowledged = acknowledged;
                 self.round_trips.insert(node, (sent.at + time, time));
             }
         }
@@ -164,7 +151,7 @@ impl Announcer {
             vitals.slow_by.is_some(),
         );
         let polls = report.is_suspect || !vitals.condition.stores_blobs();
-        for node in peers(cluster) {
+        for node in cluster.peers() {
             let is_remote = cluster.transport.is_remote(node);
             let is_due = self.sent.get(&node).is_none_or(|sent| match sent.acknowledged {
                 _ if sent.is_in_flight => false,
@@ -182,7 +169,8 @@ impl Announcer {
                 acknowledged: None,
             };
             self.sent.insert(node, sent);
-            let (cluster, report) = (Arc::clone(cluster), report.clone());
+            let cluster = Arc::clone(cluster);
+            let report = report.clone();
             self.calls.spawn(async move {
                 let response = HealthProtocol::call(&*cluster.transport, node, Class::Control, &report, TIMEOUT).await;
                 let Ok(theirs) = response else {

@@ -46,7 +46,8 @@ impl LatencyDetector {
         let baseline = baseline.map(|peer| self.backlogs.into_iter().fold(peer, Duration::max));
         let is_outlier = delay >= SLOW_DELAY && baseline.is_some_and(|baseline| delay / OUTLIER_FACTOR >= baseline);
         // The second time, the peers' figures cover the same period.
-        if std::mem::replace(&mut self.was_outlier, is_outlier) && is_outlier {
+        let was_outlier = std::mem::replace(&mut self.was_outlier, is_outlier);
+        if was_outlier && is_outlier {
             let (began, hold) = match self.episode {
                 Some(last) if self.is_slow => (last.began, last.hold),
                 Some(last) if now - last.confirmed < last.hold + RELAPSE_TIME => (now, HOLD_MAX.min(last.hold * 2)),

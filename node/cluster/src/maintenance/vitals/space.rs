@@ -45,8 +45,10 @@ impl SpaceDetector {
 
     /// When the disk will be full, if that is soon.
     fn forecast(&self, free_bytes: u64) -> Option<Duration> {
-        let (first, last) = (self.history.front()?, self.history.back()?);
-        let (middle, span) = (self.history.get(self.history.len() / 2)?, last.0 - first.0);
+        let first = self.history.front()?;
+        let middle = self.history.get(self.history.len() / 2)?;
+        let last = self.history.back()?;
+        let span = last.0 - first.0;
         let seconds_left = |from: &(Instant, u64), to: &(Instant, u64)| {
             let usable = u128::from(free_bytes.saturating_sub(PROPOSE_RESERVE_BYTES));
             (usable * u128::from((to.0 - from.0).as_secs())).checked_div(from.1.saturating_sub(to.1).into())
@@ -56,7 +58,8 @@ impl SpaceDetector {
         let time_left = Duration::from_secs(u64::try_from(seconds).ok()?);
         let horizon = HORIZON_MAX.min(span * HORIZON_FACTOR);
         let was_soon = self.low.is_some_and(|low| low.time_left.is_some());
-        (span >= HISTORY_MIN && time_left < horizon * (1 + u32::from(was_soon))).then_some(time_left)
+        let horizon = if was_soon { 2 * horizon } else { horizon };
+        (span >= HISTORY_MIN && time_left < horizon).then_some(time_left)
     }
 }
 

@@ -1,6 +1,7 @@
 //! The choice of the nodes at other sites to which a node reports its log position.
 //!
-//! All of them need a position that covers the node's votes and entries in groups that span sites. Other writes, such as
+//! All of them need a position that covers the node's votes and entries in groups that span sites. Other writes, such
+//! as
 //! local mail, are reported to one of them in turn. That still exposes the rollback of a whole site, and keeps the WAN
 //! traffic independent of the number of sites (I41).
 

@@ -8,11 +8,11 @@ use std::collections::BTreeSet;
 use core_types::{GroupId, NodeId};
 use state::rows::GroupRow;
 
-use super::{Load, Member, Placement, PlanInput, VOTERS, count};
+use super::{Load, Member, Placement, PlanInput, VOTERS, update_load};
 
 impl PlanInput {
     pub(super) fn balance(&self, mut votes: Load, mut replicas: Load) -> Vec<Placement> {
-        if let Some((group, voters)) = self.spread_out(&votes) {
+        if let Some((group, voters)) = self.spread_over_sites(&votes) {
             return Vec::from_iter(self.placement(group, &voters, &mut replicas, false));
         }
         let mut sites = self.own_groups().filter_map(|group| group.site);
@@ -27,15 +27,15 @@ impl PlanInput {
             && let Some((group, voters)) = self.best_voter_move(&movable, &votes)
         {
             movable.retain(|other| other.group != group.group);
-            count(&mut votes, &group.voters, &voters);
+            update_load(&mut votes, &group.voters, &voters);
             placements.extend(self.placement(group, &voters, &mut replicas, false));
         }
         if !placements.is_empty() {
             return placements;
         }
-        let (moving, resting): (Vec<&GroupRow>, Vec<&GroupRow>) =
+        let (moving, idle): (Vec<&GroupRow>, Vec<&GroupRow>) =
             movable.into_iter().partition(|group| self.has_live_surplus(group));
-        let moves = resting.into_iter().filter_map(|group| {
+        let moves = idle.into_iter().filter_map(|group| {
             let voters = group.voters.iter().copied().collect();
             self.placement(group, &voters, &mut replicas, true)
         });

@@ -10,7 +10,7 @@ use core_types::limits::{SITE_REPLICAS, SLOTS_MAX};
 use core_types::{NodeId, SiteId};
 use state::rows::GroupRow;
 
-use super::{Load, Member, Placement, PlanInput, count};
+use super::{Load, Member, Placement, PlanInput, update_load};
 
 /// The replicas of a mailbox group that are not surplus. `store_site` gives the site of a node with the role `store`.
 pub(crate) fn kept(group: &GroupRow, store_site: impl Fn(NodeId) -> Option<SiteId>) -> BTreeSet<NodeId> {
@@ -30,7 +30,7 @@ pub(crate) fn kept(group: &GroupRow, store_site: impl Fn(NodeId) -> Option<SiteI
 impl PlanInput {
     /// Whether a site has more store nodes than a group keeps replicas there.
     pub(super) fn is_large(&self, site: SiteId) -> bool {
-        self.is_bounded && self.stores_at(site).count() > SITE_REPLICAS
+        self.limits_replicas && self.stores_at(site).count() > SITE_REPLICAS
     }
 
     pub(super) fn kept(&self, group: &GroupRow) -> BTreeSet<NodeId> {
@@ -45,7 +45,7 @@ impl PlanInput {
     pub(super) fn replica_load(&self) -> Load {
         let mut load = Load::new();
         for group in self.groups.iter().filter(|group| group.site.is_some()) {
-            count(&mut load, &[], &self.kept(group));
+            update_load(&mut load, &[], &self.kept(group));
         }
         load
     }
@@ -76,13 +76,14 @@ impl PlanInput {
         let voting = self.voting(group);
         let room = usize::from(SLOTS_MAX).saturating_sub(voters.len());
         let mut is_same = *voters == group.voters.iter().copied().collect();
-        if self.is_bounded && group.site.is_some() {
-            let (before, mut kept) = (self.kept(group), voters.clone());
-            count(replicas, &Vec::from_iter(before.iter().copied()), &BTreeSet::new());
+        if self.limits_replicas && group.site.is_some() {
+            let before = self.kept(group);
+            let mut kept = voters.clone();
+            update_load(replicas, &Vec::from_iter(before.iter().copied()), &BTreeSet::new());
             for site in group.site.into_iter().chain(mirror) {
                 self.fill(group, site, &mut kept, replicas, may_move);
             }
-            count(replicas, &[], &kept);
+            update_load(replicas, &[], &kept);
             learners.retain(|node| kept.contains(node) || holds(group, *node) || voting.contains(node));
             // If dead nodes fill the group, new learners wait. Its voters can still change.
             if learners.len() > room {
@@ -117,7 +118,8 @@ impl PlanInput {
             self.stores_at(site).partition(|member| kept.contains(&member.node));
         while chosen.len() < SITE_REPLICAS {
             let rank = |member: &&Member| {
-                let (is_kept, needs_copy) = (before.contains(&member.node), !holds(group, member.node));
+                let is_kept = before.contains(&member.node);
+                let needs_copy = !holds(group, member.node);
                 let is_healthy =
                     member.is_fit() && !self.is_closed(group, member.node) && (is_kept || member.reachable);
                 if !is_healthy {

@@ -39,7 +39,7 @@ fn settled(groups: Vec<GroupRow>, members: Vec<Member>) -> PlanInput {
         .map(|group| (group.group, group.voters.iter().copied().collect()))
         .collect();
     PlanInput {
-        is_bounded: false,
+        limits_replicas: false,
         groups,
         voting,
         pinned: BTreeSet::new(),
@@ -55,9 +55,9 @@ fn site(groups: u32, nodes: u64) -> PlanInput {
     settled(groups, (1..=nodes).map(member).collect())
 }
 
-fn take(picture: &mut PlanInput, placements: &[Placement]) {
+fn take(input: &mut PlanInput, placements: &[Placement]) {
     for placement in placements {
-        let row = picture
+        let row = input
             .groups
             .iter_mut()
             .find(|row| row.group == placement.group)
@@ -67,41 +67,41 @@ fn take(picture: &mut PlanInput, placements: &[Placement]) {
     }
 }
 
-fn settle(picture: &mut PlanInput) {
-    for row in &picture.groups {
-        picture.voting.insert(row.group, row.voters.iter().copied().collect());
+fn settle(input: &mut PlanInput) {
+    for row in &input.groups {
+        input.voting.insert(row.group, row.voters.iter().copied().collect());
     }
 }
 
 /// Plans and moves until nothing more is to be done; how often a voter was taken out.
-fn rest(picture: &mut PlanInput) -> usize {
+fn rest(input: &mut PlanInput) -> usize {
     let mut moves = 0;
     for _ in 0..500 {
-        let placements = plan(picture);
+        let placements = plan(input);
         if placements.is_empty() {
             return moves;
         }
         for placement in &placements {
-            let before = &picture.voting[&placement.group];
+            let before = &input.voting[&placement.group];
             let after: BTreeSet<NodeId> = placement.voters.iter().copied().collect();
             let out = before.difference(&after).count();
             assert!(out <= 1, "{before:?} to {after:?}");
             moves += out;
         }
-        take(picture, &placements);
-        settle(picture);
+        take(input, &placements);
+        settle(input);
     }
-    panic!("no rest: {picture:?}");
+    panic!("no rest: {input:?}");
 }
 
-fn voters(picture: &PlanInput, id: u32) -> Vec<u64> {
-    let row = picture.groups.iter().find(|row| row.group == GroupId(id)).unwrap();
+fn voters(input: &PlanInput, id: u32) -> Vec<u64> {
+    let row = input.groups.iter().find(|row| row.group == GroupId(id)).unwrap();
     row.voters.iter().map(|node| node.0).collect()
 }
 
-fn change(picture: &mut PlanInput, node: u64, change: impl FnOnce(&mut Member)) {
+fn change(input: &mut PlanInput, node: u64, change: impl FnOnce(&mut Member)) {
     change(
-        picture
+        input
             .members
             .iter_mut()
             .find(|member| member.node == NodeId(node))
@@ -114,9 +114,9 @@ const LEAVING: NodeDuty = NodeDuty::Leaving {
     forced: false,
 };
 
-fn places(picture: &PlanInput) -> Vec<usize> {
-    let load = picture.load();
-    let usable = picture
+fn places(input: &PlanInput) -> Vec<usize> {
+    let load = input.load();
+    let usable = input
         .members
         .iter()
         .filter(|member| member.is_fit() && member.reachable);
@@ -153,114 +153,106 @@ fn a_larger_site_spreads_its_voters_and_everybody_else_follows() {
 
 #[test]
 fn a_node_that_cannot_be_reached_is_not_chosen_and_is_not_replaced_at_once() {
-    let mut picture = site(2, 4);
-    change(&mut picture, 2, |member| member.reachable = false);
-    rest(&mut picture);
-    assert_eq!(voters(&picture, 1), [1, 3, 4]);
-    change(&mut picture, 2, |member| member.reachable = true);
-    change(&mut picture, 3, |member| member.reachable = false);
-    assert_eq!(plan(&picture), []);
-    change(&mut picture, 3, |member| member.dead = true);
-    assert!(rest(&mut picture) > 0);
+    let mut input = site(2, 4);
+    change(&mut input, 2, |member| member.reachable = false);
+    rest(&mut input);
+    assert_eq!(voters(&input, 1), [1, 3, 4]);
+    change(&mut input, 2, |member| member.reachable = true);
+    change(&mut input, 3, |member| member.reachable = false);
+    assert_eq!(plan(&input), []);
+    change(&mut input, 3, |member| member.dead = true);
+    assert!(rest(&mut input) > 0);
     for id in 0..=2 {
-        assert_eq!(voters(&picture, id), [1, 2, 4]);
+        assert_eq!(voters(&input, id), [1, 2, 4]);
     }
     // It follows, for the case that it comes back.
-    assert!(picture.groups.iter().all(|row| row.learners == [NodeId(3)]));
+    assert!(input.groups.iter().all(|row| row.learners == [NodeId(3)]));
 }
 
 #[test]
 fn the_directory_stays_at_its_site_and_another_sites_groups_are_planned_there() {
-    let mut picture = site(4, 6);
+    let mut input = site(4, 6);
     for node in 4..=6 {
-        change(&mut picture, node, |member| member.site = SiteId(2));
+        change(&mut input, node, |member| member.site = SiteId(2));
     }
     let mut away = group(5, &[4], &[]);
     away.site = Some(SiteId(2));
-    picture.groups.push(away);
-    picture.elsewhere.insert(GroupId(5));
-    rest(&mut picture);
+    input.groups.push(away);
+    input.elsewhere.insert(GroupId(5));
+    rest(&mut input);
     for id in 0..=4 {
-        assert_eq!(voters(&picture, id), [1, 2, 3], "group {id}");
+        assert_eq!(voters(&input, id), [1, 2, 3], "group {id}");
     }
-    assert_eq!(voters(&picture, 5), [4]);
-    let directory = picture
-        .groups
-        .iter()
-        .find(|row| row.group == GroupId::DIRECTORY)
-        .unwrap();
+    assert_eq!(voters(&input, 5), [4]);
+    let directory = input.groups.iter().find(|row| row.group == GroupId::DIRECTORY).unwrap();
     assert_eq!(directory.learners, [4, 5, 6].map(NodeId), "everybody has all of it");
     // Only where nobody else is left does a voter stand elsewhere.
-    change(&mut picture, 3, |member| {
-        (member.reachable, member.dead) = (false, true)
-    });
-    rest(&mut picture);
-    let directory = voters(&picture, 0);
+    change(&mut input, 3, |member| (member.reachable, member.dead) = (false, true));
+    rest(&mut input);
+    let directory = voters(&input, 0);
     assert!(directory.len() == 3 && directory.starts_with(&[1, 2]), "{directory:?}");
     // The other site's planner sees to the rest.
     let own = |id: &u32| *id != 5;
-    picture.elsewhere = (0..=5).filter(own).map(GroupId).collect();
-    picture.voting = BTreeMap::from([(GroupId(5), BTreeSet::from([NodeId(4)]))]);
-    rest(&mut picture);
-    assert_eq!(voters(&picture, 5), [4, 5, 6]);
+    input.elsewhere = (0..=5).filter(own).map(GroupId).collect();
+    input.voting = BTreeMap::from([(GroupId(5), BTreeSet::from([NodeId(4)]))]);
+    rest(&mut input);
+    assert_eq!(voters(&input, 5), [4, 5, 6]);
 }
 
 #[test]
 fn the_directory_stands_at_three_sites_as_soon_as_there_are_so_many() {
-    let mut picture = site(0, 9);
+    let mut input = site(0, 9);
     for node in 4..=9 {
-        change(&mut picture, node, |member| member.site = SiteId(2));
+        change(&mut input, node, |member| member.site = SiteId(2));
     }
-    rest(&mut picture);
-    assert_eq!(voters(&picture, 0), [1, 2, 3], "two sites");
+    rest(&mut input);
+    assert_eq!(voters(&input, 0), [1, 2, 3], "two sites");
     for node in 7..=9 {
-        change(&mut picture, node, |member| member.site = SiteId(3));
+        change(&mut input, node, |member| member.site = SiteId(3));
     }
-    let sites = |picture: &PlanInput| -> BTreeSet<SiteId> {
-        let voters = voters(picture, 0).into_iter();
-        voters.map(|node| picture.member(NodeId(node)).unwrap().site).collect()
+    let sites = |input: &PlanInput| -> BTreeSet<SiteId> {
+        let voters = voters(input, 0).into_iter();
+        voters.map(|node| input.member(NodeId(node)).unwrap().site).collect()
     };
     // One that answers too late does not vote; the others go on.
-    let mut satellite = picture.clone();
+    let mut satellite = input.clone();
     for node in 7..=9 {
         change(&mut satellite, node, |member| member.distant = true);
     }
     rest(&mut satellite);
     assert_eq!(sites(&satellite), [SiteId(1), SiteId(2)].into());
-    assert_eq!(rest(&mut picture), 2);
-    assert_eq!(sites(&picture).len(), 3, "{picture:?}");
+    assert_eq!(rest(&mut input), 2);
+    assert_eq!(sites(&input).len(), 3, "{input:?}");
     // A site that is away for a while keeps its voter, and one that is gone for good does not.
-    let of_third = |picture: &mut PlanInput, state: (bool, bool, bool)| {
+    let of_third = |input: &mut PlanInput, state: (bool, bool, bool)| {
         for node in 7..=9 {
-            change(picture, node, |member| {
+            change(input, node, |member| {
                 (member.reachable, member.lost, member.dead) = state;
             });
         }
     };
-    of_third(&mut picture, (false, true, false));
-    assert_eq!(rest(&mut picture), 0);
-    of_third(&mut picture, (false, true, true));
-    assert_eq!(rest(&mut picture), 1);
-    assert_eq!((voters(&picture, 0).len(), sites(&picture).len()), (3, 2));
-    of_third(&mut picture, (true, false, false));
-    assert_eq!(rest(&mut picture), 1);
-    assert_eq!(sites(&picture).len(), 3, "{picture:?}");
+    of_third(&mut input, (false, true, false));
+    assert_eq!(rest(&mut input), 0);
+    of_third(&mut input, (false, true, true));
+    assert_eq!(rest(&mut input), 1);
+    assert_eq!((voters(&input, 0).len(), sites(&input).len()), (3, 2));
+    of_third(&mut input, (true, false, false));
+    assert_eq!(rest(&mut input), 1);
+    assert_eq!(sites(&input).len(), 3, "{input:?}");
 }
 
 #[test]
 fn a_dead_voter_is_replaced_only_where_a_majority_is_there() {
-    let mut picture = settled(vec![group(1, &[1, 2, 3], &[4])], (1..=4).map(member).collect());
+    let mut input = settled(vec![group(1, &[1, 2, 3], &[4])], (1..=4).map(member).collect());
     for node in [2, 3] {
-        change(&mut picture, node, |member| {
+        change(&mut input, node, |member| {
             (member.reachable, member.dead) = (false, true)
         });
     }
-    assert_eq!(plan(&picture), []);
-    change(&mut picture, 3, |member| {
-        (member.reachable, member.dead) = (true, false)
-    });
+    assert_eq!(plan(&input), []);
+    change(&mut input, 3, |member| (member.reachable, member.dead) = (true, false));
     assert_eq!(
-        plan(&picture),
+        plan(&input),
         [Placement {
             group: GroupId(1),
             voters: [1, 3, 4].map(NodeId).to_vec(),
@@ -272,25 +264,22 @@ fn a_dead_voter_is_replaced_only_where_a_majority_is_there() {
 #[test]
 fn a_replica_that_stays_closed_is_replaced_and_its_node_keeps_the_others() {
     let groups = || vec![group(1, &[1, 2, 3], &[4]), group(2, &[1, 2, 3], &[4])];
-    let mut picture = settled(groups(), (1..=4).map(member).collect());
-    picture.pinned = [GroupId(1), GroupId(2)].into();
-    picture.closed = [(GroupId(1), NodeId(3))].into();
-    assert_eq!(rest(&mut picture), 1);
-    assert_eq!(
-        (voters(&picture, 1), voters(&picture, 2)),
-        (vec![1, 2, 4], vec![1, 2, 3])
-    );
+    let mut input = settled(groups(), (1..=4).map(member).collect());
+    input.pinned = [GroupId(1), GroupId(2)].into();
+    input.closed = [(GroupId(1), NodeId(3))].into();
+    assert_eq!(rest(&mut input), 1);
+    assert_eq!((voters(&input, 1), voters(&input, 2)), (vec![1, 2, 4], vec![1, 2, 3]));
     // It was taken out to be repaired, and does not come back.
     let mut taken_out = settled(groups(), (1..=4).map(member).collect());
-    taken_out.closed.clone_from(&picture.closed);
+    taken_out.closed.clone_from(&input.closed);
     taken_out.voting.insert(GroupId(1), [1, 2].map(NodeId).into());
     assert_eq!(plan(&taken_out).first().unwrap().voters, [1, 2, 4].map(NodeId));
     // Nobody else is there; two of three are no majority without each other.
     let mut three = settled(vec![group(1, &[1, 2, 3], &[])], (1..=3).map(member).collect());
-    three.closed.clone_from(&picture.closed);
+    three.closed.clone_from(&input.closed);
     assert_eq!(plan(&three), []);
     let mut few = settled(groups(), (1..=4).map(member).collect());
-    few.pinned.clone_from(&picture.pinned);
+    few.pinned.clone_from(&input.pinned);
     few.closed = [(GroupId(1), NodeId(2)), (GroupId(1), NodeId(3))].into();
     assert_eq!(plan(&few), []);
     // One that is closed is not chosen.
@@ -302,24 +291,21 @@ fn a_replica_that_stays_closed_is_replaced_and_its_node_keeps_the_others() {
 }
 
 #[test]
-fn a_drained_nodes_places_go_to_its_heir_and_only_by_force_to_nobody() {
-    let mut picture = settled(
+fn a_drained_nodes_votes_go_to_its_replacement_and_are_dropped_only_by_force() {
+    let mut input = settled(
         vec![group(1, &[1, 2, 3], &[4, 5, 6]), group(2, &[1, 2, 3], &[4, 5, 6])],
         (1..=6).map(member).collect(),
     );
-    picture.pinned = [GroupId(1), GroupId(2)].into();
+    input.pinned = [GroupId(1), GroupId(2)].into();
     let heir = NodeDuty::Leaving {
         heir: Some(NodeId(6)),
         forced: false,
     };
-    change(&mut picture, 2, |member| member.duty = heir);
-    rest(&mut picture);
-    assert_eq!(
-        (voters(&picture, 1), voters(&picture, 2)),
-        (vec![1, 3, 6], vec![1, 3, 6])
-    );
+    change(&mut input, 2, |member| member.duty = heir);
+    rest(&mut input);
+    assert_eq!((voters(&input, 1), voters(&input, 2)), (vec![1, 3, 6], vec![1, 3, 6]));
     // It is not taken back before it may be.
-    assert!(picture.groups.iter().all(|row| row.learners.contains(&NodeId(2))));
+    assert!(input.groups.iter().all(|row| row.learners.contains(&NodeId(2))));
 
     let mut three = settled(vec![group(1, &[1, 2, 3], &[])], (1..=3).map(member).collect());
     change(&mut three, 2, |member| member.duty = LEAVING);
@@ -337,21 +323,21 @@ fn a_drained_nodes_places_go_to_its_heir_and_only_by_force_to_nobody() {
 }
 
 #[test]
-fn a_group_under_way_is_left_alone_unless_what_it_waits_for_is_lost() {
-    let mut picture = settled(vec![group(1, &[1, 2, 3], &[4, 5])], (1..=5).map(member).collect());
-    change(&mut picture, 3, |member| member.duty = LEAVING);
-    let first = plan(&picture);
-    take(&mut picture, &first);
-    let new = voters(&picture, 1).into_iter().find(|node| *node > 3).unwrap();
-    change(&mut picture, 1, |member| member.duty = LEAVING);
-    assert_eq!(plan(&picture), [], "one after the other");
-    change(&mut picture, new, |member| member.reachable = false);
-    assert_eq!(plan(&picture), [], "it may only be restarting");
-    change(&mut picture, new, |member| member.lost = true);
+fn an_unfinished_exchange_is_kept_unless_the_new_voter_is_lost() {
+    let mut input = settled(vec![group(1, &[1, 2, 3], &[4, 5])], (1..=5).map(member).collect());
+    change(&mut input, 3, |member| member.duty = LEAVING);
+    let first = plan(&input);
+    take(&mut input, &first);
+    let new = voters(&input, 1).into_iter().find(|node| *node > 3).unwrap();
+    change(&mut input, 1, |member| member.duty = LEAVING);
+    assert_eq!(plan(&input), [], "one after the other");
+    change(&mut input, new, |member| member.reachable = false);
+    assert_eq!(plan(&input), [], "it may only be restarting");
+    change(&mut input, new, |member| member.lost = true);
     let other = if new == 4 { 5 } else { 4 };
-    rest(&mut picture);
+    rest(&mut input);
     // The one that is lost is not waited for; as nobody else is there, one of those that leave stays for now.
-    let last = voters(&picture, 1);
+    let last = voters(&input, 1);
     assert!(
         last.contains(&2) && last.contains(&other) && !last.contains(&new) && last.len() == 3,
         "{last:?}"
@@ -361,18 +347,18 @@ fn a_group_under_way_is_left_alone_unless_what_it_waits_for_is_lost() {
 /// One group under way: who votes, who is to, and everybody else follows.
 fn under_way(voting: &[u64], row: &[u64], nodes: u64) -> PlanInput {
     let learners: Vec<u64> = (1..=nodes).filter(|node| !row.contains(node)).collect();
-    let mut picture = settled(vec![group(1, row, &learners)], (1..=nodes).map(member).collect());
+    let mut input = settled(vec![group(1, row, &learners)], (1..=nodes).map(member).collect());
     let voting = voting.iter().copied().map(NodeId).collect();
-    picture.voting.insert(GroupId(1), voting);
-    picture
+    input.voting.insert(GroupId(1), voting);
+    input
 }
 
 #[test]
-fn a_group_under_way_does_not_wait_for_a_voter_that_died() {
+fn an_unfinished_exchange_does_not_wait_for_a_dead_voter() {
     let dead = |member: &mut Member| (member.reachable, member.lost, member.dead) = (false, true, true);
-    let planned = |picture: &PlanInput| -> Vec<Vec<u64>> {
+    let planned = |input: &PlanInput| -> Vec<Vec<u64>> {
         let ids = |placement: &Placement| placement.voters.iter().map(|node| node.0).collect();
-        plan(picture).iter().map(ids).collect()
+        plan(input).iter().map(ids).collect()
     };
     // Who was to leave stays until the dead one is replaced.
     let mut draining = under_way(&[1, 2, 3], &[2, 3, 4], 5);
@@ -410,15 +396,13 @@ fn a_group_under_way_does_not_wait_for_a_voter_that_died() {
 }
 
 #[test]
-fn of_those_that_leave_the_one_that_is_away_goes_first() {
-    let mut picture = settled(vec![group(1, &[1, 2, 3], &[4, 5])], (1..=5).map(member).collect());
+fn an_unreachable_voter_leaves_first() {
+    let mut input = settled(vec![group(1, &[1, 2, 3], &[4, 5])], (1..=5).map(member).collect());
     for node in [1, 3] {
-        change(&mut picture, node, |member| member.duty = LEAVING);
+        change(&mut input, node, |member| member.duty = LEAVING);
     }
-    change(&mut picture, 3, |member| {
-        (member.reachable, member.lost) = (false, true)
-    });
-    let first = plan(&picture);
+    change(&mut input, 3, |member| (member.reachable, member.lost) = (false, true));
+    let first = plan(&input);
     assert!(
         first.iter().all(|placement| placement.voters.contains(&NodeId(1))),
         "{first:?}"
@@ -428,24 +412,22 @@ fn of_those_that_leave_the_one_that_is_away_goes_first() {
 
 #[test]
 fn a_group_of_which_nothing_is_known_is_left_alone() {
-    let mut picture = site(1, 3);
-    picture.voting.clear();
-    assert_eq!(plan(&picture), []);
+    let mut input = site(1, 3);
+    input.voting.clear();
+    assert_eq!(plan(&input), []);
 }
 
 #[test]
 fn a_pinned_group_is_not_moved_to_even_out_but_away_from_the_dead() {
-    let mut picture = settled(
+    let mut input = settled(
         (1..=3).map(|id| group(id, &[1, 2, 3], &[4, 5, 6])).collect(),
         (1..=6).map(member).collect(),
     );
-    picture.pinned = (1..=3).map(GroupId).collect();
-    assert_eq!(plan(&picture), []);
-    change(&mut picture, 1, |member| {
-        (member.reachable, member.dead) = (false, true)
-    });
-    rest(&mut picture);
-    assert!((1..=3).all(|id| !voters(&picture, id).contains(&1)));
+    input.pinned = (1..=3).map(GroupId).collect();
+    assert_eq!(plan(&input), []);
+    change(&mut input, 1, |member| (member.reachable, member.dead) = (false, true));
+    rest(&mut input);
+    assert!((1..=3).all(|id| !voters(&input, id).contains(&1)));
 }
 
 #[test]
@@ -474,43 +456,43 @@ impl Random {
 }
 
 /// What an administrator and the world may do to a site.
-fn disturb(picture: &mut PlanInput, random: &mut Random) {
+fn disturb(input: &mut PlanInput, random: &mut Random) {
     let node = 1 + random.below(9);
-    let known = picture.members.iter().any(|member| member.node == NodeId(node));
+    let known = input.members.iter().any(|member| member.node == NodeId(node));
     match random.below(7) {
         6 => {
             let replica = (GroupId(u32::try_from(random.below(9)).unwrap()), NodeId(node));
-            if !picture.closed.remove(&replica) {
-                picture.closed.insert(replica);
+            if !input.closed.remove(&replica) {
+                input.closed.insert(replica);
             }
         }
-        0 if !known => picture.members.push(member(node)),
+        0 if !known => input.members.push(member(node)),
         1 if known => {
-            let others = picture.members.iter().filter(|member| member.is_fit()).count();
+            let others = input.members.iter().filter(|member| member.is_fit()).count();
             if others > VOTERS {
-                change(picture, node, |member| member.duty = LEAVING);
+                change(input, node, |member| member.duty = LEAVING);
             }
         }
-        2 if known => change(picture, node, |member| member.duty = NodeDuty::Active),
+        2 if known => change(input, node, |member| member.duty = NodeDuty::Active),
         3 if known => {
             let lost = random.below(2) == 0;
-            change(picture, node, |member| (member.reachable, member.lost) = (false, lost));
+            change(input, node, |member| (member.reachable, member.lost) = (false, lost));
         }
-        4 if known => change(picture, node, |member| {
+        4 if known => change(input, node, |member| {
             (member.reachable, member.lost, member.dead) = (true, false, false);
         }),
         5 if known => {
             let node_id = NodeId(node);
-            let votes = picture.groups.iter().any(|row| row.voters.contains(&node_id))
-                || picture.voting.values().any(|voting| voting.contains(&node_id));
+            let votes = input.groups.iter().any(|row| row.voters.contains(&node_id))
+                || input.voting.values().any(|voting| voting.contains(&node_id));
             if !votes {
                 // Removed.
-                picture.members.retain(|member| member.node != NodeId(node));
-                for row in &mut picture.groups {
+                input.members.retain(|member| member.node != NodeId(node));
+                for row in &mut input.groups {
                     row.learners.retain(|other| *other != NodeId(node));
                 }
             } else {
-                change(picture, node, |member| {
+                change(input, node, |member| {
                     member.dead = !member.reachable;
                     member.lost |= member.dead;
                 });
@@ -518,7 +500,7 @@ fn disturb(picture: &mut PlanInput, random: &mut Random) {
         }
         _ => {}
     }
-    picture.members.sort_by_key(|member| member.node);
+    input.members.sort_by_key(|member| member.node);
 }
 
 #[test]
@@ -543,70 +525,67 @@ fn whatever_happens(seed: u64, sites: u64) {
     } else {
         0
     };
-    let mut picture = site(groups, 3 + random.below(5));
-    let place = |picture: &mut PlanInput| {
-        for member in &mut picture.members {
+    let mut input = site(groups, 3 + random.below(5));
+    let place = |input: &mut PlanInput| {
+        for member in &mut input.members {
             member.site = SiteId(u16::try_from(member.node.0 % sites).unwrap() + 1);
         }
     };
-    place(&mut picture);
-    rest(&mut picture);
+    place(&mut input);
+    rest(&mut input);
     for _ in 0..60 {
-        disturb(&mut picture, random);
-        place(&mut picture);
-        let placements = plan(&picture);
+        disturb(&mut input, random);
+        place(&mut input);
+        let placements = plan(&input);
         for placement in &placements {
             let wanted: BTreeSet<NodeId> = placement.voters.iter().copied().collect();
-            let voting = &picture.voting[&placement.group];
+            let voting = &input.voting[&placement.group];
             assert!(wanted.len() >= VOTERS, "seed {seed}: {placement:?}");
             assert!(voting.difference(&wanted).count() <= 1, "seed {seed}: {placement:?}");
             for node in wanted.difference(voting) {
-                let new = picture.member(*node).unwrap();
-                let row = picture.groups.iter().find(|row| row.group == placement.group).unwrap();
+                let new = input.member(*node).unwrap();
+                let row = input.groups.iter().find(|row| row.group == placement.group).unwrap();
                 let was_planned = row.voters.contains(node);
-                let may_come = (new.reachable || was_planned) && !new.lost && picture.is_fit(row, new);
+                let may_come = (new.reachable || was_planned) && !new.lost && input.is_fit(row, new);
                 assert!(may_come, "seed {seed}: {placement:?}");
             }
             let everybody: BTreeSet<NodeId> = wanted.iter().copied().chain(placement.learners.clone()).collect();
-            assert_eq!(everybody.len(), picture.members.len(), "seed {seed}: {placement:?}");
+            assert_eq!(everybody.len(), input.members.len(), "seed {seed}: {placement:?}");
         }
-        take(&mut picture, &placements);
+        take(&mut input, &placements);
         // Groups come to their places when they can, some late.
         if random.below(2) == 0 {
-            settle(&mut picture);
+            settle(&mut input);
         }
     }
-    for member in &mut picture.members {
+    for member in &mut input.members {
         (member.reachable, member.lost, member.dead) = (true, false, false);
     }
-    picture.closed.clear();
-    settle(&mut picture);
-    rest(&mut picture);
-    let fit = picture.members.iter().filter(|member| member.is_fit()).count();
-    for row in &picture.groups {
-        let staying = row
-            .voters
-            .iter()
-            .filter(|node| picture.member(**node).unwrap().is_fit());
-        assert!(staying.count() >= VOTERS.min(fit), "seed {seed}: {picture:?}");
+    input.closed.clear();
+    settle(&mut input);
+    rest(&mut input);
+    let fit = input.members.iter().filter(|member| member.is_fit()).count();
+    for row in &input.groups {
+        let staying = row.voters.iter().filter(|node| input.member(**node).unwrap().is_fit());
+        assert!(staying.count() >= VOTERS.min(fit), "seed {seed}: {input:?}");
     }
-    let fit_sites = picture
+    let fit_sites = input
         .members
         .iter()
         .filter(|member| member.is_fit())
         .map(|member| member.site);
     if fit_sites.collect::<BTreeSet<_>>().len() >= 3 {
-        let taken = voters(&picture, 0).into_iter();
-        let taken = taken.map(|node| picture.member(NodeId(node)).unwrap().site);
-        assert_eq!(taken.collect::<BTreeSet<_>>().len(), 3, "seed {seed}: {picture:?}");
+        let taken = voters(&input, 0).into_iter();
+        let taken = taken.map(|node| input.member(NodeId(node)).unwrap().site);
+        assert_eq!(taken.collect::<BTreeSet<_>>().len(), 3, "seed {seed}: {input:?}");
     }
     if fit >= VOTERS && sites == 1 {
-        let places = places(&picture);
+        let places = places(&input);
         let (least, most) = (places.iter().min().unwrap(), places.iter().max().unwrap());
-        assert!(most - least <= 1, "seed {seed}: {picture:?}");
+        assert!(most - least <= 1, "seed {seed}: {input:?}");
     }
     // At rest nothing moves.
-    assert_eq!(plan(&picture), [], "seed {seed}");
+    assert_eq!(plan(&input), [], "seed {seed}");
 }
 
 #[test]
@@ -616,13 +595,13 @@ fn the_nodes_of_a_mirror_follow_and_never_take_a_place() {
         ..member(node)
     };
     let members = vec![member(1), member(2), member(3), far(4), far(5)];
-    let mut picture = settled(vec![group(1, &[1, 2, 4], &[3])], members);
-    picture.mirrors.insert(GroupId(1), SiteId(2));
-    rest(&mut picture);
-    assert_eq!(picture.groups, [group(1, &[1, 2, 3], &[4, 5])]);
-    picture.members[2].dead = true;
-    assert_eq!(plan(&picture), []);
-    picture.mirrors.clear();
-    rest(&mut picture);
-    assert_eq!(picture.groups, [group(1, &[1, 2, 3], &[])]);
+    let mut input = settled(vec![group(1, &[1, 2, 4], &[3])], members);
+    input.mirrors.insert(GroupId(1), SiteId(2));
+    rest(&mut input);
+    assert_eq!(input.groups, [group(1, &[1, 2, 3], &[4, 5])]);
+    input.members[2].dead = true;
+    assert_eq!(plan(&input), []);
+    input.mirrors.clear();
+    rest(&mut input);
+    assert_eq!(input.groups, [group(1, &[1, 2, 3], &[])]);
 }

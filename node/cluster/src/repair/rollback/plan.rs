@@ -53,7 +53,7 @@ pub(super) struct Recovery {
 impl Survey {
     /// The recoveries that concern a site, the directory first.
     pub(super) fn plan(&self, site: SiteId) -> Vec<Recovery> {
-        let replicas = self.at(site).flat_map(|(_, report)| &report.replicas);
+        let replicas = self.reports_at(site).flat_map(|(_, report)| &report.replicas);
         let groups: BTreeSet<GroupId> = replicas.map(|replica| replica.key.group).collect();
         groups
             .into_iter()
@@ -63,8 +63,8 @@ impl Survey {
 
     /// Whether every node of the site that is going to be fenced by another one has been.
     pub(super) fn is_settled(&self, site: SiteId) -> bool {
-        self.at(site).all(|(node, report)| {
-            self.at(site)
+        self.reports_at(site).all(|(node, report)| {
+            self.reports_at(site)
                 .all(|(other, _)| other == node || report.checked_by.contains(other))
         })
     }
@@ -72,10 +72,10 @@ impl Survey {
     /// Whether a node was restored, and no other node of its site kept running meanwhile.
     pub(super) fn is_rolled_back(&self, site: SiteId) -> bool {
         let has_witness = |node| {
-            self.at(site)
+            self.reports_at(site)
                 .any(|(_, other)| other.is_long_running || other.outlived.contains(node))
         };
-        self.at(site)
+        self.reports_at(site)
             .any(|(node, report)| report.is_declared || (report.is_suspect && !has_witness(node)))
     }
 
@@ -104,7 +104,7 @@ impl Survey {
             })
     }
 
-    fn at(&self, site: SiteId) -> impl Iterator<Item = (&NodeId, &Report)> {
+    fn reports_at(&self, site: SiteId) -> impl Iterator<Item = (&NodeId, &Report)> {
         self.0.iter().filter(move |(_, report)| report.site == site)
     }
 
@@ -134,7 +134,7 @@ impl Survey {
         if !is_blocked && !reuses_uids {
             return None;
         }
-        if missing.len() * 2 < voters.len() && self.at(site).any(|(_, report)| report.is_declared) {
+        if missing.len() * 2 < voters.len() && self.reports_at(site).any(|(_, report)| report.is_declared) {
             missing.clear();
         }
         let nodes = || self.0.iter().filter(|(_, report)| sites.contains(&report.site));

@@ -5,22 +5,22 @@ use crate::placement::plan::learners::holds;
 
 /// A site that has grown from three nodes.
 fn grown(groups: u32, nodes: u64) -> PlanInput {
-    let mut picture = site(groups, 3);
-    picture.is_bounded = true;
-    converge(&mut picture);
-    picture.members = (1..=nodes).map(member).collect();
-    converge(&mut picture);
-    picture
+    let mut input = site(groups, 3);
+    input.limits_replicas = true;
+    converge(&mut input);
+    input.members = (1..=nodes).map(member).collect();
+    converge(&mut input);
+    input
 }
 
 /// Takes one plan, and returns how many replicas it copies.
-fn step(picture: &mut PlanInput) -> usize {
-    let before = picture.groups.clone();
-    let placements = plan(picture);
-    take(picture, &placements);
+fn step(input: &mut PlanInput) -> usize {
+    let before = input.groups.clone();
+    let placements = plan(input);
+    take(input, &placements);
     let mut copies = 0;
-    for (old, new) in before.iter().zip(&picture.groups).skip(1) {
-        for member in &picture.members {
+    for (old, new) in before.iter().zip(&input.groups).skip(1) {
+        for member in &input.members {
             let (had, has) = (holds(old, member.node), holds(new, member.node));
             assert!(has || !had, "the planner dropped a replica: {old:?} to {new:?}");
             assert!(member.stores || had || !has, "{member:?} got {new:?}");
@@ -31,9 +31,9 @@ fn step(picture: &mut PlanInput) -> usize {
 }
 
 /// Live nodes drop their surplus replicas.
-fn retire(picture: &mut PlanInput) {
-    let before = picture.clone();
-    for group in &mut picture.groups[1..] {
+fn retire(input: &mut PlanInput) {
+    let before = input.clone();
+    for group in &mut input.groups[1..] {
         let kept = before.kept(group);
         group
             .learners
@@ -41,48 +41,48 @@ fn retire(picture: &mut PlanInput) {
     }
 }
 
-fn converge(picture: &mut PlanInput) -> usize {
+fn converge(input: &mut PlanInput) -> usize {
     let mut copies = 0;
     for _ in 0..300 {
-        let before = picture.clone();
-        copies += step(picture);
-        settle(picture);
-        retire(picture);
-        if *picture == before {
+        let before = input.clone();
+        copies += step(input);
+        settle(input);
+        retire(input);
+        if *input == before {
             return copies;
         }
     }
-    panic!("the plans do not converge: {picture:?}");
+    panic!("the plans do not converge: {input:?}");
 }
 
 /// The difference between the most and the least loaded node.
-fn imbalance(picture: &PlanInput, load: &Load) -> usize {
-    let fit = picture.members.iter().filter(|member| member.is_fit());
+fn imbalance(input: &PlanInput, load: &Load) -> usize {
+    let fit = input.members.iter().filter(|member| member.is_fit());
     let loads: Vec<usize> = fit.map(|member| load.get(&member.node).copied().unwrap_or(0)).collect();
     loads.iter().max().unwrap() - loads.iter().min().unwrap()
 }
 
-fn domains<'a>(picture: &PlanInput, nodes: impl IntoIterator<Item = &'a NodeId>) -> usize {
-    let domains = nodes.into_iter().map(|node| picture.member(*node).unwrap().domain);
+fn domains<'a>(input: &PlanInput, nodes: impl IntoIterator<Item = &'a NodeId>) -> usize {
+    let domains = nodes.into_iter().map(|node| input.member(*node).unwrap().domain);
     domains.collect::<BTreeSet<_>>().len()
 }
 
 #[test]
 fn votes_replicas_and_leaders_are_balanced() {
     for (groups, nodes) in [(4, 6), (4, 7), (16, 12), (64, 12), (64, 59)] {
-        let picture = grown(groups, nodes);
-        let mailboxes: Vec<&GroupRow> = picture.groups[1..].iter().collect();
+        let input = grown(groups, nodes);
+        let mailboxes: Vec<&GroupRow> = input.groups[1..].iter().collect();
         assert!(
             mailboxes
                 .iter()
                 .all(|row| (row.voters.len(), row.learners.len()) == (3, 2))
         );
-        assert_eq!(picture.groups[0].learners.len() as u64, nodes - 3);
+        assert_eq!(input.groups[0].learners.len() as u64, nodes - 3);
         let mut leads = Load::new();
         for leader in balanced_leaders(&mailboxes, &BTreeSet::new()).into_values() {
             *leads.entry(leader).or_default() += 1;
         }
-        let found = [picture.load(), picture.replica_load(), leads].map(|load| imbalance(&picture, &load));
+        let found = [input.load(), input.replica_load(), leads].map(|load| imbalance(&input, &load));
         assert!(
             found[0] <= 1 && found[1] <= 1 && found[2] <= 2,
             "{nodes} nodes: {found:?}"
@@ -103,100 +103,98 @@ fn up_to_five_nodes_the_feature_level_changes_nothing() {
 
 #[test]
 fn an_upgrade_copies_nothing() {
-    let mut picture = site(16, 12);
-    rest(&mut picture);
-    picture.is_bounded = true;
-    assert_eq!(rest(&mut picture), 0);
-    assert_eq!(converge(&mut picture), 0);
-    assert!(imbalance(&picture, &picture.replica_load()) <= 1);
+    let mut input = site(16, 12);
+    rest(&mut input);
+    input.limits_replicas = true;
+    assert_eq!(rest(&mut input), 0);
+    assert_eq!(converge(&mut input), 0);
+    assert!(imbalance(&input, &input.replica_load()) <= 1);
 }
 
 #[test]
 fn a_join_or_a_drain_copies_little_more_than_one_nodes_share() {
-    let (mut picture, share) = (grown(64, 12), 64 * 5 / 13);
-    picture.members.push(member(13));
-    let joined = converge(&mut picture);
-    change(&mut picture, 2, |member| member.duty = LEAVING);
-    let drained = converge(&mut picture);
+    let (mut input, share) = (grown(64, 12), 64 * 5 / 13);
+    input.members.push(member(13));
+    let joined = converge(&mut input);
+    change(&mut input, 2, |member| member.duty = LEAVING);
+    let drained = converge(&mut input);
     assert!(
         joined.max(drained) <= share * 5 / 4,
         "{joined} and {drained} for {share}"
     );
-    assert!(picture.groups[1..].iter().all(|row| !holds(row, NodeId(2))));
+    assert!(input.groups[1..].iter().all(|row| !holds(row, NodeId(2))));
 }
 
 #[test]
 fn a_dead_node_is_replaced_from_the_learners_and_stays_listed() {
-    let mut picture = grown(16, 9);
-    let before = picture.groups.clone();
-    change(&mut picture, 4, |member| {
-        (member.reachable, member.lost) = (false, true)
-    });
-    assert_eq!(plan(&picture), []);
-    change(&mut picture, 4, |member| member.dead = true);
-    step(&mut picture);
-    for (old, new) in before.iter().zip(&picture.groups).skip(1) {
+    let mut input = grown(16, 9);
+    let before = input.groups.clone();
+    change(&mut input, 4, |member| (member.reachable, member.lost) = (false, true));
+    assert_eq!(plan(&input), []);
+    change(&mut input, 4, |member| member.dead = true);
+    step(&mut input);
+    for (old, new) in before.iter().zip(&input.groups).skip(1) {
         assert!(new.voters.iter().all(|node| holds(old, *node)));
-        let kept = picture.kept(new);
+        let kept = input.kept(new);
         assert!(kept.len() == 5 && !kept.contains(&NodeId(4)), "{new:?}");
     }
 }
 
 #[test]
 fn a_node_that_becomes_front_only_keeps_its_votes_until_another_can_take_them() {
-    let mut picture = grown(4, 3);
-    change(&mut picture, 1, |member| member.stores = false);
-    assert_eq!(plan(&picture), []);
-    picture.members.push(member(4));
-    converge(&mut picture);
-    assert_eq!(picture.groups[0], group(0, &[2, 3, 4], &[1]));
-    assert!(picture.groups[1..].iter().all(|row| !holds(row, NodeId(1))));
+    let mut input = grown(4, 3);
+    change(&mut input, 1, |member| member.stores = false);
+    assert_eq!(plan(&input), []);
+    input.members.push(member(4));
+    converge(&mut input);
+    assert_eq!(input.groups[0], group(0, &[2, 3, 4], &[1]));
+    assert!(input.groups[1..].iter().all(|row| !holds(row, NodeId(1))));
 }
 
 #[test]
 fn a_mirror_has_five_replicas() {
-    let mut picture = grown(8, 3);
-    picture.members.extend((4..=43).map(|node| Member {
+    let mut input = grown(8, 3);
+    input.members.extend((4..=43).map(|node| Member {
         site: SiteId(2),
         ..member(node)
     }));
-    picture.mirrors = (1..=8).map(|id| (GroupId(id), SiteId(2))).collect();
-    assert_eq!(converge(&mut picture), 40);
-    assert!((4..=43).all(|node| picture.replica_load()[&NodeId(node)] == 1));
+    input.mirrors = (1..=8).map(|id| (GroupId(id), SiteId(2))).collect();
+    assert_eq!(converge(&mut input), 40);
+    assert!((4..=43).all(|node| input.replica_load()[&NodeId(node)] == 1));
 }
 
 #[test]
 fn after_any_history_groups_span_as_many_failure_domains_as_possible() {
     for seed in 0..200 {
         let random = &mut Random(seed);
-        let mut picture = grown(1 + u32::try_from(random.below(8)).unwrap(), 4 + random.below(9));
+        let mut input = grown(1 + u32::try_from(random.below(8)).unwrap(), 4 + random.below(9));
         let racks = 1 + random.below(6);
         for _ in 0..40 {
-            disturb(&mut picture, random);
-            let index = usize::try_from(random.below(picture.members.len() as u64)).unwrap();
-            picture.members[index].domain = NodeId(100 + random.below(racks));
-            picture.members[index].stores = random.below(8) > 0;
-            step(&mut picture);
+            disturb(&mut input, random);
+            let index = usize::try_from(random.below(input.members.len() as u64)).unwrap();
+            input.members[index].domain = NodeId(100 + random.below(racks));
+            input.members[index].stores = random.below(8) > 0;
+            step(&mut input);
             if random.below(2) == 0 {
-                settle(&mut picture);
-                retire(&mut picture);
+                settle(&mut input);
+                retire(&mut input);
             }
         }
-        converge(&mut picture);
-        for member in &mut picture.members {
+        converge(&mut input);
+        for member in &mut input.members {
             (member.reachable, member.lost, member.dead) = (true, false, false);
         }
-        picture.closed.clear();
-        converge(&mut picture);
-        let fit = picture.members.iter().filter(|member| member.is_fit());
+        input.closed.clear();
+        converge(&mut input);
+        let fit = input.members.iter().filter(|member| member.is_fit());
         let fit: Vec<NodeId> = fit.map(|member| member.node).collect();
-        let available = domains(&picture, &fit);
-        for row in picture.groups.iter().filter(|_| fit.len() >= VOTERS) {
+        let available = domains(&input, &fit);
+        for row in input.groups.iter().filter(|_| fit.len() >= VOTERS) {
             assert!(row.voters.iter().all(|node| fit.contains(node)), "seed {seed}");
-            assert_eq!(domains(&picture, &row.voters), available.min(3), "seed {seed}");
+            assert_eq!(domains(&input, &row.voters), available.min(3), "seed {seed}");
             if row.site.is_some() && fit.len() >= 5 {
                 assert_eq!(row.learners.len(), 2, "seed {seed}");
-                assert_eq!(domains(&picture, &picture.kept(row)), available.min(5), "seed {seed}");
+                assert_eq!(domains(&input, &input.kept(row)), available.min(5), "seed {seed}");
             }
         }
     }
