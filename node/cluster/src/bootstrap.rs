@@ -16,7 +16,9 @@ use crate::{Cluster, StartError, upgrade};
 const ELECTION_WAIT: Duration = Duration::from_secs(30);
 
 impl Cluster {
-    /// What the first node does at its first start. Every step can be repeated.
+    /// Creates the cluster from the file that `cluster init` left, and then removes the file. Does nothing without it.
+    ///
+    /// Every step is idempotent, so a start that is interrupted is simply repeated.
     pub(crate) async fn bootstrap(self: &Arc<Self>, tasks: &mut JoinSet<()>) -> Result<(), StartError> {
         let founding: Option<Founding> =
             files::read_value(self.disk.as_ref(), FOUNDING).map_err(|error| StartError::File(error.to_string()))?;
@@ -85,6 +87,7 @@ impl Cluster {
         Ok(())
     }
 
+    /// Proposes a directory op. `AlreadyExists` is a success, because an interrupted start may have committed the op.
     async fn bootstrap_op(&self, op: DirectoryOp) -> Result<(), StartError> {
         match self.store.directory().propose(op).await.map_err(failed)? {
             Outcome::Refused(Refusal::AlreadyExists) => Ok(()),

@@ -19,7 +19,7 @@ use crate::error::BoxError;
 use crate::files::{self, IDENTITY};
 use crate::{Cluster, upgrade};
 
-/// How often the certificate's end is compared with the clock. A node with an expired one waits this long to start.
+/// How often the certificate's expiry is checked. A node with an expired certificate waits this long to start.
 const INTERVAL: Duration = Duration::from_secs(1);
 
 /// The state of the renewal.
@@ -33,7 +33,7 @@ pub struct Renewal {
 }
 
 impl Renewal {
-    /// Has the next pass compare the identity with the directory.
+    /// Makes the next pass compare the identity with the directory.
     pub(crate) fn check_soon(&self) {
         self.is_unchecked.store(true, Ordering::Release);
     }
@@ -69,6 +69,7 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
     }
 }
 
+/// Renews the certificate if it is due. The key stays the same.
 async fn renew(cluster: &Cluster) -> Result<(), BoxError> {
     let identity = cluster.transport.identity();
     let now = latest_time(cluster);
@@ -87,13 +88,15 @@ async fn renew(cluster: &Cluster) -> Result<(), BoxError> {
     Ok(())
 }
 
-/// Takes a new key or authority into use, and then records that. After a crash in between, peers accept the new key as
-/// the successor of the recorded one, and the next pass records it.
+/// Installs a new key, or a certificate from a new authority, and then records that in the directory.
+///
+/// After a crash between the two steps, peers accept the new key as the successor of the recorded one, and the next
+/// pass records it.
 async fn rotate(cluster: &Cluster) -> Result<(), BoxError> {
     if pending_rotation(cluster).await?.is_none() {
         return Ok(());
     }
-    // A replica that is catching up passes through old requests and authorities.
+    // A replica that is catching up replays old requests and authorities, so only a confirmed state counts.
     let directory = cluster.store.directory();
     directory.confirm().await?;
     let Some((stored, mut record)) = pending_rotation(cluster).await? else {
@@ -104,6 +107,7 @@ async fn rotate(cluster: &Cluster) -> Result<(), BoxError> {
     let now = latest_time(cluster);
     let entropy = cluster.entropy.as_ref();
     let recorded = record.value.key.unwrap_or_else(|| identity.first_key());
+    // The recorded key is not part of this identity, as after the restore of an old file. Peers refuse such a node.
     if !identity.matches(&recorded) && cluster.members.seed().nodes.len() > 1 {
         return Err(format!("the file `{IDENTITY}` has a key that was replaced: replace this node").into());
     }
@@ -124,7 +128,7 @@ async fn rotate(cluster: &Cluster) -> Result<(), BoxError> {
     Ok(directory.save(&Scope::Cluster, record).await?)
 }
 
-/// The authority and this node's record, unless they agree with the identity in use.
+/// The authority and this node's key record, or `None` if the identity in use already matches both.
 async fn pending_rotation(cluster: &Cluster) -> Result<Option<(AuthorityKey, Typed<MemberKey>)>, BoxError> {
     let directory = cluster.store.directory();
     let identity = cluster.transport.identity();
@@ -141,7 +145,7 @@ async fn pending_rotation(cluster: &Cluster) -> Result<Option<(AuthorityKey, Typ
     Ok((!is_settled).then_some((authority, record)))
 }
 
-/// No peer sees an identity before it is durable.
+/// Stores an identity and then puts it into use, so that no peer sees an identity that a crash could lose.
 fn install(cluster: &Cluster, identity: NodeIdentity) -> Result<(), BoxError> {
     let _file = cluster.health.certificate.file.lock();
     write(cluster, &identity)?;

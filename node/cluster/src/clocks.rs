@@ -2,7 +2,7 @@
 //!
 //! A group's time follows the times of its ops and never goes back, so a single clock that is months ahead would end
 //! retention and deduplication. A node whose clock is that far ahead of the median therefore uses the median instead.
-//! The other nodes' times are counted on with the monotonic clock, so a jump of the local clock is caught at once.
+//! The other nodes' readings are advanced with the monotonic clock, so a jump of the local clock is caught at once.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,11 +20,12 @@ use crate::{Cluster, report};
 const SKEW_TOLERANCE: Duration = Duration::from_secs(60);
 /// A clock that is further ahead of the median is not used. Groups tolerate an error of one step.
 const LEAD_MAX: Duration = OP_TIME_STEP_MAX.saturating_add(Duration::from_secs(3600));
-/// The shortest time between two requests to a node: one of this site whose clock differs, or that has not answered.
+/// The polling interval for a node of this site whose clock is skewed, and for any node that has not answered yet.
 const INTERVAL_SHORT: Duration = Duration::from_secs(1);
-/// The same for one of this site whose clock agrees, and for one of another site whose clock differs.
+/// The polling interval for a node of this site whose clock agrees, and for a node of another site whose clock is
+/// skewed.
 const INTERVAL: Duration = Duration::from_secs(10);
-/// The same for one of another site whose clock agrees. The link may be metered.
+/// The polling interval for a node of another site whose clock agrees. The link may be metered.
 const INTERVAL_LONG: Duration = Duration::from_secs(600);
 
 /// The system clock and what is known of the other nodes' clocks.
@@ -35,14 +36,14 @@ pub struct Clocks {
 
 #[derive(Default)]
 struct PeerClocks {
-    /// Of reachable members.
+    /// The latest reading of each reachable member.
     peers: BTreeMap<NodeId, Reading>,
-    /// When nodes last answered, also those whose version does not tell its time.
+    /// When each node last answered. This includes nodes whose version does not report its time.
     answered: BTreeMap<NodeId, Instant>,
     median: Option<Reading>,
 }
 
-/// What a clock showed, and when.
+/// The time that a clock showed, and the local instant of the reading.
 #[derive(Clone, Copy)]
 struct Reading {
     time: UnixMillis,
@@ -79,7 +80,8 @@ impl Clocks {
         self.system.now()
     }
 
-    /// The clocks that differ from this node's, and how many other clocks are known.
+    /// The clocks that differ from this node's by more than the tolerance, and the number of peers' clocks that are
+    /// known.
     pub fn skews(&self) -> (Vec<Skew>, usize) {
         let own = self.system.now();
         let peer_clocks = self.peer_clocks.lock();
@@ -97,7 +99,7 @@ impl Clocks {
         )
     }
 
-    /// Takes in new answers, forgets nodes that are not `reachable`, and finds the median.
+    /// Stores new readings, drops those of nodes that are not `reachable`, and computes the median.
     fn update(&self, answers: Vec<(NodeId, Option<Reading>)>, reachable: &[NodeId]) {
         let own = self.system.now();
         let at = Instant::now();
@@ -159,7 +161,7 @@ pub(crate) async fn compare(cluster: &Cluster) {
         let interval = match (cluster.transport.is_remote(**node), differs) {
             (false, true) => INTERVAL_SHORT,
             (false, false) | (true, true) => INTERVAL,
-            // One reading is enough to catch a jump of the local clock. That node's own site watches the other.
+            // One reading is enough to catch a jump of the local clock. The remote clock is watched by its own site.
             (true, false) if cluster.members.connects_on_demand(cluster.identity.node(), **node) => Duration::MAX,
             (true, false) => INTERVAL_LONG,
         };

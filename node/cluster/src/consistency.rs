@@ -1,12 +1,12 @@
-//! The proof that copies agree: a pure function of what all nodes say of their replicas.
+//! The consistency check of `everpost check`: a pure function of the reports of all nodes.
 //!
-//! Copies are compared after the same entry of their group's log, the last one after which most of them know their
-//! digest. What
-//! could not be seen (a node that is away, a replica that is behind, blobs that were not looked at since the question)
-//! never
-//! counts as agreement: the result is incomplete then.
+//! The replicas of a group are compared by their digests at one log index. The result has two flags: `agree` is false
+//! if something is known to be wrong, and `complete` is false if something could not be verified.
 //!
-//! Not here: asking (`report`).
+//! Invariant: missing evidence never counts as agreement. An unreachable node, a replica that lags and a blob scan that
+//! has not finished each make the result incomplete.
+//!
+//! Not here: collecting the reports (`report`, `survey`).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,11 +19,11 @@ use crate::membership::decommission::{Reports, leader_of, replicas_of};
 use crate::placement::ClusterLayout;
 use crate::report::ReplicaReport;
 
-/// What is known when the judgement is made.
+/// The input of the check.
 pub(crate) struct Evidence<'a> {
     pub(crate) layout: &'a ClusterLayout,
     pub(crate) reports: &'a Reports,
-    /// The look at all blobs that has to have ended on each node.
+    /// The number of the blob scan that each node must have finished for its blob counts to be fresh.
     pub(crate) scans: &'a BTreeMap<NodeId, u64>,
     /// The nodes that may have had unmerged changes before the reports were made.
     pub(crate) unmerged: &'a [NodeId],
@@ -87,12 +87,15 @@ fn open_replicas(reports: &Reports, group: GroupId) -> BTreeMap<NodeId, &Replica
 
 #[derive(Debug, Default)]
 struct Comparison {
+    /// The log index of the comparison; `None` if no replica has a digest.
     at: Option<u64>,
-    /// `agrees`, `differs`, `behind`.
+    /// The state of each replica: `agrees`, `differs`, or `behind` if it has no digest at that index.
     states: BTreeMap<NodeId, &'static str>,
 }
 
-/// Compares after the entry after which most replicas know their digest; of several such entries, the last one.
+/// Compares the digests at the log index for which most replicas have one, and of several such indexes at the highest.
+///
+/// A digest is right if more than half of the compared replicas have it. Without such a majority, all of them differ.
 fn compare_digests(open: &BTreeMap<NodeId, &ReplicaReport>) -> Comparison {
     let mut at: BTreeMap<u64, BTreeMap<NodeId, Digest>> = BTreeMap::new();
     for (node, replica) in open {
@@ -119,9 +122,11 @@ fn compare_digests(open: &BTreeMap<NodeId, &ReplicaReport>) -> Comparison {
     }
 }
 
+/// Checks one group, and adds its problems to `agreement`.
 fn check_group(evidence: &Evidence<'_>, row: &GroupRow, agreement: &mut Agreement) -> GroupAgreement {
     let group = row.group;
     let leader = leader_of(evidence.reports, group);
+    // The leader knows the actual membership. The directory has only the planned one.
     let voters: BTreeSet<NodeId> =
         leader.map_or_else(|| row.voters.iter().copied().collect(), |leader| leader.voters.clone());
     let learners = leader.map_or_else(
@@ -179,6 +184,7 @@ fn check_group(evidence: &Evidence<'_>, row: &GroupRow, agreement: &mut Agreemen
         let problem = format!("group {group}: the bodies of {count} messages are not on any reachable node");
         mark_inconsistent(agreement, problem);
     }
+    // The failure tolerance is the number of intact voters beyond a quorum.
     let majority = voters.len() as u64 / 2 + 1;
     result.bears_losses = intact_voters.checked_sub(majority);
     if result.bears_losses.is_none() {
@@ -190,7 +196,8 @@ fn check_group(evidence: &Evidence<'_>, row: &GroupRow, agreement: &mut Agreemen
     result
 }
 
-/// Blobs that a replica should have and does not, if that was looked at since the question.
+/// The number of blobs that a replica lacks. `None` until the node has finished the requested scan, and for the
+/// directory.
 fn lacking_blobs(
     evidence: &Evidence<'_>,
     group: GroupId,
@@ -206,7 +213,7 @@ fn lacking_blobs(
     Some(blobs.lacking_here)
 }
 
-/// Notes what is wrong with one replica.
+/// Adds the problems of one replica to `agreement`.
 fn add_replica_problems(
     agreement: &mut Agreement,
     group: GroupId,
@@ -262,7 +269,7 @@ mod tests {
     }
 
     impl Bench {
-        /// One group on three voters and a learner, all whole and the same.
+        /// One group with three voters and a learner. All replicas are identical and have every blob.
         fn new() -> Self {
             let nodes = |ids: &[u64]| ids.iter().copied().map(NodeId).collect::<Vec<_>>();
             let row = GroupRow {
@@ -338,7 +345,7 @@ mod tests {
     #[test]
     fn replicas_are_compared_after_the_same_entry_only() {
         let mut bench = Bench::new();
-        // Further on: the last entry that all know is 128.
+        // Node 3 is ahead, so the last index that all replicas have a digest for is 128.
         bench.replica(3).digests = vec![(64, [1; 4]), (128, [2; 4]), (192, [9; 4])];
         let agreement = bench.check();
         assert!(agreement.agree && agreement.complete);
@@ -432,7 +439,7 @@ mod tests {
         let agreement = bench.check();
         assert!(!agreement.agree && state(&agreement, 1) == "absent");
 
-        // Nobody has them: that is so before every node has looked again, and whoever says it.
+        // Blobs that no node has are reported by any replica, even before its scan has finished.
         for node in [1, 4] {
             let mut bench = Bench::new();
             bench.scans.insert(NodeId(node), 6);
@@ -448,7 +455,7 @@ mod tests {
             assert!(agreement.problems.contains(&told), "{agreement:?}");
         }
 
-        // One that only follows may still be fetching.
+        // A learner may still be fetching.
         let mut bench = Bench::new();
         bench.replica(4).blobs = Some(BlobReport {
             lacking_here: 2,

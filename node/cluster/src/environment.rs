@@ -16,7 +16,7 @@ use transport::{Resolver, Socket};
 /// A listener of any network.
 pub type AnyListener = Box<dyn listener::Listener>;
 
-/// Sockets for the other nodes and for mail programs.
+/// The node's access to the network: sockets for other nodes and for clients, outbound connections, and DNS.
 #[async_trait]
 pub trait Network: Send + Sync + 'static {
     /// The socket on which the node talks to the other nodes.
@@ -25,35 +25,34 @@ pub trait Network: Send + Sync + 'static {
     /// As the system reports them.
     fn cluster_socket(&self, address: SocketAddr) -> io::Result<Socket>;
 
-    /// The socket of an uplink, by which the node talks to other sites. Its datagrams leave by `device` where one is
-    /// named.
+    /// The socket of an uplink, on which the node talks to other sites. It is bound to `device` if one is given.
     ///
     /// # Errors
     /// As the system reports them.
     fn uplink_socket(&self, address: SocketAddr, device: Option<&str>) -> io::Result<Socket>;
 
-    /// A socket for mail programs.
+    /// A listener for clients.
     ///
     /// # Errors
     /// As the system reports them.
     async fn listen(&self, address: SocketAddr) -> io::Result<AnyListener>;
 
-    /// Turns the names of nodes into addresses.
+    /// Resolves the host names of nodes.
     fn resolver(&self) -> Arc<dyn Resolver>;
 
     /// Connections to other domains' mail servers.
     fn outbound(&self) -> Arc<dyn Outbound>;
 
-    /// The same by an uplink: from its address, and by its device where one is named. They fail where that cannot be.
+    /// Connections to other mail servers from an uplink's address and device. They fail if these cannot be bound.
     fn uplink_outbound(&self, source: IpAddr, device: Option<&str>) -> Arc<dyn Outbound>;
 
-    /// DNS for mail to other domains, by these servers; by the system's where none is named.
+    /// The resolver for outbound mail. It asks `servers`, or the system's name servers if the list is empty.
     ///
     /// # Errors
     /// When the resolver cannot be set up.
     fn dns(&self, servers: &[SocketAddr]) -> io::Result<Arc<dyn Dns>>;
 
-    /// The addresses of this machine's interfaces that other machines, or its own programs, can be told.
+    /// The addresses of this machine's interfaces that can be given to other machines or to local programs.
     fn local_addresses(&self) -> Vec<IpAddr> {
         Vec::new()
     }
@@ -81,7 +80,7 @@ pub trait Network: Send + Sync + 'static {
         self.validating_dns(servers, dnssec)
     }
 
-    /// The servers that [`Self::dns`] asks, as far as they have addresses.
+    /// The addresses of the name servers that [`Self::dns`] asks.
     fn name_servers(&self, _configured: &[SocketAddr]) -> Vec<SocketAddr> {
         Vec::new()
     }
@@ -102,18 +101,17 @@ pub trait Network: Send + Sync + 'static {
     }
 }
 
-/// Sizes and intervals.
-/// The defaults are production's; a simulation takes less and does it more often,
-/// so that what is rare there happens in minutes.
+/// Sizes and intervals. The defaults are for production. The simulation uses smaller ones, so that rare events happen
+/// within minutes.
 #[derive(Clone, Debug)]
 pub struct Tuning {
-    /// Octets of a segment of the log.
+    /// The size of a log segment.
     pub log_segment_bytes: u64,
     /// The blob store's sizes.
     pub blobs: BlobConfig,
-    /// Raft's timers and sizes, for a node of this number.
+    /// Makes the Raft configuration for a node.
     pub raft: fn(NodeId) -> raft::Config,
-    /// The rhythm of what a node does by itself.
+    /// The intervals of background maintenance.
     pub intervals: Intervals,
 }
 
@@ -131,15 +129,15 @@ impl Default for Tuning {
 /// The intervals of background maintenance.
 #[derive(Clone, Copy, Debug)]
 pub struct Intervals {
-    /// Between the beginnings of two scrubs of all blobs, by the wall clock.
+    /// Between the starts of two scrubs, by the wall clock.
     pub scrub: Duration,
-    /// Between two collections of what nothing refers to.
+    /// Between two passes of blob garbage collection.
     pub collect: Duration,
-    /// Between two prunings of what is past its time.
+    /// Between two passes that prune expired rows.
     pub prune: Duration,
-    /// How long an attempt at mail to another domain may take; the same on all nodes.
+    /// The timeout of an outbound delivery attempt. It must be the same on all nodes.
     pub relay_attempt: Duration,
-    /// How long a node waits at least before it goes on without the others where it may have missed what they did last.
+    /// The least time that a replica waits before survivor mode, if it may have missed the latest commits.
     pub alone_if_behind: Duration,
 }
 

@@ -76,9 +76,8 @@ pub enum StartError {
     /// The log, the index or the blobs cannot be opened.
     #[error("{0}: {1}")]
     Storage(&'static str, String),
-    /// The index could not be opened in time and was set aside; a thread of this process may be at it for ever. The
-    /// next
-    /// process makes it anew.
+    /// Opening the index timed out, and the index was quarantined. A thread may still hang in it, so only the next
+    /// process can rebuild it.
     #[error("the index was quarantined: {0}; it is rebuilt at the next start")]
     IndexStuck(String),
     /// The cluster port cannot be opened.

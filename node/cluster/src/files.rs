@@ -1,8 +1,7 @@
-//! The node's own small files: who it is, and what it was told when it joined.
+//! The node's small files in the data directory: its identity, and what it must know before it has the directory.
 //!
-//! Each is written whole: to a temporary file, synced, renamed, and the directory synced. Each has a checksum, so that
-//! rot is
-//! not taken for another address, another key, or another place of a node's log.
+//! Invariant: a file is replaced atomically, so after a crash it is either the old or the new one. Values carry a
+//! checksum, so that corruption is not mistaken for another address, key or log position.
 
 use core_types::codec::{self, CodecError};
 use core_types::{Disk, DiskError, DiskErrorKind, NodeId, OpenMode, SiteId};
@@ -17,9 +16,8 @@ pub struct Seed {
     pub nodes: Vec<(NodeId, String, [u8; 32])>,
 }
 
-/// Where the nodes stand, and by which uplinks they are reached, as the directory said last: before this node has the
-/// directory, it has
-/// to find other sites by it.
+/// The topology as the directory last had it. A node needs it to reach other sites before its directory replica is
+/// open.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Places {
     /// The site of each node.
@@ -28,7 +26,7 @@ pub struct Places {
     pub uplinks: Vec<UplinksRow>,
 }
 
-/// What the first start of the first node has to do. The file is there until it is done.
+/// The parameters of a new cluster. The file exists until the first node has finished the bootstrap.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Founding {
     /// The id of the cluster.
@@ -57,10 +55,10 @@ pub enum FileError {
     /// The disk failed.
     #[error(transparent)]
     Disk(#[from] DiskError),
-    /// It does not decode.
+    /// The value cannot be encoded or decoded.
     #[error("{0}: {1}")]
     Damaged(String, CodecError),
-    /// Its bytes are not those that were written.
+    /// The checksum does not match.
     #[error("{0}: corrupt, checksum mismatch")]
     Checksum(String),
 }
@@ -73,20 +71,19 @@ pub const FORMAT: &str = "format";
 pub const SEED: &str = "seed";
 /// [`Places`]
 pub const PLACES: &str = "places";
-/// The keys for what crosses sites, where there are several: a list of [`state::rows::SealKeyRow`].
+/// The site encryption keys, as a list of [`state::rows::SealKeyRow`]. Only a cluster with several sites has the file.
 pub const SEAL_KEYS: &str = "seal.keys";
 /// The `host:port` of each edge, as a list of strings. Needs feature level 8.
 pub const EDGES: &str = "edges";
 /// [`Founding`]
 pub const FOUNDING: &str = "founding";
-/// Empty. It is there from when a node that was removed joins again until its directory is known to be the present one:
-/// what that says of
-/// the removal is old news.
+/// An empty marker. It exists from the rejoin of a removed node until its directory replica has caught up. Meanwhile,
+/// the record of the removal in that replica is ignored.
 pub const RETURNED: &str = "returned";
 
-/// How far the logs of the other nodes were: [`crate::membership::fence`].
+/// The log positions of the other nodes: see [`crate::membership::fence`].
 pub(crate) const REMEMBERED: &str = "remembered";
-/// When message files were last scrubbed, and how far: [`crate::maintenance::scrub`].
+/// The time and progress of the last scrub: see [`crate::maintenance::scrub`].
 pub(crate) const SCRUB: &str = "scrub";
 
 /// Replaces a file atomically and durably.
@@ -124,7 +121,7 @@ pub fn write_sealed(disk: &dyn Disk, path: &str, bytes: &[u8]) -> Result<(), Dis
     write(disk, path, &framed)
 }
 
-/// Reads what [`write_sealed`] wrote; or, of an older program, what it wrote without a checksum.
+/// Reads what [`write_sealed`] wrote, or a file without a checksum from an older version. `None` if it does not exist.
 pub fn read_sealed(disk: &dyn Disk, path: &str) -> Result<Option<Vec<u8>>, FileError> {
     let Some(stored) = read(disk, path)? else {
         return Ok(None);
@@ -138,7 +135,7 @@ pub fn read_sealed(disk: &dyn Disk, path: &str) -> Result<Option<Vec<u8>>, FileE
     }
 }
 
-/// Whether the directory holds what only a node has that once ran.
+/// Whether a node has ever run in this data directory.
 pub fn has_data(disk: &dyn Disk) -> bool {
     ["log", "snapshots", "blobs.journal"]
         .iter()
@@ -168,13 +165,13 @@ pub fn remove(disk: &dyn Disk, path: &str) -> Result<(), DiskError> {
     disk.sync_dir("")
 }
 
-/// Of a value, and of a whole file that has no checksum.
+/// The codec version of a value. It is also the first byte of a file that has no checksum.
 const VERSION: u8 = 1;
-/// Of a file with a checksum. The two differ in more than one bit, so that none becomes the other by rot.
+/// The first byte of a file with a checksum. It differs from [`VERSION`] in two bits, so one flipped bit cannot confuse
+/// them.
 const CHECKSUMMED: u8 = 2;
-/// Octets of the checksum.
 const CHECKSUM_BYTES: usize = 4;
-/// Octets of a small file.
+/// The largest file that is read.
 const BYTES_MAX: u64 = 1 << 20;
 
 #[cfg(test)]

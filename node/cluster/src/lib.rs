@@ -101,8 +101,9 @@ pub struct Cluster {
     fetcher: Fetcher,
     /// The log holds it weakly.
     _blob_sink: Arc<dyn consensus::piggyback::BlobSink>,
-    /// Counts the events after which blobs are checked again.
+    /// Changes when a replica, a membership or a connection does, or when a blob scan is requested.
     replica_changes: watch::Sender<u64>,
+    /// Limits how many groups repair their blobs at a time.
     repair_permits: Semaphore,
     manifest: Manifest,
     manifests: Manifests,

@@ -24,13 +24,13 @@ impl Cluster {
     pub fn start<'a>(self: &'a Arc<Self>, tasks: &'a mut JoinSet<()>) -> BoxFuture<'a, Result<(), StartError>> {
         Box::pin(async move {
             rollback::start(self, tasks).await;
-            // No group votes here before this node has heard whether it was further than its disk says.
+            // No replica may vote before the peers have had a chance to detect that this disk is an old image.
             fence::first_round(self).await;
             tasks.spawn(fence::run(Arc::clone(self)));
-            // Before the first op, which would carry a wrong clock's time.
+            // This precedes the first op, which would otherwise carry the time of a wrong clock.
             clocks::compare(self).await;
             tasks.spawn(clocks::run(Arc::clone(self)));
-            // Before anything that waits for a peer, which would refuse an expired certificate.
+            // This precedes everything that waits for a peer, because peers refuse an expired certificate.
             tasks.spawn(certificate::run(Arc::clone(self)));
             self.open_directory(tasks).await?;
             self.bootstrap(tasks).await?;
@@ -48,7 +48,7 @@ impl Cluster {
                 if self.groups.group(group).is_some() {
                     continue;
                 }
-                // One group that cannot be opened here does not keep the others, nor the front ends, from working.
+                // A group that cannot be opened must not keep the other groups and the front ends from working.
                 if let Err(error) = self.open_group(group, incarnation, MachineKind::Mailbox, tasks).await {
                     self.report_open_error(group, &error);
                 }
@@ -59,9 +59,9 @@ impl Cluster {
             uplinks::spawn_all(self, tasks);
             tasks.spawn(placement::run(Arc::clone(self)));
             maintenance::spawn_all(self, tasks);
-            // Nobody is shown anything before what was done here without the others is known again.
+            // Unmerged islands are restored before any client is served, so that mail from survivor mode stays visible.
             self.survivors.resume_all().await;
-            // Nor does it say before that what it has: it might be removed with it.
+            // Reports start only now. An earlier one would omit those islands, and the node could be removed with them.
             self.transport
                 .register(ServiceId::REPORT, Arc::new(report::ReportService(Arc::clone(self))));
             self.transport
@@ -90,7 +90,7 @@ impl Cluster {
                 replicas
             };
             let Ok(replicas) = tokio::time::timeout(INDEX_TIMEOUT, close).await else {
-                // Nothing was acknowledged on it: the next start finds what a crash would have left.
+                // No acknowledgement depends on the index. The next start recovers it from the log, as after a crash.
                 tracing::error!("timeout while closing the index; the node stops without closing it");
                 return;
             };
@@ -102,7 +102,7 @@ impl Cluster {
         })
     }
 
-    /// Opens the replica of a group and everything that goes with it.
+    /// Opens a group's replica and spawns its tasks. A replica that needs repair is handed to the repair task.
     pub(crate) async fn open_group(
         self: &Arc<Self>,
         group: GroupId,
@@ -135,7 +135,7 @@ impl Cluster {
         }
     }
 
-    /// Starts what goes with a replica for as long as it is here.
+    /// Spawns the tasks that run for as long as the group has a replica on this node.
     pub(crate) fn spawn_group_tasks(self: &Arc<Self>, opened: &Group, kind: MachineKind, tasks: &mut JoinSet<()>) {
         let group = opened.group();
         let store = self.store.clone();
@@ -144,15 +144,16 @@ impl Cluster {
         tasks.spawn(maintenance::copies::run(Arc::clone(self), group));
     }
 
-    /// One group that is not open here does not keep the others from working.
+    /// Records that a group cannot be opened, and logs each new reason once.
     pub(crate) fn report_open_error(&self, group: GroupId, error: &StartError) {
-        // One that is repaired was told of.
+        // A replica under repair has its own log line and health check.
         if !self.repairs.contains(group) && self.health.set_open_error(group, error.to_string()) {
             tracing::error!(%group, %error, "cannot open the group; retrying");
         }
     }
 
-    /// Opens the directory, without which there is nothing to do, and has it repaired first where it needs that.
+    /// Opens the directory's replica. If it needs repair, waits until it is rebuilt and current: a node cannot run
+    /// without it.
     async fn open_directory(self: &Arc<Self>, tasks: &mut JoinSet<()>) -> Result<(), StartError> {
         let group = GroupId::DIRECTORY;
         let kind = MachineKind::Directory;
@@ -170,7 +171,7 @@ impl Cluster {
         }
     }
 
-    /// Hands every group that this node leads to another live voter, so that nobody has to wait for an election.
+    /// Transfers each leadership to another reachable voter, so that clients need not wait for an election.
     async fn transfer_leadership(&self) {
         let led = self.groups.list().into_iter().filter(Group::is_leader);
         let transfers = led.map(|group| async move {
@@ -184,10 +185,9 @@ impl Cluster {
     }
 }
 
-/// How long the blob journal may take to become files when the node stops. What is left is taken up at the next start.
+/// How long a stopping node waits for journaled blobs to be written to their files. The next start writes the rest.
 const STOP_TIMEOUT: Duration = Duration::from_secs(3);
-/// How long a node that stops waits for its index, which may hang: long enough for one write that is only slow, and one
-/// more.
+/// How long a stopping node waits for its index, which may hang. The time covers two slow writes.
 const INDEX_TIMEOUT: Duration = Duration::from_secs(2 * limits::INDEX_WRITE_TIME_MAX.as_secs());
-/// How long a leader may take to hand over.
+/// How long a leadership transfer may take.
 const LEADER_TRANSFER_TIMEOUT: Duration = Duration::from_secs(1);

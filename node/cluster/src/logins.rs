@@ -147,6 +147,7 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
     .await;
 }
 
+/// Saves the table whenever it has changed.
 async fn save_loop(cluster: &Cluster, worker: &Worker) -> Infallible {
     let known = cluster.store.directory().known_logins();
     let mut saved = known.cursor();
@@ -168,7 +169,9 @@ async fn save_loop(cluster: &Cluster, worker: &Worker) -> Infallible {
     }
 }
 
+/// Exchanges changes with the other nodes.
 async fn exchange_loop(cluster: &Cluster, worker: &Worker) -> Infallible {
+    // How far this node has fetched from each peer, and how far it has pushed to each.
     let mut cursors: BTreeMap<NodeId, LoginCursor> = BTreeMap::new();
     let mut pushed: BTreeMap<NodeId, LoginCursor> = BTreeMap::new();
     let mut remote_due = Instant::now();
@@ -187,6 +190,7 @@ async fn exchange_loop(cluster: &Cluster, worker: &Worker) -> Infallible {
                 None => peers.push(node),
             }
         }
+        // Only border nodes ask other sites, unless no border node of this site is reachable.
         let members = &cluster.members;
         let asks_other_sites =
             members.is_border(cluster.identity.node()) || !peers.iter().any(|node| members.is_border(*node));
@@ -196,6 +200,7 @@ async fn exchange_loop(cluster: &Cluster, worker: &Worker) -> Infallible {
                 pushes.push(push(cluster, *node, pushed.get(node).copied().unwrap_or_default()));
             }
             pushed.extend(join_all(pushes).await);
+            // Peers of this site push their changes, so each is asked only until it has answered once.
             peers.retain(|node| cursors.get(node).is_none_or(|cursor| *cursor == LoginCursor::default()));
         }
         if asks_other_sites && remote_due <= Instant::now() {
@@ -210,7 +215,7 @@ async fn exchange_loop(cluster: &Cluster, worker: &Worker) -> Infallible {
     }
 }
 
-/// Sends a node the changes after `cursor`; returns how far it got.
+/// Sends a node the changes after `cursor`. Returns the cursor for the next round.
 async fn push(cluster: &Cluster, node: NodeId, mut cursor: LoginCursor) -> (NodeId, LoginCursor) {
     loop {
         let (logins, next) = cluster.store.directory().known_logins().changes(cursor, PAGE_ENTRIES);
@@ -227,7 +232,7 @@ async fn push(cluster: &Cluster, node: NodeId, mut cursor: LoginCursor) -> (Node
     }
 }
 
-/// Merges a node's changes; returns how far it got. After an error the next round goes on from there.
+/// Fetches and merges a node's changes after `cursor`. Returns the cursor for the next round, also after an error.
 async fn fetch(cluster: &Cluster, node: NodeId, mut cursor: LoginCursor) -> (NodeId, LoginCursor) {
     let class = match cluster.transport.is_remote(node) {
         true => Class::Bulk,
@@ -274,7 +279,7 @@ enum LoginFileError {
     Stopping,
 }
 
-/// The table is larger than [`files`] allows: its codec form, then the CRC-32C of that.
+/// Writes the table in its codec form, followed by a CRC-32C. It can be larger than [`files::write_value`] allows.
 fn write(disk: &dyn Disk, logins: &[KnownLogin]) -> Result<(), LoginFileError> {
     let mut bytes = codec::encode(VERSION, logins, FILE_BYTES_MAX)?;
     bytes.extend(crc32c::crc32c(&bytes).to_le_bytes());
@@ -300,11 +305,11 @@ fn read(disk: &dyn Disk) -> Result<Vec<KnownLogin>, LoginFileError> {
 const FILE: &str = "logins";
 /// A full table has less than 10 MB.
 const FILE_BYTES_MAX: u64 = 16 << 20;
-/// Of the messages and the file.
+/// The codec version of the messages and of the file.
 const VERSION: u8 = 1;
 /// Entries or bans in one response.
 const PAGE_ENTRIES: usize = 4096;
-/// How often the nodes of this site are asked, and the table is looked at for saving.
+/// Between two exchanges within the site, and between two checks for unsaved changes.
 const INTERVAL: Duration = Duration::from_secs(1);
 /// How often other sites are asked.
 const REMOTE_INTERVAL: Duration = Duration::from_secs(30);

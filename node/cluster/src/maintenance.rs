@@ -32,15 +32,15 @@ use crate::membership::watch::Removal;
 use crate::placement::closed::ClosedReplicas;
 use crate::placement::reachability::Reachability;
 
-/// What was found last.
+/// The latest findings of the background tasks, for reports, health checks and metrics.
 #[derive(Debug, Default)]
 pub struct Health {
     findings: Mutex<Findings>,
-    /// For how long nodes have not been reached.
+    /// How long each node has been unreachable.
     pub(crate) reachability: Reachability,
     /// Which replicas are closed, and for how long.
     pub(crate) closed: ClosedReplicas,
-    /// Whether this node is a member still.
+    /// Set once this node has been removed from the cluster.
     pub removal: Removal,
     /// How far the voters have confirmed this node's blobs, while it leaves.
     pub(crate) handover: crate::membership::handover::Progress,
@@ -51,9 +51,9 @@ pub struct Health {
     pub scrub: Arc<scrub::LastScrub>,
     /// The renewal of this node's cluster certificate.
     pub certificate: crate::certificate::Renewal,
-    /// What this node and its peers say of their disks and their speed.
+    /// The health reports of this node and its peers.
     pub vitals: vitals::Reports,
-    /// Of mirrors.
+    /// The state of the mirrors that concern this site.
     pub mirrors: crate::sites::Mirrors,
 }
 
@@ -228,7 +228,7 @@ pub(crate) fn spawn_all(cluster: &Arc<Cluster>, tasks: &mut JoinSet<()>) {
     tasks.spawn(async move { store.run_spool().await });
 }
 
-/// Returns, with the reason, when a sync failed.
+/// Waits until a sync of the data directory fails, and returns the error. The node must then stop (I30).
 pub fn watch_syncs(cluster: &Arc<Cluster>) -> BoxFuture<'_, String> {
     Box::pin(async move {
         tokio::select! {
@@ -241,12 +241,12 @@ pub fn watch_syncs(cluster: &Arc<Cluster>) -> BoxFuture<'_, String> {
     })
 }
 
-/// Fetches blobs that turned out to be wrong.
+/// Replaces each blob that a read or the scrub found corrupt with a copy from another node.
 async fn refetch_corrupt_blobs(cluster: Arc<Cluster>) {
     let worker = cluster.workers.register("blob-refetch");
     let (sender, mut corrupt) = mpsc::channel(REFETCH_WAITING_MAX);
     cluster.store.blobs().set_corrupt_hook(Arc::new(move |blob| {
-        // Full: the scrubber or the next comparison finds it again.
+        // If the channel is full, the scrub or the next blob comparison finds the blob again.
         let _ = sender.try_send(blob);
     }));
     while let Some(blob) = corrupt.recv().await {
@@ -261,10 +261,11 @@ async fn refetch_corrupt_blobs(cluster: Arc<Cluster>) {
     }
 }
 
-/// On a full disk, garbage is collected so many times as often.
+/// On a full disk, garbage is collected this many times as often.
 const FULL_DISK_COLLECTIONS: u32 = 10;
 
-/// Removes blobs that nothing refers to, only while every group of the node is open and well.
+/// Deletes unreferenced blobs, but only while this node knows every reference (I28): all of its groups are open, caught
+/// up and consistent, and nothing waits for a merge.
 async fn collect_garbage(cluster: Arc<Cluster>) {
     let worker = cluster.workers.register("blob-gc");
     loop {
@@ -346,7 +347,7 @@ async fn has_no_placement(cluster: &Cluster) -> bool {
         })
 }
 
-/// Lets the groups that this node leads forget what is past its time.
+/// Prunes expired rows in the groups that this node leads.
 async fn prune(cluster: Arc<Cluster>) {
     let worker = cluster.workers.register("prune");
     loop {
@@ -381,9 +382,8 @@ async fn sync_manifest(cluster: Arc<Cluster>) {
     }
 }
 
-/// Keeps a connection to every member, also to those with whom there is nothing to talk about just now: who is reached
-/// is
-/// shown in `status`, and a relay has to be there before it is needed.
+/// Keeps a connection to every member, even without traffic. `status` shows which nodes are reachable, and a relay
+/// between two nodes must exist before it is needed.
 async fn keep_connections(cluster: Arc<Cluster>) {
     let worker = cluster.workers.register("connections");
     loop {
@@ -395,7 +395,7 @@ async fn keep_connections(cluster: Arc<Cluster>) {
     }
 }
 
-/// Has groups that keep old segments of the log from being let go make a snapshot.
+/// Makes the groups that hold on to old log segments take a snapshot, so that the segments can be deleted.
 async fn compact_log(cluster: Arc<Cluster>) {
     let worker = cluster.workers.register("log-compaction");
     loop {
@@ -405,9 +405,9 @@ async fn compact_log(cluster: Arc<Cluster>) {
     }
 }
 
-/// How long a confirmation by the majority may take.
+/// The timeout of a read barrier.
 const BARRIER_TIMEOUT: Duration = Duration::from_secs(5);
-/// Damaged blobs that wait to be fetched.
+/// The most corrupt blobs that wait to be fetched.
 const REFETCH_WAITING_MAX: usize = 1024;
 /// Rows of one pruning op.
 const PRUNE_ROWS: u32 = 1000;
@@ -415,9 +415,9 @@ const PRUNE_ROWS: u32 = 1000;
 const PRUNE_PAUSE: Duration = Duration::from_millis(50);
 /// Between two syncs of the manifests.
 const MANIFEST_SYNC_EVERY: Duration = Duration::from_secs(5);
-/// Between two looks at the connections.
+/// Between two checks of the connections.
 const CONNECTIONS_POLL: Duration = Duration::from_secs(1);
-/// Between two looks at the size of the log.
+/// Between two checks of the log's size.
 const LOG_POLL: Duration = Duration::from_secs(30);
-/// Segments of the log that may stand before snapshots are asked for.
+/// The log may have this many segments before snapshots are requested.
 const LOG_SEGMENTS_KEPT: usize = 4;

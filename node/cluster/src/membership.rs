@@ -1,4 +1,4 @@
-//! Cluster membership: who the members are, and how nodes join, are fenced and leave.
+//! Cluster membership: the member list, and how nodes join, are checked for rollback, and leave.
 
 pub(crate) mod decommission;
 pub(crate) mod fence;

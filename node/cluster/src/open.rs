@@ -34,19 +34,19 @@ pub struct ShutdownGuard {
 
 impl Drop for ShutdownGuard {
     fn drop(&mut self) {
-        // Services hold the transport, and it holds them.
+        // The services and the transport hold each other, and this breaks the cycle.
         self.transport.abandon();
-        // So do gateways and edges, and its resolver holds those.
+        // The gateways and edges hold the transport too, and its resolver holds them.
         self.uplinks.set_gateways(Vec::new());
         self.uplinks.set_edges(Vec::new());
     }
 }
 
 impl Cluster {
-    /// Opens what the data directory holds. No group takes part in anything yet.
+    /// Opens the data directory and the transport. No replica is open yet.
     ///
     /// # Errors
-    /// [`StartError`]; nothing runs then.
+    /// [`StartError`]. Nothing keeps running after an error.
     pub fn open(
         config: Config,
         environment: Environment,
@@ -196,9 +196,8 @@ fn load_identity(disk: &dyn Disk, data_dir: &Path) -> Result<NodeIdentity, Start
     }
 }
 
-/// The nodes that this one was told of. A damaged list is as good as none: the directory's replica has them too, and
-/// the list
-/// is written again from it.
+/// Loads the saved member list. A corrupt list counts as empty, because it is written again from the directory's
+/// replica.
 fn load_seed(disk: &dyn Disk) -> Result<Seed, StartError> {
     let none = Seed { nodes: Vec::new() };
     match files::read_value(disk, SEED) {
@@ -211,9 +210,8 @@ fn load_seed(disk: &dyn Disk) -> Result<Seed, StartError> {
     }
 }
 
-/// The other nodes, as far as they are known without the directory. Its replica says where they stand, too: of that,
-/// what cannot be read
-/// is as good as nothing.
+/// Loads what is known of the members before the directory is open. An unreadable topology counts as empty, because the
+/// directory has it too.
 fn load_members(node: NodeId, disk: &dyn Disk) -> Result<Members, StartError> {
     let places: Places = files::read_value(disk, PLACES).ok().flatten().unwrap_or_default();
     let members = Members::from_seed(node, &load_seed(disk)?, &places);
@@ -267,7 +265,7 @@ fn open_log(
         .map_err(|error| StartError::Storage("log", error.to_string()))
 }
 
-/// The messages on this node, what is said of them in plain text, and those that no group could take yet.
+/// Opens the blob store, the manifest and the spool.
 async fn open_message_stores(
     config: BlobConfig,
     disk: &Arc<dyn Disk>,
@@ -285,7 +283,7 @@ async fn open_message_stores(
     ))
 }
 
-/// The disk, of which no failed sync goes unheard, whoever made the call.
+/// Wraps the disk so that every failed sync is reported on the returned channel, whoever made the call (I30).
 fn watch_sync_failures(disk: Arc<dyn Disk>) -> (Arc<dyn Disk>, watch::Sender<Option<String>>) {
     let sync_failure = watch::Sender::new(None);
     let sender = sync_failure.clone();
@@ -293,7 +291,7 @@ fn watch_sync_failures(disk: Arc<dyn Disk>) -> (Arc<dyn Disk>, watch::Sender<Opt
     (Arc::new(WatchedDisk::new(disk, Box::new(on_failure))), sync_failure)
 }
 
-/// Has the mail store answer other nodes.
+/// Registers the services through which other nodes use this node's blobs, spool and mail store.
 fn register_store_services(store: &MailStore, transport: &Transport) {
     let blobs = BlobService::new(store.blobs().clone()).with_references(mailstore::references_of(store.groups()));
     transport.register(ServiceId::BLOB, Arc::new(blobs));
@@ -301,7 +299,7 @@ fn register_store_services(store: &MailStore, transport: &Transport) {
     transport.register(ServiceId::STORE, Arc::new(RemoteService(store.clone())));
 }
 
-/// The groups, none of them open yet. Nothing of theirs passes to or from a node that was not heard.
+/// Creates the set of groups, with no replica open yet. All their Raft traffic passes through the rollback fence.
 fn open_groups(
     config: raft::Config,
     dependencies: raft::Dependencies,

@@ -1,14 +1,13 @@
-//! Where replicas are to be, and how groups get there.
+//! Placement: decides which nodes hold each group's replicas, and changes the memberships to match.
 //!
-//! One node of each site *plans* ([`planner`]): it writes for each group which nodes vote and which only follow. The
+//! One node of each site *plans* ([`planner`]): it writes each group's wanted voters and learners to the directory. The
 //! leader of each group *reconciles* ([`steps`]): it adds learners, waits until they have caught up and verified their
-//! blobs
-//! (`CaughtUp` in the log), and exchanges voters one at a time. Who was removed from the cluster leaves its groups.
-//! A node drops its surplus replicas itself ([`retire`]).
+//! blobs (`CaughtUp`), and exchanges one voter at a time. It also drops nodes that were removed from the cluster, and
+//! assigns slots. A node deletes its own surplus replicas ([`retire`]).
 //!
-//! Invariant: whoever acts has first made sure that it knows the newest plan. But a site that is cut off from the
-//! directory gives a voter
-//! that was repaired its place back by the plan that it has ([`steps::only_restores`]).
+//! Invariant: a plan is written, and a membership changed, only after the directory's quorum has confirmed the plan on
+//! which that rests. The one exception lets a site that is cut off from the directory restore a rebuilt voter
+//! ([`steps::only_restores`]).
 
 pub(crate) mod closed;
 pub(crate) mod plan;
@@ -43,31 +42,31 @@ use crate::{Cluster, report};
 /// Entries that a learner may be behind and still be made a voter.
 const LAG_MAX: u64 = 64;
 
-/// What the directory says of nodes and groups.
+/// The cluster's nodes, groups and mirrors, as of one read of the directory.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ClusterLayout {
     pub(crate) nodes: Vec<NodeRow>,
     pub(crate) duties: BTreeMap<NodeId, NodeDuty>,
     pub(crate) groups: Vec<GroupRow>,
-    /// Mailbox groups that have not begun yet.
+    /// Mailbox groups that are not bootstrapped yet.
     pub(crate) unbootstrapped: BTreeSet<GroupId>,
     pub(crate) mirrors: Vec<(MirrorRow, GroupRow)>,
     pub(crate) pinned: BTreeSet<GroupId>,
     pub(crate) removed: BTreeSet<NodeId>,
-    /// Those of them that were removed so long ago that nothing of theirs matters any more.
+    /// The removed nodes whose slots may be reused, because clients no longer remember their UIDs.
     pub(crate) forgotten: BTreeSet<NodeId>,
     /// Groups that were recovered from one node.
     pub(crate) recovered: Vec<RecoveredGroupRow>,
-    /// `None` for never.
+    /// How long a node may be unreachable before its replicas are replaced; `None` means never.
     pub(crate) replace_after: Option<Duration>,
-    /// The feature level limits the replicas of a mailbox group at each site.
+    /// Whether the feature level limits the replicas of a mailbox group at each site.
     pub(crate) limits_replicas: bool,
     pub(crate) front_only: BTreeSet<NodeId>,
     pub(crate) failure_domains: BTreeMap<NodeId, String>,
 }
 
 impl ClusterLayout {
-    /// As this node's replica of the directory has it.
+    /// Reads the local replica of the directory, which may lag.
     pub(crate) async fn read(cluster: &Cluster) -> Result<Self, ClusterError> {
         let now = cluster.clock.now();
         let read = cluster.store.directory().query(|reader| {
@@ -105,7 +104,7 @@ impl ClusterLayout {
         Ok(read.await?)
     }
 
-    /// The newest that the directory's majority has.
+    /// Reads after a read barrier. Fails if the directory has no quorum.
     pub(crate) async fn read_confirmed(cluster: &Cluster) -> Result<Self, ClusterError> {
         cluster.store.directory().confirm().await?;
         Self::read(cluster).await
@@ -120,10 +119,11 @@ impl ClusterLayout {
         leaving.map(|(node, _)| *node).collect()
     }
 
+    /// The nodes that may stop voting before the other voters have verified their blobs.
     fn forced(&self) -> BTreeSet<NodeId> {
         let is_forced = |duty: &NodeDuty| matches!(duty, NodeDuty::Leaving { forced: true, .. });
         let forced = self.duties.iter().filter(|(_, duty)| is_forced(duty));
-        // Nothing is to be had from those that were removed.
+        // A removed node can supply no blob, so waiting would gain nothing.
         forced
             .map(|(node, _)| *node)
             .chain(self.removed.iter().copied())
@@ -181,15 +181,15 @@ impl ClusterLayout {
     }
 }
 
-/// Whether a node was removed so long ago that its slots may be another's: nobody remembers a UID that it gave alone.
+/// Whether a node was removed so long ago that no client remembers a UID that it assigned in survivor mode.
 fn is_forgotten(row: &RemovedNodeRow, now: UnixMillis) -> bool {
     let memory = u64::try_from(DELIVERY_MEMORY.as_millis()).unwrap_or(u64::MAX);
     row.removed.saturating_add(memory) < now
 }
 
-/// The nodes whose slots are freed. A removed node may still rejoin and merge, so its slot is taken only when a
-/// `wanted`
-/// node would get none otherwise, and only once clients have `forgotten` the UIDs that it gave.
+/// The nodes whose slots are to be freed: all that are `unused`, and as few of the `forgotten` ones as needed.
+///
+/// A removed node may still rejoin and merge, so its slot is taken only if a `wanted` node would otherwise get none.
 fn slots_to_free(
     slots: &BTreeSet<NodeId>,
     wanted: &BTreeSet<NodeId>,
@@ -203,23 +203,24 @@ fn slots_to_free(
     unused
 }
 
-/// Up to where in the log of a group a node that is to vote has to have everything, as its leader has asked for it.
+/// For each learner that is planned as a voter, the log index that its `CaughtUp` must reach. The index is fixed when
+/// the leader first sees the plan, so that the target does not move with new mail.
 #[derive(Debug, Default)]
 struct CatchUpTargets(BTreeMap<(GroupId, NodeId), u64>);
 
 impl CatchUpTargets {
-    /// The index that was asked for first; `now` when nothing was.
+    /// The node's target. The first call sets it to `now`.
     fn index(&mut self, group: GroupId, node: NodeId, now: u64) -> u64 {
         *self.0.entry((group, node)).or_insert(now)
     }
 
-    /// Forgets what is not asked any more.
+    /// Drops the group's targets for all nodes but these.
     fn retain(&mut self, group: GroupId, joining: &BTreeSet<NodeId>) {
         self.0.retain(|(of, node), _| *of != group || joining.contains(node));
     }
 }
 
-/// Plans and reconciles for ever.
+/// Runs the planner, reconciles the groups that this node leads, and balances the leaderships.
 pub(crate) async fn run(cluster: Arc<Cluster>) {
     let worker = cluster.workers.register("placement");
     let targets = tokio::sync::Mutex::new(CatchUpTargets::default());
@@ -264,7 +265,7 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
     }
 }
 
-/// Has a learner that is to vote verify its blobs now, instead of at its next comparison.
+/// Wakes blob repair when this node is newly planned as a voter, so that it verifies its blobs at once.
 fn wake_new_voters(cluster: &Cluster, before: &ClusterLayout, now: &ClusterLayout) {
     let votes = |row: &&GroupRow| row.voters.contains(&cluster.identity.node());
     let is_new = |row: &GroupRow| before.group(row.group).filter(votes).is_none();
@@ -294,6 +295,7 @@ async fn round(
     futures_util::future::join_all(steps).await;
 }
 
+/// Transfers each group that this node leads to its preferred leader, unless that node is less healthy.
 async fn spread_leaders(cluster: &Cluster, layout: &ClusterLayout, last: &mut Instant) {
     let leaving = layout.leaving();
     let site = cluster.identity.site();
@@ -321,6 +323,7 @@ async fn spread_leaders(cluster: &Cluster, layout: &ClusterLayout, last: &mut In
         let voters = group.membership().voters;
         let preferred = match balanced.get(&group.group()) {
             Some(node) if voters.contains(node) => Some(*node),
+            // The balanced leader is not a voter yet. Keep the leadership until it is.
             Some(_) if !is_leaving => None,
             _ => preferred_leader(group.group(), &voters, &leaving),
         };
@@ -333,10 +336,10 @@ async fn spread_leaders(cluster: &Cluster, layout: &ClusterLayout, last: &mut In
     }
 }
 
-/// Hands a group over to the voter that should lead it, when that one is up and has everything.
+/// Transfers the leadership to `preferred`, if that node is connected and has the whole log.
 async fn transfer_leadership(cluster: &Cluster, group: &Group, preferred: NodeId) {
     let status = group.status();
-    // An idle group's dead voter has no lag either.
+    // In an idle group, a dead voter has no lag either, so the connection is checked too.
     let peers = cluster.transport.peers_status();
     let is_connected = peers.iter().any(|peer| peer.node == preferred && peer.connected);
     if preferred == cluster.identity.node() || status.lag.get(&preferred) != Some(&0) || !is_connected {
@@ -347,7 +350,7 @@ async fn transfer_leadership(cluster: &Cluster, group: &Group, preferred: NodeId
     }
 }
 
-/// One step of a group towards its placement.
+/// Takes one step from a group's current membership towards its plan. Runs on the group's leader.
 async fn reconcile(
     cluster: &Cluster,
     group: &Group,
@@ -357,10 +360,11 @@ async fn reconcile(
     let id = group.group();
     let Some(row) = layout.group(id) else { return Ok(()) };
     if group.incarnation() > row.incarnation {
+        // The group was recovered, and the directory has to record that before it can plan for it.
         return incarnations::record_incarnation(cluster, group).await;
     }
     if group.incarnation() < row.incarnation {
-        // The plan is that of a later life. This one ends within a moment.
+        // The plan is for a later incarnation, which is about to replace this one.
         return Ok(());
     }
     let membership = group.membership();
@@ -380,11 +384,12 @@ async fn reconcile(
     let mut departed: BTreeSet<NodeId> = learners
         .filter(|node| layout.removed.contains(node) || was_mirror(node) || has_left(node))
         .collect();
+    // The read barrier is paid only if the membership is about to change.
     let is_quiet = matches!(step, Step::Done | Step::Wait(_)) && new.is_empty() && departed.is_empty();
     if !is_quiet {
         match ClusterLayout::read_confirmed(cluster).await {
             Ok(newest) if newest.group(id) == Some(row) => {}
-            // The plan is another one by now.
+            // The plan has changed. The next round uses the new one.
             Ok(_) => return Ok(()),
             Err(_) if row.site.is_some() && steps::only_restores(&step, &membership.voters, &row.voters) => {
                 if matches!(step, Step::Voters(_)) {
@@ -450,9 +455,8 @@ async fn assign_slots(cluster: &Cluster, group: GroupId, nodes: Vec<NodeId>) -> 
     Ok(())
 }
 
-/// Those of these nodes that confirm that they have deleted their replica. Their islands are merged, so the group's
-/// UIDs
-/// are above all that they announced, and another node can use their slot.
+/// The nodes among these that confirm that they have deleted their replica. Their islands are merged, so the group's
+/// UIDs are above all that they announced, and their slots can be reused (U1).
 async fn retired_nodes(cluster: &Cluster, group: GroupId, nodes: Vec<NodeId>) -> Vec<NodeId> {
     let ask = |node: NodeId| async move {
         (cluster.transport.is_reachable(node) && report::has_retired(cluster, node, group).await).then_some(node)
@@ -461,9 +465,10 @@ async fn retired_nodes(cluster: &Cluster, group: GroupId, nodes: Vec<NodeId>) ->
     answers.into_iter().flatten().collect()
 }
 
-/// What the log of a group says of its replicas.
+/// What a group's own state records about its replicas.
 #[derive(Debug, Default)]
 pub(crate) struct Replicas {
+    /// The nodes that have a slot.
     pub(crate) slots: BTreeSet<NodeId>,
     rows: BTreeMap<NodeId, ReplicaRow>,
 }
@@ -486,12 +491,13 @@ impl Replicas {
         Ok(read.await?)
     }
 
-    /// Up to which entry a replica has everything and has verified every blob; 0 for never.
+    /// The log index of a replica's latest `CaughtUp`; 0 if it has none.
     pub(crate) fn caught_up(&self, node: NodeId) -> u64 {
         self.rows.get(&node).map_or(0, |row| row.caught_up)
     }
 }
 
+/// Gathers what the leader knows, and has [`steps::next`] choose the step.
 async fn next_step(
     cluster: &Cluster,
     group: &Group,
@@ -533,16 +539,16 @@ async fn next_step(
     })
 }
 
-/// Whether a learner may vote: it has caught up since it became a member and was asked to, and still has. What it had
-/// when it
-/// was a member the last time says nothing, since it may have begun anew.
+/// Whether a learner may be promoted: its `CaughtUp` reaches the index `needed`, and it does not lag.
+///
+/// A `CaughtUp` from an earlier membership proves nothing, because the replica may have been rebuilt since.
 fn may_vote(caught_up: u64, needed: u64, lag: Option<u64>) -> bool {
     caught_up > 0 && caught_up >= needed && lag.is_some_and(|lag| lag <= LAG_MAX)
 }
 
 /// Between two attempts to spread the leaders. A node that has just returned first gets its log.
 const SPREAD_INTERVAL: Duration = Duration::from_secs(10);
-/// The same on a node that is being drained.
+/// The same interval on a node that is being drained.
 const DRAIN_SPREAD_INTERVAL: Duration = Duration::from_secs(1);
 /// A group frees the slots of retired replicas once more than these are taken. The rest is room for removed nodes.
 const SLOTS_KEPT: usize = 16;

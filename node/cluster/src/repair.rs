@@ -1,11 +1,9 @@
-//! Replicas of this node that cannot go on: which they are, and having them repaired from the others until they are
-//! well.
+//! Replica repair: tracks this node's failed replicas, and retries their reset until it succeeds.
 //!
-//! A replica that needs it takes no part in its group. One that is repaired begins empty, and comes back as any new
-//! replica
-//! does: the placement adds it, it catches up, and it votes again.
+//! Invariant: a failed replica takes no part in its group. After the reset it is empty and returns like any new
+//! replica: placement adds it as a learner, it catches up, and it is promoted.
 //!
-//! Not here: how a replica is repaired, and why that is safe (`raft`).
+//! Not here: the reset itself (`raft`), and why it is safe (`docs/design/invariants.md`).
 
 pub mod incarnations;
 pub mod rollback;
@@ -37,9 +35,9 @@ pub struct Repairs {
 #[derive(Clone, Debug)]
 struct RepairState {
     failed: FailedReplica,
-    /// It was open when it was found: what attends to its group goes on with the new replica.
+    /// The replica failed while it was open, so its group's tasks are running and will continue with the new replica.
     has_tasks: bool,
-    /// Why it did not work the last time.
+    /// Why the last attempt failed.
     last_error: Option<String>,
     /// When the status begins to show it.
     reported_from: Instant,
@@ -55,7 +53,7 @@ impl Repairs {
         self.salvaged_count.load(Ordering::Acquire)
     }
 
-    /// A replica was found that cannot go on, while it was open or when it was to be opened.
+    /// Registers a replica that failed, while it was open or on opening. The first reason is kept.
     pub(crate) fn add(&self, failed: FailedReplica, was_open: bool) {
         let mut repairs = self.lock();
         let group = failed.group;
@@ -73,8 +71,8 @@ impl Repairs {
         });
     }
 
-    /// A node that once lost its log cannot prove that it never voted in a group, so each new replica starts with a
-    /// repair. That is a problem only if it lasts.
+    /// Registers an empty replica. A node that once lost its log cannot prove that it never voted in a group, so each
+    /// of its new replicas starts with a repair. The status shows that only if it lasts.
     pub(crate) fn add_empty(&self, failed: FailedReplica) {
         tracing::info!(group = %failed.group, reason = failed.reason, "an empty replica is reset before it joins");
         self.lock().entry(failed.group).or_insert_with(|| RepairState {
@@ -96,11 +94,12 @@ impl Repairs {
         all
     }
 
-    /// Its replica is open again; gives whether its group is attended to already.
+    /// Ends a repair. Returns whether the group's tasks are running already.
     fn mark_healthy(&self, group: GroupId) -> bool {
         self.lock().remove(&group).is_some_and(|state| state.has_tasks)
     }
 
+    /// Records why a repair failed, and logs each new reason once.
     fn set_error(&self, group: GroupId, error: &RepairError) {
         let error = error.to_string();
         if let Some(state) = self.lock().get_mut(&group)
@@ -123,7 +122,7 @@ impl Repairs {
         }
     }
 
-    /// The groups concerned, each with what is wrong and what becomes of it.
+    /// The groups under repair, each with the cause and the state of the repair.
     pub fn all(&self) -> Vec<(GroupId, String)> {
         let text = |state: &RepairState| {
             let reason = &state.failed.reason;
@@ -143,7 +142,7 @@ impl Repairs {
     }
 }
 
-/// Repairs for ever.
+/// Attempts every pending repair in each round.
 pub(crate) async fn run(cluster: Arc<Cluster>) {
     let worker = cluster.workers.register("replica-repair");
     let mut group_tasks = JoinSet::new();
@@ -172,12 +171,12 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
 
 /// A replica that is open again.
 enum Repaired {
-    /// Nobody attends to its group yet.
+    /// The caller has to spawn the group's tasks.
     NeedsTasks(Group),
     HasTasks,
 }
 
-/// Repairs one replica that could not be opened, and returns when it is open.
+/// Retries a group's repair until it is no longer pending. Returns the new replica if its tasks have to be spawned.
 pub(crate) async fn until_open(cluster: &Arc<Cluster>, group: GroupId) -> Option<Group> {
     loop {
         let failed = cluster
@@ -192,17 +191,16 @@ pub(crate) async fn until_open(cluster: &Arc<Cluster>, group: GroupId) -> Option
     }
 }
 
-/// Returns once a group that was repaired shows what the others have. It reads its log from the beginning: what it says
-/// before it has all of it was
-/// true once. It may have to be repaired more than once for that, and a disk that goes on refusing closes it, and it is
-/// opened again.
+/// Waits until a rebuilt replica passes a read barrier. Before that it replays the log, and shows outdated states.
+///
+/// The replica may fail again meanwhile, as on a disk that keeps refusing writes. It is then repaired again.
 pub(crate) async fn until_current(cluster: &Arc<Cluster>, group: GroupId) {
     while cluster.groups.read_barrier(group, CURRENT_POLL).await.is_err() {
         let replicas = cluster.groups.failed_replicas().into_iter();
         for failed in replicas.filter(|failed| failed.group == group) {
             cluster.repairs.add(failed, true);
         }
-        // What attends to it goes on with the new one.
+        // The group's tasks continue with the new replica.
         until_open(cluster, group).await;
         tokio::time::sleep(CURRENT_POLL).await;
     }
@@ -225,9 +223,9 @@ async fn try_repair(cluster: &Arc<Cluster>, failed: &FailedReplica) -> Result<Re
     }
 }
 
-/// Between two looks whether a repaired replica has everything, and how long each takes.
+/// The timeout of each read barrier on a rebuilt replica, and the pause between two.
 const CURRENT_POLL: Duration = Duration::from_millis(500);
-/// Between two looks for a replica that is ailing.
+/// Between two checks whether the start is blocked.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How long the reset of an empty replica may take unreported.
 const EMPTY_GRACE: Duration = Duration::from_secs(10);

@@ -1,6 +1,9 @@
-//! What every node says of its replicas: asked of all, put together for an administrator.
+//! The report service: the requests through which one node inspects another, and their typed wrappers.
 //!
-//! Not here: what follows from it (`agreement`, `departure`); the shapes that people see (`admin_types`).
+//! A node of an older version refuses a request that it does not know with `RequestError::Unknown`. Each wrapper
+//! decides what that means. Variants and fields are part of the released wire format.
+//!
+//! Not here: evaluating the reports (`consistency`, `membership::decommission`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -21,10 +24,10 @@ use crate::placement::{Replicas, retire};
 use crate::upgrade::NodeVersion;
 use crate::uplinks::{self, Link, PathInfo, Waiting};
 
-/// What is asked.
+/// A request for information about the receiving node.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 enum Request {
-    /// Everything; with `afresh`, all blobs are to be looked at once more, in the background.
+    /// The state of all its replicas. With `rescan`, it also starts a blob scan in the background.
     Report {
         #[serde(rename = "afresh")]
         rescan: bool,
@@ -35,19 +38,19 @@ enum Request {
     Closed,
     /// What its spool holds.
     Spool,
-    /// How many files of its spool are damaged and set aside.
+    /// The number of corrupt spool files that it has quarantined.
     SetAside,
-    /// How much it did without majorities that is not merged.
+    /// The number of its changes from survivor mode or a recovery that are unmerged, or were merged a moment ago.
     Alone,
-    /// Whether it knows that it is to leave.
+    /// Whether it knows that it is being drained.
     Leaving,
-    /// Its connections to other sites.
+    /// Its network paths to other sites, in the form that older versions know.
     Ways,
-    /// Has one of its uplinks rest for so long.
+    /// Drains one of its uplinks for this time.
     Rest { uplink: String, time: Duration },
-    /// Its uplinks that rest.
+    /// Its drained uplinks.
     Resting,
-    /// Its paths to other sites, and how each is.
+    /// Its links to other sites, with their states.
     Links,
     /// The mail for other sites in its queues.
     Waiting,
@@ -55,7 +58,7 @@ enum Request {
     Version,
     /// The time by its system clock.
     Time,
-    /// Has it continue to confirm its blobs with the voters of these groups.
+    /// Continues the confirmation of its blobs with the voters of these groups.
     Handover { groups: Vec<GroupId> },
     /// The voters of its groups.
     Voters,
@@ -68,9 +71,9 @@ enum Request {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 enum Response {
     Report(NodeReport),
-    /// After which entry, when it is known.
+    /// The applied index of the digests, unless it changed during the read, and the digests.
     Mailboxes(Option<u64>, Vec<MailboxDigest>),
-    /// Each with for how long.
+    /// Each closed replica, with how long it has been closed.
     Closed(Vec<(GroupId, Duration)>),
     Spool(SpoolReport),
     SetAside(u64),
@@ -111,26 +114,26 @@ impl Protocol for ReportProtocol {
     const REQUEST_BYTES_MAX: u64 = 1024;
 }
 
-/// What a node says of its replicas.
+/// A node's report on its replicas.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct NodeReport {
     pub(crate) node: NodeId,
     pub(crate) replicas: Vec<ReplicaReport>,
-    /// Replicas that should be here and could not be opened; why.
+    /// The replicas that failed to open or are under repair, with the reason.
     pub(crate) not_opened: Vec<(GroupId, String)>,
-    /// The last look at the blobs of all groups that has ended.
+    /// The latest blob scan that all its mailbox groups have finished.
     #[serde(rename = "last_look")]
     pub(crate) finished_scan: u64,
-    /// The look that was wanted last: once it has ended, what is said of blobs is younger than the question.
+    /// The latest blob scan that was requested. Once it has finished, the blob counts are newer than that request.
     #[serde(rename = "wanted_look")]
     pub(crate) requested_scan: u64,
-    /// Of the answers to questions of their own; `None` when there were none.
+    /// This and the following fields come from separate requests. `None` if the node did not answer them.
     #[serde(skip)]
     pub(crate) spool: Option<SpoolReport>,
-    /// Changes that it made without a majority, and that are not merged; `None` when it does not say.
+    /// The response to [`Request::Alone`]; `None` if there was none.
     #[serde(skip)]
     pub(crate) alone: Option<u64>,
-    /// It knows that it is to leave, and accepts nothing more that only it would have.
+    /// It knows that it is being drained, and has closed its spool.
     #[serde(skip)]
     pub(crate) is_leaving: bool,
 }
@@ -141,12 +144,12 @@ pub(crate) struct SpoolReport {
     pub(crate) messages: u64,
     /// Those of which no other node holds a copy.
     pub(crate) alone: u64,
-    /// Files that are damaged and set aside: asked for by itself.
+    /// The corrupt files in quarantine, from a separate request.
     #[serde(skip)]
     pub(crate) damaged: u64,
 }
 
-/// What a replica says of itself.
+/// The state of one replica.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ReplicaReport {
     pub(crate) group: GroupId,
@@ -155,35 +158,37 @@ pub(crate) struct ReplicaReport {
     pub(crate) leader: Option<NodeId>,
     pub(crate) term: u64,
     pub(crate) applied: u64,
-    /// The entry of the membership that it knows.
+    /// The log index of its membership.
     pub(crate) membership: u64,
     pub(crate) voters: BTreeSet<NodeId>,
     pub(crate) learners: BTreeSet<NodeId>,
-    /// At the leader.
+    /// How many entries each replica is behind. Only the leader knows this.
     pub(crate) lag: Vec<(NodeId, u64)>,
-    /// Up to which entry each replica has verified every blob, as the log says.
+    /// The log index of each member's latest `CaughtUp`.
     pub(crate) caught_up: Vec<(NodeId, u64)>,
-    /// Digests with the entries after which they were taken; the last one is after `applied`.
+    /// Recent digests with their log indexes. The last one is at `applied`.
     pub(crate) digests: Vec<(u64, Digest)>,
-    /// Why it is closed, or what is wrong with its group's copies.
+    /// Why the replica is closed, or the alarm of its group's consistency check.
     pub(crate) closed: Option<String>,
-    /// What its leader waits for before it goes on towards the plan.
+    /// Why the next membership change, or this replica's retirement, has to wait.
     pub(crate) waits: Option<String>,
     pub(crate) blobs: Option<BlobReport>,
 }
 
-/// How a group's blobs were when they were looked at last.
+/// The latest counts of a group's blobs on one node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct BlobReport {
     /// Messages in the group's mailboxes.
     pub(crate) messages: u64,
     /// Blobs that are not on this node.
     pub(crate) lacking_here: u64,
+    /// Blobs with too few copies on the voters.
     pub(crate) under_replicated: u64,
+    /// Blobs that no reachable node has.
     pub(crate) missing: u64,
 }
 
-/// Answers other nodes.
+/// Serves the requests of other nodes.
 pub(crate) struct ReportService(pub(crate) Arc<Cluster>);
 
 impl Handler<ReportProtocol> for ReportService {
@@ -239,7 +244,6 @@ async fn answer(cluster: &Cluster, request: Request) -> Response {
     }
 }
 
-/// What this node says.
 async fn own_report(cluster: &Cluster, rescan: bool) -> NodeReport {
     let requested_scan = if rescan {
         let scan = cluster.health.request_scan();
@@ -328,7 +332,7 @@ async fn own_mailbox_digests(cluster: &Cluster, group: GroupId) -> (Option<u64>,
     (before.filter(|_| is_same), read.unwrap_or_default())
 }
 
-/// What all members say; the error of each that does not.
+/// The report of each of these members, or why there is none.
 pub(crate) async fn collect_reports(
     cluster: &Cluster,
     members: &[NodeId],
@@ -340,13 +344,13 @@ pub(crate) async fn collect_reports(
             ask(cluster, *node, Request::Leaving, TIMEOUT),
             ask(cluster, *node, Request::Alone, TIMEOUT),
         );
-        // Afterwards: what comes into its spool still was announced by these answers.
+        // The spool is asked for last. If the node has closed it, no message can arrive after this count.
         let (spool, quarantined) = tokio::join!(
             ask(cluster, *node, Request::Spool, TIMEOUT),
             ask(cluster, *node, Request::SetAside, TIMEOUT),
         );
         let spool = spool_report(spool, quarantined);
-        // A program that does not know the question does not say it either.
+        // A version without the request could never confirm, so the drain must not wait for it.
         let is_leaving = matches!(leaving, Ok(Response::Leaving(true)) | Err(RequestError::Unknown(_)));
         let alone = match alone {
             Ok(Response::Alone(ops)) => Some(ops),
@@ -368,8 +372,8 @@ pub(crate) async fn collect_reports(
     join_all(asked).await.into_iter().collect()
 }
 
-/// What a node says of its spool; `None` when it does not. A program that does not know a question has nothing to tell
-/// there.
+/// Combines the two responses about a node's spool; `None` if either failed. A request that its version does not know
+/// counts as zero.
 fn spool_report(
     spool: Result<Response, RequestError>,
     quarantined: Result<Response, RequestError>,
@@ -387,7 +391,7 @@ fn spool_report(
     Some(SpoolReport { damaged, ..spool })
 }
 
-/// The digest of each mailbox of a group on a node, and after which entry they were taken.
+/// The digest of each mailbox of a group on a node, and the applied index if it did not change during the read.
 pub(crate) async fn mailboxes(
     cluster: &Cluster,
     node: NodeId,
@@ -399,7 +403,7 @@ pub(crate) async fn mailboxes(
     }
 }
 
-/// The mail for other sites in the queues of a node, if it says.
+/// The mail for other sites in a node's queues; `None` if it does not answer.
 pub(crate) async fn waiting(cluster: &Cluster, node: NodeId) -> Option<Waiting> {
     match ask(cluster, node, Request::Waiting, QUICK_TIMEOUT).await {
         Ok(Response::Waiting(waiting)) => waiting,
@@ -417,7 +421,7 @@ pub(crate) async fn version(cluster: &Cluster, node: NodeId) -> Result<NodeVersi
     }
 }
 
-/// The time by a node's system clock; `None` from a version that does not tell.
+/// The time by a node's system clock; `None` from a version that does not report it.
 pub(crate) async fn time(cluster: &Cluster, node: NodeId) -> Result<Option<UnixMillis>, RequestError> {
     match ask(cluster, node, Request::Time, QUICK_TIMEOUT).await {
         Ok(Response::Time(time)) => Ok(Some(time)),
@@ -481,7 +485,7 @@ pub(crate) async fn unmerged(cluster: &Cluster, members: &[NodeId]) -> Vec<NodeI
     join_all(asked).await.into_iter().flatten().collect()
 }
 
-/// The paths of a node to other sites.
+/// A node's links to other sites. An older version is asked for its paths instead.
 pub(crate) async fn links(cluster: &Cluster, node: NodeId) -> Result<Vec<Link>, ReportError> {
     let answer = match ask(cluster, node, Request::Links, QUICK_TIMEOUT).await {
         Err(RequestError::Unknown(_)) => ask(cluster, node, Request::Ways, QUICK_TIMEOUT).await,
@@ -494,14 +498,14 @@ pub(crate) async fn links(cluster: &Cluster, node: NodeId) -> Result<Vec<Link>, 
     }
 }
 
-/// How long a node takes to answer.
+/// The round-trip time of a cheap request.
 pub(crate) async fn ping(cluster: &Cluster, node: NodeId) -> Result<Duration, ReportError> {
     let started = Instant::now();
     ask(cluster, node, Request::Resting, QUICK_TIMEOUT).await?;
     Ok(started.elapsed())
 }
 
-/// The uplinks of a node that rest; none where it does not say.
+/// A node's drained uplinks; empty if it does not answer.
 pub(crate) async fn rests(cluster: &Cluster, node: NodeId) -> Vec<String> {
     match ask(cluster, node, Request::Resting, QUICK_TIMEOUT).await {
         Ok(Response::Resting(names)) => names,
@@ -509,7 +513,7 @@ pub(crate) async fn rests(cluster: &Cluster, node: NodeId) -> Vec<String> {
     }
 }
 
-/// Has an uplink of a node rest for so long; whether it has one of that name.
+/// Drains an uplink of a node for `time`. Returns whether the node has an uplink of that name.
 pub async fn rest(cluster: &Cluster, node: NodeId, uplink: String, time: Duration) -> Result<bool, ReportError> {
     match ask(cluster, node, Request::Rest { uplink, time }, TIMEOUT).await? {
         Response::Rest(is_known) => Ok(is_known),
@@ -517,7 +521,7 @@ pub async fn rest(cluster: &Cluster, node: NodeId, uplink: String, time: Duratio
     }
 }
 
-/// The replicas that are closed on these nodes, each with for how long. A node that does not answer says nothing.
+/// The closed replicas of these nodes, each with how long it has been closed. Nodes that do not answer are skipped.
 pub(crate) async fn closed(cluster: &Cluster, nodes: &[NodeId]) -> Vec<(GroupId, NodeId, Duration)> {
     let asked = nodes.iter().map(|node| async move {
         match ask(cluster, *node, Request::Closed, QUICK_TIMEOUT).await {
@@ -538,7 +542,7 @@ async fn ask(cluster: &Cluster, node: NodeId, request: Request, timeout: Duratio
 const VERSION: u8 = 1;
 /// How long a node may take to answer.
 const TIMEOUT: Duration = Duration::from_secs(3);
-/// The same for what it knows without looking.
+/// The timeout of requests that are expected to be cheap.
 const QUICK_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a node may take to confirm a page of blobs with the voters.
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(10);

@@ -59,7 +59,7 @@ impl Restarter {
         self.requested.notified().await;
     }
 
-    /// `others` succeeds if all other nodes are serving.
+    /// Handles a request. `others` succeeds if all other nodes are serving, and is awaited only before a restart.
     async fn answer(
         &self,
         request: Request,
@@ -74,6 +74,7 @@ impl Restarter {
             && let Ok(permit) = self.serving.try_acquire()
         {
             others.await?;
+            // The permit is never returned, so this node refuses `Inspect` until the new process runs.
             permit.forget();
             self.requested.notify_one();
         }

@@ -1,7 +1,6 @@
-//! What sites do for each other beyond mail: one mirrors another, takes over when that is gone, and sees it out when it
-//! is removed.
+//! Coordination between sites: mirror lag, failover, decommissioning, and site encryption keys.
 //!
-//! Not here: the ways between them (`uplinks`); which nodes hold replicas (`placement`).
+//! Not here: the links between sites (`uplinks`), and which nodes hold replicas (`placement`).
 
 mod decommission;
 mod failover;
@@ -38,12 +37,13 @@ struct MirrorFindings {
     checks: Vec<Check>,
 }
 
-/// What a node keeps of mirrors.
+/// This node's state for mirrors.
 #[derive(Debug)]
 pub struct Mirrors {
-    /// For fetching their bytes: that takes long, and the groups of this site do not wait for it.
+    /// Limits the mirrors that fetch blobs at a time. They have their own limit, because a slow link must not delay
+    /// local groups.
     pub(crate) permits: Semaphore,
-    /// As of the last look: `status` waits for no other site.
+    /// The result of the last poll, so that `status` never waits for another site.
     latest: Mutex<MirrorFindings>,
 }
 
@@ -68,7 +68,7 @@ impl Mirrors {
     }
 }
 
-/// Answers other nodes from now on, and looks after the mirrors that concern this site.
+/// Registers the service for other nodes, and starts polling the mirrors that concern this site.
 pub(crate) fn spawn_all(cluster: &Arc<Cluster>, tasks: &mut JoinSet<()>) {
     cluster
         .transport
@@ -92,6 +92,7 @@ pub(crate) fn spawn_all(cluster: &Arc<Cluster>, tasks: &mut JoinSet<()>) {
 /// When the mirrors' lag was last polled, and the nodes that were behind a metered line then.
 type LastPoll = Option<(Instant, Vec<NodeId>)>;
 
+/// Starts the failovers that are due, refreshes the mirrors' lag, and deletes the replicas of ended mirrors.
 async fn poll_mirrors(cluster: &Arc<Cluster>, last_poll: &mut LastPoll) -> Result<(), AdminError> {
     let mut layout = read_layout(cluster).await?;
     layout
@@ -126,9 +127,9 @@ fn failed(error: ClusterError) -> AdminError {
     AdminError::new(Kind::Failed, error.to_string())
 }
 
-/// Between two looks.
+/// Between two polls.
 const POLL_INTERVAL: Duration = Duration::from_secs(3);
 /// Between two polls of the lag while a mirror is behind a metered line.
 const METERED_POLL_INTERVAL: Duration = Duration::from_secs(600);
-/// Mirrors that fetch at a time: one with much to copy does not hold up all others.
+/// The mirrors that fetch blobs at a time. With more than one, a large mirror does not hold up all others.
 const CONCURRENT_FETCHES: usize = 2;

@@ -1,4 +1,5 @@
-//! Answers for which all nodes are asked: groups, nodes that leave, the proof that copies agree.
+//! Admin queries that combine the reports of all nodes: the list of groups, the progress of a drain, and the
+//! consistency check.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,8 +16,8 @@ use crate::membership::decommission::{self, Reports, leader_of};
 use crate::placement::ClusterLayout;
 use crate::report;
 
-/// The newest that the directory's majority has; what this node has, where there is no majority: that is when people
-/// ask.
+/// Reads the layout with the directory's quorum, or else from the local replica. These queries must work during an
+/// outage.
 async fn read_layout(cluster: &Cluster) -> Result<ClusterLayout, AdminError> {
     let unreachable = |error: String| AdminError::new(Kind::Unreachable, error);
     let layout = match ClusterLayout::read_confirmed(cluster).await {
@@ -94,7 +95,7 @@ pub fn departure(cluster: &Cluster, node: u64) -> BoxFuture<'_, Result<api::Depa
         let reports = report::collect_reports(cluster, &layout.node_ids(), false).await;
         let mut departure = decommission::departure(&layout, &reports, row);
         if departure.state == "drained" && departure.reachable {
-            // After the reports, which show that it has nothing left to merge.
+            // The handover follows the reports, which have shown that the node has nothing left to merge.
             let groups = decommission::groups_of(&layout, row).map(|group| group.group);
             let groups = groups.filter(|group| *group != GroupId::DIRECTORY).collect();
             decommission::add_handover(&mut departure, report::handover(cluster, row.node, groups).await);
@@ -103,13 +104,14 @@ pub fn departure(cluster: &Cluster, node: u64) -> BoxFuture<'_, Result<api::Depa
     })
 }
 
-/// For how long this node has been unable to reach another one. `None` if it reaches it.
+/// How long another node has been unreachable from this one; `None` if it is reachable.
 pub fn unreachable_for(cluster: &Cluster, node: NodeId) -> Option<Duration> {
     let missed = cluster.health.reachability.unreachable_for(node);
     missed.filter(|_| node != cluster.identity.node())
 }
 
-/// Has every node look at its blobs, and asks until all is seen or the time is up.
+/// Runs the consistency check. It requests a blob scan on every node, and polls until the result is clean, a replica
+/// has diverged, or the time is up.
 pub fn agreement(cluster: &Cluster) -> BoxFuture<'_, Result<api::Agreement, AdminError>> {
     Box::pin(async move {
         let started = Instant::now();
@@ -159,7 +161,7 @@ pub fn agreement(cluster: &Cluster) -> BoxFuture<'_, Result<api::Agreement, Admi
     })
 }
 
-/// Notes which scan of its blobs each node has to finish, unless that is known.
+/// Records which blob scan each node has to finish, unless one is recorded already.
 fn record_requested_scans(scans: &mut BTreeMap<NodeId, u64>, reports: &Reports) {
     for (node, report) in reports {
         if let Ok(report) = report {
@@ -168,7 +170,8 @@ fn record_requested_scans(scans: &mut BTreeMap<NodeId, u64>, reports: &Reports) 
     }
 }
 
-/// A node whose copy is to be compared with those of others, mailbox by mailbox.
+/// If replicas have diverged, returns a reference node and the nodes to compare with it. The reference agrees with the
+/// majority, if there is one.
 fn divergent_replicas(group: &api::GroupAgreement) -> Option<(NodeId, Vec<NodeId>)> {
     let in_state = |state: &str| {
         let found = group.replicas.iter().filter(|replica| replica.state == state);
@@ -185,6 +188,7 @@ fn divergent_replicas(group: &api::GroupAgreement) -> Option<(NodeId, Vec<NodeId
     }
 }
 
+/// The names of the mailboxes whose digests differ between `reference` and any of `others`.
 async fn divergent_mailboxes(cluster: &Cluster, group: GroupId, reference: NodeId, others: &[NodeId]) -> Vec<String> {
     let Ok((index, expected)) = report::mailboxes(cluster, reference, group).await else {
         return Vec::new();
@@ -192,7 +196,7 @@ async fn divergent_mailboxes(cluster: &Cluster, group: GroupId, reference: NodeI
     let mut different: Vec<MailboxDigest> = Vec::new();
     for other in others {
         match report::mailboxes(cluster, *other, group).await {
-            // Otherwise they are of different times, and it says nothing that they differ.
+            // Digests from different log indexes may differ without any fault.
             Ok((theirs_index, theirs)) if index.is_some() && theirs_index == index => {
                 different.extend(expected.iter().filter(|mailbox| !theirs.contains(mailbox)).cloned());
                 different.extend(theirs.into_iter().filter(|mailbox| !expected.contains(mailbox)));
@@ -216,11 +220,11 @@ async fn divergent_mailboxes(cluster: &Cluster, group: GroupId, reference: NodeI
     names
 }
 
-/// How long the copies are looked at: less than the command line waits.
+/// How long the check may take. It is less than the command line's timeout.
 const TIMEOUT: Duration = Duration::from_secs(40);
-/// The same while a node does not answer: the result will not be complete.
+/// The timeout while a node does not answer, when the result cannot become complete.
 const TIMEOUT_WITH_NODES_DOWN: Duration = Duration::from_secs(10);
-/// Between two questions.
+/// Between two polls.
 const PAUSE: Duration = Duration::from_millis(400);
-/// Mailboxes that are named for one group.
+/// The most mailboxes that are named for one group.
 const MAILBOXES_NAMED_MAX: usize = 1000;

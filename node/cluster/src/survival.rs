@@ -1,6 +1,7 @@
-//! Whether this node's replicas may go on without their majorities, as the directory says.
+//! Runs survivor mode, and feeds it its settings: the delay from the directory, and whether peers refuse this node as a
+//! non-member. It also maintains the disk reserve of the islands' journals.
 //!
-//! Not here: how they do it (`raft::survivor`).
+//! Not here: survivor mode itself (`raft::survivor`).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,14 +13,14 @@ use tokio::sync::watch;
 
 use crate::Cluster;
 
-/// Between two looks at the setting, and at what the other nodes say.
+/// Between two passes.
 const PAUSE: Duration = Duration::from_secs(1);
 /// Passes between two checks of the journals' disk reserve.
 const RESERVE_PASSES: u64 = 60;
-/// The reserve is this part of a log segment: 16 MiB by default.
+/// The reserve is the size of a log segment divided by this: 16 MiB by default.
 const RESERVE_DIVISOR: u64 = 4;
 
-/// Looks after groups that lose their majority, for as long as the node runs.
+/// Runs survivor mode and keeps its settings current, for as long as the node runs.
 pub(crate) async fn run(cluster: Arc<Cluster>) {
     let (sender, settings) = watch::channel(Settings {
         after: None,
@@ -34,7 +35,7 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
             let is_stranger = peers.iter().any(|peer| peer.refuses_as_stranger);
             sender.send_modify(|settings| settings.is_stranger = is_stranger);
             let read = cluster.setting(SURVIVOR_AFTER.name);
-            // What was known stays known while the directory cannot be read.
+            // While the directory cannot be read, the last value stays in force.
             if let Ok(setting) = read.await.inspect_err(|error| run.fail(error)) {
                 sender.send_modify(|settings| settings.after = SURVIVOR_AFTER.duration(setting.as_deref()));
             }
@@ -54,8 +55,10 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
     tokio::join!(follow, cluster.survivors.clone().run(settings));
 }
 
-/// Without a leader of the directory, an unknown node may have joined meanwhile. It is refused, but is not told that it
-/// was removed, which would keep it out of survivor mode.
+/// Marks the member list as possibly outdated while the directory has no leader.
+///
+/// An unknown node may then be one that has joined meanwhile. It is refused, but is not told that it was removed, which
+/// would keep it out of survivor mode.
 async fn check_member_list(cluster: &Cluster) {
     let directory = cluster.groups.group(GroupId::DIRECTORY);
     if directory.is_some_and(|directory| directory.status().leader.is_some()) {

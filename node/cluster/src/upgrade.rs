@@ -22,7 +22,7 @@ use crate::{Cluster, certificate, report};
 /// How often a node compares its data directory and the groups that it leads with the cluster's level.
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// What a node runs.
+/// The version that a node runs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct NodeVersion {
     /// As `everpost --version` prints it.
@@ -75,6 +75,7 @@ pub fn versions(cluster: &Cluster) -> BoxFuture<'_, Result<api::Versions, AdminE
     })
 }
 
+/// Why a node keeps the cluster from being upgraded; `None` if it supports this version's level.
 fn upgrade_blocker(answer: &Result<NodeVersion, ReportError>) -> Option<String> {
     match answer {
         Ok(NodeVersion { level, .. }) if *level >= FEATURE_LEVEL => None,
@@ -110,6 +111,8 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
     }
 }
 
+/// Applies the cluster's level to the transport, the data directory and the groups that this node leads. `marked` is
+/// the level that the data directory is known to have.
 async fn apply_level(
     cluster: &Cluster,
     marked: &mut u32,

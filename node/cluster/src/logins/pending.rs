@@ -107,6 +107,7 @@ impl PendingStore for Store {
     }
 }
 
+/// Pushes the pending changes to each reachable node that does not have the current set.
 async fn share_loop(cluster: &Cluster) -> Infallible {
     let directory = cluster.store.directory();
     let mut pushed: BTreeMap<NodeId, Arc<PendingLogins>> = BTreeMap::new();
@@ -124,6 +125,7 @@ async fn share_loop(cluster: &Cluster) -> Infallible {
     }
 }
 
+/// Retries the merge into the directory for as long as changes are pending.
 async fn merge_loop(cluster: &Cluster) -> Infallible {
     let directory = cluster.store.directory();
     let worker = cluster.workers.register("pending-logins");

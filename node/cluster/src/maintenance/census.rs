@@ -14,7 +14,7 @@ use crate::Cluster;
 #[derive(Debug, Default)]
 pub(super) struct MessageCount(Mutex<Option<(u64, Instant)>>);
 
-/// Counts the files once after the start. From then on, the blob store follows what comes and goes.
+/// Counts the blob files once after the start. From then on, the blob store keeps the count current.
 pub(super) async fn count_files(cluster: Arc<Cluster>) {
     while let Err(error) = cluster.store.blobs().recount().await {
         tracing::warn!(%error, "cannot count the message files; retrying");
@@ -22,7 +22,7 @@ pub(super) async fn count_files(cluster: Arc<Cluster>) {
     }
 }
 
-/// The messages in this node's replicas; `None` if its index has another engine.
+/// The number of messages in this node's replicas, from a cache. `None` unless the index engine is sled.
 pub fn messages_in_sled(cluster: &Cluster) -> BoxFuture<'_, Option<u64>> {
     Box::pin(async move {
         if cluster.config.index_engine != IndexEngine::Sled {
@@ -43,7 +43,7 @@ pub fn messages_in_sled(cluster: &Cluster) -> BoxFuture<'_, Option<u64>> {
     })
 }
 
-/// The messages, and the rows that were read.
+/// Returns the number of messages, and the number of rows that were read to count them.
 async fn count(cluster: &Cluster) -> (u64, u64) {
     let mut messages = 0;
     let mut rows = 0;
@@ -64,6 +64,7 @@ async fn count(cluster: &Cluster) -> (u64, u64) {
 
 const RETRY_PAUSE: Duration = Duration::from_secs(600);
 const COUNT_TIMEOUT: Duration = Duration::from_secs(2);
+/// The least time for which a count is cached.
 const LIFETIME: Duration = Duration::from_secs(20);
 /// A large node counts less often, so the cost stays the same.
 const LIFETIME_MILLIS_PER_ROW: u64 = 100;

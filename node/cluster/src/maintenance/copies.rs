@@ -1,14 +1,13 @@
-//! Keeping a group's blobs where they belong: a task for each group that has a replica here.
+//! Blob repair: one task for each local replica, which restores the copies of the group's blobs (I03).
 //!
-//! It hears of every blob that the group refers to from now on, and of whom the receipts name; fetches at once what
-//! this node
-//! lacks; asks voters that come back for what they lacked; compares everything when it starts or has missed something,
-//! and
-//! then again and again in the background, at a small part of the time. Once this node has everything for the first
-//! time, it says
-//! so in the log (`CaughtUp`).
+//! The task learns each new blob and its holders from the group's effects, and fetches those that this node lacks. It
+//! compares all blobs when it starts and whenever it has missed effects, and then repeats that slowly in the
+//! background.
 //!
-//! Not here: what is compared and counted, and how (`blobstore::Repair`).
+//! Invariant: the task commits `CaughtUp` only after it has verified the blobs of a state that passed a read barrier.
+//! Placement relies on that entry to promote this replica, and to let another voter go.
+//!
+//! Not here: the comparison and the counts (`blobstore::Repair`).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,9 +27,9 @@ use worker::Run;
 use crate::Cluster;
 use crate::placement::ClusterLayout;
 
-/// Repairs one group's blobs until the group is gone.
+/// Repairs one group's blobs until its replica is closed.
 pub(crate) async fn run(cluster: Arc<Cluster>, group: GroupId) {
-    // The first comparison comes after the subscription: what is referred to later is heard of.
+    // The subscription precedes the first comparison, so that no blob can fall between the two.
     let Ok(effects) = cluster.store.groups().effects(group) else {
         return;
     };
@@ -64,16 +63,17 @@ struct RepairTask {
     references: Arc<dyn References>,
     effects: Receiver<Arc<[Effect]>>,
     replica_changes: watch::Receiver<u64>,
+    /// The earliest time of the next attempt to fetch missing blobs.
     next_fetch: Instant,
-    /// The entry up to which the state here is the whole one, as long as `CaughtUp` is not written.
+    /// The applied index after the read barrier, while a `CaughtUp` is pending. The op will name this index.
     caught_up_at: Option<u64>,
-    /// The look at all blobs that was begun last, by an administrator's wish.
+    /// The number of the latest requested blob scan that this task has started.
     scan: u64,
     is_closed: bool,
 }
 
 impl RepairTask {
-    /// Does what is due. Returns how long there is time.
+    /// Does the work that is due. Returns the pause before the next step.
     async fn step(&mut self, run: &Run<'_>) -> Duration {
         self.drain_effects();
         let node = self.cluster.identity.node();
@@ -88,7 +88,8 @@ impl RepairTask {
         }
         self.repair.set_members(&membership.voters, &membership.learners);
         let scan = self.cluster.health.requested_scan();
-        // The other nodes of a mirror may be waiting for this one to fetch from the home site.
+        // A mirror's replica always fetches, because the mirror's other nodes may wait for it to copy from the home
+        // site.
         if !membership.voters.contains(&node) && group.mirror().is_none() && self.is_surplus_on_drained_node(node).await
         {
             self.cluster
@@ -97,6 +98,7 @@ impl RepairTask {
             self.cluster.health.set_finished_scan(self.group, scan);
             return REPAIR_EVERY;
         }
+        // A scan was requested. A voter starts it only once it has the committed entries.
         if scan > self.scan && (!membership.voters.contains(&node) || is_current(&self.cluster, &group).await) {
             self.scan = scan;
             self.drain_effects();
@@ -106,7 +108,8 @@ impl RepairTask {
         let mut pause = PAUSE_MAX;
         if self.group != GroupId::DIRECTORY {
             if self.repair.has_missing_blobs() {
-                // Told before it is fetched, which may take long: who has the bytes must not be removed meanwhile.
+                // Publish the count before the fetch, which may take long. It keeps a node that has the blobs from
+                // being removed.
                 self.cluster.health.set_blob_report(self.group, self.repair.report());
             }
             match self.repair_step().await {
@@ -132,8 +135,9 @@ impl RepairTask {
         pause
     }
 
+    /// Fetches missing blobs and continues the comparison. Returns the pause before the next step.
     async fn repair_step(&mut self) -> Result<Duration, blobstore::BlobError> {
-        // Not all groups at once: each step reads names and looks at files.
+        // Only a few groups run at a time, because each step reads the index and checks files.
         let permits = match self.cluster.store.groups().mirror(self.group) {
             Some(_) => &self.cluster.health.mirrors.permits,
             None => &self.cluster.repair_permits,
@@ -150,7 +154,7 @@ impl RepairTask {
             let has_helped =
                 after.lacking_here < before.lacking_here || after.under_replicated < before.under_replicated;
             let pause = match has_helped {
-                // There may be more: not everything that is lacking is listed at once.
+                // More blobs may be missing, since only a limited number is listed at once.
                 true => REPAIR_EVERY,
                 false => (began.elapsed() * PAUSE_FACTOR).clamp(REPAIR_EVERY, PAUSE_MAX),
             };
@@ -169,11 +173,10 @@ impl RepairTask {
         Ok(pause)
     }
 
-    /// Whether this replica is to say that it has everything: under each membership anew, so that whoever voted before
-    /// may let
-    /// its blobs go, and what was said before a replica was added anew says nothing; and again and again while it is to
-    /// vote and
-    /// does not yet. The state here has to be the whole one before it can say which blobs are needed.
+    /// Returns whether this replica has to commit a `CaughtUp`, and if so starts the verification of its blobs.
+    ///
+    /// Each membership needs a new one, because an earlier one may predate a rebuild, and because a former voter may
+    /// delete its blobs afterwards. A learner that is planned as a voter repeats it until it is promoted.
     async fn begin_catching_up(&mut self, group: &raft::Group, membership: &MembershipStatus, node: NodeId) -> bool {
         let recorded = self
             .cluster
@@ -189,11 +192,12 @@ impl RepairTask {
             self.caught_up_at = None;
             return false;
         }
-        // That was said, or is of another membership: it begins anew.
+        // Start over if the log has this `CaughtUp` already, or if the membership has changed since the barrier.
         let is_past = |index: u64| recorded.caught_up >= index || index < membership.index;
         if self.caught_up_at.is_some_and(is_past) {
             self.caught_up_at = None;
         }
+        // Only a state that has every committed entry knows which blobs are needed.
         if self.caught_up_at.is_none() && group.read_barrier(BARRIER_TIMEOUT).await.is_ok() {
             self.caught_up_at = group.status().applied;
             self.drain_effects();
@@ -220,6 +224,7 @@ impl RepairTask {
         row.is_ok_and(|row| row.is_some_and(|row| row.voters.contains(&node)))
     }
 
+    /// Commits the pending `CaughtUp` once this node has all blobs.
     async fn end_catching_up(&mut self, node: NodeId) {
         let has_all_blobs =
             self.group == GroupId::DIRECTORY || self.repair.is_complete_locally() || self.has_all_surviving_blobs();
@@ -232,17 +237,17 @@ impl RepairTask {
         }
     }
 
-    /// Whether this node has every blob that anybody has, in a group that was recovered from one replica. What was lost
-    /// then would
-    /// keep every new node from voting, and the group from bearing another loss. Should the bytes come back, they are
-    /// copied.
+    /// Whether the group was recovered, and this node has every blob that any node still has.
+    ///
+    /// Blobs that were lost before the recovery would otherwise keep every learner from becoming a voter, and the group
+    /// could not tolerate another failure. If they reappear, they are copied.
     fn has_all_surviving_blobs(&self) -> bool {
         let group = self.cluster.groups.group(self.group);
         let is_recovered = group.is_some_and(|group| group.incarnation().recoveries() > 0);
         is_recovered && self.repair.has_what_is_left()
     }
 
-    /// Takes the changes that are there already.
+    /// Applies the effects that have arrived, without waiting.
     fn drain_effects(&mut self) {
         loop {
             match self.effects.try_recv() {
@@ -268,7 +273,7 @@ impl RepairTask {
         }
     }
 
-    /// Waits so long, or until something has happened that makes a step worth while.
+    /// Sleeps for `pause`, or until an event makes an earlier step useful.
     async fn wait(&mut self, pause: Duration) {
         let mut until = Instant::now() + pause;
         while !self.is_closed && Instant::now() < until {
@@ -284,7 +289,7 @@ impl RepairTask {
                                     let was_lacking = self.repair.has_missing_blobs();
                                     self.apply_effects(&changes);
                                     if !was_lacking && self.repair.has_missing_blobs() {
-                                        // A little later: a put that was slow may still come to its end.
+                                        // Wait a little before fetching, because a slow put may still deliver the blob.
                                         self.next_fetch = self.next_fetch.max(Instant::now() + REPAIR_FIRST);
                                         until = until.min(self.next_fetch);
                                     }
@@ -301,7 +306,7 @@ impl RepairTask {
                             () = tokio::time::sleep_until(until) => {}
                         }
         }
-        // Steps that follow each other at once let others go on.
+        // After a pause of zero the loop above never awaited, so let other tasks run.
         tokio::task::yield_now().await;
     }
 }
@@ -312,7 +317,7 @@ async fn is_current(cluster: &Cluster, group: &raft::Group) -> bool {
     group.read_barrier(BARRIER_TIMEOUT).await.is_ok() || !cluster.groups.may_skip_barrier(group.group())
 }
 
-/// What makes a look at a group's blobs worth while when it changes: groups, memberships, and who is connected.
+/// The local groups with the log indexes of their memberships, and the connected peers.
 type ReplicaState = (Vec<(GroupId, u64)>, Vec<NodeId>);
 
 fn replica_state(cluster: &Cluster) -> ReplicaState {
@@ -330,7 +335,8 @@ fn replica_state(cluster: &Cluster) -> ReplicaState {
     (memberships, connected.collect())
 }
 
-/// Tells every group's task when something has moved: whoever waits for `CaughtUp` or for a copy is not to wait long.
+/// Wakes the repair tasks when a group, a membership or a connection changes, so that copies and `CaughtUp` follow
+/// quickly.
 pub(crate) async fn watch_replicas(cluster: Arc<Cluster>) {
     let worker = cluster.workers.register("blob-repair-trigger");
     let mut before = replica_state(&cluster);
@@ -347,17 +353,17 @@ pub(crate) async fn watch_replicas(cluster: Arc<Cluster>) {
 
 /// How many groups repair at a time.
 pub(crate) const CONCURRENT_REPAIRS: usize = 4;
-/// What is done in the background, or again and again, is followed by a pause of this many times its length.
+/// Background work is followed by a pause of this many times its duration.
 const PAUSE_FACTOR: u32 = 20;
 /// The longest pause.
 const PAUSE_MAX: Duration = Duration::from_secs(30);
 /// The shortest pause between two pages in the background.
 const PAGE_PAUSE_MIN: Duration = Duration::from_millis(100);
-/// Between two attempts at what is lacking.
+/// Between two attempts to fetch missing blobs.
 const REPAIR_EVERY: Duration = Duration::from_secs(2);
-/// Between the word of a blob that is lacking and the first attempt.
+/// Between learning that a blob is missing and the first attempt to fetch it.
 const REPAIR_FIRST: Duration = Duration::from_millis(500);
-/// How long a confirmation by the majority may take.
+/// The timeout of a read barrier.
 const BARRIER_TIMEOUT: Duration = Duration::from_secs(5);
-/// Between two looks at memberships and connections.
+/// Between two checks of memberships and connections.
 const REPLICA_POLL: Duration = Duration::from_millis(250);

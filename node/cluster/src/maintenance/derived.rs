@@ -1,4 +1,4 @@
-//! Derives from stored mail what makes it fast to list and lets new mail join its threads.
+//! Background work on derived data: the column files of large mailboxes, and the thread links of older mail.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,7 +8,7 @@ use mailstore::columns::Writer;
 
 use crate::Cluster;
 
-/// Between two looks for accounts whose mail is older than the upgrade.
+/// Between two searches for accounts whose mail has no thread links yet.
 const LINK_INTERVAL: Duration = Duration::from_secs(10);
 
 pub(super) async fn write_columns(cluster: Arc<Cluster>) {

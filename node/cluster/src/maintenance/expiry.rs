@@ -13,9 +13,9 @@ use crate::Cluster;
 
 /// Between two passes, unless the lifetime is short. A restart or a change of leader delays expiry by up to this time.
 const PASS_INTERVAL: Duration = Duration::from_secs(3600);
-/// Between two looks at the setting.
+/// Between two reads of the setting.
 const SETTING_INTERVAL: Duration = Duration::from_secs(5);
-/// The same during a pass.
+/// Between two reads of the setting during a pass.
 const RECHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 pub(super) async fn run(cluster: Arc<Cluster>) {
@@ -58,7 +58,7 @@ pub(super) async fn run(cluster: Arc<Cluster>) {
     }
 }
 
-/// `None` if expiry is off or the directory cannot be read.
+/// How long mail stays in Trash and Junk. `None` if expiry is off or the directory cannot be read.
 async fn lifetime(cluster: &Cluster) -> Option<Duration> {
     let stored = cluster.setting(TRASH_EXPIRE_AFTER.name).await;
     TRASH_EXPIRE_AFTER.duration(stored.ok()?.as_deref())

@@ -1,8 +1,8 @@
-//! The bytes of messages that came to other nodes while these were alone, and of whose changes this node has a copy.
+//! Fetches the blobs that this node's journal replicas refer to.
 //!
-//! New ones are stored here as on any voter. Here are those that came before this node had caught up, or that it
-//! refused: without them
-//! a copy would hand in messages that nobody can read.
+//! A survivor stores each new blob on the nodes that replicate its journal. This task fetches the rest: blobs from
+//! before this node had caught up, and blobs that it refused. Without them, a merge of the journal replica would add
+//! messages that nobody can read.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -13,14 +13,14 @@ use core_types::limits::BLOB_LACKING_MAX;
 
 use crate::Cluster;
 
-/// Between two looks.
+/// Between two passes.
 const PAUSE: Duration = Duration::from_secs(1);
-/// Blobs that are tried again with each look.
+/// The failed fetches that each pass retries.
 const RETRIES_PER_PASS: usize = 16;
 
 pub(super) async fn run(cluster: Arc<Cluster>) {
     let worker = cluster.workers.register("survivor-blobs");
-    // What could not be fetched. Of more than it holds, the comparison after the merge finds the rest.
+    // The blobs whose fetch failed. Those that do not fit are found by the group's blob repair after the merge.
     let mut lacking: VecDeque<BlobId> = VecDeque::new();
     loop {
         worker.tick(PAUSE).await;
@@ -45,7 +45,7 @@ pub(super) async fn run(cluster: Arc<Cluster>) {
             cluster.survivors.looked_after(&copied).await;
         }
         if !lacking.is_empty() && cluster.survivors.copied().await == 0 {
-            // Merged: the group's own repair looks after them.
+            // The journals are merged, so the groups' blob repair takes over.
             lacking.clear();
         }
         for _ in 0..lacking.len().min(RETRIES_PER_PASS) {

@@ -1,13 +1,13 @@
-//! Writing each group's manifest, and making it right when it missed changes.
+//! Writes each group's manifest, and rebuilds it when it has missed changes.
 //!
-//! Invariant: behind a mark `applied` stands every change up to that entry of the log. Where the last mark of an
-//! earlier life
-//! is below what the replica has applied before anybody listened, or the listener lagged, or a snapshot was installed,
-//! everything is told anew (`resync`) while changes go on. The same is done, in a new file, when the greater part of a
-//! group's
-//! manifest is dead; the files from before are removed only when all that is on the disk.
+//! Invariant: a *mark*, the line `applied N`, follows every change up to log index N. No mark is written after a *gap*:
+//! a run of changes that the manifest missed.
 //!
-//! Not here: what a line says (`state::manifest`), files (`blobstore`).
+//! A gap opens if the last mark is below the applied index at the start, if the writer lags behind the effects, or if a
+//! snapshot is installed. A *resync* closes it by writing out the whole state, while changes continue. Compaction is a
+//! resync into a new file. The old files are removed only after the new one is durable.
+//!
+//! Not here: the format of the lines (`state::manifest`) and of the files (`blobstore`).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -64,12 +64,12 @@ enum ManifestError {
     MissedChanges,
 }
 
-/// What a writer works with.
+/// The dependencies of a writer.
 struct Context<'a> {
     manifest: &'a Manifest,
     groups: &'a Arc<dyn Consensus>,
     health: &'a Health,
-    /// The last entry that the group's replica here has applied.
+    /// Returns the applied index of a group's local replica.
     applied: &'a (dyn Fn(GroupId) -> Option<u64> + Send + Sync),
 }
 
@@ -78,15 +78,15 @@ struct Writer {
     incarnation: Incarnation,
     kind: MachineKind,
     effects: Receiver<Arc<[Effect]>>,
-    /// What was applied before the subscription, until that is compared with the file's last mark.
+    /// The applied index at the time of the subscription, until it has been compared with the file's last mark.
     applied_before: Option<u64>,
     /// The index of the last mark.
     marked: Option<u64>,
-    /// Something is missing in the file. From the beginning of a resync, which nothing marks as whole, to its end.
+    /// The file lacks changes. This is also set throughout a resync.
     has_gap: bool,
     /// Changes were missed since the last resync began.
     has_missed: bool,
-    /// Octets that the files had when they were last looked at to be made smaller.
+    /// The size of the files when compaction was last considered.
     checked_bytes: u64,
 }
 
@@ -104,7 +104,7 @@ pub(crate) fn write(
             incarnation,
             kind,
             effects,
-            // What is applied is looked up after the subscription: what comes later is heard.
+            // This is read after the subscription, so every later entry arrives as an effect.
             applied_before: applied_by(&cluster)(group),
             marked: None,
             has_gap: false,
@@ -160,9 +160,10 @@ fn applied_by(cluster: &Cluster) -> impl Fn(GroupId) -> Option<u64> + Send + Syn
     move |group| groups.group(group)?.applied_index()
 }
 
-/// Takes what is left when no group applies anything any more. The tasks that write have ended; `replicas` are the ones
-/// that
-/// were open, which are not found any more once they are stopped.
+/// Writes the remaining effects and a last mark for each group when the node stops.
+///
+/// The replicas and the writers' tasks must have stopped. `replicas` are those that were open, which `Cluster::groups`
+/// no longer lists.
 pub(crate) async fn finish(cluster: &Cluster, replicas: &[Group]) {
     let writers = std::mem::take(&mut *cluster.manifests.writers.lock());
     let applied_by = |group| {
@@ -188,6 +189,7 @@ pub(crate) async fn finish(cluster: &Cluster, replicas: &[Group]) {
 }
 
 impl Writer {
+    /// Reads the file's last mark, and opens a gap if the replica had applied more before the subscription.
     async fn read_mark(&mut self, context: &Context<'_>) {
         let marked = last_mark(context.manifest, self.group, self.incarnation).await;
         self.marked = marked.unwrap_or_else(|error| {
@@ -243,7 +245,7 @@ impl Writer {
         }
     }
 
-    /// Adds a line; octets that wait to be written.
+    /// Appends a line. Returns the number of bytes that are buffered.
     fn append(&mut self, context: &Context<'_>, line: &str) -> usize {
         match context.manifest.append(self.group, line) {
             Ok(waiting) => waiting,
@@ -255,7 +257,7 @@ impl Writer {
         }
     }
 
-    /// The replica has another state now.
+    /// Handles the installation of a snapshot, whose changes do not arrive as effects.
     fn handle_replaced(&mut self, context: &Context<'_>) {
         tracing::info!(group = %self.group, "the replica's state was replaced; rebuilding its manifest");
         self.note_missed_changes(context);
@@ -272,9 +274,8 @@ impl Writer {
         self.has_missed = true;
     }
 
-    /// Takes what is there already. Whatever was applied before is told then, unless there is a gap. Returns whether
-    /// the replica
-    /// is still the one that is listened to.
+    /// Writes the effects that have arrived, without waiting. Unless there is a gap, the manifest then covers all that
+    /// was applied before the call. Returns false if the subscription has ended.
     fn drain(&mut self, context: &Context<'_>) -> bool {
         loop {
             match self.effects.try_recv() {
@@ -286,7 +287,9 @@ impl Writer {
         }
     }
 
+    /// Appends a mark for the applied index, unless there is a gap.
     fn mark(&mut self, context: &Context<'_>) {
+        // The index is read before the effects are drained, so the mark cannot claim more than was written.
         let applied = (context.applied)(self.group);
         let is_subscribed = self.drain(context);
         if let Some(index) = applied
@@ -317,11 +320,11 @@ impl Writer {
         }
     }
 
-    /// Tells everything anew. Each page is followed by the changes since, so that the last word on a message is the
-    /// right
-    /// one. There is a gap until it has come to its end: wherever it is stopped, no mark follows. Ends early, with the
-    /// gap, when
-    /// changes were missed meanwhile.
+    /// Writes out the group's whole state. Each page is followed by the changes since, so the last line about a message
+    /// is the current one.
+    ///
+    /// `has_gap` is set until the end, so an interrupted resync is never followed by a mark. If changes are missed
+    /// meanwhile, the resync returns early and leaves the gap open.
     async fn resync(&mut self, context: &Context<'_>) -> Result<(), ManifestError> {
         self.has_gap = true;
         self.has_missed = false;
@@ -359,12 +362,11 @@ impl Writer {
         }
     }
 
-    /// Tells everything anew in a new file and removes the others, if they have so many octets and the greater part of
-    /// them is
-    /// dead. A crash at any time leaves the old files, or the new one with all of it, or both, which say the same.
+    /// Rewrites the manifest if it has at least `bytes_min` and more than half of it is obsolete. Returns whether it
+    /// did.
     async fn compact(&mut self, context: &Context<'_>, bytes_min: u64) -> Result<bool, ManifestError> {
         let bytes = context.manifest.size_bytes(self.group).await?;
-        // Counting what lives reads the whole state: not again before there is some more.
+        // Measuring the live size reads the whole state, so it waits until the files have grown by a quarter.
         if bytes < bytes_min.max(self.checked_bytes + self.checked_bytes / 4) {
             return Ok(false);
         }
@@ -379,9 +381,9 @@ impl Writer {
         Ok(true)
     }
 
+    /// Resyncs into a new file and removes the old ones. A crash leaves the old files, the complete new one, or both.
     async fn rewrite(&mut self, context: &Context<'_>) -> Result<(), ManifestError> {
         let old = context.manifest.begin_file(self.group).await?;
-        // What was begun and does not come to its end leaves a gap.
         self.resync(context).await?;
         if self.has_gap {
             return Err(ManifestError::MissedChanges);
@@ -391,7 +393,7 @@ impl Writer {
         Ok(context.manifest.remove_files(old).await?)
     }
 
-    /// Octets of the lines that would be written now.
+    /// The size that a rewritten manifest would have.
     async fn live_bytes(&mut self, context: &Context<'_>) -> Result<u64, ManifestError> {
         let mut place = Some(Place::default());
         let mut bytes = 0;
@@ -413,7 +415,7 @@ impl Writer {
     }
 }
 
-/// Up to which entry of this life of the group an earlier run says that the manifest is whole.
+/// The log index up to which the manifest is complete for this incarnation; `None` without a valid mark.
 pub async fn last_mark(written: &Manifest, group: GroupId, incarnation: Incarnation) -> Result<Option<u64>, BlobError> {
     let lines = written.last_lines(group).await?;
     let marks = lines.iter().rev().filter_map(|line| match line {
@@ -429,7 +431,7 @@ pub async fn last_mark(written: &Manifest, group: GroupId, incarnation: Incarnat
                 index,
             } if marked == incarnation => newest = newest.or(Some(index)),
             Line::ResyncEnd => is_ended = true,
-            // One that did not end: what it was to mend is not mended, whatever mark stands behind it.
+            // The lines are read backwards. A resync without an end left its gap open, so the marks after it are void.
             Line::Resync => return Ok(newest.filter(|_| is_ended)),
             _ => {}
         }
@@ -437,17 +439,17 @@ pub async fn last_mark(written: &Manifest, group: GroupId, incarnation: Incarnat
     Ok(newest)
 }
 
-/// Between two marks of a group to which something happens: what a crash may cost is one more resync.
+/// Between two marks of an active group. A crash in between costs one resync.
 const MARK_EVERY: Duration = Duration::from_secs(2);
 /// Between two attempts of a resync.
 const RESYNC_RETRY_INTERVAL: Duration = Duration::from_secs(5);
-/// Lines of one page of a resync: the state is locked while it is read.
+/// The lines of one page of a resync. The state is locked while a page is read.
 const PAGE_LINES: usize = 256;
-/// Octets of lines that wait in memory.
+/// A resync syncs the manifest when more than this is buffered.
 const WAITING_BYTES_MAX: usize = 1024 * 1024;
-/// Between two looks at whether a manifest is to be made smaller.
+/// Between two checks whether a manifest needs compaction.
 const COMPACT_POLL: Duration = Duration::from_secs(600);
-/// A smaller manifest is not worth it.
+/// A smaller manifest is not compacted.
 const COMPACT_BYTES_MIN: u64 = 1024 * 1024;
 
 #[cfg(test)]

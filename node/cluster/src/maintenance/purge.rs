@@ -22,10 +22,10 @@ use crate::error::BoxError;
 /// Removes messages from the search index, and returns whether that is finished.
 pub type ForgetIndexed = Box<dyn Fn(Vec<BlobId>) -> BoxFuture<'static, bool> + Send + Sync>;
 
-/// Between two looks at the jobs. It doubles after each failure.
+/// Between two reads of the jobs. It doubles after each failure.
 const POLL_INTERVAL: Duration = Duration::from_secs(3);
 const RETRY_INTERVAL_MAX: Duration = Duration::from_secs(60);
-/// Between two looks at a step that runs in the background, and how long it may take.
+/// The polling interval and the timeout for a step that runs in the background.
 const STEP_INTERVAL: Duration = Duration::from_millis(500);
 const STEP_TIMEOUT: Duration = Duration::from_secs(180);
 const BARRIER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -46,7 +46,7 @@ struct Pass {
     segment: Option<u64>,
 }
 
-/// Does the purge jobs, until the future is dropped.
+/// Runs the purge jobs until the future is dropped.
 pub fn run(cluster: Arc<Cluster>, forget: ForgetIndexed) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         let worker = cluster.workers.register("purge");
@@ -94,6 +94,7 @@ async fn watch_new_jobs(cluster: Arc<Cluster>) {
     }
 }
 
+/// Runs the jobs that this node has not finished, and records its progress. `jobs` is sorted.
 async fn run_pass(
     cluster: &Cluster,
     forget: &ForgetIndexed,
@@ -134,7 +135,8 @@ async fn run_pass(
     erased.map(drop)
 }
 
-/// Returns each job with the number of its blobs that stay for other mail.
+/// Erases the mail of a pass's jobs. Returns each job with the number of its blobs that stay because other mail has
+/// them.
 async fn erase(cluster: &Cluster, forget: &ForgetIndexed, pass: &mut Pass) -> Result<BTreeMap<String, u64>, BoxError> {
     let store = &cluster.store;
     let started = Instant::now();
@@ -233,6 +235,7 @@ async fn catch_up(cluster: &Cluster, purged: &BTreeSet<GroupId>) -> Result<Vec<G
     Ok(ids.into_iter().collect())
 }
 
+/// Fails while this node has unmerged changes, which may refer to any blob.
 async fn check_merged(cluster: &Cluster) -> Result<(), BoxError> {
     if !super::is_everything_merged(cluster).await {
         return Err("it has changes from survivor mode or a recovery that are not merged yet".into());
@@ -280,7 +283,8 @@ async fn compact_manifests(cluster: &Cluster, mut groups: Vec<GroupId>, pass: &m
     Ok(())
 }
 
-/// Log entries and snapshots have the header fields and the preview of each message.
+/// Waits until the log has no segment from before the pass. Entries and snapshots hold each message's header fields and
+/// preview.
 async fn compact_log(cluster: &Cluster, pass: &mut Pass) -> Result<(), BoxError> {
     let segment = match pass.segment {
         Some(segment) => segment,
@@ -299,6 +303,7 @@ async fn compact_log(cluster: &Cluster, pass: &mut Pass) -> Result<(), BoxError>
     Ok(())
 }
 
+/// Sleeps between two polls of a step, or fails with `problem` after the deadline.
 async fn poll_pause(deadline: Instant, problem: &str) -> Result<(), BoxError> {
     if Instant::now() >= deadline {
         return Err(problem.into());

@@ -1,4 +1,7 @@
-//! Has accounts go to the mailbox groups in which they are to live, where this node leads those.
+//! Drives account moves. The leader of the destination group runs one task for each account that moves there.
+//!
+//! A move is resumable at every step, so a task can be aborted or taken over by a new leader. The source's copy is
+//! cleared only after the destination has replicated the account.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -13,7 +16,7 @@ use transport::Rpc;
 
 use crate::{Cluster, leads};
 
-/// One that this node has to do with.
+/// The latest attempt to move one account.
 struct MoveTask {
     is_stopped: bool,
     task: AbortHandle,
@@ -25,8 +28,8 @@ struct MoveTask {
 
 pub(crate) async fn run(cluster: Arc<Cluster>) {
     let worker = cluster.workers.register("account-moves");
-    // Each has a task of its own: who has left the old group waits for nobody. How many are brought at the same time is
-    // the mail store's.
+    // Each move has its own task, so an account that has left its old group waits for no other. The mail store limits
+    // how many are copied at a time.
     let mut tasks = JoinSet::new();
     let mut moves = BTreeMap::<AccountId, MoveTask>::new();
     let mut stray_at = Instant::now() + STRAY_POLL;
@@ -52,7 +55,8 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
             let mut backoff = POLL_INTERVAL;
             match moves.get(&account) {
                 Some(before) if !before.task.is_finished() && before.is_stopped == is_stopped => continue,
-                // As if this node had died: it begins anew, to take back what was brought.
+                // The move was stopped or resumed. Abort the task as a crash would, and let a new one act on the new
+                // request.
                 Some(before) if !before.task.is_finished() => before.task.abort(),
                 Some(before) if Instant::now() < before.retry_at && before.is_stopped == is_stopped => continue,
                 Some(before) => backoff = (2 * before.backoff).min(BACKOFF_MAX),
@@ -93,9 +97,11 @@ async fn relocate(cluster: Arc<Cluster>, row: RelocationRow) {
         .set_move_error(row.account, error.map(|error| error.to_string()));
 }
 
-/// Waits until every voter that can be reached, and the mirror, has what the group has decided by now: what is cleared
-/// away afterwards is the only other copy.
-/// Only the leader knows; another one that has taken over goes on with it.
+/// Waits until the reachable voters and the mirror have what the group has applied so far, because the source's copy is
+/// deleted next. The wait for the voters ends after a timeout.
+///
+/// Only the leader knows the voters' lag. If this node stops leading, the call fails and the new leader resumes the
+/// move.
 async fn wait_until_replicated(cluster: &Cluster, group: GroupId) -> Result<(), StoreError> {
     let status = || {
         let status = cluster.groups.group(group).map(|group| group.status());
@@ -107,6 +113,7 @@ async fn wait_until_replicated(cluster: &Cluster, group: GroupId) -> Result<(), 
     loop {
         let status = status()?;
         let last = status.committed.or(status.applied).unwrap_or(0).max(wanted);
+        // A voter's lag counts back from the end of the log, so it lacks entry `wanted` if the lag reaches further.
         let is_behind = |(node, lag): (&NodeId, &u64)| {
             status.membership.voters.contains(node) && cluster.transport.is_reachable(*node) && last - wanted < *lag
         };
@@ -119,7 +126,7 @@ async fn wait_until_replicated(cluster: &Cluster, group: GroupId) -> Result<(), 
     }
 }
 
-/// What came of accounts of whose moves nobody knows any more.
+/// Removes the partial copies of accounts whose moves the directory no longer lists.
 async fn clear_stray(cluster: &Cluster) {
     let led = cluster.groups.list().into_iter().filter(raft::Group::is_leader);
     let led = led.map(|group| group.group());
@@ -130,11 +137,11 @@ async fn clear_stray(cluster: &Cluster) {
     }
 }
 
-/// Between two looks at what is to be moved, and before the next attempt.
+/// Between two reads of the moves, and the first pause before a retry.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The longest pause before another attempt.
 const BACKOFF_MAX: Duration = Duration::from_secs(30);
-/// Between two looks for what nobody knows of.
+/// Between two searches for the rows of abandoned moves.
 const STRAY_POLL: Duration = Duration::from_secs(600);
-/// How long a voter that can be reached may lag behind.
+/// How long a move waits for a reachable voter that lags.
 const REPLICATION_TIMEOUT: Duration = Duration::from_secs(60);

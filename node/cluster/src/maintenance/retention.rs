@@ -15,11 +15,12 @@ use crate::Cluster;
 
 /// Between two passes, unless the retention time is short.
 const PASS_INTERVAL: Duration = Duration::from_secs(3600);
-/// Between two looks at the setting.
+/// Between two reads of the settings.
 const SETTING_INTERVAL: Duration = Duration::from_secs(5);
 
-/// The retention time; `None` is for ever. An error while the directory's replica is empty, which would look like the
-/// default time without legal holds.
+/// The retention time; `None` means for ever.
+///
+/// Fails while the directory's replica is empty, because that would look like the default time without legal holds.
 pub(super) async fn keep_time(store: &MailStore) -> Result<Option<Duration>, StoreError> {
     let directory = store.directory();
     let read = directory.query(|reader| Ok((reader.nodes()?.is_empty(), reader.setting(KEEP_DELETED.name)?)));
@@ -30,7 +31,7 @@ pub(super) async fn keep_time(store: &MailStore) -> Result<Option<Duration>, Sto
     Ok(KEEP_DELETED.duration(stored.as_deref()))
 }
 
-/// A group or a directory without a quorum has its own health check, and is no error here.
+/// Enforces the size cap of deleted mail. A missing quorum has its own health check, and is no error here.
 async fn apply_cap(cluster: &Cluster, enforcers: &mut BTreeMap<GroupId, CapEnforcer>) -> Result<(), StoreError> {
     let store = &cluster.store;
     let stored = cluster.setting(DELETED_CAP.name).await;

@@ -35,7 +35,7 @@ struct Progress {
 pub struct LastScrub(Mutex<Option<UnixMillis>>);
 
 impl LastScrub {
-    /// The time since then; before the first scrub, since the schedule began.
+    /// The time since the last complete scrub. Before the first one, the time since the schedule began.
     pub fn age(&self, now: UnixMillis) -> Duration {
         let completed = *self.0.lock();
         Duration::from_millis(now.0.saturating_sub(completed.unwrap_or(now).0))
@@ -87,6 +87,7 @@ impl Scrubber {
         }
     }
 
+    /// Scrubs from the saved position to the end.
     async fn pass(&self, progress: &mut Progress, run: &Run<'_>) {
         let mut scrub = self.blobs.scrub(progress.position.unwrap_or(0), self.bytes_per_second);
         let mut saved = Instant::now();

@@ -26,7 +26,7 @@ use self::latency::LatencyDetector;
 use self::space::SpaceDetector;
 use crate::Cluster;
 
-/// What a node says of its own health.
+/// A node's measurements of its own health.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Vitals {
     /// Its worst fault.
@@ -58,7 +58,7 @@ impl LowSpace {
     }
 }
 
-/// Sleeps for this long outside the async runtime, and then sends how late it woke.
+/// Sleeps outside the async runtime, and then sends how late it woke.
 pub type ThreadTimer = fn(Duration) -> oneshot::Receiver<Duration>;
 
 /// The last report of each node, including this one, and when it was received.
@@ -67,12 +67,12 @@ pub struct Reports {
     latest: Mutex<BTreeMap<NodeId, (Report, Instant)>>,
     /// When this node, with a full disk, last saw a new purge job.
     pub(super) last_purge: Mutex<Option<Instant>>,
-    /// Tells the node's own load from stalls of the process. A simulated node has none.
+    /// Distinguishes this node's own load from stalls of the whole process. A simulated node has none.
     pub thread_timer: OnceLock<ThreadTimer>,
 }
 
 impl Reports {
-    /// What a node last said of itself.
+    /// The vitals that a node last reported.
     #[must_use]
     pub fn of(&self, node: NodeId) -> Option<Vitals> {
         self.latest.lock().get(&node).map(|(report, _)| report.vitals.clone())
@@ -127,6 +127,8 @@ pub(super) async fn run(cluster: Arc<Cluster>) {
             Some(timer) => timer.await.unwrap_or(lateness),
             None => lateness,
         };
+        // The thread's timer is late only if the process stalled. Any further delay was spent behind this node's own
+        // tasks.
         monitor.latency.record_backlog(lateness.saturating_sub(stall));
         let _run = worker.start();
         announcer.poll_calls();
@@ -159,7 +161,8 @@ struct Transfers {
     tasks: JoinSet<GroupId>,
 }
 
-/// Hands leaderships to healthier voters, and suspends or resumes replicas.
+/// Transfers leaderships to healthier voters. Suspends a sick replica if another voter can serve its group in survivor
+/// mode, and resumes it later.
 fn shed_load(cluster: &Cluster, reports: &BTreeMap<NodeId, Report>, transfers: &mut Transfers) {
     while let Some(Ok(id)) = transfers.tasks.try_join_next() {
         transfers.groups.remove(&id);
@@ -237,7 +240,8 @@ impl Monitor {
         }
     }
 
-    /// `lateness` is that of the timer; `baseline` is the worst delay of the fastest peer.
+    /// Takes one sample. `lateness` is how late the sampling timer fired, and `baseline` is the worst delay of the
+    /// fastest peer.
     fn sample(&mut self, lateness: Duration, network_delay: Duration, baseline: Option<Duration>) -> Vitals {
         let mut disk_delay = self.probe_started.map(|at| at.elapsed()).unwrap_or_default();
         if let Some(Ok((probe, time))) = self.probe.try_join_next() {

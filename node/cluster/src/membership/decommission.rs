@@ -1,17 +1,19 @@
-//! How far a node is on its way out, and what its removal would cost: a pure function of what all nodes say.
+//! The progress of a node's drain, and what its removal would lose: a pure function of the reports of all nodes.
 //!
-//! Invariant: a node is `drained` only when every group has a leader that says that it votes no more, and when every
-//! voter of
-//! every group has verified since then that it has all blobs and says that it lacks none, when what the node did alone
-//! was merged a minute
-//! ago, and when no accepted mail waits in its spool, nor can come there any more. Whoever does not
-//! answer proves nothing. The spool of a node that cannot be reached may never be seen again: that is not waited for,
-//! but told as
-//! what would be lost, and takes force.
+//! The result lists `waits`, which keep the node `draining`, and `would_lose`, which only a forced removal accepts.
 //!
-//! Last, the node confirms its blobs with the voters (`handover`).
+//! Invariant: a node is `drained` only when all of this holds.
 //!
-//! Not here: asking (`report`), planning (`placement`).
+//! - Each of its groups has a leader, and the node is neither a voter nor planned as one.
+//! - Every voter has verified its blobs under the current membership, and reports none missing.
+//! - The node's changes from survivor mode are merged, and the other nodes have had time to learn of their blobs.
+//! - Its spool is empty and accepts no more mail.
+//!
+//! The last two cannot be checked on an unreachable node, which may never return. The drain does not wait for it, but
+//! lists its data in `would_lose`.
+//!
+//! Not here: collecting the reports (`report`), replacing its replicas (`placement`), and the last step, in which the
+//! node confirms its blobs with the voters (`handover`).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,10 +27,10 @@ use crate::placement::ClusterLayout;
 use crate::placement::plan::learners::holds;
 use crate::report::{NodeReport, ReplicaReport, ReportError};
 
-/// What all nodes say, or why one says nothing.
+/// The report of each node, or why there is none.
 pub(crate) type Reports = BTreeMap<NodeId, Result<NodeReport, ReportError>>;
 
-/// The leader's report of a group: of several that believe that they lead, the one of the latest life and term.
+/// The report of a group's leader. If several replicas claim to lead, the one with the latest incarnation and term.
 pub(crate) fn leader_of(reports: &Reports, group: GroupId) -> Option<&ReplicaReport> {
     replicas_of(reports, group)
         .map(|(_, replica)| replica)
@@ -45,7 +47,7 @@ pub(crate) fn replicas_of(reports: &Reports, group: GroupId) -> impl Iterator<It
         .filter(move |(_, replica)| replica.group == group)
 }
 
-/// Voters of whom the log does not say that they have verified all blobs under the present membership.
+/// The voters that have not committed a `CaughtUp` under the current membership.
 fn voters_without_caught_up(leader: &ReplicaReport) -> Vec<NodeId> {
     let caught_up: BTreeMap<NodeId, u64> = leader.caught_up.iter().copied().collect();
     let has_verified = |node: &NodeId| caught_up.get(node).is_some_and(|index| *index >= leader.membership);
@@ -57,7 +59,7 @@ fn voters_without_caught_up(leader: &ReplicaReport) -> Vec<NodeId> {
         .collect()
 }
 
-/// Of a node that is gone for good.
+/// The result for a node that has been removed.
 pub(crate) fn removed(node: NodeId) -> api::Departure {
     api::Departure {
         node: node.0,
@@ -66,7 +68,7 @@ pub(crate) fn removed(node: NodeId) -> api::Departure {
     }
 }
 
-/// How things stand with one node.
+/// The state of one node's drain: `active`, `draining` or `drained`, with the reasons.
 pub(crate) fn departure(layout: &ClusterLayout, reports: &Reports, row: &NodeRow) -> api::Departure {
     let node = row.node;
     let duty = layout.duty(node);
@@ -107,7 +109,7 @@ pub(crate) fn departure(layout: &ClusterLayout, reports: &Reports, row: &NodeRow
 /// The groups that may depend on a node.
 pub(crate) fn groups_of<'a>(layout: &'a ClusterLayout, row: &'a NodeRow) -> impl Iterator<Item = &'a GroupRow> {
     layout.groups.iter().filter(|group| {
-        // Of another site only what it may have had before a fail-over depends on it.
+        // A group of another site depends on the node only for data that the node may have from before a failover.
         let had_before_recovery = group.incarnation.recoveries() > 0 && group.learners.contains(&row.node);
         let may_hold = !layout.limits_replicas || holds(group, row.node);
         (group.site.is_none_or(|site| site == row.site && may_hold) || had_before_recovery)
@@ -115,7 +117,7 @@ pub(crate) fn groups_of<'a>(layout: &'a ClusterLayout, row: &'a NodeRow) -> impl
     })
 }
 
-/// Adds the answer of a node that is drained in every other respect.
+/// Adds the result of the handover, for a node that is drained in every other respect.
 pub(crate) fn add_handover(departure: &mut api::Departure, handover: Result<Handover, ReportError>) {
     let Handover { waits, salvaged } = handover.unwrap_or_else(|error| Handover {
         waits: vec![format!(
@@ -134,8 +136,10 @@ pub(crate) fn add_handover(departure: &mut api::Departure, handover: Result<Hand
     }
 }
 
-/// Waits for a surplus replica to retire, so that its replacement is complete. A replica that is down or closed would
-/// block that, and the drain is safe without it.
+/// The reason to wait for the node's surplus replica to retire, which shows that its replacement is complete.
+///
+/// `None` if that replica or one that stays is down or closed. It could not retire then, and the drain is safe without
+/// it.
 fn retirement_wait(layout: &ClusterLayout, reports: &Reports, row: &GroupRow, node: NodeId) -> Option<String> {
     let open =
         |node: NodeId| replicas_of(reports, row.group).find(|(at, replica)| *at == node && replica.closed.is_none());
@@ -145,6 +149,7 @@ fn retirement_wait(layout: &ClusterLayout, reports: &Reports, row: &GroupRow, no
     can_retire.then(|| format!("group {}: its replica is still being replaced{why}", row.group))
 }
 
+/// Adds what the node's spool still holds.
 fn check_spool(departure: &mut api::Departure, reports: &Reports, node: NodeId) {
     if let Some(Err(ReportError::Request(RequestError::Starting(_)))) = reports.get(&node) {
         let text = "it is starting and has not reported its data yet";
@@ -179,7 +184,7 @@ fn check_spool(departure: &mut api::Departure, reports: &Reports, node: NodeId) 
     }
 }
 
-/// What it did without the others, or has a copy of, goes with it, unless it is merged first.
+/// Adds the node's unmerged islands and journal replicas, which its removal would lose.
 fn check_islands(departure: &mut api::Departure, reports: &Reports, node: NodeId) {
     let text = match reports.get(&node) {
         Some(Ok(NodeReport { alone: Some(0), .. })) | Some(Err(_)) | None => return,
@@ -192,11 +197,12 @@ fn check_islands(departure: &mut api::Departure, reports: &Reports, node: NodeId
     departure.would_lose.push(text);
 }
 
+/// Adds what one group still needs from the node.
 fn check_group(departure: &mut api::Departure, reports: &Reports, row: &GroupRow, node: NodeId) {
     let group = row.group;
     let is_reachable = |other: &NodeId| reports.get(other).is_some_and(Result::is_ok);
     let leader = leader_of(reports, group);
-    // Where no leader says who votes: as it is planned, as long as the node itself may be part of the majority.
+    // Without a leader, assume the planned voters, but only if the node is reachable and so may be part of a quorum.
     let planned = is_reachable(&node).then(|| row.voters.iter().copied().collect());
     let voters: BTreeSet<NodeId> = leader
         .map(|leader| leader.voters.clone())
@@ -216,6 +222,7 @@ fn check_group(departure: &mut api::Departure, reports: &Reports, row: &GroupRow
             remaining.len()
         ));
     }
+    // A `CaughtUp` in the recovered group shows that the node has been back since the recovery.
     let has_caught_up = |leader: &ReplicaReport| {
         leader
             .caught_up
@@ -257,6 +264,7 @@ fn check_group(departure: &mut api::Departure, reports: &Reports, row: &GroupRow
     } else {
         check_blob_copies(departure, reports, leader, node);
     }
+    // A voter's removal risks data unless enough other voters, up to three, are known to have everything.
     let verified_count = leader
         .voters
         .iter()
@@ -280,13 +288,13 @@ fn check_group(departure: &mut api::Departure, reports: &Reports, row: &GroupRow
     }
 }
 
-/// What other voters still have to copy, that they may have to copy from this node.
+/// Adds the blobs that the voters still have to copy, since the leaving node may be their only source.
 fn check_blob_copies(departure: &mut api::Departure, reports: &Reports, leader: &ReplicaReport, node: NodeId) {
     let group = leader.group;
-    // What came by a merge was on the node that had been alone, and nowhere else.
+    // The blobs of a merge were only on the survivor, so a voter can lack them even after its `CaughtUp`.
     let lacks = |(other, replica): (NodeId, &ReplicaReport)| {
         let lacking = replica.blobs.map_or(0, |blobs| blobs.lacking_here);
-        // A closed one says what was long ago.
+        // The counts of a closed replica are out of date.
         let counts = other != node && replica.closed.is_none() && leader.voters.contains(&other);
         (counts && lacking > 0).then_some((other, lacking))
     };
@@ -295,7 +303,7 @@ fn check_blob_copies(departure: &mut api::Departure, reports: &Reports, leader: 
             "group {group}: the bodies of {lacking} messages have yet to be copied to node {other}"
         ));
     }
-    // What came while a voter was away may have its third copy on this node.
+    // A blob that was stored while a voter was down may have its third copy on the leaving node.
     let is_reachable = |other: &NodeId| reports.get(other).is_some_and(Result::is_ok);
     let away: Vec<NodeId> = leader
         .voters
@@ -313,7 +321,7 @@ fn check_blob_copies(departure: &mut api::Departure, reports: &Reports, leader: 
     }
 }
 
-/// What the directory would say to draining the node.
+/// Why the directory would refuse to drain the node: too few store nodes would remain for the voters of some group.
 fn drain_refusal(layout: &ClusterLayout, row: &NodeRow) -> Option<String> {
     let neighbours = || {
         layout
@@ -387,7 +395,7 @@ mod tests {
         }
     }
 
-    /// Node 1 leads; these voters have verified everything.
+    /// Node 1 leads. The voters in `verified` have a current `CaughtUp`, and the nodes in `away` do not answer.
     fn reports(voters: &[u64], verified: &[u64], away: &[u64]) -> Reports {
         let replica = |node: u64| ReplicaReport {
             group: GroupId(1),
@@ -433,7 +441,7 @@ mod tests {
         let unsure = of(&layout, &reports(&[1, 3, 4], &[1, 3], &[]));
         assert_eq!(unsure.state, "draining");
         assert_eq!(unsure.waits, ["group 1: node 4 has not verified all blobs yet"]);
-        // Nobody can tell.
+        // Without the leader, nothing is known.
         let nobody = of(&layout, &reports(&[1, 3, 4], &[1, 3, 4], &[1]));
         assert_eq!((nobody.state.as_str(), nobody.waits.len()), ("draining", 1));
         // It is planned to vote again.
@@ -567,7 +575,7 @@ mod tests {
         assert_eq!(of(Some(SpoolReport::default())), ("drained".to_owned(), 0, 0));
         assert_eq!(of(None), ("draining".to_owned(), 1, 1));
         assert_eq!(of(Some(damaged)), ("drained".to_owned(), 0, 1));
-        // Nobody waits for a node that is gone, and it does not go without a word.
+        // The drain does not wait for an unreachable node, but warns of its data.
         reports.insert(NodeId(2), Err(ReportError::UnexpectedResponse));
         let away = departure(&layout, &reports, &layout.nodes[1]);
         assert_eq!((away.state.as_str(), away.would_lose.len()), ("drained", 1));
@@ -647,7 +655,7 @@ mod tests {
                 "group 1: of its 3 voters only 1 would be reachable, which is not a quorum: it would stop permanently";
             assert_eq!(stops.would_lose.first().map(String::as_str), Some(told));
         }
-        // Nobody leads just now, and it may be the one that is needed; or it is not there anyway.
+        // Without a leader, a reachable node may be needed for the quorum. An unreachable one is not.
         assert_eq!((of(&[1], 2).would_stop, of(&[1], 1).would_stop), (vec![1], vec![]));
     }
 }

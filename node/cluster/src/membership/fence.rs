@@ -1,20 +1,19 @@
-//! The fence: nodes remember how far each other node's log was durable, so that one that comes back with an older disk
-//! (a
-//! restored image) is told so before it votes or acknowledges anything.
+//! The rollback fence: detects a node that restarts from an old image of its disk, before it votes or acknowledges.
 //!
-//! A node asks the others for the highest that they remember of its log, acts on that, and only then tells them where
-//! its log is
-//! now: who is told a higher place forgets the one before. Until a node has answered, nothing of Raft goes to it or is
-//! taken from it ([`GatedRpc`], [`GatedService`]): so
-//! no vote and no entry passes between two nodes before the one was checked by the other's memory. This exchange needs
-//! no
-//! group, and no quorum: nodes that start together answer each other at once.
+//! Each node records the highest durable log position of every peer. After a start, a node asks each peer for that
+//! record. If its own log never reached the position, its disk was rolled back, and all its replicas are rebuilt. The
+//! exchange needs no group and no quorum, so nodes that start together answer each other at once.
 //!
-//! What is remembered is written down now and then, without hurry: what of it is lost makes an old image less likely to
-//! be
-//! noticed, and nothing else worse. Not noticed is an image whose successors no node remembers that is up.
+//! Invariants:
 //!
-//! Not here: what a fenced node does with its replicas (`raft`, and [`crate::repair`]).
+//! - No Raft message passes between this node and a peer until that peer's record has been checked ([`GatedRpc`],
+//!   [`GatedService`]).
+//! - A node reports its new position only after it has acted on the peer's record, which the report overwrites.
+//!
+//! The records are saved every few seconds. Losing some only makes detection less likely. A rollback goes unnoticed if
+//! no running node remembers a later position.
+//!
+//! Not here: what happens to the replicas of a fenced node (`raft`, and [`crate::repair`]).
 
 mod remote_reports;
 
@@ -36,7 +35,7 @@ use self::remote_reports::{RemotePeer, RemoteReports, SharedState};
 use crate::Cluster;
 use crate::files::{self, REMEMBERED};
 
-/// What is remembered of the others, and who has told what it remembers of this node.
+/// The peers' log positions, and the peers against whose records this node has been checked.
 pub(crate) struct Fence {
     remembered: Mutex<PeerPositions>,
     checked_by: Mutex<BTreeSet<NodeId>>,
@@ -44,28 +43,30 @@ pub(crate) struct Fence {
 
 #[derive(Debug, Default)]
 struct PeerPositions {
+    /// The highest position that each peer has reported.
     nodes: BTreeMap<NodeId, LogPosition>,
+    /// Whether the file has the current `nodes`.
     is_written: bool,
-    /// The position of this node that each peer has taken since that peer started.
+    /// The position of this node that each peer has acknowledged since that peer started.
     reported: BTreeMap<NodeId, LogPosition>,
-    /// The nonce of the first start of each peer that this process has met, and whether it has met another since.
+    /// For each peer, the nonce of the first start that this process saw, and whether the peer has restarted since.
     starts: BTreeMap<NodeId, (u64, bool)>,
 }
 
-/// The file.
+/// The stored form of the peers' positions.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct PositionsFile {
     nodes: Vec<(NodeId, LogPosition)>,
 }
 
-/// The answer: what was remembered of the asker before.
+/// The position that was recorded for the caller before its request.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 struct FenceResponse {
     highest: Option<LogPosition>,
 }
 
 impl Fence {
-    /// Reads what was remembered; what cannot be read is forgotten.
+    /// Loads the recorded positions. An unreadable file counts as empty.
     pub(crate) fn open(disk: &dyn Disk) -> Arc<Self> {
         let file: Option<PositionsFile> = files::read_value(disk, REMEMBERED).unwrap_or_else(|error| {
             tracing::warn!(%error, "cannot read the recorded log positions of the other nodes");
@@ -109,18 +110,19 @@ impl Fence {
         self.checked_by.lock().insert(node);
     }
 
-    /// Takes over where a node says its log is; gives what was the highest before.
+    /// Records a peer's position if it is higher than the known one. Returns the one that was known before.
     fn remember(&self, node: NodeId, now: LogPosition) -> Option<LogPosition> {
         let mut remembered = self.remembered();
         let before = remembered.nodes.get(&node).copied();
         if now == NO_POSITION {
-            // It has restarted, and may have lost what it was told.
+            // Only a peer that has just started asks without a position. It may have lost its record of this node.
             remembered.reported.remove(&node);
             return before;
         }
         let (first, has_restarted) = remembered.starts.entry(node).or_insert((now.nonce, false));
         *has_restarted |= *first != now.nonce;
-        // Of two lives with the same count the one that was known stays: the other one is to be noticed again.
+        // The same start number with another nonce is a second run from one image. Keep the first, so that the second
+        // is detected.
         let is_higher = before.is_none_or(|before| {
             (before.boot, before.seq) < (now.boot, now.seq) && (before.boot != now.boot || before.nonce == now.nonce)
         });
@@ -131,11 +133,11 @@ impl Fence {
         before
     }
 
-    /// Hears what a node remembers of this one, and tells it where the log is. Whether it answered, and `heed` dealt
-    /// with what it
-    /// remembers. A node that was not heard yet is told nothing before that: an answer that is late or lost, a failure
-    /// here, or the
-    /// end of this process would leave nobody who knows.
+    /// Checks this node against a peer's record of it, and then reports its current position. Returns whether both
+    /// succeeded.
+    ///
+    /// `check` acts on the peer's record, and returns false if it could not. The position is reported only after that.
+    /// Otherwise a lost response, a failed check or a crash would leave no node that knows of the rollback.
     async fn exchange<F: Future<Output = bool>>(
         &self,
         rpc: &dyn Rpc,
@@ -161,6 +163,7 @@ impl Fence {
         true
     }
 
+    /// Saves the positions if they have changed.
     fn write(&self, disk: &dyn Disk) {
         let file = {
             let mut remembered = self.remembered();
@@ -199,9 +202,8 @@ impl Handler<FenceProtocol> for Fence {
 
 transport::impl_service!(Fence, FenceProtocol);
 
-/// Whether a position that another node remembers is one that this node's log never had: `found` when it was opened,
-/// `now`
-/// since then.
+/// Whether a peer remembers a position that this node's log never reached. `at_open` is the log's position when it was
+/// opened, and `now` the current one.
 fn is_rolled_back(at_open: LogPosition, now: LogPosition, remembered: LogPosition) -> bool {
     let is_beyond = |ours: LogPosition| remembered.nonce != ours.nonce || remembered.seq > ours.seq;
     if remembered.boot == now.boot {
@@ -209,11 +211,12 @@ fn is_rolled_back(at_open: LogPosition, now: LogPosition, remembered: LogPositio
     } else if remembered.boot == at_open.boot {
         is_beyond(at_open)
     } else {
+        // Nothing is known about earlier starts. A start after the last one on this disk proves a rollback.
         remembered.boot > at_open.boot
     }
 }
 
-/// Raft's way to the other nodes: to none that has not been heard.
+/// Raft's outgoing requests. A peer that has not checked this node counts as unreachable.
 pub(crate) struct GatedRpc {
     pub(crate) rpc: Arc<dyn Rpc>,
     pub(crate) fence: Arc<Fence>,
@@ -268,7 +271,7 @@ impl Rpc for GatedRpc {
     }
 }
 
-/// Raft's answers: none to a node that has not been heard.
+/// Raft's incoming requests. Those of a peer that has not checked this node are refused.
 pub(crate) struct GatedService<S> {
     pub(crate) service: S,
     pub(crate) fence: Arc<Fence>,
@@ -286,9 +289,8 @@ impl<S: Service> Service for GatedService<S> {
     }
 }
 
-/// Asks all members at the start, before any group is open: returns when all have answered, or after a while. Whoever
-/// answers
-/// later is heard before anything of Raft passes to it or from it.
+/// Has all members check this node, before any group is open. Returns when all have answered, or after a timeout. A
+/// member that answers later is gated until then.
 pub(crate) async fn first_round(cluster: &Arc<Cluster>) {
     let deadline = Instant::now() + START_TIMEOUT;
     while ask_unchecked_peers(cluster).await > 0 && Instant::now() < deadline {
@@ -296,7 +298,7 @@ pub(crate) async fn first_round(cluster: &Arc<Cluster>) {
     }
 }
 
-/// Asks for ever.
+/// Retries the peers that have not checked this node, and reports and saves positions periodically.
 pub(crate) async fn run(cluster: Arc<Cluster>) {
     let worker = cluster.workers.register("fence");
     let mut reported_at = Instant::now();
@@ -318,7 +320,7 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
     }
 }
 
-/// Asks those that were not heard yet; how many of them are left.
+/// Runs the exchange with each peer that has not checked this node. Returns how many of them are left.
 async fn ask_unchecked_peers(cluster: &Arc<Cluster>) -> usize {
     let mut missing = cluster.peers();
     missing.retain(|node| !cluster.fence.is_checked_by(*node));
@@ -330,7 +332,7 @@ async fn ask_unchecked_peers(cluster: &Arc<Cluster>) -> usize {
 /// Reports to the site's nodes that lack the current position, and to those of other sites that `reports` picks. Of the
 /// nodes that connect on demand, only the connected ones and the first border node of each site are considered.
 async fn report_position(cluster: &Arc<Cluster>, reports: &mut RemoteReports) {
-    // In this order: only a position that is read after the log has settled covers the shared state.
+    // The order matters: only a position that is read after the log has settled covers the shared state.
     let shared = shared_state(cluster);
     let is_durable = cluster.log.is_settled();
     let position = cluster.log.position();
@@ -358,6 +360,7 @@ async fn report_position(cluster: &Arc<Cluster>, reports: &mut RemoteReports) {
     futures_util::future::join_all(nodes.into_iter().map(|node| exchange(cluster, node))).await;
 }
 
+/// The vote and the last entry of each local replica whose group has a member at another site.
 fn shared_state(cluster: &Cluster) -> SharedState {
     let mut shared = SharedState::new();
     if !cluster.peers().into_iter().any(|node| cluster.members.is_remote(node)) {
@@ -386,13 +389,13 @@ async fn exchange(cluster: &Cluster, node: NodeId) -> bool {
         .await
 }
 
-/// Tells a node where this node's log is; what it remembered before.
+/// Sends a position to a peer, and returns the peer's previous record; `None` if the request fails.
 async fn ask(rpc: &dyn Rpc, node: NodeId, now: LogPosition) -> Option<FenceResponse> {
     FenceProtocol::call(rpc, node, Class::Control, &now, TIMEOUT).await.ok()
 }
 
-/// Sets every replica aside when what a node remembers shows that this disk is an older image. Whether that is done, or
-/// not needed.
+/// Closes every replica for a rebuild if a peer's record shows that this disk is an old image. Returns false if that
+/// was needed and failed.
 async fn apply_fence(cluster: &Cluster, node: NodeId, highest: LogPosition) -> bool {
     if is_rolled_back(cluster.log.found(), cluster.log.position(), highest) {
         let used = if cluster.groups.list().iter().any(raft::Group::has_quorum_contact) {
@@ -418,7 +421,8 @@ async fn apply_fence(cluster: &Cluster, node: NodeId, highest: LogPosition) -> b
     true
 }
 
-/// Said by a node that asks and tells nothing. No log is there: its first start has the number 1.
+/// Sent to ask for the record without reporting a position. No log has this position, since the first start is number
+/// 1.
 const NO_POSITION: LogPosition = LogPosition {
     boot: 0,
     nonce: 0,
@@ -430,17 +434,16 @@ const VERSION: u8 = 1;
 /// Without the jump it would have the rebuilt replicas closed again when it returns, and a group of two voters would
 /// stop.
 const BOOT_JUMP: u64 = 1 << 20;
-/// Octets of a message.
 const MESSAGE_BYTES_MAX: u64 = 256;
 /// How long a node may take to answer.
 const TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a start waits for the members that do not answer.
 const START_TIMEOUT: Duration = Duration::from_millis(1500);
-/// Between two looks for members that were not heard yet, while there are any.
+/// Between two rounds while some member has not checked this node.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
-/// Between two such looks while there are none.
+/// Between two rounds otherwise.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
-/// Between two rounds in which all are told how far the log is.
+/// Between two reports of this node's position.
 const REPORT_INTERVAL: Duration = Duration::from_secs(2);
 
 #[cfg(test)]
@@ -470,7 +473,7 @@ mod tests {
         for older in [at(4, 40, 101), at(4, 41, 7), at(5, 51, 1), at(5, 50, 121), at(6, 60, 1)] {
             assert!(is_rolled_back(at_open, now, older), "{older:?}");
         }
-        // A log that was begun anew has never been anywhere.
+        // A new, empty log has reached no earlier position.
         assert!(is_rolled_back(LogPosition::default(), at(1, 5, 1), at(3, 30, 1)));
         assert!(is_rolled_back(LogPosition::default(), at(1, 5, 1), at(1, 6, 1)));
         assert!(!is_rolled_back(LogPosition::default(), at(1, 5, 1), at(1, 5, 1)));
@@ -483,7 +486,7 @@ mod tests {
         assert_eq!(fence.remember(NodeId(2), at(3, 30, 10)), None);
         assert_eq!(fence.remember(NodeId(2), at(3, 30, 20)), Some(at(3, 30, 10)));
         assert_eq!(fence.remember(NodeId(2), at(3, 30, 15)), Some(at(3, 30, 20)));
-        // Another life of the same image is told of the first one, however often it asks.
+        // A second run from the same image always gets the position of the first run.
         for _ in 0..2 {
             assert_eq!(fence.remember(NodeId(2), at(3, 31, 50)), Some(at(3, 30, 20)));
         }
@@ -494,7 +497,7 @@ mod tests {
         assert_eq!(fence.remember(NodeId(2), at(4, 40, 1)), Some(at(4, 40, 1)));
     }
 
-    /// The way to a node whose first answers are lost.
+    /// A connection that loses its first responses.
     struct LossyRpc {
         to: Arc<Fence>,
         lost: AtomicU32,
@@ -545,7 +548,7 @@ mod tests {
             let check = |highest| {
                 let mut told = told.lock();
                 told.push(highest);
-                // The replicas are not set aside at once.
+                // The first attempts to close the replicas fail.
                 std::future::ready(told.len() > 3)
             };
             let position = || at(10, 100, attempt);
@@ -553,7 +556,7 @@ mod tests {
             assert_eq!((heard, fence.is_checked_by(NodeId(2))), (attempt == 5, attempt == 5));
         }
         assert_eq!(*told.lock(), [highest; 5]);
-        // From now on it is told.
+        // The peer has the new position only now.
         assert_eq!(peer.remember(NodeId(1), NO_POSITION), Some(at(10, 100, 5)));
         assert_eq!(peer.remember(NodeId(3), NO_POSITION), None);
         assert_eq!(peer.remember(NodeId(3), NO_POSITION), None);

@@ -24,7 +24,7 @@ use transport::Rpc as _;
 
 use crate::Cluster;
 
-/// What only the leaving node may still have.
+/// The data that a leaving node may still be alone in having.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Handover {
     /// Why the voters are not known to have its blobs.
@@ -65,7 +65,7 @@ struct Cursor {
     /// The last confirmed blob.
     after: Option<BlobId>,
     is_done: bool,
-    /// A quorum is not enough.
+    /// Every voter must answer. Otherwise a quorum is enough.
     needs_all_voters: bool,
 }
 
@@ -106,6 +106,7 @@ pub(crate) async fn confirm_with_all_voters(cluster: &Cluster, group: &Group) ->
     }
 }
 
+/// Confirms the group's blobs page by page from the cursor. It starts over if the cursor's basis has changed.
 async fn compare(
     cluster: &Cluster,
     group: &Group,
@@ -148,7 +149,7 @@ async fn compare(
     Ok(())
 }
 
-/// Which of the blobs each other voter has, of those that are reachable.
+/// Asks each other reachable voter which of the blobs it has. A failed request gives `None`.
 async fn ask_voters(cluster: &Cluster, voters: &BTreeSet<NodeId>, page: &[BlobId]) -> Vec<(NodeId, Option<Vec<bool>>)> {
     let mut voters = voters.clone();
     voters.retain(|voter| *voter != cluster.identity.node() && cluster.transport.is_reachable(*voter));
@@ -156,7 +157,7 @@ async fn ask_voters(cluster: &Cluster, voters: &BTreeSet<NodeId>, page: &[BlobId
     join_all(voters.into_iter().map(ask)).await
 }
 
-/// Whether the answers of the reachable voters prove that a page of blobs does not depend on this node.
+/// Fails unless a quorum has answered, and every voter that was asked has each blob that this node has.
 fn check_answers(
     here: &[bool],
     answers: &[(NodeId, Option<Vec<bool>>)],

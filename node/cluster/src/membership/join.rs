@@ -14,7 +14,7 @@ use transport::{Authority, JoinService, Refused, Validity};
 use crate::Cluster;
 use crate::files::Places;
 
-/// What a node that joins says.
+/// The request of a joining node.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct JoinRequest {
     /// Its public key. A node that rejoins names the one with which it first joined.
@@ -38,30 +38,30 @@ pub struct JoinResponse {
     pub nodes: Vec<(NodeId, String, [u8; 32])>,
     /// Their sites and uplinks.
     pub places: Places,
-    /// Where there are several sites: the directory may have to come from another one.
+    /// The site encryption keys, if there are several sites. The node may have to fetch the directory from another one.
     pub seal_keys: Vec<SealKeyRow>,
 }
 
 /// Version byte of a request by a new node.
 pub const JOIN_VERSION: u8 = 2;
-/// Of a request by a machine that was a node of the cluster, and has its data still.
+/// Version byte of a request by a removed node that rejoins with its data.
 pub const RETURN_VERSION: u8 = 3;
-/// Of the answer to either.
+/// Version byte of the response to any of the requests.
 pub const JOINED_VERSION: u8 = 4;
 /// Version byte of a request by a new front-only node. Version 0.1 refuses it.
 pub const FRONT_JOIN_VERSION: u8 = 5;
-/// Octets of a response, which lists every node of the cluster with its uplinks.
+/// The size limit of a response, which lists every node of the cluster with its uplinks.
 pub const JOIN_RESPONSE_BYTES: u64 = 4 * 1024 * 1024;
-/// Octets of a request.
+/// The size limit of a request.
 pub const JOIN_MESSAGE_BYTES: u64 = 60 * 1024;
 
-/// What a machine is told that was never removed.
+/// The refusal of a rejoin by a node that was never removed.
 pub const IS_MEMBER: &str = "this machine is a member of the cluster already";
 const IS_UNKNOWN: &str = "no removed node has this machine's key; a new node needs an empty data directory";
 const CANNOT_REJOIN: &str = "it was removed from another site, or the token's name is taken, or it was removed too \
      long ago for the cluster's feature level (see `everpost cluster upgrade`)";
 
-/// Lets nodes join, and those that were removed join again.
+/// Admits new nodes, and readmits removed ones.
 pub(crate) struct JoinHandler(pub(crate) Arc<Cluster>);
 
 impl JoinHandler {
@@ -88,8 +88,10 @@ impl JoinHandler {
         Ok(())
     }
 
-    /// Refuses whoever must not get the id that its key has: data goes with the id under which it was written, and with
-    /// no other.
+    /// Refuses a request whose kind does not match the history of its key (I26).
+    ///
+    /// Data belongs to the node id under which it was written. So a removed node can only rejoin, and only a removed
+    /// node can.
     async fn check(&self, token_key: [u8; 32], key: [u8; 32], is_rejoin: bool) -> Result<(), Refused> {
         let directory = self.0.store.directory();
         if is_rejoin {
@@ -100,15 +102,17 @@ impl JoinHandler {
             let member = reader.nodes()?.into_iter().find(|row| row.key == key);
             let groups = reader.groups()?;
             let votes = |row: &NodeRow| groups.iter().any(|group| group.voters.contains(&row.node));
-            // One that was taken back votes nowhere.
+            // A node that has rejoined is a member that is leaving and votes nowhere. It may repeat its request.
             let has_rejoined = match &member {
                 Some(row) => !votes(row) && reader.duty(row.node)? != NodeDuty::Active,
                 None => false,
             };
-            // The answer may have been lost, and an administrator have decided otherwise since.
+            // A request with a token that this key has spent is a retry after a lost response, whatever has changed
+            // since.
             let spent_by =
                 |row: &JoinTokenRow| row.token_key == token_key && row.spent.is_some_and(|(by, _)| by == key);
             let is_retry = reader.join_tokens()?.iter().any(spent_by);
+            // The second value is `None` for a non-member, and otherwise says whether the member may repeat its rejoin.
             Ok((was_removed, member.map(|_| has_rejoined || is_retry)))
         });
         match read.await.map_err(Refused::because)? {

@@ -1,9 +1,8 @@
-//! The members of the cluster as the transport asks for them: a snapshot in memory, renewed when the directory changes.
+//! The member list and the topology, cached in memory for the transport and refreshed when the directory changes.
 //!
-//! Who is a member, at which address, is taken back only on the word of the directory's majority. Where nodes stand,
-//! and by which uplinks
-//! they are reached, is taken as the directory here has it: a site that is cut off has to find the others by what it
-//! knows.
+//! Invariant: a member is dropped, or its address or key changed, only from a directory state that a quorum has
+//! confirmed. An unconfirmed replica may be replaying old entries, so it can only add. While the members match, the
+//! topology follows the local replica without a quorum, because a site that is cut off must still find the others.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
@@ -20,7 +19,7 @@ use crate::sites::seal_keys::Keyring;
 /// How many nodes of a site are border nodes by their ids. Nodes with uplinks are border nodes too.
 const BORDER_NODES: usize = 3;
 
-/// See the module.
+/// The cluster's members, their sites and uplinks, and the site encryption keys.
 #[derive(Debug, Default)]
 pub struct Members {
     snapshot: RwLock<Snapshot>,
@@ -33,17 +32,18 @@ type Nodes = BTreeMap<NodeId, (String, [u8; 32])>;
 #[derive(Debug, Default)]
 struct Snapshot {
     nodes: Nodes,
+    /// The keys of the join tokens that have not expired.
     tokens: BTreeSet<[u8; 32]>,
     places: Topology,
-    /// The same as it was told.
+    /// The rows from which `places` was built.
     topology_rows: files::Places,
     /// The cluster's feature level; 0 until it is known.
     level: u32,
-    /// While the directory here may be outdated: the nodes that it knows to be removed.
+    /// Set while the local directory replica may be outdated: the nodes that it knows to be removed.
     removed_if_outdated: Option<BTreeSet<NodeId>>,
 }
 
-/// Where nodes stand, and how they are reached from other sites.
+/// The site of each node, and how it is reached from other sites.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Topology {
     this: NodeId,
@@ -84,13 +84,13 @@ impl Topology {
         self.sites.get(&self.this).copied()
     }
 
-    /// The site of a node, where that is another one than this node's.
+    /// The site of a node; `None` if that is this node's site, or unknown.
     fn remote_site(&self, node: NodeId) -> Option<SiteId> {
         let own = self.own_site()?;
         self.sites.get(&node).copied().filter(|site| *site != own)
     }
 
-    /// Whether other sites get in by an uplink of the node.
+    /// Whether the node has an uplink with an address that other sites can connect to.
     fn accepts_inbound(&self, node: NodeId) -> bool {
         let uplinks = self.uplinks.get(&node);
         uplinks.is_some_and(|uplinks| uplinks.iter().any(|uplink| uplink.address.is_some()))
@@ -109,9 +109,8 @@ impl Topology {
             return direct;
         };
         let neighbours: Vec<NodeId> = self.nodes_at(site).filter(|other| *other != node).collect();
-        // Where nobody says anything of uplinks there is a VPN, or everybody reaches all addresses. Elsewhere those of
-        // a LAN lead nowhere,
-        // or to other machines.
+        // A site without uplinks is reached at its LAN addresses, as over a VPN. If it has uplinks, those addresses are
+        // unroutable from here, or belong to other machines.
         if !self.nodes_at(site).any(|node| self.uplinks.contains_key(&node)) {
             return PeerLocation {
                 is_far: true,
@@ -163,14 +162,14 @@ impl Members {
         snapshot.level = snapshot.level.max(level);
     }
 
-    /// The keys for what crosses sites.
+    /// The site encryption keys.
     pub(crate) const fn keyring(&self) -> &Keyring {
         &self.keyring
     }
 
-    /// Takes over where the nodes stand, and by which uplinks they are reached. What an old directory says, as while
-    /// its log is read from
-    /// the beginning, only adds. Returns everything when anything changed.
+    /// Updates the nodes' sites and uplinks. Returns the whole topology if it changed.
+    ///
+    /// Unless `is_current`, the rows may be old, and only add to what is known.
     pub(crate) fn update_topology(&self, mut places: files::Places, is_current: bool) -> Option<files::Places> {
         let mut snapshot = self.snapshot.write();
         if !is_current {
@@ -194,7 +193,7 @@ impl Members {
         Some(places)
     }
 
-    /// Whether other sites get in by an uplink of any node of this site.
+    /// Whether any node of this site accepts connections from other sites on an uplink.
     pub(crate) fn has_gateway(&self) -> bool {
         let places = &self.read().places;
         places
@@ -202,7 +201,7 @@ impl Members {
             .is_some_and(|own| places.nodes_at(own).any(|node| places.accepts_inbound(node)))
     }
 
-    /// The nodes of each other site by which it is reached best: those that let others in, where there are any.
+    /// For each other site, the nodes to contact: those that accept connections on an uplink, or all if it has none.
     pub fn gateway_nodes(&self) -> Vec<Vec<NodeId>> {
         let places = &self.read().places;
         let others: BTreeSet<SiteId> = places
@@ -219,8 +218,8 @@ impl Members {
         others.into_iter().map(entry_nodes).collect()
     }
 
-    /// Takes over what the directory says. Returns whether a node or its address changed. An empty directory says
-    /// nothing: this node is still to be told.
+    /// Replaces the members with the directory's. Returns whether the list changed. An empty list is ignored, since it
+    /// comes from a replica that has not received the directory yet.
     pub(crate) fn replace_all(&self, nodes: &[NodeRow], tokens: &[JoinTokenRow], now: UnixMillis) -> bool {
         if nodes.is_empty() {
             return false;
@@ -228,16 +227,15 @@ impl Members {
         self.replace(by_node(nodes), tokens, now)
     }
 
-    /// Takes over what a directory says that may be an old one, as while its log is read from the beginning: it adds
-    /// members,
-    /// but takes back nothing that is known.
+    /// Adds members from a directory state that may be old, and keeps all that are known. Returns whether the list
+    /// changed.
     pub(crate) fn add(&self, nodes: &[NodeRow], tokens: &[JoinTokenRow], now: UnixMillis) -> bool {
         let mut all = by_node(nodes);
         all.extend(self.read().nodes.clone());
         self.replace(all, tokens, now)
     }
 
-    /// Whether the directory lacks a member that is known here, or says something else of one.
+    /// Whether these rows lack a known member, or give it another address or key.
     pub(crate) fn conflicts_with(&self, nodes: &[NodeRow]) -> bool {
         let listed = by_node(nodes);
         let known = self.read();
@@ -245,7 +243,7 @@ impl Members {
     }
 
     fn replace(&self, nodes: Nodes, tokens: &[JoinTokenRow], now: UnixMillis) -> bool {
-        // A spent token stays good for its holder until it expires: its answer may have been lost.
+        // A spent token stays valid for its holder until it expires, because the response may have been lost.
         let tokens = tokens
             .iter()
             .filter(|row| row.expires > now)

@@ -1,9 +1,9 @@
-//! Following the directory: who the members are, which groups have a replica here, and whether this node is a member at
-//! all.
+//! Follows the directory: refreshes the members, opens the replicas that are placed on this node, and detects its
+//! removal.
 //!
-//! A node that was removed hears it from the directory, if it still gets that entry, or from all others, who call it a
-//! stranger. When it
-//! joins again, the directory here says so still until it has caught up.
+//! A removed node learns of its removal from the directory, if it still receives that entry. Otherwise it learns from
+//! the other nodes, which refuse it as a non-member. After a rejoin, its replica still shows the removal until it has
+//! caught up.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -27,19 +27,20 @@ use crate::files::{self, PLACES, Places, RETURNED, SEED};
 use crate::placement::plan::learners::holds;
 use crate::sites::seal_keys;
 
-/// Between two looks at what the others say.
+/// Between two checks of the peers' refusals.
 const MEMBERSHIP_POLL: Duration = Duration::from_secs(1);
-/// How long most others have to call this node a stranger.
+/// How long a majority of the peers must refuse this node before it considers itself removed.
 const REFUSAL_TIMEOUT: Duration = Duration::from_secs(10);
-/// What somebody can do who reads that a node was removed.
+/// The advice that follows the reason for a removal.
 const REJOIN_ADVICE: &str =
     "To merge the data that only it has, rejoin it with its data directory: see `everpost node join --help`";
 
-/// Whether this node is no member of its cluster any more, and why.
+/// Holds the reason once this node has been removed from its cluster.
 #[derive(Debug, Default)]
 pub struct Removal(watch::Sender<Option<String>>);
 
 impl Removal {
+    /// Records the removal. Only the first reason is kept.
     fn set(&self, reason: &str) {
         self.0.send_if_modified(|stored| {
             let is_first = stored.is_none();
@@ -56,16 +57,16 @@ impl Removal {
         self.0.borrow().clone()
     }
 
-    /// Returns, with the reason, once the node is no member.
+    /// Waits until the node has been removed, and returns the reason.
     pub async fn wait(&self) -> String {
         crate::wait_for_reason(&self.0).await
     }
 }
 
-/// Hears from the other nodes that this one is a stranger. One that has just joined is a stranger for a moment to those
-/// that
-/// do not know it yet, and a lone one to nobody: only most others, for a while, while nobody is connected, are
-/// believed.
+/// Detects this node's removal from the refusals of its peers.
+///
+/// A node that has just joined is also refused for a moment, by peers that do not know it yet. So a majority of the
+/// peers must refuse it for some time, while no peer is connected.
 pub(crate) async fn watch_membership(cluster: Arc<Cluster>) {
     let worker = cluster.workers.register("membership");
     let mut since = None;
@@ -88,13 +89,10 @@ pub(crate) async fn watch_membership(cluster: Arc<Cluster>) {
     }
 }
 
-/// At the start of a node that was removed and has joined again: returns once the directory here is known to be the
-/// present one. Until then
-/// it may speak of the removal, or place no group here, and the node would end, or pass for one that has nothing to
-/// hand in.
+/// On a node that has rejoined after its removal, waits until a quorum has confirmed its directory replica.
 ///
-/// # Errors
-/// Why the log or a file failed.
+/// Until then the replica may show the removal or place no group here. The node would stop, or would appear to have
+/// nothing to merge.
 pub(crate) async fn finish_rejoin(cluster: &Arc<Cluster>) -> Result<(), ClusterError> {
     if files::read(cluster.disk.as_ref(), RETURNED)?.is_none() {
         return Ok(());
@@ -106,7 +104,8 @@ pub(crate) async fn finish_rejoin(cluster: &Arc<Cluster>) -> Result<(), ClusterE
             if let Some(directory) = cluster.groups.group(GroupId::DIRECTORY)
                 && directory.read_barrier(CONFIRM_TIMEOUT).await.is_ok()
             {
-                // That it was recovered without those that answer is heard of within a moment.
+                // The peers that answered may belong to an incarnation that a recovery has ended. That is learned
+                // within a moment, so wait and check the incarnation again.
                 let incarnation = directory.incarnation();
                 tokio::time::sleep(2 * RETRY_INTERVAL).await;
                 let now = cluster.groups.group(GroupId::DIRECTORY);
@@ -119,21 +118,22 @@ pub(crate) async fn finish_rejoin(cluster: &Arc<Cluster>) -> Result<(), ClusterE
     };
     let incarnation = tokio::select! {
         biased;
-        // It was removed once more before it was started.
+        // The node was removed again before it started. The caller finds the reason.
         _ = cluster.health.removal.wait() => return Ok(()),
         () = watch_membership(Arc::clone(cluster)) => return Ok(()),
         incarnation = confirmed => incarnation,
     };
-    // What was decided is known here without a sync of its own. The next start has no mark any more, and must not find
-    // less.
+    // The commit index is not synced by itself. Sync the log before the marker goes, or the next start could find the
+    // removal again.
     let group = GroupId::DIRECTORY;
     cluster.log.write(GroupKey { group, incarnation }, Vec::new()).await?;
     Ok(files::remove(cluster.disk.as_ref(), RETURNED)?)
 }
 
-/// Does what the directory says of this node: one that is to leave accepts nothing more that only it would have. It may
-/// be removed as soon
-/// as it has said so, and hear of that much later.
+/// Closes the spool of a node that is leaving, and the intake of a site that is closing.
+///
+/// A leaving node must accept no mail that only it would have. It can be removed as soon as it reports an empty spool,
+/// and may learn of that much later.
 pub(crate) async fn apply_lifecycle_state(cluster: &Cluster) {
     let this = cluster.identity.node();
     let site = cluster.identity.site();
@@ -150,16 +150,16 @@ pub(crate) async fn apply_lifecycle_state(cluster: &Cluster) {
     }
 }
 
-/// Takes over the members from the directory, and remembers them for the next start. Returns whether that has to be
-/// tried
-/// again: a member is taken back only when it is known that the directory here is not an old one.
+/// Refreshes the members and the topology from the directory, and saves them for the next start.
+///
+/// Returns whether to retry: the read failed, or it would drop or change a member and no quorum has confirmed it.
 pub(crate) async fn refresh_members(cluster: &Arc<Cluster>) -> bool {
     let this = cluster.identity.node();
     let directory = cluster.store.directory();
     if let Ok(Some(row)) = directory.query(|reader| reader.removed_node(this)).await {
         let reason = format!("node {this} ({}) was removed from the cluster", row.name);
         cluster.health.removal.set(&reason);
-        // Whom it knows, it goes on knowing: it may have to hand in what it accepted while it was cut off.
+        // Keep the member list. The node may still have to pass on mail that it accepted while it was cut off.
         return false;
     }
     seal_keys::renew(cluster).await;
@@ -176,7 +176,7 @@ pub(crate) async fn refresh_members(cluster: &Arc<Cluster>) -> bool {
     }
     let MemberRows { nodes, tokens, uplinks } = rows;
     let now = cluster.clock.now();
-    // First: what goes to a member at another site is sealed from the moment in which it is one.
+    // The topology comes first, so that requests to a new member at another site are encrypted from the start.
     let sites = nodes.iter().map(|row| (row.node, row.site)).collect();
     let places = (!nodes.is_empty()).then_some(Places { sites, uplinks });
     let new_topology = places.and_then(|places| cluster.members.update_topology(places, !is_unconfirmed));
@@ -218,26 +218,27 @@ async fn read_members(cluster: &Arc<Cluster>) -> Option<MemberRows> {
         .ok()
 }
 
-/// The members as of now, confirmed by the directory's majority.
+/// Reads the members after a read barrier; `None` without a quorum.
 async fn confirmed_members(cluster: &Arc<Cluster>) -> Option<MemberRows> {
     let directory = cluster.groups.group(GroupId::DIRECTORY)?;
     directory.read_barrier(CONFIRM_TIMEOUT).await.ok()?;
     read_members(cluster).await
 }
 
-/// The mailbox groups of which this node is to hold a replica.
+/// The mailbox groups that the directory places on this node, with their latest known incarnations.
 pub(crate) async fn placed_groups(cluster: &Cluster) -> Vec<(GroupId, Incarnation)> {
     let node = cluster.identity.node();
     let rows = cluster.store.directory().query(|reader| reader.groups()).await;
     rows.unwrap_or_default()
         .iter()
         .filter(|row| row.group != GroupId::DIRECTORY && holds(row, node))
-        // Where a group was recovered here, the directory may still have to hear of it.
+        // The directory may not have recorded a recovery on this node yet.
         .map(|row| (row.group, row.incarnation.max(cluster.groups.latest(row.group))))
         .collect()
 }
 
-/// Begins the mailbox groups of this node's site that the directory wants to be begun here. Every step can be repeated.
+/// Initializes the new mailbox groups that the directory has assigned to this node for bootstrap. Every step is
+/// idempotent.
 async fn bootstrap_groups(cluster: &Arc<Cluster>) -> Result<(), ClusterError> {
     let this = cluster.identity.node();
     let directory = cluster.store.directory();
@@ -254,10 +255,10 @@ async fn bootstrap_groups(cluster: &Arc<Cluster>) -> Result<(), ClusterError> {
     Ok(())
 }
 
-/// Follows the directory for ever, whatever becomes of its replica here.
+/// Follows the directory for as long as the node runs, also across rebuilds of its replica.
 pub(crate) async fn follow_directory(cluster: Arc<Cluster>) {
     let worker = cluster.workers.register("directory");
-    // What looks after each group ends with this.
+    // The tasks of the groups that are opened here end together with this task.
     let mut tasks = JoinSet::new();
     loop {
         if let Ok(effects) = cluster.store.groups().effects(GroupId::DIRECTORY) {
@@ -267,7 +268,7 @@ pub(crate) async fn follow_directory(cluster: Arc<Cluster>) {
     }
 }
 
-/// Follows the replica of the directory for as long as it tells its changes.
+/// Runs a pass after each change of the directory, until the replica is closed.
 async fn follow_replica(
     cluster: &Arc<Cluster>,
     mut effects: Receiver<Arc<[Effect]>>,
@@ -293,7 +294,7 @@ async fn follow_replica(
             {
                 run.fail(&error);
                 cluster.report_open_error(group, &error);
-                // Room on the disk, for one, comes back without a word.
+                // The cause, such as a full disk, can go away without any event.
                 retry_at.get_or_insert_with(|| Instant::now() + OPEN_RETRY_INTERVAL);
             }
         }
@@ -321,9 +322,9 @@ async fn follow_replica(
     }
 }
 
-/// How long the confirmation by the directory's majority may take.
+/// The timeout of a read barrier on the directory.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(2);
-/// Between two attempts to take over members that were not confirmed.
+/// Between two attempts to confirm the members or to bootstrap a group.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// Between two attempts to open a group that could not be opened.
 const OPEN_RETRY_INTERVAL: Duration = Duration::from_secs(10);

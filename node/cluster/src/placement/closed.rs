@@ -1,12 +1,10 @@
-//! Which replicas are closed on nodes that are there, and for how long: a disk that goes on refusing calls, a repair
-//! that does
-//! not come to its end.
+//! Tracks how long replicas have been closed on reachable nodes, as after lasting disk errors or a repair that cannot
+//! finish.
 //!
-//! Every node watches its own and tells whoever asks; the one that plans asks. What was before a process began is not
-//! known,
-//! as with nodes that are away (`reachability`).
+//! Each node tracks its own replicas, and the planner polls the nodes. The times are kept in memory, so they restart
+//! with the process.
 //!
-//! Not here: what follows from it (`plan`); opening and repairing them again, which goes on all the time.
+//! Not here: replacing such a replica (`plan`), and the continuing attempts to open or repair it (`repair`).
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -20,16 +18,16 @@ use super::reachability::Reachability;
 use crate::Cluster;
 use crate::report;
 
-/// The replicas that are closed, here and elsewhere.
+/// The closed replicas of this node and, on a planner, of other nodes.
 #[derive(Debug, Default)]
 pub(crate) struct ClosedReplicas {
     local: Reachability<GroupId>,
-    /// What all nodes said when they were asked last; nothing at a node that does not plan.
+    /// The latest answers of the polled nodes. Empty unless this node is a planner.
     reported: Mutex<Vec<(GroupId, NodeId, Duration)>>,
 }
 
 impl ClosedReplicas {
-    /// Notes which of this node's replicas are closed now.
+    /// Records which of this node's replicas are closed now. All others count as open.
     pub(crate) fn note(&self, closed: &BTreeSet<GroupId>) {
         let tracked = self.local.outages().into_iter().map(|(group, _)| group);
         for group in tracked.chain(closed.iter().copied()).collect::<BTreeSet<GroupId>>() {
@@ -37,12 +35,12 @@ impl ClosedReplicas {
         }
     }
 
-    /// The replicas here that are closed, or open again for moments only; each with for how long.
+    /// The local replicas that are closed, or have reopened only briefly, each with the duration.
     pub(crate) fn local(&self) -> Vec<(GroupId, Duration)> {
         self.local.outages()
     }
 
-    /// The replicas of all nodes that have been closed for so long; none where there is no limit.
+    /// The reported replicas that have been closed for at least `limit`. Empty if there is no limit.
     pub(crate) fn longer_than(&self, limit: Option<Duration>) -> BTreeSet<(GroupId, NodeId)> {
         let is_long = |time: Duration| limit.is_some_and(|limit| time >= limit);
         let reported = self.reported();
@@ -60,7 +58,7 @@ impl ClosedReplicas {
     }
 }
 
-/// Notes the replicas of this node.
+/// Records which local replicas are closed, failed to open or are under repair.
 pub(super) fn update_local(cluster: &Cluster) {
     let open = cluster.groups.list();
     let closed = open.iter().filter(|group| group.status().closed.is_some());
@@ -70,8 +68,8 @@ pub(super) fn update_local(cluster: &Cluster) {
     cluster.health.closed.note(&closed.chain(not_opened).collect());
 }
 
-/// Asks the nodes of this site. The directory's leader also asks its voters, and those that had a closed replica.
-/// Without `asks_metered`, the last answers of nodes behind a metered line stand.
+/// Polls the nodes of this site. The directory's leader also polls its voters, and nodes that reported a closed
+/// replica. Unless `asks_metered`, nodes behind a metered uplink are skipped and their last answers are kept.
 pub(super) async fn poll_nodes(cluster: &Cluster, layout: &ClusterLayout, asks_metered: bool) {
     let mut nodes = BTreeSet::from_iter(layout.nodes_at(cluster.identity.site()));
     if let Some(directory) = layout.group(GroupId::DIRECTORY)
@@ -102,7 +100,7 @@ mod tests {
         assert_eq!(closed.local(), []);
         closed.note(&one);
         tokio::time::advance(Duration::from_secs(50)).await;
-        // Opened again, it closes again.
+        // The replica reopens and closes again.
         closed.note(&none);
         closed.note(&one);
         assert_eq!(closed.local(), [(GroupId(1), Duration::from_secs(50))]);

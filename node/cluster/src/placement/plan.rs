@@ -1,17 +1,17 @@
-//! Where replicas are to be: a pure function of what is known.
+//! Computes the wanted voters and learners of each group: a pure function of [`PlanInput`].
 //!
-//! Invariants: a group gets another plan only when it has come to the last one, unless what the last one wants cannot
-//! be had
-//! or a voter that was to stay has died; one voter is exchanged at a time; the number of voters falls only where an
-//! administrator has forced it; nothing moves without need: to take the place of a node that is dead or leaves, or
-//! to spread the voters over failure domains and nodes (`balance`).
+//! Invariants:
 //!
-//! The directory's voters stand at three sites as soon as there are so many, so that any may be lost. Of two sites one
-//! has them all: it decides
-//! without the other one.
+//! - A group gets new voters only once its membership matches the last plan. The exceptions are a planned voter that is
+//!   unavailable, and a voter that died during the exchange.
+//! - A plan revotes one current voter at a time.
+//! - The number of voters falls only if an administrator forces a node out.
+//! - A voter moves only to replace a dead, closed or leaving one, or to balance sites, failure domains and load.
 //!
-//! Not here: how a group gets there (`steps`); who is reached, and for how long not (`reachability`); which replicas
-//! are closed
+//! With three or more sites, the directory's voters are spread over three, so that any one site may fail. With two
+//! sites, one has all voters and keeps its quorum without the other.
+//!
+//! Not here: carrying out a plan (`steps`), and tracking unreachable nodes (`reachability`) and closed replicas
 //! (`closed`).
 
 mod balance;
@@ -22,7 +22,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use core_types::{GroupId, NodeId, SiteId};
 use state::rows::{GroupRow, NodeDuty};
 
-/// Voters of one group. Five are for sites that ask for them.
+/// The number of voters that the planner gives a group. A group that has more keeps them.
 pub(crate) const VOTERS: usize = 3;
 
 /// A node, as the planner sees it.
@@ -31,13 +31,15 @@ pub(crate) struct Member {
     pub(crate) node: NodeId,
     pub(crate) site: SiteId,
     pub(crate) duty: NodeDuty,
-    /// It is reached, directly or through another node, and has been for some time if it was away for long.
+    /// It is reachable, directly or through another node. After a long outage, it must also have been stable for a
+    /// while.
     pub(crate) reachable: bool,
-    /// It has not been reached for so long that no group waits for it to vote.
+    /// It has been unreachable for so long that no group waits for it to become a voter.
     pub(crate) lost: bool,
-    /// It has not been reached for so long that it is to be replaced.
+    /// It has been unreachable for `replace_after`, so its replicas are to be replaced.
     pub(crate) dead: bool,
-    /// It stands at another site than the planner, and answers too late for elections, or only through another node.
+    /// It is at another site than the planner, and its round trip is too long for elections, or it has no direct
+    /// connection.
     pub(crate) distant: bool,
     /// It has the role `store`.
     pub(crate) stores: bool,
@@ -46,11 +48,12 @@ pub(crate) struct Member {
 }
 
 impl Member {
+    /// Whether the node should hold replicas.
     fn is_fit(&self) -> bool {
         self.duty == NodeDuty::Active && self.stores && !self.dead
     }
 
-    /// Whether nothing more is to be waited for from it: it is dead, or away and to leave.
+    /// Whether it is pointless to wait for the node: it is dead, or it is lost and should hold no replicas anyway.
     fn is_given_up(&self) -> bool {
         self.dead || (self.lost && !self.is_fit())
     }
@@ -59,24 +62,24 @@ impl Member {
 /// What the planner knows.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct PlanInput {
-    /// The feature level limits the replicas of a mailbox group at each site.
+    /// Whether the feature level limits the replicas of a mailbox group at each site.
     pub(crate) limits_replicas: bool,
-    /// All groups, as they are to be.
+    /// The current plan of every group.
     pub(crate) groups: Vec<GroupRow>,
-    /// Who votes in them now.
+    /// The actual voters of each group, as far as they are known.
     pub(crate) voting: BTreeMap<GroupId, BTreeSet<NodeId>>,
-    /// Those that stay where an administrator has put them.
+    /// The groups that an administrator has excluded from balancing.
     pub(crate) pinned: BTreeSet<GroupId>,
     pub(crate) members: Vec<Member>,
-    /// Replicas that have been closed, on nodes that are there, for so long that they are to be replaced.
+    /// The replicas on reachable nodes that have been closed for so long that they are to be replaced.
     pub(crate) closed: BTreeSet<(GroupId, NodeId)>,
-    /// Groups for which others plan, or that have not begun yet.
+    /// The groups that another node plans for, or that are not bootstrapped yet.
     pub(crate) elsewhere: BTreeSet<GroupId>,
-    /// The site whose nodes follow a group beside those of its own.
+    /// The site of each group's mirror, whose nodes are learners too.
     pub(crate) mirrors: BTreeMap<GroupId, SiteId>,
 }
 
-/// Where one group is to be from now on.
+/// The new plan of one group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Placement {
     pub(crate) group: GroupId,
@@ -84,7 +87,8 @@ pub(crate) struct Placement {
     pub(crate) learners: Vec<NodeId>,
 }
 
-/// The groups that are to be placed otherwise than they are.
+/// The plans that change. Necessary changes come first, and balancing runs only when there are none and all groups are
+/// settled.
 pub(crate) fn plan(input: &PlanInput) -> Vec<Placement> {
     let mut load = input.load();
     let mut replicas = input.replica_load();
@@ -103,6 +107,7 @@ pub(crate) fn plan(input: &PlanInput) -> Vec<Placement> {
 /// How many votes, replicas or leaderships each node has.
 type Load = BTreeMap<NodeId, usize>;
 
+/// Moves one unit of load from each node in `before` to each node in `after`.
 fn update_load(load: &mut Load, before: &[NodeId], after: &BTreeSet<NodeId>) {
     for node in before {
         if let Some(votes) = load.get_mut(node) {
@@ -115,12 +120,13 @@ fn update_load(load: &mut Load, before: &[NodeId], after: &BTreeSet<NodeId>) {
 }
 
 impl PlanInput {
-    /// Those that are planned here.
+    /// The groups that this planner is responsible for.
     fn own_groups(&self) -> impl DoubleEndedIterator<Item = &GroupRow> {
         let is_own = |group: &&GroupRow| !self.elsewhere.contains(&group.group);
         self.groups.iter().filter(is_own)
     }
 
+    /// The number of groups in which each member is planned as a voter.
     fn load(&self) -> Load {
         let mut load: Load = self.members.iter().map(|member| (member.node, 0)).collect();
         for group in &self.groups {
@@ -133,9 +139,9 @@ impl PlanInput {
         self.members.iter().find(|member| member.node == node)
     }
 
-    /// Whether a node can vote in a group, and is to go on with it.
+    /// Whether a node is suitable as a voter of the group.
     fn is_fit(&self, group: &GroupRow, member: &Member) -> bool {
-        // While a group comes back from its mirror, voters stand at both sites.
+        // During a failback the group has voters at both sites, and only those at the group's own site are fit.
         member.is_fit() && group.site.is_none_or(|site| site == member.site) && !self.is_closed(group, member.node)
     }
 
@@ -161,24 +167,25 @@ impl PlanInput {
         fit.map(|member| member.site).collect::<BTreeSet<SiteId>>().len() >= VOTERS
     }
 
-    /// Whether enough is known of a group to plan for it. One without any placement is still being founded.
+    /// Whether a group can be planned for: it has a plan, and its actual voters are known. One without a plan is being
+    /// bootstrapped.
     fn is_known(&self, group: &GroupRow) -> bool {
         !group.voters.is_empty() && !self.voting(group).is_empty()
     }
 
-    /// Whether those vote that are to.
+    /// Whether the actual voters are the planned ones.
     fn is_settled(&self, group: &GroupRow) -> bool {
         self.voting(group) == group.voters.iter().copied().collect()
     }
 
-    /// Those that are to vote. The same as now, one exchanged, or more where there are too few.
+    /// The voters of the next plan: the same as before, with one exchanged, or with more if there are too few.
     fn next_voters(&self, group: &GroupRow, load: &Load) -> BTreeSet<NodeId> {
         let voting = self.voting(group);
-        // Whoever does not vote yet and is lost or to leave is not waited for: another one is taken.
+        // A planned voter that is not promoted yet is dropped if it is lost or unfit.
         let can_vote = |member: &Member| voting.contains(&member.node) || (!member.lost && self.is_fit(group, member));
         let is_available = |node: &NodeId| self.member(*node).is_some_and(can_vote);
         let mut voters: BTreeSet<NodeId> = group.voters.iter().copied().filter(is_available).collect();
-        // Who votes now goes on where what should have come instead does not come.
+        // If that leaves a vacancy, a voter that was about to be replaced stays.
         let returning = voting
             .iter()
             .filter(|node| self.member(**node).is_some())
@@ -203,9 +210,10 @@ impl PlanInput {
         voters
     }
 
-    /// While a group is under way, a voter that stays and died holds up everything: nobody leaves before it has
-    /// verified its
-    /// blobs. One that was to leave stays in its place, and the dead one is what is exchanged.
+    /// Changes an exchange that is stuck because a voter that was to stay has died.
+    ///
+    /// No voter may leave before the dead one has verified its blobs, which it never will. So the voter that was to
+    /// leave stays, and the dead one is replaced instead.
     fn revert_stuck_exchange(&self, group: &GroupRow, voting: &BTreeSet<NodeId>, voters: &mut BTreeSet<NodeId>) {
         if !self.has_reachable_quorum(group, voting) {
             return;
@@ -213,7 +221,7 @@ impl PlanInput {
         let is_given_up =
             |node: &&NodeId| self.is_closed(group, **node) || self.member(**node).is_none_or(Member::is_given_up);
         let dead = voting.intersection(voters).find(is_given_up).copied();
-        // Whoever is forced out waits for nobody.
+        // A node that is forced out does not wait for that verification, so it is not kept.
         let is_forced = |member: &Member| matches!(member.duty, NodeDuty::Leaving { forced: true, .. });
         let may_stay = |node: &&NodeId| !is_given_up(node) && !self.member(**node).is_some_and(is_forced);
         let back = voting.difference(voters).find(may_stay).copied();
@@ -223,7 +231,7 @@ impl PlanInput {
         }
     }
 
-    /// Without a majority nothing can be changed, and what was acknowledged may be with those that are away.
+    /// Without a quorum the membership cannot change, and acknowledged mail may exist only on the unreachable voters.
     fn has_reachable_quorum(&self, group: &GroupRow, voters: &BTreeSet<NodeId>) -> bool {
         let is_reached = |node: &&NodeId| {
             !self.is_closed(group, **node) && self.member(**node).is_some_and(|member| member.reachable)
@@ -231,7 +239,7 @@ impl PlanInput {
         voters.iter().filter(is_reached).count() * 2 > voters.len()
     }
 
-    /// Takes one unfit voter out: the dead ones first, then those that are away.
+    /// Revotes one unfit voter: a dead one first, then a lost one. Without a candidate, only a forced node is dropped.
     fn exchange_one(&self, group: &GroupRow, voters: &mut BTreeSet<NodeId>, load: &Load) {
         if !self.has_reachable_quorum(group, voters) {
             return;
@@ -262,8 +270,8 @@ impl PlanInput {
         }
     }
 
-    /// The node that is to vote next: the heir where it can, otherwise one of another failure domain, then
-    /// one that has a replica, then the one with the fewest votes.
+    /// The best node to add to `voters`. In order, it prefers the replacement that the administrator named, a node that
+    /// is not distant, the right site, another failure domain, an existing replica, and the fewest votes.
     fn candidate(
         &self,
         group: &GroupRow,
@@ -272,6 +280,7 @@ impl PlanInput {
         replacement: Option<NodeId>,
     ) -> Option<NodeId> {
         let scope: Vec<&Member> = self.scope(group).collect();
+        // Ties go to the first node, so each group starts its search at another one.
         let start = usize::try_from(group.group.0).unwrap_or(0) % scope.len().max(1);
         let is_eligible =
             |member: &Member| self.is_fit(group, member) && member.reachable && !voters.contains(&member.node);
@@ -281,7 +290,8 @@ impl PlanInput {
         let neighbours = |site: SiteId| {
             let voters = voters.iter().filter_map(|node| self.member(*node));
             let count = voters.filter(|voter| voter.site == site).count();
-            // Otherwise the directory stays at the site where most of its voters are.
+            // A group that is spread prefers the site with the fewest of its voters, and any other group the site with
+            // the most.
             if is_spread { count } else { usize::MAX - count }
         };
         let stays = |node: &NodeId| self.member(*node).is_some_and(|voter| self.is_fit(group, voter));
@@ -298,8 +308,7 @@ impl PlanInput {
             .map(|member| member.node)
     }
 
-    /// The directory with one voter exchanged for one at a site that has none, if its voters are to be spread and share
-    /// a site.
+    /// The directory and its new voters, if two voters share a site and one of them can move to a site that has none.
     fn spread_over_sites(&self, load: &Load) -> Option<(&GroupRow, BTreeSet<NodeId>)> {
         let group = self.own_groups().find(|group| self.is_spread(group))?;
         let voters: BTreeSet<NodeId> = group.voters.iter().copied().collect();
@@ -309,7 +318,7 @@ impl PlanInput {
                 .iter()
                 .any(|other| other != *node && site_of(other) == site_of(node))
         };
-        // The first one leads, where it can.
+        // The voter with the highest id moves, because the one with the lowest is the preferred leader.
         let leaving = voters.iter().rev().find(has_neighbour)?;
         let is_healthy = |node: &NodeId| {
             self.member(*node)
@@ -340,7 +349,7 @@ impl PlanInput {
 pub(crate) fn balanced_leaders(groups: &[&GroupRow], leaving: &BTreeSet<NodeId>) -> BTreeMap<GroupId, NodeId> {
     let mut leaders = BTreeMap::new();
     let mut load = Load::new();
-    // Each change evens the load, so this ends.
+    // Each change makes the load more even, so the loop ends.
     loop {
         let before = leaders.clone();
         for group in groups {
@@ -357,8 +366,8 @@ pub(crate) fn balanced_leaders(groups: &[&GroupRow], leaving: &BTreeSet<NodeId>)
     }
 }
 
-/// The voter that should lead a group, so that leaders are spread: the one at the group's place among its voters that
-/// stay.
+/// The voter that should lead a group. The group's number selects among the voters that stay, which spreads the
+/// leaders.
 pub(crate) fn preferred_leader(
     group: GroupId,
     voters: &BTreeSet<NodeId>,

@@ -1,6 +1,8 @@
-//! A site's planner: which node it is, how it learns the state of groups that it does not hold, and writing its plans.
+//! A site's planner: selects the planning node, gathers the input of the plan, and writes the result to the directory.
 //!
-//! Not here: the plan itself (`plan`).
+//! A plan is written by compare-and-set, so two nodes that both plan for a moment do no harm.
+//!
+//! Not here: computing the plan (`plan`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -46,11 +48,12 @@ pub(crate) fn local_voters(cluster: &Cluster) -> Vec<Voters> {
     groups.iter().map(voters).collect()
 }
 
-/// What the planner remembers between rounds, so that a site at rest costs no requests.
+/// What the planner caches between rounds, so that an idle site causes no requests.
 #[derive(Debug, Default)]
 pub(super) struct Planner {
+    /// The actual voters of groups, as other nodes reported them.
     remote: BTreeMap<GroupId, Voters>,
-    /// The last input for which there was nothing to do.
+    /// The last input that needed no change.
     idle_input: PlanInput,
     closed_asked: Option<Instant>,
     closed_rounds: u64,
@@ -83,6 +86,7 @@ impl Planner {
             self.idle_input = input;
             return Ok(());
         }
+        // The input so far may be stale. Confirm it and plan again before anything is written.
         let layout = ClusterLayout::read_confirmed(cluster).await?;
         self.ask_voters(cluster, &layout, |_| true).await;
         for placement in plan::plan(&plan_input(cluster, &layout, &self.remote)) {
@@ -121,13 +125,14 @@ impl Planner {
     }
 }
 
+/// Whether the local replica is the source for a group's actual voters.
 fn is_known_locally(cluster: &Cluster, layout: &ClusterLayout, row: &GroupRow) -> bool {
     let is_current = holds(row, cluster.identity.node()) && cluster.groups.can_serve(row.group);
     is_current || !layout.limits_replicas || row.site.is_none()
 }
 
-/// Whether this node plans for its site: it leads the directory or, at other sites, the site's first group that has a
-/// leader. If two nodes think so for a moment, the directory takes the plan of one.
+/// Whether this node plans for its site. The planner is the directory's leader if that is at this site, and otherwise
+/// the leader of the site's first group that has one.
 fn is_planner(cluster: &Cluster, layout: &ClusterLayout) -> bool {
     let this = cluster.identity.node();
     let site = cluster.identity.site();
@@ -144,11 +149,12 @@ fn is_planner(cluster: &Cluster, layout: &ClusterLayout) -> bool {
         let has_quorum = || row.voters.iter().copied().filter(is_reachable).count() * 2 > row.voters.len();
         match leader_of(row.group) {
             Some(leader) if is_here(&leader) => return leader == this,
-            // The group is on its way back from its mirror.
+            // The group is failing back from its mirror, so the first reachable holder at this site plans.
             Some(_) => {
                 let mut nodes = layout.nodes_at(site).into_iter();
                 return nodes.find(|node| holds(row, *node) && is_reachable(node)) == Some(this);
             }
+            // This node has no replica to learn the leader from, but the group probably has one, which plans.
             None if !holds(row, this) && has_quorum() => return false,
             None => {}
         }
@@ -216,11 +222,10 @@ fn plan_input(cluster: &Cluster, layout: &ClusterLayout, remote: &BTreeMap<Group
     }
 }
 
-/// A node of another site votes in the directory only if a question there takes no longer. Reason: an election has 450
-/// ms, and two such nodes may
-/// be twice as far from each other.
+/// The longest round trip to a directory voter at another site. An election times out after 450 ms, and two such voters
+/// may be twice as far from each other.
 const VOTER_RTT_MAX: Duration = Duration::from_millis(150);
-/// A node that is to vote and restarts meanwhile is waited for this long.
+/// How long the planner waits for an unreachable node that is to become a voter. This covers a restart.
 const LOST_AFTER: Duration = Duration::from_secs(10);
 /// Between two requests for the closed replicas.
 const CLOSED_INTERVAL: Duration = Duration::from_secs(10);

@@ -1,10 +1,9 @@
 //! Tracks how long each node has been unreachable, and how long each local replica has been closed.
 //!
-//! Every node watches, not only the one that plans: a new leader of the directory group knows as much. What was before
-//! this
-//! process began is not known, so a node is at most as long away as this process runs.
+//! Every node tracks this, so that a new planner has the same history. The times are kept in memory, so no outage is
+//! longer than the life of this process.
 //!
-//! Not here: what follows from it (`plan`).
+//! Not here: acting on the times (`plan`).
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,7 +12,8 @@ use core_types::NodeId;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-/// The nodes (or what else is watched) that are away: not reached, or back for a short time only.
+/// The current outages of nodes or replicas. An outage ends only after a stable period, so a crash loop counts as one
+/// outage.
 #[derive(Debug)]
 pub(crate) struct Reachability<Key = NodeId>(Mutex<BTreeMap<Key, Outage>>);
 
@@ -26,12 +26,12 @@ impl<Key> Default for Reachability<Key> {
 #[derive(Clone, Copy, Debug)]
 struct Outage {
     since: Instant,
-    /// Since when it is reached again without a break.
+    /// Since when it has been reachable again without interruption.
     back: Option<Instant>,
 }
 
 impl<Key: Copy + Ord> Reachability<Key> {
-    /// Notes whether a node is reached now.
+    /// Records whether a node is reachable now.
     pub(crate) fn note(&self, node: Key, is_reachable: bool) {
         let now = Instant::now();
         let mut all = self.0.lock();
@@ -46,21 +46,19 @@ impl<Key: Copy + Ord> Reachability<Key> {
         }
     }
 
-    /// For how long a node has been away; `None` when it is reached, and has been for some time. One that ends soon
-    /// after each
-    /// start shows itself again and again, and is away all the time.
+    /// The duration of a node's outage, which continues until the node has been stable for a while.
     pub(crate) fn outage(&self, node: Key) -> Option<Duration> {
         let all = self.0.lock();
         all.get(&node).map(|outage| outage.since.elapsed())
     }
 
-    /// All that are away, with for how long.
+    /// All current outages, with their durations.
     pub(crate) fn outages(&self) -> Vec<(Key, Duration)> {
         let all = self.0.lock();
         all.iter().map(|(key, outage)| (*key, outage.since.elapsed())).collect()
     }
 
-    /// The same; `None` also while it is reached just now.
+    /// The duration of a node's outage, but `None` whenever the node is reachable at this moment.
     pub(crate) fn unreachable_for(&self, node: Key) -> Option<Duration> {
         let all = self.0.lock();
         all.get(&node)
@@ -69,7 +67,7 @@ impl<Key: Copy + Ord> Reachability<Key> {
     }
 }
 
-/// How long a node that was away has to be reached without a break until it is there again.
+/// How long a node must be reachable without interruption for its outage to end.
 const STABLE_AFTER: Duration = Duration::from_secs(10);
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! Retires this node's surplus replicas: it leaves the group, and deletes its log, snapshots, rows and manifest.
 //!
-//! Only the node itself knows what it alone has, so it stays a learner until it has checked that, however long it is
-//! down. It then removes itself from the group's placement, closes the replica and deletes it.
+//! Only the node itself knows whether it has the sole copy of something, so it stays a learner until it has checked
+//! that, however long it is down. It then removes itself from the group's placement, closes the replica and deletes it.
 //!
 //! Invariant: data is deleted only right after those checks. A replica with data that the placement does not list, as
 //! after a crash between the steps or a recovery of the directory, joins its group again as a learner.
@@ -96,6 +96,7 @@ struct Retirement {
 }
 
 impl Retirement {
+    /// Tries to retire each surplus replica that is due, and sweeps the unlisted groups.
     async fn round(&mut self, cluster: &Cluster) -> Result<(), BoxError> {
         let layout = ClusterLayout::read(cluster).await?;
         if !layout.limits_replicas {
@@ -119,6 +120,7 @@ impl Retirement {
                 if !crate::leads(&cluster.groups, *group) {
                     cluster.health.set_wait_reason(*group, reason);
                 }
+                // Pause for as long as the attempt took, since comparing all blobs is expensive.
                 *due = Instant::now() + started.elapsed();
             }
         }
@@ -141,6 +143,7 @@ impl Retirement {
     }
 }
 
+/// Checks that nothing depends on a surplus replica, takes it out of the placement and deletes it.
 async fn retire(cluster: &Cluster, layout: &ClusterLayout, row: &GroupRow) -> Result<(), BoxError> {
     let id = row.group;
     let this = cluster.identity.node();
@@ -153,6 +156,7 @@ async fn retire(cluster: &Cluster, layout: &ClusterLayout, row: &GroupRow) -> Re
     cluster.store.directory().confirm().await?;
     handover::confirm_with_all_voters(cluster, &group).await?;
     drop(group);
+    // Send new requests to other nodes, and give those in flight time to finish.
     cluster.groups.set_withdrawn(id, true);
     tokio::time::sleep(IN_FLIGHT_TIME).await;
     check_merged(cluster, id, merges).await?;
@@ -207,7 +211,8 @@ async fn check_merged(cluster: &Cluster, group: GroupId, merges: u64) -> Result<
     }
 }
 
-/// Deals with what this node has of groups that do not list it. One group's failure does not hold up the others.
+/// Rejoins or deletes the local replicas of groups that do not list this node. One group's failure does not stop the
+/// others.
 async fn sweep(cluster: &Cluster) -> Result<(), BoxError> {
     let layout = ClusterLayout::read(cluster).await?;
     let mut result = Ok(());
@@ -258,6 +263,7 @@ fn unlisted<'a>(cluster: &Cluster, layout: &'a ClusterLayout) -> Vec<&'a GroupRo
     layout.groups.iter().filter(is_unlisted).collect()
 }
 
+/// Whether this node has a replica with data, or a journal, of the group.
 async fn has_data(cluster: &Cluster, group: GroupId) -> Result<bool, BoxError> {
     for key in log_keys(cluster, group) {
         if cluster.groups.remains(key).await? == Remains::Data {
@@ -273,6 +279,7 @@ fn log_keys(cluster: &Cluster, group: GroupId) -> Vec<GroupKey> {
     keys.filter(|key| key.group == group).collect()
 }
 
+/// Fails unless the directory's quorum confirms that `row` is the current placement.
 async fn check_placement_unchanged(cluster: &Cluster, row: &GroupRow) -> Result<(), BoxError> {
     match ClusterLayout::read_confirmed(cluster).await?.group(row.group) == Some(row) {
         true => Ok(()),

@@ -1,14 +1,13 @@
-//! One step of a group from where it is to where it is to be: a pure function of what its leader knows.
+//! Chooses a group's next membership change towards its plan: a pure function of what the leader knows.
 //!
-//! Invariants: one voter leaves at a time, and none while there are fewer than three (or than are wanted) and another
-//! one
-//! could come; nobody votes before it has every entry and every blob; no voter leaves while another one has not
-//! verified,
-//! under the present membership, that it has all blobs: what the one that left before it held is then on those that
-//! stay.
-//! Who leaves the voters goes on following.
+//! Invariants:
 //!
-//! Not here: where groups are to be (`plan`).
+//! - A learner becomes a voter only when it has caught up with the entries and blobs.
+//! - One voter leaves at a time, and stays a learner. A group that has too few voters grows first.
+//! - Unless it is forced out, a voter leaves only after all others have verified their blobs under the current
+//!   membership. So the blobs of the previous leaver are on the voters that stay.
+//!
+//! Not here: the plan (`plan`).
 
 use std::collections::BTreeSet;
 
@@ -21,35 +20,34 @@ use super::plan::VOTERS;
 pub(crate) struct StepInput {
     /// The leader.
     pub(crate) me: NodeId,
-    /// Those that vote.
+    /// The current voters.
     pub(crate) voting: BTreeSet<NodeId>,
-    /// Those that are to vote.
+    /// The planned voters.
     pub(crate) wanted: BTreeSet<NodeId>,
-    /// Those that have every entry and every blob, or nearly.
+    /// The learners that may be promoted: they have a recent `CaughtUp` and little lag.
     pub(crate) ready: BTreeSet<NodeId>,
     /// Voters that have verified all blobs since the present membership began.
     pub(crate) verified: BTreeSet<NodeId>,
     pub(crate) reachable: BTreeSet<NodeId>,
-    /// Those that leave although not everybody has verified.
+    /// The nodes that may leave before the other voters have verified their blobs.
     pub(crate) forced: BTreeSet<NodeId>,
 }
 
 /// What to do next.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Step {
-    /// The group is where it is to be.
+    /// The voters match the plan.
     Done,
-    /// Not yet; why, for people.
+    /// No change is possible yet. The text is the reason, for administrators.
     Wait(String),
-    /// The leader is the last to leave: another one leads first.
+    /// The leader is the next to leave, so this voter has to lead first.
     TransferLeader(NodeId),
-    /// These vote from now on.
+    /// Change the voters to this set.
     Voters(BTreeSet<NodeId>),
 }
 
-/// The next step. Voters of whom no majority can be reached are never asked for: the change would not come to its end,
-/// and
-/// the group could do nothing else, not even take it back.
+/// The next step. It never proposes voters without a reachable quorum, because the group could neither complete that
+/// change nor undo it.
 pub(crate) fn next(input: &StepInput) -> Step {
     match desired_step(input) {
         Step::Voters(voters) if !has_majority(input, &voters) => {
@@ -59,9 +57,8 @@ pub(crate) fn next(input: &StepInput) -> Step {
     }
 }
 
-/// Whether voters are missing from a group that is as planned otherwise, and the step takes nobody's vote. That does no
-/// harm under a plan
-/// that is out of date.
+/// Whether the group has too few voters, all of them planned, and the step removes none. Such a step is safe even if
+/// the plan is out of date.
 pub(crate) fn only_restores(step: &Step, voting: &BTreeSet<NodeId>, planned: &[NodeId]) -> bool {
     let are_missing = voting.len() < planned.len().min(VOTERS) && voting.iter().all(|node| planned.contains(node));
     are_missing
@@ -85,7 +82,7 @@ fn desired_step(input: &StepInput) -> Step {
     if input.wanted.is_empty() || (joining.is_empty() && leaving.is_empty()) {
         return Step::Done;
     }
-    // An idle group's dead learner has everything, too.
+    // In an idle group, a dead learner looks caught up too.
     let ready: BTreeSet<NodeId> = joining
         .intersection(&input.ready)
         .copied()
@@ -96,7 +93,7 @@ fn desired_step(input: &StepInput) -> Step {
     };
     let voters_min = input.wanted.len().min(VOTERS);
     if input.voting.len() < voters_min && !ready.is_empty() {
-        // A voter was taken out to be repaired: nobody leaves until there are enough again.
+        // A voter was removed for a rebuild. No voter leaves until there are enough again.
         let new = ready.iter().copied().take(voters_min - input.voting.len());
         return Step::Voters(input.voting.iter().copied().chain(new).collect());
     }
@@ -119,32 +116,34 @@ fn desired_step(input: &StepInput) -> Step {
         voters.remove(&next_out);
         return Step::Voters(voters);
     }
+    // The leader itself is next to leave.
     let staying: Vec<NodeId> = input
         .voting
         .intersection(&input.wanted)
         .copied()
         .filter(|node| input.reachable.contains(node))
         .collect();
-    // One that has verified its blobs works: another one may be closed, and could not lead.
+    // Prefer a voter that has verified its blobs. Another one may be closed, and could not lead.
     let staying = staying
         .iter()
         .find(|node| input.verified.contains(node))
         .or_else(|| staying.first());
     match staying {
         Some(to) => Step::TransferLeader(*to),
-        // The only voter: it leads until the new one can.
+        // No voter can take over, so add the new one first. It becomes the leader in the next step.
         None if new.is_some() => Step::Voters(voters),
         None => Step::Wait("no other node can become leader".to_owned()),
     }
 }
 
-/// Those that are away first, the leader last.
+/// Unreachable voters leave first, and the leader last.
 fn next_to_leave(input: &StepInput, leaving: &BTreeSet<NodeId>) -> Option<NodeId> {
     let rank = |node: &NodeId| (*node == input.me, input.reachable.contains(node), *node);
     leaving.iter().copied().min_by_key(rank)
 }
 
-/// All that can be reached at once: an even number of voters bears no more than one fewer.
+/// Promotes all reachable learners in one change, since an even number of voters tolerates no more failures than one
+/// fewer.
 fn grow(input: &StepInput, joining: &BTreeSet<NodeId>, ready: &BTreeSet<NodeId>) -> Step {
     let late: BTreeSet<NodeId> = joining
         .difference(ready)

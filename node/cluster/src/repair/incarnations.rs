@@ -1,10 +1,10 @@
-//! Groups whose majority was lost for good: recovering them from what this node has, and handing in what it had where
-//! another one did.
+//! Recovery after permanent quorum loss: starts a new incarnation of a group from this node's replica, and merges this
+//! node's old replica if another node did.
 //!
-//! The directory comes first, here and when something is handed in: it says which accounts there are, and which life
-//! each group is in.
+//! Invariants: an ended replica is deleted only after its changes are merged and its outbound mail is spooled. The
+//! directory is recovered and merged before any mailbox group, because it lists the accounts and the incarnations.
 //!
-//! Not here: how a life begins and ends (`raft`).
+//! Not here: starting and ending an incarnation (`raft`).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,7 +22,7 @@ use super::salvage::Salvage;
 use crate::Cluster;
 use crate::error::ClusterError;
 
-/// Hands in what ended replicas here had, for ever.
+/// Merges the local replicas of ended incarnations, and then runs the salvage.
 pub(crate) async fn run(cluster: Arc<Cluster>) {
     let worker = cluster.workers.register("recovery-merge");
     let mut salvage = Salvage::default();
@@ -38,6 +38,7 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
             let result = result.inspect_err(|error| run.fail(error));
             report(&cluster, GroupId::DIRECTORY, result);
         }
+        // While the directory has an ended replica, the other groups wait.
         let is_directory = |key: &&GroupKey| key.group == GroupId::DIRECTORY;
         let directory = ended.iter().find(is_directory).map(|key| vec![*key]);
         for key in directory.unwrap_or(ended) {
@@ -82,7 +83,8 @@ async fn merge_ended(cluster: &Cluster, key: GroupKey) -> Result<(), ClusterErro
     Ok(())
 }
 
-/// What this node has of each of its groups. Mirrors take over by a command of their own.
+/// The recovery preview: what this node has of each of its groups. Mirrors are left out, because failover is another
+/// command.
 pub async fn remains(cluster: &Arc<Cluster>) -> Vec<api::Remains> {
     let mut all = rollback::preview_closed(cluster).await;
     let own = cluster
@@ -139,7 +141,8 @@ fn with_details(preview: api::Remains, remains: &RecoveryPreview) -> api::Remain
     }
 }
 
-/// Has a group go on with what this node has of it. That comes to its end also when whoever asked has gone.
+/// Recovers a group from this node's replica. The recovery runs in its own task, so it finishes even if the caller goes
+/// away.
 pub async fn recover(cluster: &Arc<Cluster>, group: GroupId) -> Result<api::Recovered, AdminError> {
     let cluster = Arc::clone(cluster);
     let recovered = tokio::spawn(async move { recover_here(&cluster, group).await });
@@ -172,7 +175,7 @@ async fn recover_here(cluster: &Cluster, group: GroupId) -> Result<api::Recovere
         AdminError::new(kind, error.to_string())
     })?;
     rollback::note_recovered(cluster, group);
-    // Otherwise the group's leader, which is this node, does it within a moment.
+    // If this fails, placement retries it on the group's leader, which is this node.
     if let Some(opened) = cluster.groups.group(group)
         && let Err(error) = record_incarnation(cluster, &opened).await
     {
@@ -186,7 +189,7 @@ async fn recover_here(cluster: &Cluster, group: GroupId) -> Result<api::Recovere
     })
 }
 
-/// Has the directory write down that a group is in a later life than it says.
+/// Records a group's new incarnation in the directory, which still has an earlier one.
 pub(crate) async fn record_incarnation(cluster: &Cluster, group: &Group) -> Result<(), ClusterError> {
     let id = group.group();
     let incarnation = group.incarnation();
@@ -198,7 +201,7 @@ pub(crate) async fn record_incarnation(cluster: &Cluster, group: &Group) -> Resu
         return Ok(());
     };
     if id == GroupId::DIRECTORY {
-        // Its own state began with that.
+        // The recovered directory has recorded its own recovery.
         return Ok(());
     }
     let op = DirectoryOp::RecoverGroup {
@@ -215,5 +218,5 @@ pub(crate) async fn record_incarnation(cluster: &Cluster, group: &Group) -> Resu
     }
 }
 
-/// Between two looks for lives that have ended.
+/// Between two checks for ended incarnations.
 const PAUSE: Duration = Duration::from_secs(1);

@@ -58,8 +58,11 @@ enum RollbackError {
 #[derive(Debug, Default)]
 struct State {
     started: Option<Instant>,
+    /// The file [`RESTORED`] exists.
     is_declared: bool,
+    /// The fence has closed this node's replicas, and it is not settled yet whether the whole site was restored.
     is_suspect: bool,
+    /// When this node recovered each group.
     recovered: BTreeMap<GroupId, Instant>,
     problem: Option<String>,
 }
@@ -103,7 +106,8 @@ pub(crate) async fn start(cluster: &Arc<Cluster>, tasks: &mut JoinSet<()>) {
     tasks.spawn(run(Arc::clone(cluster)));
 }
 
-/// Holds a starting node back while its site may be about to skip UIDs.
+/// Delays a node's start, up to a timeout, while a node of its site has a recovery pending. The groups may be about to
+/// skip UIDs.
 pub(crate) async fn until_settled(cluster: &Arc<Cluster>) {
     let deadline = Instant::now() + START_TIMEOUT;
     while is_enabled(cluster) && Instant::now() < deadline {
@@ -125,8 +129,9 @@ fn is_enabled(cluster: &Cluster) -> bool {
     upgrade::stored_level(cluster.disk.as_ref()) >= Some(feature_level::ROLLBACK_RECOVERY)
 }
 
+/// Checks whether the file [`RESTORED`] exists.
 async fn read_declaration(cluster: &Cluster) {
-    // By name, since the command writes the file without the key of an encrypted disk.
+    // Only the name is checked, because the command writes the file without the key of an encrypted disk.
     if let Ok(names) = cluster.survivors.on_disk(|disk| disk.list("")).await {
         let is_declared = names.iter().any(|name| name == RESTORED) && is_enabled(cluster);
         cluster.repairs.rollback.state.lock().is_declared = is_declared;
@@ -162,6 +167,8 @@ async fn run(cluster: Arc<Cluster>) {
     }
 }
 
+/// Surveys the nodes, and runs the recoveries that this node coordinates. After `has_waited`, nodes that do not answer
+/// block only the groups that they vote in.
 async fn round(cluster: &Arc<Cluster>, has_waited: bool) -> Result<(), RollbackError> {
     let rollback = &cluster.repairs.rollback;
     let site = cluster.identity.site();
@@ -194,7 +201,8 @@ async fn round(cluster: &Arc<Cluster>, has_waited: bool) -> Result<(), RollbackE
     Ok(())
 }
 
-/// Withdraws what this node had reported to a survey that left nothing to do.
+/// Ends the rollback on this node. Only the flags that the survey saw are cleared, so one that was set since causes
+/// another round.
 async fn finish(cluster: &Cluster, survey: &Survey) -> Result<(), RollbackError> {
     let own = survey.0.get(&cluster.identity.node());
     let own = own.ok_or(RollbackError::NoOwnReport)?;
@@ -207,6 +215,7 @@ async fn finish(cluster: &Cluster, survey: &Survey) -> Result<(), RollbackError>
     Ok(())
 }
 
+/// Closes all older replicas first, so that none can serve beside a new incarnation, and then recovers each group.
 async fn execute(cluster: &Arc<Cluster>, plan: &[Recovery]) -> Result<(), RollbackError> {
     let mut older: BTreeMap<NodeId, Vec<GroupKey>> = BTreeMap::new();
     for recovery in plan {
@@ -229,6 +238,7 @@ async fn execute(cluster: &Arc<Cluster>, plan: &[Recovery]) -> Result<(), Rollba
     result
 }
 
+/// Collects the reports of this node and of all peers that answer.
 async fn survey(cluster: &Arc<Cluster>) -> Survey {
     let mut nodes = if is_enabled(cluster) {
         cluster.peers()
@@ -294,6 +304,7 @@ pub(super) async fn preview_closed(cluster: &Arc<Cluster>) -> Vec<api::Remains> 
     join_all(previews).await
 }
 
+/// Fills in the figures of a fenced replica, or fails with the reason why it cannot be recovered from.
 async fn fill_preview(
     cluster: &Cluster,
     survey: &Survey,
@@ -392,7 +403,7 @@ async fn answer(cluster: Arc<Cluster>, request: Request) -> Result<Response, Rol
             }
         }
         Request::Recover(key) => {
-            // First, so that no survey sees the new incarnation without it.
+            // This comes first, so that no survey sees the new incarnation without the record and recovers it again.
             note_recovered(&cluster, key.group);
             let recovered = cluster.survivors.recover_rolled_back(key).await;
             if let Err(error) = recovered
@@ -407,7 +418,8 @@ async fn answer(cluster: Arc<Cluster>, request: Request) -> Result<Response, Rol
 }
 
 async fn own_report(cluster: &Cluster) -> Report {
-    // In this order: a node that has checked this one has also fenced its replicas.
+    // The order matters: once a peer is listed as having checked this node, any fencing that it caused shows in the
+    // replicas.
     let checked_by = cluster.fence.checked_by();
     let replicas = cluster.groups.summaries().await;
     let state = cluster.repairs.rollback.state.lock();

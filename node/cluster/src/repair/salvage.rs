@@ -83,6 +83,7 @@ impl Salvage {
                 }
             }
         }
+        // A delivery in progress has stored its blob but not committed its op. Give it time, and check again.
         if !unreferenced.is_empty() {
             tokio::time::sleep(DELIVERY_TIME).await;
         }
@@ -92,12 +93,12 @@ impl Salvage {
                 copy(cluster, id).await?;
             }
         }
-        // Before the salvage stops keeping the node from being removed.
+        // Count first. Once the salvage is finished, only this count warns against removing the node.
         count_files(cluster).await?;
         Ok(cluster.survivors.finish_salvage().await?)
     }
 
-    /// What this node refers to, once all its replicas are merged, open and up to date.
+    /// The test for a blob's references. Fails unless all of this node's replicas are merged, open and up to date.
     async fn current_references(&self, cluster: &Cluster) -> Result<IsReferenced, BoxError> {
         cluster.groups.read_barrier(GroupId::DIRECTORY, BARRIER_TIMEOUT).await?;
         let mut groups = Vec::new();

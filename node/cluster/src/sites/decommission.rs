@@ -1,8 +1,11 @@
-//! Decommissioning a mirror or a site: the preconditions, and removing a mirror's data afterwards.
+//! Decommissioning a mirror or a site: the checks before it, and deleting a mirror's replicas afterwards.
 //!
-//! Invariant: whoever does not answer proves nothing.
+//! Each `*_blocker` function returns a reason against the removal, or `None`. The reasons are collected as `waits`,
+//! which call for a retry, and `would_lose`, which name data at risk.
 //!
-//! Not here: the end of a single node (`departure`).
+//! Invariant: a node that does not answer is never assumed to have no data.
+//!
+//! Not here: decommissioning a single node (`membership::decommission`).
 
 use std::time::Duration;
 
@@ -22,7 +25,7 @@ use crate::placement::ClusterLayout;
 use crate::placement::plan::learners::holds;
 use crate::report;
 
-/// Why the mirrors of these groups are needed still.
+/// The reasons why the mirrors of these groups cannot be removed yet.
 pub fn mirror_waits<'a>(
     cluster: &'a Cluster,
     groups: &'a [GroupId],
@@ -52,13 +55,14 @@ pub fn mirror_waits<'a>(
     })
 }
 
-/// Why a site that was closed is needed still.
+/// The reasons why a closed site cannot be removed yet.
 pub fn closure(cluster: &Cluster, site: SiteId) -> BoxFuture<'_, Result<api::Closure, AdminError>> {
     Box::pin(async move {
         let layout = super::read_layout(cluster).await?;
         let nodes = layout.nodes_at(site);
         let mut closure = api::Closure::default();
-        // Twice: mail goes from a spool to a queue, and its report to another one, while they are looked at.
+        // A clean result is checked twice. During one pass, mail can move from a spool to a queue, or a DSN to another
+        // queue, and be missed in both places.
         for _ in 0..2 {
             let reports = report::collect_reports(cluster, &layout.node_ids(), false).await;
             let has_replica_there = |row: &&GroupRow| {
@@ -90,7 +94,7 @@ pub fn closure(cluster: &Cluster, site: SiteId) -> BoxFuture<'_, Result<api::Clo
     })
 }
 
-/// That a group may need the votes of these nodes.
+/// A reason if one of `nodes` is an actual or planned voter of the group, or if no stable leader can rule that out.
 fn voter_blocker(reports: &Reports, row: &GroupRow, nodes: &[NodeId]) -> Option<String> {
     let group = row.group;
     let Some(leader) = leader_of(reports, group).filter(|leader| leader.incarnation == row.incarnation) else {
@@ -107,7 +111,7 @@ fn voter_blocker(reports: &Reports, row: &GroupRow, nodes: &[NodeId]) -> Option<
     Some(format!("group {group}: node {voter} still votes"))
 }
 
-/// That one of these nodes is still in an earlier life of a group.
+/// A reason if one of `nodes` has a replica of another incarnation, whose changes are not merged yet.
 fn old_incarnation_blocker(reports: &Reports, row: &GroupRow, nodes: &[NodeId]) -> Option<String> {
     let mut replicas = replicas_of(reports, row.group);
     let (node, _) = replicas.find(|(node, replica)| nodes.contains(node) && replica.incarnation != row.incarnation)?;
@@ -117,7 +121,7 @@ fn old_incarnation_blocker(reports: &Reports, row: &GroupRow, nodes: &[NodeId]) 
     ))
 }
 
-/// That the voters of a mailbox group may lack bytes which others have.
+/// A reason if a voter of a mailbox group lacks blobs, or has not reported. The leaving nodes may have the only copies.
 fn missing_blobs_blocker(reports: &Reports, row: &GroupRow) -> Option<String> {
     let group = row.site.map(|_| row.group)?;
     row.voters.iter().find_map(|voter| {
@@ -135,7 +139,7 @@ fn missing_blobs_blocker(reports: &Reports, row: &GroupRow) -> Option<String> {
     })
 }
 
-/// That a node may have accepted mail which no group has.
+/// A reason if the node may have accepted mail that no group has: in its spool, on an island or in a closed replica.
 fn unmerged_mail_blocker(reports: &Reports, node: NodeId) -> Option<String> {
     let Some(Ok(report)) = reports.get(&node) else {
         return Some(format!(
@@ -149,7 +153,7 @@ fn unmerged_mail_blocker(reports: &Reports, node: NodeId) -> Option<String> {
     (!is_done).then(|| format!("node {node} may have changes that are not merged yet or were merged only a moment ago"))
 }
 
-/// Why the queues of this site are not empty for good.
+/// The reasons why this site's queues may hold mail now or later. Empty once this node accepts none and all are empty.
 pub(super) async fn queue_blockers(cluster: &Cluster) -> Vec<String> {
     if !cluster.store.intake().has_ended() {
         return vec![format!("node {} still accepts mail", cluster.identity.node())];
@@ -169,8 +173,9 @@ pub(super) async fn queue_blockers(cluster: &Cluster) -> Vec<String> {
     join_all(checks).await.into_iter().flatten().collect()
 }
 
-/// Removes the replicas here of mirrors that have ended. Their bytes are collected as all are that nothing refers to.
+/// Deletes the local replicas and manifests of mirrors that have ended. Garbage collection deletes their blobs.
 pub(super) async fn remove_ended_mirrors(cluster: &Cluster, layout: &ClusterLayout) -> Result<(), ClusterError> {
+    // The local read only saves the barrier. Nothing is deleted before the directory's quorum has confirmed it.
     if ended_mirrors(cluster, layout).await?.is_empty() {
         return Ok(());
     }
@@ -185,9 +190,11 @@ pub(super) async fn remove_ended_mirrors(cluster: &Cluster, layout: &ClusterLayo
     Ok(())
 }
 
+/// The local replicas of groups that belong to another site and are no longer mirrored here, or whose site was removed.
 async fn ended_mirrors(cluster: &Cluster, layout: &ClusterLayout) -> Result<Vec<GroupKey>, ClusterError> {
     let node = cluster.identity.node();
     let site = cluster.identity.site();
+    // A directory replica that does not list this node may still be catching up.
     if !layout.nodes_at(site).contains(&node) {
         return Ok(Vec::new());
     }
@@ -210,10 +217,11 @@ async fn ended_mirrors(cluster: &Cluster, layout: &ClusterLayout) -> Result<Vec<
     keys.retain(|key| is_unwanted(key) && !is_used(key.group));
     if !keys.is_empty() {
         let removed = cluster.store.directory().query(|reader| reader.removed_sites()).await?;
+        // An unknown group may also be one that a recovered directory has lost. Its replica must stay.
         keys.retain(|key| layout.group(key.group).is_some() || may_be_removed(key.group, &removed));
     }
     Ok(keys)
 }
 
-/// How long a confirmation by the majority may take. Whoever asks waits a little longer.
+/// The timeout of a read barrier. It is shorter than the timeout of the request that it serves.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(2);

@@ -1,11 +1,10 @@
 //! Site failover: a mirror takes over on an administrator's command, or when a third site confirms the outage.
 //!
-//! It is a recovery of the group from the mirror's best replica. Nothing rests on the other site being dead, nor on
-//! only one node doing it: whoever
-//! went on in an earlier life hands in what he did. All the care here only spares people that their mail is fetched
-//! again.
+//! A failover is a recovery of the group from the mirror's best replica. Its safety depends neither on the home site
+//! being down nor on only one node starting it, because the changes of any other incarnation are merged later. The
+//! checks here only avoid needless failovers, after which clients download their mail again.
 //!
-//! Not here: the recovery itself (`lives`).
+//! Not here: the recovery itself (`repair::incarnations`).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -25,7 +24,7 @@ use crate::error::ClusterError;
 use crate::placement::ClusterLayout;
 use crate::repair::incarnations;
 
-/// By an administrator's word.
+/// Fails a group over to its mirror, on an administrator's command.
 pub fn fail_over(cluster: &Cluster, group: GroupId) -> BoxFuture<'_, Result<(), AdminError>> {
     Box::pin(async move {
         cluster.store.directory().confirm().await?;
@@ -43,7 +42,8 @@ pub fn fail_over(cluster: &Cluster, group: GroupId) -> BoxFuture<'_, Result<(), 
         };
         match promote(cluster, row, best).await {
             Ok(()) => Ok(()),
-            // The other site was lost while it got the group back, and the majority is still here.
+            // The home site was lost during a failback, while the quorum was still at the mirror's site. No recovery is
+            // needed, and the directory only has to point there again.
             Err(_) if best.votes_here && best.incarnation == row.incarnation => {
                 let op = SiteOp::SwitchOver {
                     groups: vec![group],
@@ -59,18 +59,19 @@ pub fn fail_over(cluster: &Cluster, group: GroupId) -> BoxFuture<'_, Result<(), 
     })
 }
 
+/// Asks the node with the best replica to take over the group.
 async fn promote(cluster: &Cluster, row: &GroupRow, best: MirrorReplica) -> Result<(), ClusterError> {
     match best.incarnation.cmp(&row.incarnation) {
         std::cmp::Ordering::Less => Err(ClusterError::MirrorOutdated(row.group)),
         std::cmp::Ordering::Equal => ask(cluster, best.node, Request::TakeOver(row.group)).await,
-        // It has taken over already, and the directory is about to hear of it.
+        // The mirror has taken over already, and the directory is about to record it.
         std::cmp::Ordering::Greater => Ok(()),
     }
 }
 
-/// Has a group go on from the replica of this node.
+/// Recovers a group from this node's replica of its mirror.
 pub(super) async fn take_over(cluster: &Arc<Cluster>, group: GroupId) -> Result<(), ClusterError> {
-    // It may have been recovered by another node a moment ago, and be on its way here.
+    // The recovery needs the directory, which another node may have recovered only a moment ago.
     let started = Instant::now();
     while cluster.store.directory().confirm().await.is_err() && started.elapsed() < DIRECTORY_TIMEOUT {
         tokio::time::sleep(super::POLL_INTERVAL).await;
@@ -82,7 +83,7 @@ pub(super) async fn take_over(cluster: &Arc<Cluster>, group: GroupId) -> Result<
     Ok(())
 }
 
-/// For how long this node has reached no node of a site; `None` when it reaches one.
+/// How long every node of a site has been unreachable; `None` if one of them is reachable.
 pub(super) fn site_unreachable_for(cluster: &Cluster, layout: &ClusterLayout, site: SiteId) -> Option<Duration> {
     let nodes = layout.nodes_at(site).into_iter();
     nodes
@@ -91,7 +92,8 @@ pub(super) fn site_unreachable_for(cluster: &Cluster, layout: &ClusterLayout, si
         .flatten()
 }
 
-/// Whether a third site is there, and the directory decides without the site at which a group votes.
+/// Whether automatic failover is possible: a third site exists, and the directory has a quorum without the group's home
+/// site.
 pub(super) fn has_witness(layout: &ClusterLayout, group: GroupId) -> bool {
     let home = layout.group(group).and_then(|row| row.site);
     let home_nodes = home.map(|site| layout.nodes_at(site)).unwrap_or_default();
@@ -101,10 +103,10 @@ pub(super) fn has_witness(layout: &ClusterLayout, group: GroupId) -> bool {
     sites.len() > 2 && voters.iter().filter(|voter| !home_nodes.contains(voter)).count() * 2 > voters.len()
 }
 
-/// Has the mirrors at this site take over whose time has come.
+/// Starts the automatic failover of each mirror at this site whose home site has been unreachable for long enough.
 pub(super) async fn fail_over_if_due(cluster: &Cluster, layout: &ClusterLayout) {
     let own = cluster.identity.site();
-    // The first node of the site sees to it, and each further one only where those before have not.
+    // The reachable node with the lowest id acts first. Each further node waits longer, in case the earlier ones fail.
     let before = layout
         .nodes_at(own)
         .into_iter()
@@ -130,7 +132,7 @@ pub(super) async fn fail_over_if_due(cluster: &Cluster, layout: &ClusterLayout) 
         if !witnesses_confirm(&ask_all(cluster, witnesses, Request::Missed(site)).await, after) {
             continue;
         }
-        // To go on with a part of the mail is for a person to decide.
+        // Only an administrator may fail over to a mirror that was never complete, or that lacks many blobs.
         let best = lag::best(&lag::replicas_at(cluster, layout, own).await, row.group);
         if let Some(best) = best.filter(|best| best.as_of.is_some() && best.lacking <= LACKING_MAX)
             && let Err(error) = promote(cluster, row, best).await
@@ -140,16 +142,17 @@ pub(super) async fn fail_over_if_due(cluster: &Cluster, layout: &ClusterLayout) 
     }
 }
 
-/// Whether no witness reaches the site, and one has not for so long: the others may have started since.
+/// Whether no witness reaches the site, and at least one has not reached it for `after`. The others may have restarted
+/// since.
 fn witnesses_confirm(missed: &[Option<Duration>], after: Duration) -> bool {
     missed.iter().all(Option::is_some) && missed.iter().any(|missed| *missed >= Some(after))
 }
 
-/// Messages whose bytes a mirror may lack and take over by itself. Reason: some minutes of a busy group.
+/// The most blobs that a mirror may lack for an automatic failover: a few minutes of mail in a busy group.
 const LACKING_MAX: u64 = 1000;
-/// Reason: half of what the command line waits for.
+/// How long a failover waits for the directory: half of the command line's timeout.
 const DIRECTORY_TIMEOUT: Duration = Duration::from_secs(30);
-/// Reason: large groups take minutes.
+/// How long each node leaves a failover to the nodes before it. Recovering a large group takes minutes.
 const NEXT_NODE_AFTER: Duration = Duration::from_secs(600);
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! How far mirrors are, as their nodes say, and what an administrator is told of it.
+//! Mirror lag: polls the nodes of each mirror, and derives its state and health checks.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -15,25 +15,26 @@ use crate::Cluster;
 use crate::error::ClusterError;
 use crate::placement::ClusterLayout;
 
-/// What a node has of a group.
+/// The state of one node's replica of a mailbox group.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct MirrorReplica {
     pub(super) node: NodeId,
     pub(super) group: GroupId,
     pub(super) incarnation: Incarnation,
     applied: u64,
-    /// The group votes at this node's site, whatever the directory says.
+    /// The replica is not a mirror: the group's voters are at this node's site, whatever the directory says.
     pub(super) votes_here: bool,
-    /// `None`: it never had all messages.
+    /// The time up to which it has the group's changes; `None` if it has never been complete.
     pub(super) as_of: Option<UnixMillis>,
+    /// How long it has not heard from the leader.
     silent: Duration,
-    /// How long ago it had all changes and all bytes.
+    /// The time since it last had all changes and all blobs.
     lag: Duration,
-    /// Messages whose bytes it lacks.
+    /// The number of blobs that it lacks.
     pub(super) lacking: u64,
 }
 
-/// Without the directory: that may just be recovered.
+/// This node's open replicas of mailbox groups. The directory is not read, because it may be under recovery.
 pub(super) async fn local_replicas(cluster: &Cluster) -> Vec<MirrorReplica> {
     let mut all = Vec::new();
     let replicas = cluster.groups.list();
@@ -61,14 +62,14 @@ pub(super) async fn local_replicas(cluster: &Cluster) -> Vec<MirrorReplica> {
     all
 }
 
-/// What the nodes of a site have, as far as they answer.
+/// The replicas on those nodes of a site that answer.
 pub(super) async fn replicas_at(cluster: &Cluster, layout: &ClusterLayout, site: SiteId) -> Vec<MirrorReplica> {
     ask_all::<Vec<MirrorReplica>>(cluster, layout.nodes_at(site), Request::Held)
         .await
         .concat()
 }
 
-/// The replica of a group that has the most. Bytes that it lacks its neighbours may have, so they count last.
+/// The most advanced replica of a group. Missing blobs count last, because other nodes of the site may have them.
 pub(super) fn best(replicas: &[MirrorReplica], group: GroupId) -> Option<MirrorReplica> {
     let rank = |one: &&MirrorReplica| {
         (
@@ -98,13 +99,14 @@ fn state(best: Option<MirrorReplica>, incarnation: Incarnation) -> MirrorState {
     }
 }
 
-/// Returns when the mirror of a group, if it has one, has an entry with the bytes that belong to it.
+/// Waits until a group's mirror, if it has one, has applied `index` and lacks no blob. Fails after some polls.
 pub(crate) async fn until_mirrored(cluster: &Cluster, group: GroupId, index: u64) -> Result<(), ClusterError> {
     let layout = ClusterLayout::read(cluster).await?;
     let Some((mirror, row)) = layout.mirrors.iter().find(|(_, row)| row.group == group) else {
         return Ok(());
     };
-    // What it lacks it says a moment after it has the entry.
+    // A replica counts an entry's blobs as missing only a moment after it applies the entry, so a second poll is
+    // needed.
     let mut had_entry = false;
     for _ in 0..MIRROR_POLLS_MAX {
         let best = best(&replicas_at(cluster, &layout, mirror.sides(row).1).await, group);
@@ -123,6 +125,7 @@ pub fn mirrors(cluster: &Cluster) -> BoxFuture<'_, Result<Vec<api::Mirror>, Admi
     Box::pin(async move { mirror_statuses(cluster, &super::read_layout(cluster).await?).await })
 }
 
+/// The status of each mirror in the layout. Each site is polled once.
 pub(super) async fn mirror_statuses(cluster: &Cluster, layout: &ClusterLayout) -> Result<Vec<api::Mirror>, AdminError> {
     let sites = cluster.store.directory().query(|reader| reader.sites()).await?;
     let name = |site: SiteId| {
@@ -166,7 +169,7 @@ pub(super) async fn mirror_statuses(cluster: &Cluster, layout: &ClusterLayout) -
     Ok(all)
 }
 
-/// At most one of each code for two sites.
+/// The health checks of the mirrors: at most one of each code for a pair of sites.
 pub(super) fn checks(mirrors: &[api::Mirror], has_witness: impl Fn(GroupId) -> bool) -> Vec<Check> {
     let mut pairs: BTreeMap<(&str, &str), Vec<&api::Mirror>> = BTreeMap::new();
     for mirror in mirrors {
@@ -199,11 +202,11 @@ pub(super) fn checks(mirrors: &[api::Mirror], has_witness: impl Fn(GroupId) -> b
     checks
 }
 
-/// After so many looks it is told that a mirror is waited for.
+/// The polls after which a wait for a mirror fails.
 const MIRROR_POLLS_MAX: u32 = 10;
-/// Reason: longer than an election and a change of the link take.
+/// A mirror is silent after this time without its leader. It is longer than an election or a link failover.
 const SILENT_AFTER: Duration = Duration::from_secs(5);
-/// Reason: a large message may take some of that.
+/// A mirror is behind from this lag on. One large message can cause a smaller lag.
 const BEHIND_AFTER: Duration = Duration::from_secs(60);
 
 #[cfg(test)]

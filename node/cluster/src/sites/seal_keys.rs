@@ -1,7 +1,9 @@
-//! The keys with which what crosses sites is sealed: taken over from the directory, kept for the next start, and
-//! followed by new ones.
+//! Site encryption keys: copies them from the directory, saves them for the next start, and rotates them.
 //!
-//! Not here: sealing (`transport`).
+//! Invariant: a directory replica that is empty or replays old entries never takes a key away. The node may need that
+//! key to fetch the directory from another site.
+//!
+//! Not here: the encryption itself (`transport`).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -18,9 +20,7 @@ use crate::error::ClusterError;
 use crate::files::{self, SEAL_KEYS};
 use crate::{Cluster, leads};
 
-/// All keys that this node has heard of. A directory that is read from its beginning, or that is gone and has to come
-/// from another site, takes
-/// none of them back.
+/// The keys that this node knows: the first one, and the latest ones up to a limit.
 #[derive(Debug, Default)]
 pub(crate) struct Keyring(RwLock<Ring>);
 
@@ -28,17 +28,17 @@ pub(crate) struct Keyring(RwLock<Ring>);
 struct Ring {
     rows: Vec<SealKeyRow>,
     keys: Arc<[SealKey]>,
-    /// The same stand on the disk.
+    /// Whether the file has the current `rows`.
     is_saved: bool,
 }
 
 impl Keyring {
-    /// The oldest first.
+    /// The keys, oldest first.
     pub(crate) fn keys(&self) -> Arc<[SealKey]> {
         Arc::clone(&self.0.read().keys)
     }
 
-    /// Takes those of the last start. What cannot be read comes from the directory again.
+    /// Loads the saved keys. If the file is unreadable, they come from the directory again.
     pub(crate) fn load(&self, disk: &dyn Disk, has_other_sites: bool) {
         if let Ok(Some(rows)) = files::read_value(disk, SEAL_KEYS) {
             self.add(rows);
@@ -52,13 +52,13 @@ impl Keyring {
         }
     }
 
-    /// Returns all of them, where they are still to be written down.
+    /// Adds keys. Returns the whole keyring if it has to be saved.
     fn add(&self, rows: Vec<SealKeyRow>) -> Option<Vec<SealKeyRow>> {
         let mut ring = self.0.write();
         let all: BTreeSet<SealKeyRow> = ring.rows.iter().copied().chain(rows).collect();
         let mut all = Vec::from_iter(all);
         while all.len() > SEAL_KEYS_MAX {
-            // Everybody has the first.
+            // The first key stays, because it is the one that every node has.
             all.remove(1);
         }
         if all != ring.rows {
@@ -74,7 +74,7 @@ impl Keyring {
     }
 }
 
-/// Takes over the keys of the directory.
+/// Adds the directory's keys to the keyring, and saves it if the cluster has several sites.
 pub(crate) async fn renew(cluster: &Cluster) {
     let directory = cluster.store.directory();
     let read = directory.query(|reader| Ok((reader.seal_keys()?, reader.sites()?.len())));
@@ -88,7 +88,7 @@ pub(crate) async fn renew(cluster: &Cluster) {
     }
 }
 
-/// Makes another key when it is time, at the node that leads the directory of several sites.
+/// Creates a new key when one is due. Only the directory's leader does so, and only in a cluster with several sites.
 pub(crate) async fn rotate_if_due(cluster: &Cluster) -> Result<(), ClusterError> {
     if !leads(&cluster.groups, GroupId::DIRECTORY) || cluster.members.gateway_nodes().is_empty() {
         return Ok(());
@@ -108,9 +108,10 @@ pub(crate) async fn rotate_if_due(cluster: &Cluster) -> Result<(), ClusterError>
     Ok(())
 }
 
-/// Whether a key is old, or stands on the disk of a node that was removed.
+/// Whether the key that was `made` then has expired, or is on the disk of a node that has been removed since.
 fn is_due(made: UnixMillis, mut removals: impl Iterator<Item = UnixMillis>, now: UnixMillis) -> bool {
-    // A removal by a clock that is ahead would be later than each new key.
+    // A removal that is dated in the future is ignored. It would be later than every new key, and cause endless
+    // rotation.
     Duration::from_millis(now.0.saturating_sub(made.0)) >= SEAL_KEY_AGE
         || removals.any(|removed| made < removed && removed <= now)
 }

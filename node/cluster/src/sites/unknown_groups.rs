@@ -25,7 +25,8 @@ pub(crate) async fn has_data(cluster: &Cluster) -> bool {
     false
 }
 
-/// A new group's number is above those of all sites that were removed before.
+/// Whether a group may have belonged to a removed site. A new group's number is above those of all sites removed before
+/// it.
 pub(super) fn may_be_removed(group: GroupId, sites: &[RemovedSiteRow]) -> bool {
     sites.iter().any(|site| group <= site.last_group)
 }

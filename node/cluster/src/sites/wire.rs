@@ -1,4 +1,4 @@
-//! What nodes ask each other about mirrors and sites that end.
+//! The service through which nodes ask each other about mirrors, failover and closing sites.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,16 +17,16 @@ use crate::Cluster;
 use crate::error::ClusterError;
 use crate::placement::ClusterLayout;
 
-/// Each with what is answered.
+/// A request. Each variant names the type of its response.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(super) enum Request {
-    /// Its replicas of mailbox groups: a list of [`lag::MirrorReplica`].
+    /// The node's replicas of mailbox groups, as `Vec<MirrorReplica>`.
     Held,
-    /// For how long it has reached no node of a site: a duration, if it reaches none.
+    /// How long the node has reached no node of this site, as `Option<Duration>`.
     Missed(SiteId),
-    /// It is to go on with a group of which it has a mirror: nothing.
+    /// Recovers the group from the node's mirror replica. The response is `()`.
     TakeOver(GroupId),
-    /// Why the queues of its site are needed still: a list of sentences.
+    /// The reasons why the queues of the node's site may still hold mail, as `Vec<String>`.
     Queues,
 }
 
@@ -81,7 +81,7 @@ pub(super) async fn ask<T: DeserializeOwned>(
     Ok(codec::decode(VERSION, &asked.await?, FRAME_BYTES_MAX)?)
 }
 
-/// What those of these nodes say that are reached and answer.
+/// The responses of those nodes that are reachable and answer.
 pub(super) async fn ask_all<T: DeserializeOwned>(
     cluster: &Cluster,
     mut nodes: Vec<NodeId>,
@@ -98,7 +98,7 @@ fn encode(value: &impl Serialize) -> Result<Bytes, ClusterError> {
 
 const VERSION: u8 = 1;
 const TIMEOUT: Duration = Duration::from_secs(3);
-/// The group's whole state is written anew.
+/// A failover rewrites the group's whole state.
 const FAILOVER_TIMEOUT: Duration = Duration::from_secs(600);
 
 #[cfg(test)]

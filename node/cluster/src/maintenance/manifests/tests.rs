@@ -1,4 +1,4 @@
-//! The manifest of a group that changes says what the group's state says, before, while and after it is made smaller.
+//! Tests that a manifest matches its group's state before, during and after compaction.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -117,7 +117,7 @@ async fn open(disk: &FaultyDisk) -> Manifest {
     Manifest::open(disk, Arc::new(InlinePool)).await.unwrap()
 }
 
-/// What somebody would recover who has the manifest only.
+/// What a recovery from the manifest alone would find.
 async fn replayed(manifest: &Manifest, account: AccountId) -> BTreeSet<(MailboxGuid, Uid, MessageGuid, BlobId)> {
     let mut replay = Replay::default();
     let mut lines = manifest.lines(GroupId(1)).await.unwrap();
@@ -288,7 +288,7 @@ async fn a_writer_whose_replica_is_gone_marks_nothing() {
     let mut written = Written::new().await;
     written.with(|writer, context| writer.mark(context));
     assert_eq!(written.writer.marked, Some(7));
-    // Another replica of the group stands at 9; this writer heard nothing of what it applied.
+    // A new replica of the group has applied index 9, but this writer has received none of its effects.
     written.writer.effects = tokio::sync::broadcast::channel(1).1;
     let context = Context {
         manifest: &written.manifest,

@@ -21,7 +21,7 @@ use crate::error::BoxError;
 use crate::maintenance::vitals;
 use crate::placement::retire::{has_unlisted_data, references};
 
-/// What one or more nodes know of a job that they have finished.
+/// The blobs of a finished job that are unreferenced, according to one or more peers.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Unused {
     job: String,
@@ -54,7 +54,8 @@ impl Handler<PurgeProtocol> for PurgeService {
 
 transport::impl_service!(PurgeService, PurgeProtocol);
 
-/// Removes the unused files of the jobs after `last`, and advances it. Does nothing on any other node.
+/// Removes the unreferenced files of the jobs after `last`, and advances `last`. Does nothing unless this node's disk
+/// is full and one of its replicas is closed.
 pub(super) async fn free_files(cluster: &Cluster, last: &mut String) -> Result<(), BoxError> {
     let is_closed = |id| cluster.groups.group(id).is_some_and(|it| it.status().closed.is_some());
     while vitals::is_full(cluster)
@@ -86,6 +87,7 @@ pub(super) async fn free_files(cluster: &Cluster, last: &mut String) -> Result<(
     Ok(())
 }
 
+/// Asks the reachable nodes of this site about the first job after `last`.
 async fn ask_peers(cluster: &Cluster, last: &String) -> Option<Unused> {
     let rpc = &*cluster.transport;
     let mut answers = Vec::new();
@@ -113,6 +115,7 @@ fn combine(mut answers: Vec<Unused>, own: Vec<GroupId>) -> Option<Unused> {
     all.needed.is_subset(&all.checked).then_some(all)
 }
 
+/// Checks the first job after `after` against this node's groups. `None` if there is none, or if it is unfinished here.
 async fn answer(cluster: &Cluster, from: NodeId, after: String) -> Result<Option<Unused>, BoxError> {
     let store = &cluster.store;
     let done = store.purge_progress(cluster.identity.node()).await?.done;

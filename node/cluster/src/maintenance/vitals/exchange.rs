@@ -1,4 +1,7 @@
-//! The exchange of health reports. Request and response each carry their sender's. Healthy nodes exchange them once.
+//! The exchange of health reports between nodes.
+//!
+//! A request and its response each carry the sender's report. Healthy nodes exchange reports once, and again only when
+//! their health changes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -71,7 +74,7 @@ async fn allows_survivor_mode(cluster: &Cluster) -> bool {
     setting.is_ok_and(|value| SURVIVOR_AFTER.duration(value.as_deref()).is_some())
 }
 
-/// Stores a node's report, unless a later one has overtaken it.
+/// Stores a node's report, unless a later one has arrived first.
 pub(super) fn record(cluster: &Cluster, node: NodeId, report: Report) {
     let condition = report.vitals.condition;
     let is_used = node != cluster.identity.node() || is_exchange_enabled(cluster);
@@ -143,6 +146,7 @@ impl Announcer {
         2 * round_trips.min().unwrap_or_default()
     }
 
+    /// Sends the report to each peer that has not acknowledged its summary, or that is due for a refresh.
     pub(super) fn announce(&mut self, cluster: &Arc<Cluster>, report: &Report) {
         let vitals = &report.vitals;
         let summary = (
@@ -150,6 +154,8 @@ impl Announcer {
             vitals.low_space.map(LowSpace::is_urgent),
             vitals.slow_by.is_some(),
         );
+        // A suspect node needs its peers' delays, and a node that stores no blobs needs to know who can serve its
+        // groups.
         let polls = report.is_suspect || !vitals.condition.stores_blobs();
         for node in cluster.peers() {
             let is_remote = cluster.transport.is_remote(node);

@@ -42,10 +42,10 @@ impl LatencyDetector {
         self.samples[0] = sample;
         // One pause can spoil two samples: the timer's and that of the probe in flight.
         let [_, _, delay] = self.longest();
-        // Load would only follow the clients to the next node.
+        // This node's own backlog raises the baseline. Shedding load would only move it to the next node.
         let baseline = baseline.map(|peer| self.backlogs.into_iter().fold(peer, Duration::max));
         let is_outlier = delay >= SLOW_DELAY && baseline.is_some_and(|baseline| delay / OUTLIER_FACTOR >= baseline);
-        // The second time, the peers' figures cover the same period.
+        // Two outliers in a row are needed, because only the second is compared with peers' figures of the same period.
         let was_outlier = std::mem::replace(&mut self.was_outlier, is_outlier);
         if was_outlier && is_outlier {
             let (began, hold) = match self.episode {
@@ -82,6 +82,7 @@ impl LatencyDetector {
         (episode.confirmed - episode.began >= REPORT_AFTER).then_some(episode.delay)
     }
 
+    /// The three longest samples, the longest first.
     fn longest(&self) -> [Duration; 3] {
         let mut sorted = self.samples;
         sorted.sort_unstable();
@@ -98,6 +99,7 @@ const SLOW_DELAY: Duration = Duration::from_millis(200);
 const STALL_DELAY: Duration = Duration::from_millis(400);
 /// A slow node's typical delay is at least this multiple of a peer's worst.
 const OUTLIER_FACTOR: u32 = 3;
+/// The bounds of the time for which a node still counts as slow after its last slow sample.
 const HOLD_MIN: Duration = Duration::from_secs(15);
 const HOLD_MAX: Duration = Duration::from_secs(8 * 60);
 /// Slowness that returns within this time doubles the hold.

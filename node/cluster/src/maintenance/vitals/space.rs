@@ -68,7 +68,7 @@ const OUT_OF_SPACE_BYTES: u64 = BLOB_RESERVE_BYTES * 3 / 2;
 const LOW_PERCENT: u64 = 10;
 const HISTORY_INTERVAL: Duration = Duration::from_secs(5 * 60);
 const HISTORY_MIN: Duration = Duration::from_secs(30 * 60);
-/// Each half includes working days.
+/// The history is long enough for each of its halves to include working days.
 const HISTORY_MAX: Duration = Duration::from_secs(8 * 24 * 3600);
 /// A disk that lasts this long is not low.
 const HORIZON_MAX: Duration = Duration::from_secs(14 * 24 * 3600);

@@ -24,7 +24,9 @@ pub(super) struct RemotePeer {
 pub(super) struct RemoteReports {
     /// The shared state that `required` is known to cover.
     covered: SharedState,
+    /// The least position that every remote peer must have.
     required: LogPosition,
+    /// Selects the next peer that gets a position which covers only local writes.
     turn: usize,
 }
 

@@ -1,6 +1,7 @@
-//! Optional moves, planned when every group has its voters: over sites, then failure domains, then by load.
+//! Balancing: the optional moves that are planned once every group has its voters.
 //!
-//! Each move improves one of these and worsens no earlier one, so the moves come to an end. Learners move last.
+//! Voters are spread over sites, then over failure domains, then by load. Each move improves one of these and worsens
+//! no earlier one, so the moves come to an end. Learners move last.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -42,6 +43,7 @@ impl PlanInput {
         moves.take(MOVES_MAX.saturating_sub(moving.len())).collect()
     }
 
+    /// Whether a group may be balanced: it is not pinned, and all its voters are reachable and fit.
     fn is_movable(&self, group: &GroupRow) -> bool {
         let is_usable = |node: &NodeId| self.member(*node).is_some_and(|voter| self.is_usable(group, voter));
         !self.pinned.contains(&group.group) && group.voters.iter().all(is_usable)
@@ -64,9 +66,11 @@ impl PlanInput {
                         let staying = voters.iter().filter(|voter| voter.node != from.node);
                         staying.filter(|voter| voter.domain == member.domain).count()
                     };
+                    // A move must not put more voters into one failure domain.
                     let Some(domains) = sharing(from).checked_sub(sharing(to)) else {
                         continue;
                     };
+                    // With a difference of one, the move would only swap the loads of the two nodes.
                     let difference = load(from).saturating_sub(load(to));
                     if domains > 0 || difference >= 2 {
                         // The directory moves last, since all other groups depend on it.

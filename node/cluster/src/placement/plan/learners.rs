@@ -50,15 +50,17 @@ impl PlanInput {
         load
     }
 
-    /// Whether a move of this mailbox group is unfinished.
+    /// Whether a move of this mailbox group is unfinished: a reachable node still has a surplus replica.
     pub(super) fn has_live_surplus(&self, group: &GroupRow) -> bool {
         let kept = self.kept(group);
         let mut surplus = group.learners.iter().filter(|node| !kept.contains(node));
         group.site.is_some() && surplus.any(|node| self.member(*node).is_some_and(|member| member.reachable))
     }
 
-    /// The group with these voters, or `None` if nothing changes. A healthy learner gives way to a node without a
-    /// replica only if `may_move`.
+    /// Chooses the learners to go with these voters, and updates the load in `replicas`. `None` if the plan does not
+    /// change.
+    ///
+    /// A healthy learner gives way to a node without a replica only if `may_move`.
     pub(super) fn placement(
         &self,
         group: &GroupRow,
@@ -85,7 +87,7 @@ impl PlanInput {
             }
             update_load(replicas, &[], &kept);
             learners.retain(|node| kept.contains(node) || holds(group, *node) || voting.contains(node));
-            // If dead nodes fill the group, new learners wait. Its voters can still change.
+            // If dead nodes take up all slots, new learners have to wait. The voters can still change.
             if learners.len() > room {
                 learners.retain(|node| holds(group, *node));
             } else {
@@ -117,6 +119,8 @@ impl PlanInput {
         let (mut chosen, mut free): (Vec<&Member>, Vec<&Member>) =
             self.stores_at(site).partition(|member| kept.contains(&member.node));
         while chosen.len() < SITE_REPLICAS {
+            // The lowest rank wins. Unhealthy nodes come last. Among healthy ones, an existing replica comes first
+            // unless it may move, then a node that is not lost, the emptiest failure domain and the least load.
             let rank = |member: &&Member| {
                 let is_kept = before.contains(&member.node);
                 let needs_copy = !holds(group, member.node);

@@ -32,7 +32,7 @@ fn member(node: u64) -> Member {
     }
 }
 
-/// Everybody votes who is to.
+/// Makes the actual voters match the plan.
 fn settled(groups: Vec<GroupRow>, members: Vec<Member>) -> PlanInput {
     let voting = groups
         .iter()
@@ -165,7 +165,7 @@ fn a_node_that_cannot_be_reached_is_not_chosen_and_is_not_replaced_at_once() {
     for id in 0..=2 {
         assert_eq!(voters(&input, id), [1, 2, 4]);
     }
-    // It follows, for the case that it comes back.
+    // It stays a learner, in case it returns.
     assert!(input.groups.iter().all(|row| row.learners == [NodeId(3)]));
 }
 
@@ -186,7 +186,7 @@ fn the_directory_stays_at_its_site_and_another_sites_groups_are_planned_there() 
     assert_eq!(voters(&input, 5), [4]);
     let directory = input.groups.iter().find(|row| row.group == GroupId::DIRECTORY).unwrap();
     assert_eq!(directory.learners, [4, 5, 6].map(NodeId), "everybody has all of it");
-    // Only where nobody else is left does a voter stand elsewhere.
+    // A voter goes to another site only if no other node is left.
     change(&mut input, 3, |member| (member.reachable, member.dead) = (false, true));
     rest(&mut input);
     let directory = voters(&input, 0);
@@ -274,7 +274,7 @@ fn a_replica_that_stays_closed_is_replaced_and_its_node_keeps_the_others() {
     taken_out.closed.clone_from(&input.closed);
     taken_out.voting.insert(GroupId(1), [1, 2].map(NodeId).into());
     assert_eq!(plan(&taken_out).first().unwrap().voters, [1, 2, 4].map(NodeId));
-    // Nobody else is there; two of three are no majority without each other.
+    // No replacement is available, and one of three voters is no quorum.
     let mut three = settled(vec![group(1, &[1, 2, 3], &[])], (1..=3).map(member).collect());
     three.closed.clone_from(&input.closed);
     assert_eq!(plan(&three), []);
@@ -336,7 +336,7 @@ fn an_unfinished_exchange_is_kept_unless_the_new_voter_is_lost() {
     change(&mut input, new, |member| member.lost = true);
     let other = if new == 4 { 5 } else { 4 };
     rest(&mut input);
-    // The one that is lost is not waited for; as nobody else is there, one of those that leave stays for now.
+    // The lost node is not waited for. With no other candidate, one of the leaving voters stays for now.
     let last = voters(&input, 1);
     assert!(
         last.contains(&2) && last.contains(&other) && !last.contains(&new) && last.len() == 3,
@@ -344,7 +344,7 @@ fn an_unfinished_exchange_is_kept_unless_the_new_voter_is_lost() {
     );
 }
 
-/// One group under way: who votes, who is to, and everybody else follows.
+/// One group during an exchange, with its actual and its planned voters. All other nodes are learners.
 fn under_way(voting: &[u64], row: &[u64], nodes: u64) -> PlanInput {
     let learners: Vec<u64> = (1..=nodes).filter(|node| !row.contains(node)).collect();
     let mut input = settled(vec![group(1, row, &learners)], (1..=nodes).map(member).collect());
@@ -360,7 +360,7 @@ fn an_unfinished_exchange_does_not_wait_for_a_dead_voter() {
         let ids = |placement: &Placement| placement.voters.iter().map(|node| node.0).collect();
         plan(input).iter().map(ids).collect()
     };
-    // Who was to leave stays until the dead one is replaced.
+    // The voter that was to leave stays until the dead one is replaced.
     let mut draining = under_way(&[1, 2, 3], &[2, 3, 4], 5);
     change(&mut draining, 1, |member| member.duty = LEAVING);
     change(&mut draining, 3, |member| {
@@ -387,7 +387,7 @@ fn an_unfinished_exchange_does_not_wait_for_a_dead_voter() {
     change(&mut joint, 1, dead);
     assert_eq!(planned(&joint), [[2, 3, 4]]);
 
-    // Without a majority nothing is to be had from a change.
+    // Without a quorum, a new plan would be useless.
     let mut few = under_way(&[1, 2, 3], &[2, 3, 4], 5);
     for node in [2, 3] {
         change(&mut few, node, dead);
@@ -553,7 +553,7 @@ fn whatever_happens(seed: u64, sites: u64) {
             assert_eq!(everybody.len(), input.members.len(), "seed {seed}: {placement:?}");
         }
         take(&mut input, &placements);
-        // Groups come to their places when they can, some late.
+        // Groups reach their planned voters when they can, some of them late.
         if random.below(2) == 0 {
             settle(&mut input);
         }

@@ -61,7 +61,7 @@ impl Survey {
             .collect()
     }
 
-    /// Whether every node of the site that is going to be fenced by another one has been.
+    /// Whether all reporting nodes of the site have checked each other, so that none is still going to be fenced.
     pub(super) fn is_settled(&self, site: SiteId) -> bool {
         self.reports_at(site).all(|(node, report)| {
             self.reports_at(site)
@@ -69,7 +69,8 @@ impl Survey {
         })
     }
 
-    /// Whether a node was restored, and no other node of its site kept running meanwhile.
+    /// Whether the whole site was restored: an administrator declared it, or a node is fenced and no other node of the
+    /// site kept running meanwhile.
     pub(super) fn is_rolled_back(&self, site: SiteId) -> bool {
         let has_witness = |node| {
             self.reports_at(site)
@@ -92,6 +93,8 @@ impl Survey {
             .filter(|(_, report)| sites.contains(&report.site))
             .filter_map(|(node, report)| Some((*node, report.replica(group)?)))
             .filter(|(_, replica)| replica.key == latest && replica.condition != Condition::Unusable)
+            // The order of preference: not written to since the restore, the longest log, not fenced, a voter, the
+            // lowest id.
             .max_by_key(|(node, replica)| {
                 let is_unchanged = replica.condition != Condition::FencedInUse;
                 (
@@ -108,6 +111,7 @@ impl Survey {
         self.0.iter().filter(move |(_, report)| report.site == site)
     }
 
+    /// The recovery of one group, if fencing has cost it its quorum or a restore of the site would reuse its UIDs.
     fn recovery(&self, site: SiteId, group: GroupId) -> Option<Recovery> {
         let (_, local) = self.newest(group, &[site].into())?;
         let sites: BTreeSet<SiteId> = local
@@ -134,6 +138,7 @@ impl Survey {
         if !is_blocked && !reuses_uids {
             return None;
         }
+        // After a declared restore, a minority of the voters need not be waited for.
         if missing.len() * 2 < voters.len() && self.reports_at(site).any(|(_, report)| report.is_declared) {
             missing.clear();
         }
