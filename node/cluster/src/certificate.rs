@@ -147,6 +147,7 @@ async fn pending_rotation(cluster: &Cluster) -> Result<Option<(AuthorityKey, Typ
 
 /// Stores an identity and then puts it into use, so that no peer sees an identity that a crash could lose.
 fn install(cluster: &Cluster, identity: NodeIdentity) -> Result<(), BoxError> {
+    debug_assert_eq!(identity.node(), cluster.identity.node(), "I26: a node must keep its id");
     let _file = cluster.health.certificate.file.lock();
     write(cluster, &identity)?;
     Ok(cluster.transport.set_identity(identity)?)

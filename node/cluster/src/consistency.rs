@@ -50,6 +50,10 @@ pub(crate) fn check(evidence: &Evidence<'_>) -> Agreement {
         let group = check_group(evidence, row, &mut agreement);
         agreement.groups.push(group);
     }
+    debug_assert!(
+        agreement.problems.is_empty() || !(agreement.agree && agreement.complete),
+        "I24: a check that found a problem must not pass"
+    );
     agreement
 }
 

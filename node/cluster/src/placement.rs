@@ -418,6 +418,7 @@ async fn reconcile(
     }
     let forgotten = left.intersection(&layout.forgotten).copied();
     for replica in slots_to_free(&replicas.slots, &wanted, unused, forgotten.collect()) {
+        debug_assert!(!members.contains(&replica), "U1: a member must keep its UID lane");
         let op = GroupOp::FreeSlot { replica };
         cluster.store.propose_group_op(id, op).await?;
     }

@@ -48,6 +48,10 @@ pub(super) async fn run(cluster: Arc<Cluster>) {
             // The journals are merged, so the groups' blob repair takes over.
             lacking.clear();
         }
+        debug_assert!(
+            lacking.len() <= BLOB_LACKING_MAX,
+            "I31: the retry list must stay bounded"
+        );
         for _ in 0..lacking.len().min(RETRIES_PER_PASS) {
             if let Some(blob) = lacking.pop_front()
                 && !fetch(&cluster, blob).await

@@ -103,6 +103,10 @@ pub(crate) fn departure(layout: &ClusterLayout, reports: &Reports, row: &NodeRow
         }
     }
     .to_owned();
+    debug_assert!(
+        departure.state != "drained" || groups_of(layout, row).all(|group| !group.voters.contains(&node)),
+        "I26: a drained node must not be planned as a voter"
+    );
     departure
 }
 

@@ -301,6 +301,10 @@ async fn set_learners(
 }
 
 async fn delete(cluster: &Cluster, row: &GroupRow) -> Result<(), BoxError> {
+    debug_assert!(
+        !row.voters.contains(&cluster.identity.node()),
+        "I23: a planned voter must keep its log"
+    );
     let key = GroupKey {
         group: row.group,
         incarnation: row.incarnation,

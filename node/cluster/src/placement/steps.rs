@@ -53,6 +53,17 @@ pub(crate) fn next(input: &StepInput) -> Step {
         Step::Voters(voters) if !has_majority(input, &voters) => {
             Step::Wait("a majority of the new voters is unreachable".to_owned())
         }
+        Step::Voters(voters) => {
+            debug_assert!(
+                voters.difference(&input.voting).all(|node| input.ready.contains(node)),
+                "I23: a learner must catch up before it votes"
+            );
+            debug_assert!(
+                input.voting.difference(&voters).count() <= 1,
+                "I01: only one voter may leave at a time"
+            );
+            Step::Voters(voters)
+        }
         step => step,
     }
 }

@@ -219,6 +219,10 @@ async fn finish(cluster: &Cluster, survey: &Survey) -> Result<(), RollbackError>
 async fn execute(cluster: &Arc<Cluster>, plan: &[Recovery]) -> Result<(), RollbackError> {
     let mut older: BTreeMap<NodeId, Vec<GroupKey>> = BTreeMap::new();
     for recovery in plan {
+        debug_assert!(
+            !recovery.others.contains(&recovery.source),
+            "I01: the newest image must not be closed as an older one"
+        );
         for node in &recovery.others {
             older.entry(*node).or_default().push(recovery.key);
         }

@@ -68,6 +68,10 @@ impl PlanInput {
         replicas: &mut Load,
         may_move: bool,
     ) -> Option<Placement> {
+        debug_assert!(
+            voters.iter().all(|node| self.member(*node).is_some()),
+            "I26: a removed node must not be planned as a voter"
+        );
         let mirror = self.mirrors.get(&group.group).copied();
         let mut learners: Vec<NodeId> = self
             .scope(group)
