@@ -20,6 +20,7 @@ mod keywords;
 mod load;
 mod mailboxes;
 mod merge;
+mod merge_mailboxes;
 mod merge_queue;
 mod merge_records;
 mod merge_replicas;
