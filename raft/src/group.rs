@@ -323,7 +323,8 @@ impl Group {
         Box::pin(async move {
             // Refused where any read is.
             self.read(&mut |_| ()).await?;
-            let digests = self.inner.digests().await.map_err(GroupError::Refused)?;
+            let digests = self.inner.digests().await;
+            let digests = digests.map_err(|error| GroupError::Refused(error.to_string()))?;
             Ok(digests.into_iter().map(|at| (at.index, at.digest)).collect())
         })
     }

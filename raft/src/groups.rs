@@ -32,7 +32,7 @@ use crate::config::{Config, GroupError, OpenError, Timers};
 use crate::frame::{Attempt, Frame, RaftProtocol, Rejection, Reply};
 use crate::generation::GroupRows;
 use crate::group::{Group, MembershipStatus};
-use crate::incarnations::{Behind, LatestIncarnations, Staging};
+use crate::incarnations::{LatestIncarnations, PendingJoin, Staging};
 use crate::log::{Damage, GroupKey, Record, SharedLog};
 use crate::log_store::LogStore;
 use crate::machine::{self, Machine};
@@ -85,7 +85,7 @@ pub(crate) struct Inner {
     pub(crate) tree: Arc<Tree>,
     traffic: Arc<crate::commit_delay::Traffic>,
     /// What outlives replicas whose groups' lives have ended, until the next life is followed.
-    pub(crate) left_behind: Mutex<BTreeMap<GroupId, Behind>>,
+    pub(crate) pending_joins: Mutex<BTreeMap<GroupId, PendingJoin>>,
     pub(crate) staging: Staging,
     /// What outlives replicas that are being repaired.
     pub(crate) set_aside: Mutex<BTreeMap<GroupId, ReplicaHandles>>,
@@ -130,7 +130,7 @@ impl Groups {
             traffic: Arc::default(),
             far_snapshots: Arc::new(tokio::sync::Semaphore::new(crate::transfer::WAN_CHUNKS_IN_FLIGHT)),
             snapshot_turn: Arc::default(),
-            left_behind: Mutex::default(),
+            pending_joins: Mutex::default(),
             staging: Staging::default(),
             set_aside: Mutex::default(),
             withdrawn: Mutex::default(),
@@ -595,7 +595,10 @@ impl Inner {
             newest: snapshot,
             unread,
         } = found;
-        let (rows, behind) = (rows?, behind.transpose().map_err(needs_repair)?);
+        let (rows, behind) = (
+            rows?,
+            behind.transpose().map_err(|error| needs_repair(error.to_string()))?,
+        );
         // A log is begun before anything is applied: what has a state had a log, and votes in it.
         if log.state(key).is_none() && (snapshot.is_some() || unread.is_some() || rows.machine_row()?.is_some()) {
             return Err(needs_repair(LOG_LOST.to_owned()));
@@ -638,7 +641,8 @@ impl Inner {
             return Err(failed(error.to_string()));
         }
         let timers = self.config.timers_of(group);
-        let settings = Arc::new(openraft_config(&self.config, timers, may_elect && behind.is_none()).map_err(failed)?);
+        let settings = openraft_config(&self.config, timers, may_elect && behind.is_none());
+        let settings = Arc::new(settings.map_err(|error| failed(error.to_string()))?);
         let raft = Raft::new(self.config.node.0, settings, network.clone(), store, machine)
             .await
             .map_err(|error| failed(replica.closed().unwrap_or_else(|| error.to_string())))?;
@@ -771,7 +775,11 @@ pub(crate) async fn stop(group: &Group) {
     let _ = group.inner.raft.shutdown().await;
 }
 
-fn openraft_config(config: &Config, timers: Timers, may_elect: bool) -> Result<openraft::Config, String> {
+fn openraft_config(
+    config: &Config,
+    timers: Timers,
+    may_elect: bool,
+) -> Result<openraft::Config, openraft::ConfigError> {
     let millis = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
     let settings = openraft::Config {
         cluster_name: "everpost".to_owned(),
@@ -786,5 +794,5 @@ fn openraft_config(config: &Config, timers: Timers, may_elect: bool) -> Result<o
         replication_lag_threshold: config.snapshot_entries.max(config.log_entries_kept),
         ..openraft::Config::default()
     };
-    settings.validate().map_err(|error| error.to_string())
+    settings.validate()
 }

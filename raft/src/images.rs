@@ -24,6 +24,7 @@ use crate::groups::{Groups, Inner};
 use crate::incarnations::{end, key_of, kind_of, recovered_by};
 use crate::log::{GroupKey, LogMark};
 use crate::network::exchange;
+use crate::recovery::ReplicaError;
 use crate::repair::FailedReplica;
 use crate::replica::ReplicaHandles;
 use crate::{inspection, log_store, snapshot};
@@ -128,7 +129,8 @@ impl Groups {
     /// Whether one of these nodes leads the group with a quorum. Needs no open replica.
     pub fn has_leader_among<'a>(&'a self, group: GroupId, nodes: &'a [NodeId]) -> BoxFuture<'a, bool> {
         Box::pin(async move {
-            let (rpc, timeout) = (&*self.inner.dependencies.rpc, self.inner.config.request_timeout);
+            let rpc = &*self.inner.dependencies.rpc;
+            let timeout = self.inner.config.request_timeout;
             let leads = |node: NodeId| async move {
                 // This also learns of a later incarnation.
                 drop(self.inner.probe(self.latest_known(group), node).await?);
@@ -183,7 +185,7 @@ impl Groups {
         &self,
         group: GroupId,
         time: UnixMillis,
-    ) -> Result<(Incarnation, RecoveryRow), String> {
+    ) -> Result<(Incarnation, RecoveryRow), ReplicaError> {
         let _opening = self.inner.opening.lock().await;
         let stopped = self.load_fenced(group).await?;
         self.inner
@@ -192,21 +194,21 @@ impl Groups {
     }
 
     /// Replays a fenced replica's log and stops it again. `opening` is held.
-    async fn load_fenced(&self, group: GroupId) -> Result<Group, String> {
+    async fn load_fenced(&self, group: GroupId) -> Result<Group, ReplicaError> {
         if !self.is_fenced(group).await {
-            return Err("the local replica has changed meanwhile".to_owned());
+            return Err(ReplicaError::Changed);
         }
         let loaded = match self.group(group) {
             Some(closed) => closed,
             None => {
-                let ties = ReplicaHandles {
+                let handles = ReplicaHandles {
                     ignores_mark: true,
                     ..ReplicaHandles::new(self.inner.failed.clone())
                 };
                 let opened = self
                     .inner
-                    .open_replica(group, self.latest(group), kind_of(group), ties, false);
-                opened.await.map_err(|error| error.to_string())?
+                    .open_replica(group, self.latest(group), kind_of(group), handles, false);
+                opened.await?
             }
         };
         end(&loaded).await;
@@ -225,18 +227,19 @@ impl Groups {
 
     /// The replica of a later incarnation that makes a repair unnecessary.
     pub(crate) async fn open_recovered(&self, failed: &FailedReplica) -> Result<Option<Group>, OpenError> {
-        let (inner, group) = (&self.inner, failed.group);
+        let inner = &self.inner;
+        let group = failed.group;
         let _opening = inner.opening.lock().await;
         let open = self.group(group).filter(|open| open.incarnation() > failed.incarnation);
-        let (None, Some(life)) = (&open, self.recovered_here(failed).await?) else {
+        let (None, Some(incarnation)) = (&open, self.recovered_here(failed).await?) else {
             return Ok(open);
         };
         if let Some(closed) = inner.close_group(group).await {
             inner.lock_quarantine().insert(group, closed.inner.replica.ties.clone());
         }
         let kept = inner.lock_quarantine().get(&group).cloned();
-        let ties = kept.unwrap_or_else(|| ReplicaHandles::new(inner.failed.clone()));
-        let opened = inner.open(group, life, failed.kind, ties).await?;
+        let handles = kept.unwrap_or_else(|| ReplicaHandles::new(inner.failed.clone()));
+        let opened = inner.open(group, incarnation, failed.kind, handles).await?;
         inner.lock_quarantine().remove(&group);
         opened.inner.replica.publish_replaced();
         Ok(Some(opened))
@@ -286,7 +289,8 @@ impl Inner {
 
     /// The last membership in the log, or else in the index or the snapshot.
     async fn stored_voters(&self, key: GroupKey) -> Result<Vec<NodeId>, Failure> {
-        let (log, engine) = (self.dependencies.log.clone(), Arc::clone(&self.dependencies.engine));
+        let log = self.dependencies.log.clone();
+        let engine = Arc::clone(&self.dependencies.engine);
         let state = log.state(key).ok_or("the replica was removed")?;
         let read = move |disk: &dyn core_types::Disk| -> Result<Vec<NodeId>, Failure> {
             let purged = state.purged.map(|mark| mark.index);

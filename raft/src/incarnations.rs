@@ -12,18 +12,18 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use core_types::{BoxFuture, DiskError, GroupId, Incarnation, NodeId};
+use core_types::{BoxFuture, Disk, DiskError, GroupId, Incarnation, NodeId};
 use futures_util::future::join_all;
 use parking_lot::{Mutex, MutexGuard};
 use state::MachineKind;
 use tokio::time::{Instant, sleep};
 
-use crate::blocking;
 use crate::config::OpenError;
 use crate::frame::Rejection;
 use crate::group::Group;
 use crate::groups::{Groups, Inner};
 use crate::log::{GroupKey, Record};
+use crate::recovery::ReplicaError;
 use crate::repair::FailedReplica;
 use crate::replica::ReplicaHandles;
 use crate::snapshot;
@@ -35,16 +35,16 @@ pub(crate) use staging::{Staging, clear_serving};
 pub(crate) struct LatestIncarnations(Mutex<BTreeMap<GroupId, Incarnation>>);
 
 impl LatestIncarnations {
-    pub(crate) fn hear(&self, group: GroupId, life: Incarnation) {
+    pub(crate) fn hear(&self, group: GroupId, incarnation: Incarnation) {
         let mut heard = self.0.lock();
-        let known = heard.entry(group).or_insert(life);
-        *known = life.max(*known);
+        let known = heard.entry(group).or_insert(incarnation);
+        *known = incarnation.max(*known);
     }
 
     /// A life of a group that came after this one.
-    pub(crate) fn later(&self, group: GroupId, life: Incarnation) -> Option<Incarnation> {
+    pub(crate) fn later(&self, group: GroupId, incarnation: Incarnation) -> Option<Incarnation> {
         let heard = self.0.lock();
-        heard.get(&group).copied().filter(|heard| *heard > life)
+        heard.get(&group).copied().filter(|heard| *heard > incarnation)
     }
 }
 
@@ -57,8 +57,8 @@ pub(crate) fn kind_of(group: GroupId) -> MachineKind {
 }
 
 /// The node that started an incarnation other than the first: see [`Incarnation::next`].
-pub(crate) fn recovered_by(life: Incarnation) -> NodeId {
-    NodeId((life.0 & 0xFFFF).into())
+pub(crate) fn recovered_by(incarnation: Incarnation) -> NodeId {
+    NodeId((incarnation.0 & 0xFFFF).into())
 }
 
 pub(crate) fn key_of(replica: &Group) -> GroupKey {
@@ -87,13 +87,13 @@ impl Groups {
     #[must_use]
     pub fn latest(&self, group: GroupId) -> Incarnation {
         let keys = self.inner.dependencies.log.groups().into_iter();
-        let lives = keys.filter(|key| key.group == group).map(|key| key.incarnation);
-        lives.max().unwrap_or(Incarnation(1))
+        let incarnations = keys.filter(|key| key.group == group).map(|key| key.incarnation);
+        incarnations.max().unwrap_or(Incarnation(1))
     }
 
     /// Somebody says which life a group is in. This node begins to follow it within a moment.
-    pub fn note_incarnation(&self, group: GroupId, life: Incarnation) {
-        self.inner.heard.hear(group, life);
+    pub fn note_incarnation(&self, group: GroupId, incarnation: Incarnation) {
+        self.inner.heard.hear(group, incarnation);
     }
 
     /// The replicas here of lives that have ended, and that were not handed in yet. They include those that
@@ -123,39 +123,37 @@ impl Groups {
             }
             // The log goes last: as long as it is there, this is done again. Without its rows the replica cannot be opened
             // for another merge, so a note says that it needs none.
-            let disk = Arc::clone(&self.inner.dependencies.disk);
-            let note =
-                move || clear_serving(&*disk, key).and_then(|()| snapshot::note_merged(&*disk, group, incarnation));
-            blocking::run(&*self.inner.dependencies.pool, note).await?;
+            let mark = move |disk: &dyn Disk| {
+                clear_serving(disk, key)?;
+                snapshot::note_merged(disk, group, incarnation)
+            };
+            self.inner.on_disk(mark).await?;
             self.inner.clear(group, incarnation).await?;
-            let disk = Arc::clone(&self.inner.dependencies.disk);
-            let forgotten = blocking::run(&*self.inner.dependencies.pool, move || {
-                snapshot::forget_behind(&*disk, group, incarnation)?;
-                crate::survivor::remove_journals(&*disk, group, incarnation)
-            });
-            forgotten.await?;
+            let remove_files = move |disk: &dyn Disk| {
+                snapshot::forget_behind(disk, group, incarnation)?;
+                crate::survivor::remove_journals(disk, group, incarnation)
+            };
+            self.inner.on_disk(remove_files).await?;
             let removed = self.inner.dependencies.log.write(key, vec![Record::Removed]).await;
             removed.map_err(|error| OpenError::Log {
                 group,
                 detail: error.to_string(),
             })?;
-            let disk = Arc::clone(&self.inner.dependencies.disk);
-            let forget = move || snapshot::forget_merged(&*disk, group, incarnation);
-            Ok(blocking::run(&*self.inner.dependencies.pool, forget).await?)
+            let unmark = move |disk: &dyn Disk| snapshot::forget_merged(disk, group, incarnation);
+            Ok(self.inner.on_disk(unmark).await?)
         })
     }
 
     /// Whether [`Groups::forget`] has begun for this replica.
     pub(crate) async fn is_merged(&self, key: GroupKey) -> Result<bool, OpenError> {
-        let disk = Arc::clone(&self.inner.dependencies.disk);
-        let read = move || snapshot::is_merged(&*disk, key.group, key.incarnation);
-        Ok(blocking::run(&*self.inner.dependencies.pool, read).await?)
+        let read = move |disk: &dyn Disk| snapshot::is_merged(disk, key.group, key.incarnation);
+        Ok(self.inner.on_disk(read).await?)
     }
 }
 
 /// What outlives a replica whose group's life has ended, until the next one is followed.
-pub(crate) struct Behind {
-    life: Incarnation,
+pub(crate) struct PendingJoin {
+    incarnation: Incarnation,
     ties: ReplicaHandles,
     /// Who was in the group.
     others: Vec<NodeId>,
@@ -165,69 +163,74 @@ impl Groups {
     /// Ends the lives of groups here of which later ones were heard of, and follows those.
     pub(crate) async fn follow_incarnations(&self) {
         for group in self.list() {
-            if let Some(life) = self.inner.heard.later(group.group(), group.incarnation()) {
+            if let Some(incarnation) = self.inner.heard.later(group.group(), group.incarnation()) {
                 let _opening = self.inner.opening.lock().await;
-                if let Some(old) = self.group(group.group()).filter(|now| now.incarnation() < life)
-                    && !self.stage(&old, life).await
+                if let Some(old) = self.group(group.group()).filter(|now| now.incarnation() < incarnation)
+                    && !self.stage(&old, incarnation).await
                 {
-                    self.inner.end_incarnation(&old, life).await;
+                    self.inner.end_incarnation(&old, incarnation).await;
                 }
             }
         }
-        let ended: Vec<GroupId> = self.inner.behind().keys().copied().collect();
+        let ended: Vec<GroupId> = self.inner.pending_joins().keys().copied().collect();
         for group in ended {
-            match self.follow(group).await {
-                Ok(()) => drop(self.inner.behind().remove(&group)),
-                Err(error) => tracing::error!(group = group.0, error, "cannot join the group's new incarnation yet"),
+            match self.join_incarnation(group).await {
+                Ok(()) => drop(self.inner.pending_joins().remove(&group)),
+                Err(error) => {
+                    let error = error.to_string();
+                    tracing::error!(group = group.0, error, "cannot join the group's new incarnation yet");
+                }
             }
         }
     }
 
-    async fn follow(&self, group: GroupId) -> Result<(), String> {
+    async fn join_incarnation(&self, group: GroupId) -> Result<(), ReplicaError> {
         let known = {
-            let behind = self.inner.behind();
-            let behind = behind.get(&group);
-            behind.map(|behind| (behind.life, behind.ties.clone(), behind.others.clone()))
+            let pending = self.inner.pending_joins();
+            let pending = pending.get(&group);
+            pending.map(|pending| (pending.incarnation, pending.ties.clone(), pending.others.clone()))
         };
-        let Some((life, ties, others)) = known else {
+        let Some((incarnation, ties, others)) = known else {
             return Ok(());
         };
-        let followed = {
+        let joined = {
             let _opening = self.inner.opening.lock().await;
             if self.group(group).is_some() {
                 return Ok(());
             }
             self.inner
-                .begin_to_follow(group, life, kind_of(group), ties.clone())
+                .open_empty(group, incarnation, kind_of(group), ties.clone())
                 .await
         };
-        let reason = match followed {
+        let reason = match joined {
             Ok(_) => return Ok(()),
             Err(OpenError::NeedsRepair { reason, .. }) => reason,
-            Err(error) => return Err(error.to_string()),
+            Err(error) => return Err(error.into()),
         };
         // The log was lost once: nobody knows whether this node has voted in that life before.
         self.inner.lock_quarantine().insert(group, ties);
-        let ailing = FailedReplica {
+        let failed = FailedReplica {
             group,
-            incarnation: life,
+            incarnation,
             kind: kind_of(group),
             reason,
         };
-        let repaired = self.repair_group(&ailing, &others).await;
-        repaired.map(drop).map_err(|error| error.to_string())
+        self.repair_group(&failed, &others).await?;
+        Ok(())
     }
 }
 
 impl Inner {
-    fn behind(&self) -> MutexGuard<'_, BTreeMap<GroupId, Behind>> {
-        self.left_behind.lock()
+    fn pending_joins(&self) -> MutexGuard<'_, BTreeMap<GroupId, PendingJoin>> {
+        self.pending_joins.lock()
     }
 
     /// Whether most voters have left the incarnation of this node's `old` replica, and no reachable one serves it.
     /// A site's nodes switch within moments of each other, so those are waited for.
     pub(crate) async fn has_ended_for_good(&self, old: &Group) -> bool {
-        let (key, node, deadline) = (key_of(old), self.config.node, Instant::now() + SWITCH_TIMEOUT);
+        let key = key_of(old);
+        let node = self.config.node;
+        let deadline = Instant::now() + SWITCH_TIMEOUT;
         loop {
             let voters = old.membership().voters;
             let mut probes = Vec::new();
@@ -237,7 +240,8 @@ impl Inner {
                 }
             }
             // A replica reports no members until its Raft task has run.
-            let (mut left, mut may_serve) = (usize::from(voters.contains(&node)), voters.is_empty());
+            let mut left = usize::from(voters.contains(&node));
+            let mut may_serve = voters.is_empty();
             for reply in join_all(probes).await.into_iter().flatten() {
                 match reply {
                     Err(Rejection::OtherIncarnation { ours, .. }) if ours > key.incarnation => left += 1,
@@ -252,21 +256,21 @@ impl Inner {
     }
 
     /// `opening` is held.
-    async fn end_incarnation(&self, ended: &Group, life: Incarnation) {
+    async fn end_incarnation(&self, ended: &Group, incarnation: Incarnation) {
         let id = ended.group();
-        let (old, new) = (ended.incarnation(), life);
-        if old.recoveries() == new.recoveries() {
+        let old = ended.incarnation();
+        if old.recoveries() == incarnation.recoveries() {
             tracing::error!(
                 group = id.0,
                 old = old.0,
-                new = new.0,
+                new = incarnation.0,
                 "two nodes recovered the same group independently; ending the incarnation on this node"
             );
         } else if ended.status().applied.is_some() {
             tracing::warn!(
                 group = id.0,
                 old = old.0,
-                new = new.0,
+                new = incarnation.0,
                 "the group was recovered on another node; ending its old incarnation on this node"
             );
         }
@@ -278,24 +282,27 @@ impl Inner {
                 may_pass: Arc::default(),
                 ..closed.inner.replica.ties.clone()
             };
-            self.behind().insert(id, Behind { life, ties, others });
+            self.pending_joins().insert(
+                id,
+                PendingJoin {
+                    incarnation,
+                    ties,
+                    others,
+                },
+            );
         }
     }
 
     /// Opens an empty replica that shows nothing and votes for nobody before it was given the group's state.
-    pub(crate) async fn begin_to_follow(
+    pub(crate) async fn open_empty(
         &self,
         group: GroupId,
-        life: Incarnation,
+        incarnation: Incarnation,
         kind: MachineKind,
         ties: ReplicaHandles,
     ) -> Result<Group, OpenError> {
-        self.note_empty(GroupKey {
-            group,
-            incarnation: life,
-        })
-        .await?;
-        let opened = self.open(group, life, kind, ties).await?;
+        self.note_empty(GroupKey { group, incarnation }).await?;
+        let opened = self.open(group, incarnation, kind, ties).await?;
         opened.inner.replica.publish_replaced();
         Ok(opened)
     }

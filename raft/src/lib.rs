@@ -46,5 +46,6 @@ pub use config::{BarrierError, Config, GroupError, OpenError, Proposed, RepairEr
 pub use group::{Group, GroupStatus, MembershipStatus, Role};
 pub use groups::retire::Remains;
 pub use groups::{Dependencies, Groups};
+pub use recovery::ReplicaError;
 pub use repair::FailedReplica;
 pub use space::DiskProbe;

@@ -71,6 +71,17 @@ impl MachineRow {
     }
 }
 
+/// Why a log entry cannot be applied. The replica closes with this as its reason.
+#[derive(Debug, thiserror::Error)]
+enum EntryError {
+    #[error("entry {0}: unknown op: {1}")]
+    UnknownOp(u64, codec::CodecError),
+    #[error("entry {0}: {1}")]
+    Apply(u64, ApplyError),
+    #[error("entry {0}: {1}")]
+    Digest(u64, state::ReadError),
+}
+
 fn apply(replica: &Replica, view: &dyn KvRead, command: &Command) -> Result<state::Applied, ApplyError> {
     if !command.op.properties().may_take_long {
         return (replica.apply)(view, replica.kind, command);
@@ -166,7 +177,7 @@ impl Machine {
         row: &mut MachineRow,
         overlay: &mut Overlay<'_>,
         entry: crate::types::Entry,
-    ) -> Result<(Applied, Vec<Effect>), String> {
+    ) -> Result<(Applied, Vec<Effect>), EntryError> {
         let log_id = entry.log_id();
         let index = log_id.index;
         let mut result = (Applied(None), Vec::new());
@@ -177,14 +188,12 @@ impl Machine {
                 row.membership = StoredMembership::new(Some(log_id), membership);
             }
             EntryPayload::Normal(data) => {
-                let command = data
-                    .decode()
-                    .map_err(|error| format!("entry {index}: unknown op: {error}"))?;
+                let command = data.decode().map_err(|error| EntryError::UnknownOp(index, error))?;
                 let applied = apply(replica, overlay, &command).map_err(|error| {
                     if matches!(&error, ApplyError::Kv(error) if index_may_do_better(error)) {
                         replica.note_passing();
                     }
-                    format!("entry {index}: {error}")
+                    EntryError::Apply(index, error)
                 })?;
                 overlay.append(applied.batch);
                 command_bytes = data.0.len() as u64;
@@ -194,7 +203,7 @@ impl Machine {
         row.applied = Some(log_id);
         replica.count_entry(command_bytes);
         if index.is_multiple_of(DIGEST_INTERVAL) {
-            let digest = state::digest::stored(overlay).map_err(|error| format!("entry {index}: {error}"))?;
+            let digest = state::digest::stored(overlay).map_err(|error| EntryError::Digest(index, error))?;
             replica.keep_digest(DigestAt { index, digest });
         }
         Ok(result)
@@ -288,7 +297,8 @@ impl RaftStateMachine<TypeConfig> for Machine {
                     applied,
                     effects,
                 }),
-                Err(reason) => {
+                Err(error) => {
+                    let reason = error.to_string();
                     self.write(overlay, &mut waiting).await?;
                     self.close_on(&reason).await;
                     return Err(io::Error::other(reason));

@@ -12,17 +12,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 
-use core_types::{Batch, DiskError, DiskErrorKind, Incarnation, KvRead, Slot, UnixMillis, limits};
+use core_types::codec::CodecError;
+use core_types::{Batch, DiskError, DiskErrorKind, Incarnation, KvError, KvRead, Slot, UnixMillis, limits};
 use openraft::{EntryPayload, Membership};
 use state::island::IslandId;
 use state::rows::RecoveryRow;
-use state::{Command, MachineKind, Overlay, RecoveryCause, apply_tail};
+use state::{ApplyError, Command, MachineKind, Overlay, ReadError, RecoveryCause, apply_tail};
 
 use crate::blocking;
+use crate::config::{OpenError, RepairError};
 use crate::generation::{Pin, Rows};
 use crate::group::Group;
 use crate::groups::Inner;
-use crate::log::{GroupKey, LogMark, Record};
+use crate::log::{GroupKey, LogError, LogMark, Record};
 use crate::log_store;
 use crate::machine::MachineRow;
 use crate::replica::Replica;
@@ -34,6 +36,62 @@ const FIRST_TERM: u64 = 1;
 /// Rows that are read under one lock.
 const CHUNK_ROWS: usize = 512;
 
+/// Why a local replica cannot be read, recovered or moved to a new incarnation.
+#[derive(Debug, thiserror::Error)]
+pub enum ReplicaError {
+    /// The replica has applied no entry.
+    #[error("the local replica is empty")]
+    Empty,
+    /// The read of the replica's state did not run.
+    #[error("cannot read the replica's state")]
+    Unreadable,
+    /// The read of the digest did not run.
+    #[error("the replica did not answer")]
+    Silent,
+    /// The replica is no longer fenced.
+    #[error("the local replica has changed meanwhile")]
+    Changed,
+    /// Without a slot, the replica has no UID lane for the tail of its log.
+    #[error("the local replica has no slot in the group: it was still being added")]
+    NoSlot,
+    /// The count of recoveries would overflow.
+    #[error("the group has no incarnation numbers left")]
+    NoIncarnationLeft,
+    /// A file cannot be read or written.
+    #[error(transparent)]
+    Disk(#[from] DiskError),
+    /// The index failed.
+    #[error(transparent)]
+    Index(#[from] KvError),
+    /// The log cannot be written.
+    #[error(transparent)]
+    Log(#[from] LogError),
+    /// The replica is closed, or a log entry does not decode.
+    #[error(transparent)]
+    Io(#[from] std::io::Error),
+    /// A row or command does not encode or decode.
+    #[error(transparent)]
+    Codec(#[from] CodecError),
+    /// The state cannot be read.
+    #[error(transparent)]
+    Read(#[from] ReadError),
+    /// A command cannot be applied.
+    #[error(transparent)]
+    Apply(#[from] ApplyError),
+    /// The replica cannot be opened or cleared.
+    #[error(transparent)]
+    Open(#[from] OpenError),
+    /// The replica cannot be rebuilt.
+    #[error(transparent)]
+    Repair(#[from] RepairError),
+}
+
+impl From<ReplicaError> for String {
+    fn from(error: ReplicaError) -> Self {
+        error.to_string()
+    }
+}
+
 /// Changes made in survivor mode, on top of the applied state.
 pub(crate) struct IslandChanges<'a> {
     pub(crate) island: IslandId,
@@ -42,81 +100,74 @@ pub(crate) struct IslandChanges<'a> {
 }
 
 /// What a closed replica has: up to which entry it is applied, and the end of its log.
-pub(crate) struct Left {
+pub(crate) struct LogEnd {
     pub(crate) applied: u64,
     pub(crate) last: LogMark,
-    pub(crate) tail: Vec<Logged>,
+    pub(crate) tail: Vec<LoggedCommand>,
 }
 
 /// A command as it stands in a log.
-pub(crate) struct Logged {
+pub(crate) struct LoggedCommand {
     pub(crate) mark: LogMark,
     pub(crate) command: Command,
 }
 
 impl Inner {
     /// What a replica has that nobody writes to any more.
-    pub(crate) async fn left(&self, replica: &Replica) -> Result<Left, String> {
+    pub(crate) async fn log_end(&self, replica: &Replica) -> Result<LogEnd, ReplicaError> {
         // Whatever it was applying is written.
         drop(replica.busy.lock().await);
-        let row = replica.rows.machine_row().map_err(|error| error.to_string())?;
-        let row = row.map(|bytes| MachineRow::decode(&bytes)).transpose();
-        let row = row.map_err(|error| error.to_string())?;
-        let applied = row.and_then(|row| row.applied).ok_or("the local replica is empty")?;
-        let key = GroupKey {
-            group: replica.group,
-            incarnation: replica.incarnation,
-        };
+        let row = replica
+            .rows
+            .machine_row()?
+            .map(|bytes| MachineRow::decode(&bytes))
+            .transpose()?;
+        let applied = row.and_then(|row| row.applied).ok_or(ReplicaError::Empty)?;
+        let key = log_key(replica);
         let last = self.dependencies.log.state(key).and_then(|state| state.last);
         let applied = LogMark {
             term: applied.leader_id.term,
             index: applied.index,
         };
-        Ok(Left {
+        Ok(LogEnd {
             applied: applied.index,
             last: last.map_or(applied, |last| last.max(applied)),
-            tail: self.entries(replica, applied.index + 1).await?,
+            tail: self.commands_from(replica, applied.index + 1).await?,
         })
     }
 
     /// The commands that stand in a replica's log from an index on.
-    pub(crate) async fn entries(&self, replica: &Replica, from: u64) -> Result<Vec<Logged>, String> {
-        let key = GroupKey {
-            group: replica.group,
-            incarnation: replica.incarnation,
-        };
+    pub(crate) async fn commands_from(&self, replica: &Replica, from: u64) -> Result<Vec<LoggedCommand>, ReplicaError> {
+        let key = log_key(replica);
         let last = self.dependencies.log.state(key).and_then(|state| state.last);
         let end = last.map_or(0, |last| last.index + 1);
         let mut commands = Vec::new();
         let mut next = from;
         while next < end {
-            let (some, upto) = self.some_entries(replica, next..end).await?;
+            let (batch, upto) = self.read_commands(replica, next..end).await?;
             if upto == next {
                 break;
             }
-            commands.extend(some);
+            commands.extend(batch);
             next = upto;
         }
         Ok(commands)
     }
 
     /// As many of them as are read at once, and the index behind the last one; where it begins when there are none.
-    pub(crate) async fn some_entries(
+    pub(crate) async fn read_commands(
         &self,
         replica: &Replica,
         range: Range<u64>,
-    ) -> Result<(Vec<Logged>, u64), String> {
-        let key = GroupKey {
-            group: replica.group,
-            incarnation: replica.incarnation,
-        };
-        let (log, start) = (self.dependencies.log.clone(), range.start);
+    ) -> Result<(Vec<LoggedCommand>, u64), ReplicaError> {
+        let key = log_key(replica);
+        let log = self.dependencies.log.clone();
+        let start = range.start;
         let read = blocking::run(&*replica.pool, move || {
             let read = log.read(key, range, limits::LOG_READ_BYTES_MAX);
             read.map_err(|error| DiskError::new(DiskErrorKind::Other, "log", error.to_string()))
         });
-        let read = read.await.map_err(|error| error.to_string())?;
-        let entries = log_store::decode(read).map_err(|error| error.to_string())?;
+        let entries = log_store::decode(read.await?)?;
         let next = entries.last().map_or(start, |last| last.log_id.index + 1);
         let mut commands = Vec::new();
         for entry in entries {
@@ -125,19 +176,16 @@ impl Inner {
                 index: entry.log_id.index,
             };
             if let EntryPayload::Normal(data) = entry.payload {
-                let command = data.decode().map_err(|error| error.to_string())?;
-                commands.push(Logged { mark, command });
+                let command = data.decode()?;
+                commands.push(LoggedCommand { mark, command });
             }
         }
         Ok((commands, next))
     }
 
     /// Whether this entry, by term and index, stands or stood in a replica's log: then all before it are the same, too.
-    pub(crate) async fn has_entry(&self, replica: &Replica, (term, index): (u64, u64)) -> Result<bool, String> {
-        let key = GroupKey {
-            group: replica.group,
-            incarnation: replica.incarnation,
-        };
+    pub(crate) async fn has_entry(&self, replica: &Replica, (term, index): (u64, u64)) -> Result<bool, ReplicaError> {
+        let key = log_key(replica);
         let mark = LogMark { term, index };
         let Some(state) = self.dependencies.log.state(key) else {
             return Ok(false);
@@ -150,21 +198,18 @@ impl Inner {
             let read = log.read(key, index..index.saturating_add(1), 1);
             read.map_err(|error| DiskError::new(DiskErrorKind::Other, "log", error.to_string()))
         });
-        let read = read.await.map_err(|error| error.to_string())?;
+        let read = read.await?;
         Ok(read.first().is_some_and(|entry| entry.mark == mark))
     }
 
     /// Whether there are or were commands in this part of a replica's log: leaders write entries of their own, too.
-    pub(crate) async fn has_commands(&self, replica: &Replica, range: Range<u64>) -> Result<bool, String> {
-        let key = GroupKey {
-            group: replica.group,
-            incarnation: replica.incarnation,
-        };
+    pub(crate) async fn has_commands(&self, replica: &Replica, range: Range<u64>) -> Result<bool, ReplicaError> {
+        let key = log_key(replica);
         let purged = self.dependencies.log.state(key).and_then(|state| state.purged);
         if purged.is_some_and(|purged| purged.index >= range.start) {
             return Ok(true);
         }
-        let logged = self.entries(replica, range.start).await?;
+        let logged = self.commands_from(replica, range.start).await?;
         Ok(logged.iter().any(|logged| range.contains(&logged.mark.index)))
     }
 
@@ -172,59 +217,57 @@ impl Inner {
     pub(crate) async fn begin_incarnation(
         &self,
         closed: &Group,
-        alone: Option<IslandChanges<'_>>,
+        island: Option<IslandChanges<'_>>,
         time: UnixMillis,
         cause: RecoveryCause,
-    ) -> Result<(Incarnation, RecoveryRow), String> {
+    ) -> Result<(Incarnation, RecoveryRow), ReplicaError> {
         let replica = &closed.inner.replica;
-        let (group, ended) = (replica.group, replica.incarnation);
-        let life = self
+        let group = replica.group;
+        let ended = replica.incarnation;
+        let incarnation = self
             .heard
             .later(group, ended)
             .unwrap_or(ended)
             .next(self.config.node)
-            .ok_or("the group has no incarnation numbers left")?;
-        let Left { applied, last, tail } = self.left(replica).await?;
-        let alone = alone.filter(|alone| alone.island.fork == applied);
+            .ok_or(ReplicaError::NoIncarnationLeft)?;
+        let LogEnd { applied, last, tail } = self.log_end(replica).await?;
+        let island = island.filter(|island| island.island.fork == applied);
         let mut row = RecoveryRow {
             ended,
             by: self.config.node,
             applied,
             last: (last.term, last.index),
             begun: last.index + 1,
-            island: alone.as_ref().map(|alone| alone.island),
+            island: island.as_ref().map(|island| island.island),
             lost_episode: 0,
             time,
         };
         let own;
-        let (fork, changes) = match &alone {
-            Some(alone) => (alone.fork, alone.changes.to_batch().map_err(|error| error.to_string())?),
+        let (fork, changes) = match &island {
+            Some(island) => (island.fork, island.changes.to_batch()?),
             None => {
                 own = replica.rows.pin();
                 (&own, Batch::default())
             }
         };
-        let mut changed = Err("cannot read the replica's state".to_owned());
-        fork.read(&mut |view| changed = new_state(cause, view, &changes, replica.kind, &tail, life, &mut row))
+        let mut changed = Err(ReplicaError::Unreadable);
+        fork.read(&mut |view| changed = new_state(cause, view, &changes, replica.kind, &tail, incarnation, &mut row))
             .await;
         let changes = changed?;
-        let key = GroupKey {
-            group,
-            incarnation: life,
-        };
+        let key = GroupKey { group, incarnation };
         // What an earlier attempt left belongs to nothing.
-        self.clear(group, life).await.map_err(|error| error.to_string())?;
-        self.write_state(replica, fork, &changes, life, row.begun).await?;
-        let vote = log_store::encode_vote(&Vote::new(FIRST_TERM, self.config.node.0));
-        let vote = vote.map_err(|error| error.to_string())?;
+        self.clear(group, incarnation).await?;
+        self.write_state(replica, fork, &changes, incarnation, row.begun)
+            .await?;
+        let vote = log_store::encode_vote(&Vote::new(FIRST_TERM, self.config.node.0))?;
         let upto = LogMark {
             term: FIRST_TERM,
             index: row.begun,
         };
         let begun = vec![Record::Created, Record::Vote(vote), Record::Purge { upto }];
-        let written = self.dependencies.log.write(key, begun).await;
-        written.map_err(|error| error.to_string())?;
-        Ok((life, row))
+        // This write is the commit point.
+        self.dependencies.log.write(key, begun).await?;
+        Ok((incarnation, row))
     }
 
     /// Writes the state with which a life begins, and reads it back.
@@ -233,30 +276,26 @@ impl Inner {
         replica: &Replica,
         fork: &Pin,
         changes: &Batch,
-        life: Incarnation,
+        incarnation: Incarnation,
         begun: u64,
-    ) -> Result<(), String> {
+    ) -> Result<(), ReplicaError> {
         let last = log_id(FIRST_TERM, begun);
         let voters = BTreeSet::from([self.config.node.0]);
         let members = Membership::new_with_defaults(vec![voters], BTreeSet::new());
         let header = Header {
             group: replica.group,
-            incarnation: life,
+            incarnation,
             meta: SnapshotMeta {
                 last_log_id: Some(last),
                 last_membership: StoredMembership::new(Some(last), members),
             },
         };
-        let text = |error: DiskError| error.to_string();
         let disk = Arc::clone(&replica.disk);
         let created = blocking::run(&*replica.pool, move || Writer::create(disk, header));
-        let mut writer = created.await.map_err(text)?;
+        let mut writer = created.await?;
         let mut from = Vec::new();
         loop {
-            let (rows, has_more) = fork
-                .chunk(&from, &[0xFF], CHUNK_ROWS)
-                .await
-                .map_err(|error| error.to_string())?;
+            let (rows, has_more) = fork.chunk(&from, &[0xFF], CHUNK_ROWS).await?;
             let to = match rows.last() {
                 Some((last, _)) if has_more => [last.as_slice(), &[0]].concat(),
                 _ => vec![0xFF],
@@ -267,7 +306,7 @@ impl Inner {
                 writer.add(&rows)?;
                 Ok(writer)
             });
-            writer = added.await.map_err(text)?;
+            writer = added.await?;
             if !has_more {
                 break;
             }
@@ -278,7 +317,14 @@ impl Inner {
             let path = writer.publish()?;
             snapshot::verify(&*disk, &path).map(drop)
         });
-        published.await.map_err(text)
+        Ok(published.await?)
+    }
+}
+
+fn log_key(replica: &Replica) -> GroupKey {
+    GroupKey {
+        group: replica.group,
+        incarnation: replica.incarnation,
     }
 }
 
@@ -286,34 +332,39 @@ impl Inner {
 fn new_state(
     cause: RecoveryCause,
     view: &dyn KvRead,
-    alone: &Batch,
+    island: &Batch,
     kind: MachineKind,
-    tail: &[Logged],
-    life: Incarnation,
+    tail: &[LoggedCommand],
+    incarnation: Incarnation,
     row: &mut RecoveryRow,
-) -> Result<Batch, String> {
+) -> Result<Batch, ReplicaError> {
     let reader = state::group::Reader::new(view);
-    let slot = reader.slot_of(row.by).map_err(|error| error.to_string())?;
+    let slot = reader.slot_of(row.by)?;
     if slot.is_none() && kind == MachineKind::Mailbox {
-        return Err("the local replica has no slot in the group: it was still being added".to_owned());
+        return Err(ReplicaError::NoSlot);
     }
-    row.lost_episode = reader.replica(row.by).map_err(|error| error.to_string())?.lost_episode;
+    row.lost_episode = reader.replica(row.by)?.lost_episode;
     let mut state = Overlay::new(view);
-    state.add(alone);
-    apply_all(&mut state, kind, slot.unwrap_or_default(), tail)?;
-    let jumps = state::recover_from(cause, &state, kind, life, row).map_err(|error| error.to_string())?;
+    state.add(island);
+    apply_log_tail(&mut state, kind, slot.unwrap_or_default(), tail)?;
+    let jumps = state::recover_from(cause, &state, kind, incarnation, row)?;
     state.add(&jumps);
     let mut logged = Overlay::new(view);
-    apply_all(&mut logged, kind, slot.unwrap_or_default(), tail)?;
-    let bases = state::apply::record_merge_bases(&state, view, &logged, row).map_err(|error| error.to_string())?;
+    apply_log_tail(&mut logged, kind, slot.unwrap_or_default(), tail)?;
+    let bases = state::apply::record_merge_bases(&state, view, &logged, row)?;
     state.add(&bases);
     Ok(state.into_batch())
 }
 
 /// Carries out what stands at the end of a log. What an island has done of it is known by its id.
-pub(crate) fn apply_all(state: &mut Overlay<'_>, kind: MachineKind, slot: Slot, tail: &[Logged]) -> Result<(), String> {
-    for Logged { command, .. } in tail {
-        let applied = apply_tail(state, kind, slot, command).map_err(|error| error.to_string())?;
+pub(crate) fn apply_log_tail(
+    state: &mut Overlay<'_>,
+    kind: MachineKind,
+    slot: Slot,
+    tail: &[LoggedCommand],
+) -> Result<(), ApplyError> {
+    for LoggedCommand { command, .. } in tail {
+        let applied = apply_tail(state, kind, slot, command)?;
         state.add(&applied.batch);
     }
     Ok(())

@@ -377,12 +377,20 @@ fn checksum_of(index: u64) -> u32 {
     crc32c::crc32c(&index.to_le_bytes())
 }
 
-/// What that note says, if there is one; or why it is not what was written.
+/// The file that records the log index of a replica's removal is corrupt.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{path}, which records the log index of the replica's removal, is corrupt: {detail}")]
+pub(crate) struct CorruptRemovalIndex {
+    path: String,
+    detail: String,
+}
+
+/// The index that [`note_behind`] has recorded, if there is such a file.
 pub(crate) fn noted_behind(
     disk: &dyn Disk,
     group: GroupId,
     incarnation: Incarnation,
-) -> Result<Option<Result<u64, String>>, DiskError> {
+) -> Result<Option<Result<u64, CorruptRemovalIndex>>, DiskError> {
     let path = behind_path(group, incarnation);
     let file = match disk.open(&path, OpenMode::Read) {
         Ok(file) => file,
@@ -391,8 +399,9 @@ pub(crate) fn noted_behind(
     };
     let mut bytes = vec![0; usize::try_from(file.len()?.min(BEHIND_BYTES_MAX)).unwrap_or(0)];
     file.read_exact_at(0, &mut bytes)?;
-    let damaged = |why: &dyn fmt::Display| {
-        format!("{path}, which records the log index of the replica's removal, is corrupt: {why}")
+    let damaged = |why: &dyn fmt::Display| CorruptRemovalIndex {
+        path: path.clone(),
+        detail: why.to_string(),
     };
     // The version before had no checksum.
     if let Ok(index) = codec::decode::<u64>(1, &bytes, BEHIND_BYTES_MAX) {

@@ -10,6 +10,7 @@
 
 mod changes;
 mod countdown;
+mod error;
 mod exposure;
 mod follower;
 mod fork;
@@ -39,21 +40,23 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use core_types::{AccountId, BoxFuture, Clock, DiskError, Entropy, GroupId, NodeId, OpId, UnixMillis};
-use parking_lot::{Mutex, MutexGuard};
-use state::{Command, Effect, MailboxOp, MergeCounts, Op, Outcome};
+use core_types::{AccountId, BoxFuture, Clock, DiskError, Entropy, GroupId, KvRead, NodeId, OpId, UnixMillis};
+use parking_lot::Mutex;
+use state::{Command, Effect, MailboxOp, MergeCounts, Op, Outcome, ReadError};
 use tokio::sync::{broadcast, watch};
 use tokio::time::{Instant, timeout, timeout_at};
 
-use crate::{Groups, blocking, receipts};
+use crate::{Groups, receipts};
 use consensus::piggyback::{Blob, Piggybacked};
-use consensus::{Alone, Consensus, Membership, Mirror, ProposeError, ReadFn, Unavailable};
+use consensus::{Alone, Consensus, Membership, Mirror, ProposeError, QueryError, ReadFn, Unavailable};
 use follower::{Follower, RETRY_PAUSE};
-use island::{Island, IslandError};
+use island::Island;
 use journal_replicas::JournalReplicas;
 use merge_barrier::MergeBarriers;
 
 pub(crate) use changes::Changes;
+pub use error::MergeError;
+pub use island::IslandError;
 pub(crate) use journal::{oldest as oldest_journal, remove_all as remove_journals};
 pub use journal_replicas::CopiedBlobs;
 pub use quorum_loss::Settings;
@@ -76,10 +79,10 @@ struct Inner {
     /// The ids of the ops that it makes itself.
     boot: u128,
     seq: AtomicU64,
-    standings: Mutex<BTreeMap<GroupId, watch::Sender<Mode>>>,
+    modes: Mutex<BTreeMap<GroupId, watch::Sender<Mode>>>,
     /// Of what other nodes did without their majorities.
-    copies: JournalReplicas,
-    doubts: MergeBarriers,
+    journal_replicas: JournalReplicas,
+    barriers: MergeBarriers,
     takeovers: takeover::Takeovers,
     countdowns: countdown::Countdowns,
     /// Groups whose replica here is ahead of their survivor's fork point, and that survivor. They are served remotely.
@@ -87,17 +90,17 @@ struct Inner {
     scratch: Arc<changes::Scratch>,
     mirror_reads: mirror_reads::MirrorReads,
     /// Since when the journal of what this node did without the others cannot be read, and why.
-    unread: Mutex<BTreeMap<GroupId, (Instant, String)>>,
+    unreadable_journals: Mutex<BTreeMap<GroupId, (Instant, String)>>,
     /// The last merge of each group that was seen to here.
     merges: Mutex<BTreeMap<GroupId, (Instant, Merge)>>,
     /// See [`GroupRouter::merge_op_count`].
     merge_op_count: AtomicU64,
     /// When an ended life was last handed in to another site, which has none of its bytes.
-    handed_abroad: Mutex<Option<Instant>>,
+    remote_merge_at: Mutex<Option<Instant>>,
     /// Held by who decides how a group goes on here.
-    turns: Mutex<BTreeMap<GroupId, Arc<tokio::sync::Mutex<()>>>>,
+    group_locks: Mutex<BTreeMap<GroupId, Arc<tokio::sync::Mutex<()>>>>,
     /// When this process began with all of this.
-    begun: Instant,
+    started_at: Instant,
 }
 
 /// How this node serves a group.
@@ -156,13 +159,13 @@ impl GroupRouter {
     #[must_use]
     pub fn new(groups: Groups, clock: Arc<dyn Clock>, entropy: &dyn Entropy) -> Self {
         let dependencies = &groups.inner.dependencies;
-        let copies = JournalReplicas::new(Arc::clone(&dependencies.disk), Arc::clone(&dependencies.pool));
+        let journal_replicas = JournalReplicas::new(Arc::clone(&dependencies.disk), Arc::clone(&dependencies.pool));
         let boot = u128::from_le_bytes(entropy.bytes());
         let inner = Inner {
             scratch: changes::Scratch::new(Arc::clone(&dependencies.engine), groups.inner.failed.clone(), boot),
             mirror_reads: mirror_reads::MirrorReads::default(),
-            copies,
-            doubts: MergeBarriers::default(),
+            journal_replicas,
+            barriers: MergeBarriers::default(),
             takeovers: takeover::Takeovers::default(),
             countdowns: countdown::Countdowns::default(),
             ahead_of: Mutex::default(),
@@ -170,13 +173,13 @@ impl GroupRouter {
             clock,
             boot,
             seq: AtomicU64::new(0),
-            standings: Mutex::default(),
-            unread: Mutex::default(),
+            modes: Mutex::default(),
+            unreadable_journals: Mutex::default(),
             merges: Mutex::default(),
             merge_op_count: AtomicU64::new(0),
-            handed_abroad: Mutex::default(),
-            turns: Mutex::default(),
-            begun: Instant::now(),
+            remote_merge_at: Mutex::default(),
+            group_locks: Mutex::default(),
+            started_at: Instant::now(),
         };
         Self { inner: Arc::new(inner) }
     }
@@ -184,9 +187,9 @@ impl GroupRouter {
     /// The groups that go on here without their majority.
     #[must_use]
     pub fn island_statuses(&self) -> Vec<IslandStatus> {
-        let standings = self.inner.locked();
-        let lonely = standings.iter().filter_map(|(group, standing)| {
-            let (island, is_returning) = match &*standing.borrow() {
+        let modes = self.inner.modes.lock();
+        let statuses = modes.iter().filter_map(|(group, mode)| {
+            let (island, is_returning) = match &*mode.borrow() {
                 Mode::Quorate | Mode::Proxied(_) => return None,
                 Mode::Survivor(island) => (Arc::clone(island), false),
                 Mode::Merging(island) => (Arc::clone(island), true),
@@ -197,12 +200,12 @@ impl GroupRouter {
                 writes: island.writes().all,
                 is_durable: island.is_durable(),
                 is_returning,
-                is_shown: island.is_whole(),
+                is_shown: island.can_serve(),
                 begun: island.begun(),
-                merged: island.merged(),
+                merged: island.merge_progress(),
             })
         });
-        lonely.collect()
+        statuses.collect()
     }
 
     /// Groups of which something was done here without the others that is not handed in now: its journal cannot be read, or the group is not open.
@@ -210,17 +213,15 @@ impl GroupRouter {
     pub fn unmerged_groups(&self) -> BoxFuture<'_, u64> {
         Box::pin(async move {
             let pending = u64::from(self.is_salvage_pending().await.unwrap_or(true));
-            let dependencies = &self.inner.groups.inner.dependencies;
-            let disk = Arc::clone(&dependencies.disk);
-            let Ok(groups) = blocking::run(&*dependencies.pool, move || journal::groups(&*disk)).await else {
+            let Ok(groups) = self.on_disk(journal::groups).await else {
                 return 1;
             };
-            let standings = self.inner.locked();
-            let is_seen_to = |group: &GroupId| {
-                let standing = standings.get(group);
-                standing.is_some_and(|now| matches!(&*now.borrow(), Mode::Survivor(_) | Mode::Merging(_)))
+            let modes = self.inner.modes.lock();
+            let is_loaded = |group: &GroupId| {
+                let mode = modes.get(group);
+                mode.is_some_and(|now| matches!(&*now.borrow(), Mode::Survivor(_) | Mode::Merging(_)))
             };
-            groups.iter().filter(|group| !is_seen_to(group)).count() as u64 + pending
+            groups.iter().filter(|group| !is_loaded(group)).count() as u64 + pending
         })
     }
 
@@ -260,23 +261,21 @@ impl GroupRouter {
     /// The groups whose journal cannot be read here, and why. This node does not go on alone with them.
     #[must_use]
     pub fn unread(&self) -> Vec<(GroupId, String)> {
-        let unread = self.inner.unread.lock();
+        let unread = self.inner.unreadable_journals.lock();
         unread.iter().map(|(group, (_, why))| (*group, why.clone())).collect()
     }
 
     /// The groups that are served here through another node, which goes on alone and is reached.
     #[must_use]
     pub fn proxied_groups(&self) -> Vec<(GroupId, NodeId)> {
-        let standings = self.inner.locked();
-        let through = standings
-            .iter()
-            .filter_map(|(group, standing)| match &*standing.borrow() {
-                Mode::Proxied(follower) => Some((*group, follower.survivor())),
-                Mode::Quorate | Mode::Survivor(_) | Mode::Merging(_) => None,
-            });
+        let modes = self.inner.modes.lock();
+        let proxied = modes.iter().filter_map(|(group, mode)| match &*mode.borrow() {
+            Mode::Proxied(follower) => Some((*group, follower.survivor())),
+            Mode::Quorate | Mode::Survivor(_) | Mode::Merging(_) => None,
+        });
         let rpc = &self.inner.groups.inner.dependencies.rpc;
-        let through = through.chain(self.inner.ahead_of().clone());
-        through.filter(|(_, survivor)| rpc.is_reachable(*survivor)).collect()
+        let proxied = proxied.chain(self.inner.ahead_of.lock().clone());
+        proxied.filter(|(_, survivor)| rpc.is_reachable(*survivor)).collect()
     }
 
     /// The last merge in each group that this node saw to since it started.
@@ -290,34 +289,34 @@ impl GroupRouter {
     /// merged before this process began counts as merged then.
     pub fn just_merged(&self) -> BoxFuture<'_, u64> {
         Box::pin(async move {
-            let lately = {
+            let recent = {
                 let merges = self.inner.merges.lock();
-                let lately = merges.values().filter(|(at, _)| at.elapsed() < MERGE_SETTLES);
-                let abroad = *self.inner.handed_abroad.lock();
-                let abroad = abroad.filter(|at| at.elapsed() < MERGE_SETTLES).map(|_| 1);
-                lately.map(|(_, merge)| merge.ops.max(1)).chain(abroad).sum()
+                let recent = merges.values().filter(|(at, _)| at.elapsed() < MERGE_SETTLES);
+                let remote = *self.inner.remote_merge_at.lock();
+                let remote = remote.filter(|at| at.elapsed() < MERGE_SETTLES).map(|_| 1);
+                recent.map(|(_, merge)| merge.ops.max(1)).chain(remote).sum()
             };
-            if lately > 0 || self.inner.begun.elapsed() >= MERGE_SETTLES {
-                return lately;
+            if recent > 0 || self.inner.started_at.elapsed() >= MERGE_SETTLES {
+                return recent;
             }
-            let dependencies = &self.inner.groups.inner.dependencies;
-            let disk = Arc::clone(&dependencies.disk);
-            let merged = blocking::run(&*dependencies.pool, move || journal::has_merged(&*disk)).await;
+            let merged = self.on_disk(journal::has_merged).await;
             u64::from(!matches!(merged, Ok(false)))
         })
     }
 }
 
 impl Inner {
-    fn locked(&self) -> MutexGuard<'_, BTreeMap<GroupId, watch::Sender<Mode>>> {
-        self.standings.lock()
+    /// Runs `read` on the local replica of the trunk, whatever the group's mode is.
+    async fn query_trunk<T: Send>(
+        &self,
+        group: GroupId,
+        read: impl FnOnce(&dyn KvRead) -> Result<T, ReadError> + Send,
+    ) -> Result<T, QueryError> {
+        let trunk: &(dyn Consensus + 'static) = &self.groups;
+        trunk.query(group, read).await
     }
 
-    fn ahead_of(&self) -> MutexGuard<'_, BTreeMap<GroupId, NodeId>> {
-        self.ahead_of.lock()
-    }
-
-    fn note_merge(&self, merge: Merge) {
+    fn record_merge(&self, merge: Merge) {
         let mut merges = self.merges.lock();
         // What is handed in once more changes nothing, and is no news.
         let is_same = |last: &Merge| (last.survivor, last.ops) == (merge.survivor, merge.ops);
@@ -327,36 +326,37 @@ impl Inner {
     }
 
     /// Notes whether the journal of a group can be read here.
-    fn note_read(&self, group: GroupId, error: Option<&DiskError>) {
-        let mut unread = self.unread.lock();
+    fn set_journal_error(&self, group: GroupId, error: Option<&DiskError>) {
+        let mut unread = self.unreadable_journals.lock();
         let since = unread.remove(&group).map_or_else(Instant::now, |(since, _)| since);
         unread.extend(error.map(|error| (group, (since, error.to_string()))));
     }
 
     /// For how long that has not been so.
-    fn unread_for(&self, group: GroupId) -> Duration {
-        let unread = self.unread.lock();
+    fn journal_unreadable_for(&self, group: GroupId) -> Duration {
+        let unread = self.unreadable_journals.lock();
         unread.get(&group).map_or(Duration::ZERO, |(since, _)| since.elapsed())
     }
 
-    fn turn(&self, group: GroupId) -> Arc<tokio::sync::Mutex<()>> {
-        let mut turns = self.turns.lock();
-        Arc::clone(turns.entry(group).or_default())
+    fn group_lock(&self, group: GroupId) -> Arc<tokio::sync::Mutex<()>> {
+        let mut group_locks = self.group_locks.lock();
+        Arc::clone(group_locks.entry(group).or_default())
     }
 
-    fn mode(&self, group: GroupId) -> watch::Receiver<Mode> {
-        let mut standings = self.locked();
-        standings
+    fn watch_mode(&self, group: GroupId) -> watch::Receiver<Mode> {
+        let mut modes = self.modes.lock();
+        modes
             .entry(group)
             .or_insert_with(|| watch::Sender::new(Mode::Quorate))
             .subscribe()
     }
 
     /// From now on this is who answers. Whoever watches looks at everything anew.
-    fn set_mode(&self, group: GroupId, standing: Mode) {
-        let _ = self.mode(group);
-        if let Some(sender) = self.locked().get(&group) {
-            sender.send_replace(standing);
+    fn set_mode(&self, group: GroupId, mode: Mode) {
+        // Subscribing creates the group's channel if it has none yet.
+        let _ = self.watch_mode(group);
+        if let Some(sender) = self.modes.lock().get(&group) {
+            sender.send_replace(mode);
         }
         if let Some(group) = self.groups.group(group) {
             group.inner.replica.publish_replaced();
@@ -364,21 +364,21 @@ impl Inner {
     }
 
     /// A command of an op that this node makes itself. In each group it makes one after the other, so that every earlier one is settled.
-    fn own(&self, op: Op) -> Command {
-        self.own_of(self.boot, op)
+    fn own_command(&self, op: Op) -> Command {
+        self.command_of(self.boot, op)
     }
 
     /// The same for what a leader notes while something else is under way: it counts by itself.
-    fn own_note(&self, op: Op) -> Command {
-        self.own_of(!self.boot, op)
+    fn own_leader_command(&self, op: Op) -> Command {
+        self.command_of(!self.boot, op)
     }
 
     /// The same for what is noted before somebody is shown something.
-    fn own_for_read(&self, op: Op) -> Command {
-        self.own_of(self.boot.rotate_left(64), op)
+    fn own_barrier_command(&self, op: Op) -> Command {
+        self.command_of(self.boot.rotate_left(64), op)
     }
 
-    fn own_of(&self, boot: u128, op: Op) -> Command {
+    fn command_of(&self, boot: u128, op: Op) -> Command {
         let seq = self.seq.fetch_add(1, Ordering::Relaxed) + 1;
         let node = self.groups.inner.config.node;
         Command {
@@ -391,7 +391,7 @@ impl Inner {
 }
 
 /// That nothing was done can be said only of what nobody else may do yet.
-fn unless_merge_pending(is_in_doubt: bool, answer: Result<Outcome, ProposeError>) -> Result<Outcome, ProposeError> {
+fn unknown_if_in_doubt(is_in_doubt: bool, answer: Result<Outcome, ProposeError>) -> Result<Outcome, ProposeError> {
     match answer {
         answer if !is_in_doubt => answer,
         Ok(Outcome::Refused(_)) | Err(ProposeError::Unavailable(_) | ProposeError::Full) => Err(ProposeError::Unknown),
@@ -400,7 +400,7 @@ fn unless_merge_pending(is_in_doubt: bool, answer: Result<Outcome, ProposeError>
     }
 }
 
-fn silent(group: GroupId) -> Unavailable {
+fn survivor_unreachable(group: GroupId) -> Unavailable {
     let reason = "no quorum, and the node in survivor mode does not answer either";
     Unavailable(group, reason.to_owned())
 }
@@ -416,8 +416,8 @@ impl Consensus for GroupRouter {
     }
 
     fn can_serve(&self, group: GroupId) -> bool {
-        match &*self.inner.mode(group).borrow() {
-            Mode::Quorate => self.inner.groups.can_serve(group) && !self.inner.ahead_of().contains_key(&group),
+        match &*self.inner.watch_mode(group).borrow() {
+            Mode::Quorate => self.inner.groups.can_serve(group) && !self.inner.ahead_of.lock().contains_key(&group),
             // It may have been taken away to be repaired.
             Mode::Survivor(_) | Mode::Merging(_) | Mode::Proxied(_) => self.inner.groups.group(group).is_some(),
         }
@@ -428,12 +428,12 @@ impl Consensus for GroupRouter {
         if let Some(refusal) = <dyn Consensus>::check_level(self, group, command.op.level()).await? {
             return Ok(Outcome::Refused(refusal));
         }
-        let mut standing = self.inner.mode(group);
+        let mut mode = self.inner.watch_mode(group);
         // The majority was asked, and did not answer: the others may do it yet.
         let mut is_in_doubt = false;
         loop {
-            let now = standing.borrow_and_update().clone();
-            match now {
+            let current = mode.borrow_and_update().clone();
+            match current {
                 Mode::Quorate => {
                     let left = deadline.saturating_duration_since(Instant::now());
                     let is_for_island = command.op.properties().allowed_on_island;
@@ -444,11 +444,11 @@ impl Consensus for GroupRouter {
                             if matches!(answer, Err(ProposeError::NotEnoughCopies { .. })) {
                                 self.inner.takeovers.note_waiting(group);
                             }
-                            return unless_merge_pending(is_in_doubt, answer);
+                            return unknown_if_in_doubt(is_in_doubt, answer);
                         }
                         never = self.inner.takeovers.while_waiting(group), if is_for_island => match never {},
                         // Asked again under the same id: it is done once, whoever does it.
-                        Ok(()) = standing.changed() => is_in_doubt = true,
+                        Ok(()) = mode.changed() => is_in_doubt = true,
                     }
                 }
                 Mode::Survivor(island) => {
@@ -457,7 +457,7 @@ impl Consensus for GroupRouter {
                         .propose_on_island(group, &island, &command, is_in_doubt)
                         .await
                     {
-                        return unless_merge_pending(is_in_doubt, answer);
+                        return unknown_if_in_doubt(is_in_doubt, answer);
                     }
                     // It was sealed a moment ago.
                     tokio::task::yield_now().await;
@@ -465,12 +465,12 @@ impl Consensus for GroupRouter {
                 Mode::Proxied(follower) => {
                     let asked = self.proxy_propose(group, &follower, &command, deadline, &mut is_in_doubt);
                     if let Some(answer) = asked.await {
-                        return unless_merge_pending(is_in_doubt, answer);
+                        return unknown_if_in_doubt(is_in_doubt, answer);
                     }
                     if Instant::now() >= deadline {
-                        return unless_merge_pending(is_in_doubt, Err(silent(group).into()));
+                        return unknown_if_in_doubt(is_in_doubt, Err(survivor_unreachable(group).into()));
                     }
-                    let _ = timeout(RETRY_PAUSE, standing.changed()).await;
+                    let _ = timeout(RETRY_PAUSE, mode.changed()).await;
                 }
                 Mode::Merging(island) => {
                     if island.is_open()
@@ -479,12 +479,12 @@ impl Consensus for GroupRouter {
                             .propose_on_island(group, &island, &command, is_in_doubt)
                             .await
                     {
-                        return unless_merge_pending(is_in_doubt, answer);
+                        return unknown_if_in_doubt(is_in_doubt, answer);
                     }
-                    if !matches!(timeout_at(deadline, standing.changed()).await, Ok(Ok(()))) {
+                    if !matches!(timeout_at(deadline, mode.changed()).await, Ok(Ok(()))) {
                         let reason = "survivor-mode changes are being merged";
                         let error = Unavailable(group, reason.to_owned()).into();
-                        return unless_merge_pending(is_in_doubt, Err(error));
+                        return unknown_if_in_doubt(is_in_doubt, Err(error));
                     }
                 }
             }
@@ -492,23 +492,23 @@ impl Consensus for GroupRouter {
     }
 
     async fn propose_piggybacked(&self, group: GroupId, command: &Command, blob: Blob) -> Piggybacked {
-        let mut standing = self.inner.mode(group);
-        if !matches!(*standing.borrow_and_update(), Mode::Quorate) {
+        let mut mode = self.inner.watch_mode(group);
+        if !matches!(*mode.borrow_and_update(), Mode::Quorate) {
             return Piggybacked::Declined;
         }
         tokio::select! {
             biased;
             answer = self.inner.groups.propose_piggybacked(group, command, blob) => answer,
-            Ok(()) = standing.changed() => Piggybacked::Unknown,
+            Ok(()) = mode.changed() => Piggybacked::Unknown,
         }
     }
 
     async fn read_barrier(&self, group: GroupId, time_limit: Duration) -> Result<(), Unavailable> {
         let deadline = Instant::now() + time_limit;
-        let mut standing = self.inner.mode(group);
+        let mut mode = self.inner.watch_mode(group);
         loop {
-            let now = standing.borrow_and_update().clone();
-            match now {
+            let current = mode.borrow_and_update().clone();
+            match current {
                 Mode::Quorate => {}
                 Mode::Survivor(_) | Mode::Merging(_) => return Ok(()),
                 Mode::Proxied(follower) => {
@@ -516,9 +516,9 @@ impl Consensus for GroupRouter {
                         return Ok(());
                     }
                     if Instant::now() >= deadline {
-                        return Err(silent(group));
+                        return Err(survivor_unreachable(group));
                     }
-                    let _ = timeout(RETRY_PAUSE, standing.changed()).await;
+                    let _ = timeout(RETRY_PAUSE, mode.changed()).await;
                     continue;
                 }
             }
@@ -527,7 +527,7 @@ impl Consensus for GroupRouter {
                 biased;
                 answer = self.inner.groups.read_barrier(group, left) => return answer,
                 never = self.inner.takeovers.while_waiting(group) => match never {},
-                Ok(()) = standing.changed() => {}
+                Ok(()) = mode.changed() => {}
             }
         }
     }
@@ -542,18 +542,18 @@ impl Consensus for GroupRouter {
     }
 
     fn may_skip_barrier(&self, group: GroupId) -> bool {
-        matches!(*self.inner.mode(group).borrow(), Mode::Quorate)
-            && self.inner.doubts.of(group).is_none()
+        matches!(*self.inner.watch_mode(group).borrow(), Mode::Quorate)
+            && self.inner.barriers.raised(group).is_none()
             && self.inner.groups.may_skip_barrier(group)
     }
 
     async fn record_mirror_read(&self, group: GroupId, account: AccountId) -> Result<(), Unavailable> {
         let saved = self.save_mirror_read(group, account).await;
-        saved.map_err(|reason| Unavailable(group, reason))
+        saved.map_err(|error| Unavailable(group, error.to_string()))
     }
 
     fn alone(&self, group: GroupId) -> Option<Alone> {
-        let (since, takes_changes) = match &*self.inner.mode(group).borrow() {
+        let (since, takes_changes) = match &*self.inner.watch_mode(group).borrow() {
             Mode::Quorate => return None,
             Mode::Survivor(island) => (island.since(), true),
             Mode::Merging(island) => (island.since(), false),
@@ -569,14 +569,14 @@ impl Consensus for GroupRouter {
     }
 
     async fn read(&self, group: GroupId, read: &mut ReadFn<'_>) -> Result<(), Unavailable> {
-        let now = self.inner.mode(group).borrow().clone();
-        match now {
+        let current = self.inner.watch_mode(group).borrow().clone();
+        match current {
             Mode::Quorate => self.inner.groups.read(group, read).await,
             Mode::Proxied(follower) => self.proxy_read(group, &follower, read).await,
-            Mode::Survivor(island) | Mode::Merging(island) if island.is_whole() => {
+            Mode::Survivor(island) | Mode::Merging(island) if island.can_serve() => {
                 let shown = island.read(read).await;
-                let unnoted = shown.map_err(|error| Unavailable(group, error.to_string()))?;
-                self.hides_nothing(group, unnoted).await
+                let unrecorded = shown.map_err(|error| Unavailable(group, error.to_string()))?;
+                self.check_unrecorded_read(group, unrecorded).await
             }
             Mode::Survivor(_) | Mode::Merging(_) => {
                 let reason = "this node's survivor-mode changes are not merged yet";
@@ -586,11 +586,11 @@ impl Consensus for GroupRouter {
     }
 
     async fn read_internally(&self, group: GroupId, read: &mut ReadFn<'_>) -> Result<(), Unavailable> {
-        let now = self.inner.mode(group).borrow().clone();
-        match now {
+        let current = self.inner.watch_mode(group).borrow().clone();
+        match current {
             Mode::Proxied(follower) => follower.read_internally(read).await,
-            Mode::Survivor(island) | Mode::Merging(island) if island.is_whole() => {
-                island.with_now(&mut |_, now| read(now)).await;
+            Mode::Survivor(island) | Mode::Merging(island) if island.can_serve() => {
+                island.with_fork_and_current(&mut |_, now| read(now)).await;
             }
             _ => return self.read(group, read).await,
         }
@@ -608,8 +608,8 @@ impl Consensus for GroupRouter {
 
     fn membership(&self, group: GroupId) -> Result<Membership, Unavailable> {
         let membership = self.inner.groups.membership(group)?;
-        let now = self.inner.mode(group).borrow().clone();
-        Ok(match now {
+        let current = self.inner.watch_mode(group).borrow().clone();
+        Ok(match current {
             Mode::Quorate => membership,
             // Bytes go where the copies of what is done here are.
             Mode::Survivor(island) | Mode::Merging(island) => Membership {
@@ -656,7 +656,7 @@ impl Inner {
             }
             Err(IslandError::Sealed) => return None,
             Err(IslandError::Full) => Err(ProposeError::Full),
-            Err(IslandError::Unsettled(error)) => {
+            Err(IslandError::NotDurable(error)) => {
                 tracing::error!(%group, %error, "a survivor-mode change is not durable");
                 Err(ProposeError::Unknown)
             }
@@ -668,16 +668,16 @@ impl Inner {
     }
 }
 
-fn ties(inner: &Arc<Inner>) -> island::Ties {
+fn island_context(inner: &Arc<Inner>) -> island::IslandContext {
     (
-        own_ops(inner),
+        own_op_factory(inner),
         inner.groups.inner.failed.clone(),
         Arc::clone(&inner.scratch),
     )
 }
 
 /// What a node notes of its own on an island.
-fn own_ops(inner: &Arc<Inner>) -> island::OwnOp {
+fn own_op_factory(inner: &Arc<Inner>) -> island::OwnOpFactory {
     let inner = Arc::downgrade(inner);
-    Arc::new(move |op: MailboxOp| inner.upgrade().map(|inner| inner.own(Op::Mailbox(op))))
+    Arc::new(move |op: MailboxOp| inner.upgrade().map(|inner| inner.own_command(Op::Mailbox(op))))
 }

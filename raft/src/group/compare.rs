@@ -18,6 +18,7 @@ use transport::Class;
 use super::Inner;
 use crate::frame::{Request, Response};
 use crate::machine::MachineRow;
+use crate::recovery::ReplicaError;
 use crate::replica::DigestAt;
 
 /// How long the state is waited for. Reason: who has lost the others asks the same to learn whether this node is there, and waits a second.
@@ -25,18 +26,16 @@ const READ_TIMEOUT: Duration = Duration::from_millis(500);
 
 impl Inner {
     /// The digests that are kept, and the one after the last applied entry. The error says why the state cannot be read.
-    pub(super) async fn digests(&self) -> Result<Vec<DigestAt>, String> {
+    pub(super) async fn digests(&self) -> Result<Vec<DigestAt>, ReplicaError> {
         let mut now = None;
         // Both are of one batch.
         let rows = &self.replica.rows;
         rows.read(&mut |view| now = Some((rows.machine_row(), state::digest::stored(view))))
             .await;
-        let (row, digest) = now.ok_or("the replica did not answer")?;
-        let row = row.map_err(|error| error.to_string())?;
-        let row = row.map(|bytes| MachineRow::decode(&bytes)).transpose();
-        let applied = row.map_err(|error| error.to_string())?.and_then(|row| row.applied);
-        let applied = applied.map(|id| id.index);
-        let digest = digest.map_err(|error| error.to_string())?;
+        let (row, digest) = now.ok_or(ReplicaError::Silent)?;
+        let row = row?.map(|bytes| MachineRow::decode(&bytes)).transpose()?;
+        let applied = row.and_then(|row| row.applied).map(|id| id.index);
+        let digest = digest?;
         let mut digests = self.replica.digests();
         // What is above was applied since.
         digests.retain(|at| Some(at.index) < applied);

@@ -87,28 +87,28 @@ impl Stage {
 }
 
 impl Groups {
-    /// Opens the replica that is to serve a group whose latest known incarnation is `life`. `opening` is held.
+    /// Opens the replica that is to serve a group whose latest known incarnation is `incarnation`. `opening` is held.
     pub(crate) async fn open_current(
         &self,
         group: GroupId,
-        life: Incarnation,
+        incarnation: Incarnation,
         kind: MachineKind,
     ) -> Result<Group, OpenError> {
         let inner = &self.inner;
         inner.staging.opened.lock().insert(group, Instant::now());
         let ties = ReplicaHandles::new(inner.failed.clone());
         let mut earlier = inner.dependencies.log.groups();
-        earlier.retain(|key| key.group == group && key.incarnation < life);
-        let is_new = !earlier.is_empty() && self.latest(group) < life;
+        earlier.retain(|key| key.group == group && key.incarnation < incarnation);
+        let is_new = !earlier.is_empty() && self.latest(group) < incarnation;
         for old in earlier {
             let is_unended =
-                old.incarnation == self.latest(group) && inner.dependencies.rpc.is_remote(recovered_by(life));
+                old.incarnation == self.latest(group) && inner.dependencies.rpc.is_remote(recovered_by(incarnation));
             if !is_unended && !inner.on_disk(move |disk| is_serving(disk, old)).await? {
                 continue;
             }
             if let Ok(opened) = inner.open(group, old.incarnation, kind, ties.clone()).await {
-                self.note_incarnation(group, life);
-                if self.stage(&opened, life).await {
+                self.note_incarnation(group, incarnation);
+                if self.stage(&opened, incarnation).await {
                     return Ok(opened);
                 }
                 inner.close_group(group).await;
@@ -116,15 +116,17 @@ impl Groups {
             inner.on_disk(move |disk| clear_serving(disk, old)).await?;
         }
         match is_new {
-            true => inner.begin_to_follow(group, life, kind, ties).await,
-            false => inner.open(group, life, kind, ties).await,
+            true => inner.open_empty(group, incarnation, kind, ties).await,
+            false => inner.open(group, incarnation, kind, ties).await,
         }
     }
 
-    /// Stages `life`, unless that has begun. Returns `false` if `old` has to end at once. `opening` is held.
-    pub(super) async fn stage(&self, old: &Group, life: Incarnation) -> bool {
-        let (inner, group) = (&self.inner, old.group());
-        let (rpc, before) = (&inner.dependencies.rpc, inner.staging.stage(group));
+    /// Stages `incarnation`, unless that has begun. Returns `false` if `old` has to end at once. `opening` is held.
+    pub(super) async fn stage(&self, old: &Group, incarnation: Incarnation) -> bool {
+        let inner = &self.inner;
+        let group = old.group();
+        let rpc = &inner.dependencies.rpc;
+        let before = inner.staging.stage(group);
         let mut level = 0;
         let read = old
             .read(&mut |view| level = state::group::Reader::new(view).feature_level().unwrap_or(0))
@@ -135,11 +137,14 @@ impl Groups {
         {
             return false;
         }
-        if before.as_ref().is_some_and(|stage| stage.new.incarnation == life) {
+        if before
+            .as_ref()
+            .is_some_and(|stage| stage.new.incarnation == incarnation)
+        {
             return true;
         }
         // Within a site, the node that recovered the group serves this node's clients meanwhile.
-        if !rpc.is_remote(recovered_by(life)) {
+        if !rpc.is_remote(recovered_by(incarnation)) {
             return false;
         }
         if let Some(before) = before {
@@ -149,15 +154,17 @@ impl Groups {
         let has_just_started = opened.is_some_and(|opened| opened.elapsed() < JUST_STARTED);
         let stage = Arc::new(Stage {
             old: key_of(old),
-            new: GroupKey {
-                group,
-                incarnation: life,
-            },
+            new: GroupKey { group, incarnation },
             replica: Mutex::default(),
-            is_standby: AtomicBool::new(has_just_started && rpc.is_reachable(recovered_by(life))),
+            is_standby: AtomicBool::new(has_just_started && rpc.is_reachable(recovered_by(incarnation))),
             is_ready: AtomicBool::new(false),
         });
-        tracing::warn!(%group, old = old.incarnation().0, new = life.0, "the group was recovered at another site; fetching its new state");
+        tracing::warn!(
+            %group,
+            old = old.incarnation().0,
+            new = incarnation.0,
+            "the group was recovered at another site; fetching its new state"
+        );
         inner.staging.stages.lock().insert(group, Arc::clone(&stage));
         tokio::spawn(run(Arc::downgrade(inner), stage));
         true
@@ -167,17 +174,17 @@ impl Groups {
     pub(crate) async fn serve_other_incarnation(
         &self,
         open: &Group,
-        life: Incarnation,
+        incarnation: Incarnation,
         from: NodeId,
         request: Request,
     ) -> Reply {
         let group = open.group();
-        self.note_incarnation(group, life);
+        self.note_incarnation(group, incarnation);
         if let Some(stage) = self
             .inner
             .staging
             .stage(group)
-            .filter(|stage| stage.new.incarnation == life)
+            .filter(|stage| stage.new.incarnation == incarnation)
             && let Some(staged) = stage.replica()
         {
             // This is how the site's other nodes ask whether they can switch.
@@ -216,7 +223,8 @@ struct Progress {
 }
 
 async fn run(inner: Weak<Inner>, stage: Arc<Stage>) {
-    let (mut progress, mut last_error) = (Progress::default(), None);
+    let mut progress = Progress::default();
+    let mut last_error = None;
     while let Some(inner) = inner.upgrade().filter(|inner| inner.staging.is_current(&stage)) {
         let error = inner
             .advance(&stage, &mut progress)
@@ -260,7 +268,8 @@ impl Inner {
     }
 
     async fn advance(&self, stage: &Stage, progress: &mut Progress) -> Result<(), Box<dyn Error + Send + Sync>> {
-        let (group, rpc) = (stage.new.group, &*self.dependencies.rpc);
+        let group = stage.new.group;
+        let rpc = &*self.dependencies.rpc;
         let Some(old) = self.group(group) else { return Ok(()) };
         let leader = stage.replica().and_then(|staged| staged.status().leader);
         let peer = leader.unwrap_or_else(|| recovered_by(stage.new.incarnation));
@@ -321,7 +330,8 @@ impl Inner {
     }
 
     async fn open_staged(&self, stage: &Stage, old: &Group) -> Result<(), Box<dyn Error + Send + Sync>> {
-        let (GroupKey { group, incarnation }, old_key) = (stage.new, stage.old);
+        let GroupKey { group, incarnation } = stage.new;
+        let old_key = stage.old;
         let opening = self.opening.lock().await;
         let is_too_soon = stage
             .replica()
@@ -356,7 +366,8 @@ impl Inner {
     }
 
     async fn switch(&self, stage: &Stage, staged: Group) -> Result<(), DiskError> {
-        let (group, old_key) = (stage.new.group, stage.old);
+        let group = stage.new.group;
+        let old_key = stage.old;
         // A restart behind a cut must find the new state.
         self.checkpoint().await?;
         let _opening = self.opening.lock().await;
@@ -377,7 +388,11 @@ impl Inner {
             // Its last effects may have followed the first notice.
             replica.publish_replaced();
         }
-        tracing::warn!(%group, new = stage.new.incarnation.0, "switched to the group's new incarnation; ending its old incarnation on this node");
+        tracing::warn!(
+            %group,
+            new = stage.new.incarnation.0,
+            "switched to the group's new incarnation; ending its old incarnation on this node"
+        );
         Ok(())
     }
 }

@@ -76,7 +76,8 @@ impl Scratch {
     pub(crate) fn changes(self: &Arc<Self>) -> Changes {
         let mut tables = self.tables();
         tables.next += 1;
-        let (scratch, id) = (Arc::clone(self), tables.next);
+        let scratch = Arc::clone(self);
+        let id = tables.next;
         tables.live.insert(id);
         Changes {
             table: Some(Arc::new(Table { scratch, id })),
@@ -93,7 +94,8 @@ impl Scratch {
         let Some(mut from) = self.tables().garbage_from.take() else {
             return Ok(());
         };
-        let (mut batch, mut is_done) = (Batch::default(), true);
+        let mut batch = Batch::default();
+        let mut is_done = true;
         self.engine
             .scan(&from.clone(), &key_of(u128::MAX, &[]), &mut |key, _| {
                 let id = key.get(PREFIX.len()..).and_then(<[u8]>::first_chunk);
@@ -137,8 +139,10 @@ impl Table {
 
     /// The first rows of a range, and where the range that they cover ends.
     fn page(&self, from: &[u8], to: &[u8], limit: usize) -> Result<(Batch, Vec<u8>), KvError> {
-        let (mut rows, mut end) = (Vec::new(), to.to_vec());
-        let (first, last) = (key_of(self.id, from), key_of(self.id, to));
+        let mut rows = Vec::new();
+        let mut end = to.to_vec();
+        let first = key_of(self.id, from);
+        let last = key_of(self.id, to);
         self.scratch.engine.scan(&first, &last, &mut |key, stored| {
             let key = key.get(first.len() - from.len()..).unwrap_or_default();
             if rows.len() == limit {
@@ -217,7 +221,9 @@ impl Changes {
         if table.scratch.is_disk_low() && self.recent_bytes <= LOW_DISK_MEMORY_BYTES {
             return Ok(());
         }
-        let (mut batch, mut sum, mut bytes) = (Batch::default(), self.stored_sum, self.bytes());
+        let mut batch = Batch::default();
+        let mut sum = self.stored_sum;
+        let mut bytes = self.bytes();
         for (key, row) in self.recent.iter() {
             if let Some(old) = table.get(key)? {
                 sum ^= checksum(key, old.as_deref());
@@ -234,8 +240,10 @@ impl Changes {
             batch.put(key_of(table.id, key), stored);
         }
         table.scratch.engine.write_owned(batch)?;
-        (self.recent, self.recent_bytes) = (Arc::default(), 0);
-        (self.stored_sum, self.stored_bytes) = (sum, bytes);
+        self.recent = Arc::default();
+        self.recent_bytes = 0;
+        self.stored_sum = sum;
+        self.stored_bytes = bytes;
         Ok(())
     }
 
@@ -268,26 +276,27 @@ impl Changes {
     }
 
     /// Calls `read` with only the rows that are set here.
-    pub(crate) fn alone<T>(&self, read: impl FnOnce(&dyn KvRead) -> T) -> T {
+    pub(crate) fn over_empty<T>(&self, read: impl FnOnce(&dyn KvRead) -> T) -> T {
         self.over(&MemoryEngine::default(), read)
     }
 
     /// All changes, in memory.
     pub(crate) fn to_batch(&self) -> Result<Batch, KvError> {
         let mut all = Batch::default();
-        self.each_stored(|page| all.append(page))?;
+        self.for_each_stored_page(|page| all.append(page))?;
         all.append((*self.recent).clone());
         Ok(all)
     }
 
     /// Checks that the index has lost no row. Reads them all.
     pub(crate) fn verify(&self) -> Result<(), KvError> {
-        self.each_stored(drop)
+        self.for_each_stored_page(drop)
     }
 
-    fn each_stored(&self, mut visit: impl FnMut(Batch)) -> Result<(), KvError> {
+    fn for_each_stored_page(&self, mut visit: impl FnMut(Batch)) -> Result<(), KvError> {
         let Some(table) = self.stored() else { return Ok(()) };
-        let (mut from, mut sum) = (Vec::new(), 0);
+        let mut from = Vec::new();
+        let mut sum = 0;
         while from != [0xFF] {
             let (page, end) = table.page(&from, &[0xFF], SCAN_ROWS.1)?;
             sum = page.iter().fold(sum, |sum, (key, row)| sum ^ checksum(key, row));
@@ -318,21 +327,26 @@ impl KvRead for Stored<'_> {
     }
 
     fn scan(&self, from: &[u8], to: &[u8], visit: &mut Visit<'_>) -> Result<(), KvError> {
-        let (mut from, mut limit, mut wants_more) = (from.to_vec(), SCAN_ROWS.0, true);
+        let mut from = from.to_vec();
+        let mut limit = SCAN_ROWS.0;
+        let mut wants_more = true;
         while wants_more && from.as_slice() < to {
-            let (base, (batch, end)) = (self.base, self.table.page(&from, to, limit)?);
+            let base = self.base;
+            let (batch, end) = self.table.page(&from, to, limit)?;
             Changed { base, batch: &batch }.scan(&from, &end, &mut |key, row| {
                 wants_more = visit(key, row);
                 wants_more
             })?;
-            (from, limit) = (end, (limit * 4).min(SCAN_ROWS.1));
+            from = end;
+            limit = (limit * 4).min(SCAN_ROWS.1);
         }
         Ok(())
     }
 
     fn scan_back(&self, from: &[u8], to: &[u8], visit: &mut Visit<'_>) -> Result<(), KvError> {
         // Like a pin, this reads the whole range: no query of a state reads backwards.
-        let (base, (batch, _)) = (self.base, self.table.page(from, to, usize::MAX)?);
+        let base = self.base;
+        let (batch, _) = self.table.page(from, to, usize::MAX)?;
         Changed { base, batch: &batch }.scan_back(from, to, visit)
     }
 }
@@ -346,7 +360,8 @@ fn size(key: &[u8], row: Option<&[u8]>) -> u64 {
 }
 
 fn checksum(key: &[u8], row: Option<&[u8]>) -> u64 {
-    let (mut hasher, mut sum) = (blake3::Hasher::new(), [0; 8]);
+    let mut hasher = blake3::Hasher::new();
+    let mut sum = [0; 8];
     hasher.update(key).update(&[u8::from(row.is_some())]);
     hasher.update(row.unwrap_or_default()).finalize_xof().fill(&mut sum);
     u64::from_be_bytes(sum)

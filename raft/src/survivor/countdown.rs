@@ -15,7 +15,7 @@ use super::takeover::DELAY_MIN;
 use consensus::Consensus;
 
 /// By this time after its start, a node has noticed a missing quorum.
-const FIRST_LOOKS: Duration = Duration::from_secs(5);
+const DETECTION_DELAY: Duration = Duration::from_secs(5);
 /// How long the administrator's request waits for survivor mode.
 const ENTRY_TIMEOUT: Duration = Duration::from_secs(15);
 
@@ -55,7 +55,8 @@ impl GroupRouter {
     /// The groups that will enter survivor mode here unless their quorum returns, and the time left.
     #[must_use]
     pub fn countdowns(&self) -> Vec<(GroupId, Duration)> {
-        let (running, now) = (self.inner.countdowns.running.lock(), Instant::now());
+        let running = self.inner.countdowns.running.lock();
+        let now = Instant::now();
         running
             .iter()
             .map(|(group, it)| (*group, it.end.saturating_duration_since(now)))
@@ -65,8 +66,9 @@ impl GroupRouter {
     /// Ends the countdowns. Returns the groups that have entered survivor mode.
     pub fn skip_countdowns(&self) -> BoxFuture<'_, Vec<GroupId>> {
         Box::pin(async move {
-            sleep_until(self.inner.begun + FIRST_LOOKS).await;
-            let (deadline, mut groups) = (Instant::now() + ENTRY_TIMEOUT, Vec::new());
+            sleep_until(self.inner.started_at + DETECTION_DELAY).await;
+            let deadline = Instant::now() + ENTRY_TIMEOUT;
+            let mut groups = Vec::new();
             // Groups notice an outage a second or two apart.
             while !self.countdowns().is_empty() && Instant::now() < deadline {
                 for (group, countdown) in &mut *self.inner.countdowns.running.lock() {
@@ -100,7 +102,7 @@ impl GroupRouter {
     /// The silence after which a voter enters survivor mode if its countdown is skipped. Less than `survivor_after`
     /// relies on the rules of an early takeover.
     pub(super) async fn shortest_wait(&self, group: GroupId, after: Duration) -> Duration {
-        if self.has_takeover(group).await {
+        if self.allows_early_takeover(group).await {
             after.min(DELAY_MIN)
         } else {
             after

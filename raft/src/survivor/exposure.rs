@@ -16,21 +16,21 @@ use consensus::{Consensus, ReadFn, Unavailable};
 
 /// After so long a look is noted once more where there are copies of the journal: one may have been merged meanwhile, and only an island that
 /// has more is merged again. Reason: nobody takes a survivor's place so soon.
-const NOTE_LASTS: Duration = Duration::from_secs(2);
+const RECORD_RENEWAL: Duration = Duration::from_secs(2);
 
 /// Which mailboxes the island's journal records as exposed to clients.
 #[derive(Default)]
 pub(super) struct Exposure {
     mailboxes: BTreeSet<MailboxGuid>,
-    noted: Option<Instant>,
+    recorded_at: Option<Instant>,
 }
 
 /// What a read must record before its result goes to a client.
 #[derive(Default)]
 pub(super) struct ExposureCheck {
-    pub(super) to_note: Vec<MailboxGuid>,
+    pub(super) to_record: Vec<MailboxGuid>,
     /// Those of them that never were noted.
-    pub(super) unnoted: Unrecorded,
+    pub(super) unrecorded: Unrecorded,
     /// The island has changed one of these.
     pub(super) is_changed: bool,
 }
@@ -40,28 +40,31 @@ pub(super) type Unrecorded = Vec<(MailboxGuid, Option<Uid>)>;
 
 impl Exposure {
     /// Calls `read` with the island's state.
-    pub(super) fn look(&self, now: &dyn KvRead, has_copies: bool, read: &mut ReadFn<'_>) -> ExposureCheck {
+    pub(super) fn track(&self, now: &dyn KvRead, has_replicas: bool, read: &mut ReadFn<'_>) -> ExposureCheck {
         let view = RecordingView::new(now);
         read(&view);
-        let is_due = has_copies && self.noted.is_none_or(|noted| noted.elapsed() >= NOTE_LASTS);
-        let mut look = ExposureCheck::default();
+        let is_due = has_replicas
+            && self
+                .recorded_at
+                .is_none_or(|recorded_at| recorded_at.elapsed() >= RECORD_RENEWAL);
+        let mut check = ExposureCheck::default();
         for mailbox in view.into_mailboxes() {
             let is_new = !self.mailboxes.contains(&mailbox);
             if is_new {
-                look.unnoted.push((mailbox, uid_next(now, mailbox)));
+                check.unrecorded.push((mailbox, uid_next(now, mailbox)));
                 // What cannot be read counts as changed.
-                look.is_changed |= island::is_changed(now, mailbox).unwrap_or(true);
+                check.is_changed |= island::is_changed(now, mailbox).unwrap_or(true);
             }
             if is_new || is_due {
-                look.to_note.push(mailbox);
+                check.to_record.push(mailbox);
             }
         }
-        look
+        check
     }
 
-    pub(super) fn note(&mut self, mailboxes: &[MailboxGuid]) {
+    pub(super) fn mark_recorded(&mut self, mailboxes: &[MailboxGuid]) {
         self.mailboxes.extend(mailboxes);
-        self.noted = Some(Instant::now());
+        self.recorded_at = Some(Instant::now());
     }
 
     /// Forgets them all, and says which they were.
@@ -73,14 +76,20 @@ impl Exposure {
 impl GroupRouter {
     /// While an island is merged nothing is noted any more. A mailbox that it has not changed can be shown all the same, unless the trunk has
     /// mail in it that would vanish, and come back under the same number.
-    pub(super) async fn hides_nothing(&self, group: GroupId, unnoted: Unrecorded) -> Result<(), Unavailable> {
-        if unnoted.is_empty() {
+    pub(super) async fn check_unrecorded_read(
+        &self,
+        group: GroupId,
+        unrecorded: Unrecorded,
+    ) -> Result<(), Unavailable> {
+        if unrecorded.is_empty() {
             return Ok(());
         }
         self.inner.groups.read_barrier(group, POLL_INTERVAL).await?;
         let mut hides = true;
         let read = &mut |trunk: &dyn KvRead| {
-            hides = unnoted.iter().any(|(mailbox, here)| uid_next(trunk, *mailbox) > *here);
+            hides = unrecorded
+                .iter()
+                .any(|(mailbox, island_uid_next)| uid_next(trunk, *mailbox) > *island_uid_next);
         };
         self.inner.groups.read(group, read).await?;
         if hides {

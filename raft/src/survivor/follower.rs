@@ -13,22 +13,24 @@ use std::time::Duration;
 use core_types::{Batch, BlockingPool, DiskError, GroupId, KvRead, NodeId};
 use futures_util::future::join_all;
 use parking_lot::{Mutex, MutexGuard};
-use state::{Command, Effect, MachineKind, MemoryEngine, Outcome, Overlay, island};
+use state::{ApplyError, Command, Effect, MachineKind, Outcome, Overlay, island};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 use transport::{CallError, Class};
 
 use super::changes::Changes;
+use super::error::SurvivorError;
 use super::exposure::{Exposure, ExposureCheck};
-use super::fork::Present;
+use super::fork::AppliedState;
 use super::journal::{Header, Record};
-use super::journal_replicas::{Copy, Position};
-use super::quorum_loss::{POLL_INTERVAL, voting};
+use super::journal_replicas::{Position, SharedJournalReplica};
+use super::quorum_loss::{POLL_INTERVAL, voter_status};
 use super::wire::{self, ProxyResult, Request, Response, SurvivorInfo};
 use super::{GroupRouter, Mode};
 use crate::blocking;
 use crate::generation::{GroupRows, Pin};
 use crate::group::Group;
+use crate::recovery::ReplicaError;
 use crate::types::EncodedCommand;
 use consensus::{ProposeError, ReadFn, Unavailable};
 
@@ -45,7 +47,7 @@ pub(crate) struct Follower {
     /// The last entry that this node had applied there.
     pub(super) applied: u64,
     state: Mutex<State>,
-    copy: Copy,
+    copy: SharedJournalReplica,
     /// When this node began to follow it.
     pub(super) since: Instant,
     /// How often the log had counted the survivor as lost by then.
@@ -59,10 +61,11 @@ pub(crate) struct Follower {
 #[derive(Default)]
 struct State {
     changes: Changes,
-    place: Position,
-    /// How many of the survivor's ops are among them, and the last one that changed or showed something of an account.
+    position: Position,
+    /// The number of journal records in `changes`.
     ops: u64,
-    last_of_accounts: u64,
+    /// The last record that changed or showed an account.
+    account_revision: u64,
     /// Of which mailboxes the survivor knows that somebody was told.
     shown: Exposure,
     /// Who is to have the bytes of new messages.
@@ -77,7 +80,7 @@ impl Follower {
     }
 
     /// Whether its fork point stands in these rows.
-    fn stands_on(&self, rows: &Arc<GroupRows>) -> bool {
+    fn is_pinned_in(&self, rows: &Arc<GroupRows>) -> bool {
         self.fork.is_of(rows)
     }
 
@@ -92,7 +95,7 @@ impl Follower {
     /// How much the island has taken over from its predecessors, and its own number of records.
     pub(super) fn progress(&self) -> (usize, u64) {
         let state = self.locked();
-        let taken = state.changes.over(&MemoryEngine::default(), island::taken_over);
+        let taken = state.changes.over_empty(island::taken_over);
         (taken.map_or(0, |taken| taken.len()), state.ops)
     }
 
@@ -101,10 +104,10 @@ impl Follower {
         let _reading = self.reading.lock().await;
         let mut effects = Vec::new();
         loop {
-            let place = self.locked().place;
+            let position = self.locked().position;
             let copy = Arc::clone(&self.copy).lock_owned().await;
-            let (records, next) = blocking::run(pool, move || copy.read(place)).await?;
-            if next == place {
+            let (records, next) = blocking::run(pool, move || copy.read(position)).await?;
+            if next == position {
                 return Ok(effects);
             }
             let mut state = self.locked();
@@ -114,7 +117,7 @@ impl Follower {
                     .iter()
                     .any(|row| island::part_of(&row.key) == island::Part::Accounts)
                 {
-                    state.last_of_accounts = state.ops;
+                    state.account_revision = state.ops;
                 }
                 for row in &rows {
                     let after = row.after.as_deref().map(Vec::as_slice);
@@ -122,7 +125,7 @@ impl Follower {
                     state.changes.set(&row.key, after);
                 }
             }
-            state.place = next;
+            state.position = next;
             self.upto.send_replace(next.end);
         }
     }
@@ -137,14 +140,14 @@ impl Follower {
     }
 
     /// The survivor's changes, as far as they are here, and the last of its ops that changed or showed something of an account.
-    pub(super) async fn done(&self, pool: &dyn BlockingPool) -> Result<(Batch, u64), DiskError> {
+    pub(super) async fn replicated_changes(&self, pool: &dyn BlockingPool) -> Result<(Batch, u64), DiskError> {
         self.catch_up(pool).await?;
         let state = self.locked();
         let changes = state
             .changes
             .to_batch()
             .map_err(|error| super::journal::invalid("index", &error))?;
-        Ok((changes, state.last_of_accounts))
+        Ok((changes, state.account_revision))
     }
 
     fn locked(&self) -> MutexGuard<'_, State> {
@@ -157,8 +160,8 @@ impl GroupRouter {
     /// survivor has merged what it did or does not answer, the majority answers. Whether anybody does.
     pub(super) async fn look_for_survivor(&self, group: &Group) -> bool {
         let id = group.group();
-        let known = match self.mode(id) {
-            Mode::Proxied(known) if known.stands_on(&group.inner.replica.rows) => Some(known),
+        let followed = match self.mode(id) {
+            Mode::Proxied(followed) if followed.is_pinned_in(&group.inner.replica.rows) => Some(followed),
             Mode::Proxied(_) => {
                 // The replica was opened anew, or the group began another life.
                 self.inner.set_mode(id, Mode::Quorate);
@@ -166,16 +169,16 @@ impl GroupRouter {
             }
             _ => None,
         };
-        let follows = !voting(group).0;
-        if known.is_none() && follows && group.inner.heard_leader() < 2 * POLL_INTERVAL {
+        let is_learner = !voter_status(group).0;
+        if followed.is_none() && is_learner && group.inner.heard_leader() < 2 * POLL_INTERVAL {
             self.set_ahead_of(group, None);
             return true;
         }
         let found = self
-            .find_survivor(group, known.as_ref().map(|known| known.survivor()))
+            .find_survivor(group, followed.as_ref().map(|followed| followed.survivor()))
             .await;
         let is_found = found.is_some();
-        if known.is_none() && follows {
+        if followed.is_none() && is_learner {
             let island = found.as_ref().map(|found| found.header.island);
             let behind = island.filter(|island| group.inner.replica.applied() > Some(island.fork));
             self.set_ahead_of(group, behind.map(|island| island.replica));
@@ -183,31 +186,37 @@ impl GroupRouter {
                 return true;
             }
         }
-        match (known, found) {
-            (Some(known), Some(found)) if known.header == found.header => known.locked().holders = found.holders,
+        match (followed, found) {
+            (Some(followed), Some(found)) if followed.header == found.header => {
+                followed.locked().holders = found.holders
+            }
             (_, Some(found)) => match self.follow(group, found.header, found.holders).await {
                 Ok(follower) => {
-                    tracing::warn!(group = id.0, survivor = %follower.survivor(), "quorum lost: serving the group through a node in survivor mode");
+                    tracing::warn!(
+                        group = id.0,
+                        survivor = %follower.survivor(),
+                        "quorum lost: serving the group through a node in survivor mode"
+                    );
                     self.inner.set_mode(id, Mode::Proxied(Arc::new(follower)));
                 }
                 Err(reason) => {
                     tracing::warn!(
                         group = id.0,
-                        reason,
+                        reason = reason.to_string(),
                         "cannot serve the group through the node in survivor mode"
                     );
                     return false;
                 }
             },
-            (Some(known), None) => {
+            (Some(followed), None) => {
                 let is_back = group.read_barrier(POLL_INTERVAL).await.is_ok();
-                if is_back && self.may_leave(group, &known).await {
-                    tracing::info!(group = id.0, survivor = %known.survivor(), "the group has a quorum again");
+                if is_back && self.may_return_to_trunk(group, &followed).await {
+                    tracing::info!(group = id.0, survivor = %followed.survivor(), "the group has a quorum again");
                     self.inner.set_mode(id, Mode::Quorate);
                 }
                 return is_back;
             }
-            (None, None) if follows => self.report_waiting(group).await,
+            (None, None) if is_learner => self.report_waiting(group).await,
             (None, None) => {}
         }
         is_found
@@ -217,65 +226,69 @@ impl GroupRouter {
     pub(super) fn set_ahead_of(&self, group: &Group, survivor: Option<NodeId>) {
         let id = group.group();
         let before = match survivor {
-            Some(survivor) => self.inner.ahead_of().insert(id, survivor),
-            None => self.inner.ahead_of().remove(&id),
+            Some(survivor) => self.inner.ahead_of.lock().insert(id, survivor),
+            None => self.inner.ahead_of.lock().remove(&id),
         };
         if before != survivor {
             if let Some(survivor) = survivor {
-                tracing::warn!(group = id.0, %survivor, "quorum lost: this replica is ahead of the survivor; forwarding requests");
+                tracing::warn!(
+                    group = id.0,
+                    %survivor,
+                    "quorum lost: this replica is ahead of the survivor; forwarding requests"
+                );
             }
-            self.inner.doubts.raise(id);
+            self.inner.barriers.raise(id);
             group.inner.replica.publish_replaced();
         }
     }
 
     /// Whether the trunk can be shown to those who were shown the island. It is merged, or not there any more; or the log says that the survivor
     /// is lost, so that it is merged as one of which they may have seen messages vanish.
-    async fn may_leave(&self, group: &Group, known: &Follower) -> bool {
-        let survivor = known.survivor();
-        if let Some(has) = self.has(survivor, &known.header).await {
-            return !has.is_survivor;
+    async fn may_return_to_trunk(&self, group: &Group, followed: &Follower) -> bool {
+        let survivor = followed.survivor();
+        if let Some(progress) = self.peer_progress(survivor, &followed.header).await {
+            return !progress.is_survivor;
         }
         let episode = self.lost_episode(group.group(), survivor).await;
-        !group.membership().voters.contains(&survivor) || episode.is_ok_and(|episode| episode != known.lost_episode)
+        !group.membership().voters.contains(&survivor) || episode.is_ok_and(|episode| episode != followed.lost_episode)
     }
 
     /// The node that goes on alone, this one first.
     async fn find_survivor(&self, group: &Group, first: Option<NodeId>) -> Option<SurvivorInfo> {
         let request = Request::Alone(group.group(), group.incarnation());
-        let ask = async |node: NodeId| match self.ask_island(node, &request, POLL_INTERVAL).await {
-            Ok(Response::Alone(alone)) => alone.filter(|alone| alone.header.island.replica == node),
+        let ask = async |node: NodeId| match self.call_peer(node, &request, POLL_INTERVAL).await {
+            Ok(Response::Alone(info)) => info.filter(|info| info.header.island.replica == node),
             _ => None,
         };
         // Also one that has taken a survivor's place.
         let is_asked = |node: &NodeId| Some(*node) == first || group.inner.network.rpc.is_reachable(*node);
         let answers = join_all(group.neighbours().into_iter().filter(is_asked).map(ask)).await;
         // Of several the one that has done the most; they are merged one after the other.
-        let rank = |alone: &SurvivorInfo| (Some(alone.header.island.replica) == first, alone.end);
+        let rank = |info: &SurvivorInfo| (Some(info.header.island.replica) == first, info.end);
         answers.into_iter().flatten().max_by_key(rank)
     }
 
     /// Begins to show what a survivor does.
-    pub(super) async fn follow(&self, group: &Group, header: Header, holders: Vec<NodeId>) -> Result<Follower, String> {
+    pub(super) async fn follow(
+        &self,
+        group: &Group,
+        header: Header,
+        holders: Vec<NodeId>,
+    ) -> Result<Follower, SurvivorError> {
         let replica = &group.inner.replica;
         if replica.closed().is_some() || !replica.has_what_was_before() {
-            return Err("the local replica is incomplete".to_owned());
+            return Err(SurvivorError::ReplicaIncomplete);
         }
-        let copy = self
-            .inner
-            .copies
-            .find(&header)
-            .await
-            .map_err(|error| error.to_string())?;
-        let copy = copy.ok_or("the survivor's journal is not replicated to this node yet")?;
-        let Present { pin: fork, applied, .. } = Present::of(replica).await?;
+        let copy = self.inner.journal_replicas.find(&header).await?;
+        let copy = copy.ok_or(SurvivorError::JournalNotReplicated)?;
+        let AppliedState { pin: fork, applied, .. } = AppliedState::pin(replica).await?;
         // Only succession after a restart depends on this.
-        let _ = self.keep_decisions(group).await;
-        let missing = self.missing(&header, applied).await?;
-        let mut begun = Err("cannot read the replica's state".to_owned());
-        fork.read(&mut |view| begun = apply_all(view, &missing, header.island.replica))
+        let _ = self.sync_commit_position(group).await;
+        let missing = self.fetch_missing_commands(&header, applied).await?;
+        let mut begun = None;
+        fork.read(&mut |view| begun = Some(apply_committed(view, &missing, header.island.replica)))
             .await;
-        let (batch, lost_episode) = begun?;
+        let (batch, lost_episode) = begun.ok_or(ReplicaError::Unreadable)??;
         let mut changes = self.inner.scratch.changes();
         batch.iter().for_each(|(key, row)| changes.set(key, row));
         let state = State {
@@ -294,18 +307,15 @@ impl GroupRouter {
             upto: watch::Sender::new(0),
             reading: tokio::sync::Mutex::default(),
         };
-        let read = follower.catch_up(&*replica.pool).await;
-        read.map_err(|error| error.to_string())?;
+        follower.catch_up(&*replica.pool).await?;
         Ok(follower)
     }
 
     /// Entries of the trunk that the survivor has applied and this node has not: they are committed.
-    async fn missing(&self, header: &Header, mut applied: u64) -> Result<Vec<Command>, String> {
+    async fn fetch_missing_commands(&self, header: &Header, mut applied: u64) -> Result<Vec<Command>, SurvivorError> {
         let fork = header.island.fork;
         if applied > fork {
-            return Err(format!(
-                "the local state is at entry {applied}, but the survivor's fork point is {fork}"
-            ));
+            return Err(SurvivorError::AheadOfForkPoint { applied, fork });
         }
         let mut missing = Vec::new();
         while applied < fork {
@@ -313,22 +323,22 @@ impl GroupRouter {
                 header: *header,
                 after: applied,
             };
-            let answer = self.ask_island(header.island.replica, &request, TIMEOUT).await;
-            let Response::Entries { upto, commands } = answer.map_err(|error| error.to_string())? else {
-                return Err("an answer to another request".to_owned());
+            let answer = self.call_peer(header.island.replica, &request, TIMEOUT).await;
+            let Response::Entries { upto, commands } = answer? else {
+                return Err(SurvivorError::UnexpectedResponse);
             };
             if upto <= applied || upto > fork {
-                return Err(format!("it has no entries after {applied}"));
+                return Err(SurvivorError::NoEntries { after: applied });
             }
             for command in commands {
-                missing.push(command.decode().map_err(|error| error.to_string())?);
+                missing.push(command.decode()?);
             }
             applied = upto;
         }
         Ok(missing)
     }
 
-    pub(super) async fn ask_island(
+    pub(super) async fn call_peer(
         &self,
         node: NodeId,
         request: &Request,
@@ -339,7 +349,7 @@ impl GroupRouter {
     }
 
     /// Something came to a copy: who looks at the group here sees it.
-    pub(super) async fn show_copied(&self, header: &Header) {
+    pub(super) async fn publish_replicated(&self, header: &Header) {
         let Mode::Proxied(follower) = self.mode(header.group) else {
             return;
         };
@@ -378,7 +388,7 @@ impl GroupRouter {
             is_late: *is_in_doubt,
         };
         let timeout = deadline.saturating_duration_since(Instant::now()).min(TIMEOUT);
-        let answer = match self.ask_island(follower.survivor(), &request, timeout).await {
+        let answer = match self.call_peer(follower.survivor(), &request, timeout).await {
             Ok(Response::Proposed(answer)) => answer,
             Err(CallError::NoAnswer(_)) => {
                 *is_in_doubt = true;
@@ -414,7 +424,7 @@ impl GroupRouter {
     pub(super) async fn proxy_barrier(&self, follower: &Follower, deadline: Instant) -> bool {
         let timeout = deadline.saturating_duration_since(Instant::now()).min(TIMEOUT);
         let request = Request::End(follower.header);
-        match self.ask_island(follower.survivor(), &request, timeout).await {
+        match self.call_peer(follower.survivor(), &request, timeout).await {
             Ok(Response::End(Some(end))) => follower.wait(end, deadline).await,
             _ => false,
         }
@@ -427,32 +437,34 @@ impl GroupRouter {
         follower: &Follower,
         read: &mut ReadFn<'_>,
     ) -> Result<(), Unavailable> {
-        let mut look = ExposureCheck::default();
+        let mut check = ExposureCheck::default();
         follower
             .fork
             .read(&mut |fork| {
                 let state = follower.locked();
-                look = state.changes.over(fork, |now| state.shown.look(now, true, read));
+                check = state.changes.over(fork, |now| state.shown.track(now, true, read));
             })
             .await;
-        if look.to_note.is_empty() {
+        if check.to_record.is_empty() {
             return Ok(());
         }
         let request = Request::Show {
             header: follower.header,
-            mailboxes: look.to_note.clone(),
+            mailboxes: check.to_record.clone(),
         };
         // A survivor that is silent, or merged just now, confirms no look anyway: what goes on without one is not held up for it.
-        let is_renewal = look.unnoted.is_empty();
+        let is_renewal = check.unrecorded.is_empty();
         let timeout = if is_renewal { POLL_INTERVAL } else { TIMEOUT };
-        let answer = self.ask_island(follower.survivor(), &request, timeout).await;
+        let answer = self.call_peer(follower.survivor(), &request, timeout).await;
         if is_renewal || matches!(answer, Ok(Response::Shown(true))) {
-            follower.locked().shown.note(&look.to_note);
+            follower.locked().shown.mark_recorded(&check.to_record);
             return Ok(());
         }
         let reason = match answer {
             // It is merged now.
-            Ok(Response::Shown(false)) if !look.is_changed => return self.hides_nothing(group, look.unnoted).await,
+            Ok(Response::Shown(false)) if !check.is_changed => {
+                return self.check_unrecorded_read(group, check.unrecorded).await;
+            }
             Ok(_) => "survivor-mode changes are being merged".to_owned(),
             Err(error) => error.to_string(),
         };
@@ -464,13 +476,12 @@ impl GroupRouter {
 }
 
 /// What these commands change, and how often the survivor counts as lost then.
-fn apply_all(view: &dyn KvRead, commands: &[Command], survivor: NodeId) -> Result<(Batch, u64), String> {
+fn apply_committed(view: &dyn KvRead, commands: &[Command], survivor: NodeId) -> Result<(Batch, u64), ApplyError> {
     let mut state = Overlay::new(view);
     for command in commands {
-        let applied = state::apply(&state, MachineKind::Mailbox, command).map_err(|error| error.to_string())?;
+        let applied = state::apply(&state, MachineKind::Mailbox, command)?;
         state.add(&applied.batch);
     }
-    let row = state::group::Reader::new(&state).replica(survivor);
-    let lost_episode = row.map_err(|error| error.to_string())?.lost_episode;
+    let lost_episode = state::group::Reader::new(&state).replica(survivor)?.lost_episode;
     Ok((state.into_batch(), lost_episode))
 }

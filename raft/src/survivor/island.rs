@@ -38,7 +38,7 @@ use turns::Turns;
 
 /// Why an op was not done on an island.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum IslandError {
+pub enum IslandError {
     /// What it did is being merged.
     #[error("this node's survivor-mode changes are being merged")]
     Sealed,
@@ -56,7 +56,7 @@ pub(crate) enum IslandError {
     Disk(#[from] DiskError),
     /// It is done here, and not durable yet: it may be there after a restart, or not.
     #[error("the outcome is unknown: {0}")]
-    Unsettled(DiskError),
+    NotDurable(DiskError),
 }
 
 /// Where the trunk was left.
@@ -74,8 +74,8 @@ pub(crate) struct Island {
     journal: Arc<Journal>,
     pool: Arc<dyn BlockingPool>,
     /// Who else has what is in the journal.
-    pub(super) feeds: JournalShipper,
-    own: OwnOp,
+    pub(super) shipper: JournalShipper,
+    own: OwnOpFactory,
     /// To be told why the node must stop.
     node: Failed,
     /// Octets of changed rows that are held.
@@ -83,10 +83,10 @@ pub(crate) struct Island {
 }
 
 /// Makes a command of an op of the node itself.
-pub(crate) type OwnOp = Arc<dyn Fn(MailboxOp) -> Option<Command> + Send + Sync>;
+pub(crate) type OwnOpFactory = Arc<dyn Fn(MailboxOp) -> Option<Command> + Send + Sync>;
 
 /// What an island needs of its node.
-pub(crate) type Ties = (OwnOp, Failed, Arc<Scratch>);
+pub(crate) type IslandContext = (OwnOpFactory, Failed, Arc<Scratch>);
 
 struct State {
     /// When this process last met the others, or began to do without them.
@@ -94,7 +94,7 @@ struct State {
     /// When the island began, by the time of its group.
     begun: Option<UnixMillis>,
     /// How many accounts are merged, and of how many; while that is done.
-    merged: Option<(u64, u64)>,
+    merge_progress: Option<(u64, u64)>,
     /// What that came to.
     counts: MergeCounts,
     changes: Changes,
@@ -103,19 +103,19 @@ struct State {
     turns: Turns,
     ops: u64,
     writes: ChangeCount,
-    last: Last,
+    revisions: Revisions,
     is_sealed: bool,
     /// Since when the others have been there, and are handed what it did.
-    returning: Option<Instant>,
+    quorum_since: Option<Instant>,
     /// Accounts that the group may have merged.
-    handed_in: BTreeSet<AccountId>,
+    submitted: BTreeSet<AccountId>,
     /// An earlier process may have handed in any of them.
-    is_found_in_merge: bool,
+    is_loaded_during_merge: bool,
 }
 
 /// The last ops that changed what is handed in: as long as they are the same, it is merged once.
 #[derive(Clone, Copy, Debug, Default)]
-struct Last {
+struct Revisions {
     accounts: u64,
     queue: u64,
 }
@@ -125,31 +125,31 @@ impl Default for State {
         Self {
             since: Instant::now(),
             begun: None,
-            merged: None,
+            merge_progress: None,
             counts: MergeCounts::default(),
             changes: Changes::default(),
             shown: Exposure::default(),
             turns: Turns::default(),
             ops: 0,
             writes: ChangeCount::default(),
-            last: Last::default(),
+            revisions: Revisions::default(),
             is_sealed: false,
-            returning: None,
-            handed_in: BTreeSet::new(),
-            is_found_in_merge: false,
+            quorum_since: None,
+            submitted: BTreeSet::new(),
+            is_loaded_during_merge: false,
         }
     }
 }
 
 /// Who else may carry out a command.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum By {
+enum Sharing {
     /// Nobody.
-    ThisAlone,
+    Sole,
     /// The others, who were asked first, or may be told of it.
-    OthersToo,
+    Shared,
     /// Nobody: it is the island's own last word before it is merged, when it takes nothing else any more.
-    LastWord,
+    BeforeMerge,
 }
 
 impl Island {
@@ -160,7 +160,7 @@ impl Island {
         header: Header,
         (fork, now): (Pin, UnixMillis),
         records: &[Record],
-        (own, node, scratch): Ties,
+        (own, node, scratch): IslandContext,
     ) -> Result<Self, DiskError> {
         let journal = Journal::create(disk, Arc::clone(&pool), &header, records)?;
         let mut state = State {
@@ -171,7 +171,7 @@ impl Island {
         for record in records {
             state.writes.add(record.keys());
             for row in &record.rows {
-                state.change(&row.key, row.after.as_deref().map(Vec::as_slice));
+                state.set_row(&row.key, row.after.as_deref().map(Vec::as_slice));
             }
             state.ops += 1;
         }
@@ -181,7 +181,7 @@ impl Island {
             state: Mutex::new(state),
             journal: Arc::new(journal),
             pool,
-            feeds: JournalShipper::default(),
+            shipper: JournalShipper::default(),
             own,
             node,
             bytes_max: ISLAND_BYTES_MAX,
@@ -195,7 +195,7 @@ impl Island {
         pool: Arc<dyn BlockingPool>,
         path: &str,
         fork: Option<Pin>,
-        (own, node, scratch): Ties,
+        (own, node, scratch): IslandContext,
     ) -> Result<Option<Self>, DiskError> {
         let mut state = State {
             changes: scratch.changes(),
@@ -213,7 +213,7 @@ impl Island {
                 if let (None, Some(Some(old))) = (&fork, old) {
                     before.set(&key, Some(old.as_slice()));
                 }
-                state.change(&key, after.as_deref().map(Vec::as_slice));
+                state.set_row(&key, after.as_deref().map(Vec::as_slice));
             }
             state.begun = state.begun.or_else(|| time_of(&state.changes));
             state.ops += 1;
@@ -228,7 +228,7 @@ impl Island {
             state: Mutex::new(state),
             journal: Arc::new(journal),
             pool,
-            feeds: JournalShipper::default(),
+            shipper: JournalShipper::default(),
             own,
             node,
             bytes_max: ISLAND_BYTES_MAX,
@@ -236,23 +236,27 @@ impl Island {
     }
 
     /// Whether the group's whole state can be shown.
-    pub(crate) fn is_whole(&self) -> bool {
+    pub(crate) fn can_serve(&self) -> bool {
         matches!(self.fork, Fork::Pinned(_))
     }
 
     /// Takes no more changes, or does again.
     pub(crate) fn seal(&self, is_sealed: bool) {
         let mut state = self.locked();
-        (state.is_sealed, state.turns.is_open) = (is_sealed, false);
+        state.is_sealed = is_sealed;
+        state.turns.is_open = false;
     }
 
     /// Takes changes again, after a merge that did not come to its end.
-    pub(super) async fn go_on(&self) {
+    pub(super) async fn reopen(&self) {
         let shown = {
             let mut state = self.locked();
-            (state.is_sealed, state.returning, state.merged) = (false, None, None);
-            (state.is_found_in_merge, state.turns) = (false, Turns::default());
-            if std::mem::take(&mut state.handed_in).is_empty() {
+            state.is_sealed = false;
+            state.quorum_since = None;
+            state.merge_progress = None;
+            state.is_loaded_during_merge = false;
+            state.turns = Turns::default();
+            if std::mem::take(&mut state.submitted).is_empty() {
                 return;
             }
             state.shown.take()
@@ -265,36 +269,37 @@ impl Island {
     }
 
     /// The others were back before this process began: it waits for its merge, or until it is alone again.
-    pub(super) fn note_found_in_merge(&self) {
+    pub(super) fn mark_loaded_during_merge(&self) {
         let mut state = self.locked();
-        (state.is_found_in_merge, state.is_sealed) = (true, true);
-        state.returning = Some(Instant::now());
+        state.is_loaded_during_merge = true;
+        state.is_sealed = true;
+        state.quorum_since = Some(Instant::now());
     }
 
     /// The others are there, or have gone again.
-    pub(super) fn note_others(&self, are_there: bool) {
+    pub(super) fn set_has_quorum(&self, has_quorum: bool) {
         let mut state = self.locked();
-        state.returning = are_there.then(|| state.returning.unwrap_or_else(Instant::now));
+        state.quorum_since = has_quorum.then(|| state.quorum_since.unwrap_or_else(Instant::now));
     }
 
     /// Whether the group may have merged some of it already.
     pub(super) fn is_submitted(&self) -> bool {
-        !self.locked().handed_in.is_empty()
+        !self.locked().submitted.is_empty()
     }
 
     /// From now on the group may have merged this account.
-    pub(super) fn note_submitted(&self, account: AccountId) {
-        self.locked().handed_in.insert(account);
+    pub(super) fn mark_submitted(&self, account: AccountId) {
+        self.locked().submitted.insert(account);
     }
 
     /// For how much longer nobody is shown an account while the island is merged. One that others may be shown as it is merged is held until the
     /// merge is over or the island goes on; any other until `awaited` is over, and only while there are others.
-    pub(super) fn held_for(&self, account: AccountId, awaited: Duration) -> Duration {
+    pub(super) fn read_delay(&self, account: AccountId, awaited: Duration) -> Duration {
         let state = self.locked();
-        let may_be_merged = state.is_found_in_merge || state.handed_in.contains(&account);
-        match state.returning {
+        let may_be_merged = state.is_loaded_during_merge || state.submitted.contains(&account);
+        match state.quorum_since {
             // Without its fork point it does not go on: there is nothing to wait for.
-            None if !may_be_merged || !self.is_whole() => Duration::ZERO,
+            None if !may_be_merged || !self.can_serve() => Duration::ZERO,
             Some(_) if !may_be_merged && state.turns.is_open => Duration::ZERO,
             Some(since) if !may_be_merged => awaited.saturating_sub(since.elapsed()),
             _ => Duration::MAX,
@@ -302,31 +307,31 @@ impl Island {
     }
 
     /// Whether other nodes may show a part of it as merged.
-    pub(super) fn is_outdated(&self) -> bool {
+    pub(super) fn may_be_partly_merged(&self) -> bool {
         let state = self.locked();
-        state.is_found_in_merge || !state.handed_in.is_empty()
+        state.is_loaded_during_merge || !state.submitted.is_empty()
     }
 
     /// Takes no more changes for good; on return those that it took are in its journal, as far as they ever will be.
     pub(crate) async fn end(&self) {
         self.seal(true);
         // An error was told to who asked for the change.
-        let _ = self.settle().await;
+        let _ = self.flush().await;
     }
 
     /// Returns when all that it did is durable. Before that nothing of it may be merged: a journal that is found with less would
     /// count its next changes as those that the group knows already.
-    pub(crate) async fn settle(&self) -> Result<(), IslandError> {
-        self.wait(self.journal.handed_over()).await
+    pub(crate) async fn flush(&self) -> Result<(), IslandError> {
+        self.wait_durable(self.journal.appended_count()).await
     }
 
-    async fn wait(&self, count: u64) -> Result<(), IslandError> {
+    async fn wait_durable(&self, count: u64) -> Result<(), IslandError> {
         let written = self.journal.wait(count).await;
         written.map_err(|error| {
             if error.kind != DiskErrorKind::Full {
                 self.node.tell(&format!("survivor-mode journal: {error}"));
             }
-            IslandError::Unsettled(error)
+            IslandError::NotDurable(error)
         })
     }
 
@@ -345,7 +350,7 @@ impl Island {
     }
 
     /// Where it left the trunk, and what is different since; `None` when only what it touched is known.
-    pub(crate) fn whole(&self) -> Option<(&Pin, Changes)> {
+    pub(crate) fn pinned_state(&self) -> Option<(&Pin, Changes)> {
         match &self.fork {
             Fork::Pinned(pin) => Some((pin, self.changes())),
             Fork::Touched(_) => None,
@@ -355,7 +360,7 @@ impl Island {
     /// Who is to have the bytes of messages that come here: this node, the first one, and those that copy what it does.
     pub(crate) fn holders(&self) -> Vec<NodeId> {
         let mut holders = vec![self.id().replica];
-        holders.extend(self.feeds.in_step());
+        holders.extend(self.shipper.in_sync());
         holders
     }
 
@@ -375,13 +380,13 @@ impl Island {
     }
 
     /// The last of them that changed or showed something of an account.
-    pub(super) fn last_of_accounts(&self) -> u64 {
-        self.locked().last.accounts
+    pub(super) fn account_revision(&self) -> u64 {
+        self.locked().revisions.accounts
     }
 
     /// The last of them that changed the queue.
-    pub(super) fn last_of_queue(&self) -> u64 {
-        self.locked().last.queue
+    pub(super) fn queue_revision(&self) -> u64 {
+        self.locked().revisions.queue
     }
 
     /// Whether they are all in the journal, as far as a crash is concerned.
@@ -390,7 +395,7 @@ impl Island {
     }
 
     /// Whether its fork point stands in these rows: a replica that is opened again has others, and does not keep what was pinned.
-    pub(crate) fn stands_on(&self, rows: &Arc<GroupRows>) -> bool {
+    pub(crate) fn is_pinned_in(&self, rows: &Arc<GroupRows>) -> bool {
         match &self.fork {
             Fork::Pinned(pin) => pin.is_of(rows),
             Fork::Touched(_) => true,
@@ -408,28 +413,28 @@ impl Island {
     }
 
     /// How many of its accounts are merged, and how many there are; `None` before that has begun.
-    pub(super) fn merged(&self) -> Option<(u64, u64)> {
-        self.locked().merged
+    pub(super) fn merge_progress(&self) -> Option<(u64, u64)> {
+        self.locked().merge_progress
     }
 
-    pub(super) fn note_merged(&self, merged: usize, of: usize) {
-        self.locked().merged = Some((merged as u64, of as u64));
+    pub(super) fn set_merge_progress(&self, merged: usize, of: usize) {
+        self.locked().merge_progress = Some((merged as u64, of as u64));
     }
 
     /// Adds what the merge of an account came to.
-    pub(super) fn count(&self, counts: &MergeCounts) {
+    pub(super) fn add_merge_counts(&self, counts: &MergeCounts) {
         self.locked().counts.add(counts);
     }
 
     /// What its merge has come to in this process.
-    pub(super) fn counts(&self) -> MergeCounts {
+    pub(super) fn merge_counts(&self) -> MergeCounts {
         self.locked().counts
     }
 
     /// Carries out a command; on return it is durable here, and on others that follow. `is_sole`: the others were not asked for it.
     pub(crate) async fn apply(&self, command: &Command, is_sole: bool) -> Result<(Outcome, Vec<Effect>), IslandError> {
-        let by = if is_sole { By::ThisAlone } else { By::OthersToo };
-        self.apply_made(by, &|| Some(command.clone())).await
+        let sharing = if is_sole { Sharing::Sole } else { Sharing::Shared };
+        self.apply_with(sharing, &|| Some(command.clone())).await
     }
 
     /// The others are there and are about to be told of its queue: on return it is noted, durably, that they may work whatever is in it,
@@ -437,12 +442,13 @@ impl Island {
     pub(crate) async fn share_queue(&self) -> Result<(), IslandError> {
         self.locked().since = Instant::now();
         let mut has_sole = Ok(false);
-        self.with_now(&mut |_, now| has_sole = island::has_sole(now)).await;
+        self.with_fork_and_current(&mut |_, now| has_sole = island::has_sole(now))
+            .await;
         if !has_sole.map_err(ApplyError::from)? {
             return Ok(());
         }
         match self
-            .apply_made(By::LastWord, &|| (self.own)(MailboxOp::ShareQueue))
+            .apply_with(Sharing::BeforeMerge, &|| (self.own)(MailboxOp::ShareQueue))
             .await?
         {
             (Outcome::Done, _) => Ok(()),
@@ -451,65 +457,65 @@ impl Island {
     }
 
     /// Makes a command when it is its turn, and carries it out.
-    async fn apply_made(
+    async fn apply_with(
         &self,
-        by: By,
+        sharing: Sharing,
         make: &(dyn Fn() -> Option<Command> + Sync),
     ) -> Result<(Outcome, Vec<Effect>), IslandError> {
         let mut done = None;
-        self.with_fork(&mut |fork| done = Some(self.apply_to(fork, by, make)))
+        self.with_fork(&mut |fork| done = Some(self.apply_to(fork, sharing, make)))
             .await;
         let Some(done) = done else {
             return Err(IslandError::Sealed);
         };
         let (outcome, effects, count) = done?;
-        self.wait(count).await?;
-        self.feeds.wait(count).await;
+        self.wait_durable(count).await?;
+        self.shipper.wait(count).await;
         Ok((outcome, effects))
     }
 
     fn apply_to(
         &self,
         fork: &dyn KvRead,
-        by: By,
+        sharing: Sharing,
         make: &dyn Fn() -> Option<Command>,
     ) -> Result<(Outcome, Vec<Effect>, u64), IslandError> {
         let mut state = self.locked();
         // No command is made while the node ends.
         let command = make().ok_or(IslandError::Sealed)?;
-        let is_gated = state.is_sealed && by != By::LastWord;
+        let is_gated = state.is_sealed && sharing != Sharing::BeforeMerge;
         let Applied {
             batch,
             outcome,
             effects,
         } = state.changes.over(fork, |view| {
-            let by = match is_gated {
+            let sharing = match is_gated {
                 true => state
                     .turns
-                    .admit(view, &command.op, by)
+                    .admit(view, &command.op, sharing)
                     .map_err(ApplyError::from)?
                     .ok_or(IslandError::Sealed)?,
-                false => by,
+                false => sharing,
             };
             // Who may not be told what is there could not even read: a few octets for each mailbox.
-            let is_small = by == By::LastWord || matches!(command.op, Op::Mailbox(MailboxOp::Show { .. }));
+            let is_small = sharing == Sharing::BeforeMerge || matches!(command.op, Op::Mailbox(MailboxOp::Show { .. }));
             if !is_small && self.is_full(&state.changes, view) {
                 return Err(IslandError::Full);
             }
-            Ok(match by {
-                By::ThisAlone | By::LastWord => apply_on_island(view, self.header.slot, &command)?,
-                By::OthersToo => apply_on_island_too(view, self.header.slot, &command)?,
+            Ok(match sharing {
+                Sharing::Sole | Sharing::BeforeMerge => apply_on_island(view, self.header.slot, &command)?,
+                Sharing::Shared => apply_on_island_too(view, self.header.slot, &command)?,
             })
         })?;
         let record = Record::of(fork, |key| state.changes.contains(key), &batch).map_err(ApplyError::from)?;
         // Also a repetition waits for what it repeats.
-        let count = self.journal.hand_over(&record)?;
+        let count = self.journal.append(&record)?;
         state.writes.add(record.keys());
         for (key, after) in batch.iter() {
-            state.change(key, after);
+            state.set_row(key, after);
         }
         state.ops += 1;
-        if !is_gated && state.last.accounts == state.ops {
+        if !is_gated && state.revisions.accounts == state.ops {
             // It may have changed a frozen account.
             state.turns = Turns::default();
         }
@@ -530,21 +536,25 @@ impl Island {
     /// Calls `read` with the island's state. On return all of that state is durable: what was shown would be gone after a crash, and its
     /// numbers given again. It is also noted, durably, of which mailboxes somebody is told now, but for those that are given back.
     pub(super) async fn read(&self, read: &mut ReadFn<'_>) -> Result<Unrecorded, IslandError> {
-        let (mut look, mut count, has_copies) = (ExposureCheck::default(), 0, !self.feeds.is_empty());
+        let mut check = ExposureCheck::default();
+        let mut count = 0;
+        let has_replicas = !self.shipper.is_empty();
         self.with_fork(&mut |fork| {
             let state = self.locked();
             // Records are handed over under the same lock.
-            count = self.journal.handed_over();
-            look = state.changes.over(fork, |now| state.shown.look(now, has_copies, read));
+            count = self.journal.appended_count();
+            check = state
+                .changes
+                .over(fork, |now| state.shown.track(now, has_replicas, read));
         })
         .await;
-        self.wait(count).await?;
-        if look.to_note.is_empty() {
+        self.wait_durable(count).await?;
+        if check.to_record.is_empty() {
             return Ok(Unrecorded::new());
         }
-        match self.show(look.to_note).await {
+        match self.show(check.to_record).await {
             // What was not changed here has the numbers of before. Of the rest the merge would not know that somebody was told.
-            Err(IslandError::Sealed) if !look.is_changed => Ok(look.unnoted),
+            Err(IslandError::Sealed) if !check.is_changed => Ok(check.unrecorded),
             shown => shown.map(|()| Unrecorded::new()),
         }
     }
@@ -556,9 +566,9 @@ impl Island {
                 mailboxes: mailboxes.clone(),
             })
         };
-        match self.apply_made(By::ThisAlone, &show).await? {
+        match self.apply_with(Sharing::Sole, &show).await? {
             (Outcome::Done, _) => {
-                self.locked().shown.note(&mailboxes);
+                self.locked().shown.mark_recorded(&mailboxes);
                 Ok(())
             }
             (outcome, _) => Err(IslandError::NotShown(format!("{outcome:?}"))),
@@ -567,30 +577,32 @@ impl Island {
 
     /// The islands from which it went on, with each account and up to which op.
     pub(super) fn taken_over(&self) -> Result<Vec<(IslandId, AccountId, u64)>, ReadError> {
-        self.locked().changes.alone(island::taken_over)
+        self.locked().changes.over_empty(island::taken_over)
     }
 
     /// The accounts that it touched.
     pub(crate) async fn accounts(&self) -> Result<Vec<AccountId>, ReadError> {
         let mut accounts = Ok(Vec::new());
-        self.with_now(&mut |_, now| accounts = island::accounts(now)).await;
+        self.with_fork_and_current(&mut |_, now| accounts = island::accounts(now))
+            .await;
         accounts
     }
 
     /// Whether it did anything with its queue; also where so much was noted that what there is to hand in may come later.
     pub(super) async fn has_queue(&self) -> Result<bool, ReadError> {
-        let part = self.hand_in_queue(&Changes::default(), None).await?;
+        let part = self.queue_part(&Changes::default(), None).await?;
         Ok(part.is_some_and(|part| !part.entries.is_empty() || part.last.is_some()))
     }
 
     /// What it made of its queue, above an entry. `merged`: the changes that it had when the trunk merged its queue before.
-    pub(crate) async fn hand_in_queue(
+    pub(crate) async fn queue_part(
         &self,
         merged: &Changes,
         after: Option<QueueId>,
     ) -> Result<Option<QueuePart>, ReadError> {
-        let (mut part, last) = (Ok(None), self.locked().last.queue);
-        self.with_now(&mut |base, now| {
+        let mut part = Ok(None);
+        let last = self.locked().revisions.queue;
+        self.with_fork_and_current(&mut |base, now| {
             part = merged
                 .over(base, |then| island::hand_in_queue(last, then, now, after))
                 .map(Some);
@@ -623,12 +635,12 @@ impl Island {
     pub(super) fn with_locked_fork(&self, read: &mut dyn FnMut(&dyn KvRead)) {
         match &self.fork {
             Fork::Pinned(pin) => read(pin),
-            Fork::Touched(before) => before.alone(read),
+            Fork::Touched(before) => before.over_empty(read),
         }
     }
 
     /// Shows the state at the fork point, and the present one.
-    pub(super) async fn with_now(&self, read: &mut (dyn FnMut(&dyn KvRead, &dyn KvRead) + Send + '_)) {
+    pub(super) async fn with_fork_and_current(&self, read: &mut (dyn FnMut(&dyn KvRead, &dyn KvRead) + Send + '_)) {
         self.with_fork(&mut |fork| self.changes().over(fork, |now| read(fork, now)))
             .await;
     }
@@ -644,7 +656,7 @@ impl Island {
     async fn with_fork(&self, read: &mut ReadFn<'_>) {
         match &self.fork {
             Fork::Pinned(pin) => pin.read(read).await,
-            Fork::Touched(touched) => touched.alone(read),
+            Fork::Touched(touched) => touched.over_empty(read),
         }
     }
 
@@ -655,10 +667,10 @@ impl Island {
 
 impl State {
     /// A row, as the next op leaves it.
-    fn change(&mut self, key: &[u8], after: Option<&[u8]>) {
+    fn set_row(&mut self, key: &[u8], after: Option<&[u8]>) {
         match island::part_of(key) {
-            Part::Accounts => self.last.accounts = self.ops + 1,
-            Part::Queue => self.last.queue = self.ops + 1,
+            Part::Accounts => self.revisions.accounts = self.ops + 1,
+            Part::Queue => self.revisions.queue = self.ops + 1,
             Part::None => {}
         }
         self.changes.set(key, after);
@@ -668,7 +680,7 @@ impl State {
 /// The group's time after these changes, where they set it.
 fn time_of(changes: &Changes) -> Option<UnixMillis> {
     changes
-        .alone(|rows| state::group::Reader::new(rows).time())
+        .over_empty(|rows| state::group::Reader::new(rows).time())
         .ok()
         .flatten()
 }

@@ -28,7 +28,7 @@ use tokio::sync::{Mutex, watch};
 use super::changes::Changes;
 use crate::blocking;
 use duplicate::Duplicate;
-pub(crate) use duplicate::bring_back;
+pub(crate) use duplicate::restore_missing;
 pub(crate) use reserve::Reserve;
 
 /// Where journals are.
@@ -130,8 +130,8 @@ pub(crate) struct Journal {
     pool: Arc<dyn BlockingPool>,
     file: Arc<dyn File>,
     twin: Option<Duplicate>,
-    waiting: Arc<parking_lot::Mutex<Waiting>>,
-    writer: Arc<Mutex<Writer>>,
+    pending: Arc<parking_lot::Mutex<Pending>>,
+    writer: Arc<Mutex<Chain>>,
     durable: Arc<watch::Sender<Durable>>,
 }
 
@@ -145,14 +145,14 @@ pub(crate) struct Durable {
 }
 
 #[derive(Default)]
-struct Waiting {
+struct Pending {
     payloads: Vec<Vec<u8>>,
     /// Records that were handed over, those that wait among them.
     count: u64,
 }
 
 /// The end of a chain of records.
-pub(super) struct Writer {
+pub(super) struct Chain {
     pub(super) file: Arc<dyn File>,
     pub(super) end: u64,
     pub(super) last: Hash,
@@ -209,14 +209,18 @@ pub(crate) fn oldest(
 ) -> Result<Option<(String, u64)>, DiskError> {
     let open = list(disk, group, incarnation)?
         .into_iter()
-        .find(|name| name.ending == OPEN);
+        .find(|name| name.suffix == OPEN);
     Ok(open.map(|name| (name.path, name.fork)))
 }
 
 /// The journals of a group that are not merged, the oldest first. Makes disk calls.
-pub(crate) fn open_ones(disk: &dyn Disk, group: GroupId, incarnation: Incarnation) -> Result<Vec<String>, DiskError> {
+pub(crate) fn unmerged_paths(
+    disk: &dyn Disk,
+    group: GroupId,
+    incarnation: Incarnation,
+) -> Result<Vec<String>, DiskError> {
     let found = list(disk, group, incarnation)?.into_iter();
-    Ok(found.filter(|name| name.ending == OPEN).map(|name| name.path).collect())
+    Ok(found.filter(|name| name.suffix == OPEN).map(|name| name.path).collect())
 }
 
 /// Whether a journal here was merged and is kept still. Makes a disk call.
@@ -243,10 +247,10 @@ pub(crate) fn groups(disk: &dyn Disk) -> Result<BTreeSet<GroupId>, DiskError> {
 /// Whether there is an unmerged journal of the group, a second copy or a replica. Makes a disk call.
 pub(crate) fn has_unmerged(disk: &dyn Disk, group: GroupId) -> Result<bool, DiskError> {
     let prefix = format!("{:0>8}-", group.0);
-    let is_over = |name: &str| name.ends_with(MERGED) || name.ends_with(DAMAGED);
+    let is_closed = |name: &str| name.ends_with(MERGED) || name.ends_with(DAMAGED);
     Ok(names(disk)?
         .iter()
-        .any(|name| name.starts_with(&prefix) && !is_over(name)))
+        .any(|name| name.starts_with(&prefix) && !is_closed(name)))
 }
 
 /// Removes all journals of a life that has ended, and whose islands are merged. Makes disk calls.
@@ -264,11 +268,11 @@ pub(crate) fn remove_all(disk: &dyn Disk, group: GroupId, incarnation: Incarnati
 }
 
 /// Removes what a crash left of a journal that had just begun, and was not whole. Makes disk calls.
-pub(crate) fn remove_begun(disk: &dyn Disk, group: GroupId, incarnation: Incarnation) -> Result<(), DiskError> {
+pub(crate) fn remove_incomplete(disk: &dyn Disk, group: GroupId, incarnation: Incarnation) -> Result<(), DiskError> {
     let prefix = prefix(group, incarnation);
     for name in names(disk)?
         .iter()
-        .filter(|name| name.starts_with(&prefix) && name.ends_with(BEGUN))
+        .filter(|name| name.starts_with(&prefix) && name.ends_with(INCOMPLETE))
     {
         disk.remove(&format!("{DIRECTORY}/{name}"))?;
     }
@@ -281,7 +285,7 @@ fn prefix(group: GroupId, incarnation: Incarnation) -> String {
 }
 
 /// Whether the journal of an island is here and not merged. Makes a disk call.
-pub(crate) fn is_open(disk: &dyn Disk, header: &Header) -> Result<bool, DiskError> {
+pub(crate) fn is_unmerged(disk: &dyn Disk, header: &Header) -> Result<bool, DiskError> {
     match disk.open(&path(header), OpenMode::Read) {
         Ok(_) => Ok(true),
         Err(error) if error.kind == DiskErrorKind::NotFound => Ok(false),
@@ -295,7 +299,7 @@ pub(crate) fn retire(disk: &dyn Disk, path: &str) -> Result<(), DiskError> {
     duplicate::remove(disk, path)?;
     disk.rename(path, &merged)?;
     disk.sync_dir(DIRECTORY)?;
-    let (prefix, _) = merged.split_at(merged.len().min(path_prefix_length(&merged)));
+    let (prefix, _) = merged.split_at(merged.len().min(incarnation_prefix_length(&merged)));
     for name in disk.list(DIRECTORY)? {
         let older = format!("{DIRECTORY}/{name}");
         if older.starts_with(prefix) && older.ends_with(MERGED) && older != merged {
@@ -307,9 +311,9 @@ pub(crate) fn retire(disk: &dyn Disk, path: &str) -> Result<(), DiskError> {
 
 /// Sets a journal aside of which not even the header can be read, so that somebody may look at it; what a crash left of one that had
 /// just begun is removed. Makes disk calls.
-pub(crate) fn put_away(disk: &dyn Disk, path: &str) -> Result<(), DiskError> {
+pub(crate) fn quarantine(disk: &dyn Disk, path: &str) -> Result<(), DiskError> {
     duplicate::remove(disk, path)?;
-    if disk.open(path, OpenMode::Read)?.len()? > BEGUN_BYTES_MAX {
+    if disk.open(path, OpenMode::Read)?.len()? > HEADER_ONLY_BYTES_MAX {
         let aside = format!("{}{DAMAGED}", path.strip_suffix(OPEN).unwrap_or(path));
         disk.rename(path, &aside)?;
         tracing::error!(
@@ -326,12 +330,12 @@ const OPEN: &str = ".journal";
 const MERGED: &str = ".merged";
 const DAMAGED: &str = ".damaged";
 /// Behind the name of one that is not whole yet.
-const BEGUN: &str = ".new";
+const INCOMPLETE: &str = ".new";
 /// More than a journal has with its header alone.
-const BEGUN_BYTES_MAX: u64 = 256;
+const HEADER_ONLY_BYTES_MAX: u64 = 256;
 
 /// Up to the second hyphen: directory, group, incarnation.
-fn path_prefix_length(path: &str) -> usize {
+fn incarnation_prefix_length(path: &str) -> usize {
     path.match_indices('-').nth(1).map_or(path.len(), |(at, _)| at + 1)
 }
 
@@ -339,7 +343,7 @@ struct Name {
     path: String,
     fork: u64,
     number: u32,
-    ending: &'static str,
+    suffix: &'static str,
 }
 
 /// The journals of a group, the oldest first.
@@ -348,14 +352,14 @@ fn list(disk: &dyn Disk, group: GroupId, incarnation: Incarnation) -> Result<Vec
     let prefix = prefix(group, incarnation);
     let parse = |name: &String| {
         let rest = name.strip_prefix(&prefix)?;
-        let mut endings = [OPEN, MERGED, DAMAGED].into_iter();
-        let (numbers, ending) = endings.find_map(|ending| Some((rest.strip_suffix(ending)?, ending)))?;
+        let mut suffixes = [OPEN, MERGED, DAMAGED].into_iter();
+        let (numbers, suffix) = suffixes.find_map(|suffix| Some((rest.strip_suffix(suffix)?, suffix)))?;
         let (fork, number) = numbers.split_once('-')?;
         Some(Name {
             path: format!("{DIRECTORY}/{name}"),
             fork: fork.parse().ok()?,
             number: number.parse().ok()?,
-            ending,
+            suffix,
         })
     };
     Ok(names.iter().filter_map(parse).collect())
@@ -371,11 +375,11 @@ impl Journal {
         records: &[Record],
     ) -> Result<Self, DiskError> {
         disk.create_dir_all(DIRECTORY)?;
-        remove_begun(disk, header.group, header.incarnation)?;
+        remove_incomplete(disk, header.group, header.incarnation)?;
         let path = path(header);
-        let begun = format!("{path}{BEGUN}");
+        let incomplete = format!("{path}{INCOMPLETE}");
         let reserve = Reserve::open(disk);
-        let mut writer = Writer::new(reserve.with_room(|| disk.open(&begun, OpenMode::CreateNew))?);
+        let mut writer = Chain::new(reserve.with_room(|| disk.open(&incomplete, OpenMode::CreateNew))?);
         writer.reserve = reserve;
         let written = encoded(&path, header)
             .and_then(|bytes| writer.write(&[bytes]))
@@ -385,17 +389,17 @@ impl Journal {
                     writer.write(&payloads?)
                 })
             });
-        if let Err(error) = written.and_then(|()| writer.reserve.with_room(|| disk.rename(&begun, &path))) {
+        if let Err(error) = written.and_then(|()| writer.reserve.with_room(|| disk.rename(&incomplete, &path))) {
             // What is left of it is removed when the next one begins.
-            let _ = disk.remove(&begun);
+            let _ = disk.remove(&incomplete);
             return Err(error);
         }
         disk.sync_dir(DIRECTORY)?;
-        writer.twin = Duplicate::make(disk, &path, &writer)?;
+        writer.twin = Duplicate::create(disk, &path, &writer)?;
         Ok(Self::new(path, pool, writer))
     }
 
-    fn new(path: String, pool: Arc<dyn BlockingPool>, writer: Writer) -> Self {
+    fn new(path: String, pool: Arc<dyn BlockingPool>, writer: Chain) -> Self {
         let durable = Durable {
             count: 0,
             end: writer.end,
@@ -405,7 +409,7 @@ impl Journal {
             pool,
             file: Arc::clone(&writer.file),
             twin: writer.twin.clone(),
-            waiting: Arc::default(),
+            pending: Arc::default(),
             writer: Arc::new(Mutex::new(writer)),
             durable: Arc::new(watch::Sender::new(durable)),
         }
@@ -429,8 +433,10 @@ impl Journal {
 
     /// Continues a replay until it has so many records, which must be durable.
     pub(crate) async fn replay(&self, mut replay: Replay, records: u64) -> Result<Replay, DiskError> {
-        let (mut reader, path) = (Writer::new(Arc::clone(&self.file)), self.path.clone());
-        let (end, twin) = (self.durable.borrow().end, self.twin.clone());
+        let mut reader = Chain::new(Arc::clone(&self.file));
+        let path = self.path.clone();
+        let end = self.durable.borrow().end;
+        let twin = self.twin.clone();
         (reader.end, reader.last) = replay.position;
         let read = blocking::run(&*self.pool, move || {
             let mut next = || {
@@ -464,7 +470,7 @@ impl Journal {
     ) -> Result<Option<(Self, Header)>, DiskError> {
         let file = disk.open(path, OpenMode::Write)?;
         let length = file.len()?;
-        let mut writer = Writer::new(file);
+        let mut writer = Chain::new(file);
         writer.reserve = Reserve::open(disk);
         let mut header: Option<Header> = None;
         let twin = Duplicate::open(disk, path)?;
@@ -487,28 +493,27 @@ impl Journal {
         // The last process may have died between a write and its sync.
         writer.file.sync_data()?;
         disk.sync_dir(DIRECTORY)?;
-        writer.twin = Duplicate::make(disk, path, &writer)?;
+        writer.twin = Duplicate::create(disk, path, &writer)?;
         Ok(Some((Self::new(path.to_owned(), pool, writer), header)))
     }
 
     /// Hands a record over; in the order of these calls they stand in the file. Durable after [`Self::wait`] with what it returns.
-    pub(crate) fn hand_over(&self, record: &Record) -> Result<u64, DiskError> {
+    pub(crate) fn append(&self, record: &Record) -> Result<u64, DiskError> {
         let payload = encoded(&self.path, record)?;
-        let mut waiting = self.waiting.lock();
-        waiting.payloads.push(payload);
-        waiting.count += 1;
-        Ok(waiting.count)
+        let mut pending = self.pending.lock();
+        pending.payloads.push(payload);
+        pending.count += 1;
+        Ok(pending.count)
     }
 
     /// How many records were handed over.
-    pub(crate) fn handed_over(&self) -> u64 {
-        let waiting = self.waiting.lock();
-        waiting.count
+    pub(crate) fn appended_count(&self) -> u64 {
+        self.pending.lock().count
     }
 
     /// Whether all of them are durable.
     pub(crate) fn is_durable(&self) -> bool {
-        self.durable.borrow().count >= self.handed_over()
+        self.durable.borrow().count >= self.appended_count()
     }
 
     /// Returns when so many records are durable. Where there is no room for them, whoever waits next tries again; after any other failure
@@ -526,10 +531,11 @@ impl Journal {
             return Ok(());
         }
         let (payloads, all) = {
-            let mut waiting = self.waiting.lock();
-            (std::mem::take(&mut waiting.payloads), waiting.count)
+            let mut pending = self.pending.lock();
+            (std::mem::take(&mut pending.payloads), pending.count)
         };
-        let (durable, waiting) = (Arc::clone(&self.durable), Arc::clone(&self.waiting));
+        let durable = Arc::clone(&self.durable);
+        let pending = Arc::clone(&self.pending);
         // It comes to its end also when nobody waits for it any more.
         let written = blocking::run(&*self.pool, move || {
             let written = writer.write(&payloads);
@@ -540,8 +546,8 @@ impl Journal {
                 }
                 // They go to the same place, in the same order: what stands there of them is overwritten with itself.
                 Err(error) if error.kind == DiskErrorKind::Full => {
-                    let mut waiting = waiting.lock();
-                    drop(waiting.payloads.splice(0..0, payloads));
+                    let mut pending = pending.lock();
+                    drop(pending.payloads.splice(0..0, payloads));
                 }
                 Err(error) => writer.failed = Some(error.clone()),
             }
@@ -551,7 +557,7 @@ impl Journal {
     }
 }
 
-impl Writer {
+impl Chain {
     /// At the beginning of a file.
     pub(super) fn new(file: Arc<dyn File>) -> Self {
         Self {

@@ -15,7 +15,7 @@ use core_types::{BlobId, BlockingPool, Disk, DiskError, DiskErrorKind, GroupId, 
 use state::change_count::ChangeCount;
 use tokio::sync::{Mutex, MutexGuard};
 
-use super::journal::{DIRECTORY, Header, Record, Writer, decoded, invalid};
+use super::journal::{Chain, DIRECTORY, Header, Record, decoded, invalid};
 use crate::blocking;
 
 /// The journal replicas on this node.
@@ -23,27 +23,27 @@ pub(crate) struct JournalReplicas {
     disk: Arc<dyn Disk>,
     pool: Arc<dyn BlockingPool>,
     /// By the names of their files; `None` before the first look.
-    known: Mutex<Option<BTreeMap<String, Copy>>>,
+    known: Mutex<Option<BTreeMap<String, SharedJournalReplica>>>,
     /// There is none, as far as that is known.
-    is_none: AtomicBool,
+    is_empty: AtomicBool,
     /// How many files could not be read at the first look.
-    unread: AtomicU64,
+    unreadable_count: AtomicU64,
 }
 
 /// One of them.
-pub(crate) type Copy = Arc<Mutex<Held>>;
+pub(crate) type SharedJournalReplica = Arc<Mutex<JournalReplica>>;
 
-pub(crate) struct Held {
+pub(crate) struct JournalReplica {
     pub(crate) header: Header,
     pub(crate) path: String,
     /// Behind the last whole record.
-    writer: Writer,
+    writer: Chain,
     /// Octets that came: a large record comes in pieces.
     length: u64,
     /// Whole records, without the header.
     pub(crate) records: u64,
     /// Up to where the blobs were told that its records refer to.
-    told: Position,
+    acknowledged: Position,
     /// It was removed: nothing is added.
     is_closed: bool,
 }
@@ -61,7 +61,7 @@ pub struct CopiedBlobs {
     /// Their blobs.
     pub blobs: Vec<BlobId>,
     path: String,
-    told: Position,
+    acknowledged: Position,
 }
 
 fn path(header: &Header) -> String {
@@ -85,38 +85,38 @@ impl JournalReplicas {
             disk,
             pool,
             known: Mutex::default(),
-            is_none: AtomicBool::new(false),
-            unread: AtomicU64::new(0),
+            is_empty: AtomicBool::new(false),
+            unreadable_count: AtomicU64::new(0),
         }
     }
 
     /// How many copies are here that cannot be read.
-    pub(crate) fn unread(&self) -> u64 {
-        self.unread.load(Ordering::Relaxed)
+    pub(crate) fn unreadable_count(&self) -> u64 {
+        self.unreadable_count.load(Ordering::Relaxed)
     }
 
     /// Takes what a survivor's journal has from an offset on; how many octets of it are durable here then. `is_whole`: the last record
     /// ends with them.
-    pub(crate) async fn take(
+    pub(crate) async fn append(
         &self,
         header: &Header,
         offset: u64,
         bytes: bytes::Bytes,
         is_whole: bool,
     ) -> Result<u64, DiskError> {
-        let copy = self.find_or_begin(header).await?;
+        let copy = self.find_or_create(header).await?;
         let mut copy = copy.lock_owned().await;
         // It comes to its end also when nobody waits for it any more.
-        blocking::run(&*self.pool, move || copy.take(offset, &bytes, is_whole)).await
+        blocking::run(&*self.pool, move || copy.append(offset, &bytes, is_whole)).await
     }
 
     /// The copies that are here of islands of a group, or of all groups.
-    pub(crate) async fn list(&self, group: Option<GroupId>) -> Result<Vec<(Header, Copy)>, DiskError> {
-        if self.is_none.load(Ordering::Acquire) {
+    pub(crate) async fn list(&self, group: Option<GroupId>) -> Result<Vec<(Header, SharedJournalReplica)>, DiskError> {
+        if self.is_empty.load(Ordering::Acquire) {
             return Ok(Vec::new());
         }
-        let known = self.known().await?;
-        let copies: Vec<Copy> = known.iter().flat_map(|known| known.values().cloned()).collect();
+        let known = self.lock_loaded().await?;
+        let copies: Vec<SharedJournalReplica> = known.iter().flat_map(|known| known.values().cloned()).collect();
         drop(known);
         let mut found = Vec::new();
         for copy in copies {
@@ -129,13 +129,13 @@ impl JournalReplicas {
     }
 
     /// The copy of an island that is here.
-    pub(crate) async fn find(&self, header: &Header) -> Result<Option<Copy>, DiskError> {
-        let known = self.known().await?;
+    pub(crate) async fn find(&self, header: &Header) -> Result<Option<SharedJournalReplica>, DiskError> {
+        let known = self.lock_loaded().await?;
         Ok(known.as_ref().and_then(|known| known.get(&path(header)).cloned()))
     }
 
     /// How many changes there are in the copy of an island here.
-    pub(crate) async fn records(&self, header: &Header) -> Result<Option<u64>, DiskError> {
+    pub(crate) async fn record_count(&self, header: &Header) -> Result<Option<u64>, DiskError> {
         let copy = self.find(header).await?;
         Ok(match copy {
             Some(copy) => Some(copy.lock().await.records),
@@ -144,16 +144,17 @@ impl JournalReplicas {
     }
 
     /// Counts the changes in a copy, as far as it can be read.
-    pub(crate) async fn count_changes(&self, copy: &Copy) -> ChangeCount {
-        let (mut count, mut place) = (ChangeCount::default(), Position::default());
+    pub(crate) async fn count_changes(&self, copy: &SharedJournalReplica) -> ChangeCount {
+        let mut count = ChangeCount::default();
+        let mut position = Position::default();
         loop {
             let held = Arc::clone(copy).lock_owned().await;
-            match blocking::run(&*self.pool, move || held.read(place)).await {
-                Ok((records, next)) if next != place => {
+            match blocking::run(&*self.pool, move || held.read(position)).await {
+                Ok((records, next)) if next != position => {
                     for record in records {
                         count.add(record.keys());
                     }
-                    place = next;
+                    position = next;
                 }
                 _ => return count,
             }
@@ -162,7 +163,7 @@ impl JournalReplicas {
 
     /// Removes a copy of which so many changes are committed, if it has no more by now.
     pub(crate) async fn remove(&self, header: &Header, committed: u64) -> Result<(), DiskError> {
-        let mut known = self.known().await?;
+        let mut known = self.lock_loaded().await?;
         let path = path(header);
         let Some(copies) = known.as_mut() else { return Ok(()) };
         let Some(copy) = copies.get(&path).cloned() else {
@@ -180,11 +181,11 @@ impl JournalReplicas {
             disk.sync_dir(DIRECTORY)
         });
         removed.await?;
-        self.is_none.store(copies.is_empty(), Ordering::Release);
+        self.is_empty.store(copies.is_empty(), Ordering::Release);
         Ok(())
     }
 
-    /// Blobs of messages that came to an island, and were not told as [`Self::told`] yet: some of each copy.
+    /// Blobs of messages that came to an island, and were not told as [`Self::acknowledged`] yet: some of each copy.
     pub(crate) async fn blobs(&self) -> Result<Vec<CopiedBlobs>, DiskError> {
         let mut found = Vec::new();
         for (_, copy) in self.list(None).await? {
@@ -196,49 +197,51 @@ impl JournalReplicas {
     }
 
     /// These blobs are here, or were noted elsewhere.
-    pub(crate) async fn told(&self, told: &CopiedBlobs) -> Result<(), DiskError> {
+    pub(crate) async fn acknowledge_blobs(&self, blobs: &CopiedBlobs) -> Result<(), DiskError> {
         let copy = self
-            .known()
+            .lock_loaded()
             .await?
             .as_ref()
-            .and_then(|known| known.get(&told.path).cloned());
+            .and_then(|known| known.get(&blobs.path).cloned());
         if let Some(copy) = copy {
-            copy.lock().await.told = told.told;
+            copy.lock().await.acknowledged = blobs.acknowledged;
         }
         Ok(())
     }
 
-    async fn find_or_begin(&self, header: &Header) -> Result<Copy, DiskError> {
-        let mut known = self.known().await?;
+    async fn find_or_create(&self, header: &Header) -> Result<SharedJournalReplica, DiskError> {
+        let mut known = self.lock_loaded().await?;
         let copies = known.get_or_insert_default();
         let path = path(header);
         if let Some(copy) = copies.get(&path) {
             return Ok(Arc::clone(copy));
         }
-        let (disk, header, name) = (Arc::clone(&self.disk), *header, path.clone());
-        let begun = blocking::run(&*self.pool, move || {
+        let disk = Arc::clone(&self.disk);
+        let header = *header;
+        let name = path.clone();
+        let created = blocking::run(&*self.pool, move || {
             disk.create_dir_all(DIRECTORY)?;
             let file = disk.open(&name, OpenMode::CreateNew)?;
             disk.sync_dir(DIRECTORY)?;
-            Ok(Held::new(header, name, Writer::new(file)))
+            Ok(JournalReplica::new(header, name, Chain::new(file)))
         });
-        let copy = Arc::new(Mutex::new(begun.await?));
+        let copy = Arc::new(Mutex::new(created.await?));
         copies.insert(path, Arc::clone(&copy));
-        self.is_none.store(false, Ordering::Release);
+        self.is_empty.store(false, Ordering::Release);
         Ok(copy)
     }
 
-    async fn known(&self) -> Result<MutexGuard<'_, Option<BTreeMap<String, Copy>>>, DiskError> {
+    async fn lock_loaded(&self) -> Result<MutexGuard<'_, Option<BTreeMap<String, SharedJournalReplica>>>, DiskError> {
         let mut known = self.known.lock().await;
         if known.is_none() {
             let disk = Arc::clone(&self.disk);
-            let (found, unread) = blocking::run(&*self.pool, move || find(&*disk)).await?;
-            self.unread.store(unread, Ordering::Relaxed);
+            let (found, unreadable_count) = blocking::run(&*self.pool, move || scan(&*disk)).await?;
+            self.unreadable_count.store(unreadable_count, Ordering::Relaxed);
             let copies = found
                 .into_iter()
                 .map(|held| (held.path.clone(), Arc::new(Mutex::new(held))));
             let copies: BTreeMap<_, _> = copies.collect();
-            self.is_none.store(copies.is_empty(), Ordering::Release);
+            self.is_empty.store(copies.is_empty(), Ordering::Release);
             *known = Some(copies);
         }
         Ok(known)
@@ -246,15 +249,16 @@ impl JournalReplicas {
 }
 
 /// The copies on the disk, and how many more cannot be read. Makes disk calls.
-fn find(disk: &dyn Disk) -> Result<(Vec<Held>, u64), DiskError> {
+fn scan(disk: &dyn Disk) -> Result<(Vec<JournalReplica>, u64), DiskError> {
     let names = match disk.list(DIRECTORY) {
         Err(error) if error.kind == DiskErrorKind::NotFound => return Ok((Vec::new(), 0)),
         names => names?,
     };
-    let (mut found, mut unread) = (Vec::new(), 0);
+    let mut found = Vec::new();
+    let mut unreadable_count = 0;
     for name in names.iter().filter(|name| name.ends_with(COPY)) {
         let name = format!("{DIRECTORY}/{name}");
-        match Held::open(disk, &name) {
+        match JournalReplica::open(disk, &name) {
             Ok(Some(copy)) => found.push(copy),
             // Nothing was ever said of it.
             Ok(None) => {
@@ -263,23 +267,27 @@ fn find(disk: &dyn Disk) -> Result<(Vec<Held>, u64), DiskError> {
             }
             Err(error) if error.kind == DiskErrorKind::SyncFailed => return Err(error),
             Err(error) => {
-                unread += 1;
-                tracing::error!(path = name, %error, "cannot read the replica of another node's survivor-mode journal; leaving it unchanged");
+                unreadable_count += 1;
+                tracing::error!(
+                    path = name,
+                    %error,
+                    "cannot read the replica of another node's survivor-mode journal; leaving it unchanged"
+                );
             }
         }
     }
-    Ok((found, unread))
+    Ok((found, unreadable_count))
 }
 
-impl Held {
-    fn new(header: Header, path: String, writer: Writer) -> Self {
+impl JournalReplica {
+    fn new(header: Header, path: String, writer: Chain) -> Self {
         Self {
             header,
             path,
             length: writer.end,
             writer,
             records: 0,
-            told: Position::default(),
+            acknowledged: Position::default(),
             is_closed: false,
         }
     }
@@ -288,7 +296,7 @@ impl Held {
     fn open(disk: &dyn Disk, path: &str) -> Result<Option<Self>, DiskError> {
         let file = disk.open(path, OpenMode::Write)?;
         let length = file.len()?;
-        let mut writer = Writer::new(file);
+        let mut writer = Chain::new(file);
         let Some(first) = writer.next(length)? else {
             return Ok(None);
         };
@@ -296,18 +304,18 @@ impl Held {
         while held.writer.next(length)?.is_some() {
             held.records += 1;
         }
-        held.cut()?;
+        held.truncate_partial_record()?;
         Ok(Some(held))
     }
 
     /// Lets go of what stands behind the last whole record. Makes disk calls.
-    pub(super) fn cut(&mut self) -> Result<(), DiskError> {
+    pub(super) fn truncate_partial_record(&mut self) -> Result<(), DiskError> {
         self.length = self.writer.end;
         self.writer.file.set_len(self.length)?;
         self.writer.file.sync_data()
     }
 
-    fn take(&mut self, offset: u64, bytes: &[u8], is_whole: bool) -> Result<u64, DiskError> {
+    fn append(&mut self, offset: u64, bytes: &[u8], is_whole: bool) -> Result<u64, DiskError> {
         if self.is_closed {
             return Err(invalid(&self.path, &"the journal replica was removed"));
         }
@@ -340,15 +348,16 @@ impl Held {
         }
         if is_whole && self.writer.end != self.length {
             // It does not follow what is here.
-            self.cut()?;
+            self.truncate_partial_record()?;
         }
         Ok(self.length)
     }
 
     /// What records say from a place on, some of them, and the place behind these. Makes disk calls.
     pub(super) fn read(&self, from: Position) -> Result<(Vec<Record>, Position), DiskError> {
-        let mut reader = Writer::new(Arc::clone(&self.writer.file));
-        (reader.end, reader.last) = (from.end, from.last);
+        let mut reader = Chain::new(Arc::clone(&self.writer.file));
+        reader.end = from.end;
+        reader.last = from.last;
         let mut records = Vec::new();
         while reader.end < self.writer.end && reader.end - from.end < CHUNK_BYTES as u64 {
             let is_first = reader.end == 0;
@@ -359,22 +368,22 @@ impl Held {
                 records.push(decoded(&self.path, &payload)?);
             }
         }
-        let place = Position {
+        let position = Position {
             end: reader.end,
             last: reader.last,
         };
-        Ok((records, place))
+        Ok((records, position))
     }
 
     /// Makes disk calls.
     fn blobs(&self) -> Result<Option<CopiedBlobs>, DiskError> {
-        let (records, told) = self.read(self.told)?;
+        let (records, acknowledged) = self.read(self.acknowledged)?;
         let rows = records.iter().flat_map(|record| &record.rows);
         let new = rows.filter(|row| row.before == Some(None) && row.after.is_some());
-        Ok((told != self.told).then(|| CopiedBlobs {
+        Ok((acknowledged != self.acknowledged).then(|| CopiedBlobs {
             blobs: new.filter_map(|row| state::island::blob_of(&row.key)).collect(),
             path: self.path.clone(),
-            told,
+            acknowledged,
         }))
     }
 }

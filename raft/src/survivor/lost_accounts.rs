@@ -14,17 +14,22 @@ use state::rows::{AccountRow, Credential, DirectoryAccountRow, RecoveryRow};
 use state::{DirectoryOp, Op, Outcome, ReadError, Refusal};
 
 use super::GroupRouter;
+use super::error::MergeError;
 use crate::group::Group;
 use crate::log::GroupKey;
 use consensus::Consensus;
 
 impl GroupRouter {
-    /// Restores the accounts of an ended directory replica that the directory lacks.
-    pub(super) async fn restore_accounts(&self, old: &Group, removals: Option<Vec<DirectoryOp>>) -> Result<(), String> {
+    pub(super) async fn restore_accounts(
+        &self,
+        old: &Group,
+        removals: Option<Vec<DirectoryOp>>,
+    ) -> Result<(), MergeError> {
         let accounts = read_old(old, |reader| reader.accounts(None, usize::MAX))?;
         let was_removed = |op: DirectoryOp| removals.as_ref().map(|removals| removals.contains(&op));
         for row in accounts.into_iter().filter(|row| row.active) {
-            let (account, domain) = (row.account, row.address.domain.clone());
+            let account = row.account;
+            let domain = row.address.domain.clone();
             let read = self.read_directory(|reader| Ok((reader.account(account)?, reader.group(row.group)?)));
             // Its group may be of a site that only the lost nodes knew.
             let (current, group) = read.await?;
@@ -44,7 +49,7 @@ impl GroupRouter {
                          recover mail` on a stopped node of that group exports its mail.\n",
                         row.address, row.group
                     );
-                    self.note_account(account, text).await?;
+                    self.report_account(account, text).await?;
                 }
             }
         }
@@ -52,9 +57,10 @@ impl GroupRouter {
     }
 
     /// Merges the passwords and restrictions of an ended directory replica from its state.
-    pub(super) async fn restore_logins(&self, old: &Group) -> Result<(), String> {
+    pub(super) async fn restore_logins(&self, old: &Group) -> Result<(), MergeError> {
         for login in self.lacking_logins(old).await? {
-            self.ensure(DirectoryOp::ChangeLogin(Box::new(login))).await?;
+            self.propose_idempotent(DirectoryOp::ChangeLogin(Box::new(login)))
+                .await?;
         }
         Ok(())
     }
@@ -64,16 +70,10 @@ impl GroupRouter {
         Box::pin(async move {
             let node = self.inner.groups.inner.config.node;
             let recoveries = self.recoveries(key.group).await?;
-            if recoveries
+            let is_recovered_here = recoveries
                 .iter()
-                .any(|(_, row)| row.ended == key.incarnation && row.by == node)
-                || self
-                    .inner
-                    .groups
-                    .is_merged(key)
-                    .await
-                    .map_err(|error| error.to_string())?
-            {
+                .any(|(_, row)| row.ended == key.incarnation && row.by == node);
+            if is_recovered_here || self.inner.groups.is_merged(key).await.map_err(MergeError::from)? {
                 return Ok(Vec::new());
             }
             let old = self
@@ -82,14 +82,14 @@ impl GroupRouter {
                 .inner
                 .open_ended(key)
                 .await
-                .map_err(|error| error.to_string())?;
+                .map_err(MergeError::from)?;
             let logins = self.lacking_logins(&old).await;
             crate::incarnations::end(&old).await;
-            logins
+            Ok(logins?)
         })
     }
 
-    async fn lacking_logins(&self, old: &Group) -> Result<Vec<LoginChange>, String> {
+    async fn lacking_logins(&self, old: &Group) -> Result<Vec<LoginChange>, MergeError> {
         let mut lacking = Vec::new();
         for row in read_old(old, |reader| reader.accounts(None, usize::MAX))? {
             if let Some(login) = read_old(old, |reader| reader.login(row.account))?
@@ -102,7 +102,7 @@ impl GroupRouter {
     }
 
     /// Whether an op of an ended replica adds an app password to an account that has a newer password by now.
-    pub(super) async fn adds_stale_app_password(&self, old: &Group, op: &DirectoryOp) -> Result<bool, String> {
+    pub(super) async fn adds_stale_app_password(&self, old: &Group, op: &DirectoryOp) -> Result<bool, MergeError> {
         let DirectoryOp::ChangeRecords(changes) = op else {
             return Ok(false);
         };
@@ -125,68 +125,64 @@ impl GroupRouter {
         group: GroupId,
         account: AccountId,
         row: &AccountRow,
-    ) -> Result<Option<GroupId>, String> {
-        let groups: &(dyn Consensus + 'static) = &self.inner.groups;
-        let has_left = groups.query(group, |view| {
+    ) -> Result<Option<GroupId>, MergeError> {
+        let has_left = self.inner.query_trunk(group, |view| {
             let is_removed = state::mailbox::Reader::new(view).deleted_mailbox(row.inbox)?.is_some();
             Ok(is_removed || state::relocation::refusal(view, account)?.is_some())
         });
-        if has_left.await.map_err(|error| error.to_string())? {
+        if has_left.await? {
             return Ok(None);
         }
         let timeout = self.inner.groups.inner.config.request_timeout;
-        let confirmed = groups.read_barrier(GroupId::DIRECTORY, timeout).await;
-        confirmed.map_err(|error| error.to_string())?;
-        if self
-            .inner
-            .groups
-            .ended()
-            .iter()
-            .any(|key| key.group == GroupId::DIRECTORY)
-        {
-            return Err("the directory's changes are not merged yet".to_owned());
+        self.inner.groups.read_barrier(GroupId::DIRECTORY, timeout).await?;
+        // The merge of an ended directory replica may still bring the account back with its real address.
+        let ended = self.inner.groups.ended();
+        if ended.iter().any(|key| key.group == GroupId::DIRECTORY) {
+            return Err(MergeError::DirectoryNotMerged);
         }
-        let read = self.read_directory(|reader| Ok((reader.account(account)?, reader.domains()?)));
-        let (known, domains) = read.await?;
+        let (known, domains) = self
+            .read_directory(|reader| Ok((reader.account(account)?, reader.domains()?)))
+            .await?;
         if let Some(known) = known {
             return self.finish_adoption(known).await.map(Some);
         }
-        let first = domains.first();
-        let first = first.ok_or("an account needs a new address, and there is no domain: see `everpost domain add`")?;
+        let first = domains.first().ok_or(MergeError::NoDomain)?;
         let address = format!("{}@{}", adopted_name(account), first.domain);
         let text = format!(
             "The mail of account {account} is now in {address}, which has no password. Set one with `everpost account \
              passwd {address}`.\n"
         );
-        self.note_account(account, text).await?;
+        self.report_account(account, text).await?;
         let add = DirectoryOp::AddAccount {
             account,
-            address: Address::parse(&address).map_err(|error| error.to_string())?,
+            address: Address::parse(&address)?,
             group: Some(group),
             credential: Credential::None,
             quota_bytes: row.quota_bytes,
         };
-        self.ensure(add).await?;
-        self.ensure(DirectoryOp::ActivateAccount { account }).await?;
+        self.propose_idempotent(add).await?;
+        self.propose_idempotent(DirectoryOp::ActivateAccount { account })
+            .await?;
         Ok(Some(group))
     }
 
     /// Activates an account if an earlier [`Self::adopt_account`] only added it. Returns its group.
-    pub(super) async fn finish_adoption(&self, known: DirectoryAccountRow) -> Result<GroupId, String> {
+    pub(super) async fn finish_adoption(&self, known: DirectoryAccountRow) -> Result<GroupId, MergeError> {
         let account = known.account;
         if !known.active && known.address.local_part.as_str() == adopted_name(account) {
-            self.ensure(DirectoryOp::ActivateAccount { account }).await?;
+            self.propose_idempotent(DirectoryOp::ActivateAccount { account })
+                .await?;
         }
         Ok(known.group)
     }
 
     /// The account becomes active last, so that it is never usable without the restrictions in its records.
-    async fn restore_account(&self, old: &Group, row: DirectoryAccountRow) -> Result<(), String> {
+    async fn restore_account(&self, old: &Group, row: DirectoryAccountRow) -> Result<(), MergeError> {
         let account = row.account;
         let records = read_old(old, |reader| reader.export_records(&Scope::Account(account)))?;
         let forwarding = read_old(old, |reader| reader.forwarding(account))?;
         let domain = row.address.domain.clone();
-        self.ensure(DirectoryOp::AddDomain { domain }).await?;
+        self.propose_idempotent(DirectoryOp::AddDomain { domain }).await?;
         let add = DirectoryOp::AddAccount {
             account,
             address: self.address_for(account, &row.address).await?,
@@ -194,12 +190,15 @@ impl GroupRouter {
             credential: row.credential,
             quota_bytes: row.quota_bytes,
         };
-        self.ensure(add).await?;
+        self.propose_idempotent(add).await?;
         for record in records {
-            self.ensure(DirectoryOp::ChangeRecords(vec![record])).await?;
+            self.propose_idempotent(DirectoryOp::ChangeRecords(vec![record]))
+                .await?;
         }
-        self.ensure(DirectoryOp::SetForwarding { account, forwarding }).await?;
-        self.ensure(DirectoryOp::ActivateAccount { account }).await?;
+        self.propose_idempotent(DirectoryOp::SetForwarding { account, forwarding })
+            .await?;
+        self.propose_idempotent(DirectoryOp::ActivateAccount { account })
+            .await?;
         tracing::warn!(address = %row.address, %account, "an account from before the recovery was restored");
         Ok(())
     }
@@ -208,18 +207,21 @@ impl GroupRouter {
     pub(super) async fn removals_since_recovery(
         &self,
         old: &Group,
-        lives: &[(Incarnation, RecoveryRow)],
-    ) -> Result<Option<Vec<DirectoryOp>>, String> {
+        recoveries: &[(Incarnation, RecoveryRow)],
+    ) -> Result<Option<Vec<DirectoryOp>>, MergeError> {
         let inner = &self.inner.groups.inner;
-        let trunk = inner.group(GroupId::DIRECTORY).ok_or("no replica on this node")?;
-        let (group, incarnation) = (GroupId::DIRECTORY, trunk.incarnation());
-        let follows_old = |(life, row): &&(Incarnation, RecoveryRow)| {
-            *life == incarnation && row.ended == old.incarnation() && old.inner.replica.applied() >= Some(row.last.1)
+        let trunk = inner.group(GroupId::DIRECTORY).ok_or(MergeError::NoReplica)?;
+        let group = GroupId::DIRECTORY;
+        let incarnation = trunk.incarnation();
+        let follows_old = |(recovered, row): &&(Incarnation, RecoveryRow)| {
+            *recovered == incarnation
+                && row.ended == old.incarnation()
+                && old.inner.replica.applied() >= Some(row.last.1)
         };
-        let Some((_, row)) = lives.iter().find(follows_old) else {
+        let Some((_, row)) = recoveries.iter().find(follows_old) else {
             return Ok(None);
         };
-        let entries = inner.entries(&trunk.inner.replica, row.begun + 1).await?;
+        let entries = inner.commands_from(&trunk.inner.replica, row.begun + 1).await?;
         // Afterwards, because the log may be purged while it is read.
         let state = inner.dependencies.log.state(GroupKey { group, incarnation });
         let is_complete = state.is_some_and(|state| state.purged.is_none_or(|purged| purged.index <= row.begun));
@@ -231,33 +233,30 @@ impl GroupRouter {
     }
 
     /// Proposes an op that an earlier attempt or another node may have carried out already.
-    async fn ensure(&self, op: DirectoryOp) -> Result<(), String> {
+    async fn propose_idempotent(&self, op: DirectoryOp) -> Result<(), MergeError> {
         let timeout = self.inner.groups.inner.config.request_timeout;
-        let proposed = self.propose(GroupId::DIRECTORY, self.inner.own(Op::Directory(op)), timeout);
-        match proposed.await.map_err(|error| error.to_string())? {
+        let proposed = self.propose(GroupId::DIRECTORY, self.inner.own_command(Op::Directory(op)), timeout);
+        match proposed.await? {
             Outcome::Refused(Refusal::AlreadyExists | Refusal::RecordConflict(_)) => Ok(()),
-            Outcome::Refused(refusal) => Err(format!("cannot restore an account: {refusal}")),
+            Outcome::Refused(refusal) => Err(MergeError::AccountNotRestored(refusal)),
             _ => Ok(()),
         }
     }
 
-    async fn note_account(&self, account: AccountId, text: String) -> Result<(), String> {
+    async fn report_account(&self, account: AccountId, text: String) -> Result<(), MergeError> {
         tracing::error!(%account, note = text.trim_end(), "an account from before the recovery needs attention");
-        let noted = self
-            .inner
-            .groups
-            .inner
-            .leave_note(format!("account-{account}.txt"), text);
-        noted.await.map_err(|error| error.to_string())
+        let name = format!("account-{account}.txt");
+        Ok(self.inner.groups.inner.leave_note(name, text).await?)
     }
 
-    async fn read_directory<T: Send>(
+    pub(super) async fn read_directory<T: Send>(
         &self,
         read: impl FnOnce(&Reader<'_>) -> Result<T, ReadError> + Send,
-    ) -> Result<T, String> {
-        let groups: &(dyn Consensus + 'static) = &self.inner.groups;
-        let read = groups.query(GroupId::DIRECTORY, |view| read(&Reader::new(view)));
-        read.await.map_err(|error| error.to_string())
+    ) -> Result<T, MergeError> {
+        Ok(self
+            .inner
+            .query_trunk(GroupId::DIRECTORY, |view| read(&Reader::new(view)))
+            .await?)
     }
 }
 
@@ -266,7 +265,7 @@ fn adopted_name(account: AccountId) -> String {
 }
 
 /// Nobody writes to the rows of an ended replica, so they need no lock.
-fn read_old<T>(old: &Group, read: impl FnOnce(&Reader<'_>) -> Result<T, ReadError>) -> Result<T, String> {
+fn read_old<T>(old: &Group, read: impl FnOnce(&Reader<'_>) -> Result<T, ReadError>) -> Result<T, ReadError> {
     let rows: &dyn KvRead = &*old.inner.replica.rows;
-    read(&Reader::new(rows)).map_err(|error| error.to_string())
+    read(&Reader::new(rows))
 }

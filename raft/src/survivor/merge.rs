@@ -4,18 +4,19 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use core_types::GroupId;
 use core_types::limits::ISLAND_PIECE_BYTES;
-use core_types::{GroupId, KvRead, codec};
 use state::island::{IslandAccount, Part, merged_queue};
 use state::{Command, MailboxOp, MergeCounts, Op, Outcome};
 use tokio::time::Instant;
 
 use super::GroupRouter;
 use super::changes::Changes;
+use super::error::MergeError;
 use super::island::Island;
 use super::journal::Replay;
-use super::merge_barrier::MERGE_AWAITED;
-use super::quorum_loss::has_quorum_contact;
+use super::merge_barrier::MERGE_WAIT_MAX;
+use super::quorum_loss::last_quorum_contact;
 use consensus::Consensus;
 
 /// How long the group may take for one piece of what is merged.
@@ -34,8 +35,8 @@ impl GroupRouter {
         &self,
         group: GroupId,
         island: &Island,
-    ) -> Result<(usize, QueueCounts, MergeCounts), String> {
-        island.settle().await.map_err(|error| error.to_string())?;
+    ) -> Result<(usize, QueueCounts, MergeCounts), MergeError> {
+        island.flush().await?;
         // What is in it is under way again while the accounts are merged.
         let queue = self.merge_queue(group, island).await?;
         let (accounts, counts) = self.merge_accounts(group, island).await?;
@@ -47,7 +48,7 @@ impl GroupRouter {
         if let Err(error) = self.settle_mirror_reads(group).await {
             tracing::warn!(
                 group = group.0,
-                error,
+                error = error.to_string(),
                 "mail that a mirror lacked is not renumbered yet"
             );
         }
@@ -60,19 +61,22 @@ impl GroupRouter {
         }
     }
 
-    pub(super) async fn merge_queue(&self, group: GroupId, island: &Island) -> Result<QueueCounts, String> {
-        let (mut after, mut counts) = (None, QueueCounts::default());
-        let merged = self.as_its_queue_was_merged(group, island).await?;
+    pub(super) async fn merge_queue(&self, group: GroupId, island: &Island) -> Result<QueueCounts, MergeError> {
+        let mut after = None;
+        let mut counts = QueueCounts::default();
+        let merged = self.queue_at_last_merge(group, island).await?;
         loop {
-            let part = island.hand_in_queue(&merged, after).await;
-            let part = part.map_err(|error| error.to_string())?;
-            let part = part.ok_or("the island does not answer")?;
+            let part = island
+                .queue_part(&merged, after)
+                .await?
+                .ok_or(MergeError::IslandUnreadable)?;
             counts.entries += part.entries.len();
-            counts.settled += part.entries.iter().filter(|there| there.entry.is_none()).count();
+            counts.settled += part.entries.iter().filter(|entry| entry.entry.is_none()).count();
             after = part.last;
             if counts.entries > 0 {
                 let island = island.id();
-                self.done(group, MailboxOp::MergeQueue { island, part }).await?;
+                self.commit_merge_op(group, MailboxOp::MergeQueue { island, part })
+                    .await?;
             }
             if after.is_none() {
                 return Ok(counts);
@@ -81,23 +85,18 @@ impl GroupRouter {
     }
 
     /// The replica here may have come back a moment ago, and not know yet what the others have done and merged.
-    pub(super) async fn catch_up(&self, group: GroupId) -> Result<(), String> {
-        let known = self.inner.groups.read_barrier(group, MERGE_TIMEOUT).await;
-        known.map_err(|error| error.to_string())
+    pub(super) async fn await_trunk(&self, group: GroupId) -> Result<(), MergeError> {
+        Ok(self.inner.groups.read_barrier(group, MERGE_TIMEOUT).await?)
     }
 
     /// The island's changes of the time when the group last merged its queue: what was held or released until then is no news.
-    async fn as_its_queue_was_merged(&self, group: GroupId, island: &Island) -> Result<Changes, String> {
-        self.catch_up(group).await?;
+    async fn queue_at_last_merge(&self, group: GroupId, island: &Island) -> Result<Changes, MergeError> {
+        self.await_trunk(group).await?;
         match self.queue_merged_up_to(group, island).await? {
             Some(ops) if ops < island.ops() => {
                 let mut start = Replay::new(self.inner.scratch.changes());
                 start.only = Some(Part::Queue);
-                Ok(island
-                    .replay(start, ops)
-                    .await
-                    .map_err(|error| error.to_string())?
-                    .changes)
+                Ok(island.replay(start, ops).await?.changes)
             }
             // Never; or so far that the group takes nothing of this journal any more.
             _ => Ok(Changes::default()),
@@ -105,12 +104,11 @@ impl GroupRouter {
     }
 
     /// Up to which op the group has merged an island's queue.
-    pub(super) async fn queue_merged_up_to(&self, group: GroupId, island: &Island) -> Result<Option<u64>, String> {
-        let mut merged = Ok(None);
-        let read = &mut |trunk: &dyn KvRead| merged = merged_queue(trunk, &island.id());
-        let shown = self.inner.groups.read(group, read).await;
-        shown.map_err(|error| error.to_string())?;
-        merged.map_err(|error| error.to_string())
+    pub(super) async fn queue_merged_up_to(&self, group: GroupId, island: &Island) -> Result<Option<u64>, MergeError> {
+        Ok(self
+            .inner
+            .query_trunk(group, |trunk| merged_queue(trunk, &island.id()))
+            .await?)
     }
 
     /// Has the group merge an account; calls `begin` just before it may do so.
@@ -119,9 +117,10 @@ impl GroupRouter {
         group: GroupId,
         part: &IslandAccount,
         begin: &(dyn Fn() + Sync),
-    ) -> Result<MergeCounts, String> {
-        let encoded = part.encode().map_err(|error: codec::CodecError| error.to_string())?;
-        let (island, account) = (part.island, part.account);
+    ) -> Result<MergeCounts, MergeError> {
+        let encoded = part.encode()?;
+        let island = part.island;
+        let account = part.account;
         let mut pieces = 0;
         for data in encoded.chunks(ISLAND_PIECE_BYTES) {
             let op = MailboxOp::StageIsland {
@@ -130,11 +129,11 @@ impl GroupRouter {
                 piece: pieces,
                 data: data.to_vec(),
             };
-            self.done(group, op).await?;
+            self.commit_merge_op(group, op).await?;
             pieces += 1;
         }
         begin();
-        self.done(
+        self.commit_merge_op(
             group,
             MailboxOp::MergeIsland {
                 island,
@@ -146,15 +145,15 @@ impl GroupRouter {
         .await
     }
 
-    pub(super) async fn done(&self, group: GroupId, op: MailboxOp) -> Result<MergeCounts, String> {
-        let command = self.inner.own(Op::Mailbox(op));
+    pub(super) async fn commit_merge_op(&self, group: GroupId, op: MailboxOp) -> Result<MergeCounts, MergeError> {
+        let command = self.inner.own_command(Op::Mailbox(op));
         let begun = Instant::now();
         let answer = loop {
             let asked = Instant::now();
-            let answer = self.ask_for(group, &command).await;
+            let answer = self.propose_command_to_trunk(group, &command).await;
             // An account with many changes takes its time, and only the answer to this very command tells what became of them.
-            let is_slow = answer.is_none() && asked.elapsed() >= MERGE_TIMEOUT && begun.elapsed() < MERGE_AWAITED;
-            if !is_slow || !self.is_majority_heard(group).await {
+            let is_slow = answer.is_none() && asked.elapsed() >= MERGE_TIMEOUT && begun.elapsed() < MERGE_WAIT_MAX;
+            if !is_slow || !self.has_quorum(group).await {
                 break answer;
             }
         };
@@ -163,24 +162,24 @@ impl GroupRouter {
             Some(Outcome::Merged(counts)) => Ok(counts),
             // Brought; or merged before.
             Some(Outcome::Done) => Ok(MergeCounts::default()),
-            Some(other) => Err(format!("{other:?}")),
-            None => Err("the group does not answer".to_owned()),
+            Some(other) => Err(MergeError::Refused(Box::new(other))),
+            None => Err(MergeError::NoAnswer),
         }
     }
 
-    async fn is_majority_heard(&self, group: GroupId) -> bool {
+    async fn has_quorum(&self, group: GroupId) -> bool {
         match self.inner.groups.group(group) {
-            Some(group) => has_quorum_contact(&group, true).await.is_some(),
+            Some(group) => last_quorum_contact(&group, true).await.is_some(),
             None => false,
         }
     }
 
     /// Asks the group itself, whoever answers for it here.
-    pub(super) async fn ask(&self, group: GroupId, op: Op) -> Option<Outcome> {
-        self.ask_for(group, &self.inner.own(op)).await
+    pub(super) async fn propose_to_trunk(&self, group: GroupId, op: Op) -> Option<Outcome> {
+        self.propose_command_to_trunk(group, &self.inner.own_command(op)).await
     }
 
-    pub(super) async fn ask_for(&self, group: GroupId, command: &Command) -> Option<Outcome> {
+    pub(super) async fn propose_command_to_trunk(&self, group: GroupId, command: &Command) -> Option<Outcome> {
         for _ in 0..2 {
             if let Ok(outcome) = self.inner.groups.propose_by(group, command, MERGE_TIMEOUT).await {
                 return Some(outcome);

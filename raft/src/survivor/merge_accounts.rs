@@ -8,6 +8,7 @@ use state::{MailboxOp, MergeCounts, ReadError};
 
 use super::GroupRouter;
 use super::changes::Changes;
+use super::error::MergeError;
 use super::island::Island;
 use super::journal::Replay;
 
@@ -40,21 +41,25 @@ pub(super) struct Pass<'a> {
 
 impl GroupRouter {
     /// Merges all accounts of an island that takes no changes.
-    pub(super) async fn merge_accounts(&self, group: GroupId, island: &Island) -> Result<(usize, MergeCounts), String> {
-        island.verify().await.map_err(text)?;
+    pub(super) async fn merge_accounts(
+        &self,
+        group: GroupId,
+        island: &Island,
+    ) -> Result<(usize, MergeCounts), MergeError> {
+        island.verify().await?;
         Pass::new(self, group, island).await?.finish().await
     }
 }
 
 impl<'a> Pass<'a> {
     /// Finds the accounts to merge. The island takes no changes meanwhile.
-    pub(super) async fn new(router: &'a GroupRouter, group: GroupId, island: &'a Island) -> Result<Self, String> {
-        router.catch_up(group).await?;
+    pub(super) async fn new(router: &'a GroupRouter, group: GroupId, island: &'a Island) -> Result<Self, MergeError> {
+        router.await_trunk(group).await?;
         let mut pass = Self {
             router,
             group,
             island,
-            accounts: island.accounts().await.map_err(text)?,
+            accounts: island.accounts().await?,
             pending: Vec::new(),
             step_rows: router.inner.groups.inner.config.merge_step_rows,
             counts: MergeCounts::default(),
@@ -65,7 +70,7 @@ impl<'a> Pass<'a> {
                 pass.pending.push(pending);
             } else {
                 island.freeze(account);
-                island.note_done(account);
+                island.mark_merged(account);
             }
         }
         // Earlier merges in the order of the journal, which is then read once. Large accounts first, so that the many
@@ -81,12 +86,12 @@ impl<'a> Pass<'a> {
     }
 
     /// Merges the pending accounts, each as it is when its turn comes.
-    pub(super) async fn run(&mut self) -> Result<(), String> {
+    pub(super) async fn run(&mut self) -> Result<(), MergeError> {
         let mut earlier = Replay::default();
         loop {
             self.merge_wanted().await?;
             self.island
-                .note_merged(self.accounts.len() - self.pending.len(), self.accounts.len());
+                .set_merge_progress(self.accounts.len() - self.pending.len(), self.accounts.len());
             let wanted = self.island.wanted();
             let first = self
                 .pending
@@ -100,10 +105,11 @@ impl<'a> Pass<'a> {
     }
 
     /// The last pass, during which the island takes no changes. Returns the number of accounts.
-    pub(super) async fn finish(mut self) -> Result<(usize, MergeCounts), String> {
+    pub(super) async fn finish(mut self) -> Result<(usize, MergeCounts), MergeError> {
         self.run().await?;
         // Otherwise a node with a journal replica would merge them again.
-        let (island, revision) = (self.island.id(), self.island.last_of_accounts());
+        let island = self.island.id();
+        let revision = self.island.account_revision();
         let frozen = self
             .accounts
             .iter()
@@ -115,13 +121,16 @@ impl<'a> Pass<'a> {
                 revision,
                 accounts: accounts.to_vec(),
             };
-            self.router.done(self.group, MailboxOp::MergeStep(step)).await?;
+            self.router
+                .commit_merge_op(self.group, MailboxOp::MergeStep(step))
+                .await?;
         }
         Ok((self.accounts.len(), self.counts))
     }
 
-    async fn inspect(&self, account: AccountId) -> Result<Pending, String> {
-        let (id, changes) = (self.island.id(), self.island.changes());
+    async fn inspect(&self, account: AccountId) -> Result<Pending, MergeError> {
+        let id = self.island.id();
+        let changes = self.island.changes();
         self.compare(&changes, None, |sides| {
             let merged = island::merged(sides.trunk, &id, account)?;
             let cursor = Cursor::load(sides.trunk, id, account)?;
@@ -141,13 +150,13 @@ impl<'a> Pass<'a> {
     }
 
     /// Freezes an account. On return its changes are durable.
-    async fn freeze(&self, account: AccountId) -> Result<u64, String> {
+    async fn freeze(&self, account: AccountId) -> Result<u64, MergeError> {
         let revision = self.island.freeze(account);
-        self.island.settle().await.map_err(text)?;
+        self.island.flush().await?;
         Ok(revision)
     }
 
-    async fn merge(&mut self, account: AccountId, earlier: &mut Replay) -> Result<(), String> {
+    async fn merge(&mut self, account: AccountId, earlier: &mut Replay) -> Result<(), MergeError> {
         let revision = self.freeze(account).await?;
         let mut pending = self.inspect(account).await?;
         while pending.merged < Some(revision) {
@@ -160,24 +169,25 @@ impl<'a> Pass<'a> {
                 // Its steps are completed first, so that all messages are compared with one earlier state.
                 Some(ops) if ops < revision => {
                     let then = self.replay(Replay::default(), ops).await?;
-                    self.in_steps(account, (ops, &then.changes), merged).await?;
-                    (pending.merged, pending.interrupted) = (Some(ops), None);
+                    self.merge_in_steps(account, (ops, &then.changes), merged).await?;
+                    pending.merged = Some(ops);
+                    pending.interrupted = None;
                     continue;
                 }
-                None if pending.size <= self.step_rows => self.at_once(account, merged).await?,
+                None if pending.size <= self.step_rows => self.merge_at_once(account, merged).await?,
                 _ => {
-                    self.in_steps(account, (revision, &self.island.changes()), merged)
+                    self.merge_in_steps(account, (revision, &self.island.changes()), merged)
                         .await?
                 }
             }
             break;
         }
-        self.island.note_done(account);
+        self.island.mark_merged(account);
         Ok(())
     }
 
     /// Merges the small accounts for which clients wait at other nodes.
-    async fn merge_wanted(&mut self) -> Result<(), String> {
+    async fn merge_wanted(&mut self) -> Result<(), MergeError> {
         for account in self.island.wanted() {
             let Pending {
                 merged,
@@ -187,32 +197,34 @@ impl<'a> Pass<'a> {
             } = self.inspect(account).await?;
             if merged.is_none() && interrupted.is_none() && size <= self.step_rows {
                 self.freeze(account).await?;
-                self.at_once(account, None).await?;
-                self.island.note_done(account);
+                self.merge_at_once(account, None).await?;
+                self.island.mark_merged(account);
                 self.pending.retain(|pending| pending.account != account);
             }
         }
         Ok(())
     }
 
-    async fn at_once(&mut self, account: AccountId, merged: Option<(u64, &Changes)>) -> Result<(), String> {
-        let (island, changes) = (self.island, self.island.changes());
+    async fn merge_at_once(&mut self, account: AccountId, merged: Option<(u64, &Changes)>) -> Result<(), MergeError> {
+        let island = self.island;
+        let changes = self.island.changes();
         let id = (island.id(), island.revision_of(account));
         let part = self.compare(&changes, merged, |sides| sides.whole(id, account)).await?;
-        let begin = || island.note_submitted(account);
+        let begin = || island.mark_submitted(account);
         let counts = self.router.merge_account(self.group, &part, &begin).await?;
-        self.count(&counts);
+        self.record_progress(&counts);
         Ok(())
     }
 
-    async fn in_steps(
+    async fn merge_in_steps(
         &mut self,
         account: AccountId,
         (revision, changes): (u64, &Changes),
         merged: Option<(u64, &Changes)>,
-    ) -> Result<(), String> {
+    ) -> Result<(), MergeError> {
         tracing::info!(group = self.group.0, %account, revision, "a large account is being merged in steps");
-        let (id, rows) = ((self.island.id(), revision), self.step_rows);
+        let id = (self.island.id(), revision);
+        let rows = self.step_rows;
         let mut plan = self
             .compare(changes, merged, |sides| Plan::new(sides, id, account, rows))
             .await?;
@@ -223,30 +235,30 @@ impl<'a> Pass<'a> {
             }
             for op in ops {
                 if matches!(op, MailboxOp::StageIsland { .. }) {
-                    self.router.done(self.group, op).await?;
+                    self.router.commit_merge_op(self.group, op).await?;
                     continue;
                 }
-                self.island.note_submitted(account);
-                let counts = self.router.done(self.group, op).await?;
-                self.count(&counts);
+                self.island.mark_submitted(account);
+                let counts = self.router.commit_merge_op(self.group, op).await?;
+                self.record_progress(&counts);
             }
             self.merge_wanted().await?;
         }
         Ok(())
     }
 
-    fn count(&mut self, counts: &MergeCounts) {
+    fn record_progress(&mut self, counts: &MergeCounts) {
         self.island.note_progress();
-        self.island.count(counts);
+        self.island.add_merge_counts(counts);
         self.counts.add(counts);
     }
 
     /// The island's changes after so many ops. It continues `from` if it can.
-    async fn replay(&self, mut from: Replay, ops: u64) -> Result<Replay, String> {
+    async fn replay(&self, mut from: Replay, ops: u64) -> Result<Replay, MergeError> {
         if !(1..=ops).contains(&from.records) {
             from = Replay::new(self.router.inner.scratch.changes());
         }
-        self.island.replay(from, ops).await.map_err(text)
+        Ok(self.island.replay(from, ops).await?)
     }
 
     /// Calls `read` with all sides. The local replica applies nothing meanwhile.
@@ -255,10 +267,10 @@ impl<'a> Pass<'a> {
         changes: &Changes,
         merged: Option<(u64, &Changes)>,
         mut read: impl FnMut(&Sides<'_>) -> Result<T, ReadError> + Send,
-    ) -> Result<T, String> {
+    ) -> Result<T, MergeError> {
         let group = self.router.inner.groups.group(self.group);
-        let group = group.filter(|group| self.island.stands_on(&group.inner.replica.rows));
-        let group = group.ok_or("the local replica was closed")?;
+        let group = group.filter(|group| self.island.is_pinned_in(&group.inner.replica.rows));
+        let group = group.ok_or(MergeError::ReplicaClosed)?;
         let mut result = None;
         let mut compare = |trunk: &dyn KvRead, fork: &dyn KvRead| {
             result = Some(changes.over(fork, |island| {
@@ -283,11 +295,7 @@ impl<'a> Pass<'a> {
         let mut locked = |trunk: &dyn KvRead| {
             pool.run_here(&mut || self.island.with_locked_fork(&mut |fork| compare(trunk, fork)));
         };
-        group.read(&mut locked).await.map_err(text)?;
-        result.ok_or("the local replica did not answer")?.map_err(text)
+        group.read(&mut locked).await?;
+        Ok(result.ok_or(MergeError::ReplicaSilent)??)
     }
-}
-
-pub(super) fn text(error: impl std::fmt::Display) -> String {
-    error.to_string()
 }

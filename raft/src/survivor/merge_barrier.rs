@@ -12,7 +12,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use core_types::{AccountId, GroupId, Incarnation, NodeId, feature_level};
+use core_types::{AccountId, DiskError, GroupId, Incarnation, NodeId, feature_level};
 use futures_util::future::join_all;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use parking_lot::{Mutex, MutexGuard};
@@ -20,21 +20,21 @@ use state::{GroupOp, Op, Outcome};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use transport::CallError;
 
+use super::error::MergeError;
 use super::follower::{Follower, RETRY_PAUSE};
 use super::journal;
 use super::quorum_loss::POLL_INTERVAL;
 use super::wire::{Request, Response};
 use super::{GroupRouter, Mode};
-use crate::blocking;
 use crate::group::Group;
 use consensus::{Consensus, Unavailable};
 
 /// How long reads wait for a merge that reports no progress. Reason: a single op with 100,000 changes takes 22 s.
-pub(super) const MERGE_AWAITED: Duration = Duration::from_secs(30);
+pub(super) const MERGE_WAIT_MAX: Duration = Duration::from_secs(30);
 /// The same at the survivor, for accounts whose turn has not come. Reason: most merges are done by then.
-pub(super) const TURN_AWAITED: Duration = Duration::from_secs(5);
+pub(super) const TURN_WAIT_MAX: Duration = Duration::from_secs(5);
 /// How long a voter is waited for that is there and cannot answer yet: it starts, or is of an earlier release.
-const START_AWAITED: Duration = Duration::from_secs(5);
+const START_WAIT_MAX: Duration = Duration::from_secs(5);
 /// When a barrier is cleared in the background. Reason: just after quorum returns, a voter may still be creating its
 /// journal; and one that keeps failing must not keep an idle site busy.
 const CLEARED_AT_AGE: Range<Duration> = Duration::from_secs(4)..Duration::from_secs(300);
@@ -56,40 +56,41 @@ pub(super) struct MergeBarrier {
     /// When a voter last reported that its merge is under way.
     progress: Option<Instant>,
     /// Held by who does it.
-    turn: Arc<tokio::sync::Mutex<()>>,
+    resolving: Arc<tokio::sync::Mutex<()>>,
 }
 
 impl MergeBarriers {
     /// Somebody may have gone on alone since it was last asked.
     pub(super) fn raise(&self, group: GroupId) {
-        let mut doubts = self.locked();
-        let doubt = doubts.entry(group).or_default();
+        let mut barriers = self.locked();
+        let barrier = barriers.entry(group).or_default();
         // Who was waited for before may have gone on alone since.
-        (doubt.raised, doubt.since) = (doubt.raised + 1, None);
-        doubt.cleared.clear();
-        doubt.raised_at = Some(Instant::now());
+        barrier.raised += 1;
+        barrier.since = None;
+        barrier.cleared.clear();
+        barrier.raised_at = Some(Instant::now());
     }
 
     /// The time since it was last raised; zero for a group that this process has not served yet.
     pub(super) fn age(&self, group: GroupId) -> Duration {
-        let raised_at = self.locked().get(&group).and_then(|doubt| doubt.raised_at);
+        let raised_at = self.locked().get(&group).and_then(|barrier| barrier.raised_at);
         raised_at.map_or(Duration::ZERO, |at| at.elapsed())
     }
 
     fn clear(&self, group: GroupId, raised: u64, voter: NodeId) {
-        if let Some(doubt) = self.locked().get_mut(&group).filter(|doubt| doubt.raised == raised) {
-            doubt.cleared.insert(voter);
+        if let Some(barrier) = self.locked().get_mut(&group).filter(|barrier| barrier.raised == raised) {
+            barrier.cleared.insert(voter);
         }
     }
 
     fn is_progressing(&self, group: GroupId) -> bool {
-        let progress = self.locked().get(&group).and_then(|doubt| doubt.progress);
-        progress.is_some_and(|at| at.elapsed() < MERGE_AWAITED)
+        let progress = self.locked().get(&group).and_then(|barrier| barrier.progress);
+        progress.is_some_and(|at| at.elapsed() < MERGE_WAIT_MAX)
     }
 
-    pub(super) fn of(&self, group: GroupId) -> Option<MergeBarrier> {
-        let doubt = self.locked().get(&group).cloned();
-        doubt.filter(|doubt| doubt.settled < doubt.raised)
+    pub(super) fn raised(&self, group: GroupId) -> Option<MergeBarrier> {
+        let barrier = self.locked().get(&group).cloned();
+        barrier.filter(|barrier| barrier.settled < barrier.raised)
     }
 
     /// Since when this one is being settled.
@@ -103,9 +104,10 @@ impl MergeBarriers {
     }
 
     fn settle(&self, group: GroupId, raised: u64) {
-        let mut doubts = self.locked();
-        let doubt = doubts.entry(group).or_default();
-        (doubt.settled, doubt.since) = (raised, None);
+        let mut barriers = self.locked();
+        let barrier = barriers.entry(group).or_default();
+        barrier.settled = raised;
+        barrier.since = None;
     }
 
     fn locked(&self) -> MutexGuard<'_, BTreeMap<GroupId, MergeBarrier>> {
@@ -123,14 +125,14 @@ impl GroupRouter {
     ) -> Result<(), Unavailable> {
         let deadline = Instant::now() + time_limit;
         let left = || deadline.saturating_duration_since(Instant::now());
-        let mut standing = self.inner.mode(group);
+        let mut mode = self.inner.watch_mode(group);
         loop {
-            let now = standing.borrow_and_update().clone();
-            match now {
+            let current = mode.borrow_and_update().clone();
+            match current {
                 Mode::Quorate => {
                     let shown = async {
                         self.inner.groups.read_barrier(group, left()).await?;
-                        if self.inner.doubts.of(group).is_some() {
+                        if self.inner.barriers.raised(group).is_some() {
                             tokio::select! {
                                 biased;
                                 () = self.await_account(group, account) => {}
@@ -145,19 +147,19 @@ impl GroupRouter {
                         biased;
                         shown = shown => return shown,
                         never = self.inner.takeovers.while_waiting(group) => match never {},
-                        Ok(()) = standing.changed() => {}
+                        Ok(()) = mode.changed() => {}
                     }
                 }
                 Mode::Merging(island) => {
                     // Most merges are over soon. The account's turn may come while it is waited for.
-                    let held = island.held_for(account, TURN_AWAITED);
+                    let held = island.read_delay(account, TURN_WAIT_MAX);
                     if held.is_zero() {
                         return Ok(());
                     }
                     if left().is_zero() {
-                        return Err(unmerged(group));
+                        return Err(unmerged_error(group));
                     }
-                    let _ = timeout(held.min(left()).min(POLL_INTERVAL), standing.changed()).await;
+                    let _ = timeout(held.min(left()).min(POLL_INTERVAL), mode.changed()).await;
                 }
                 Mode::Survivor(_) => return Ok(()),
                 Mode::Proxied(follower) => {
@@ -165,9 +167,9 @@ impl GroupRouter {
                         return Ok(());
                     }
                     if left().is_zero() {
-                        return Err(super::silent(group));
+                        return Err(super::survivor_unreachable(group));
                     }
-                    let _ = timeout(RETRY_PAUSE, standing.changed()).await;
+                    let _ = timeout(RETRY_PAUSE, mode.changed()).await;
                 }
             }
         }
@@ -176,8 +178,8 @@ impl GroupRouter {
     /// Whether a read of this group would have to ask the voters, and all of them are reachable.
     pub(super) fn may_clear_barrier(&self, group: &Group) -> bool {
         let is_reachable = |voter| group.inner.network.rpc.is_reachable(voter);
-        self.inner.doubts.of(group.group()).is_some()
-            && CLEARED_AT_AGE.contains(&self.inner.doubts.age(group.group()))
+        self.inner.barriers.raised(group.group()).is_some()
+            && CLEARED_AT_AGE.contains(&self.inner.barriers.age(group.group()))
             && matches!(self.mode(group.group()), Mode::Quorate)
             && !group.inner.is_mirror()
             && group.membership().voters.into_iter().all(is_reachable)
@@ -186,8 +188,9 @@ impl GroupRouter {
     /// Asks the voters as the first read would, so that this read does not wait for one that dies meanwhile. Unlike a
     /// read, it records no voter as lost: the barrier stays unless all have nothing to merge.
     pub(super) async fn clear_barrier(self, group: Group) {
-        let (id, doubts) = (group.group(), &self.inner.doubts);
-        let Some(doubt) = doubts.of(id) else { return };
+        let id = group.group();
+        let barriers = &self.inner.barriers;
+        let Some(barrier) = barriers.raised(id) else { return };
         if self.inner.groups.read_barrier(id, POLL_INTERVAL).await.is_err() {
             return;
         }
@@ -197,14 +200,14 @@ impl GroupRouter {
             .voters
             .into_iter()
             .filter(|voter| *voter != group.inner.config.node);
-        let answers = join_all(others.map(|voter| self.ask_island(voter, &request, POLL_INTERVAL))).await;
+        let answers = join_all(others.map(|voter| self.call_peer(voter, &request, POLL_INTERVAL))).await;
         if answers.iter().all(|answer| matches!(answer, Ok(Response::Unmerged(false))))
             // A read that has passed its own barrier must see what was merged meanwhile.
             && self.inner.groups.read_barrier(id, POLL_INTERVAL).await.is_ok()
             && matches!(self.mode(id), Mode::Quorate)
-            && doubts.of(id).is_some_and(|now| now.raised == doubt.raised)
+            && barriers.raised(id).is_some_and(|now| now.raised == barrier.raised)
         {
-            doubts.settle(id, doubt.raised);
+            barriers.settle(id, barrier.raised);
         }
     }
 
@@ -219,8 +222,8 @@ impl GroupRouter {
             return self.proxy_barrier(follower, deadline).await;
         }
         let request = Request::AccountEnd(follower.header, account);
-        let limit = deadline.saturating_duration_since(Instant::now()).min(TURN_AWAITED);
-        match self.ask_island(follower.survivor(), &request, limit).await {
+        let limit = deadline.saturating_duration_since(Instant::now()).min(TURN_WAIT_MAX);
+        match self.call_peer(follower.survivor(), &request, limit).await {
             Ok(Response::End(Some(end))) => follower.wait(end, deadline).await,
             _ => false,
         }
@@ -228,25 +231,25 @@ impl GroupRouter {
 
     /// Returns only during a large merge, when no voter has anything of this account left to merge.
     async fn await_account(&self, id: GroupId, account: AccountId) {
-        let doubts = &self.inner.doubts;
-        if !doubts.is_progressing(id) {
+        let barriers = &self.inner.barriers;
+        if !barriers.is_progressing(id) {
             sleep(RETRY_PAUSE).await;
         }
         loop {
             if self.has_steps(id).await
-                && let (Some(doubt), Some(group)) = (doubts.of(id), self.inner.groups.group(id))
+                && let (Some(barrier), Some(group)) = (barriers.raised(id), self.inner.groups.group(id))
             {
                 let request = Request::AccountUnmerged(id, group.incarnation(), account);
                 let mut voters = group.membership().voters;
-                voters.retain(|voter| *voter != group.inner.config.node && !doubt.cleared.contains(voter));
+                voters.retain(|voter| *voter != group.inner.config.node && !barrier.cleared.contains(voter));
                 let answers = join_all(
                     voters
                         .into_iter()
-                        .map(|voter| self.ask_island(voter, &request, POLL_INTERVAL)),
+                        .map(|voter| self.call_peer(voter, &request, POLL_INTERVAL)),
                 )
                 .await;
                 if answers.iter().any(Result::is_ok) {
-                    doubts.locked().entry(id).or_default().progress = Some(Instant::now());
+                    barriers.locked().entry(id).or_default().progress = Some(Instant::now());
                     if answers
                         .iter()
                         .all(|answer| matches!(answer, Ok(Response::Unmerged(false))))
@@ -263,46 +266,52 @@ impl GroupRouter {
     pub(super) async fn is_account_unmerged(
         &self,
         group: GroupId,
-        life: Incarnation,
+        incarnation: Incarnation,
         account: AccountId,
-    ) -> Result<bool, String> {
+    ) -> Option<bool> {
         if let Mode::Merging(island) = self.mode(group)
             // A later journal may have more of the account.
-            && let Ok(journals) = self.on_disk(move |disk| journal::open_ones(disk, group, life)).await
+            && let Ok(journals) = self.on_disk(move |disk| journal::unmerged_paths(disk, group, incarnation)).await
             && journals == [island.path()]
             && let Some(is_merged) = island.request_turn(account)
         {
-            return Ok(!is_merged);
+            return Some(!is_merged);
         }
-        Err("no large merge is under way".to_owned())
+        None
     }
 
     /// Returns when nobody who goes on alone has anything that people may have been shown and that the majority lacks.
     async fn resolve_barrier(&self, id: GroupId, deadline: Instant) -> Result<(), Unavailable> {
-        let Some(doubt) = self.inner.doubts.of(id) else {
+        let Some(barrier) = self.inner.barriers.raised(id) else {
             return Ok(());
         };
-        let _turn = timeout_at(deadline, doubt.turn.lock())
+        let _resolving = timeout_at(deadline, barrier.resolving.lock())
             .await
-            .map_err(|_| unmerged(id))?;
-        let (Some(doubt), Some(group)) = (self.inner.doubts.of(id), self.inner.groups.group(id)) else {
+            .map_err(|_| unmerged_error(id))?;
+        let (Some(barrier), Some(group)) = (self.inner.barriers.raised(id), self.inner.groups.group(id)) else {
             return Ok(());
         };
-        let since = self.inner.doubts.begin(id);
+        let since = self.inner.barriers.begin(id);
         let node = group.inner.config.node;
         let others = group.membership().voters.into_iter().filter(|voter| *voter != node);
         let group = &group;
         let ask = |voter| async move { (voter, self.await_merge(group, voter, since).await) };
-        let mut answers: FuturesUnordered<_> = others.filter(|voter| !doubt.cleared.contains(voter)).map(ask).collect();
-        while let Some((voter, lost)) = timeout_at(deadline, answers.next()).await.map_err(|_| unmerged(id))? {
+        let mut answers: FuturesUnordered<_> = others
+            .filter(|voter| !barrier.cleared.contains(voter))
+            .map(ask)
+            .collect();
+        while let Some((voter, lost)) = timeout_at(deadline, answers.next())
+            .await
+            .map_err(|_| unmerged_error(id))?
+        {
             if let Some(lost) = lost {
-                self.note_lost_one(id, lost)
+                self.record_lost_voter(id, lost)
                     .await
-                    .map_err(|reason| Unavailable(id, reason))?;
+                    .map_err(|error| Unavailable(id, error.to_string()))?;
             }
-            self.inner.doubts.clear(id, doubt.raised, voter);
+            self.inner.barriers.clear(id, barrier.raised, voter);
         }
-        self.inner.doubts.settle(id, doubt.raised);
+        self.inner.barriers.settle(id, barrier.raised);
         Ok(())
     }
 
@@ -312,14 +321,14 @@ impl GroupRouter {
         let asked = Instant::now();
         let mut heard = asked;
         loop {
-            match self.ask_island(voter, &request, POLL_INTERVAL).await {
+            match self.call_peer(voter, &request, POLL_INTERVAL).await {
                 Ok(Response::Unmerged(false)) => return None,
-                Ok(_) if since.elapsed() < MERGE_AWAITED => heard = Instant::now(),
+                Ok(_) if since.elapsed() < MERGE_WAIT_MAX => heard = Instant::now(),
                 // The first second lets `await_account` find out.
-                Ok(_) if asked.elapsed() < POLL_INTERVAL || self.inner.doubts.is_progressing(group.group()) => {
+                Ok(_) if asked.elapsed() < POLL_INTERVAL || self.inner.barriers.is_progressing(group.group()) => {
                     heard = Instant::now()
                 }
-                Err(CallError::Refused(_)) if asked.elapsed() < START_AWAITED => heard = Instant::now(),
+                Err(CallError::Refused(_)) if asked.elapsed() < START_WAIT_MAX => heard = Instant::now(),
                 Err(_) if heard.elapsed() < POLL_INTERVAL => {}
                 _ => return Some(voter),
             }
@@ -328,25 +337,28 @@ impl GroupRouter {
     }
 
     /// Has the log say that people may be shown the trunk without what this replica did.
-    async fn note_lost_one(&self, group: GroupId, replica: NodeId) -> Result<(), String> {
+    async fn record_lost_voter(&self, group: GroupId, replica: NodeId) -> Result<(), MergeError> {
         let episode = self.lost_episode(group, replica).await?.saturating_add(1);
         let lost = Op::Group(GroupOp::ReplicaLost { replica, episode });
-        match self.ask_for(group, &self.inner.own_for_read(lost)).await {
+        match self
+            .propose_command_to_trunk(group, &self.inner.own_barrier_command(lost))
+            .await
+        {
             Some(Outcome::Done) => Ok(()),
-            other => Err(format!("cannot record the loss of node {replica}: {other:?}")),
+            other => Err(MergeError::LossNotRecorded(replica, other.map(Box::new))),
         }
     }
 
     /// Whether there is anything here that this life of the group is to merge.
-    pub(super) async fn has_unmerged(&self, group: GroupId, life: Incarnation) -> Result<bool, String> {
-        let dependencies = &self.inner.groups.inner.dependencies;
-        let disk = Arc::clone(&dependencies.disk);
-        let oldest = blocking::run(&*dependencies.pool, move || journal::oldest(&*disk, group, life)).await;
-        Ok(oldest.map_err(|error| error.to_string())?.is_some())
+    pub(super) async fn has_unmerged(&self, group: GroupId, incarnation: Incarnation) -> Result<bool, DiskError> {
+        let oldest = self
+            .on_disk(move |disk| journal::oldest(disk, group, incarnation))
+            .await?;
+        Ok(oldest.is_some())
     }
 }
 
-fn unmerged(group: GroupId) -> Unavailable {
+fn unmerged_error(group: GroupId) -> Unavailable {
     let reason = "survivor-mode changes are not merged yet";
     Unavailable(group, reason.to_owned())
 }

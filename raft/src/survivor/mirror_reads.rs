@@ -16,7 +16,7 @@ use state::mailbox::Reader;
 use tokio::sync::{MappedMutexGuard, Mutex, MutexGuard};
 
 use super::GroupRouter;
-use super::merge_accounts::text;
+use super::error::MergeError;
 use super::quorum_loss::POLL_INTERVAL;
 use consensus::Consensus;
 
@@ -79,29 +79,26 @@ fn load(disk: &dyn Disk) -> Result<Reads, DiskError> {
 }
 
 impl GroupRouter {
-    async fn mirror_reads(&self) -> Result<MappedMutexGuard<'_, Reads>, String> {
+    async fn mirror_reads(&self) -> Result<MappedMutexGuard<'_, Reads>, MergeError> {
         let mut reads = self.inner.mirror_reads.0.lock().await;
         if reads.is_none() {
-            *reads = Some(self.on_disk(load).await.map_err(text)?);
+            *reads = Some(self.on_disk(load).await?);
         }
         Ok(MutexGuard::map(reads, Option::get_or_insert_default))
     }
 
     /// [`Consensus::record_mirror_read`].
-    pub(super) async fn save_mirror_read(&self, group: GroupId, account: AccountId) -> Result<(), String> {
+    pub(super) async fn save_mirror_read(&self, group: GroupId, account: AccountId) -> Result<(), MergeError> {
         let trunk: &dyn Consensus = &self.inner.groups;
-        let incarnation = trunk.membership(group).map_err(text)?.incarnation;
+        let incarnation = trunk.membership(group)?.incarnation;
         let mut reads = self.mirror_reads().await?;
         let is_known = reads
             .get(&(group, account))
             .is_some_and(|read| read.incarnation == incarnation);
-        if is_known || trunk.group_level(group).await.map_err(text)? < feature_level::MERGE_STEPS {
+        if is_known || trunk.group_level(group).await? < feature_level::MERGE_STEPS {
             return Ok(());
         }
-        let rows = trunk
-            .query(group, |view| Reader::new(view).mailboxes(account))
-            .await
-            .map_err(text)?;
+        let rows = trunk.query(group, |view| Reader::new(view).mailboxes(account)).await?;
         let uid_next = rows.iter().map(|row| (row.guid, row.uid_next)).collect();
         let read = MirrorRead {
             group,
@@ -110,16 +107,14 @@ impl GroupRouter {
             uid_next,
         };
         let saved = self.on_disk(move |disk| read.save(disk).map(|()| read));
-        reads.insert((group, account), saved.await.map_err(text)?);
+        reads.insert((group, account), saved.await?);
         Ok(())
     }
 
     /// Renumbers what the recorded reads of a group lacked, if its quorum answers.
-    pub(super) async fn settle_mirror_reads(&self, group: GroupId) -> Result<(), String> {
-        let (trunk, all) = (
-            &self.inner.groups,
-            (group, AccountId([0; 16]))..=(group, AccountId([0xFF; 16])),
-        );
+    pub(super) async fn settle_mirror_reads(&self, group: GroupId) -> Result<(), MergeError> {
+        let trunk = &self.inner.groups;
+        let all = (group, AccountId([0; 16]))..=(group, AccountId([0xFF; 16]));
         loop {
             let next = self
                 .mirror_reads()
@@ -134,30 +129,28 @@ impl GroupRouter {
             }
             // A read in the next outage waits, and then makes a record of its own.
             let mut reads = self.mirror_reads().await?;
-            if trunk.membership(group).map_err(text)?.incarnation == read.incarnation {
+            if trunk.membership(group)?.incarnation == read.incarnation {
                 self.renumber_unseen(&read).await?;
             }
             reads.remove(&(group, read.account));
             let remove = move |disk: &dyn Disk| disk.remove(&read.path()).and_then(|()| disk.sync_dir(DIRECTORY));
-            self.on_disk(remove).await.map_err(text)?;
+            self.on_disk(remove).await?;
         }
     }
 
-    async fn renumber_unseen(&self, read: &MirrorRead) -> Result<(), String> {
+    async fn renumber_unseen(&self, read: &MirrorRead) -> Result<(), MergeError> {
         let trunk: &dyn Consensus = &self.inner.groups;
-        let (group, account, limit) = (read.group, read.account, self.inner.groups.inner.config.merge_step_rows);
+        let group = read.group;
+        let account = read.account;
+        let limit = self.inner.groups.inner.config.merge_step_rows;
         let seen: BTreeMap<_, _> = read.uid_next.iter().copied().collect();
-        for row in trunk
-            .query(group, |view| Reader::new(view).mailboxes(account))
-            .await
-            .map_err(text)?
-        {
-            let (mailbox, mut from) = (row.guid, seen.get(&row.guid).copied().unwrap_or_default());
+        for row in trunk.query(group, |view| Reader::new(view).mailboxes(account)).await? {
+            let mailbox = row.guid;
+            let mut from = seen.get(&row.guid).copied().unwrap_or_default();
             loop {
                 let page = trunk
                     .query(group, move |view| Reader::new(view).messages(mailbox, from, limit))
-                    .await
-                    .map_err(text)?;
+                    .await?;
                 let uids: Vec<_> = page
                     .iter()
                     .map(|message| message.uid)
@@ -166,7 +159,7 @@ impl GroupRouter {
                 let Some(last) = uids.last() else { break };
                 from = Uid(last.0 + 1);
                 let step = MergeStep::Renumber { account, mailbox, uids };
-                self.done(group, MailboxOp::MergeStep(step)).await?;
+                self.commit_merge_op(group, MailboxOp::MergeStep(step)).await?;
             }
         }
         Ok(())

@@ -96,9 +96,9 @@ impl GroupRouter {
                 Mode::Quorate | Mode::Proxied(_) => Vec::new(),
                 Mode::Survivor(island) | Mode::Merging(island) => vec![island.writes()],
             };
-            let copies = self.inner.copies.list(Some(id)).await;
+            let copies = self.inner.journal_replicas.list(Some(id)).await;
             for (_, copy) in copies.map_err(|error| unusable(error.to_string()))? {
-                journals.push(self.inner.copies.count_changes(&copy).await);
+                journals.push(self.inner.journal_replicas.count_changes(&copy).await);
             }
             Ok(RecoveryPreview {
                 group: id,
@@ -121,8 +121,8 @@ impl GroupRouter {
     pub fn recover(&self, id: GroupId) -> BoxFuture<'_, Result<(Incarnation, RecoveryRow), RecoverError>> {
         // Boxed, so that callers in other crates do not compile it again.
         Box::pin(async move {
-            let turn = self.inner.turn(id);
-            let _turn = turn.lock().await;
+            let lock = self.inner.group_lock(id);
+            let _guard = lock.lock().await;
             if self.remains(id).await?.has_majority() {
                 return Err(RecoverError::HasMajority(id));
             }
@@ -144,9 +144,10 @@ impl GroupRouter {
         key: GroupKey,
     ) -> BoxFuture<'_, Result<(Incarnation, RecoveryRow), RecoverError>> {
         Box::pin(async move {
-            let (groups, id) = (&self.inner.groups, key.group);
-            let turn = self.inner.turn(id);
-            let _turn = turn.lock().await;
+            let groups = &self.inner.groups;
+            let id = key.group;
+            let lock = self.inner.group_lock(id);
+            let _guard = lock.lock().await;
             if groups.latest(id) != key.incarnation || groups.is_superseded(id) {
                 return Err(RecoverError::Unusable(id, "it is already recovered".to_owned()));
             }
@@ -161,17 +162,17 @@ impl GroupRouter {
                 .close_for_rollback(key)
                 .await
                 .map_err(|error| failed(error.to_string()))?;
-            let (life, row) = groups
+            let (incarnation, row) = groups
                 .recover_fenced(id, self.inner.clock.now())
                 .await
-                .map_err(failed)?;
+                .map_err(|error| failed(error.to_string()))?;
             tracing::warn!(
                 group = id.0,
-                life = life.0,
+                life = incarnation.0,
                 applied = row.applied,
                 "the group was recovered from this disk image"
             );
-            Ok((life, row))
+            Ok((incarnation, row))
         })
     }
 
@@ -191,7 +192,7 @@ impl GroupRouter {
                 // From here on changes wait for the new life.
                 island.seal(true);
                 self.inner.set_mode(id, Mode::Merging(Arc::clone(island)));
-                if let Err(error) = island.settle().await {
+                if let Err(error) = island.flush().await {
                     island.seal(false);
                     self.inner.set_mode(id, Mode::Survivor(Arc::clone(island)));
                     return Err(failed(error.to_string()));
@@ -202,8 +203,8 @@ impl GroupRouter {
             let Some(closed) = inner.close_group(id).await else {
                 return Err(failed("the replica was closed meanwhile".to_owned()));
             };
-            let alone = island.as_ref().and_then(|island| {
-                let (fork, changes) = island.whole()?;
+            let island_changes = island.as_ref().and_then(|island| {
+                let (fork, changes) = island.pinned_state()?;
                 Some(IslandChanges {
                     island: island.id(),
                     fork,
@@ -211,25 +212,32 @@ impl GroupRouter {
                 })
             });
             let begun = inner
-                .begin_incarnation(&closed, alone, self.inner.clock.now(), cause)
+                .begin_incarnation(&closed, island_changes, self.inner.clock.now(), cause)
                 .await;
             let replica = &closed.inner.replica;
-            let ties = ReplicaHandles {
+            let handles = ReplicaHandles {
                 may_pass: Arc::default(),
                 ..replica.ties.clone()
             };
-            let life = begun.as_ref().map_or(replica.incarnation, |(life, _)| *life);
+            let incarnation = begun
+                .as_ref()
+                .map_or(replica.incarnation, |(incarnation, _)| *incarnation);
             // Whatever fails from here on: the next start opens the latest life that the log knows.
-            let opened = inner.open(id, life, replica.kind, ties).await;
+            let opened = inner.open(id, incarnation, replica.kind, handles).await;
             drop(opening);
             if let Err(error) = &opened {
-                tracing::error!(group = id.0, life = life.0, %error, "the group will be opened at the next start");
+                tracing::error!(
+                    group = id.0,
+                    life = incarnation.0,
+                    %error,
+                    "the group will be opened at the next start"
+                );
             }
-            let (life, row) = begun.map_err(failed)?;
+            let (incarnation, row) = begun.map_err(|error| failed(error.to_string()))?;
             tracing::warn!(
                 group = id.0,
                 ended = row.ended.0,
-                life = life.0,
+                life = incarnation.0,
                 applied = row.applied,
                 begun = row.begun,
                 "the group was recovered from this replica only"
@@ -237,7 +245,8 @@ impl GroupRouter {
             if let Some(island) = island {
                 self.inner.set_mode(id, Mode::Quorate);
                 if row.island == Some(island.id()) {
-                    let (disk, path) = (Arc::clone(&replica.disk), island.path().to_owned());
+                    let disk = Arc::clone(&replica.disk);
+                    let path = island.path().to_owned();
                     // Merged once more it would change nothing.
                     let _ = blocking::run(&*replica.pool, move || journal::retire(&*disk, &path)).await;
                 }
@@ -247,7 +256,7 @@ impl GroupRouter {
             opened.inner.replica.publish_replaced();
             if cause == RecoveryCause::Rollback {
                 // The site's other groups are waiting.
-                return Ok((life, row));
+                return Ok((incarnation, row));
             }
             // It elects itself within a moment.
             let leads = opened.read_barrier(opened.inner.config.request_timeout).await;
@@ -256,7 +265,7 @@ impl GroupRouter {
                     "its new incarnation has started, but has no leader yet: {error}"
                 ))
             })?;
-            Ok((life, row))
+            Ok((incarnation, row))
         })
     }
 }

@@ -13,18 +13,19 @@ use std::sync::Arc;
 
 use core_types::{AccountId, Address, Batch, BoxFuture, GroupId, Incarnation, KvRead, NodeId, OpId, Slot, limits};
 use state::island::{self, IslandAccount, IslandId, ReplicaProgress};
-use state::recovery::Held;
+use state::recovery::EndedReplica;
 use state::rows::{QueueEntry, RecoveryRow};
-use state::{Command, DirectoryOp, MachineKind, MailboxOp, Op, Outcome, Overlay, Refusal, SiteOp};
+use state::{Command, DirectoryOp, MachineKind, MailboxOp, Op, Outcome, Overlay, ReadError, Refusal, SiteOp};
 use tokio::time::Instant;
 
+use super::error::MergeError;
 use super::island::Island;
-use super::{GroupRouter, journal, ties};
+use super::{GroupRouter, island_context, journal};
 use crate::blocking;
 use crate::group::Group;
 use crate::incarnations;
 use crate::log::GroupKey;
-use crate::recovery::{Left, Logged, apply_all};
+use crate::recovery::{LogEnd, LoggedCommand, ReplicaError, apply_log_tail};
 use consensus::Consensus;
 
 /// So much of an address is in the one that takes its place. Reason: with the rest it stays within 64 octets.
@@ -39,66 +40,68 @@ impl GroupRouter {
     pub fn hand_in(&self, key: GroupKey) -> BoxFuture<'_, Result<Vec<QueueEntry>, String>> {
         // Boxed, so that callers in other crates do not compile it again.
         Box::pin(async move {
-            let is_merged = self.inner.groups.is_merged(key).await;
-            if is_merged.map_err(|error| error.to_string())? {
+            if self.inner.groups.is_merged(key).await.map_err(MergeError::from)? {
                 return Ok(Vec::new());
             }
-            let trunk = self.inner.groups.group(key.group).ok_or("no replica on this node")?;
+            let trunk = self.inner.groups.group(key.group).ok_or(MergeError::NoReplica)?;
             // What is compared with must be what the group has now.
             let timeout = trunk.inner.config.request_timeout;
-            trunk.read_barrier(timeout).await.map_err(|error| error.to_string())?;
-            let lives = self.recoveries(key.group).await?;
+            trunk.read_barrier(timeout).await.map_err(MergeError::from)?;
+            let recoveries = self.recoveries(key.group).await?;
             let is_ours = |row: &RecoveryRow| row.ended == key.incarnation && row.by == trunk.inner.config.node;
-            if lives.iter().any(|(_, row)| is_ours(row)) {
+            if recoveries.iter().any(|(_, row)| is_ours(row)) {
                 // The new life began with all that the replica had, but for islands that had left it earlier.
                 self.merge_journals(key).await?;
                 return Ok(Vec::new());
             }
-            let opened = self.inner.groups.inner.open_ended(key).await;
-            let opened = opened.map_err(|error| error.to_string())?;
-            let handed = self.merge_replica(&opened, &lives).await;
+            let opened = self
+                .inner
+                .groups
+                .inner
+                .open_ended(key)
+                .await
+                .map_err(MergeError::from)?;
+            let merged = self.merge_replica(&opened, &recoveries).await;
             incarnations::end(&opened).await;
-            let left = handed?;
+            let left = merged?;
             self.merge_journals(key).await?;
             if trunk.inner.is_mirror() {
-                *self.inner.handed_abroad.lock() = Some(Instant::now());
+                *self.inner.remote_merge_at.lock() = Some(Instant::now());
             }
             Ok(left)
         })
     }
 
-    pub(super) async fn recoveries(&self, group: GroupId) -> Result<Vec<(Incarnation, RecoveryRow)>, String> {
-        let mut lives = Ok(Vec::new());
-        let read = &mut |view: &dyn KvRead| lives = state::group::Reader::new(view).recoveries();
-        let shown = self.inner.groups.read(group, read).await;
-        shown.map_err(|error| error.to_string())?;
-        lives.map_err(|error| error.to_string())
+    pub(super) async fn recoveries(&self, group: GroupId) -> Result<Vec<(Incarnation, RecoveryRow)>, MergeError> {
+        let recoveries = self
+            .inner
+            .query_trunk(group, |view| state::group::Reader::new(view).recoveries());
+        Ok(recoveries.await?)
     }
 
     async fn merge_replica(
         &self,
         old: &Group,
-        lives: &[(Incarnation, RecoveryRow)],
-    ) -> Result<Vec<QueueEntry>, String> {
+        recoveries: &[(Incarnation, RecoveryRow)],
+    ) -> Result<Vec<QueueEntry>, MergeError> {
         let replica = &old.inner.replica;
         if replica.applied().is_none() {
             // It never received any state.
             return Ok(Vec::new());
         }
-        let mut own_lives = Ok(Vec::new());
+        let mut own_recoveries = Ok(Vec::new());
         replica
             .rows
-            .read(&mut |view| own_lives = state::group::Reader::new(view).recoveries())
+            .read(&mut |view| own_recoveries = state::group::Reader::new(view).recoveries())
             .await;
-        let own_lives = own_lives.map_err(|error| error.to_string())?;
+        let own_recoveries = own_recoveries?;
         // The last life that both sides know: usually the one that the replica was in.
-        let ended =
-            lives.iter().rev().map(|(_, row)| row).find(|row| {
-                row.ended == replica.incarnation || own_lives.iter().any(|(_, own)| own.ended == row.ended)
-            });
-        let ended = ended.ok_or("the two replicas have no incarnation in common")?;
+        let ended = recoveries.iter().rev().map(|(_, row)| row).find(|row| {
+            row.ended == replica.incarnation || own_recoveries.iter().any(|(_, own)| own.ended == row.ended)
+        });
+        let ended = ended.ok_or(MergeError::NoCommonIncarnation)?;
         let inner = &self.inner.groups.inner;
-        let Left { applied, mut tail, .. } = inner.left(replica).await?;
+        let LogEnd { applied, mut tail, .. } = inner.log_end(replica).await?;
         // Up to where the new life has all that the replica has. Of another life the numbers of entries say nothing.
         let common = match ended.ended == replica.incarnation {
             true if inner.has_entry(replica, ended.last).await? => Some(ended.last.1),
@@ -115,11 +118,11 @@ impl GroupRouter {
         }
         if replica.kind == MachineKind::Directory {
             // What came before a life began is in the life before, which is handed in by itself.
-            let begun = || own_lives.last().map_or(0, |(_, own)| own.begun);
-            let removals = self.removals_since_recovery(old, lives).await?;
+            let begun = || own_recoveries.last().map_or(0, |(_, own)| own.begun);
+            let removals = self.removals_since_recovery(old, recoveries).await?;
             let from = common.unwrap_or_else(begun) + 1;
             let is_complete = self
-                .ask_again(old, from, removals.as_deref().unwrap_or_default())
+                .replay_directory_log(old, from, removals.as_deref().unwrap_or_default())
                 .await?;
             if !is_complete {
                 self.restore_accounts(old, removals).await?;
@@ -132,7 +135,7 @@ impl GroupRouter {
             fork: applied,
             number: journal::first_number(replica.incarnation).saturating_sub(1),
         };
-        let (changes, slot) = self.end_of_log(old, &tail).await?;
+        let (changes, slot) = self.apply_tail_of(old, &tail).await?;
         tracing::info!(
             group = replica.group.0,
             ?slot,
@@ -140,30 +143,30 @@ impl GroupRouter {
             tail = tail.len(),
             "this node's changes from an ended incarnation are merged"
         );
-        self.make_accounts(old, &changes).await?;
+        self.create_missing_accounts(old, &changes).await?;
         if is_beyond {
-            let parts = self.parts(old, ended.ended, common == Some(ended.last.1), id).await?;
+            let parts = self
+                .applied_parts(old, ended.ended, common == Some(ended.last.1), id)
+                .await?;
             self.merge_parts(replica.group, parts).await?;
         }
         let parts = tail_parts(old, &changes, id, tail.len() as u64).await?;
         self.merge_parts(replica.group, parts).await?;
-        self.queue_left(old, &changes).await
+        self.unknown_queue_entries(old, &changes).await
     }
 
-    async fn merge_parts(&self, group: GroupId, parts: Vec<IslandAccount>) -> Result<(), String> {
+    async fn merge_parts(&self, group: GroupId, parts: Vec<IslandAccount>) -> Result<(), MergeError> {
         // An account that is on its way here has to wait, and the others do not.
         let mut all = Ok(());
-        let trunk: &dyn Consensus = &self.inner.groups;
         for mut part in parts {
-            let skipped = trunk.query(group, |view| part.skip_known_moves(view)).await;
-            skipped.map_err(|error| error.to_string())?;
+            self.inner
+                .query_trunk(group, |view| part.skip_known_moves(view))
+                .await?;
             if let Err(error) = self.merge_account(group, &part, &|| {}).await {
                 let timeout = self.inner.groups.inner.config.request_timeout;
-                self.inner
-                    .groups
-                    .read_barrier(group, timeout)
-                    .await
-                    .map_err(|_| error.clone())?;
+                if self.inner.groups.read_barrier(group, timeout).await.is_err() {
+                    return Err(error);
+                }
                 all = all.and(Err(error));
             }
         }
@@ -171,28 +174,29 @@ impl GroupRouter {
     }
 
     /// What the end of its log makes of the replica's state.
-    async fn end_of_log(&self, old: &Group, tail: &[Logged]) -> Result<(Batch, Slot), String> {
-        let (replica, node) = (&old.inner.replica, old.inner.config.node);
-        let mut done = Err("cannot read the replica's state".to_owned());
+    async fn apply_tail_of(&self, old: &Group, tail: &[LoggedCommand]) -> Result<(Batch, Slot), MergeError> {
+        let replica = &old.inner.replica;
+        let node = old.inner.config.node;
+        let mut done = None;
         let read = &mut |view: &dyn KvRead| {
             let slot = state::group::Reader::new(view).slot_of(node);
             // Numbers of a replica without a slot are given anew in any case.
             let slot = slot.ok().flatten().unwrap_or(Slot(limits::SLOTS_MAX));
             let mut state = Overlay::new(view);
-            done = apply_all(&mut state, replica.kind, slot, tail).map(|()| (state.into_batch(), slot));
+            done = Some(apply_log_tail(&mut state, replica.kind, slot, tail).map(|()| (state.into_batch(), slot)));
         };
         replica.rows.read(read).await;
-        done
+        Ok(done.ok_or(ReplicaError::Unreadable)??)
     }
 
     /// What the replica had applied beyond the point from which the new life goes on.
-    async fn parts(
+    async fn applied_parts(
         &self,
         old: &Group,
         ended: Incarnation,
         has_tail: bool,
         id: IslandId,
-    ) -> Result<Vec<IslandAccount>, String> {
+    ) -> Result<Vec<IslandAccount>, MergeError> {
         let mut progress = None;
         if ended == old.incarnation() {
             let is_final = self.inner.groups.inner.has_ended_for_good(old).await;
@@ -207,25 +211,22 @@ impl GroupRouter {
             });
         }
         let rows = &*old.inner.replica.rows;
-        let mut parts = Ok(Vec::new());
-        // Nobody writes to the old rows any more.
-        let read = &mut |trunk: &dyn KvRead| {
-            let held = Held {
+        // Nothing writes to the old rows any more, so they need no lock.
+        let read = |trunk: &dyn KvRead| {
+            let ended_replica = EndedReplica {
                 trunk,
-                held: rows,
+                replica: rows,
                 has_tail,
                 progress,
                 ended,
             };
-            parts = held.hand_in(id);
+            ended_replica.hand_in(id)
         };
-        let shown = self.inner.groups.read(old.group(), read).await;
-        shown.map_err(|error| error.to_string())?;
-        parts.map_err(|error| error.to_string())
+        Ok(self.inner.query_trunk(old.group(), read).await?)
     }
 
     /// Makes the mailboxes of accounts that the new life does not know, unless they were removed or have moved.
-    async fn make_accounts(&self, old: &Group, changes: &Batch) -> Result<(), String> {
+    async fn create_missing_accounts(&self, old: &Group, changes: &Batch) -> Result<(), MergeError> {
         let id = old.group();
         let mut known = Ok(Vec::new());
         let read = &mut |view: &dyn KvRead| {
@@ -234,18 +235,14 @@ impl GroupRouter {
             known = state::mailbox::Reader::new(&state).accounts(None, usize::MAX);
         };
         old.inner.replica.rows.read(read).await;
-        for (account, row) in known.map_err(|error| error.to_string())? {
-            let (mut is_there, mut is_ours) = (Ok(None), Ok(None));
-            let read = &mut |view: &dyn KvRead| is_there = state::mailbox::Reader::new(view).account(account);
-            let shown = self.inner.groups.read(id, read).await;
-            shown.map_err(|error| error.to_string())?;
-            if is_there.map_err(|error| error.to_string())?.is_some() {
+        for (account, row) in known? {
+            let in_group = self
+                .inner
+                .query_trunk(id, |view| state::mailbox::Reader::new(view).account(account));
+            if in_group.await?.is_some() {
                 continue;
             }
-            let read = &mut |view: &dyn KvRead| is_ours = state::directory::Reader::new(view).account(account);
-            let shown = self.inner.groups.read(GroupId::DIRECTORY, read).await;
-            shown.map_err(|error| error.to_string())?;
-            let home = match is_ours.map_err(|error| error.to_string())? {
+            let home = match self.read_directory(|reader| reader.account(account)).await? {
                 Some(known) => Some(self.finish_adoption(known).await?),
                 None => self.adopt_account(id, account, &row).await?,
             };
@@ -256,12 +253,14 @@ impl GroupRouter {
                     mailboxes: Vec::new(),
                     quota_bytes: row.quota_bytes,
                 };
-                self.carry_out(id, self.inner.own(Op::Mailbox(create))).await?;
+                self.propose_once(id, self.inner.own_command(Op::Mailbox(create)))
+                    .await?;
             } else {
                 tracing::warn!(
                     group = id.0,
                     %account,
-                    "the account was removed or has moved: unless it has moved, its mail is retained as if it were expunged"
+                    "the account was removed or has moved: unless it has moved, its mail is retained as if it were \
+                     expunged"
                 );
             }
         }
@@ -269,7 +268,7 @@ impl GroupRouter {
     }
 
     /// Accepted mail that waits in the old queue, and that the new life does not have there.
-    async fn queue_left(&self, old: &Group, changes: &Batch) -> Result<Vec<QueueEntry>, String> {
+    async fn unknown_queue_entries(&self, old: &Group, changes: &Batch) -> Result<Vec<QueueEntry>, MergeError> {
         let mut entries = Ok(Vec::new());
         let read = &mut |view: &dyn KvRead| {
             let mut state = Overlay::new(view);
@@ -277,59 +276,51 @@ impl GroupRouter {
             entries = state::mailbox::Reader::new(&state).queue(None, usize::MAX);
         };
         old.inner.replica.rows.read(read).await;
-        let entries = entries.map_err(|error| error.to_string())?;
-        let mut left = Ok(Vec::new());
-        let read = &mut |view: &dyn KvRead| {
+        let entries = entries?;
+        let unknown = |view: &dyn KvRead| -> Result<_, ReadError> {
             let reader = state::mailbox::Reader::new(view);
-            let is_new = |entry: &QueueEntry| reader.knows_queued(entry.id).map(|is_known| !is_known);
-            left = entries
-                .iter()
-                .filter_map(|entry| match is_new(entry) {
-                    Ok(true) => Some(Ok(entry.clone())),
-                    Ok(false) => None,
-                    Err(error) => Some(Err(error)),
-                })
-                .collect();
+            let mut unknown = Vec::new();
+            for entry in entries {
+                if !reader.knows_queued(entry.id)? {
+                    unknown.push(entry);
+                }
+            }
+            Ok(unknown)
         };
-        let shown = self.inner.groups.read(old.group(), read).await;
-        shown.map_err(|error| error.to_string())?;
-        left.map_err(|error| error.to_string())
+        Ok(self.inner.query_trunk(old.group(), unknown).await?)
     }
 
     /// Islands that were not merged when the life ended.
-    async fn merge_journals(&self, key: GroupKey) -> Result<(), String> {
+    async fn merge_journals(&self, key: GroupKey) -> Result<(), MergeError> {
         let GroupKey { group, incarnation } = key;
         let inner = &self.inner.groups.inner;
-        let (disk, pool) = (&inner.dependencies.disk, &inner.dependencies.pool);
-        let found = {
-            let disk = Arc::clone(disk);
-            blocking::run(&**pool, move || {
-                journal::bring_back(&*disk, group, incarnation)?;
-                journal::open_ones(&*disk, group, incarnation)
-            })
-        };
-        for path in found.await.map_err(|error| error.to_string())? {
-            let (files, for_island, name) = (Arc::clone(disk), Arc::clone(pool), path.clone());
-            let ties = ties(&self.inner);
-            let read = blocking::run(&**pool, move || Island::resume(&*files, for_island, &name, None, ties));
-            if let Some(island) = read.await.map_err(|error| error.to_string())? {
+        let disk = &inner.dependencies.disk;
+        let pool = &inner.dependencies.pool;
+        let found = self.on_disk(move |disk| {
+            journal::restore_missing(disk, group, incarnation)?;
+            journal::unmerged_paths(disk, group, incarnation)
+        });
+        for path in found.await? {
+            let files = Arc::clone(disk);
+            let island_pool = Arc::clone(pool);
+            let name = path.clone();
+            let context = island_context(&self.inner);
+            let read = blocking::run(&**pool, move || {
+                Island::resume(&*files, island_pool, &name, None, context)
+            });
+            if let Some(island) = read.await? {
                 self.submit_for_merge(group, &island).await?;
             }
-            let files = Arc::clone(disk);
-            let retired = blocking::run(&**pool, move || journal::retire(&*files, &path));
-            retired.await.map_err(|error| error.to_string())?;
+            self.on_disk(move |disk| journal::retire(disk, &path)).await?;
         }
         Ok(())
     }
 
     /// Asks the directory again for what it had decided beyond the point from which its new life goes on. Returns
     /// whether the log reached back to that point.
-    async fn ask_again(&self, old: &Group, from: u64, removals: &[DirectoryOp]) -> Result<bool, String> {
+    async fn replay_directory_log(&self, old: &Group, from: u64, removals: &[DirectoryOp]) -> Result<bool, MergeError> {
         let replica = &old.inner.replica;
-        let key = GroupKey {
-            group: replica.group,
-            incarnation: replica.incarnation,
-        };
+        let key = incarnations::key_of(old);
         let inner = &self.inner.groups.inner;
         let state = inner.dependencies.log.state(key);
         let begins = state
@@ -339,11 +330,12 @@ impl GroupRouter {
             tracing::error!(
                 from,
                 begins,
-                "the log of the directory's old incarnation is incomplete: earlier changes to passwords, aliases, lists and settings may be missing"
+                "the log of the directory's old incarnation is incomplete: earlier changes to passwords, aliases, \
+                 lists and settings may be missing"
             );
         }
-        for logged in inner.entries(replica, from.max(begins)).await? {
-            let Some(command) = self.again(old, logged).await? else {
+        for logged in inner.commands_from(replica, from.max(begins)).await? {
+            let Some(command) = self.command_to_replay(old, logged).await? else {
                 continue;
             };
             // Another node may have restored the account without its log, and so under another op id.
@@ -353,11 +345,15 @@ impl GroupRouter {
                 continue;
             }
             let op = command.op.clone();
-            match self.carry_out(replica.group, command).await? {
+            match self.propose_once(replica.group, command).await? {
                 // Another node, or an earlier attempt, was first.
                 Outcome::Refused(Refusal::AlreadyExists | Refusal::AlreadySettled | Refusal::OpIdReused) => {}
                 Outcome::Refused(refusal) => {
-                    tracing::warn!(%refusal, op = name_of(&op), "a change from the directory's old incarnation conflicts with the current state and is skipped");
+                    tracing::warn!(
+                        %refusal,
+                        op = name_of(&op),
+                        "a change from the directory's old incarnation conflicts with the current state and is skipped"
+                    );
                 }
                 _ => tracing::info!(
                     op = name_of(&op),
@@ -370,16 +366,15 @@ impl GroupRouter {
 
     /// The command as it is to be asked again; `None` for what the new life remembers, or decides by itself. It is named by its place in
     /// the old log: whoever of the old members hands it in, and however often, it is done once.
-    async fn again(&self, old: &Group, logged: Logged) -> Result<Option<Command>, String> {
-        let Logged { mark, command } = logged;
+    async fn command_to_replay(&self, old: &Group, logged: LoggedCommand) -> Result<Option<Command>, MergeError> {
+        let LoggedCommand { mark, command } = logged;
         let mut is_known = Ok(true);
         let read = &mut |view: &dyn KvRead| is_known = state::group::Reader::new(view).remembers(command.op_id);
-        let shown = self.inner.groups.read(old.group(), read).await;
-        shown.map_err(|error| error.to_string())?;
+        self.inner.groups.read(old.group(), read).await?;
         let Op::Directory(mut op) = command.op else {
             return Ok(None);
         };
-        if is_known.map_err(|error| error.to_string())? || is_of_nodes(&op) {
+        if is_known? || is_topology_op(&op) {
             return Ok(None);
         }
         if self.adds_stale_app_password(old, &op).await? {
@@ -396,7 +391,7 @@ impl GroupRouter {
             let mut row = Ok(None);
             let read = &mut |view: &dyn KvRead| row = state::directory::Reader::new(view).account(*account);
             old.inner.replica.rows.read(read).await;
-            *group = row.map_err(|error| error.to_string())?.map(|row| row.group);
+            *group = row?.map(|row| row.group);
             if group.is_none() {
                 // It was removed again.
                 return Ok(None);
@@ -418,35 +413,31 @@ impl GroupRouter {
 
     /// The address of an account that only the old life had. Somebody may have missed it, and given the address anew; that need not be
     /// the same person, so the old account and its mail stand beside it.
-    pub(super) async fn address_for(&self, account: AccountId, address: &Address) -> Result<Address, String> {
-        let mut is_lost = Ok(false);
-        let read = &mut |view: &dyn KvRead| {
-            let reader = state::directory::Reader::new(view);
-            is_lost = reader
-                .account(account)
-                .and_then(|row| Ok(row.is_none() && reader.is_taken(address)?));
-        };
-        let shown = self.inner.groups.read(GroupId::DIRECTORY, read).await;
-        shown.map_err(|error| error.to_string())?;
-        if !is_lost.map_err(|error| error.to_string())? {
+    pub(super) async fn address_for(&self, account: AccountId, address: &Address) -> Result<Address, MergeError> {
+        let is_reassigned =
+            self.read_directory(|reader| Ok(reader.account(account)?.is_none() && reader.is_taken(address)?));
+        if !is_reassigned.await? {
             return Ok(address.clone());
         }
         let name = address.local_part.as_str().chars().filter(char::is_ascii_alphanumeric);
         let name: String = name.take(NAME_CHARS).collect();
         let other = format!("recovered-{name}-{:.8}@{}", account.to_string(), address.domain);
-        tracing::error!(%address, other, "an address was reassigned after the recovery: its previous account is restored under another address");
-        Address::parse(&other).map_err(|error| error.to_string())
+        tracing::error!(
+            %address,
+            other,
+            "an address was reassigned after the recovery: its previous account is restored under another address"
+        );
+        Ok(Address::parse(&other)?)
     }
 
-    async fn carry_out(&self, group: GroupId, command: Command) -> Result<Outcome, String> {
+    async fn propose_once(&self, group: GroupId, command: Command) -> Result<Outcome, MergeError> {
         let timeout = self.inner.groups.inner.config.request_timeout;
-        let done = self.inner.groups.propose_by(group, &command, timeout).await;
-        done.map_err(|error| error.to_string())
+        Ok(self.inner.groups.propose_by(group, &command, timeout).await?)
     }
 }
 
 /// What the end of a replica's log made of each account.
-async fn tail_parts(old: &Group, changes: &Batch, id: IslandId, ops: u64) -> Result<Vec<IslandAccount>, String> {
+async fn tail_parts(old: &Group, changes: &Batch, id: IslandId, ops: u64) -> Result<Vec<IslandAccount>, MergeError> {
     // Another one than that of what was applied.
     let id = IslandId {
         fork: id.fork.saturating_add(1),
@@ -464,11 +455,11 @@ async fn tail_parts(old: &Group, changes: &Batch, id: IslandId, ops: u64) -> Res
         });
     };
     old.inner.replica.rows.read(read).await;
-    parts.map_err(|error| error.to_string())
+    Ok(parts?)
 }
 
 /// Who the members are and where groups are placed is for the new life alone.
-const fn is_of_nodes(op: &DirectoryOp) -> bool {
+const fn is_topology_op(op: &DirectoryOp) -> bool {
     matches!(
         op,
         DirectoryOp::FoundCluster { .. }

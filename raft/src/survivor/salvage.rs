@@ -12,6 +12,7 @@ use std::sync::Arc;
 
 use core_types::{BoxFuture, Disk, DiskError, DiskErrorKind, GroupId, OpenMode};
 
+use super::error::MergeError;
 use super::{GroupRouter, journal};
 use crate::config::OpenError;
 use crate::group::Group;
@@ -53,7 +54,7 @@ impl GroupRouter {
     pub fn groups_with_journals(&self) -> BoxFuture<'_, Result<std::collections::BTreeSet<GroupId>, DiskError>> {
         Box::pin(async move {
             let mut groups = self.on_disk(journal::groups).await?;
-            let replicas = self.inner.copies.list(None).await?;
+            let replicas = self.inner.journal_replicas.list(None).await?;
             groups.extend(replicas.iter().map(|(header, _)| header.group));
             Ok(groups)
         })
@@ -89,9 +90,12 @@ impl GroupRouter {
     pub fn find_unlogged(&self, group: GroupId) -> BoxFuture<'_, Result<(), String>> {
         // Boxed, so that callers in other crates do not compile it again.
         Box::pin(async move {
-            let (groups, inner) = (&self.inner.groups, &self.inner.groups.inner);
-            let current = groups.read_barrier(group, inner.config.request_timeout).await;
-            current.map_err(|error| error.to_string())?;
+            let groups = &self.inner.groups;
+            let inner = &self.inner.groups.inner;
+            groups
+                .read_barrier(group, inner.config.request_timeout)
+                .await
+                .map_err(MergeError::from)?;
             for (_, row) in self.recoveries(group).await? {
                 let key = GroupKey {
                     group,
@@ -99,9 +103,9 @@ impl GroupRouter {
                 };
                 let _opening = inner.opening.lock().await;
                 if inner.dependencies.log.state(key).is_none()
-                    && inner.has_remains(key).await.map_err(|error| error.to_string())?
+                    && inner.has_remains(key).await.map_err(MergeError::from)?
                 {
-                    inner.reset_log(key).await.map_err(|error| error.to_string())?;
+                    inner.reset_log(key).await.map_err(MergeError::from)?;
                 }
             }
             Ok(())
@@ -195,8 +199,8 @@ impl Inner {
     /// Whether the index, a snapshot or a survivor-mode journal has something of a replica.
     async fn has_remains(&self, key: GroupKey) -> Result<bool, DiskError> {
         let has_journal = self.on_disk(move |disk| {
-            journal::bring_back(disk, key.group, key.incarnation)?;
-            Ok(!journal::open_ones(disk, key.group, key.incarnation)?.is_empty())
+            journal::restore_missing(disk, key.group, key.incarnation)?;
+            Ok(!journal::unmerged_paths(disk, key.group, key.incarnation)?.is_empty())
         });
         Ok(has_journal.await? || self.has_state(key).await?)
     }
@@ -225,9 +229,9 @@ fn set_pending(disk: &dyn Disk) -> Result<(), DiskError> {
 
 fn has_snapshot(disk: &dyn Disk, key: GroupKey) -> Result<bool, DiskError> {
     let prefix = format!("{}-{}-", key.group, key.incarnation);
-    let is_its = |name: &String| name.starts_with(&prefix) && name.ends_with(".snap");
+    let is_match = |name: &String| name.starts_with(&prefix) && name.ends_with(".snap");
     match disk.list(snapshot::DIRECTORY) {
         Err(error) if error.kind == DiskErrorKind::NotFound => Ok(false),
-        names => Ok(names?.iter().any(is_its)),
+        names => Ok(names?.iter().any(is_match)),
     }
 }

@@ -7,6 +7,7 @@ use core_types::{GroupId, NodeId};
 use state::Command;
 use transport::{Handler, Refused};
 
+use super::error::SurvivorError;
 use super::island::{Island, IslandError};
 use super::journal::Header;
 use super::wire::{ProxyResult, Request, Response, SurvivorInfo, SurvivorProtocol};
@@ -17,14 +18,16 @@ use consensus::{ProposeError, Unavailable};
 
 impl Handler<SurvivorProtocol> for GroupRouter {
     async fn handle(&self, from: NodeId, request: Request) -> Result<Response, Refused> {
-        self.answer(from, request).await.map_err(Refused)
+        self.answer(from, request)
+            .await
+            .map_err(|error| Refused(error.to_string()))
     }
 }
 
 transport::impl_service!(GroupRouter, SurvivorProtocol);
 
 impl GroupRouter {
-    async fn answer(&self, from: NodeId, request: Request) -> Result<Response, String> {
+    async fn answer(&self, from: NodeId, request: Request) -> Result<Response, SurvivorError> {
         match request {
             Request::Copy {
                 header,
@@ -33,40 +36,38 @@ impl GroupRouter {
                 is_whole,
             } => {
                 if header.island.replica != from {
-                    return Err("the sender does not own this survivor-mode journal".to_owned());
+                    return Err(SurvivorError::NotJournalOwner);
                 }
                 let group = self.inner.groups.group(header.group);
                 if group.is_none_or(|group| group.incarnation() != header.incarnation) {
-                    return Err("the node is not in that incarnation of the group".to_owned());
+                    return Err(SurvivorError::OtherIncarnation);
                 }
-                if offset == 0 && matches!(self.inner.copies.find(&header).await, Ok(None)) {
+                if offset == 0 && matches!(self.inner.journal_replicas.find(&header).await, Ok(None)) {
                     // After an early takeover the quorum can be back before this node has missed it.
-                    self.inner.doubts.raise(header.group);
+                    self.inner.barriers.raise(header.group);
                 }
-                let taken = self.inner.copies.take(&header, offset, bytes, is_whole).await;
+                let length = self
+                    .inner
+                    .journal_replicas
+                    .append(&header, offset, bytes, is_whole)
+                    .await;
                 if matches!(self.mode(header.group), Mode::Proxied(_)) {
                     let this = self.clone();
                     // The survivor does not wait for those who look here.
-                    tokio::spawn(async move { this.show_copied(&header).await });
+                    tokio::spawn(async move { this.publish_replicated(&header).await });
                 }
-                taken.map(Response::Copied).map_err(|error| error.to_string())
+                Ok(Response::Copied(length?))
             }
             Request::Waiting(group) => {
-                self.inner
-                    .groups
-                    .group(group)
-                    .ok_or("the node has no replica of the group")?;
+                self.inner.groups.group(group).ok_or(SurvivorError::NoReplica)?;
                 self.inner.takeovers.note_waiting(group);
                 Ok(Response::Noted)
             }
             Request::BarrierAge(group) => {
-                let millis = self.inner.doubts.age(group).as_millis();
+                let millis = self.inner.barriers.age(group).as_millis();
                 Ok(Response::BarrierAge(u64::try_from(millis).unwrap_or(u64::MAX)))
             }
-            Request::Has(header) => {
-                let has = self.has_here(header).await;
-                has.map(Response::Has).map_err(|error| error.to_string())
-            }
+            Request::Has(header) => Ok(Response::Has(self.local_progress(header).await?)),
             Request::Alone(group, incarnation) => {
                 let island = self
                     .island(group)
@@ -79,21 +80,21 @@ impl GroupRouter {
             }
             Request::Entries { header, after } => self.entries(&header, after).await,
             Request::Unmerged(group, incarnation) => {
-                self.has_unmerged(group, incarnation).await.map(Response::Unmerged)
+                Ok(Response::Unmerged(self.has_unmerged(group, incarnation).await?))
             }
             Request::End(header) => {
                 // While it is merged, and accounts may be shown as the group has them, nobody is told that the island is the latest.
-                let island = self.island_of(&header).filter(|island| !island.is_outdated());
+                let island = self.island_of(&header).filter(|island| !island.may_be_partly_merged());
                 Ok(Response::End(island.map(|island| island.durable_end())))
             }
-            Request::AccountUnmerged(group, incarnation, account) => self
-                .is_account_unmerged(group, incarnation, account)
-                .await
-                .map(Response::Unmerged),
+            Request::AccountUnmerged(group, incarnation, account) => {
+                let is_unmerged = self.is_account_unmerged(group, incarnation, account).await;
+                is_unmerged.map(Response::Unmerged).ok_or(SurvivorError::NoLargeMerge)
+            }
             Request::AccountEnd(header, account) => {
                 let island = self
                     .island_of(&header)
-                    .filter(|island| island.held_for(account, Duration::ZERO).is_zero());
+                    .filter(|island| island.read_delay(account, Duration::ZERO).is_zero());
                 Ok(Response::End(island.map(|island| island.durable_end())))
             }
             Request::Show { header, mailboxes } => {
@@ -103,7 +104,7 @@ impl GroupRouter {
                 match island.show(mailboxes).await {
                     Ok(()) => Ok(Response::Shown(true)),
                     Err(IslandError::Sealed) => Ok(Response::Shown(false)),
-                    Err(error) => Err(error.to_string()),
+                    Err(error) => Err(error.into()),
                 }
             }
             Request::Propose {
@@ -111,8 +112,10 @@ impl GroupRouter {
                 command,
                 is_late,
             } => {
-                let command = command.decode().map_err(|error| error.to_string())?;
-                Ok(Response::Proposed(self.propose_for(&header, &command, is_late).await))
+                let command = command.decode()?;
+                Ok(Response::Proposed(
+                    self.propose_proxied(&header, &command, is_late).await,
+                ))
             }
         }
     }
@@ -121,7 +124,7 @@ impl GroupRouter {
     fn island(&self, group: GroupId) -> Option<Arc<Island>> {
         self.inner.groups.group(group)?;
         match self.mode(group) {
-            Mode::Survivor(island) | Mode::Merging(island) => Some(island).filter(|island| island.is_whole()),
+            Mode::Survivor(island) | Mode::Merging(island) => Some(island).filter(|island| island.can_serve()),
             Mode::Quorate | Mode::Proxied(_) => None,
         }
     }
@@ -131,42 +134,31 @@ impl GroupRouter {
     }
 
     /// Entries that this replica had applied when it left the trunk: they are committed.
-    async fn entries(&self, header: &Header, after: u64) -> Result<Response, String> {
+    async fn entries(&self, header: &Header, after: u64) -> Result<Response, SurvivorError> {
         let group = self.inner.groups.group(header.group);
         let (Some(group), Some(_)) = (group, self.island_of(header)) else {
-            return Err("the island is closed".to_owned());
+            return Err(SurvivorError::IslandClosed);
         };
         let key = GroupKey {
             group: header.group,
             incarnation: header.incarnation,
         };
-        let purged = self
-            .inner
-            .groups
-            .inner
-            .dependencies
-            .log
-            .state(key)
-            .and_then(|state| state.purged);
+        let inner = &self.inner.groups.inner;
+        let purged = inner.dependencies.log.state(key).and_then(|state| state.purged);
         if purged.is_some_and(|purged| purged.index > after) {
-            return Err(format!("the log no longer has the entries after {after}"));
+            return Err(SurvivorError::EntriesPurged { after });
         }
         let range = after.saturating_add(1)..header.island.fork.saturating_add(1);
-        let (logged, next) = self
-            .inner
-            .groups
-            .inner
-            .some_entries(&group.inner.replica, range)
-            .await?;
+        let (logged, next) = inner.read_commands(&group.inner.replica, range).await?;
         let commands = logged.iter().map(|logged| EncodedCommand::encode(&logged.command));
         Ok(Response::Entries {
             upto: next.saturating_sub(1),
-            commands: commands.collect::<Result<_, _>>().map_err(|error| error.to_string())?,
+            commands: commands.collect::<Result<_, _>>()?,
         })
     }
 
     /// Carries out a command of somebody at another node.
-    async fn propose_for(&self, header: &Header, command: &Command, is_late: bool) -> ProxyResult {
+    async fn propose_proxied(&self, header: &Header, command: &Command, is_late: bool) -> ProxyResult {
         let Some(island) = self.island_of(header) else {
             return ProxyResult::NotNow;
         };

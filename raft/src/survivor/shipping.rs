@@ -21,6 +21,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 use transport::{Class, Rpc};
 
+use super::error::SurvivorError;
 use super::island::Island;
 use super::journal::Durable;
 use super::wire::{self, Request, Response};
@@ -35,13 +36,13 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 pub(crate) struct JournalShipper {
     state: Mutex<State>,
     /// Changes with the state.
-    moved: watch::Sender<()>,
+    progress: watch::Sender<()>,
     tasks: Mutex<JoinSet<()>>,
 }
 
 #[derive(Default)]
 struct State {
-    feeds: BTreeMap<NodeId, ShippingTarget>,
+    targets: BTreeMap<NodeId, ShippingTarget>,
     /// Up to which record everything may have been acknowledged.
     released: u64,
 }
@@ -50,51 +51,52 @@ struct State {
 struct ShippingTarget {
     /// Records that it has.
     copied: u64,
-    is_in_step: bool,
+    is_in_sync: bool,
     was_tried: bool,
 }
 
 impl State {
-    fn in_step(&self) -> impl Iterator<Item = (&NodeId, &ShippingTarget)> {
-        self.feeds.iter().filter(|(_, feed)| feed.is_in_step)
+    fn in_sync(&self) -> impl Iterator<Item = (&NodeId, &ShippingTarget)> {
+        self.targets.iter().filter(|(_, target)| target.is_in_sync)
     }
 
     /// Whether enough others have so many records.
     fn has_enough(&self, count: u64) -> bool {
-        let wanted = self.in_step().count().min(ISLAND_COPIES);
-        self.in_step().filter(|(_, feed)| feed.copied >= count).count() >= wanted
+        let wanted = self.in_sync().count().min(ISLAND_COPIES);
+        self.in_sync().filter(|(_, target)| target.copied >= count).count() >= wanted
     }
 }
 
 impl JournalShipper {
     /// Sends the island's journal to these nodes for as long as there is the island.
     pub(crate) fn add(island: &Arc<Island>, rpc: &Arc<dyn Rpc>, nodes: impl IntoIterator<Item = NodeId>) {
-        let (mut state, mut tasks) = (island.feeds.locked(), island.feeds.tasks.lock());
+        let mut state = island.shipper.locked();
+        let mut tasks = island.shipper.tasks.lock();
         for node in nodes {
-            if let Entry::Vacant(new) = state.feeds.entry(node) {
+            if let Entry::Vacant(new) = state.targets.entry(node) {
                 new.insert(ShippingTarget::default());
-                tasks.spawn(feed(Arc::downgrade(island), Arc::clone(rpc), node));
+                tasks.spawn(ship_to(Arc::downgrade(island), Arc::clone(rpc), node));
             }
         }
     }
 
     /// Returns when enough of them have all of it, or when the others had their time.
-    pub(crate) async fn gather(&self) {
+    pub(crate) async fn wait_for_targets(&self) {
         let deadline = Instant::now() + ISLAND_COPY_TIMEOUT;
         self.until(deadline, |state| {
-            state.in_step().count() >= ISLAND_COPIES || state.feeds.values().all(|feed| feed.was_tried)
+            state.in_sync().count() >= ISLAND_COPIES || state.targets.values().all(|target| target.was_tried)
         })
         .await;
     }
 
     /// Whether there is nobody who could have a copy.
     pub(super) fn is_empty(&self) -> bool {
-        self.locked().feeds.is_empty()
+        self.locked().targets.is_empty()
     }
 
     /// The nodes that have all that was acknowledged.
-    pub(crate) fn in_step(&self) -> Vec<NodeId> {
-        self.locked().in_step().map(|(node, _)| *node).collect()
+    pub(crate) fn in_sync(&self) -> Vec<NodeId> {
+        self.locked().in_sync().map(|(node, _)| *node).collect()
     }
 
     /// Returns when enough of those in step have so many records; those that do not in time are in step no more.
@@ -111,10 +113,13 @@ impl JournalShipper {
             return;
         }
         let mut state = self.locked();
-        for (node, feed) in &mut state.feeds {
-            if feed.is_in_step && feed.copied < count {
-                tracing::warn!(%node, "a replica of the survivor-mode journal is not keeping up; excluded until it has caught up");
-                feed.is_in_step = false;
+        for (node, target) in &mut state.targets {
+            if target.is_in_sync && target.copied < count {
+                tracing::warn!(
+                    %node,
+                    "a replica of the survivor-mode journal is not keeping up; excluded until it has caught up"
+                );
+                target.is_in_sync = false;
             }
         }
         state.released = state.released.max(count);
@@ -122,36 +127,36 @@ impl JournalShipper {
 
     /// Whether it holds before the deadline.
     async fn until(&self, deadline: Instant, mut holds: impl FnMut(&mut State) -> bool) -> bool {
-        let mut moved = self.moved.subscribe();
+        let mut progress = self.progress.subscribe();
         loop {
             if holds(&mut self.locked()) {
                 return true;
             }
-            if !matches!(timeout_at(deadline, moved.changed()).await, Ok(Ok(()))) {
+            if !matches!(timeout_at(deadline, progress.changed()).await, Ok(Ok(()))) {
                 return false;
             }
         }
     }
 
     /// A node has so many records, or was not reached (`None`). Whether it is in step.
-    fn tried(&self, node: NodeId, copied: Option<u64>) -> bool {
+    fn record_attempt(&self, node: NodeId, copied: Option<u64>) -> bool {
         let mut state = self.locked();
         let released = state.released;
-        let Some(feed) = state.feeds.get_mut(&node) else {
+        let Some(target) = state.targets.get_mut(&node) else {
             return false;
         };
-        feed.was_tried = true;
+        target.was_tried = true;
         match copied {
             Some(copied) => {
-                feed.copied = copied;
-                feed.is_in_step |= copied >= released;
+                target.copied = copied;
+                target.is_in_sync |= copied >= released;
             }
-            None => feed.is_in_step = false,
+            None => target.is_in_sync = false,
         }
-        let is_in_step = feed.is_in_step;
+        let is_in_sync = target.is_in_sync;
         drop(state);
-        self.moved.send_replace(());
-        is_in_step
+        self.progress.send_replace(());
+        is_in_sync
     }
 
     fn locked(&self) -> MutexGuard<'_, State> {
@@ -160,21 +165,26 @@ impl JournalShipper {
 }
 
 /// Sends the journal to one node.
-async fn feed(island: Weak<Island>, rpc: Arc<dyn Rpc>, to: NodeId) {
+async fn ship_to(island: Weak<Island>, rpc: Arc<dyn Rpc>, to: NodeId) {
     let Some(mut durable) = island.upgrade().map(|island| island.watch_durable()) else {
         return;
     };
     // Octets that it has, once it has said so.
-    let mut has = None;
-    let mut is_in_step = false;
+    let mut replica_end = None;
+    let mut is_in_sync = false;
     loop {
         let Some(island) = island.upgrade() else { return };
         let now = *durable.borrow_and_update();
-        match send(&island, &*rpc, to, &mut has, now, is_in_step).await {
+        match send(&island, &*rpc, to, &mut replica_end, now, is_in_sync).await {
             Ok(()) => {
-                let was_in_step = std::mem::replace(&mut is_in_step, island.feeds.tried(to, Some(now.count)));
-                if is_in_step && !was_in_step {
-                    tracing::info!(group = island.header.group.0, node = %to, "another node has a replica of this node's survivor-mode journal");
+                let was_in_sync =
+                    std::mem::replace(&mut is_in_sync, island.shipper.record_attempt(to, Some(now.count)));
+                if is_in_sync && !was_in_sync {
+                    tracing::info!(
+                        group = island.header.group.0,
+                        node = %to,
+                        "another node has a replica of this node's survivor-mode journal"
+                    );
                 }
                 drop(island);
                 if durable.changed().await.is_err() {
@@ -182,12 +192,17 @@ async fn feed(island: Weak<Island>, rpc: Arc<dyn Rpc>, to: NodeId) {
                 }
             }
             Err(error) => {
-                if is_in_step {
-                    tracing::warn!(group = island.header.group.0, node = %to, error, "a replica of the survivor-mode journal is excluded until it has caught up");
+                if is_in_sync {
+                    tracing::warn!(
+                        group = island.header.group.0,
+                        node = %to,
+                        error = error.to_string(),
+                        "a replica of the survivor-mode journal is excluded until it has caught up"
+                    );
                 }
-                is_in_step = island.feeds.tried(to, None);
+                is_in_sync = island.shipper.record_attempt(to, None);
                 drop(island);
-                has = None;
+                replica_end = None;
                 tokio::time::sleep(RETRY_PAUSE).await;
             }
         }
@@ -199,24 +214,23 @@ async fn send(
     island: &Island,
     rpc: &dyn Rpc,
     to: NodeId,
-    has: &mut Option<u64>,
+    replica_end: &mut Option<u64>,
     now: Durable,
-    is_in_step: bool,
-) -> Result<(), String> {
-    let timeout = if is_in_step {
+    is_in_sync: bool,
+) -> Result<(), SurvivorError> {
+    let timeout = if is_in_sync {
         ISLAND_COPY_TIMEOUT
     } else {
         CATCH_UP_TIMEOUT
     };
     // A copy that ends within a record that came only in part is cut once.
-    let mut cuts = 0;
-    while has.is_none_or(|has| has < now.end) {
-        let (offset, bytes) = match *has {
+    let mut truncations = 0;
+    while replica_end.is_none_or(|replica_end| replica_end < now.end) {
+        let (offset, bytes) = match *replica_end {
             None => (0, Vec::new()),
             Some(offset) => {
                 let upto = now.end.min(offset.saturating_add(CHUNK_BYTES as u64));
-                let read = island.read_journal(offset..upto).await;
-                (offset, read.map_err(|error| error.to_string())?)
+                (offset, island.read_journal(offset..upto).await?)
             }
         };
         let upto = offset + bytes.len() as u64;
@@ -227,16 +241,14 @@ async fn send(
             bytes: Bytes::from(bytes),
         };
         let answer = wire::ask(rpc, to, Class::Log, &request, timeout).await;
-        let Response::Copied(end) = answer.map_err(|error| error.to_string())? else {
-            return Err("an answer to another request".to_owned());
+        let Response::Copied(end) = answer? else {
+            return Err(SurvivorError::UnexpectedResponse);
         };
-        cuts += u32::from(end < upto);
-        if end > now.end || cuts > 2 {
-            return Err(format!(
-                "its journal replica has {end} bytes and does not match this journal"
-            ));
+        truncations += u32::from(end < upto);
+        if end > now.end || truncations > 2 {
+            return Err(SurvivorError::ReplicaMismatch { bytes: end });
         }
-        *has = Some(end);
+        *replica_end = Some(end);
     }
     Ok(())
 }

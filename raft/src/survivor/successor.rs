@@ -15,14 +15,16 @@ use state::overlay::Changed;
 use state::{Command, GroupOp, MailboxOp, Op, Outcome, Overlay, apply_on_island};
 use tokio::time::Instant;
 
+use super::error::{MergeError, SurvivorError};
 use super::follower::Follower;
 use super::island::Island;
 use super::journal::{Header, Record, Row};
 use super::merge::MERGE_TIMEOUT;
-use super::quorum_loss::{Known, Settings, has_quorum_contact};
+use super::quorum_loss::{Detector, Settings, last_quorum_contact};
 use super::{GroupRouter, Mode};
 use crate::generation::Pin;
 use crate::group::Group;
+use crate::recovery::ReplicaError;
 
 /// Octets of rows in one record of what is taken over.
 const RECORD_BYTES: usize = 1024 * 1024;
@@ -32,33 +34,34 @@ impl GroupRouter {
     pub(super) async fn succeed_survivor(
         &self,
         group: &Group,
-        known: &mut Known,
+        detector: &mut Detector,
         settings: Settings,
         is_answered: bool,
     ) {
         let Some(after) = settings.after.filter(|_| !is_answered && !settings.is_stranger) else {
-            known.heard = Instant::now();
+            detector.heard = Instant::now();
             return;
         };
-        let (silent, timeout) = (known.heard.elapsed(), known.quorum_timeout(after, after));
+        let silence = detector.heard.elapsed();
+        let timeout = detector.quorum_timeout(after, after);
         let (followed, wait) = match self.mode(group.group()) {
             Mode::Proxied(survivor) => (Some(survivor), timeout),
             // This process has not followed the survivor, so its journal replica may be stale.
             _ => (None, timeout.max(settings.after_if_behind)),
         };
-        if !known.is_resumed || followed.is_none() && self.usable_copies(group).await.is_empty() {
+        if !detector.is_resumed || followed.is_none() && self.usable_journal_replicas(group).await.is_empty() {
             return;
         }
         let wait = match self.inner.countdowns.is_skipped(group.group()) {
             true => self.shortest_wait(group.group(), after).await,
             false => wait,
         };
-        if silent < wait {
-            known.countdown = known.heard.checked_add(wait);
+        if silence < wait {
+            detector.countdown = detector.heard.checked_add(wait);
             return;
         }
-        if let Some(heard) = has_quorum_contact(group, true).await {
-            known.heard = known.heard.max(heard);
+        if let Some(heard) = last_quorum_contact(group, true).await {
+            detector.heard = detector.heard.max(heard);
             return;
         }
         let survivor = match followed {
@@ -67,15 +70,20 @@ impl GroupRouter {
         };
         let Some(survivor) = survivor else { return };
         // One that has a longer copy and does not go on is not waited for any longer.
-        let is_late = silent >= wait.saturating_add(timeout);
-        if (is_late || self.is_next(group, &survivor).await) && self.begin(group, Some(&survivor)).await {
-            known.parted.push(Instant::now());
+        let is_late = silence >= wait.saturating_add(timeout);
+        if (is_late || self.is_best_successor(group, &survivor).await) && self.begin(group, Some(&survivor)).await {
+            detector.island_starts.push(Instant::now());
         }
     }
 
     /// The islands with a journal replica here that fork at this replica's state.
-    async fn usable_copies(&self, group: &Group) -> Vec<Header> {
-        let copies = self.inner.copies.list(Some(group.group())).await.unwrap_or_default();
+    async fn usable_journal_replicas(&self, group: &Group) -> Vec<Header> {
+        let copies = self
+            .inner
+            .journal_replicas
+            .list(Some(group.group()))
+            .await
+            .unwrap_or_default();
         let here = (group.incarnation(), group.inner.replica.applied());
         let headers = copies.into_iter().map(|(header, _)| header);
         headers
@@ -86,43 +94,47 @@ impl GroupRouter {
     /// Loads an island from its journal replica, without its survivor. Of a line of successors it takes the last.
     pub(super) async fn restore_follower(&self, group: &Group) -> Option<Follower> {
         let mut restored = Vec::new();
-        for header in self.usable_copies(group).await {
+        for header in self.usable_journal_replicas(group).await {
             match self.follow(group, header, Vec::new()).await {
                 Ok(follower) => restored.push(follower),
-                Err(reason) => tracing::warn!(group = header.group.0, reason, "cannot load a journal replica"),
+                Err(error) => {
+                    let reason = error.to_string();
+                    tracing::warn!(group = header.group.0, reason, "cannot load a journal replica");
+                }
             }
         }
         restored.into_iter().max_by_key(Follower::progress)
     }
 
-    async fn is_next(&self, group: &Group, survivor: &Follower) -> bool {
-        let Ok(Some(records)) = self.inner.copies.records(&survivor.header).await else {
+    async fn is_best_successor(&self, group: &Group, survivor: &Follower) -> bool {
+        let Ok(Some(records)) = self.inner.journal_replicas.record_count(&survivor.header).await else {
             return false;
         };
         let is_level = survivor.applied == survivor.header.island.fork;
         is_level
             && self
-                .has_best_copy(group, &survivor.header, records, |has| has.is_level)
+                .has_longest_replica(group, &survivor.header, records, |peer| peer.is_level)
                 .await
     }
 
     /// What an island begins with that takes the place of another one.
-    pub(super) async fn adopted(
+    pub(super) async fn inherited_records(
         &self,
         group: &Group,
         survivor: &Follower,
         (pin, applied): (&Pin, u64),
         slot: Slot,
-    ) -> Result<Vec<Record>, String> {
+    ) -> Result<Vec<Record>, SurvivorError> {
         if applied != survivor.applied {
-            return Err("the local state is not at the survivor's fork point".to_owned());
+            return Err(SurvivorError::NotAtForkPoint);
         }
-        let done = survivor.done(&*group.inner.replica.pool).await;
-        let (changes, revision) = done.map_err(|error| error.to_string())?;
+        let (changes, revision) = survivor.replicated_changes(&*group.inner.replica.pool).await?;
         let island = survivor.header.island;
-        let command = self.inner.own(Op::Mailbox(MailboxOp::TakeOver { island, revision }));
-        let mut records = Err("cannot read the replica's state".to_owned());
-        pin.read(&mut |fork| records = taken_over(fork, &changes, slot, &command))
+        let command = self
+            .inner
+            .own_command(Op::Mailbox(MailboxOp::TakeOver { island, revision }));
+        let mut records = Err(ReplicaError::Unreadable.into());
+        pin.read(&mut |fork| records = takeover_records(fork, &changes, slot, &command))
             .await;
         records
     }
@@ -133,7 +145,8 @@ impl GroupRouter {
         if taken.is_empty() && island.writes().inherited == 0 {
             return;
         }
-        let (copies, mut counts) = (&self.inner.copies, Vec::new());
+        let copies = &self.inner.journal_replicas;
+        let mut counts = Vec::new();
         for (header, copy) in copies.list(Some(island.header.group)).await.unwrap_or_default() {
             if header.incarnation != island.header.incarnation {
                 continue;
@@ -150,27 +163,28 @@ impl GroupRouter {
 
     /// The trunk's leader notes which voters it does not hear, and no others. People may have been shown the trunk while this node was alone, which the
     /// log has to say before anything of that is merged. A voter says so itself if the trunk was not down.
-    pub(super) async fn note_absence(&self, group: &Group) -> Result<(), String> {
-        let (id, replica) = (group.group(), group.inner.config.node);
+    pub(super) async fn record_own_absence(&self, group: &Group) -> Result<(), MergeError> {
+        let id = group.group();
+        let replica = group.inner.config.node;
         if group.membership().voters.contains(&replica) && !self.may_be_overlooked(group).await {
             return Ok(());
         }
-        group
-            .read_barrier(MERGE_TIMEOUT)
-            .await
-            .map_err(|error| error.to_string())?;
+        group.read_barrier(MERGE_TIMEOUT).await?;
         let episode = self.lost_episode(id, replica).await?.saturating_add(1);
-        match self.ask(id, Op::Group(GroupOp::ReplicaLost { replica, episode })).await {
+        match self
+            .propose_to_trunk(id, Op::Group(GroupOp::ReplicaLost { replica, episode }))
+            .await
+        {
             Some(Outcome::Done) => Ok(()),
-            other => Err(format!("cannot record this node's absence: {other:?}")),
+            other => Err(MergeError::AbsenceNotRecorded(other.map(Box::new))),
         }
     }
 
     /// Has the group note that the islands from which a merged one went on are merged as well, up to there.
-    pub(super) async fn note_taken_over(&self, id: GroupId, island: &Island) -> Result<(), String> {
-        for (taken, account, revision) in island.taken_over().map_err(|error| error.to_string())? {
+    pub(super) async fn mark_predecessors_merged(&self, id: GroupId, island: &Island) -> Result<(), MergeError> {
+        for (taken, account, revision) in island.taken_over()? {
             if self.merged_up_to(id, &taken, account).await? < Some(revision) {
-                let nothing_more = IslandAccount {
+                let empty = IslandAccount {
                     island: taken,
                     revision,
                     lost_episode: 0,
@@ -183,42 +197,50 @@ impl GroupRouter {
                     origin: None,
                     special_uses: state::island::SpecialUses::new(),
                 };
-                self.merge_account(id, &nothing_more, &|| {}).await?;
+                self.merge_account(id, &empty, &|| {}).await?;
             }
         }
         Ok(())
     }
 
     /// Those who are to copy what is done here: who follows the group at this site, and where this node does so itself, who votes.
-    pub(super) fn copiers(group: &Group) -> impl Iterator<Item = NodeId> + use<> {
-        let (node, membership) = (group.inner.config.node, group.membership());
-        let mut copiers = membership.learners;
+    pub(super) fn shipping_targets(group: &Group) -> impl Iterator<Item = NodeId> + use<> {
+        let node = group.inner.config.node;
+        let membership = group.membership();
+        let mut targets = membership.learners;
         if !membership.voters.contains(&node) {
-            copiers.extend(membership.voters);
+            targets.extend(membership.voters);
         }
         group
             .neighbours()
             .into_iter()
-            .filter(move |other| copiers.contains(other))
+            .filter(move |other| targets.contains(other))
     }
 }
 
 /// The rows that another island changed, and what is different where this one goes on.
-fn taken_over(fork: &dyn KvRead, changes: &Batch, slot: Slot, command: &Command) -> Result<Vec<Record>, String> {
+fn takeover_records(
+    fork: &dyn KvRead,
+    changes: &Batch,
+    slot: Slot,
+    command: &Command,
+) -> Result<Vec<Record>, SurvivorError> {
     let view = Changed {
         base: fork,
         batch: changes,
     };
-    let applied = apply_on_island(&view, slot, command).map_err(|error| error.to_string())?;
+    let applied = apply_on_island(&view, slot, command)?;
     if applied.outcome != Outcome::Done {
-        return Err(format!("{:?}", applied.outcome));
+        return Err(SurvivorError::TakeOverRefused(Box::new(applied.outcome)));
     }
     let mut state = Overlay::new(fork);
     state.add(changes);
     state.add(&applied.batch);
-    let (mut records, mut record, mut bytes) = (Vec::new(), Record::default(), 0);
+    let mut records = Vec::new();
+    let mut record = Record::default();
+    let mut bytes = 0;
     for (key, after) in state.batch().iter() {
-        let before = fork.get(key).map_err(|error| error.to_string())?;
+        let before = fork.get(key)?;
         bytes += key.len() + before.as_ref().map_or(0, Vec::len) + after.map_or(0, <[u8]>::len);
         record.rows.push(Row {
             key: ByteBuf::from(key),

@@ -15,7 +15,7 @@ use transport::RequestError;
 
 use super::GroupRouter;
 use super::follower::RETRY_PAUSE;
-use super::quorum_loss::{Known, POLL_INTERVAL, Settings};
+use super::quorum_loss::{Detector, POLL_INTERVAL, Settings};
 use super::wire::{Request, Response};
 use crate::group::Group;
 use consensus::Consensus;
@@ -81,14 +81,18 @@ impl Takeovers {
 
 impl GroupRouter {
     /// Returns once this voter need not wait for the rest of `survivor_after`.
-    pub(super) async fn until_takeover(&self, group: &Group, known: &mut Known, settings: Settings) {
+    pub(super) async fn until_takeover(&self, group: &Group, detector: &mut Detector, settings: Settings) {
         let Some(after) = settings.after else {
             return std::future::pending().await;
         };
-        let (id, rpc) = (group.group(), &group.inner.network.rpc);
-        let timeout = known.quorum_timeout(delay(after), settings.after_if_behind);
+        let id = group.group();
+        let rpc = &group.inner.network.rpc;
+        let timeout = detector.quorum_timeout(delay(after), settings.after_if_behind);
         loop {
-            if known.heard.elapsed() >= timeout && self.inner.takeovers.is_waiting(id) && self.has_takeover(id).await {
+            if detector.heard.elapsed() >= timeout
+                && self.inner.takeovers.is_waiting(id)
+                && self.allows_early_takeover(id).await
+            {
                 let others = group
                     .membership()
                     .voters
@@ -107,32 +111,36 @@ impl GroupRouter {
 
     /// On a learner: tells the voters if a request is waiting here.
     pub(super) async fn report_waiting(&self, group: &Group) {
-        let (id, rpc) = (group.group(), &group.inner.network.rpc);
-        if self.inner.takeovers.is_waiting(id) && self.has_takeover(id).await {
+        let id = group.group();
+        let rpc = &group.inner.network.rpc;
+        if self.inner.takeovers.is_waiting(id) && self.allows_early_takeover(id).await {
             let request = Request::Waiting(id);
             let voters = group
                 .membership()
                 .voters
                 .into_iter()
                 .filter(|voter| rpc.is_reachable(*voter));
-            join_all(voters.map(|voter| self.ask_island(voter, &request, SLOW))).await;
+            join_all(voters.map(|voter| self.call_peer(voter, &request, SLOW))).await;
         }
     }
 
     /// Whether another node may show the trunk without having asked for this node's island. A node that restarted or
     /// lost the quorum since the journal was created has raised its read barrier, and asks.
     pub(super) async fn may_be_overlooked(&self, group: &Group) -> bool {
-        let (id, rpc) = (group.group(), &group.inner.network.rpc);
+        let id = group.group();
+        let rpc = &group.inner.network.rpc;
         let Some(begun) = self.inner.takeovers.of(id).unchecked else {
             return false;
         };
-        if !self.has_takeover(id).await {
+        if !self.allows_early_takeover(id).await {
             return false;
         }
-        let (island_age, request) = (begun.elapsed(), &Request::BarrierAge(id));
+        let island_age = begun.elapsed();
+        let request = &Request::BarrierAge(id);
         let others = group.neighbours().into_iter().filter(|node| rpc.is_reachable(*node));
-        let asked = others.map(|node| async move { (node, self.ask_island(node, request, POLL_INTERVAL).await) });
-        let (voters, mut confirmed) = (group.membership().voters, 1);
+        let asked = others.map(|node| async move { (node, self.call_peer(node, request, POLL_INTERVAL).await) });
+        let voters = group.membership().voters;
+        let mut confirmed = 1;
         for (node, answer) in join_all(asked).await {
             match answer.map_err(RequestError::from) {
                 Ok(Response::BarrierAge(millis)) if Duration::from_millis(millis) > island_age => return true,
@@ -147,7 +155,7 @@ impl GroupRouter {
         confirmed <= voters.len() / 2
     }
 
-    pub(super) async fn has_takeover(&self, group: GroupId) -> bool {
+    pub(super) async fn allows_early_takeover(&self, group: GroupId) -> bool {
         let level = self.inner.groups.group_level(group).await;
         level.is_ok_and(|level| level >= feature_level::SURVIVOR_TAKEOVER)
     }

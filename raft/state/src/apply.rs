@@ -168,7 +168,7 @@ fn on_island(view: &dyn KvRead, side: Side, command: &Command) -> Result<Applied
 pub fn apply_tail(view: &dyn KvRead, kind: MachineKind, slot: Slot, command: &Command) -> Result<Applied, ApplyError> {
     let is_account = matches!(&command.op, Op::Mailbox(MailboxOp::CreateAccount { .. }));
     let is_trunk = is_account || kind == MachineKind::Directory;
-    let side = if is_trunk { Side::Trunk } else { Side::Left(slot) };
+    let side = if is_trunk { Side::Trunk } else { Side::Tail(slot) };
     apply_as(view, kind, side, command)
 }
 
@@ -186,7 +186,7 @@ enum Side {
     /// An island that applies the tail of its log.
     Replay(Slot),
     /// A replica that is left for good.
-    Left(Slot),
+    Tail(Slot),
 }
 
 fn apply_as(view: &dyn KvRead, kind: MachineKind, side: Side, command: &Command) -> Result<Applied, ApplyError> {
@@ -243,12 +243,12 @@ fn begin<'a>(view: &'a Resolved<'a>, side: Side, level: u32, time: UnixMillis, c
     let (slot, may_decide) = match side {
         Side::Trunk => (lanes::TRUNK, true),
         Side::Island { slot, .. } | Side::Replay(slot) => (slot, false),
-        Side::Left(slot) => (slot, true),
+        Side::Tail(slot) => (slot, true),
     };
     let mut tx = Tx::new(view, slot, time, command.time);
     tx.level = level;
     tx.op_id = command.op_id;
-    tx.is_from_tail = matches!(side, Side::Replay(_) | Side::Left(_));
+    tx.is_from_tail = matches!(side, Side::Replay(_) | Side::Tail(_));
     tx.shared = matches!(side, Side::Replay(_)).then_some(command.op_id);
     if let Side::Island { is_sole, .. } = side {
         (tx.is_sole, tx.shared) = (is_sole, (!is_sole).then_some(command.op_id));

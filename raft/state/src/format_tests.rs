@@ -55,7 +55,7 @@ fn rows_of_a_mailbox_group_keep_their_bytes() {
     row::<rows::GuidRow>("16-guid");
     row::<rows::RetainedRow>("17-retained");
     row::<rows::DeletedMailboxRow>("18-deleted-mailbox");
-    row::<rows::Doomed>("1e-prune");
+    row::<rows::Prunable>("1e-prune");
     row::<rows::SubmissionRow>("1f-submission");
     row::<island::NoteRow>("20-island-mailbox");
     row::<rows::RecoveredRow>("24-recovered");

@@ -444,7 +444,8 @@ pub fn hand_in(
     account: AccountId,
 ) -> Result<IslandAccount, ReadError> {
     let mut part = outline(id, revision, fork, island, account)?;
-    let (mut touched, mut known) = (BTreeSet::new(), BTreeSet::new());
+    let mut touched = BTreeSet::new();
+    let mut known = BTreeSet::new();
     for mailbox in &mut part.mailboxes {
         mailbox.vanished = changes(island, mailbox, &mut touched)?;
     }
@@ -522,7 +523,7 @@ fn changes(
     let mut vanished = Vec::new();
     store::scan(island, &row.changes_since_fork(), &mut |key, change: ChangeRow| {
         let uid = Uid(u32::from_be_bytes(store::part(key, 25)?));
-        let (guid, is_there) = match change {
+        let (guid, is_live) = match change {
             ChangeRow::Vanished(guid) => (guid, false),
             ChangeRow::Live => {
                 let key = keys::message(row.guid, uid);
@@ -532,7 +533,7 @@ fn changes(
             }
         };
         touched.insert(guid);
-        if !is_there {
+        if !is_live {
             vanished.push((uid, guid));
         }
         Ok(true)
@@ -588,8 +589,9 @@ fn subscriptions(
     account: AccountId,
 ) -> Result<Vec<(MailboxName, bool)>, ReadError> {
     let names = |view| Reader::new(view).subscriptions(account).map(BTreeSet::from_iter);
-    let (before, now): (BTreeSet<MailboxName>, BTreeSet<MailboxName>) = (names(fork)?, names(island)?);
-    let begun = now.difference(&before).map(|name| (name.clone(), true));
-    let ended = before.difference(&now).map(|name| (name.clone(), false));
-    Ok(begun.chain(ended).collect())
+    let before: BTreeSet<MailboxName> = names(fork)?;
+    let now: BTreeSet<MailboxName> = names(island)?;
+    let added = now.difference(&before).map(|name| (name.clone(), true));
+    let removed = before.difference(&now).map(|name| (name.clone(), false));
+    Ok(added.chain(removed).collect())
 }

@@ -27,7 +27,7 @@
 //! | 1B | queue id (16) | [`crate::rows::QueueEntry`] |
 //! | 1C | due (8) queue id (16) | an entry that is not held, by when it is due |
 //! | 1D | queue id (16) | an entry that was here |
-//! | 1E | due (8) kind (1) and what it names | what `Prune` lets go of, and when: [`crate::rows::Doomed`], or a list of them |
+//! | 1E | due (8) kind (1) and what it names | what `Prune` lets go of, and when: [`crate::rows::Prunable`], or a list of them |
 //! | 1F | account (16) | [`crate::rows::SubmissionRow`]: to how many recipients the account sent lately |
 //! | 20 | account (16) mailbox (16) | on an island only: [`crate::island::NoteRow`] |
 //! | 21 | account (16) | on an island only: something of the account changed |

@@ -34,11 +34,11 @@ use crate::store::{self, ReadError};
 
 /// A replica of an ended life beside the new one.
 #[derive(Clone, Copy)]
-pub struct Held<'a> {
+pub struct EndedReplica<'a> {
     /// The state of the new life.
     pub trunk: &'a dyn KvRead,
     /// The state of the replica.
-    pub held: &'a dyn KvRead,
+    pub replica: &'a dyn KvRead,
     /// The last life that both know.
     pub ended: Incarnation,
     /// Whether the replica has applied the whole log of the one that was recovered.
@@ -50,7 +50,7 @@ pub struct Held<'a> {
 /// Marks of one account's mailboxes.
 type Notes = BTreeMap<MailboxGuid, (MailboxRow, NoteRow)>;
 
-impl Held<'_> {
+impl EndedReplica<'_> {
     /// What it made of each account of which it holds something that the new life may not have.
     ///
     /// # Errors
@@ -58,11 +58,11 @@ impl Held<'_> {
     pub fn hand_in(&self, id: IslandId) -> Result<Vec<IslandAccount>, ReadError> {
         let is_shown = self.was_shown()?;
         let mut deleted: BTreeMap<AccountId, Vec<MailboxRow>> = BTreeMap::new();
-        for row in store::list::<DeletedMailboxRow>(self.held, &Space::DeletedMailbox.range(&[]), usize::MAX)? {
+        for row in store::list::<DeletedMailboxRow>(self.replica, &Space::DeletedMailbox.range(&[]), usize::MAX)? {
             deleted.entry(row.mailbox.account).or_default().push(row.mailbox);
         }
         let mut parts = Vec::new();
-        for key in store::keys(self.held, &Space::Account.range(&[]), usize::MAX)? {
+        for key in store::keys(self.replica, &Space::Account.range(&[]), usize::MAX)? {
             let account = AccountId(store::part(&key, 1)?);
             let notes = self.notes(account, deleted.remove(&account).unwrap_or_default(), is_shown)?;
             let records = self.records(account)?;
@@ -88,14 +88,14 @@ impl Held<'_> {
             ended: self.ended,
             progress,
             has_tail: self.has_tail,
-            subscriptions: subscriptions(self.held, account)?,
+            subscriptions: subscriptions(self.replica, account)?,
         }))
     }
 
     fn has_other_subscriptions(&self, account: AccountId) -> Result<bool, ReadError> {
         let row: Option<ForkAccountRow> = store::load(self.trunk, &keys::fork_account(account, self.ended))?;
         Ok(match row.filter(|_| self.progress.is_some()) {
-            Some(row) => *row.base(self.has_tail) != subscriptions(self.held, account)?,
+            Some(row) => *row.base(self.has_tail) != subscriptions(self.replica, account)?,
             None => !self.subscribed(account)?.is_empty(),
         })
     }
@@ -108,7 +108,7 @@ impl Held<'_> {
         let fork = MemoryEngine::default();
         fork.write(&self.fork(account, notes)?)?;
         let now = Changed {
-            base: self.held,
+            base: self.replica,
             batch: &noted,
         };
         let mut part = island::hand_in(id, 1, &fork, &now, account)?;
@@ -137,12 +137,12 @@ impl Held<'_> {
 
     /// The records that were written here since the fork.
     fn records(&self, account: AccountId) -> Result<Option<IslandRecords>, ReadError> {
-        let Some(mut records) = island::written_records(self.trunk, self.held, account)? else {
+        let Some(mut records) = island::written_records(self.trunk, self.replica, account)? else {
             return Ok(None);
         };
         // The new life applied the tail of its log under other versions than this side.
         for op in crate::records::head(self.trunk, account)?.history.shared_ops() {
-            if group::Reader::new(self.held).has_decided(op)? {
+            if group::Reader::new(self.replica).has_decided(op)? {
                 records.history.share(op);
             }
         }
@@ -152,7 +152,8 @@ impl Held<'_> {
     /// Whether somebody may have been shown this side after the new life began. Only whether messages get other UIDs rests on the
     /// clocks of two nodes here.
     fn was_shown(&self) -> Result<bool, ReadError> {
-        let (trunk, held) = (group::Reader::new(self.trunk), group::Reader::new(self.held));
+        let trunk = group::Reader::new(self.trunk);
+        let held = group::Reader::new(self.replica);
         let recoveries = trunk.recoveries()?;
         let Some((_, row)) = recoveries.iter().find(|(_, row)| row.ended == self.ended) else {
             return Ok(true);
@@ -175,7 +176,7 @@ impl Held<'_> {
             }
             Ok(())
         };
-        for row in Reader::new(self.held).mailboxes(account)? {
+        for row in Reader::new(self.replica).mailboxes(account)? {
             note(row, false)?;
         }
         for row in deleted {
@@ -186,7 +187,8 @@ impl Held<'_> {
 
     /// Names to which only this side is subscribed.
     fn subscribed(&self, account: AccountId) -> Result<BTreeSet<MailboxName>, ReadError> {
-        let (ours, theirs) = (subscriptions(self.trunk, account)?, subscriptions(self.held, account)?);
+        let ours = subscriptions(self.trunk, account)?;
+        let theirs = subscriptions(self.replica, account)?;
         Ok(theirs.difference(&ours).cloned().collect())
     }
 
@@ -196,9 +198,9 @@ impl Held<'_> {
         for (mailbox, (row, note)) in notes {
             let Some(before) = &note.fork else { continue };
             put(&mut fork, keys::mailbox(*mailbox), row)?;
-            for (uid, message) in changed_since(self.held, *mailbox, before.highest_modseq)? {
+            for (uid, message) in changed_since(self.replica, *mailbox, before.highest_modseq)? {
                 // A merge here may have brought back what was gone then.
-                if let Some(gone) = self.gone_then(account, message)? {
+                if let Some(gone) = self.expunged_at_fork(account, message)? {
                     put(&mut fork, keys::guid(account, message), &gone)?;
                     continue;
                 }
@@ -207,8 +209,8 @@ impl Held<'_> {
                 if uid >= before.uid_next || island::place(self.trunk, account, message)? == island::Place::Never {
                     continue;
                 }
-                let (mailbox, uid) = self.place_then(account, message)?.unwrap_or((*mailbox, uid));
-                if let Some(message_row) = self.as_it_was(account, message, (mailbox, uid))? {
+                let (mailbox, uid) = self.place_at_fork(account, message)?.unwrap_or((*mailbox, uid));
+                if let Some(message_row) = self.row_at_fork(account, message, (mailbox, uid))? {
                     // Of a mailbox only that it was there.
                     put(&mut fork, keys::mailbox(mailbox), row)?;
                     let row = MessageRow { uid, ..message_row };
@@ -219,14 +221,14 @@ impl Held<'_> {
         }
         // Records are compared with the new life itself, so none is to differ from this state.
         let head = Space::RecordHead.key(&[&account.0]);
-        if let Some(row) = self.held.get(&head)? {
+        if let Some(row) = self.replica.get(&head)? {
             fork.put(head, row);
         }
         let only_here = self.subscribed(account)?;
-        for name in Reader::new(self.held).subscriptions(account)? {
+        for name in Reader::new(self.replica).subscriptions(account)? {
             if !only_here.contains(&name) {
                 let key = keys::subscription(account, &name);
-                if let Some(row) = self.held.get(&key)? {
+                if let Some(row) = self.replica.get(&key)? {
                     fork.put(key, row);
                 }
             }
@@ -236,8 +238,8 @@ impl Held<'_> {
 
     /// Where a message was at the fork that is there still on one side. It may have left other mailboxes before: a merge tells of that once
     /// more.
-    fn place_then(&self, account: AccountId, message: MessageGuid) -> Result<Option<(MailboxGuid, Uid)>, ReadError> {
-        for view in [self.trunk, self.held] {
+    fn place_at_fork(&self, account: AccountId, message: MessageGuid) -> Result<Option<(MailboxGuid, Uid)>, ReadError> {
+        for view in [self.trunk, self.replica] {
             if let Some((mailbox, row)) = Reader::new(view).message_by_guid(account, message)?
                 && self.fork_of(mailbox)?.is_some_and(|fork| row.uid < fork.uid_next)
             {
@@ -248,7 +250,7 @@ impl Held<'_> {
     }
 
     /// What is remembered of a message that had been expunged at the fork already, and is gone still in the new life.
-    fn gone_then(&self, account: AccountId, message: MessageGuid) -> Result<Option<GuidRow>, ReadError> {
+    fn expunged_at_fork(&self, account: AccountId, message: MessageGuid) -> Result<Option<GuidRow>, ReadError> {
         let row = store::load(self.trunk, &keys::guid(account, message))?;
         let Some(GuidRow::Gone { mailbox, modseq, .. }) = row else {
             return Ok(None);
@@ -263,7 +265,7 @@ impl Held<'_> {
         Ok(known.and_then(|known| known.fork))
     }
 
-    fn as_it_was(
+    fn row_at_fork(
         &self,
         account: AccountId,
         message: MessageGuid,
@@ -271,15 +273,13 @@ impl Held<'_> {
     ) -> Result<Option<MessageRow>, ReadError> {
         let there: Option<MessageRow> = store::load(self.trunk, &keys::message(mailbox, uid))?;
         let known = self.fork_of(mailbox)?.map_or(ModSeq(0), |fork| fork.highest_modseq);
-        let (ours, theirs) = (
-            last_row(self.trunk, account, message)?,
-            last_row(self.held, account, message)?,
-        );
+        let ours = last_row(self.trunk, account, message)?;
+        let theirs = last_row(self.replica, account, message)?;
         Ok(match (ours, theirs) {
             // The new life did nothing with it.
             (Some(ours), _) if there.is_some_and(|there| there.guid == message && there.modseq <= known) => Some(ours),
             (Some(ours), Some(theirs)) => Some(MessageRow {
-                flags: common(&ours.flags, &theirs.flags),
+                flags: common_flags(&ours.flags, &theirs.flags),
                 ..ours
             }),
             (ours, theirs) => ours.or(theirs),
@@ -327,7 +327,7 @@ fn last_row(view: &dyn KvRead, account: AccountId, message: MessageGuid) -> Resu
     Ok(retained.map(|retained| retained.message))
 }
 
-fn common(ours: &Flags, theirs: &Flags) -> Flags {
+fn common_flags(ours: &Flags, theirs: &Flags) -> Flags {
     let mut flags = Flags::system(ours.system & theirs.system);
     flags.keywords = ours.keywords.intersection(&theirs.keywords).cloned().collect();
     flags

@@ -19,7 +19,9 @@ use crate::command::Receipts;
 use crate::keys::{self, OnMove, Space};
 use crate::outcome::Refusal;
 use crate::ranges::Resolved;
-use crate::rows::{AccountRow, ArrivingRow, DeletedMailboxRow, Doomed, LeavingRow, MessageRow, RecordRow, RetainedRow};
+use crate::rows::{
+    AccountRow, ArrivingRow, DeletedMailboxRow, LeavingRow, MessageRow, Prunable, RecordRow, RetainedRow,
+};
 use crate::store::{self, ReadError};
 
 /// A step on the way. The first three are for the group that an account leaves, the next three for the one to which it goes.
@@ -303,8 +305,8 @@ pub fn memories(
     let (mut found, mut looked, mut next) = (Vec::new(), 0, None);
     let range = (span.from.clone(), span.to.clone());
     schedule::scan(view, &range, &mut |key, (due, list)| {
-        for doomed in list.iter().filter(|doomed| of_account(doomed, account, mailboxes)) {
-            let row = schedule::row(due, *doomed).map_err(|error| store::corrupt(key, &error.to_string()))?;
+        for prunable in list.iter().filter(|prunable| of_account(prunable, account, mailboxes)) {
+            let row = schedule::row(due, *prunable).map_err(|error| store::corrupt(key, &error.to_string()))?;
             found.push((ByteBuf::from(row.0), ByteBuf::from(row.1)));
         }
         looked += list.len();
@@ -344,18 +346,20 @@ pub fn memories_since(begun: UnixMillis, now: UnixMillis) -> Vec<Span> {
 /// How far the times of two groups may lie apart before one lets go of what the other remembers still.
 const SOON: Duration = Duration::from_secs(24 * 3600);
 
-fn of_account(doomed: &Doomed, account: AccountId, mailboxes: &BTreeSet<MailboxGuid>) -> bool {
-    match doomed {
-        Doomed::Retained(owner, _) | Doomed::Guid(owner, _) | Doomed::RecordTombstone(owner, _) => *owner == account,
-        Doomed::Vanished(mailbox, ..) | Doomed::Mailbox(mailbox) => mailboxes.contains(mailbox),
+fn of_account(prunable: &Prunable, account: AccountId, mailboxes: &BTreeSet<MailboxGuid>) -> bool {
+    match prunable {
+        Prunable::Retained(owner, _) | Prunable::Guid(owner, _) | Prunable::RecordTombstone(owner, _) => {
+            *owner == account
+        }
+        Prunable::Vanished(mailbox, ..) | Prunable::Mailbox(mailbox) => mailboxes.contains(mailbox),
         // The group's own.
-        Doomed::QueueGone(_)
-        | Doomed::Merged(..)
-        | Doomed::Staged(..)
-        | Doomed::MergedQueue(_)
-        | Doomed::ForkFlags(..)
-        | Doomed::ForkAccount(..)
-        | Doomed::Records(_) => false,
+        Prunable::QueueGone(_)
+        | Prunable::Merged(..)
+        | Prunable::Staged(..)
+        | Prunable::MergedQueue(_)
+        | Prunable::ForkFlags(..)
+        | Prunable::ForkAccount(..)
+        | Prunable::Records(_) => false,
     }
 }
 

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::apply::schedule;
 use crate::keys::{self, Space};
 use crate::relocation::{Row, Span};
-use crate::rows::{DeletedMailboxRow, Doomed, MailboxRow, MessageRow, RetainedRow};
+use crate::rows::{DeletedMailboxRow, MailboxRow, MessageRow, Prunable, RetainedRow};
 use crate::store::{self, ReadError};
 
 /// The content of [`crate::MailboxOp::Retention`]. Except for `Revive`, the outcome is [`crate::Outcome::Pruned`].
@@ -251,16 +251,16 @@ pub fn due(
     if range.0 >= range.1 {
         return Ok(page);
     }
-    schedule::scan(view, &range, &mut |key, (_, doomed)| {
-        rows.extend(doomed);
+    schedule::scan(view, &range, &mut |key, (_, prunable)| {
+        rows.extend(prunable);
         page.next = (rows.len() >= limit).then(|| above(key.to_vec()));
         Ok(page.next.is_none())
     })?;
     for row in rows {
-        if let Doomed::Retained(account, guid) = row {
+        if let Prunable::Retained(account, guid) = row {
             let found = find(view, account, Location::Expunged(guid))?;
             page.bytes.extend(found.map(|found| (account, found.message.size)));
-        } else if let Doomed::Mailbox(mailbox) = row {
+        } else if let Prunable::Mailbox(mailbox) = row {
             let row: Option<DeletedMailboxRow> = store::load(view, &keys::deleted_mailbox(mailbox))?;
             page.bytes
                 .extend(row.map(|row| (row.mailbox.account, row.mailbox.size_bytes)));

@@ -436,7 +436,7 @@ pub struct DeletedMailboxRow {
 
 /// What `Prune` lets go of once it is due.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Doomed {
+pub enum Prunable {
     /// The bytes of an expunged message.
     Retained(AccountId, MessageGuid),
     /// The memory that a message was delivered.

@@ -83,14 +83,15 @@ async fn island_of(disk: &FaultyDisk, bytes_max: u64) -> Arc<Island> {
         slot: Slot(3),
     };
     let made = std::sync::atomic::AtomicU64::new(1000);
-    let own: OwnOp = Arc::new(move |op| Some(command(made.fetch_add(1, std::sync::atomic::Ordering::Relaxed), op)));
-    let ties = (own, Failed::default(), scratch());
+    let own: OwnOpFactory =
+        Arc::new(move |op| Some(command(made.fetch_add(1, std::sync::atomic::Ordering::Relaxed), op)));
+    let context = (own, Failed::default(), scratch());
     let fork = (rows.pin(), UnixMillis(1));
-    let begun = Island::begin(disk, Arc::new(InlinePool), header, fork, &[], ties).unwrap();
+    let begun = Island::begin(disk, Arc::new(InlinePool), header, fork, &[], context).unwrap();
     Arc::new(Island { bytes_max, ..begun })
 }
 
-async fn seen(island: &Island) -> Result<usize, IslandError> {
+async fn count_messages(island: &Island) -> Result<usize, IslandError> {
     let mut count = 0;
     island
         .read(&mut |view| {
@@ -107,14 +108,14 @@ async fn seen(island: &Island) -> Result<usize, IslandError> {
 async fn a_read_is_not_counted_as_a_change() {
     let disk = FaultyDisk::new();
     let island = island(&disk).await;
-    seen(&island).await.unwrap();
+    count_messages(&island).await.unwrap();
     assert_eq!((island.ops(), island.writes().all), (1, 0));
     island.apply(&command(2, delivery(1)), true).await.unwrap();
     assert_eq!(island.writes().all, 1);
 }
 
 #[tokio::test]
-async fn what_the_merge_would_not_know_as_shown_is_not_shown() {
+async fn a_sealed_island_refuses_an_unrecorded_read_of_a_changed_mailbox() {
     for (is_changed, was_shown) in [(false, false), (true, false), (true, true)] {
         let disk = FaultyDisk::new();
         let island = island(&disk).await;
@@ -122,10 +123,10 @@ async fn what_the_merge_would_not_know_as_shown_is_not_shown() {
             island.apply(&command(2, delivery(1)), true).await.unwrap();
         }
         if was_shown {
-            assert_eq!(seen(&island).await.unwrap(), 1);
+            assert_eq!(count_messages(&island).await.unwrap(), 1);
         }
         island.seal(true);
-        match seen(&island).await {
+        match count_messages(&island).await {
             Ok(count) => assert_eq!((count, was_shown), (usize::from(is_changed), is_changed)),
             Err(error) => assert!(is_changed && !was_shown, "{error}"),
         }
@@ -133,7 +134,7 @@ async fn what_the_merge_would_not_know_as_shown_is_not_shown() {
 }
 
 #[tokio::test]
-async fn a_full_island_still_shows_what_is_there_and_changes_of_one_message_do_not_fill_it() {
+async fn a_full_island_serves_reads_and_repeated_changes_of_one_message_do_not_fill_it() {
     let disk = FaultyDisk::new();
     let island = island_of(&disk, 64 * 1024).await;
     island.apply(&command(2, delivery(1)), true).await.unwrap();
@@ -163,11 +164,11 @@ async fn a_full_island_still_shows_what_is_there_and_changes_of_one_message_do_n
         }
     };
     assert!(matches!(full, IslandError::Full) && taken > 2, "{taken}: {full}");
-    assert_eq!(seen(&island).await.unwrap() as u64, taken);
+    assert_eq!(count_messages(&island).await.unwrap() as u64, taken);
 }
 
 #[tokio::test]
-async fn nothing_is_merged_that_a_crash_would_take_from_the_journal() {
+async fn a_flush_fails_while_the_journal_is_not_durable() {
     let disk = FaultyDisk::new();
     let island = island(&disk).await;
     for (effect, class, stops) in [
@@ -182,26 +183,26 @@ async fn nothing_is_merged_that_a_crash_would_take_from_the_journal() {
         });
         let number = 2 + u8::from(stops);
         let done = island.apply(&command(number.into(), delivery(number)), true).await;
-        assert!(matches!(done, Err(IslandError::Unsettled(_))), "{done:?}");
-        assert!(island.settle().await.is_err());
+        assert!(matches!(done, Err(IslandError::NotDurable(_))), "{done:?}");
+        assert!(island.flush().await.is_err());
         // There is room again; after a failed sync nothing helps but a new start.
-        assert_eq!(island.settle().await.is_err(), stops);
+        assert_eq!(island.flush().await.is_err(), stops);
         assert_eq!(island.node.watch().borrow().is_some(), stops);
     }
 }
 
 #[tokio::test]
-async fn an_island_that_only_worked_its_queue_since_does_not_count_as_changed() {
+async fn accounts_and_queue_have_separate_revisions() {
     let disk = FaultyDisk::new();
     let island = island(&disk).await;
     let revisions = async |island: &Island| {
         let queue = island
-            .hand_in_queue(&Changes::default(), None)
+            .queue_part(&Changes::default(), None)
             .await
             .unwrap()
             .unwrap()
             .revision;
-        (island.last_of_accounts(), queue)
+        (island.account_revision(), queue)
     };
     island.apply(&command(2, delivery(1)), true).await.unwrap();
     assert_eq!(revisions(&island).await, (1, 0));
@@ -214,8 +215,8 @@ async fn an_island_that_only_worked_its_queue_since_does_not_count_as_changed() 
     island.apply(&command(4, delivery(2)), true).await.unwrap();
     assert_eq!(revisions(&island).await, (5, 2));
     disk.crash_strictly();
-    let ties = (Arc::clone(&island.own), Failed::default(), scratch());
-    let found = Island::resume(&disk, Arc::new(InlinePool), island.path(), None, ties);
+    let context = (Arc::clone(&island.own), Failed::default(), scratch());
+    let found = Island::resume(&disk, Arc::new(InlinePool), island.path(), None, context);
     assert_eq!(revisions(&found.unwrap().unwrap()).await, (5, 2));
 }
 
@@ -243,36 +244,36 @@ async fn what_the_others_are_about_to_get_is_not_the_islands_alone_after_a_resta
     assert_eq!(island.ops(), ops + 1, "once");
     assert_eq!(are_sole(&island).await, [false, false]);
     disk.crash_strictly();
-    let ties = (Arc::clone(&island.own), Failed::default(), scratch());
-    let found = Island::resume(&disk, Arc::new(InlinePool), island.path(), None, ties);
+    let context = (Arc::clone(&island.own), Failed::default(), scratch());
+    let found = Island::resume(&disk, Arc::new(InlinePool), island.path(), None, context);
     assert_eq!(are_sole(&found.unwrap().unwrap()).await, [false, false]);
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_looks_waits_for_a_merge_to_its_end_only_where_others_may_show_more() {
+async fn reads_wait_for_the_whole_merge_only_for_submitted_accounts() {
     let (short, other) = (Duration::from_secs(5), AccountId([9; 16]));
     let island = island(&FaultyDisk::new()).await;
     let held = || {
         (
-            island.held_for(ANN, short),
-            island.held_for(other, short),
-            island.is_outdated(),
+            island.read_delay(ANN, short),
+            island.read_delay(other, short),
+            island.may_be_partly_merged(),
         )
     };
     assert_eq!(held(), (Duration::ZERO, Duration::ZERO, false), "it is alone");
-    island.note_others(true);
-    island.note_submitted(ANN);
+    island.set_has_quorum(true);
+    island.mark_submitted(ANN);
     assert_eq!(held(), (Duration::MAX, short, true));
     // The others are lost in the middle of the merge.
-    island.note_others(false);
+    island.set_has_quorum(false);
     assert_eq!(held(), (Duration::MAX, Duration::ZERO, true));
     tokio::time::advance(short).await;
     // And come back: that is another merge.
-    island.note_others(true);
+    island.set_has_quorum(true);
     assert_eq!(held(), (Duration::MAX, short, true));
     tokio::time::advance(short).await;
-    island.note_others(true);
+    island.set_has_quorum(true);
     assert_eq!(held(), (Duration::MAX, Duration::ZERO, true), "it takes long");
-    island.go_on().await;
+    island.reopen().await;
     assert_eq!(held(), (Duration::ZERO, Duration::ZERO, false));
 }

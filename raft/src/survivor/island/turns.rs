@@ -9,7 +9,7 @@ use core_types::{AccountId, KvRead};
 use state::mailbox::Reader;
 use state::{MailboxOp, Op, ReadError, island};
 
-use super::{By, Island};
+use super::{Island, Sharing};
 
 #[derive(Default)]
 pub(super) struct Turns {
@@ -28,9 +28,10 @@ pub(super) struct Turns {
 
 impl Turns {
     /// How a sealed island applies an op; `None` if the op has to wait.
-    pub(super) fn admit(&self, view: &dyn KvRead, op: &Op, by: By) -> Result<Option<By>, ReadError> {
-        let (true, Op::Mailbox(op)) = (self.is_open, op) else {
-            return Ok(None);
+    pub(super) fn admit(&self, view: &dyn KvRead, op: &Op, sharing: Sharing) -> Result<Option<Sharing>, ReadError> {
+        let op = match op {
+            Op::Mailbox(op) if self.is_open => op,
+            _ => return Ok(None),
         };
         let accounts = match op {
             MailboxOp::StoreFlags { account, .. }
@@ -57,11 +58,11 @@ impl Turns {
             }
             // The entries are shared, because the queue is merged again at the end.
             MailboxOp::Enqueue(_) | MailboxOp::EnqueueAll(_) | MailboxOp::EnqueueShared(_) | MailboxOp::Submit(_) => {
-                return Ok(Some(By::OthersToo));
+                return Ok(Some(Sharing::Shared));
             }
             _ => return Ok(None),
         };
-        Ok((!accounts.iter().any(|account| self.frozen.contains_key(account))).then_some(by))
+        Ok((!accounts.iter().any(|account| self.frozen.contains_key(account))).then_some(sharing))
     }
 }
 
@@ -69,7 +70,7 @@ impl Island {
     /// Serves the accounts that are not frozen, until the next [`Self::seal`].
     pub(crate) fn open_turns(&self) {
         let mut state = self.locked();
-        state.turns.is_open = self.is_whole() && !state.is_found_in_merge;
+        state.turns.is_open = self.can_serve() && !state.is_loaded_during_merge;
         state.turns.is_large = true;
     }
 
@@ -82,7 +83,8 @@ impl Island {
     /// The attempt to merge has ended.
     pub(crate) fn end_turns(&self) {
         let turns = &mut self.locked().turns;
-        (turns.is_open, turns.is_active) = (false, false);
+        turns.is_open = false;
+        turns.is_active = false;
     }
 
     pub(crate) fn is_open(&self) -> bool {
@@ -92,19 +94,24 @@ impl Island {
     /// Stops changes of an account, and returns the revision at which it is merged.
     pub(crate) fn freeze(&self, account: AccountId) -> u64 {
         let state = &mut *self.locked();
-        *state.turns.frozen.entry(account).or_insert(state.last.accounts)
+        *state.turns.frozen.entry(account).or_insert(state.revisions.accounts)
     }
 
     /// The revision that [`Self::freeze`] would return.
     pub(crate) fn revision_of(&self, account: AccountId) -> u64 {
         let state = self.locked();
-        state.turns.frozen.get(&account).copied().unwrap_or(state.last.accounts)
+        state
+            .turns
+            .frozen
+            .get(&account)
+            .copied()
+            .unwrap_or(state.revisions.accounts)
     }
 
     /// The trunk has everything of a frozen account.
-    pub(crate) fn note_done(&self, account: AccountId) {
+    pub(crate) fn mark_merged(&self, account: AccountId) {
         let mut state = self.locked();
-        state.handed_in.insert(account);
+        state.submitted.insert(account);
         state.turns.done.insert(account);
         state.turns.wanted.remove(&account);
     }
@@ -115,8 +122,14 @@ impl Island {
 
     /// Whether the trunk has everything of an account; if not, its turn is advanced. `None` outside a large merge.
     pub(crate) fn request_turn(&self, account: AccountId) -> Option<bool> {
-        let mut state = Some(self.locked()).filter(|state| state.turns.is_active)?;
-        let is_changed = state.changes.alone(|rows| island::has_account(rows, account)).ok()?;
+        let mut state = self.locked();
+        if !state.turns.is_active {
+            return None;
+        }
+        let is_changed = state
+            .changes
+            .over_empty(|rows| island::has_account(rows, account))
+            .ok()?;
         let is_merged = !is_changed || state.turns.done.contains(&account);
         if !is_merged {
             state.turns.wanted.insert(account);

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use core_types::{Disk, DiskError, DiskErrorKind, File, GroupId, Incarnation, OpenMode};
 
-use super::{DAMAGED, DIRECTORY, MERGED, OPEN, Writer, framed, invalid, names, prefix};
+use super::{Chain, DAMAGED, DIRECTORY, MERGED, OPEN, framed, invalid, names, prefix};
 
 #[derive(Clone)]
 pub(super) struct Duplicate {
@@ -30,7 +30,7 @@ impl Duplicate {
 
     /// Makes it the same as a journal that is durable up to its end. A journal does without one that cannot be written: only a failed sync is an
     /// error. Makes disk calls.
-    pub(super) fn make(disk: &dyn Disk, journal: &str, writer: &Writer) -> Result<Option<Self>, DiskError> {
+    pub(super) fn create(disk: &dyn Disk, journal: &str, writer: &Chain) -> Result<Option<Self>, DiskError> {
         let Some(path) = path_of(journal) else { return Ok(None) };
         match copy(disk, writer, &path) {
             Ok(file) => Ok(Some(Self { path, file })),
@@ -51,27 +51,31 @@ impl Duplicate {
         }
     }
 
-    fn next_of(&self, journal: &mut Writer, length: u64) -> Result<Option<Vec<u8>>, DiskError> {
+    fn next_or_repair(&self, journal: &mut Chain, length: u64) -> Result<Option<Vec<u8>>, DiskError> {
         let found = journal.next(length);
         if matches!(found, Ok(Some(_))) {
             return found;
         }
-        let (at, reach) = (journal.end, self.file.len()?);
-        if reach <= at {
+        let at = journal.end;
+        let twin_length = self.file.len()?;
+        if twin_length <= at {
             return found;
         }
-        let mut own = Writer::new(Arc::clone(&self.file));
-        (own.end, own.last) = (at, journal.last);
-        let Some(payload) = own.next(reach)? else {
+        let mut own = Chain::new(Arc::clone(&self.file));
+        own.end = at;
+        own.last = journal.last;
+        let Some(payload) = own.next(twin_length)? else {
             found?;
             let text = format!(
-                "this copy and its journal are both corrupt at byte {at}; remove this file only after the other nodes are back: changes before that offset are then merged, and the rest are lost"
+                "this copy and its journal are both corrupt at byte {at}; remove this file only after the other nodes \
+                 are back: changes before that offset are then merged, and the rest are lost"
             );
             return Err(invalid(&self.path, &text));
         };
         let (bytes, _) = framed(journal.last, std::slice::from_ref(&payload));
         journal.file.write_at(at, &bytes)?;
-        (journal.end, journal.last) = (own.end, own.last);
+        journal.end = own.end;
+        journal.last = own.last;
         // Once for all that is missing at the end.
         if at <= length {
             tracing::warn!(
@@ -84,23 +88,23 @@ impl Duplicate {
     }
 }
 
-/// [`Writer::next`] of a journal of this length; a record that is not whole there is written again from its twin, without a sync.
-pub(super) fn next(twin: Option<&Duplicate>, journal: &mut Writer, length: u64) -> Result<Option<Vec<u8>>, DiskError> {
+/// [`Chain::next`] of a journal of this length; a record that is not whole there is written again from its twin, without a sync.
+pub(super) fn next(twin: Option<&Duplicate>, journal: &mut Chain, length: u64) -> Result<Option<Vec<u8>>, DiskError> {
     match twin {
-        Some(twin) => twin.next_of(journal, length),
+        Some(twin) => twin.next_or_repair(journal, length),
         None => journal.next(length),
     }
 }
 
 /// Puts an empty journal, which is mended when it is opened, in the place of each that is gone and has a twin. Removes twins that a crash has
 /// left of merged ones. Makes disk calls.
-pub(crate) fn bring_back(disk: &dyn Disk, group: GroupId, incarnation: Incarnation) -> Result<(), DiskError> {
-    let (names, prefix) = (names(disk)?, prefix(group, incarnation));
+pub(crate) fn restore_missing(disk: &dyn Disk, group: GroupId, incarnation: Incarnation) -> Result<(), DiskError> {
+    let names = names(disk)?;
+    let prefix = prefix(group, incarnation);
     let of_group = names.iter().filter(|name| name.starts_with(&prefix));
     for stem in of_group.filter_map(|name| name.strip_suffix(TWIN)) {
-        let (journal, has) = (format!("{DIRECTORY}/{stem}{OPEN}"), |ending| {
-            names.contains(&format!("{stem}{ending}"))
-        });
+        let journal = format!("{DIRECTORY}/{stem}{OPEN}");
+        let has = |suffix| names.contains(&format!("{stem}{suffix}"));
         match (has(OPEN), has(MERGED) || has(DAMAGED)) {
             (true, _) => {}
             (false, true) => remove(disk, &journal)?,
@@ -123,7 +127,7 @@ pub(super) fn path_of(journal: &str) -> Option<String> {
     Some(format!("{}{TWIN}", journal.strip_suffix(OPEN)?))
 }
 
-fn copy(disk: &dyn Disk, journal: &Writer, path: &str) -> Result<Arc<dyn File>, DiskError> {
+fn copy(disk: &dyn Disk, journal: &Chain, path: &str) -> Result<Arc<dyn File>, DiskError> {
     let file = match disk.open(path, OpenMode::CreateNew) {
         Err(error) if error.kind == DiskErrorKind::AlreadyExists => disk.open(path, OpenMode::Write),
         made => made,

@@ -34,7 +34,8 @@ impl Reserve {
         }
         disk.create_dir_all(DIRECTORY)?;
         // Zeros would take no room on a file system that compresses.
-        let (mut noise, mut piece) = (blake3::Hasher::new().finalize_xof(), vec![0; PIECE_BYTES]);
+        let mut noise = blake3::Hasher::new().finalize_xof();
+        let mut piece = vec![0; PIECE_BYTES];
         for offset in (length..bytes).step_by(PIECE_BYTES) {
             noise.fill(&mut piece);
             file.write_at(offset, &piece)?;

@@ -38,51 +38,51 @@ fn read(disk: &FaultyDisk) -> (Arc<Journal>, Vec<Record>) {
 }
 
 #[test]
-fn what_a_crash_left_of_one_that_had_just_begun_goes_with_the_next_start() {
+fn an_incomplete_journal_is_removed_at_the_next_start() {
     let disk = FaultyDisk::new();
     disk.create_dir_all(DIRECTORY).unwrap();
     let whole = path(&header());
-    for name in [&whole, &format!("{whole}{BEGUN}")] {
+    for name in [&whole, &format!("{whole}{INCOMPLETE}")] {
         disk.open(name, OpenMode::CreateNew).unwrap();
     }
-    remove_begun(&disk, GroupId(3), Incarnation(1)).unwrap();
+    remove_incomplete(&disk, GroupId(3), Incarnation(1)).unwrap();
     assert_eq!(disk.list(DIRECTORY).unwrap().len(), 2, "another group's");
-    remove_begun(&disk, GroupId(2), Incarnation(1)).unwrap();
+    remove_incomplete(&disk, GroupId(2), Incarnation(1)).unwrap();
     assert_eq!(disk.list(DIRECTORY).unwrap().len(), 1);
     assert_eq!(oldest(&disk, GroupId(2), Incarnation(1)).unwrap().unwrap().0, whole);
 }
 
 #[tokio::test]
-async fn what_was_waited_for_is_there_after_any_crash_and_the_rest_is_a_prefix() {
+async fn durable_records_survive_any_crash_and_the_rest_is_a_prefix() {
     for seed in 0..60 {
         let disk = FaultyDisk::new();
         let mut journal = Arc::new(Journal::create(&disk, Arc::new(InlinePool), &header(), &[]).unwrap());
-        let (mut written, mut sure) = (0_u8, 0);
-        for life in 0..4 {
-            for _ in 0..(seed + life) % 5 {
+        let (mut written, mut durable_count) = (0_u8, 0);
+        for round in 0..4 {
+            for _ in 0..(seed + round) % 5 {
                 written += 1;
-                let count = journal.hand_over(&record(written)).unwrap();
+                let count = journal.append(&record(written)).unwrap();
                 if (seed + u64::from(written)) % 3 > 0 {
                     journal.wait(count).await.unwrap();
-                    sure = written;
+                    durable_count = written;
                 }
             }
             drop(journal);
-            disk.crash(seed * 10 + life);
+            disk.crash(seed * 10 + round);
             let (opened, records) = read(&disk);
-            assert!(records.len() >= usize::from(sure), "seed {seed}");
+            assert!(records.len() >= usize::from(durable_count), "seed {seed}");
             assert!(
                 (1..).zip(&records).all(|(number, found)| *found == record(number)),
                 "seed {seed}"
             );
             (journal, written) = (opened, u8::try_from(records.len()).unwrap());
-            sure = written;
+            durable_count = written;
         }
     }
 }
 
 #[tokio::test]
-async fn a_full_disk_ends_nothing_and_a_failed_sync_everything() {
+async fn a_full_disk_is_retried_and_a_failed_sync_is_final() {
     let disk = FaultyDisk::new();
     let journal = Journal::create(&disk, Arc::new(InlinePool), &header(), &[]).unwrap();
     let fail_once = |effect, class| {
@@ -94,14 +94,14 @@ async fn a_full_disk_ends_nothing_and_a_failed_sync_everything() {
         });
     };
     fail_once(Effect::Full, CallClass::Write);
-    let first = journal.hand_over(&record(1)).unwrap();
+    let first = journal.append(&record(1)).unwrap();
     assert_eq!(journal.wait(first).await.unwrap_err().kind, DiskErrorKind::Full);
-    let second = journal.hand_over(&record(2)).unwrap();
+    let second = journal.append(&record(2)).unwrap();
     journal.wait(second).await.unwrap();
     journal.wait(first).await.unwrap();
     fail_once(Effect::Eio, CallClass::Sync);
     for number in 3..5 {
-        let count = journal.hand_over(&record(number)).unwrap();
+        let count = journal.append(&record(number)).unwrap();
         assert_eq!(journal.wait(count).await.unwrap_err().kind, DiskErrorKind::SyncFailed);
     }
     drop(journal);
@@ -109,27 +109,27 @@ async fn a_full_disk_ends_nothing_and_a_failed_sync_everything() {
 }
 
 #[tokio::test]
-async fn those_that_wait_share_a_sync() {
+async fn pending_records_share_a_sync() {
     let disk = FaultyDisk::new();
     let journal = Arc::new(Journal::create(&disk, Arc::new(InlinePool), &header(), &[]).unwrap());
     let mut last = 0;
     for number in 1..=50 {
-        last = journal.hand_over(&record(number)).unwrap();
+        last = journal.append(&record(number)).unwrap();
     }
     let writer = journal.writer.lock().await;
     let waiters: Vec<_> = (1..=last).map(|count| journal.wait(count)).collect();
     drop(writer);
     futures_util::future::try_join_all(waiters).await.unwrap();
-    assert!(journal.waiting.lock().payloads.is_empty());
+    assert!(journal.pending.lock().payloads.is_empty());
     drop(journal);
     assert_eq!(read(&disk).1.len(), 50);
 }
 
 #[tokio::test]
-async fn a_journal_that_is_damaged_from_its_beginning_is_kept_and_its_number_is_not_used_again() {
+async fn a_journal_with_a_corrupt_header_is_quarantined_and_its_number_is_not_reused() {
     let disk = FaultyDisk::new();
     let journal = Journal::create(&disk, Arc::new(InlinePool), &header(), &[]).unwrap();
-    let count = journal.hand_over(&record(1)).unwrap();
+    let count = journal.append(&record(1)).unwrap();
     journal.wait(count).await.unwrap();
     drop(journal);
     let path = path(&header());
@@ -143,21 +143,21 @@ async fn a_journal_that_is_damaged_from_its_beginning_is_kept_and_its_number_is_
             .unwrap()
             .is_none()
     );
-    put_away(&disk, &path).unwrap();
+    quarantine(&disk, &path).unwrap();
     assert_eq!(oldest(&disk, GroupId(2), Incarnation(1)).unwrap(), None);
     assert_eq!(next_number(&disk, GroupId(2), Incarnation(1), 17).unwrap(), 2);
     let begun = disk.open(&path, OpenMode::CreateNew).unwrap();
     begun.write_at(0, &[0; 20]).unwrap();
-    put_away(&disk, &path).unwrap();
+    quarantine(&disk, &path).unwrap();
     assert_eq!(disk.list(DIRECTORY).unwrap().len(), 1);
 }
 
 #[tokio::test]
-async fn without_a_twin_a_changed_record_ends_the_journal_and_nothing_behind_it_is_believed() {
+async fn without_a_twin_a_corrupt_record_ends_the_journal() {
     let disk = FaultyDisk::new();
     let journal = Arc::new(Journal::create(&disk, Arc::new(InlinePool), &header(), &[]).unwrap());
     for number in 1..=5 {
-        let count = journal.hand_over(&record(number)).unwrap();
+        let count = journal.append(&record(number)).unwrap();
         journal.wait(count).await.unwrap();
     }
     let (path, end) = (journal.path.clone(), journal.writer.lock().await.end);
@@ -170,17 +170,17 @@ async fn without_a_twin_a_changed_record_ends_the_journal_and_nothing_behind_it_
     file.write_at(at, &[byte[0] ^ 1]).unwrap();
     let (journal, records) = read(&disk);
     assert!(records.len() < 5 && records.iter().zip(1..).all(|(found, number)| *found == record(number)));
-    let count = journal.hand_over(&record(9)).unwrap();
+    let count = journal.append(&record(9)).unwrap();
     journal.wait(count).await.unwrap();
     drop(journal);
     assert_eq!(read(&disk).1.last(), Some(&record(9)));
 }
 
 /// A journal of five records, two of which it began with; and its length.
-async fn five(disk: &FaultyDisk) -> u64 {
+async fn journal_of_five(disk: &FaultyDisk) -> u64 {
     let journal = Journal::create(disk, Arc::new(InlinePool), &header(), &[record(1), record(2)]).unwrap();
     for number in 3..=5 {
-        let count = journal.hand_over(&record(number)).unwrap();
+        let count = journal.append(&record(number)).unwrap();
         journal.wait(count).await.unwrap();
     }
     journal.durable.borrow().end
@@ -194,10 +194,10 @@ fn flip(disk: &FaultyDisk, path: &str, at: u64) {
 }
 
 #[tokio::test]
-async fn damage_anywhere_in_a_journal_or_in_its_twin_is_mended_from_the_other() {
+async fn corruption_in_a_journal_or_its_twin_is_repaired_from_the_other() {
     let (disk, path) = (FaultyDisk::new(), path(&header()));
     let all: Vec<Record> = (1..=5).map(record).collect();
-    for at in (0..five(&disk).await).step_by(17) {
+    for at in (0..journal_of_five(&disk).await).step_by(17) {
         for name in [&path, &duplicate::path_of(&path).unwrap()] {
             flip(&disk, name, at);
             assert_eq!(read(&disk).1, all, "a bit at {at} of {name}");
@@ -208,9 +208,9 @@ async fn damage_anywhere_in_a_journal_or_in_its_twin_is_mended_from_the_other() 
 }
 
 #[tokio::test]
-async fn what_is_damaged_in_both_is_refused_and_left_as_it_is() {
+async fn corruption_in_both_copies_is_an_error_and_changes_nothing() {
     let (disk, path) = (FaultyDisk::new(), path(&header()));
-    let length = five(&disk).await;
+    let length = journal_of_five(&disk).await;
     let twin = duplicate::path_of(&path).unwrap();
     flip(&disk, &path, length / 2);
     flip(&disk, &twin, length / 2);
@@ -222,7 +222,7 @@ async fn what_is_damaged_in_both_is_refused_and_left_as_it_is() {
 }
 
 #[tokio::test]
-async fn what_a_killed_process_had_not_synced_is_durable_once_it_was_read() {
+async fn opening_syncs_the_records_of_a_killed_process() {
     for seed in 0..20 {
         let disk = FaultyDisk::new();
         let journal = Journal::create(&disk, Arc::new(InlinePool), &header(), &[]).unwrap();
@@ -238,17 +238,17 @@ async fn what_a_killed_process_had_not_synced_is_durable_once_it_was_read() {
 #[tokio::test]
 async fn a_merged_journal_has_no_twin() {
     let disk = FaultyDisk::new();
-    five(&disk).await;
+    journal_of_five(&disk).await;
     retire(&disk, &path(&header())).unwrap();
     assert_eq!(disk.list(DIRECTORY).unwrap().len(), 1);
 }
 
 #[tokio::test]
-async fn a_journal_that_is_gone_comes_back_and_one_that_rots_while_it_is_open_is_read() {
+async fn the_twin_restores_a_missing_journal_and_repairs_an_open_one() {
     let (disk, path) = (FaultyDisk::new(), path(&header()));
-    let length = five(&disk).await;
+    let length = journal_of_five(&disk).await;
     disk.remove(&path).unwrap();
-    bring_back(&disk, GroupId(2), Incarnation(1)).unwrap();
+    restore_missing(&disk, GroupId(2), Incarnation(1)).unwrap();
     let (journal, records) = read(&disk);
     assert_eq!(records.len(), 5);
     flip(&disk, &path, length / 2);

@@ -41,7 +41,7 @@ fn record(number: u8, size: usize) -> Record {
 async fn journal(disk: &FaultyDisk, numbers: std::ops::Range<u8>) -> (Journal, u64) {
     let journal = Journal::create(disk, Arc::new(InlinePool), &header(), &[]).unwrap();
     for number in numbers {
-        let count = journal.hand_over(&record(number, usize::from(number) * 37)).unwrap();
+        let count = journal.append(&record(number, usize::from(number) * 37)).unwrap();
         journal.wait(count).await.unwrap();
     }
     let end = journal.watch_durable().borrow().end;
@@ -53,7 +53,7 @@ fn copies(disk: &Arc<FaultyDisk>) -> JournalReplicas {
 }
 
 #[tokio::test]
-async fn a_copy_goes_on_from_wherever_it_was_and_has_a_beginning_of_the_journal_after_any_crash() {
+async fn a_replica_resumes_after_any_crash_and_stays_a_prefix_of_the_journal() {
     let source = FaultyDisk::new();
     let (journal, end) = journal(&source, 1..20).await;
     for seed in 0..40_u64 {
@@ -64,18 +64,18 @@ async fn a_copy_goes_on_from_wherever_it_was_and_has_a_beginning_of_the_journal_
             piece = piece * 31 % 977 + seed;
             let upto = end.min(has + piece + 1);
             let bytes = Bytes::from(journal.read(has..upto).await.unwrap());
-            let now = copy.take(&header(), has, bytes, upto == end).await.unwrap();
+            let now = copy.append(&header(), has, bytes, upto == end).await.unwrap();
             assert_eq!(now, upto, "seed {seed}");
             if piece % 5 == 0 {
                 disk.crash(seed + piece);
                 copy = copies(&disk);
-                has = copy.take(&header(), 0, Bytes::new(), false).await.unwrap();
+                has = copy.append(&header(), 0, Bytes::new(), false).await.unwrap();
                 assert!(has <= now, "seed {seed}");
             } else {
                 has = now;
             }
         }
-        assert_eq!(copy.records(&header()).await.unwrap(), Some(19));
+        assert_eq!(copy.record_count(&header()).await.unwrap(), Some(19));
         let path = path(&header());
         let mut found = Vec::new();
         Journal::open(&*disk, Arc::new(InlinePool), &path, &mut |record| found.push(record)).unwrap();
@@ -87,14 +87,14 @@ async fn a_copy_goes_on_from_wherever_it_was_and_has_a_beginning_of_the_journal_
         );
         // Not before all of it is merged.
         copy.remove(&header(), 18).await.unwrap();
-        assert_eq!(copy.records(&header()).await.unwrap(), Some(19));
+        assert_eq!(copy.record_count(&header()).await.unwrap(), Some(19));
         copy.remove(&header(), 19).await.unwrap();
-        assert_eq!(copies(&disk).records(&header()).await.unwrap(), None);
+        assert_eq!(copies(&disk).record_count(&header()).await.unwrap(), None);
     }
 }
 
 #[tokio::test]
-async fn what_does_not_follow_is_not_taken() {
+async fn bytes_that_do_not_continue_the_replica_are_rejected() {
     let sources = [FaultyDisk::new(), FaultyDisk::new()];
     let (ours, end) = journal(&sources[0], 1..5).await;
     let (other, other_end) = journal(&sources[1], 2..9).await;
@@ -102,31 +102,35 @@ async fn what_does_not_follow_is_not_taken() {
     let copy = copies(&disk);
     let bytes = |bytes: Vec<u8>| Bytes::from(bytes);
     let first = bytes(ours.read(0..end).await.unwrap());
-    assert_eq!(copy.take(&header(), 0, first.clone(), true).await.unwrap(), end);
+    assert_eq!(copy.append(&header(), 0, first.clone(), true).await.unwrap(), end);
     // A gap, a repetition, another journal of the same name.
     let later = bytes(other.read(end..other_end).await.unwrap());
     for (offset, bytes) in [(end + 7, &first), (0, &first), (end, &later)] {
-        let now = copy.take(&header(), offset, bytes.clone(), true).await.unwrap();
-        assert_eq!((now, copy.records(&header()).await.unwrap()), (end, Some(4)));
+        let now = copy.append(&header(), offset, bytes.clone(), true).await.unwrap();
+        assert_eq!((now, copy.record_count(&header()).await.unwrap()), (end, Some(4)));
     }
     let copy = copies(&disk);
-    assert_eq!(copy.records(&header()).await.unwrap(), Some(4));
+    assert_eq!(copy.record_count(&header()).await.unwrap(), Some(4));
 }
 
 #[tokio::test]
-async fn blobs_of_new_messages_are_told_once() {
+async fn new_blobs_are_reported_until_they_are_acknowledged() {
     let source = FaultyDisk::new();
     let (journal, end) = journal(&source, 1..5).await;
     let copy = copies(&Arc::new(FaultyDisk::new()));
     let bytes = Bytes::from(journal.read(0..end).await.unwrap());
-    copy.take(&header(), 0, bytes, true).await.unwrap();
+    copy.append(&header(), 0, bytes, true).await.unwrap();
     for _ in 0..2 {
-        let told = copy.blobs().await.unwrap();
-        let blobs: Vec<u8> = told.iter().flat_map(|told| &told.blobs).map(|blob| blob.0[0]).collect();
+        let batch = copy.blobs().await.unwrap();
+        let blobs: Vec<u8> = batch
+            .iter()
+            .flat_map(|batch| &batch.blobs)
+            .map(|blob| blob.0[0])
+            .collect();
         assert_eq!(blobs, [1, 2, 3, 4]);
     }
-    for told in copy.blobs().await.unwrap() {
-        copy.told(&told).await.unwrap();
+    for batch in copy.blobs().await.unwrap() {
+        copy.acknowledge_blobs(&batch).await.unwrap();
     }
     assert!(copy.blobs().await.unwrap().is_empty());
 }

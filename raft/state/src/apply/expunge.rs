@@ -7,7 +7,7 @@ use crate::apply::find::find;
 use crate::apply::tx::{Halt, Tx};
 use crate::apply::{messages, millis};
 use crate::outcome::Outcome;
-use crate::rows::{Doomed, GuidRow, RetainedRow};
+use crate::rows::{GuidRow, Prunable, RetainedRow};
 use crate::{keys, manifest};
 
 pub(crate) fn apply(
@@ -37,9 +37,9 @@ pub(crate) fn apply(
                 modseq,
             },
         )?;
-        tx.doom(
+        tx.prune_at(
             tx.time.saturating_add(millis(DELIVERY_MEMORY)),
-            Doomed::Guid(account, guid),
+            Prunable::Guid(account, guid),
         )?;
         tx.put(
             keys::retained(account, guid),
@@ -50,9 +50,9 @@ pub(crate) fn apply(
                 message,
             },
         )?;
-        tx.doom(
+        tx.prune_at(
             tx.time.saturating_add(millis(RETENTION)),
-            Doomed::Retained(account, guid),
+            Prunable::Retained(account, guid),
         )?;
         if !is_ranged {
             tx.manifest(manifest::gone(account, guid));

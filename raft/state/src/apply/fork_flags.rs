@@ -14,7 +14,7 @@ use crate::keys::{self, Space};
 use crate::mailbox::Reader;
 use crate::recovery::changed_since;
 use crate::rows::encoded::EncodedMessage;
-use crate::rows::{Doomed, ForkFlagsRow, MailboxRow, MessageRow, RecoveredRow, RecoveryRow};
+use crate::rows::{ForkFlagsRow, MailboxRow, MessageRow, Prunable, RecoveredRow, RecoveryRow};
 use crate::{group, lanes, store};
 
 /// An ended incarnation, and a mailbox's last HIGHESTMODSEQ in common with it.
@@ -47,7 +47,7 @@ pub fn record_merge_bases(
                     continue;
                 };
                 if let Some((mailbox, first)) = Reader::new(applied).message_by_guid(account, message)? {
-                    keep(tx, account, mailbox, &first)?;
+                    save_base(tx, account, mailbox, &first)?;
                 }
                 edit(tx, account, message, row.ended, |row| row.logged = Some(last.flags))?;
             }
@@ -63,11 +63,11 @@ pub(super) fn before_change(
     mailbox: MailboxGuid,
     messages: &[EncodedMessage<'_>],
 ) -> Result<(), Halt> {
-    let forks = forks(tx, mailbox)?;
+    let forks = recent_forks(tx, mailbox)?;
     for old in messages {
         if forks.iter().any(|(_, common)| old.modseq <= *common) {
             let old = store::decode(&keys::message(mailbox, old.uid), old.bytes)?;
-            keep(tx, account, mailbox, &old)?;
+            save_base(tx, account, mailbox, &old)?;
         }
     }
     Ok(())
@@ -75,12 +75,12 @@ pub(super) fn before_change(
 
 /// Every replica of an ended incarnation submits the same changes. This moves the base forward, so that a later replica
 /// does not undo what a client has done since the first.
-pub(super) fn note_merged(tx: &mut Tx<'_>, part: &IslandAccount, theirs: &IslandMessage) -> Result<(), Halt> {
+pub(super) fn advance_base(tx: &mut Tx<'_>, part: &IslandAccount, theirs: &IslandMessage) -> Result<(), Halt> {
     let Place::In(mailbox, _) = theirs.place else {
         return Ok(());
     };
     let modseq = theirs.row.modseq;
-    for (ended, common) in forks(tx, mailbox)? {
+    for (ended, common) in recent_forks(tx, mailbox)? {
         // Only the old trunk's MODSEQs are in order. Those of islands and of later incarnations lie above them.
         if common < modseq && modseq < lanes::lifted(lanes::TRUNK, common) {
             edit(tx, part.account, theirs.guid, ended, |row| {
@@ -97,8 +97,8 @@ pub(super) fn note_merged(tx: &mut Tx<'_>, part: &IslandAccount, theirs: &Island
     Ok(())
 }
 
-fn keep(tx: &mut Tx<'_>, account: AccountId, mailbox: MailboxGuid, old: &MessageRow) -> Result<(), Halt> {
-    for (ended, common) in forks(tx, mailbox)? {
+fn save_base(tx: &mut Tx<'_>, account: AccountId, mailbox: MailboxGuid, old: &MessageRow) -> Result<(), Halt> {
+    for (ended, common) in recent_forks(tx, mailbox)? {
         if old.modseq <= common {
             edit(tx, account, old.guid, ended, |row| {
                 row.applied = Some(old.flags.clone())
@@ -109,7 +109,7 @@ fn keep(tx: &mut Tx<'_>, account: AccountId, mailbox: MailboxGuid, old: &Message
 }
 
 /// A mailbox's recent recoveries. An island has none: the trunk writes the rows when it merges the island.
-fn forks(tx: &mut Tx<'_>, mailbox: MailboxGuid) -> Result<Vec<Fork>, Halt> {
+fn recent_forks(tx: &mut Tx<'_>, mailbox: MailboxGuid) -> Result<Vec<Fork>, Halt> {
     if tx.level < feature_level::FORK_FLAGS
         || tx.slot != lanes::TRUNK
         || tx
@@ -145,8 +145,7 @@ fn edit(
     let key = keys::fork_flags(account, message, ended);
     let stored: Option<ForkFlagsRow> = tx.load(&key)?;
     if stored.is_none() {
-        let due = tx.time.saturating_add(millis(DELIVERY_MEMORY));
-        tx.doom(due, Doomed::ForkFlags(account, message, ended))?;
+        tx.prune_after(DELIVERY_MEMORY, Prunable::ForkFlags(account, message, ended))?;
     }
     let mut row = stored.unwrap_or_default();
     change(&mut row);

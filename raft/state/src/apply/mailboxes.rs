@@ -12,7 +12,7 @@ use crate::apply::{copy, load, millis};
 use crate::island::SharedNameRow;
 use crate::keys::{self, Space};
 use crate::outcome::{Outcome, Refusal};
-use crate::rows::{DeletedMailboxRow, Doomed, MailboxRow, MessageRow, SpecialUse};
+use crate::rows::{DeletedMailboxRow, MailboxRow, MessageRow, Prunable, SpecialUse};
 use crate::{lanes, manifest, store};
 
 pub(crate) fn apply_create(
@@ -168,9 +168,9 @@ pub(crate) fn delete(tx: &mut Tx<'_>, account: AccountId, mailbox: MailboxGuid) 
     tx.delete(keys::mailbox_name(account, &row.name));
     tx.remove_mailbox(&row);
     tx.manifest(manifest::mailbox_gone(account, mailbox));
-    tx.doom(
+    tx.prune_at(
         tx.time.saturating_add(millis(DELIVERY_MEMORY.max(RETENTION))),
-        Doomed::Mailbox(mailbox),
+        Prunable::Mailbox(mailbox),
     )?;
     tx.put(
         keys::deleted_mailbox(mailbox),

@@ -11,12 +11,12 @@ use serde_bytes::{ByteBuf, Bytes};
 
 use core_types::{AccountId, Flags, MailboxGuid, MailboxName, MessageGuid, ModSeq, Uid, UidValidity};
 
-use crate::apply::merge_mailboxes::{bury, free_name, make, successor};
+use crate::apply::merge_mailboxes::{create_mailbox, free_name, replacement, write_tombstone};
 use crate::apply::merge_steps::Scope;
 use crate::apply::messages::Entering;
 use crate::apply::tx::{Halt, Tx, refuse};
 use crate::apply::{
-    account, expunge, fork_flags, keywords, mailboxes, merge_records, merge_replicas, messages, millis, relocation,
+    account, expunge, fork_flags, keywords, mailboxes, merge_records, merge_replicas, messages, relocation,
     special_use, threads,
 };
 use crate::group;
@@ -24,24 +24,24 @@ use crate::island::{IslandAccount, IslandId, IslandMailbox, IslandMessage, Place
 use crate::keys::{self, Space};
 use crate::outcome::{MergeCounts, Outcome, Refusal};
 use crate::rows::{
-    ChangeRow, DeletedMailboxRow, Doomed, GuidRow, LeavingRow, MailboxRow, MessageRow, ReplicaRow, RetainedRow,
+    ChangeRow, DeletedMailboxRow, GuidRow, LeavingRow, MailboxRow, MessageRow, Prunable, ReplicaRow, RetainedRow,
 };
 use crate::{lanes, manifest, store};
 
 /// Where a message goes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Want {
+enum Placement {
     /// It stays as the trunk has it, or has it not.
-    Ours,
+    Trunk,
     /// It goes where the island has it.
-    Theirs(MailboxGuid, Uid),
+    Island(MailboxGuid, Uid),
     /// It goes.
-    Gone,
+    Expunged,
 }
 
 /// A message that needs another UID, above everything that anybody was told; in the order in which they get them.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
-struct Fresh {
+struct Renumbering {
     is_theirs: bool,
     uid: Uid,
     guid: MessageGuid,
@@ -78,10 +78,7 @@ pub(crate) fn stage(
         return refuse(Refusal::Limit("ISLAND_ACCOUNT_BYTES_MAX".to_owned()));
     }
     tx.put(keys::staged(&island, account, piece), Bytes::new(data))?;
-    tx.doom(
-        tx.time.saturating_add(millis(DELIVERY_MEMORY)),
-        Doomed::Staged(island, account, piece),
-    )?;
+    tx.prune_after(DELIVERY_MEMORY, Prunable::Staged(island, account, piece))?;
     Ok(Outcome::Done)
 }
 
@@ -117,10 +114,7 @@ pub(crate) fn apply(
         ));
     }
     tx.put(merged, &revision)?;
-    tx.doom(
-        tx.time.saturating_add(millis(DELIVERY_MEMORY)),
-        Doomed::Merged(part.island, part.account),
-    )?;
+    tx.prune_after(DELIVERY_MEMORY, Prunable::Merged(part.island, part.account))?;
     merge_replicas::rebase(tx, &mut part)?;
     merge_all(tx, &part, Scope::Whole)
 }
@@ -140,26 +134,26 @@ pub(super) fn merge_all(tx: &mut Tx<'_>, part: &IslandAccount, scope: Scope) -> 
             None => retain_all(tx, part),
         };
     }
-    let is_shown = note_shown(tx, part)?;
+    let is_trunk_shown = propagate_shown(tx, part)?;
     let owner = tx.account(part.account)?;
     owner.uid_validity_last = owner.uid_validity_last.max(part.uid_validity_last);
 
     let mut merge = Merge {
         part,
         scope,
-        is_shown,
+        is_trunk_shown,
         ours: BTreeMap::new(),
-        wants: BTreeMap::new(),
-        left: BTreeMap::new(),
+        placements: BTreeMap::new(),
+        detached: BTreeMap::new(),
         counts: MergeCounts::default(),
     };
     let special_uses = special_use::to_merge(tx, part)?;
-    merge.begin(tx)?;
-    merge.take_out(tx)?;
-    merge.mailboxes(tx)?;
-    merge.bring_in(tx)?;
+    merge.plan(tx)?;
+    merge.detach_messages(tx)?;
+    merge.merge_mailboxes(tx)?;
+    merge.insert_messages(tx)?;
     special_use::merge(tx, part.account, &special_uses)?;
-    merge.tell_changes(tx)?;
+    merge.restamp_changes(tx)?;
     let counts = merge.counts;
     for (name, subscribed) in &part.subscriptions {
         // Too many are the account's trouble, not the merge's.
@@ -174,9 +168,9 @@ pub(super) fn merge_all(tx: &mut Tx<'_>, part: &IslandAccount, scope: Scope) -> 
 
 /// Whether somebody may have been shown the trunk since the island left it. Who was shown the island may look at any other next, so for
 /// those the trunk counts as shown from now on.
-fn note_shown(tx: &mut Tx<'_>, part: &IslandAccount) -> Result<bool, Halt> {
+fn propagate_shown(tx: &mut Tx<'_>, part: &IslandAccount) -> Result<bool, Halt> {
     let reader = group::Reader::new(tx.view());
-    let is_shown = reader.replica(part.island.replica)?.lost_episode != part.lost_episode;
+    let is_trunk_shown = reader.replica(part.island.replica)?.lost_episode != part.lost_episode;
     if part.mailboxes.iter().any(|mailbox| mailbox.is_shown) {
         let replicas: Vec<_> = reader.slots()?.into_iter().map(|(_, replica)| replica).collect();
         for replica in replicas.into_iter().filter(|replica| *replica != part.island.replica) {
@@ -185,25 +179,25 @@ fn note_shown(tx: &mut Tx<'_>, part: &IslandAccount) -> Result<bool, Halt> {
             tx.put(keys::replica(replica), &ReplicaRow { lost_episode, ..row })?;
         }
     }
-    Ok(is_shown)
+    Ok(is_trunk_shown)
 }
 
 struct Merge<'p> {
     part: &'p IslandAccount,
     scope: Scope,
     /// Somebody may have been shown the trunk since the island left it.
-    is_shown: bool,
+    is_trunk_shown: bool,
     /// The trunk's mailboxes before the merge, of those that the island names.
     ours: BTreeMap<MailboxGuid, MailboxRow>,
-    wants: BTreeMap<MessageGuid, (Want, &'p IslandMessage)>,
+    placements: BTreeMap<MessageGuid, (Placement, &'p IslandMessage)>,
     /// What was taken out of its mailbox here and is to go into another, or back under another UID.
-    left: BTreeMap<MessageGuid, MessageRow>,
+    detached: BTreeMap<MessageGuid, MessageRow>,
     counts: MergeCounts,
 }
 
 impl Merge<'_> {
     /// Looks at what there is, and puts MODSEQs above both sides': all changes of the merge get the next one.
-    fn begin(&mut self, tx: &mut Tx<'_>) -> Result<(), Halt> {
+    fn plan(&mut self, tx: &mut Tx<'_>) -> Result<(), Halt> {
         for mailbox in &self.part.mailboxes {
             if let Some(row) = tx.any_mailbox(mailbox.guid)? {
                 self.ours.insert(mailbox.guid, row.clone());
@@ -219,87 +213,85 @@ impl Merge<'_> {
         }
         for message in &self.part.messages {
             let ours = place(tx.view(), self.part.account, message.guid)?;
-            let wanted = want(message.fork, ours, message.place);
+            let placement = resolve_placement(message.fork, ours, message.place);
             let counts = &mut self.counts;
             match (ours, message.place) {
                 _ if ours == message.fork || message.place == message.fork => {}
-                (Place::Gone(_), Place::In(..)) | (Place::In(..), Place::Gone(_)) if wanted != Want::Gone => {
+                (Place::Gone(_), Place::In(..)) | (Place::In(..), Place::Gone(_))
+                    if placement != Placement::Expunged =>
+                {
                     counts.moved_and_expunged += 1;
                 }
                 (Place::In(..), Place::In(..)) => counts.moved_twice += 1,
                 _ => {}
             }
-            counts.expunged += u32::from(wanted == Want::Gone && matches!(ours, Place::In(..)));
+            counts.expunged += u32::from(placement == Placement::Expunged && matches!(ours, Place::In(..)));
             counts.flagged += u32::from(message.fork != Place::Never && message.row.flags != message.fork_flags);
-            fork_flags::note_merged(tx, self.part, message)?;
-            self.wants.insert(message.guid, (wanted, message));
+            fork_flags::advance_base(tx, self.part, message)?;
+            self.placements.insert(message.guid, (placement, message));
         }
         Ok(())
     }
 
     /// Takes out of their mailboxes what does not stay there, so that no message is in two places.
-    fn take_out(&mut self, tx: &mut Tx<'_>) -> Result<(), Halt> {
+    fn detach_messages(&mut self, tx: &mut Tx<'_>) -> Result<(), Halt> {
         let account = self.part.account;
-        for (guid, (wanted, theirs)) in &self.wants {
-            let here = place(tx.view(), account, *guid)?;
-            match (wanted, here) {
-                (Want::Ours, _) => {}
-                (Want::Theirs(..), Place::In(mailbox, _)) => {
+        for (guid, (placement, theirs)) in &self.placements {
+            let ours = place(tx.view(), account, *guid)?;
+            match (placement, ours) {
+                (Placement::Trunk, _) => {}
+                (Placement::Island(..), Place::In(mailbox, _)) => {
                     if let Some(row) = tx.message(account, mailbox, *guid)? {
                         messages::leave(tx, account, mailbox, &row)?;
-                        self.left.insert(*guid, row);
+                        self.detached.insert(*guid, row);
                     }
                 }
-                (Want::Gone, Place::In(mailbox, _)) => {
+                (Placement::Expunged, Place::In(mailbox, _)) => {
                     expunge::apply(tx, account, mailbox, &[*guid], false)?;
                 }
                 // It came and went there: it is not delivered again, and can be restored for a while.
-                (Want::Gone, Place::Never) => retain(tx, self.part, theirs)?,
-                (Want::Theirs(..) | Want::Gone, _) => {}
+                (Placement::Expunged, Place::Never) => retain(tx, self.part, theirs)?,
+                (Placement::Island(..) | Placement::Expunged, _) => {}
             }
         }
         Ok(())
     }
 
     /// Deletes, renames and makes mailboxes as the island did.
-    fn mailboxes(&mut self, tx: &mut Tx<'_>) -> Result<(), Halt> {
+    fn merge_mailboxes(&mut self, tx: &mut Tx<'_>) -> Result<(), Halt> {
         let account = self.part.account;
         let inbox = tx.account(account)?.inbox;
-        for there in self
+        let deleted = self
             .part
             .mailboxes
             .iter()
-            .filter(|there| there.is_deleted && there.guid != inbox)
-        {
-            match self.ours.get(&there.guid) {
-                None if !tx.exists(&keys::deleted_mailbox(there.guid))? => bury(tx, account, there)?,
+            .filter(|theirs| theirs.is_deleted && theirs.guid != inbox);
+        for theirs in deleted {
+            match self.ours.get(&theirs.guid) {
+                None if !tx.exists(&keys::deleted_mailbox(theirs.guid))? => write_tombstone(tx, account, theirs)?,
                 None => {}
-                Some(_) if self.has_new_mail(tx, there)? => {
-                    self.expunge_old(tx, there)?;
+                Some(_) if self.has_new_mail(tx, theirs)? => {
+                    self.expunge_old(tx, theirs)?;
                     self.counts.mailboxes_kept += 1;
                 }
                 Some(_) => {
-                    mailboxes::delete(tx, account, there.guid)?;
+                    mailboxes::delete(tx, account, theirs.guid)?;
                     self.counts.mailboxes_deleted += 1;
                 }
             }
         }
         self.rename(tx)?;
-        for there in self
-            .part
-            .mailboxes
-            .iter()
-            .filter(|there| there.fork.is_none() && !there.is_deleted)
-        {
-            if self.ours.contains_key(&there.guid) || tx.exists(&keys::deleted_mailbox(there.guid))? {
+        let is_created = |theirs: &&IslandMailbox| theirs.fork.is_none() && !theirs.is_deleted;
+        for theirs in self.part.mailboxes.iter().filter(is_created) {
+            if self.ours.contains_key(&theirs.guid) || tx.exists(&keys::deleted_mailbox(theirs.guid))? {
                 continue;
             }
-            if tx.exists(&keys::mailbox_name(account, &there.name))? {
+            if tx.exists(&keys::mailbox_name(account, &theirs.name))? {
                 // It counts as deleted: nobody may bring it again, with other numbers.
-                bury(tx, account, there)?;
+                write_tombstone(tx, account, theirs)?;
                 self.counts.mailboxes_joined += 1;
             } else {
-                make(tx, account, there, self.scope)?;
+                create_mailbox(tx, account, theirs, self.scope)?;
                 self.counts.mailboxes_made += 1;
             }
         }
@@ -307,21 +299,21 @@ impl Merge<'_> {
     }
 
     /// Whether the trunk put mail into a mailbox since the island left, and that is there still.
-    fn has_new_mail(&self, tx: &Tx<'_>, there: &IslandMailbox) -> Result<bool, Halt> {
-        let from = there.fork.as_ref().map_or(Uid(0), |fork| fork.uid_next);
+    fn has_new_mail(&self, tx: &Tx<'_>, theirs: &IslandMailbox) -> Result<bool, Halt> {
+        let from = theirs.fork.as_ref().map_or(Uid(0), |fork| fork.uid_next);
         let range = (
-            keys::message(there.guid, from),
-            Space::Message.range(&[&there.guid.0]).1,
+            keys::message(theirs.guid, from),
+            Space::Message.range(&[&theirs.guid.0]).1,
         );
         Ok(!store::keys(tx.view(), &range, 1)?.is_empty())
     }
 
-    fn expunge_old(&self, tx: &mut Tx<'_>, there: &IslandMailbox) -> Result<(), Halt> {
-        let end = there.fork.as_ref().map_or(Uid(0), |fork| fork.uid_next);
-        let range = (keys::message(there.guid, Uid(0)), keys::message(there.guid, end));
+    fn expunge_old(&self, tx: &mut Tx<'_>, theirs: &IslandMailbox) -> Result<(), Halt> {
+        let end = theirs.fork.as_ref().map_or(Uid(0), |fork| fork.uid_next);
+        let range = (keys::message(theirs.guid, Uid(0)), keys::message(theirs.guid, end));
         let old: Vec<MessageRow> = store::list(tx.view(), &range, usize::MAX)?;
         for message in old {
-            expunge::apply(tx, self.part.account, there.guid, &[message.guid], false)?;
+            expunge::apply(tx, self.part.account, theirs.guid, &[message.guid], false)?;
         }
         Ok(())
     }
@@ -330,12 +322,12 @@ impl Merge<'_> {
         let account = self.part.account;
         // Old names go first, so that a name may pass from one mailbox to another.
         let mut renamed: BTreeMap<MailboxGuid, (MailboxName, &MailboxName)> = BTreeMap::new();
-        for there in self.part.mailboxes.iter().filter(|there| !there.is_deleted) {
-            let is_renamed = there.fork.as_ref().is_some_and(|fork| fork.name != there.name);
-            if is_renamed && let Some(row) = tx.any_mailbox(there.guid)? {
+        for theirs in self.part.mailboxes.iter().filter(|theirs| !theirs.is_deleted) {
+            let is_renamed = theirs.fork.as_ref().is_some_and(|fork| fork.name != theirs.name);
+            if is_renamed && let Some(row) = tx.any_mailbox(theirs.guid)? {
                 let old = row.name.clone();
                 tx.delete(keys::mailbox_name(account, &old));
-                renamed.insert(there.guid, (old, &there.name));
+                renamed.insert(theirs.guid, (old, &theirs.name));
             }
         }
         for (guid, (old, new)) in renamed {
@@ -351,51 +343,52 @@ impl Merge<'_> {
     }
 
     /// Puts in what the island has: first what keeps its UID, then what gets another one.
-    fn bring_in(&mut self, tx: &mut Tx<'_>) -> Result<(), Halt> {
-        let mut homes = BTreeMap::new();
-        let mut fresh = BTreeSet::new();
-        let (mut brought, mut rehomed) = (0, 0);
-        for (guid, (wanted, theirs)) in &self.wants {
-            match *wanted {
-                Want::Gone => {}
-                Want::Theirs(mailbox, uid) => {
-                    let home = self.home(tx, mailbox, &mut homes)?;
-                    let told = self.ours.get(&mailbox).map_or(Uid(1), |row| row.uid_next);
-                    rehomed += u32::from(home != mailbox);
-                    if home == mailbox && uid >= told && !self.is_shown {
-                        self.enter(tx, home, *guid, Some(uid))?;
+    fn insert_messages(&mut self, tx: &mut Tx<'_>) -> Result<(), Halt> {
+        let mut destinations = BTreeMap::new();
+        let mut renumberings = BTreeSet::new();
+        let mut brought = 0;
+        let mut rehomed = 0;
+        for (guid, (placement, theirs)) in &self.placements {
+            match *placement {
+                Placement::Expunged => {}
+                Placement::Island(mailbox, uid) => {
+                    let destination = self.destination(tx, mailbox, &mut destinations)?;
+                    let trunk_uid_next = self.ours.get(&mailbox).map_or(Uid(1), |row| row.uid_next);
+                    rehomed += u32::from(destination != mailbox);
+                    if destination == mailbox && uid >= trunk_uid_next && !self.is_trunk_shown {
+                        self.enter(tx, destination, *guid, Some(uid))?;
                         brought += 1;
                     } else {
-                        fresh.insert(Fresh {
+                        renumberings.insert(Renumbering {
                             is_theirs: true,
                             uid,
                             guid: *guid,
-                            mailbox: home,
+                            mailbox: destination,
                         });
                     }
                 }
-                Want::Ours => self.change_flags(tx, theirs)?,
+                Placement::Trunk => self.merge_flags_in_place(tx, theirs)?,
             }
         }
         if self.scope == Scope::Whole {
-            for there in self.part.mailboxes.iter().filter(|there| there.is_shown) {
-                self.renumber(tx, there, &mut fresh)?;
+            for theirs in self.part.mailboxes.iter().filter(|theirs| theirs.is_shown) {
+                self.detach_new_mail(tx, theirs, &mut renumberings)?;
             }
         }
-        for there in &self.part.mailboxes {
-            let is_due = self.scope != Scope::Step || fresh.iter().any(|fresh| fresh.mailbox == there.guid);
-            if is_due && let Some(row) = tx.any_mailbox(there.guid)? {
-                row.uid_next = row.uid_next.max(there.uid_next);
+        for theirs in &self.part.mailboxes {
+            let is_due = self.scope != Scope::Step || renumberings.iter().any(|entry| entry.mailbox == theirs.guid);
+            if is_due && let Some(row) = tx.any_mailbox(theirs.guid)? {
+                row.uid_next = row.uid_next.max(theirs.uid_next);
             }
         }
         self.counts.brought += brought;
         self.counts.rehomed += rehomed;
-        for Fresh {
+        for Renumbering {
             is_theirs,
             guid,
             mailbox,
             ..
-        } in fresh
+        } in renumberings
         {
             self.enter(tx, mailbox, guid, None)?;
             self.counts.brought_anew += u32::from(is_theirs);
@@ -405,37 +398,37 @@ impl Merge<'_> {
     }
 
     /// Where the mail of a mailbox goes: there; or, if it is not there any more, into the one that has its name, or a new one.
-    fn home(
+    fn destination(
         &self,
         tx: &mut Tx<'_>,
         mailbox: MailboxGuid,
-        homes: &mut BTreeMap<MailboxGuid, MailboxGuid>,
+        destinations: &mut BTreeMap<MailboxGuid, MailboxGuid>,
     ) -> Result<MailboxGuid, Halt> {
-        if let Some(home) = homes.get(&mailbox) {
-            return Ok(*home);
+        if let Some(destination) = destinations.get(&mailbox) {
+            return Ok(*destination);
         }
         let account = self.part.account;
-        let mut home = mailbox;
+        let mut destination = mailbox;
         if tx.any_mailbox(mailbox)?.is_none() {
             let inbox = tx.account(account)?.inbox;
-            let there = self.part.mailboxes.iter().find(|there| there.guid == mailbox);
-            home = match there {
+            let theirs = self.part.mailboxes.iter().find(|theirs| theirs.guid == mailbox);
+            destination = match theirs {
                 None => inbox,
-                Some(there) => match tx.load(&keys::mailbox_name(account, &there.name))? {
+                Some(theirs) => match tx.load(&keys::mailbox_name(account, &theirs.name))? {
                     Some(named) => named,
-                    None => successor(tx, account, there)?.unwrap_or(inbox),
+                    None => replacement(tx, account, theirs)?.unwrap_or(inbox),
                 },
             };
         }
-        homes.insert(mailbox, home);
-        Ok(home)
+        destinations.insert(mailbox, destination);
+        Ok(destination)
     }
 
     /// Puts a message into a mailbox, where it is in none.
     fn enter(&self, tx: &mut Tx<'_>, mailbox: MailboxGuid, guid: MessageGuid, uid: Option<Uid>) -> Result<(), Halt> {
         let account = self.part.account;
-        let theirs = self.wants.get(&guid).map(|(_, theirs)| *theirs);
-        let Some(left) = self.left.get(&guid).cloned() else {
+        let theirs = self.placements.get(&guid).map(|(_, theirs)| *theirs);
+        let Some(left) = self.detached.get(&guid).cloned() else {
             let Some(theirs) = theirs else { return Ok(()) };
             return self.enter_theirs(tx, mailbox, theirs, uid);
         };
@@ -443,7 +436,7 @@ impl Merge<'_> {
         let theirs = theirs.filter(|theirs| matches!(theirs.place, Place::In(..)));
         let flags = theirs.map_or_else(
             || left.flags.clone(),
-            |theirs| merged(&theirs.fork_flags, &left.flags, &theirs.row.flags),
+            |theirs| merge_flags(&theirs.fork_flags, &left.flags, &theirs.row.flags),
         );
         put(tx, account, mailbox, &MessageRow { flags, ..left }, uid)
     }
@@ -468,7 +461,7 @@ impl Merge<'_> {
     }
 
     /// Flags of a message that stays where it is: as the side has them that changed them.
-    fn change_flags(&self, tx: &mut Tx<'_>, theirs: &IslandMessage) -> Result<(), Halt> {
+    fn merge_flags_in_place(&self, tx: &mut Tx<'_>, theirs: &IslandMessage) -> Result<(), Halt> {
         let account = self.part.account;
         let (Place::In(mailbox, _), Place::In(..)) = (place(tx.view(), account, theirs.guid)?, theirs.place) else {
             return Ok(());
@@ -478,7 +471,7 @@ impl Merge<'_> {
         };
         let flags = match mutants::is_planted(Mutant::MergeKeepsTrunkFlags) {
             true => row.flags.clone(),
-            false => merged(&theirs.fork_flags, &row.flags, &theirs.row.flags),
+            false => merge_flags(&theirs.fork_flags, &row.flags, &theirs.row.flags),
         };
         let flags = keywords::merge(tx, account, mailbox, &flags)?;
         // Also where they come out as they were: somebody may have been told otherwise.
@@ -487,51 +480,56 @@ impl Merge<'_> {
 
     /// Mail that the trunk put into a mailbox after the island had left it: whoever was told of the mailbox there may have seen it vanish, or
     /// look for mail above what it was told.
-    fn renumber(&mut self, tx: &mut Tx<'_>, there: &IslandMailbox, fresh: &mut BTreeSet<Fresh>) -> Result<(), Halt> {
-        let Some(ours) = self.ours.get(&there.guid) else {
+    fn detach_new_mail(
+        &mut self,
+        tx: &mut Tx<'_>,
+        theirs: &IslandMailbox,
+        renumberings: &mut BTreeSet<Renumbering>,
+    ) -> Result<(), Halt> {
+        let Some(ours) = self.ours.get(&theirs.guid) else {
             return Ok(());
         };
-        if tx.any_mailbox(there.guid)?.is_none() {
+        if tx.any_mailbox(theirs.guid)?.is_none() {
             return Ok(());
         }
-        let from = there.fork.as_ref().map_or(Uid(1), |fork| fork.uid_next);
+        let from = theirs.fork.as_ref().map_or(Uid(1), |fork| fork.uid_next);
         let range = (
-            keys::message(there.guid, from),
-            keys::message(there.guid, ours.uid_next),
+            keys::message(theirs.guid, from),
+            keys::message(theirs.guid, ours.uid_next),
         );
         let new: Vec<MessageRow> = store::list(tx.view(), &range, usize::MAX)?;
         for message in new {
-            messages::leave(tx, self.part.account, there.guid, &message)?;
-            fresh.insert(Fresh {
+            messages::leave(tx, self.part.account, theirs.guid, &message)?;
+            renumberings.insert(Renumbering {
                 is_theirs: false,
                 uid: message.uid,
                 guid: message.guid,
-                mailbox: there.guid,
+                mailbox: theirs.guid,
             });
-            self.left.insert(message.guid, message);
+            self.detached.insert(message.guid, message);
         }
         Ok(())
     }
 
     /// Whatever changed on either side since the fork has changed now: nobody has a MODSEQ above that.
-    fn tell_changes(&self, tx: &mut Tx<'_>) -> Result<(), Halt> {
+    fn restamp_changes(&self, tx: &mut Tx<'_>) -> Result<(), Halt> {
         let account = self.part.account;
         // Numbers that the island's mail had, kept or not.
-        let mut given_up: BTreeMap<MailboxGuid, Vec<(Uid, MessageGuid)>> = BTreeMap::new();
+        let mut island_uids: BTreeMap<MailboxGuid, Vec<(Uid, MessageGuid)>> = BTreeMap::new();
         for message in &self.part.messages {
             if let Place::In(mailbox, uid) = message.place {
-                given_up.entry(mailbox).or_default().push((uid, message.guid));
+                island_uids.entry(mailbox).or_default().push((uid, message.guid));
             }
         }
-        for there in &self.part.mailboxes {
-            if tx.any_mailbox(there.guid)?.is_none() {
+        for theirs in &self.part.mailboxes {
+            if tx.any_mailbox(theirs.guid)?.is_none() {
                 continue;
             }
-            let now = tx.modseq(account, there.guid)?;
-            let since = there.fork.as_ref().map_or(ModSeq(0), |fork| fork.highest_modseq);
+            let now = tx.modseq(account, theirs.guid)?;
+            let since = theirs.fork.as_ref().map_or(ModSeq(0), |fork| fork.highest_modseq);
             let range = (
-                keys::change(there.guid, ModSeq(since.0.saturating_add(1)), Uid(0)),
-                keys::change(there.guid, now, Uid(0)),
+                keys::change(theirs.guid, ModSeq(since.0.saturating_add(1)), Uid(0)),
+                keys::change(theirs.guid, now, Uid(0)),
             );
             let mut old: Vec<(ModSeq, Uid, ChangeRow)> = Vec::new();
             if self.scope == Scope::Whole {
@@ -543,17 +541,17 @@ impl Merge<'_> {
             }
             for (modseq, uid, change) in old {
                 match change {
-                    ChangeRow::Live => touch(tx, account, there.guid, uid)?,
+                    ChangeRow::Live => touch(tx, account, theirs.guid, uid)?,
                     ChangeRow::Vanished(guid) => {
-                        tx.delete(keys::change(there.guid, modseq, uid));
-                        vanish(tx, there.guid, now, uid, guid)?;
+                        tx.delete(keys::change(theirs.guid, modseq, uid));
+                        vanish(tx, theirs.guid, now, uid, guid)?;
                     }
                 }
             }
-            let given_up = given_up.get(&there.guid).into_iter().flatten();
-            for (uid, guid) in there.vanished.iter().chain(given_up).copied() {
-                if !tx.exists(&keys::message(there.guid, uid))? {
-                    vanish(tx, there.guid, now, uid, guid)?;
+            let island_uids = island_uids.get(&theirs.guid).into_iter().flatten();
+            for (uid, guid) in theirs.vanished.iter().chain(island_uids).copied() {
+                if !tx.exists(&keys::message(theirs.guid, uid))? {
+                    vanish(tx, theirs.guid, now, uid, guid)?;
                 }
             }
         }
@@ -562,32 +560,33 @@ impl Merge<'_> {
 }
 
 /// What the merge does with a message that was in one place when the island left, and is in others now.
-fn want(fork: Place, ours: Place, theirs: Place) -> Want {
+fn resolve_placement(fork: Place, ours: Place, theirs: Place) -> Placement {
     match (ours, theirs) {
         // Only the trunk did something with it, or nobody.
-        _ if theirs == fork => Want::Ours,
+        _ if theirs == fork => Placement::Trunk,
         // Only the island did.
-        (_, Place::In(mailbox, uid)) if ours == fork => Want::Theirs(mailbox, uid),
-        (_, Place::Gone(_)) if ours == fork => Want::Gone,
+        (_, Place::In(mailbox, uid)) if ours == fork => Placement::Island(mailbox, uid),
+        (_, Place::Gone(_)) if ours == fork => Placement::Expunged,
         // Expunged on one side and moved to another mailbox on the other: it stays.
-        (Place::Gone(left), Place::In(mailbox, uid)) if left != mailbox => Want::Theirs(mailbox, uid),
-        (Place::In(mailbox, _), Place::Gone(left)) if left == mailbox => Want::Gone,
+        (Place::Gone(left), Place::In(mailbox, uid)) if left != mailbox => Placement::Island(mailbox, uid),
+        (Place::In(mailbox, _), Place::Gone(left)) if left == mailbox => Placement::Expunged,
         // The island comes later in merge order.
-        (Place::In(..), Place::In(mailbox, uid)) => Want::Theirs(mailbox, uid),
-        _ => Want::Ours,
+        (Place::In(..), Place::In(mailbox, uid)) => Placement::Island(mailbox, uid),
+        _ => Placement::Trunk,
     }
 }
 
 /// Each flag as the side has it that changed it; where both did, they did the same.
-fn merged(fork: &Flags, ours: &Flags, theirs: &Flags) -> Flags {
+fn merge_flags(fork: &Flags, ours: &Flags, theirs: &Flags) -> Flags {
     let changed = ours.system ^ fork.system;
     let mut flags = Flags::system((ours.system & changed) | (theirs.system & !changed));
     for keyword in ours.keywords.union(&theirs.keywords) {
-        let (here, there) = (ours.keywords.contains(keyword), theirs.keywords.contains(keyword));
-        let is_set = if here == fork.keywords.contains(keyword) {
-            there
+        let in_ours = ours.keywords.contains(keyword);
+        let in_theirs = theirs.keywords.contains(keyword);
+        let is_set = if in_ours == fork.keywords.contains(keyword) {
+            in_theirs
         } else {
-            here
+            in_ours
         };
         if is_set {
             flags.keywords.insert(keyword.clone());
@@ -627,8 +626,8 @@ fn retain(tx: &mut Tx<'_>, part: &IslandAccount, theirs: &IslandMessage) -> Resu
         return Ok(());
     };
     threads::refer_merged(tx, part.account, theirs, part.island.replica)?;
-    let there = part.mailboxes.iter().find(|there| there.guid == mailbox);
-    let uid_validity = there.map_or(UidValidity(0), |there| there.uid_validity);
+    let source = part.mailboxes.iter().find(|source| source.guid == mailbox);
+    let uid_validity = source.map_or(UidValidity(0), |source| source.uid_validity);
     retain_row(tx, part.account, mailbox, uid_validity, theirs.row.clone())
 }
 
@@ -647,10 +646,7 @@ fn retain_row(
         modseq,
     };
     tx.put(keys::guid(account, guid), &gone)?;
-    tx.doom(
-        tx.time.saturating_add(millis(DELIVERY_MEMORY)),
-        Doomed::Guid(account, guid),
-    )?;
+    tx.prune_after(DELIVERY_MEMORY, Prunable::Guid(account, guid))?;
     let retained = RetainedRow {
         account,
         mailbox,
@@ -658,10 +654,7 @@ fn retain_row(
         message,
     };
     tx.put(keys::retained(account, guid), &retained)?;
-    tx.doom(
-        tx.time.saturating_add(millis(RETENTION)),
-        Doomed::Retained(account, guid),
-    )?;
+    tx.prune_after(RETENTION, Prunable::Retained(account, guid))?;
     Ok(())
 }
 
@@ -693,7 +686,6 @@ pub(super) fn vanish(
     message: MessageGuid,
 ) -> Result<(), Halt> {
     tx.put(keys::change(mailbox, modseq, uid), &ChangeRow::Vanished(message))?;
-    let due = tx.time.saturating_add(millis(DELIVERY_MEMORY));
-    tx.doom(due, Doomed::Vanished(mailbox, modseq, uid))?;
+    tx.prune_after(DELIVERY_MEMORY, Prunable::Vanished(mailbox, modseq, uid))?;
     Ok(())
 }

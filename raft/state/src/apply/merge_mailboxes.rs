@@ -5,21 +5,21 @@ use core_types::{AccountId, MailboxGuid, MailboxName, ModSeq, Uid};
 
 use crate::apply::merge_steps::Scope;
 use crate::apply::tx::{Halt, Tx};
-use crate::apply::{mailboxes, millis, recovery};
+use crate::apply::{mailboxes, recovery};
 use crate::island::IslandMailbox;
-use crate::rows::{DeletedMailboxRow, Doomed, MailboxRow};
+use crate::rows::{DeletedMailboxRow, MailboxRow, Prunable};
 use crate::{keys, manifest, store};
 
 /// The row of a mailbox that the island made, without messages.
-fn row(account: AccountId, there: &IslandMailbox) -> MailboxRow {
+fn empty_row(account: AccountId, theirs: &IslandMailbox) -> MailboxRow {
     MailboxRow {
-        guid: there.guid,
+        guid: theirs.guid,
         account,
-        name: there.name.clone(),
-        special_use: there.special_use,
-        uid_validity: there.uid_validity,
-        uid_next: there.uid_next,
-        highest_modseq: there.highest_modseq,
+        name: theirs.name.clone(),
+        special_use: theirs.special_use,
+        uid_validity: theirs.uid_validity,
+        uid_next: theirs.uid_next,
+        highest_modseq: theirs.highest_modseq,
         message_count: 0,
         unseen_count: 0,
         deleted_count: 0,
@@ -31,31 +31,33 @@ fn row(account: AccountId, there: &IslandMailbox) -> MailboxRow {
 }
 
 /// Brings a mailbox as the island made it. There may be more of them then than one may make.
-pub(super) fn make(tx: &mut Tx<'_>, account: AccountId, there: &IslandMailbox, scope: Scope) -> Result<(), Halt> {
+pub(super) fn create_mailbox(
+    tx: &mut Tx<'_>,
+    account: AccountId,
+    theirs: &IslandMailbox,
+    scope: Scope,
+) -> Result<(), Halt> {
     tx.account(account)?.mailbox_count += 1;
-    tx.put(keys::mailbox_name(account, &there.name), &there.guid)?;
-    let mut made = row(account, there);
+    tx.put(keys::mailbox_name(account, &theirs.name), &theirs.guid)?;
+    let mut created = empty_row(account, theirs);
     // After a recovery: others that were lost may have given more numbers in it than this one knows.
-    recovery::raise_unknown(tx, &mut made)?;
-    if scope == Scope::Step && made.uid_next == there.uid_next {
-        made.uid_next = Uid(1);
+    recovery::raise_unknown(tx, &mut created)?;
+    if scope == Scope::Step && created.uid_next == theirs.uid_next {
+        created.uid_next = Uid(1);
     }
-    tx.add_mailbox(made);
-    tx.manifest(manifest::mailbox(account, there.guid, &there.name));
+    tx.add_mailbox(created);
+    tx.manifest(manifest::mailbox(account, theirs.guid, &theirs.name));
     Ok(())
 }
 
 /// Remembers a mailbox that the island made and that is not here: its numbers were given.
-pub(super) fn bury(tx: &mut Tx<'_>, account: AccountId, there: &IslandMailbox) -> Result<(), Halt> {
-    tx.doom(
-        tx.time.saturating_add(millis(DELIVERY_MEMORY.max(RETENTION))),
-        Doomed::Mailbox(there.guid),
-    )?;
+pub(super) fn write_tombstone(tx: &mut Tx<'_>, account: AccountId, theirs: &IslandMailbox) -> Result<(), Halt> {
+    tx.prune_after(DELIVERY_MEMORY.max(RETENTION), Prunable::Mailbox(theirs.guid))?;
     let tombstone = DeletedMailboxRow {
-        mailbox: row(account, there),
+        mailbox: empty_row(account, theirs),
         deleted: tx.time,
     };
-    tx.put(keys::deleted_mailbox(there.guid), &tombstone)?;
+    tx.put(keys::deleted_mailbox(theirs.guid), &tombstone)?;
     Ok(())
 }
 
@@ -80,12 +82,12 @@ pub(super) fn free_name(tx: &Tx<'_>, account: AccountId, wanted: &[&MailboxName]
 }
 
 /// The mailbox that takes the place of one that was deleted here; `None` where there may be no more of them.
-pub(super) fn successor(
+pub(super) fn replacement(
     tx: &mut Tx<'_>,
     account: AccountId,
-    there: &IslandMailbox,
+    theirs: &IslandMailbox,
 ) -> Result<Option<MailboxGuid>, Halt> {
-    let mut guid = there.guid;
+    let mut guid = theirs.guid;
     loop {
         let mut hasher = blake3::Hasher::new();
         hasher.update(b"everpost mailbox in place of a deleted one 1");
@@ -98,7 +100,7 @@ pub(super) fn successor(
             break;
         }
     }
-    match mailboxes::create_one(tx, account, &there.name, guid, there.special_use) {
+    match mailboxes::create_one(tx, account, &theirs.name, guid, theirs.special_use) {
         Ok(()) => Ok(Some(guid)),
         Err(Halt::Refused(_)) => Ok(None),
         Err(failed) => Err(failed),

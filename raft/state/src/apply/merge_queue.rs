@@ -14,7 +14,7 @@ use crate::apply::{blobs, millis, queue};
 use crate::island::{IslandEntry, IslandId, QueuePart};
 use crate::keys::{self, Space};
 use crate::outcome::{Outcome, Refusal};
-use crate::rows::{Doomed, QueueEntry, QueuedRecipient};
+use crate::rows::{Prunable, QueueEntry, QueuedRecipient};
 use crate::{lanes, store};
 
 /// Why an entry is held of which nobody remembers whether it was here.
@@ -50,10 +50,7 @@ pub(crate) fn apply(tx: &mut Tx<'_>, island: IslandId, part: &QueuePart) -> Resu
     }
     if part.last.is_none() {
         tx.put(merged, &part.revision)?;
-        tx.doom(
-            tx.time.saturating_add(millis(DELIVERY_MEMORY)),
-            Doomed::MergedQueue(island),
-        )?;
+        tx.prune_after(DELIVERY_MEMORY, Prunable::MergedQueue(island))?;
     }
     let time = part.time;
     for theirs in &part.entries {
@@ -61,31 +58,31 @@ pub(crate) fn apply(tx: &mut Tx<'_>, island: IslandId, part: &QueuePart) -> Resu
             (None, _) if tx.exists(&keys::queue_gone(theirs.id))? => {}
             // Others may hold a copy of it, and are not to bring it any more.
             (None, None) => queue::bury(tx, theirs.id)?,
-            (None, Some(entry)) if is_whole(theirs.id, entry) => bring(tx, island, time, entry)?,
+            (None, Some(entry)) if is_valid(theirs.id, entry) => add_entry(tx, island, time, entry)?,
             (None, Some(_)) => return refuse(Refusal::Invalid("an entry for nobody, or under another id".to_owned())),
             (Some(ours), None) => queue::remove(tx, &ours)?,
-            (Some(ours), Some(_)) => settle(tx, island, time, (&ours, theirs))?,
+            (Some(ours), Some(_)) => merge_entry(tx, island, time, (&ours, theirs))?,
         }
     }
     Ok(Outcome::Done)
 }
 
-fn is_whole(id: QueueId, entry: &QueueEntry) -> bool {
+fn is_valid(id: QueueId, entry: &QueueEntry) -> bool {
     entry.id == id && entry.recipients.iter().any(QueuedRecipient::is_waiting)
 }
 
 /// Takes in an entry that came to the island.
-fn bring(tx: &mut Tx<'_>, island: IslandId, time: UnixMillis, theirs: &QueueEntry) -> Result<(), Halt> {
+fn add_entry(tx: &mut Tx<'_>, island: IslandId, time: UnixMillis, theirs: &QueueEntry) -> Result<(), Halt> {
     blobs::refer(tx, theirs.blob, &[island.replica], &[])?;
-    let came = theirs.expires.0.saturating_sub(millis(QUEUE_EXPIRY));
+    let queued_at = theirs.expires.0.saturating_sub(millis(QUEUE_EXPIRY));
     // The trunk may have had it, and forgotten that.
-    let is_too_old = tx.time.0.saturating_sub(came) >= millis(SPOOL_AGE_MAX);
+    let is_too_old = tx.time.0.saturating_sub(queued_at) >= millis(SPOOL_AGE_MAX);
     let held = theirs.held.clone().or_else(|| is_too_old.then(|| TOO_OLD.to_owned()));
     let pause_max = queue::pause_max(&theirs.destination);
     let entry = QueueEntry {
         expires: queue::in_group_time(tx, time, theirs.expires, QUEUE_EXPIRY),
         next_attempt: queue::in_group_time(tx, time, theirs.next_attempt, pause_max),
-        attempt: attempt(tx, theirs),
+        attempt: renewed_attempt(tx, theirs),
         held,
         ..theirs.clone()
     };
@@ -94,33 +91,34 @@ fn bring(tx: &mut Tx<'_>, island: IslandId, time: UnixMillis, theirs: &QueueEntr
 
 /// An attempt that was under way there may be so still: its node tells the group now. It has its whole time once more, whatever the
 /// clocks were on the two sides.
-fn attempt(tx: &Tx<'_>, theirs: &QueueEntry) -> Option<(NodeId, UnixMillis)> {
+fn renewed_attempt(tx: &Tx<'_>, theirs: &QueueEntry) -> Option<(NodeId, UnixMillis)> {
     let longest = millis(queue::attempt_max(&theirs.destination));
     theirs.attempt.map(|(node, _)| (node, tx.time.saturating_add(longest)))
 }
 
 /// Puts together what both sides made of an entry.
-fn settle(
+fn merge_entry(
     tx: &mut Tx<'_>,
     island: IslandId,
     time: UnixMillis,
-    (ours, there): (&QueueEntry, &IslandEntry),
+    (ours, submitted): (&QueueEntry, &IslandEntry),
 ) -> Result<(), Halt> {
-    let Some(theirs) = &there.entry else { return Ok(()) };
+    let Some(theirs) = &submitted.entry else { return Ok(()) };
     let mut new = QueueEntry {
         attempts: ours.attempts.max(theirs.attempts),
         delay_told: ours.delay_told || theirs.delay_told,
-        held: if there.is_control { &theirs.held } else { &ours.held }.clone(),
+        held: if submitted.is_control { &theirs.held } else { &ours.held }.clone(),
         ..ours.clone()
     };
     // Of another node's attempt an island knows only the beginning: where the trunk has counted it, the trunk knows better.
-    let is_hearsay = theirs.attempt.is_some_and(|(node, _)| node != island.replica) && theirs.attempts <= ours.attempts;
+    let is_outdated_attempt =
+        theirs.attempt.is_some_and(|(node, _)| node != island.replica) && theirs.attempts <= ours.attempts;
     if ours.attempt.is_some_and(|(node, _)| node == island.replica) {
         // It was under way when that node left: nobody knows better what became of it.
-        new.attempt = attempt(tx, theirs);
+        new.attempt = renewed_attempt(tx, theirs);
         new.next_attempt = queue::in_group_time(tx, time, theirs.next_attempt, queue::pause_max(&ours.destination));
-    } else if !is_hearsay && ours.attempt.is_none_or(|(_, until)| until <= tx.time) {
-        new.attempt = attempt(tx, theirs);
+    } else if !is_outdated_attempt && ours.attempt.is_none_or(|(_, until)| until <= tx.time) {
+        new.attempt = renewed_attempt(tx, theirs);
     }
     for (recipient, theirs) in new.recipients.iter_mut().zip(&theirs.recipients) {
         if recipient.is_waiting() && !theirs.is_waiting() && recipient.address == theirs.address {

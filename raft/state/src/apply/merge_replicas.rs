@@ -11,7 +11,7 @@ use crate::apply::tx::{Halt, Tx};
 use crate::island::{IslandAccount, ReplicaOrigin};
 use crate::keys::{self, Space};
 use crate::recovery::subscriptions;
-use crate::rows::{Doomed, ForkAccountRow};
+use crate::rows::{ForkAccountRow, Prunable};
 use crate::store;
 
 /// Records each account's subscriptions in the recovered replica's `applied` state, and after the tail of its log.
@@ -23,7 +23,8 @@ pub(super) fn record_subscriptions(
 ) -> Result<(), Halt> {
     for key in store::keys(logged, &Space::Account.range(&[]), usize::MAX)? {
         let account = AccountId(store::part(&key, 1)?);
-        let (before, after) = (subscriptions(applied, account)?, subscriptions(logged, account)?);
+        let before = subscriptions(applied, account)?;
+        let after = subscriptions(logged, account)?;
         let row = ForkAccountRow {
             logged: (after != before).then_some(after),
             subscriptions: before,
@@ -71,7 +72,8 @@ fn advance_subscriptions(row: &mut ForkAccountRow, origin: &ReplicaOrigin) -> Ve
     let changed = base.symmetric_difference(&origin.subscriptions);
     let changes = changed.map(|name| (name.clone(), !base.contains(name))).collect();
     row.subscriptions.clone_from(&origin.subscriptions);
-    (row.logged, row.merged_index) = (None, origin.progress.applied);
+    row.logged = None;
+    row.merged_index = origin.progress.applied;
     changes
 }
 
@@ -79,7 +81,7 @@ fn save(tx: &mut Tx<'_>, account: AccountId, ended: Incarnation, row: &ForkAccou
     let key = keys::fork_account(account, ended);
     if !tx.exists(&key)? {
         let due = tx.time.max(tx.claimed_time).saturating_add(millis(DELIVERY_MEMORY));
-        tx.doom(due, Doomed::ForkAccount(account, ended))?;
+        tx.prune_at(due, Prunable::ForkAccount(account, ended))?;
     }
     Ok(tx.put(key, row)?)
 }

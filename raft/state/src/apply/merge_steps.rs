@@ -5,11 +5,11 @@ use core_types::{AccountId, MailboxGuid};
 use serde_bytes::ByteBuf;
 
 use crate::apply::tx::{Halt, Tx, refuse};
-use crate::apply::{merge, messages, millis};
+use crate::apply::{merge, messages};
 use crate::island::{self, Cursor, IslandAccount, MergeStep, StagedPart};
 use crate::keys;
 use crate::outcome::{MergeCounts, Outcome, Refusal};
-use crate::rows::{ChangeRow, Doomed, MessageRow};
+use crate::rows::{ChangeRow, MessageRow, Prunable};
 
 /// How much of an account's merge one op does.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -108,8 +108,7 @@ fn merge_part(tx: &mut Tx<'_>, staged: &StagedPart) -> Result<Outcome, Halt> {
     let part = IslandAccount::decode(&encoded).map_err(|error| Refusal::Invalid(error.to_string()))?;
     tx.put(keys::merged(&island.of_steps(), account), &staged.cursor)?;
     if staged.after.is_none() {
-        let due = tx.time.saturating_add(millis(DELIVERY_MEMORY));
-        tx.doom(due, Doomed::Merged(island.of_steps(), account))?;
+        tx.prune_after(DELIVERY_MEMORY, Prunable::Merged(island.of_steps(), account))?;
     }
     let scope = if staged.cursor.is_last() {
         Scope::LastStep

@@ -16,7 +16,7 @@ use crate::manifest;
 use crate::outcome::Refusal;
 use crate::ranges::NewRange;
 use crate::rows::encoded::{EncodedMessage, encode_flags, encode_message};
-use crate::rows::{ChangeRow, Doomed, GuidRow, MailboxRow, MessageRow};
+use crate::rows::{ChangeRow, GuidRow, MailboxRow, MessageRow, Prunable};
 
 /// What of a message does not depend on the mailbox.
 pub(crate) struct Entering<'a> {
@@ -150,7 +150,7 @@ pub(crate) fn leave(
         &ChangeRow::Vanished(message.guid),
     )?;
     let due = tx.time.saturating_add(millis(DELIVERY_MEMORY));
-    tx.doom(due, Doomed::Vanished(mailbox, modseq, message.uid))?;
+    tx.prune_at(due, Prunable::Vanished(mailbox, modseq, message.uid))?;
     Ok(())
 }
 

@@ -8,7 +8,7 @@ use crate::apply::{blobs, idempotency, millis, records, retention, schedule};
 use crate::keys::{self, Space};
 use crate::outcome::Outcome;
 use crate::retention::Policy;
-use crate::rows::{Doomed, GuidRow, MessageRow, RetainedRow};
+use crate::rows::{GuidRow, MessageRow, Prunable, RetainedRow};
 use crate::store;
 
 pub(crate) fn apply(tx: &mut Tx<'_>, limit: u32) -> Result<Outcome, Halt> {
@@ -20,15 +20,15 @@ pub(super) fn apply_keeping(tx: &mut Tx<'_>, limit: u32, policy: Option<&Policy>
     let limit = limit as usize;
     let due = due_range(tx.time);
     let mut rows = 0;
-    let (mut doomed, mut count) = (Vec::new(), 0);
+    let (mut prunable, mut count) = (Vec::new(), 0);
     if limit > 0 {
         schedule::scan(tx.view(), &due, &mut |key, (_, list)| {
             count += list.len();
-            doomed.push((key.to_vec(), list));
+            prunable.push((key.to_vec(), list));
             Ok(count < limit)
         })?;
     }
-    for (key, list) in doomed {
+    for (key, list) in prunable {
         if rows >= limit {
             break;
         }
@@ -36,7 +36,7 @@ pub(super) fn apply_keeping(tx: &mut Tx<'_>, limit: u32, policy: Option<&Policy>
         for row in list {
             let is_done = match policy {
                 Some(policy) if retention::is_kept(tx, policy, row)? => {
-                    tx.doom(tx.time.saturating_add(millis(RETENTION)), row)?;
+                    tx.prune_at(tx.time.saturating_add(millis(RETENTION)), row)?;
                     true
                 }
                 _ => let_go(tx, row, limit, &mut rows)?,
@@ -57,9 +57,9 @@ pub(super) fn apply_keeping(tx: &mut Tx<'_>, limit: u32, policy: Option<&Policy>
 }
 
 /// Lets go of one thing, or of a part of it; `rows` counts what went beside it. Whether nothing of it is left.
-fn let_go(tx: &mut Tx<'_>, doomed: Doomed, limit: usize, rows: &mut usize) -> Result<bool, Halt> {
-    match doomed {
-        Doomed::Retained(account, message) => {
+fn let_go(tx: &mut Tx<'_>, prunable: Prunable, limit: usize, rows: &mut usize) -> Result<bool, Halt> {
+    match prunable {
+        Prunable::Retained(account, message) => {
             let key = keys::retained(account, message);
             let retained: Option<RetainedRow> = tx.load(&key)?;
             if let Some(retained) = retained {
@@ -68,27 +68,27 @@ fn let_go(tx: &mut Tx<'_>, doomed: Doomed, limit: usize, rows: &mut usize) -> Re
             }
         }
         // Not when a merge brought the message back meanwhile.
-        Doomed::Guid(account, message) => {
+        Prunable::Guid(account, message) => {
             let key = keys::guid(account, message);
             if matches!(tx.load(&key)?, Some(GuidRow::Gone { .. })) {
                 tx.delete(key);
             }
         }
-        Doomed::Vanished(mailbox, modseq, uid) => {
+        Prunable::Vanished(mailbox, modseq, uid) => {
             tx.delete(keys::change(mailbox, modseq, uid));
             if let Some(row) = tx.any_mailbox(mailbox)? {
                 row.forgotten_modseq = row.forgotten_modseq.max(modseq);
             }
         }
-        Doomed::Mailbox(mailbox) => return let_mailbox_go(tx, mailbox, limit, rows),
-        Doomed::QueueGone(entry) => tx.delete(keys::queue_gone(entry)),
-        Doomed::Merged(island, account) => tx.delete(keys::merged(&island, account)),
-        Doomed::MergedQueue(island) => tx.delete(keys::merged_queue(&island)),
-        Doomed::Staged(island, account, piece) => tx.delete(keys::staged(&island, account, piece)),
-        Doomed::RecordTombstone(account, counter) => records::prune_tombstone(tx, account, counter)?,
-        Doomed::ForkFlags(account, message, ended) => tx.delete(keys::fork_flags(account, message, ended)),
-        Doomed::ForkAccount(account, ended) => tx.delete(keys::fork_account(account, ended)),
-        Doomed::Records(account) => return records::prune_all(tx, account, limit, rows),
+        Prunable::Mailbox(mailbox) => return let_mailbox_go(tx, mailbox, limit, rows),
+        Prunable::QueueGone(entry) => tx.delete(keys::queue_gone(entry)),
+        Prunable::Merged(island, account) => tx.delete(keys::merged(&island, account)),
+        Prunable::MergedQueue(island) => tx.delete(keys::merged_queue(&island)),
+        Prunable::Staged(island, account, piece) => tx.delete(keys::staged(&island, account, piece)),
+        Prunable::RecordTombstone(account, counter) => records::prune_tombstone(tx, account, counter)?,
+        Prunable::ForkFlags(account, message, ended) => tx.delete(keys::fork_flags(account, message, ended)),
+        Prunable::ForkAccount(account, ended) => tx.delete(keys::fork_account(account, ended)),
+        Prunable::Records(account) => return records::prune_all(tx, account, limit, rows),
     }
     Ok(true)
 }

@@ -19,7 +19,7 @@ use crate::apply::{ApplyError, blobs, millis};
 use crate::command::QueueAction;
 use crate::keys;
 use crate::outcome::{Effect, Outcome, Refusal};
-use crate::rows::{Destination, Doomed, QueueEntry, QueuedRecipient, RecipientState};
+use crate::rows::{Destination, Prunable, QueueEntry, QueuedRecipient, RecipientState};
 use crate::store::ReadError;
 
 /// Why an entry is held that an administrator holds.
@@ -325,5 +325,5 @@ pub(crate) fn remove(tx: &mut Tx<'_>, old: &QueueEntry) -> Result<(), Halt> {
 pub(crate) fn bury(tx: &mut Tx<'_>, id: QueueId) -> Result<(), Halt> {
     tx.put(keys::queue_gone(id), &())?;
     let due = tx.time.saturating_add(millis(DELIVERY_MEMORY));
-    Ok(tx.doom(due, Doomed::QueueGone(id))?)
+    Ok(tx.prune_at(due, Prunable::QueueGone(id))?)
 }

@@ -12,7 +12,7 @@ use crate::apply::{blobs, millis};
 use crate::keys::{self, Space};
 use crate::outcome::{Outcome, Refusal};
 use crate::records::{self, MergePolicy, RecordBatch, RecordChange, RecordKey, Value, Version};
-use crate::rows::{Doomed, RecordHeadRow, RecordRow};
+use crate::rows::{Prunable, RecordHeadRow, RecordRow};
 use crate::{lanes, relocation};
 
 /// How long the expiry of a tombstone is put off while its account moves.
@@ -136,7 +136,7 @@ impl Writer {
             // An account move copies recent expiries by this period.
             None => {
                 let due = tx.time.saturating_add(millis(DELIVERY_MEMORY));
-                tx.doom(due, Doomed::RecordTombstone(self.account, version.counter))?;
+                tx.prune_at(due, Prunable::RecordTombstone(self.account, version.counter))?;
             }
         }
         let (origin, op) = source.unwrap_or((version, tx.op_id));
@@ -187,7 +187,7 @@ pub(super) fn end_epoch(tx: &mut Tx<'_>, account: AccountId) -> Result<(), Halt>
 /// Retains the records of a removed account for as long as its mail.
 pub(super) fn retain(tx: &mut Tx<'_>, account: AccountId) -> Result<(), Halt> {
     if tx.exists(&head_key(account))? {
-        tx.doom(tx.time.saturating_add(millis(RETENTION)), Doomed::Records(account))?;
+        tx.prune_at(tx.time.saturating_add(millis(RETENTION)), Prunable::Records(account))?;
     }
     Ok(())
 }
@@ -198,7 +198,7 @@ pub(super) fn prune_tombstone(tx: &mut Tx<'_>, account: AccountId, counter: u64)
         // A move copies rows, index and summary one after the other, so none may change meanwhile.
         Some(Refusal::Held(_)) => {
             let due = tx.time.saturating_add(millis(MOVE_DELAY));
-            return Ok(tx.doom(due, Doomed::RecordTombstone(account, counter))?);
+            return Ok(tx.prune_at(due, Prunable::RecordTombstone(account, counter))?);
         }
         Some(_) => return Ok(()),
         None => {}

@@ -21,7 +21,7 @@ use crate::island::{ForkMailbox, NoteRow};
 use crate::keys::{self, Space};
 use crate::ranges::Resolved;
 use crate::rows::{
-    AccountRow, ClusterRow, DeletedMailboxRow, Doomed, GroupRow, MailboxRow, MessageRow, RecoveredGroupRow,
+    AccountRow, ClusterRow, DeletedMailboxRow, GroupRow, MailboxRow, MessageRow, Prunable, RecoveredGroupRow,
     RecoveredRow, RecoveryRow, ReplicaRow,
 };
 use crate::{digest, directory, group, lanes, store};
@@ -115,10 +115,10 @@ fn change(
         MachineKind::Directory => directory(tx, begun, row),
         // The same for every replica, and further than a mirror that has taken over meanwhile.
         MachineKind::Mailbox if cause == RecoveryCause::Rollback => {
-            let times = slots.iter().map(|(slot, _)| u32::from(slot.0) + 1).max();
-            mailboxes(tx, times.unwrap_or(SLOTLESS), row.time, row)
+            let jump_multiplier = slots.iter().map(|(slot, _)| u32::from(slot.0) + 1).max();
+            mailboxes(tx, jump_multiplier.unwrap_or(SLOTLESS), row.time, row)
         }
-        MachineKind::Mailbox => mailboxes(tx, times(&slots, row.by), UnixMillis(0), row),
+        MachineKind::Mailbox => mailboxes(tx, jump_multiplier(&slots, row.by), UnixMillis(0), row),
     }
 }
 
@@ -170,7 +170,7 @@ pub(crate) fn note_group(
     Ok(())
 }
 
-fn mailboxes(tx: &mut Tx<'_>, times: u32, clock: UnixMillis, recovery: &RecoveryRow) -> Result<(), Halt> {
+fn mailboxes(tx: &mut Tx<'_>, jump_multiplier: u32, clock: UnixMillis, recovery: &RecoveryRow) -> Result<(), Halt> {
     relocation::release_all(tx)?;
     let notes = take_notes(tx, recovery)?;
     let accounts = store::keys(tx.view(), &Space::Account.range(&[]), usize::MAX)?;
@@ -181,7 +181,7 @@ fn mailboxes(tx: &mut Tx<'_>, times: u32, clock: UnixMillis, recovery: &Recovery
         let last = row
             .uid_validity_last
             .0
-            .saturating_add(UID_VALIDITIES.saturating_mul(times));
+            .saturating_add(UID_VALIDITIES.saturating_mul(jump_multiplier));
         row.uid_validity_last = UidValidity(last);
     }
     for row in store::list::<MailboxRow>(tx.view(), &Space::Mailbox.range(&[]), usize::MAX)? {
@@ -189,7 +189,7 @@ fn mailboxes(tx: &mut Tx<'_>, times: u32, clock: UnixMillis, recovery: &Recovery
             Some(note) => note.fork.clone(),
             None => Some(fork_of(&row)),
         };
-        raise(tx.mailbox(row.account, row.guid)?, times);
+        raise(tx.mailbox(row.account, row.guid)?, jump_multiplier);
         raise_by_clock(tx.mailbox(row.account, row.guid)?, clock);
         // What is left of an account that has gone to another group is nobody's.
         if notes.contains_key(&row.guid) && tx.exists(&keys::account(row.account))? {
@@ -236,14 +236,14 @@ fn take_notes(tx: &mut Tx<'_>, recovery: &RecoveryRow) -> Result<BTreeMap<Mailbo
     }
     if let Some(island) = recovery.island {
         tx.put(keys::merged_queue(&island), &u64::MAX)?;
-        tx.doom(due, Doomed::MergedQueue(island))?;
+        tx.prune_at(due, Prunable::MergedQueue(island))?;
     }
     for key in store::keys(tx.view(), &Space::IslandAccount.range(&[]), usize::MAX)? {
         let account = AccountId(store::part(&key, 1)?);
         tx.delete(key);
         if let Some(island) = recovery.island {
             tx.put(keys::merged(&island, account), &u64::MAX)?;
-            tx.doom(due, Doomed::Merged(island, account))?;
+            tx.prune_at(due, Prunable::Merged(island, account))?;
         }
     }
     Ok(notes)
@@ -261,22 +261,22 @@ fn fork_of(row: &MailboxRow) -> ForkMailbox {
 pub(crate) fn raise_unknown(tx: &Tx<'_>, row: &mut MailboxRow) -> Result<(), Halt> {
     let reader = group::Reader::new(tx.view());
     if let Some((_, last)) = reader.recoveries()?.last() {
-        raise(row, times(&reader.slots()?, last.by));
+        raise(row, jump_multiplier(&reader.slots()?, last.by));
     }
     Ok(())
 }
 
 /// How many times the distance a node jumps.
-fn times(slots: &[(Slot, NodeId)], by: NodeId) -> u32 {
+fn jump_multiplier(slots: &[(Slot, NodeId)], by: NodeId) -> u32 {
     let slot = slots.iter().find(|(_, replica)| *replica == by);
     slot.map_or(SLOTLESS, |(slot, _)| u32::from(slot.0))
 }
 
-fn raise(row: &mut MailboxRow, times: u32) {
-    let above = Uid(row.uid_next.0.saturating_add(UIDS.saturating_mul(times)));
+fn raise(row: &mut MailboxRow, jump_multiplier: u32) {
+    let above = Uid(row.uid_next.0.saturating_add(UIDS.saturating_mul(jump_multiplier)));
     row.uid_next = lanes::next_block(above).unwrap_or(above);
     let highest_modseq = row.highest_modseq.0;
-    row.highest_modseq = ModSeq(highest_modseq.saturating_add(MOD_SEQS.saturating_mul(times.into())));
+    row.highest_modseq = ModSeq(highest_modseq.saturating_add(MOD_SEQS.saturating_mul(jump_multiplier.into())));
     // Of what vanished elsewhere nothing is known: whoever asks for changes compares everything once.
     row.forgotten_modseq = row.highest_modseq;
 }

@@ -19,7 +19,7 @@ use crate::keys::{self, Space};
 use crate::outcome::{Outcome, Refusal};
 use crate::relocation::{self, Brought, Step, blob_of, message_of};
 use crate::rows::{
-    AccountRow, ArrivingRow, Destination, Doomed, LeavingRow, MailboxRow, QueueEntry, QueuedRecipient, RecipientState,
+    AccountRow, ArrivingRow, Destination, LeavingRow, MailboxRow, Prunable, QueueEntry, QueuedRecipient, RecipientState,
 };
 use crate::{lanes, manifest, store};
 
@@ -322,7 +322,7 @@ impl Standing {
         if *span == relocation::memories_span() {
             let is_memory = rows
                 .iter()
-                .all(|(key, value)| store::decode::<Doomed>(key, value).is_ok());
+                .all(|(key, value)| store::decode::<Prunable>(key, value).is_ok());
             return match is_memory {
                 true => Ok(Self {
                     is_memory: true,

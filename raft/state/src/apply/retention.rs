@@ -8,7 +8,7 @@ use crate::apply::tx::{Halt, Tx, refuse};
 use crate::apply::{account, blobs, mailboxes, millis, prune, records};
 use crate::outcome::{Outcome, Refusal};
 use crate::retention::{self, Location, Policy, Retention};
-use crate::rows::{AccountRow, DeletedMailboxRow, Doomed, GuidRow, MessageRow, RetainedRow};
+use crate::rows::{AccountRow, DeletedMailboxRow, GuidRow, MessageRow, Prunable, RetainedRow};
 use crate::{digest, keys, relocation};
 
 pub(crate) fn apply(tx: &mut Tx<'_>, op: &Retention) -> Result<Outcome, Halt> {
@@ -50,21 +50,21 @@ pub(crate) fn apply(tx: &mut Tx<'_>, op: &Retention) -> Result<Outcome, Halt> {
 }
 
 /// Whether a policy keeps something that is due.
-pub(super) fn is_kept(tx: &Tx<'_>, policy: &Policy, doomed: Doomed) -> Result<bool, Halt> {
+pub(super) fn is_kept(tx: &Tx<'_>, policy: &Policy, prunable: Prunable) -> Result<bool, Halt> {
     let keeps = |account: AccountId, deleted: UnixMillis| {
         deleted.saturating_add(policy.keep_millis) > tx.time || policy.held.contains(&account)
     };
-    Ok(match doomed {
+    Ok(match prunable {
         // While the GUID is remembered, no second message with it can overwrite the retained row.
-        Doomed::Retained(account, message) | Doomed::Guid(account, message) => {
+        Prunable::Retained(account, message) | Prunable::Guid(account, message) => {
             let row: Option<RetainedRow> = tx.load(&keys::retained(account, message))?;
             row.is_some_and(|row| keeps(account, row.expunged))
         }
-        Doomed::Mailbox(mailbox) => {
+        Prunable::Mailbox(mailbox) => {
             let row: Option<DeletedMailboxRow> = tx.load(&keys::deleted_mailbox(mailbox))?;
             row.is_some_and(|row| keeps(row.mailbox.account, row.deleted))
         }
-        Doomed::Records(account) => policy.removed.contains(&account),
+        Prunable::Records(account) => policy.removed.contains(&account),
         _ => false,
     })
 }
@@ -141,7 +141,7 @@ fn leave_deleted_mailbox(
     if matches!(tx.load(&guid)?, Some(GuidRow::Live { mailbox: place, .. }) if place == mailbox) {
         tx.put(guid, &gone)?;
         let due = tx.time.saturating_add(millis(DELIVERY_MEMORY));
-        tx.doom(due, Doomed::Guid(account, message.guid))?;
+        tx.prune_at(due, Prunable::Guid(account, message.guid))?;
     }
     Ok(())
 }

@@ -4,6 +4,7 @@
 //! A command that is refused drops its [`Tx`], and with it all changes.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use core_types::codec::CodecError;
 use core_types::{
@@ -14,14 +15,14 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::apply::fork_flags::Fork;
-use crate::apply::{ApplyError, schedule};
+use crate::apply::{ApplyError, millis, schedule};
 use crate::digest::MessageSums;
 use crate::island::{ForkMailbox, NoteRow};
 use crate::outcome::{Effect, ManifestEntry, Refusal};
 use crate::overlay::Overlay;
 use crate::ranges::{NewRange, Resolved};
 use crate::relocation;
-use crate::rows::{AccountRow, Doomed, GuidRow, MailboxRow, MessageRow};
+use crate::rows::{AccountRow, GuidRow, MailboxRow, MessageRow, Prunable};
 use crate::store::{self, ReadError};
 use crate::{keys, lanes};
 
@@ -112,7 +113,7 @@ pub(crate) struct Tx<'a> {
     mailboxes: BTreeMap<MailboxGuid, Edited>,
     lists: BTreeSet<AccountId>,
     /// What is scheduled in lists at the end.
-    doomed: BTreeMap<UnixMillis, Vec<Doomed>>,
+    prunable: BTreeMap<UnixMillis, Vec<Prunable>>,
     effects: Vec<Effect>,
 }
 
@@ -139,7 +140,7 @@ impl<'a> Tx<'a> {
             accounts: BTreeMap::new(),
             mailboxes: BTreeMap::new(),
             lists: BTreeSet::new(),
-            doomed: BTreeMap::new(),
+            prunable: BTreeMap::new(),
             effects: Vec::new(),
         }
     }
@@ -179,14 +180,19 @@ impl<'a> Tx<'a> {
     }
 
     /// Remembers to let go of something.
-    pub(crate) fn doom(&mut self, due: UnixMillis, doomed: Doomed) -> Result<(), ApplyError> {
-        if self.level >= feature_level::RANGES && schedule::may_be_listed(doomed) {
-            self.doomed.entry(due).or_default().push(doomed);
+    pub(crate) fn prune_at(&mut self, due: UnixMillis, prunable: Prunable) -> Result<(), ApplyError> {
+        if self.level >= feature_level::RANGES && schedule::may_be_listed(prunable) {
+            self.prunable.entry(due).or_default().push(prunable);
         } else {
-            let (key, value) = schedule::row(due, doomed)?;
+            let (key, value) = schedule::row(due, prunable)?;
             self.rows.put(key, value);
         }
         Ok(())
+    }
+
+    /// Schedules something to be pruned when `delay` has passed in op time.
+    pub(crate) fn prune_after(&mut self, delay: Duration, prunable: Prunable) -> Result<(), ApplyError> {
+        self.prune_at(self.time.saturating_add(millis(delay)), prunable)
     }
 
     /// Whether an op on so many messages writes ranges. An island does not: after a restart it is merged from the rows
@@ -411,9 +417,9 @@ impl<'a> Tx<'a> {
                 .map(|account| Effect::MailboxList { account: *account }),
         );
         for row in self
-            .doomed
+            .prunable
             .iter()
-            .flat_map(|(due, doomed)| schedule::rows(*due, doomed))
+            .flat_map(|(due, prunable)| schedule::rows(*due, prunable))
         {
             let (key, value) = row?;
             self.rows.put(key, value);
@@ -432,7 +438,7 @@ impl<'a> Tx<'a> {
     }
 }
 
-impl Doomed {
+impl Prunable {
     /// What keeps it apart from others that are due at the same time.
     pub(super) fn key(&self) -> (u8, Vec<u8>) {
         match self {

@@ -39,11 +39,11 @@ impl IslandAccount {
                 contested.entry(mailbox).or_default().insert(uid, message);
             }
         }
-        for there in &self.mailboxes {
-            let Some(messages) = contested.get_mut(&there.guid) else {
+        for mailbox in &self.mailboxes {
+            let Some(messages) = contested.get_mut(&mailbox.guid) else {
                 continue;
             };
-            store::scan(trunk, &there.changes_since_fork(), &mut |key, change: ChangeRow| {
+            store::scan(trunk, &mailbox.changes_since_fork(), &mut |key, change: ChangeRow| {
                 if let ChangeRow::Vanished(guid) = change
                     && let Some(message) = messages.remove(&uid_at(key, 25)?)
                     && message.guid == guid

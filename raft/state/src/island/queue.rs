@@ -68,13 +68,13 @@ pub fn hand_in_queue(
         }
         let was_held = Reader::new(fork).queue_entry(id)?.and_then(|entry| entry.held);
         let is_control = entry.as_ref().is_some_and(|entry| entry.held != was_held);
-        let entry = entry.map(fitting);
-        let octets = SETTLED_BYTES + entry.as_ref().map_or(0, |(_, octets)| *octets);
-        if octets > room && !part.entries.is_empty() {
+        let entry = entry.map(shrink_to_fit);
+        let bytes = SETTLED_BYTES + entry.as_ref().map_or(0, |(_, bytes)| *bytes);
+        if bytes > room && !part.entries.is_empty() {
             part.last = part.entries.last().map(|entry| entry.id);
             return Ok(part);
         }
-        room = room.saturating_sub(octets);
+        room = room.saturating_sub(bytes);
         part.entries.push(IslandEntry {
             id,
             entry: entry.map(|(entry, _)| entry),
@@ -89,10 +89,10 @@ pub fn hand_in_queue(
 
 /// The entry with its length. It came in one op, but may have grown since: then it goes without what was said of it and what can be
 /// found out anew.
-fn fitting(entry: QueueEntry) -> (QueueEntry, usize) {
+fn shrink_to_fit(entry: QueueEntry) -> (QueueEntry, usize) {
     let length = |entry: &QueueEntry| codec::encode(0, entry, ENTRY_BYTES_MAX - OP_BYTES).map(|bytes| bytes.len());
-    if let Ok(octets) = length(&entry) {
-        return (entry, octets);
+    if let Ok(bytes) = length(&entry) {
+        return (entry, bytes);
     }
     let mut entry = QueueEntry {
         structure: Vec::new(),
@@ -106,8 +106,8 @@ fn fitting(entry: QueueEntry) -> (QueueEntry, usize) {
         }
     }
     // Whatever is left came in an op like that which is to bring it.
-    let octets = length(&entry).unwrap_or(ISLAND_PIECE_BYTES);
-    (entry, octets)
+    let bytes = length(&entry).unwrap_or(ISLAND_PIECE_BYTES);
+    (entry, bytes)
 }
 
 /// Whether there is an entry that nobody else can have.

@@ -85,7 +85,8 @@ impl Shared {
     /// # Errors
     /// [`ReadError`].
     pub fn of(island: &dyn KvRead, part: &IslandAccount) -> Result<Self, ReadError> {
-        let (account, mut shared) = (part.account, Self::default());
+        let account = part.account;
+        let mut shared = Self::default();
         for message in &part.messages {
             if let Some(row) = store::load(island, &keys::island_flags(account, message.guid))? {
                 shared.flags.insert(message.guid, row);
@@ -118,12 +119,6 @@ impl Shared {
         self.subscriptions.retain(|(_, row, _)| !is_settled(row));
     }
 
-    /// Whether there is nothing.
-    #[must_use]
-    pub fn is_empty(&self) -> bool {
-        self.flags.is_empty() && self.names.is_empty() && self.subscriptions.is_empty()
-    }
-
     /// Puts into the part what it is to be compared with. `trunk` shows the trunk once it has decided everything that stood in the log.
     ///
     /// # Errors
@@ -136,9 +131,9 @@ impl Shared {
                 continue;
             };
             // Its maker may have had its answer from the island alone. Then nothing was done with the message on the trunk.
-            let is_done = group.remembers(row.op)?
+            let is_applied = group.remembers(row.op)?
                 || (has_decided(row.op)? && is_touched(trunk, part.account, &part.mailboxes, message)?);
-            let now = if is_done {
+            let now = if is_applied {
                 row.set.clone()
             } else {
                 // As if the trunk had had the opposite all the time: then the island changed it.
@@ -190,7 +185,8 @@ fn is_touched(
 
 /// The flags, those of `mask` as they are in `others`.
 fn overlaid(flags: &Flags, mask: &Flags, others: &Flags) -> Flags {
-    let (mut result, mut set) = (flags.clone(), others.clone());
+    let mut result = flags.clone();
+    let mut set = others.clone();
     result.remove(mask);
     set.system &= mask.system;
     set.keywords.retain(|keyword| mask.keywords.contains(keyword));

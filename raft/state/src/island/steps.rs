@@ -132,7 +132,7 @@ impl Sides<'_> {
     /// [`ReadError`].
     pub fn whole(&self, (id, revision): (IslandId, u64), account: AccountId) -> Result<IslandAccount, ReadError> {
         let mut part = super::hand_in(id, revision, self.fork, self.island, account)?;
-        settle(self, &mut part, |then| super::hand_in(id, 0, self.fork, then, account))?;
+        adjust_base(self, &mut part, |then| super::hand_in(id, 0, self.fork, then, account))?;
         part.skip_known_moves(self.trunk)?;
         Ok(part)
     }
@@ -160,8 +160,9 @@ pub struct Plan {
     outline: IslandAccount,
     tasks: VecDeque<Task>,
     cursor: Option<Cursor>,
-    /// The island's rows that were read, and how many of them an earlier attempt merged.
+    /// How many of the island's rows the scans have read.
     rows_read: u64,
+    /// How many of them an earlier attempt has merged.
     rows_to_skip: u64,
     rows_max: usize,
 }
@@ -200,7 +201,7 @@ impl Plan {
         rows_max: usize,
     ) -> Result<Self, ReadError> {
         let mut outline = super::outline(id, revision, sides.fork, sides.island, account)?;
-        settle(sides, &mut outline, |then| {
+        adjust_base(sides, &mut outline, |then| {
             super::outline(id, 0, sides.fork, then, account)
         })?;
         let cursor = Cursor::load(sides.trunk, id, account)?;
@@ -256,8 +257,8 @@ impl Plan {
             Some(Task::Scan(scan, mailbox, range)) => self.scan(sides, scan, mailbox, range),
             Some(Task::Close) => {
                 let mut part = self.empty.clone();
-                for (mailbox, there) in part.mailboxes.iter_mut().zip(&self.outline.mailboxes) {
-                    mailbox.is_deleted = there.is_deleted;
+                for (mailbox, theirs) in part.mailboxes.iter_mut().zip(&self.outline.mailboxes) {
+                    mailbox.is_deleted = theirs.is_deleted;
                 }
                 self.submit(sides, &part, Cursor::ALL_ROWS)
             }
@@ -269,10 +270,10 @@ impl Plan {
     fn begin(&mut self, sides: &Sides<'_>) -> Result<Vec<MailboxOp>, ReadError> {
         let all = &self.outline.mailboxes;
         let mut part = self.empty.clone();
-        for (mailbox, there) in part.mailboxes.iter_mut().zip(all) {
-            if !there.is_deleted {
-                mailbox.fork.clone_from(&there.fork);
-            } else if let Some(row) = Reader::new(sides.trunk).mailbox(there.guid)?
+        for (mailbox, theirs) in part.mailboxes.iter_mut().zip(all) {
+            if !theirs.is_deleted {
+                mailbox.fork.clone_from(&theirs.fork);
+            } else if let Some(row) = Reader::new(sides.trunk).mailbox(theirs.guid)?
                 && all.iter().any(|other| !other.is_deleted && other.name == row.name)
                 && let Ok(aside) = MailboxName::parse(&format!("{} (deleted {:.8})", row.name, row.guid.to_string()))
                     .or_else(|_| MailboxName::parse(&format!("Deleted {}", row.guid)))
@@ -291,18 +292,19 @@ impl Plan {
     }
 
     fn survey(&mut self, trunk: &dyn KvRead) -> Result<(), ReadError> {
-        for there in &self.outline.mailboxes {
-            let (guid, fork) = (there.guid, at_fork(there));
+        for theirs in &self.outline.mailboxes {
+            let guid = theirs.guid;
+            let fork = at_fork(theirs);
             let Some(row) = Reader::new(trunk).mailbox(guid)? else {
                 continue;
             };
-            if there.is_shown {
-                let end = row.uid_next.max(there.uid_next);
+            if theirs.is_shown {
+                let end = row.uid_next.max(theirs.uid_next);
                 let range = (keys::message(guid, fork.uid_next), keys::message(guid, end));
                 self.tasks.push_back(Task::Scan(Scan::Renumber, guid, range));
             }
             let end = keys::change(guid, ModSeq(row.highest_modseq.0.saturating_add(1)), Uid(0));
-            let range = (there.changes_since_fork().0, end);
+            let range = (theirs.changes_since_fork().0, end);
             self.tasks.push_back(Task::Scan(Scan::Restamp, guid, range));
         }
         self.tasks.push_back(Task::Finish);
@@ -364,11 +366,15 @@ impl Plan {
         mailbox: MailboxGuid,
         page: &mut Vec<Vec<u8>>,
     ) -> Result<Vec<MailboxOp>, ReadError> {
-        let (mut part, account) = (self.empty.clone(), self.empty.account);
-        let there = part.mailboxes.iter().find(|there| there.guid == mailbox);
-        let first_new = there.map_or(Uid(0), |there| at_fork(there).uid_next);
-        let (mut guids, mut blobs, mut vanished) = (BTreeSet::new(), BTreeSet::new(), Vec::new());
-        let (mut taken, mut bytes) = (0, 0);
+        let mut part = self.empty.clone();
+        let account = self.empty.account;
+        let theirs = part.mailboxes.iter().find(|theirs| theirs.guid == mailbox);
+        let first_new = theirs.map_or(Uid(0), |theirs| at_fork(theirs).uid_next);
+        let mut guids = BTreeSet::new();
+        let mut blobs = BTreeSet::new();
+        let mut vanished = Vec::new();
+        let mut taken = 0;
+        let mut bytes = 0;
         while let Some(key) = page.get(taken).filter(|_| bytes < ISLAND_PIECE_BYTES) {
             taken += 1;
             self.rows_read += 1;
@@ -407,7 +413,7 @@ impl Plan {
         if part.messages.is_empty() && vanished.is_empty() {
             return Ok(Vec::new());
         }
-        settle(sides, &mut part, |then| {
+        adjust_base(sides, &mut part, |then| {
             let mut merged = self.empty.clone();
             for guid in guids {
                 merged
@@ -418,16 +424,16 @@ impl Plan {
         })?;
         part.skip_known_moves(sides.trunk)?;
         part.subscriptions.clear();
-        let is_named = |there: &&IslandMailbox| {
-            there.guid == mailbox
+        let is_named = |theirs: &&IslandMailbox| {
+            theirs.guid == mailbox
                 || part
                     .messages
                     .iter()
-                    .any(|message| message.place == Place::Gone(there.guid))
+                    .any(|message| message.place == Place::Gone(theirs.guid))
         };
         part.mailboxes = self.empty.mailboxes.iter().filter(is_named).cloned().collect();
-        if let Some(there) = part.mailboxes.iter_mut().find(|there| there.guid == mailbox) {
-            there.vanished = vanished;
+        if let Some(theirs) = part.mailboxes.iter_mut().find(|theirs| theirs.guid == mailbox) {
+            theirs.vanished = vanished;
         }
         self.submit(sides, &part, self.rows_read)
     }
@@ -463,7 +469,7 @@ impl Plan {
 }
 
 /// Adjusts a part for an earlier merge, whose part `merged` makes, and for ops that both sides applied.
-fn settle(
+fn adjust_base(
     sides: &Sides<'_>,
     part: &mut IslandAccount,
     merged: impl FnOnce(&dyn KvRead) -> Result<IslandAccount, ReadError>,
@@ -480,7 +486,8 @@ fn settle(
 /// The ops that stage a part under an id, their number, and the hash of their data.
 fn stage(island: IslandId, part: &IslandAccount) -> Result<(Vec<MailboxOp>, u32, [u8; 32]), ReadError> {
     let encoded = part.encode().map_err(|error| store::corrupt(&[], &error.to_string()))?;
-    let (mut ops, mut piece) = (Vec::new(), 0);
+    let mut ops = Vec::new();
+    let mut piece = 0;
     for data in encoded.chunks(ISLAND_PIECE_BYTES) {
         ops.push(MailboxOp::StageIsland {
             island,

@@ -293,11 +293,11 @@ fn nodes_that_return_after_a_recovery_bring_their_records_once() {
             fork: 60,
             number: 0,
         };
-        let held = crate::recovery::Held {
+        let held = crate::recovery::EndedReplica {
             has_tail: true,
             progress: None,
             trunk: &new.engine,
-            held: &behind.engine,
+            replica: &behind.engine,
             ended: core_types::Incarnation(1),
         };
         let parts = held.hand_in(id).unwrap();

@@ -8,7 +8,7 @@ use proptest::prelude::*;
 use super::relocation;
 use super::*;
 use crate::island::{self, IslandAccount, IslandId, ReplicaProgress};
-use crate::recovery::Held;
+use crate::recovery::EndedReplica;
 use crate::rows::RecoveryRow;
 use crate::{apply_on_island, recover};
 
@@ -103,9 +103,9 @@ fn parts_of(node: u64, has_tail: bool, is_final: bool, trunk: &Group, other: &Gr
         fork: 70,
         number: 0,
     };
-    let held = Held {
+    let held = EndedReplica {
         trunk: &trunk.engine,
-        held: &other.engine,
+        replica: &other.engine,
         has_tail,
         progress: Some(ReplicaProgress {
             applied: other.seq,

@@ -10,7 +10,7 @@ use model::random::Random;
 use model::{INBOX, Op, Side, State};
 use state::MachineKind;
 use state::island::IslandId;
-use state::recovery::Held;
+use state::recovery::EndedReplica;
 use state::rows::RecoveryRow;
 
 use super::product::Product;
@@ -139,9 +139,9 @@ impl Parted {
             jump: (0, 0),
         };
         let Site { trunk, seq, .. } = &mut self.site;
-        let held = Held {
+        let held = EndedReplica {
             trunk: &trunk.product.engine.clone(),
-            held: &held.engine,
+            replica: &held.engine,
             has_tail: false,
             progress: None,
             ended: ENDED,
