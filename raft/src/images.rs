@@ -46,7 +46,7 @@ pub enum Condition {
     Working,
     /// It is intact, but must not vote.
     Fenced,
-    /// The same, and its history may have diverged from that of newer images.
+    /// It is fenced, and its history may have diverged from that of newer images.
     FencedInUse,
     /// It is corrupt, empty or superseded.
     Unusable,
@@ -118,7 +118,7 @@ impl Groups {
         })
     }
 
-    /// Whether the replica of this group is.
+    /// Whether the replica of this group is closed because of a rollback.
     pub fn is_fenced(&self, group: GroupId) -> BoxFuture<'_, bool> {
         Box::pin(async move {
             let condition = self.inner.condition(self.latest_known(group)).await;
@@ -193,7 +193,7 @@ impl Groups {
             .await
     }
 
-    /// Replays a fenced replica's log and stops it again. `opening` is held.
+    /// Replays a fenced replica's log and stops it again. The caller holds `opening`.
     async fn load_fenced(&self, group: GroupId) -> Result<Group, ReplicaError> {
         if !self.is_fenced(group).await {
             return Err(ReplicaError::Changed);
@@ -225,7 +225,7 @@ impl Groups {
         Ok((is_own && self.inner.condition(key).await? == Condition::Working).then_some(key.incarnation))
     }
 
-    /// The replica of a later incarnation that makes a repair unnecessary.
+    /// Opens the replica of a later incarnation, if there is one. It makes the repair of `failed` unnecessary.
     pub(crate) async fn open_recovered(&self, failed: &FailedReplica) -> Result<Option<Group>, OpenError> {
         let inner = &self.inner;
         let group = failed.group;
@@ -245,6 +245,7 @@ impl Groups {
         Ok(Some(opened))
     }
 
+    /// The group's latest incarnation that this node has a replica of, or has heard of.
     fn latest_known(&self, group: GroupId) -> GroupKey {
         let own = self.latest(group);
         GroupKey {
@@ -276,7 +277,7 @@ impl Inner {
         .await
     }
 
-    /// `opening` is held.
+    /// A replica's condition and voters. The caller holds `opening`.
     async fn inspect(&self, key: GroupKey) -> Result<(Condition, Vec<NodeId>), Failure> {
         let condition = self.condition(key).await?;
         let voters = match self.group(key.group) {

@@ -2,9 +2,9 @@
 //!
 //! Every request names the group's incarnation. A node that learns of a later one joins it with an empty replica, and
 //! closes the old replica before the new one can vote: at once, or after [`staging`] if the state has to cross the WAN.
-//! What the ended replica had stays on the disk until it is handed in ([`crate::survivor::GroupRouter::hand_in`]).
+//! The ended replica stays on disk until it is merged ([`crate::survivor::GroupRouter::hand_in`]).
 //!
-//! Not here: beginning a life ([`crate::recovery`]).
+//! Not here: starting an incarnation ([`crate::recovery`]).
 
 mod staging;
 
@@ -35,20 +35,21 @@ pub(crate) use staging::{Staging, clear_serving};
 pub(crate) struct LatestIncarnations(Mutex<BTreeMap<GroupId, Incarnation>>);
 
 impl LatestIncarnations {
+    /// Records that a group has reached this incarnation.
     pub(crate) fn hear(&self, group: GroupId, incarnation: Incarnation) {
         let mut heard = self.0.lock();
         let known = heard.entry(group).or_insert(incarnation);
         *known = incarnation.max(*known);
     }
 
-    /// A life of a group that came after this one.
+    /// The latest known incarnation of the group, if it is later than the given one.
     pub(crate) fn later(&self, group: GroupId, incarnation: Incarnation) -> Option<Incarnation> {
         let heard = self.0.lock();
         heard.get(&group).copied().filter(|heard| *heard > incarnation)
     }
 }
 
-/// What a group without a replica is, by its number.
+/// The state machine of a group, derived from its id so that no replica is needed.
 pub(crate) fn kind_of(group: GroupId) -> MachineKind {
     match group {
         GroupId::DIRECTORY => MachineKind::Directory,
@@ -83,7 +84,7 @@ impl Groups {
             .is_some_and(|open| self.inner.heard.later(group, open.incarnation()).is_some())
     }
 
-    /// The latest life of a group of which this node has a replica; the first where it has none.
+    /// The group's latest incarnation of which this node has a replica, or the first if it has none.
     #[must_use]
     pub fn latest(&self, group: GroupId) -> Incarnation {
         let keys = self.inner.dependencies.log.groups().into_iter();
@@ -91,13 +92,13 @@ impl Groups {
         incarnations.max().unwrap_or(Incarnation(1))
     }
 
-    /// Somebody says which life a group is in. This node begins to follow it within a moment.
+    /// Records a report of a group's incarnation. If it is a later one, this node joins it shortly.
     pub fn note_incarnation(&self, group: GroupId, incarnation: Incarnation) {
         self.inner.heard.hear(group, incarnation);
     }
 
-    /// The replicas here of lives that have ended, and that were not handed in yet. They include those that
-    /// still serve ([`Groups::is_superseded`]).
+    /// The local replicas of ended incarnations that are not merged yet. They include those that still serve
+    /// ([`Groups::is_superseded`]).
     #[must_use]
     pub fn ended(&self) -> Vec<GroupKey> {
         let mut keys = self.inner.dependencies.log.groups();
@@ -110,10 +111,10 @@ impl Groups {
         keys
     }
 
-    /// Removes everything of a replica of an ended life.
+    /// Deletes the replica of an ended incarnation, with its rows, journals and log.
     ///
     /// # Errors
-    /// [`OpenError`]; asking again goes on where it ended.
+    /// [`OpenError`]. A retry continues where the failed call stopped.
     pub fn forget(&self, key: GroupKey) -> BoxFuture<'_, Result<(), OpenError>> {
         Box::pin(async move {
             let _opening = self.inner.opening.lock().await;
@@ -121,8 +122,8 @@ impl Groups {
             if self.group(group).is_none_or(|open| open.incarnation() <= incarnation) {
                 return Err(OpenError::IsOpen(group));
             }
-            // The log goes last: as long as it is there, this is done again. Without its rows the replica cannot be opened
-            // for another merge, so a note says that it needs none.
+            // The log is deleted last, because its presence makes the node retry. Without its rows the replica cannot
+            // be opened for another merge, so a marker first records that it needs none.
             let mark = move |disk: &dyn Disk| {
                 clear_serving(disk, key)?;
                 snapshot::note_merged(disk, group, incarnation)
@@ -151,16 +152,16 @@ impl Groups {
     }
 }
 
-/// What outlives a replica whose group's life has ended, until the next one is followed.
+/// A group whose old replica is closed, and whose new incarnation this node has yet to join.
 pub(crate) struct PendingJoin {
     incarnation: Incarnation,
     ties: ReplicaHandles,
-    /// Who was in the group.
+    /// The members of the ended incarnation.
     others: Vec<NodeId>,
 }
 
 impl Groups {
-    /// Ends the lives of groups here of which later ones were heard of, and follows those.
+    /// Closes each replica whose incarnation is superseded, and joins the later incarnation.
     pub(crate) async fn follow_incarnations(&self) {
         for group in self.list() {
             if let Some(incarnation) = self.inner.heard.later(group.group(), group.incarnation()) {
@@ -184,6 +185,7 @@ impl Groups {
         }
     }
 
+    /// Opens an empty replica in the group's new incarnation.
     async fn join_incarnation(&self, group: GroupId) -> Result<(), ReplicaError> {
         let known = {
             let pending = self.inner.pending_joins();
@@ -207,7 +209,8 @@ impl Groups {
             Err(OpenError::NeedsRepair { reason, .. }) => reason,
             Err(error) => return Err(error.into()),
         };
-        // The log was lost once: nobody knows whether this node has voted in that life before.
+        // The log was lost at some point, so this node may have voted in that incarnation before. Only a rebuild is
+        // safe.
         self.inner.lock_quarantine().insert(group, ties);
         let failed = FailedReplica {
             group,
@@ -255,7 +258,7 @@ impl Inner {
         }
     }
 
-    /// `opening` is held.
+    /// Closes the replica of an ended incarnation, and schedules joining the new one. The caller holds `opening`.
     async fn end_incarnation(&self, ended: &Group, incarnation: Incarnation) {
         let id = ended.group();
         let old = ended.incarnation();
@@ -275,7 +278,7 @@ impl Inner {
             );
         }
         let membership = ended.membership();
-        // Whoever recovered it was in it.
+        // The node that recovered the group is among these.
         let others = membership.voters.union(&membership.learners).copied().collect();
         if let Some(closed) = self.close_group(id).await {
             let ties = ReplicaHandles {
@@ -293,7 +296,7 @@ impl Inner {
         }
     }
 
-    /// Opens an empty replica that shows nothing and votes for nobody before it was given the group's state.
+    /// Opens an empty replica that neither serves nor votes until it has received the group's state.
     pub(crate) async fn open_empty(
         &self,
         group: GroupId,

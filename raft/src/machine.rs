@@ -171,7 +171,7 @@ impl Machine {
             .set_applied(self.row.applied.as_ref().map_or(0, |id| id.index + 1));
     }
 
-    /// Applies one entry on top of the overlay. The error is the reason to close.
+    /// Applies one entry on top of the overlay.
     fn apply_entry(
         replica: &Replica,
         row: &mut MachineRow,

@@ -1,12 +1,14 @@
-//! Another life of a group, begun by the one replica that is left of it.
+//! Recovery: starts a new incarnation of a group from its one remaining replica.
 //!
-//! 1. The replica is closed: from here on it says nothing in the old life, whoever comes back.
-//! 2. The new state is written beside the old one, as a snapshot of the new life: what is applied, the end of the log, what was done
-//!    alone, and the jumps of [`state::recover`]. This node is the only member.
-//! 3. One batch of the log begins the new life, after that snapshot. **This is the switch**: a node opens the latest life that its log
-//!    knows. A crash before it leaves the old life as it was, one after it the new one, whole.
+//! 1. The replica is closed, so it takes no further part in the old incarnation, even if other voters return.
+//! 2. The new state is written beside the old one, as a snapshot of the new incarnation. It consists of the applied
+//!    state, the log's tail, the island, and the number jumps of [`state::recover`]. This node is the only member.
+//! 3. One log batch starts the new incarnation after that snapshot.
 //!
-//! Not here: whether the majority is lost; who is told of the new life ([`crate::incarnations`]).
+//! Invariant: step 3 is the only commit point, because a node opens the latest incarnation in its log. A crash before
+//! it leaves the old incarnation intact, and a crash after it leaves the new one complete.
+//!
+//! Not here: deciding that the quorum is lost; telling other nodes of the new incarnation ([`crate::incarnations`]).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -31,7 +33,7 @@ use crate::replica::Replica;
 use crate::snapshot::{self, Header, Writer};
 use crate::types::{SnapshotMeta, StoredMembership, Vote, log_id};
 
-/// The first term of a life. Votes of others in it are of no account: there is one member.
+/// The first term of an incarnation. No other node can have voted in it, because there is only one member.
 const FIRST_TERM: u64 = 1;
 /// Rows that are read under one lock.
 const CHUNK_ROWS: usize = 512;
@@ -99,23 +101,23 @@ pub(crate) struct IslandChanges<'a> {
     pub(crate) changes: crate::survivor::Changes,
 }
 
-/// What a closed replica has: up to which entry it is applied, and the end of its log.
+/// The log positions of a closed replica, and the commands that it has logged but not applied.
 pub(crate) struct LogEnd {
     pub(crate) applied: u64,
     pub(crate) last: LogMark,
     pub(crate) tail: Vec<LoggedCommand>,
 }
 
-/// A command as it stands in a log.
+/// A command with its position in the log.
 pub(crate) struct LoggedCommand {
     pub(crate) mark: LogMark,
     pub(crate) command: Command,
 }
 
 impl Inner {
-    /// What a replica has that nobody writes to any more.
+    /// Reads the applied position and the tail of a closed replica.
     pub(crate) async fn log_end(&self, replica: &Replica) -> Result<LogEnd, ReplicaError> {
-        // Whatever it was applying is written.
+        // Wait for an apply that is still in progress.
         drop(replica.busy.lock().await);
         let row = replica
             .rows
@@ -136,7 +138,7 @@ impl Inner {
         })
     }
 
-    /// The commands that stand in a replica's log from an index on.
+    /// All commands in a replica's log from index `from` on.
     pub(crate) async fn commands_from(&self, replica: &Replica, from: u64) -> Result<Vec<LoggedCommand>, ReplicaError> {
         let key = log_key(replica);
         let last = self.dependencies.log.state(key).and_then(|state| state.last);
@@ -154,7 +156,8 @@ impl Inner {
         Ok(commands)
     }
 
-    /// As many of them as are read at once, and the index behind the last one; where it begins when there are none.
+    /// Reads one batch of commands from the start of `range`. Also returns the index at which to continue, which is
+    /// `range.start` if the log has no entry there.
     pub(crate) async fn read_commands(
         &self,
         replica: &Replica,
@@ -183,7 +186,8 @@ impl Inner {
         Ok((commands, next))
     }
 
-    /// Whether this entry, by term and index, stands or stood in a replica's log: then all before it are the same, too.
+    /// Whether a replica's log has this entry, or was purged exactly up to it. By log matching, it then agrees on all
+    /// earlier entries too.
     pub(crate) async fn has_entry(&self, replica: &Replica, (term, index): (u64, u64)) -> Result<bool, ReplicaError> {
         let key = log_key(replica);
         let mark = LogMark { term, index };
@@ -202,7 +206,7 @@ impl Inner {
         Ok(read.first().is_some_and(|entry| entry.mark == mark))
     }
 
-    /// Whether there are or were commands in this part of a replica's log: leaders write entries of their own, too.
+    /// Whether this range of the log may hold a command, and not only blank or membership entries. A purged range may.
     pub(crate) async fn has_commands(&self, replica: &Replica, range: Range<u64>) -> Result<bool, ReplicaError> {
         let key = log_key(replica);
         let purged = self.dependencies.log.state(key).and_then(|state| state.purged);
@@ -213,7 +217,7 @@ impl Inner {
         Ok(logged.iter().any(|logged| range.contains(&logged.mark.index)))
     }
 
-    /// Begins another life of a group with what its closed replica has; on return it is durable, and not open yet.
+    /// Starts a new incarnation from a closed replica. On return it is durable, but not open yet.
     pub(crate) async fn begin_incarnation(
         &self,
         closed: &Group,
@@ -231,6 +235,7 @@ impl Inner {
             .next(self.config.node)
             .ok_or(ReplicaError::NoIncarnationLeft)?;
         let LogEnd { applied, last, tail } = self.log_end(replica).await?;
+        // An island with an earlier fork point does not fit on this state. It is merged from its journal afterwards.
         let island = island.filter(|island| island.island.fork == applied);
         let mut row = RecoveryRow {
             ended,
@@ -255,7 +260,7 @@ impl Inner {
             .await;
         let changes = changed?;
         let key = GroupKey { group, incarnation };
-        // What an earlier attempt left belongs to nothing.
+        // Discard the leftovers of an earlier attempt.
         self.clear(group, incarnation).await?;
         self.write_state(replica, fork, &changes, incarnation, row.begun)
             .await?;
@@ -270,7 +275,7 @@ impl Inner {
         Ok((incarnation, row))
     }
 
-    /// Writes the state with which a life begins, and reads it back.
+    /// Writes the new incarnation's first snapshot, and verifies it by reading it back.
     async fn write_state(
         &self,
         replica: &Replica,
@@ -296,6 +301,7 @@ impl Inner {
         let mut from = Vec::new();
         loop {
             let (rows, has_more) = fork.chunk(&from, &[0xFF], CHUNK_ROWS).await?;
+            // The chunk covers the keys up to its last one, or all remaining keys if it is the final chunk.
             let to = match rows.last() {
                 Some((last, _)) if has_more => [last.as_slice(), &[0]].concat(),
                 _ => vec![0xFF],
@@ -328,7 +334,7 @@ fn log_key(replica: &Replica) -> GroupKey {
     }
 }
 
-/// What is different in the new life from the state that `view` shows; completes `row`.
+/// Computes the rows in which the new incarnation differs from `view`, and fills in `row.lost_episode`.
 fn new_state(
     cause: RecoveryCause,
     view: &dyn KvRead,
@@ -349,6 +355,7 @@ fn new_state(
     apply_log_tail(&mut state, kind, slot.unwrap_or_default(), tail)?;
     let jumps = state::recover_from(cause, &state, kind, incarnation, row)?;
     state.add(&jumps);
+    // The merge bases are what other replicas may share with this one, so they leave out the island.
     let mut logged = Overlay::new(view);
     apply_log_tail(&mut logged, kind, slot.unwrap_or_default(), tail)?;
     let bases = state::apply::record_merge_bases(&state, view, &logged, row)?;
@@ -356,7 +363,7 @@ fn new_state(
     Ok(state.into_batch())
 }
 
-/// Carries out what stands at the end of a log. What an island has done of it is known by its id.
+/// Applies the tail of a log. Commands that an island has already replayed are skipped by their op ids.
 pub(crate) fn apply_log_tail(
     state: &mut Overlay<'_>,
     kind: MachineKind,
@@ -370,7 +377,7 @@ pub(crate) fn apply_log_tail(
     Ok(())
 }
 
-/// The rows of a part of the state as they are with the changes.
+/// Overlays `rows` with the changes in the key range `from..to`.
 fn with_changes(rows: Rows, changes: &Batch, from: &[u8], to: &[u8]) -> Rows {
     let mut merged: BTreeMap<Vec<u8>, Vec<u8>> = rows.into_iter().collect();
     for (key, value) in changes.range(from, to) {

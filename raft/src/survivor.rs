@@ -1,12 +1,14 @@
-//! Survivor mode: a group that has lost its majority goes on at the voter that is left, and what was done there is merged when the
-//! others are back. `docs/design/survivor-mode.md` has the rules and the argument.
+//! Survivor mode: a group that has lost its quorum keeps serving from one voter, and merges that voter's changes when
+//! the quorum returns. `docs/design/survivor-mode.md` has the rules and their proofs.
 //!
-//! [`GroupRouter`] stands between the groups and the layers above, and looks like them ([`Consensus`]). While a majority answers it hands
-//! everything through. Once none has answered for the set time, it begins an island at what this replica has applied, carries
-//! out there what the layers above ask for, and shows it to them. When a majority answers again, changes are held, what the island made of
-//! each account is merged by the group, and from then on everything is handed through again.
+//! [`GroupRouter`] implements [`Consensus`] for the layers above, and routes each request by the group's `Mode`:
 //!
-//! The directory has no islands: what concerns it waits for its majority.
+//! - With a quorum, the request goes to the Raft group.
+//! - After `survivor_after` without a quorum, this node starts an island at its applied state and serves from that.
+//! - When the quorum returns, changes are held while the island is merged into the trunk, account by account.
+//! - A node that finds another node in survivor mode proxies its requests to that node.
+//!
+//! Invariant (I19): the directory has no islands. Its requests wait for a quorum.
 
 mod changes;
 mod countdown;
@@ -63,11 +65,11 @@ pub use quorum_loss::Settings;
 pub use recover::{RecoverError, RecoveryPreview};
 pub use salvage::SALVAGED;
 
-/// After so long every voter that is up has heard of a merge, and says what it lacks. Reason: it is looked at within half a minute.
+/// How long after a merge every running voter has noticed which blobs it lacks. Reason: each checks within 30 s.
 const MERGE_SETTLES: Duration = Duration::from_secs(60);
 
 /// Routes each group's reads and writes: to its quorum, to a local island, or through a survivor.
-/// Clones are the same.
+/// Clones share their state.
 #[derive(Clone)]
 pub struct GroupRouter {
     inner: Arc<Inner>,
@@ -76,11 +78,11 @@ pub struct GroupRouter {
 struct Inner {
     groups: Groups,
     clock: Arc<dyn Clock>,
-    /// The ids of the ops that it makes itself.
+    /// Random for each process. With `seq`, it forms the ids of the ops that the router proposes itself.
     boot: u128,
     seq: AtomicU64,
     modes: Mutex<BTreeMap<GroupId, watch::Sender<Mode>>>,
-    /// Of what other nodes did without their majorities.
+    /// This node's replicas of other survivors' journals.
     journal_replicas: JournalReplicas,
     barriers: MergeBarriers,
     takeovers: takeover::Takeovers,
@@ -89,73 +91,73 @@ struct Inner {
     ahead_of: Mutex<BTreeMap<GroupId, NodeId>>,
     scratch: Arc<changes::Scratch>,
     mirror_reads: mirror_reads::MirrorReads,
-    /// Since when the journal of what this node did without the others cannot be read, and why.
+    /// The groups whose island journal cannot be read, with the time of the first failure and the latest error.
     unreadable_journals: Mutex<BTreeMap<GroupId, (Instant, String)>>,
-    /// The last merge of each group that was seen to here.
+    /// The last merge that this node performed in each group, and when.
     merges: Mutex<BTreeMap<GroupId, (Instant, Merge)>>,
     /// See [`GroupRouter::merge_op_count`].
     merge_op_count: AtomicU64,
-    /// When an ended life was last handed in to another site, which has none of its bytes.
+    /// When this node last merged an ended incarnation into a group at another site, which has none of its blobs.
     remote_merge_at: Mutex<Option<Instant>>,
-    /// Held by who decides how a group goes on here.
+    /// One lock for each group. It keeps the quorum-loss detector and a recovery from changing the mode at once.
     group_locks: Mutex<BTreeMap<GroupId, Arc<tokio::sync::Mutex<()>>>>,
-    /// When this process began with all of this.
+    /// When this router was created.
     started_at: Instant,
 }
 
 /// How this node serves a group.
 #[derive(Clone)]
 enum Mode {
-    /// Its majority.
+    /// Through Raft. This is also the mode while the node still waits for a lost quorum.
     Quorate,
-    /// This replica, by itself.
+    /// From this node's island.
     Survivor(Arc<Island>),
     /// Its island is being merged. It takes changes only during a large merge, for accounts whose turn has not come.
     Merging(Arc<Island>),
-    /// Another node, by itself. This one follows it.
+    /// Through another node that is in survivor mode.
     Proxied(Arc<Follower>),
 }
 
 /// Status of a group that is in survivor mode on this node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct IslandStatus {
-    /// Which group.
+    /// The group.
     pub group: GroupId,
-    /// How many ops wait to be merged.
+    /// The number of journal records that wait to be merged, including those of reads.
     pub ops: u64,
-    /// Those that changed an account or the queue.
+    /// How many of them changed an account or the queue.
     pub writes: u64,
-    /// All of them are durable here.
+    /// Whether all records are durable on this node.
     pub is_durable: bool,
-    /// They are being merged.
+    /// Whether the island is being merged.
     pub is_returning: bool,
-    /// The group's mailboxes are shown meanwhile.
+    /// Whether clients can read the island, which needs its fork point.
     pub is_shown: bool,
-    /// Since when it goes on by itself, by the time of the group.
+    /// When the island started, in op time.
     pub begun: Option<UnixMillis>,
-    /// How many accounts are merged, and of how many, once that has begun.
+    /// The number of merged accounts and of all accounts, once the merge has started.
     pub merged: Option<(u64, u64)>,
 }
 
-/// What a node had done without the others, and what became of it.
+/// Summary of a completed merge.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Merge {
-    /// Which group.
+    /// The group.
     pub group: GroupId,
-    /// The node that had gone on alone.
+    /// The node whose island was merged.
     pub survivor: NodeId,
-    /// When it was merged.
+    /// When the merge ended.
     pub time: UnixMillis,
-    /// How many changes that were.
+    /// The number of changes on the island.
     pub ops: u64,
-    /// In how many accounts.
+    /// The number of accounts that the island changed or showed.
     pub accounts: u64,
-    /// How often each rule decided.
+    /// How often each merge rule applied.
     pub counts: MergeCounts,
 }
 
 impl GroupRouter {
-    /// Over these groups. Nothing is ever alone before [`GroupRouter::run`] runs.
+    /// Creates a router. No group enters survivor mode until [`GroupRouter::run`] is polled.
     #[must_use]
     pub fn new(groups: Groups, clock: Arc<dyn Clock>, entropy: &dyn Entropy) -> Self {
         let dependencies = &groups.inner.dependencies;
@@ -184,7 +186,7 @@ impl GroupRouter {
         Self { inner: Arc::new(inner) }
     }
 
-    /// The groups that go on here without their majority.
+    /// The status of each group that has an island on this node.
     #[must_use]
     pub fn island_statuses(&self) -> Vec<IslandStatus> {
         let modes = self.inner.modes.lock();
@@ -208,8 +210,8 @@ impl GroupRouter {
         statuses.collect()
     }
 
-    /// Groups of which something was done here without the others that is not handed in now: its journal cannot be read, or the group is not open.
-    /// A pending salvage counts as one.
+    /// Counts the groups whose unmerged journal is not loaded, because it is unreadable or the group is not open. A
+    /// pending salvage counts as one more. A disk error never yields zero.
     pub fn unmerged_groups(&self) -> BoxFuture<'_, u64> {
         Box::pin(async move {
             let pending = u64::from(self.is_salvage_pending().await.unwrap_or(true));
@@ -258,14 +260,14 @@ impl GroupRouter {
         self.inner.merge_op_count.load(Ordering::Acquire)
     }
 
-    /// The groups whose journal cannot be read here, and why. This node does not go on alone with them.
+    /// The groups whose island journal cannot be read, each with the error. They do not enter survivor mode here.
     #[must_use]
     pub fn unread(&self) -> Vec<(GroupId, String)> {
         let unread = self.inner.unreadable_journals.lock();
         unread.iter().map(|(group, (_, why))| (*group, why.clone())).collect()
     }
 
-    /// The groups that are served here through another node, which goes on alone and is reached.
+    /// The groups that this node serves through a reachable survivor, each with that survivor.
     #[must_use]
     pub fn proxied_groups(&self) -> Vec<(GroupId, NodeId)> {
         let modes = self.inner.modes.lock();
@@ -278,15 +280,16 @@ impl GroupRouter {
         proxied.filter(|(_, survivor)| rpc.is_reachable(*survivor)).collect()
     }
 
-    /// The last merge in each group that this node saw to since it started.
+    /// The last merge that this process performed in each group.
     #[must_use]
     pub fn merges(&self) -> Vec<Merge> {
         let merges = self.inner.merges.lock();
         merges.values().map(|(_, merge)| *merge).collect()
     }
 
-    /// How many changes were merged from here only a moment ago: the other nodes may not have heard yet which bytes they are to fetch. What was
-    /// merged before this process began counts as merged then.
+    /// Counts the changes merged from here so recently that other nodes may not know yet which blobs to fetch.
+    ///
+    /// A merge by an earlier process counts as one change, merged when this process started.
     pub fn just_merged(&self) -> BoxFuture<'_, u64> {
         Box::pin(async move {
             let recent = {
@@ -318,21 +321,21 @@ impl Inner {
 
     fn record_merge(&self, merge: Merge) {
         let mut merges = self.merges.lock();
-        // What is handed in once more changes nothing, and is no news.
+        // A repeated merge changes nothing, and must not replace the counts of the first one.
         let is_same = |last: &Merge| (last.survivor, last.ops) == (merge.survivor, merge.ops);
         if merge.counts != MergeCounts::default() || !merges.get(&merge.group).is_some_and(|(_, last)| is_same(last)) {
             merges.insert(merge.group, (Instant::now(), merge));
         }
     }
 
-    /// Notes whether the journal of a group can be read here.
+    /// Records the error of an attempt to read the group's journal, or clears it after a success.
     fn set_journal_error(&self, group: GroupId, error: Option<&DiskError>) {
         let mut unread = self.unreadable_journals.lock();
         let since = unread.remove(&group).map_or_else(Instant::now, |(since, _)| since);
         unread.extend(error.map(|error| (group, (since, error.to_string()))));
     }
 
-    /// For how long that has not been so.
+    /// How long the group's journal has been unreadable. Zero if it is readable.
     fn journal_unreadable_for(&self, group: GroupId) -> Duration {
         let unread = self.unreadable_journals.lock();
         unread.get(&group).map_or(Duration::ZERO, |(since, _)| since.elapsed())
@@ -351,7 +354,7 @@ impl Inner {
             .subscribe()
     }
 
-    /// From now on this is who answers. Whoever watches looks at everything anew.
+    /// Switches the group's mode, wakes the requests that wait for a switch, and makes all sessions resynchronise.
     fn set_mode(&self, group: GroupId, mode: Mode) {
         // Subscribing creates the group's channel if it has none yet.
         let _ = self.watch_mode(group);
@@ -363,17 +366,20 @@ impl Inner {
         }
     }
 
-    /// A command of an op that this node makes itself. In each group it makes one after the other, so that every earlier one is settled.
+    /// Wraps an op of the router itself in a command.
+    ///
+    /// The command declares all earlier ones with the same `boot` settled, so a group must get them one at a time.
+    /// Tasks that run concurrently therefore derive different `boot` values.
     fn own_command(&self, op: Op) -> Command {
         self.command_of(self.boot, op)
     }
 
-    /// The same for what a leader notes while something else is under way: it counts by itself.
+    /// Like [`Self::own_command`], for the leader's reports of lost replicas, which run beside a merge.
     fn own_leader_command(&self, op: Op) -> Command {
         self.command_of(!self.boot, op)
     }
 
-    /// The same for what is noted before somebody is shown something.
+    /// Like [`Self::own_command`], for the ops that the merge barrier proposes before a read.
     fn own_barrier_command(&self, op: Op) -> Command {
         self.command_of(self.boot.rotate_left(64), op)
     }
@@ -390,7 +396,7 @@ impl Inner {
     }
 }
 
-/// That nothing was done can be said only of what nobody else may do yet.
+/// Turns a definite failure into an unknown outcome if an earlier attempt at the command may still take effect.
 fn unknown_if_in_doubt(is_in_doubt: bool, answer: Result<Outcome, ProposeError>) -> Result<Outcome, ProposeError> {
     match answer {
         answer if !is_in_doubt => answer,
@@ -418,7 +424,7 @@ impl Consensus for GroupRouter {
     fn can_serve(&self, group: GroupId) -> bool {
         match &*self.inner.watch_mode(group).borrow() {
             Mode::Quorate => self.inner.groups.can_serve(group) && !self.inner.ahead_of.lock().contains_key(&group),
-            // It may have been taken away to be repaired.
+            // The replica may have been closed for a rebuild.
             Mode::Survivor(_) | Mode::Merging(_) | Mode::Proxied(_) => self.inner.groups.group(group).is_some(),
         }
     }
@@ -429,7 +435,7 @@ impl Consensus for GroupRouter {
             return Ok(Outcome::Refused(refusal));
         }
         let mut mode = self.inner.watch_mode(group);
-        // The majority was asked, and did not answer: the others may do it yet.
+        // Set once an attempt has gone unanswered. That attempt may still take effect.
         let mut is_in_doubt = false;
         loop {
             let current = mode.borrow_and_update().clone();
@@ -447,7 +453,7 @@ impl Consensus for GroupRouter {
                             return unknown_if_in_doubt(is_in_doubt, answer);
                         }
                         never = self.inner.takeovers.while_waiting(group), if is_for_island => match never {},
-                        // Asked again under the same id: it is done once, whoever does it.
+                        // The mode has changed. The retry keeps the op id, so the op takes effect only once.
                         Ok(()) = mode.changed() => is_in_doubt = true,
                     }
                 }
@@ -459,7 +465,7 @@ impl Consensus for GroupRouter {
                     {
                         return unknown_if_in_doubt(is_in_doubt, answer);
                     }
-                    // It was sealed a moment ago.
+                    // The island was sealed a moment ago, and the mode is about to change.
                     tokio::task::yield_now().await;
                 }
                 Mode::Proxied(follower) => {
@@ -557,7 +563,7 @@ impl Consensus for GroupRouter {
             Mode::Quorate => return None,
             Mode::Survivor(island) => (island.since(), true),
             Mode::Merging(island) => (island.since(), false),
-            // The survivor works the queue.
+            // Only the survivor works the queue.
             Mode::Proxied(follower) => (follower.since, false),
         };
         let takeover = self.inner.countdowns.queue_takeover(group, since);
@@ -598,7 +604,7 @@ impl Consensus for GroupRouter {
     }
 
     fn effects(&self, group: GroupId) -> Result<broadcast::Receiver<Arc<[Effect]>>, Unavailable> {
-        // What an island does goes the same way.
+        // An island publishes its effects on the replica's channel too.
         self.inner.groups.effects(group)
     }
 
@@ -611,7 +617,7 @@ impl Consensus for GroupRouter {
         let current = self.inner.watch_mode(group).borrow().clone();
         Ok(match current {
             Mode::Quorate => membership,
-            // Bytes go where the copies of what is done here are.
+            // New blobs go to the survivor and its journal replicas, which stand in for the voters (I02).
             Mode::Survivor(island) | Mode::Merging(island) => Membership {
                 voters: island.holders(),
                 ..membership
@@ -625,6 +631,7 @@ impl Consensus for GroupRouter {
 }
 
 impl Inner {
+    /// Applies a command to the island. Returns `None` if the island is sealed and the command has to wait.
     async fn propose_on_island(
         &self,
         group: GroupId,
@@ -636,7 +643,7 @@ impl Inner {
             let reason = "this node is in survivor mode, and the operation requires a quorum";
             return Some(Err(Unavailable(group, reason.to_owned()).into()));
         }
-        // As the group's leader would: with its disk full a survivor could not even show what it has.
+        // Refuse as a leader would. A survivor needs the remaining space to record reads.
         if !command.op.properties().allowed_on_full_disk && self.groups.inner.space.is_low().await {
             return Some(Err(ProposeError::Full));
         }
@@ -676,7 +683,7 @@ fn island_context(inner: &Arc<Inner>) -> island::IslandContext {
     )
 }
 
-/// What a node notes of its own on an island.
+/// Makes the commands for an island's own ops. The reference is weak, because the router owns the island.
 fn own_op_factory(inner: &Arc<Inner>) -> island::OwnOpFactory {
     let inner = Arc::downgrade(inner);
     Arc::new(move |op: MailboxOp| inner.upgrade().map(|inner| inner.own_command(Op::Mailbox(op))))

@@ -22,14 +22,14 @@ const LEVEL_BARRIER_TIMEOUT: Duration = Duration::from_secs(1);
 /// What [`Consensus::read`] calls with the state.
 pub type ReadFn<'a> = dyn FnMut(&dyn KvRead) + Send + 'a;
 
-/// How a node answers for a group by itself.
+/// The status of a group that this node serves without a quorum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Alone {
-    /// Since when this process has not met the others, by its own measure.
+    /// When the outage began for this process.
     pub since: Instant,
-    /// From when it sends the mail that the others may be sending too.
+    /// The queue takeover: from then on the node sends mail that other nodes may be sending too.
     pub takeover: Instant,
-    /// It takes changes; otherwise they wait until those that it took are merged.
+    /// Whether the node's own island takes changes. It does not during a merge, or if the node proxies.
     pub takes_changes: bool,
 }
 
@@ -114,7 +114,7 @@ pub trait Consensus: Send + Sync + 'static {
         Ok(())
     }
 
-    /// Whether this node answers for the group by itself: then what is read and confirmed here lacks what others may have decided.
+    /// `Some` if this node serves the group without a quorum. Reads may then lack what a quorum has committed.
     fn alone(&self, _group: GroupId) -> Option<Alone> {
         None
     }

@@ -1,6 +1,7 @@
 //! The one pin that outlives the process: the fork point of an island.
 //!
-//! A row says which it is. It is durable after [`GroupRows::checkpoint`], and the index may be lost as a whole: who keeps a pin has to do without it, too.
+//! A row names the pin, and is durable after [`GroupRows::checkpoint`]. The whole index can be lost, so callers must be
+//! able to do without the pin.
 
 use std::sync::Arc;
 
@@ -8,7 +9,7 @@ use core_types::{Batch, KvError};
 
 use super::{BASES, GroupRows, META_KEPT, Pin, SPACE_META, SPACE_SAVES};
 
-/// A pin that stays open without anybody holding it.
+/// A pin that stays open although no caller holds it.
 pub(super) struct Kept {
     id: u64,
     base: u8,
@@ -28,7 +29,7 @@ impl Kept {
 }
 
 impl Pin {
-    /// Keeps it for later openings of the rows, in place of any other, with the adapter's row of its moment.
+    /// Retains this pin across restarts, replacing any other. `machine_row` is the state machine's row at the pin.
     pub(crate) fn keep(&self, machine_row: Vec<u8>) -> Result<(), KvError> {
         let (rows, id, base) = (&self.rows, self.id, self.base);
         let mut batch = Batch::default();
@@ -41,7 +42,7 @@ impl Pin {
 }
 
 impl GroupRows {
-    /// The pin that is kept, with the adapter's row of its moment.
+    /// The retained pin, and the state machine's row at that pin.
     pub(crate) fn kept(self: &Arc<Self>) -> Option<(Pin, Vec<u8>)> {
         let pins = &mut *self.pins();
         let kept = pins.kept.as_ref()?;
@@ -54,7 +55,7 @@ impl GroupRows {
         Some((pin, kept.machine_row.clone()))
     }
 
-    /// No pin is kept any more. Who holds it still can read on.
+    /// Stops retaining the pin. Callers that still hold it can keep reading.
     pub(crate) fn release_kept(&self) -> Result<(), KvError> {
         if self.pins().kept.is_some() {
             let mut batch = Batch::default();
@@ -65,7 +66,7 @@ impl GroupRows {
         Ok(())
     }
 
-    /// Opens the pin that an earlier opening kept; says its base, whose other saves are garbage then.
+    /// Reopens the retained pin, and returns its base. The base's other saved rows are garbage.
     pub(super) fn find_kept(&self) -> Result<Option<u8>, KvError> {
         let Some(kept) = self.engine.get(&self.kept_key())?.as_deref().and_then(Kept::decode) else {
             return Ok(None);

@@ -25,7 +25,7 @@ use crate::replica::DigestAt;
 const READ_TIMEOUT: Duration = Duration::from_millis(500);
 
 impl Inner {
-    /// The digests that are kept, and the one after the last applied entry. The error says why the state cannot be read.
+    /// The digests that are kept, and the one after the last applied entry.
     pub(super) async fn digests(&self) -> Result<Vec<DigestAt>, ReplicaError> {
         let mut now = None;
         // Both are of one batch.

@@ -368,7 +368,7 @@ impl Inner {
     async fn switch(&self, stage: &Stage, staged: Group) -> Result<(), DiskError> {
         let group = stage.new.group;
         let old_key = stage.old;
-        // A restart behind a cut must find the new state.
+        // A restart during a partition must find the new state.
         self.checkpoint().await?;
         let _opening = self.opening.lock().await;
         if !self.staging.is_current(stage) {

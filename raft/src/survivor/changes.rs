@@ -1,8 +1,8 @@
 //! The rows in which an island differs from its fork point: the latest in memory, the others in the node's index.
 //!
-//! The journal is the durable copy. These rows are a cache that every start rebuilds, so they need no sync, and the rows
-//! of earlier processes are garbage. They are stored under a group id that does not exist, because they must outlast
-//! the rebuilding of a replica.
+//! The journal is the durable copy. These rows are a cache that every start rebuilds, so they need no sync, and the
+//! rows of earlier processes are garbage. They are stored under a group id that does not exist, because they must
+//! outlast the rebuilding of a replica.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -23,14 +23,14 @@ const PREFIX: [u8; 10] = [1, 0xFF, 0xFF, 0xFF, 0xFF, 0, 0, 0, 0, 0x30];
 const MEMORY_BYTES: u64 = if cfg!(test) { 2 * 1024 } else { 128 * 1024 };
 /// The same while disk space is low. Reason: reads add rows too, and a failed write to sled can stop the node.
 const LOW_DISK_MEMORY_BYTES: u64 = 16 * 1024 * 1024;
-/// Rows that a scan reads first, and at most at a time.
+/// The page sizes of a scan, in rows: the first page and the largest.
 const SCAN_ROWS: (usize, usize) = (16, 1024);
 /// Rows that one call of [`Scratch::collect`] deletes.
 const COLLECT_ROWS: usize = 4096;
 
 type Visit<'v> = dyn FnMut(&[u8], &[u8]) -> bool + 'v;
 
-/// The part of the index that holds the changes of all islands.
+/// The part of the index that holds the changes of all islands, in one table for each [`Changes`].
 pub(crate) struct Scratch {
     engine: Arc<dyn KvEngine>,
     node: Failed,
@@ -39,9 +39,11 @@ pub(crate) struct Scratch {
 }
 
 struct Tables {
+    /// The id of the newest table.
     next: u128,
+    /// The tables that are in use. The rows of all others are garbage.
     live: BTreeSet<u128>,
-    /// Where the collection of garbage continues.
+    /// The key at which garbage collection continues. `None` if there is no garbage.
     garbage_from: Option<Vec<u8>>,
 }
 
@@ -61,7 +63,7 @@ impl Scratch {
         })
     }
 
-    /// Notes whether disk space is low, if there may be rows to write or delete.
+    /// Records whether disk space is low. The disk is not probed while there are no rows to write or delete.
     pub(super) async fn check_space(&self, space: &Space) {
         let is_used = self.has_garbage() || !self.tables().live.is_empty();
         self.is_disk_low
@@ -98,6 +100,7 @@ impl Scratch {
         let mut is_done = true;
         self.engine
             .scan(&from.clone(), &key_of(u128::MAX, &[]), &mut |key, _| {
+                // Delete rows up to the batch limit or the first live table. The next call continues after that.
                 let id = key.get(PREFIX.len()..).and_then(<[u8]>::first_chunk);
                 let live = id
                     .map(|id| u128::from_be_bytes(*id))
@@ -132,12 +135,13 @@ struct Table {
 }
 
 impl Table {
+    /// `None` if the table has no entry for the key, and `Some(None)` if the entry is a deletion.
     fn get(&self, key: &[u8]) -> Result<Option<Option<Vec<u8>>>, KvError> {
         let stored = self.scratch.engine.get(&key_of(self.id, key))?;
         stored.map(|stored| self.decode(key, &stored)).transpose()
     }
 
-    /// The first rows of a range, and where the range that they cover ends.
+    /// Reads up to `limit` rows from the start of a range. Also returns the key at which the next page starts.
     fn page(&self, from: &[u8], to: &[u8], limit: usize) -> Result<(Batch, Vec<u8>), KvError> {
         let mut rows = Vec::new();
         let mut end = to.to_vec();
@@ -164,6 +168,7 @@ impl Table {
         Ok(row.map(<[u8]>::to_vec))
     }
 
+    /// Stops the node, and returns the error for the current read.
     fn corrupt(&self) -> KvError {
         let reason = "survivor-mode rows in the index are corrupt; a restart reads them from the journal again";
         self.scratch.node.tell(reason);
@@ -190,7 +195,7 @@ pub(crate) struct Changes {
     stored_bytes: u64,
     /// The XOR of the stored rows' checksums.
     stored_sum: u64,
-    /// A write failed and may have been done in part. `recent` covers its rows, and grows from then on.
+    /// A write to the index failed, perhaps halfway. `recent` still covers its rows, and is never flushed again.
     has_failed: bool,
 }
 
@@ -216,6 +221,7 @@ impl Changes {
         }
     }
 
+    /// Moves the rows in memory to the index.
     fn flush(&mut self) -> Result<(), KvError> {
         let Some(table) = &self.table else { return Ok(()) };
         if table.scratch.is_disk_low() && self.recent_bytes <= LOW_DISK_MEMORY_BYTES {
@@ -225,6 +231,7 @@ impl Changes {
         let mut sum = self.stored_sum;
         let mut bytes = self.bytes();
         for (key, row) in self.recent.iter() {
+            // A row that is overwritten no longer counts towards the checksum and the size.
             if let Some(old) = table.get(key)? {
                 sum ^= checksum(key, old.as_deref());
                 bytes = bytes.saturating_sub(size(key, old.as_deref()));
@@ -263,7 +270,7 @@ impl Changes {
         self.recent_bytes
     }
 
-    /// Calls `read` with `base` as it is with these changes.
+    /// Calls `read` with a view of these changes on top of `base`.
     pub(crate) fn over<T>(&self, base: &dyn KvRead, read: impl FnOnce(&dyn KvRead) -> T) -> T {
         let batch = &*self.recent;
         match self.stored() {
@@ -275,7 +282,7 @@ impl Changes {
         }
     }
 
-    /// Calls `read` with only the rows that are set here.
+    /// Calls `read` with a view of only the rows that these changes set.
     pub(crate) fn over_empty<T>(&self, read: impl FnOnce(&dyn KvRead) -> T) -> T {
         self.over(&MemoryEngine::default(), read)
     }
@@ -293,6 +300,7 @@ impl Changes {
         self.for_each_stored_page(drop)
     }
 
+    /// Visits the stored rows page by page, and fails at the end if their checksums do not add up.
     fn for_each_stored_page(&self, mut visit: impl FnMut(Batch)) -> Result<(), KvError> {
         let Some(table) = self.stored() else { return Ok(()) };
         let mut from = Vec::new();
@@ -310,6 +318,7 @@ impl Changes {
         }
     }
 
+    /// The table, if any row has been written to it.
     fn stored(&self) -> Option<&Table> {
         self.table.as_deref().filter(|_| self.stored_bytes > 0)
     }

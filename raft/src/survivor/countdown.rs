@@ -16,7 +16,7 @@ use consensus::Consensus;
 
 /// By this time after its start, a node has noticed a missing quorum.
 const DETECTION_DELAY: Duration = Duration::from_secs(5);
-/// How long the administrator's request waits for survivor mode.
+/// How long the administrator's request waits for the groups to enter survivor mode.
 const ENTRY_TIMEOUT: Duration = Duration::from_secs(15);
 
 #[derive(Default)]
@@ -32,13 +32,14 @@ struct Countdown {
 }
 
 impl Countdowns {
+    /// Starts, moves or (with `None`) ends a group's countdown. A request to skip it lasts until it ends.
     pub(super) fn set(&self, group: GroupId, end: Option<Instant>) {
         let mut running = self.running.lock();
         let is_skipped = running.remove(&group).is_some_and(|it| it.is_skipped);
         running.extend(end.map(|end| (group, Countdown { end, is_skipped })));
     }
 
-    /// When a survivor that has been alone `since` takes over the queue.
+    /// When a survivor whose outage began at `since` takes over the queue.
     pub(super) fn queue_takeover(&self, group: GroupId, since: Instant) -> Instant {
         match self.taken_over.lock().get(&group) == Some(&since) {
             true => since,
@@ -99,8 +100,8 @@ impl GroupRouter {
         groups
     }
 
-    /// The silence after which a voter enters survivor mode if its countdown is skipped. Less than `survivor_after`
-    /// relies on the rules of an early takeover.
+    /// The silence after which a voter enters survivor mode if its countdown is skipped. A wait shorter than
+    /// `survivor_after` is safe only under the rules of an early takeover.
     pub(super) async fn shortest_wait(&self, group: GroupId, after: Duration) -> Duration {
         if self.allows_early_takeover(group).await {
             after.min(DELAY_MIN)

@@ -1,5 +1,7 @@
-//! Tracks which mailboxes an island has exposed to clients.
-//! The merge goes by that: who was shown the island may have seen the trunk's mail vanish.
+//! Tracks which mailboxes an island has shown to clients.
+//!
+//! A client that reads a mailbox on the island does not see the trunk's new mail in it, so the merge has to give that
+//! mail new UIDs (U2). A read is therefore recorded in the journal before it is answered.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -14,32 +16,35 @@ use super::GroupRouter;
 use super::quorum_loss::POLL_INTERVAL;
 use consensus::{Consensus, ReadFn, Unavailable};
 
-/// After so long a look is noted once more where there are copies of the journal: one may have been merged meanwhile, and only an island that
-/// has more is merged again. Reason: nobody takes a survivor's place so soon.
+/// How long the record of a read lasts if the journal has replicas. After that the next read is recorded again: a
+/// replica may have been merged meanwhile, and only a longer journal is merged a second time. Reason: no node merges a
+/// replica or succeeds the survivor that soon.
 const RECORD_RENEWAL: Duration = Duration::from_secs(2);
 
 /// Which mailboxes the island's journal records as exposed to clients.
 #[derive(Default)]
 pub(super) struct Exposure {
     mailboxes: BTreeSet<MailboxGuid>,
+    /// When a read was last recorded.
     recorded_at: Option<Instant>,
 }
 
 /// What a read must record before its result goes to a client.
 #[derive(Default)]
 pub(super) struct ExposureCheck {
+    /// The mailboxes to record: those read for the first time, and those whose record is due for renewal.
     pub(super) to_record: Vec<MailboxGuid>,
-    /// Those of them that never were noted.
+    /// The mailboxes that were read for the first time.
     pub(super) unrecorded: Unrecorded,
-    /// The island has changed one of these.
+    /// Whether the island has changed one of the `unrecorded` mailboxes.
     pub(super) is_changed: bool,
 }
 
-/// Mailboxes, each with its UIDNEXT on the island.
+/// Mailboxes that were read without a record, each with its UIDNEXT on the island.
 pub(super) type Unrecorded = Vec<(MailboxGuid, Option<Uid>)>;
 
 impl Exposure {
-    /// Calls `read` with the island's state.
+    /// Calls `read` with the island's state, and returns which of the mailboxes that it touched must be recorded.
     pub(super) fn track(&self, now: &dyn KvRead, has_replicas: bool, read: &mut ReadFn<'_>) -> ExposureCheck {
         let view = RecordingView::new(now);
         read(&view);
@@ -52,7 +57,7 @@ impl Exposure {
             let is_new = !self.mailboxes.contains(&mailbox);
             if is_new {
                 check.unrecorded.push((mailbox, uid_next(now, mailbox)));
-                // What cannot be read counts as changed.
+                // After a read error, assume the worst.
                 check.is_changed |= island::is_changed(now, mailbox).unwrap_or(true);
             }
             if is_new || is_due {
@@ -62,20 +67,23 @@ impl Exposure {
         check
     }
 
+    /// Marks these mailboxes as recorded in the journal.
     pub(super) fn mark_recorded(&mut self, mailboxes: &[MailboxGuid]) {
         self.mailboxes.extend(mailboxes);
         self.recorded_at = Some(Instant::now());
     }
 
-    /// Forgets them all, and says which they were.
+    /// Resets the tracker, and returns the mailboxes that were recorded.
     pub(super) fn take(&mut self) -> Vec<MailboxGuid> {
         std::mem::take(self).mailboxes.into_iter().collect()
     }
 }
 
 impl GroupRouter {
-    /// While an island is merged nothing is noted any more. A mailbox that it has not changed can be shown all the same, unless the trunk has
-    /// mail in it that would vanish, and come back under the same number.
+    /// Checks that a read which could not be recorded may still be answered.
+    ///
+    /// An island that is being merged records no reads. A mailbox that it has not changed is safe to show, unless the
+    /// trunk has new mail in it: the client would see that mail vanish, and return under the same UIDs.
     pub(super) async fn check_unrecorded_read(
         &self,
         group: GroupId,

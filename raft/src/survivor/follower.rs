@@ -1,11 +1,13 @@
-//! Serving a group through its survivor: what a node that only follows the group does while there is no majority.
+//! Proxying: how a node without a quorum serves a group through the group's survivor.
 //!
-//! It shows the state at which the island left the trunk, which it has itself, with the rows of its copy of the island's journal on top. Before
-//! a read that must be the latest the survivor is asked how far its journal is. Changes are asked of the survivor, by their own op
-//! ids. What somebody is told here is noted on the island, as if it had been told there: the merge goes by that.
+//! Reads see the fork point, which this node has itself, plus the rows of its journal replica. Before a read that must
+//! be current, the node asks the survivor for the length of the journal and waits for that much. Writes go to the
+//! survivor under their own op ids, so retries are safe.
 //!
-//! Not here: the survivor's answers ([`super::service`]); who goes on when the survivor is lost ([`super::successor`]); what becomes of the copy when
-//! the majority is back ([`super::replica_merge`]).
+//! Invariant (U2): a mailbox that is shown here is first recorded as shown on the island.
+//!
+//! Not here: the survivor's side ([`super::service`]); replacing a lost survivor ([`super::successor`]); merging the
+//! journal replica when the quorum returns ([`super::replica_merge`]).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,41 +36,42 @@ use crate::recovery::ReplicaError;
 use crate::types::EncodedCommand;
 use consensus::{ProposeError, ReadFn, Unavailable};
 
-/// Between two attempts to reach a survivor that does not answer, or takes no changes now.
+/// The pause before a retry, when a survivor does not answer or takes no changes.
 pub(super) const RETRY_PAUSE: Duration = Duration::from_millis(100);
-/// How long a survivor may take to carry out a change. It is asked again then.
+/// How long a request to the survivor may take before it is retried.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A group as its survivor goes on with it, on a node that follows.
+/// A read-only view of another node's island, kept current from the local journal replica.
 pub(crate) struct Follower {
     pub(crate) header: Header,
-    /// Where the island left the trunk, or a little before: what is between is among the changes.
+    /// The local state at the fork point or shortly before it. Any entries in between are part of `State::changes`.
     fork: Pin,
-    /// The last entry that this node had applied there.
+    /// The last applied entry in `fork`.
     pub(super) applied: u64,
     state: Mutex<State>,
     copy: SharedJournalReplica,
-    /// When this node began to follow it.
+    /// When this node started to follow the survivor.
     pub(super) since: Instant,
-    /// How often the log had counted the survivor as lost by then.
+    /// The survivor's loss episode at the fork point.
     lost_episode: u64,
-    /// Octets of the journal whose changes are shown.
+    /// How many bytes of the journal are visible to reads.
     upto: watch::Sender<u64>,
-    /// Held by who reads the copy.
+    /// Serialises [`Self::catch_up`].
     reading: tokio::sync::Mutex<()>,
 }
 
 #[derive(Default)]
 struct State {
     changes: Changes,
+    /// How far the journal replica has been loaded into `changes`.
     position: Position,
     /// The number of journal records in `changes`.
     ops: u64,
     /// The last record that changed or showed an account.
     account_revision: u64,
-    /// Of which mailboxes the survivor knows that somebody was told.
+    /// The mailboxes that the survivor has recorded as shown.
     shown: Exposure,
-    /// Who is to have the bytes of new messages.
+    /// The nodes that must store the blobs of new messages.
     holders: Vec<NodeId>,
 }
 
@@ -79,7 +82,7 @@ impl Follower {
         self.fork.read(over_fork).await;
     }
 
-    /// Whether its fork point stands in these rows.
+    /// Whether the fork point is pinned in these rows. A replica that is reopened has other rows.
     fn is_pinned_in(&self, rows: &Arc<GroupRows>) -> bool {
         self.fork.is_of(rows)
     }
@@ -92,14 +95,15 @@ impl Follower {
         self.locked().holders.clone()
     }
 
-    /// How much the island has taken over from its predecessors, and its own number of records.
+    /// How much the island has taken over from its predecessors, and its own number of records. The last of a line of
+    /// successors has the greatest value.
     pub(super) fn progress(&self) -> (usize, u64) {
         let state = self.locked();
         let taken = state.changes.over_empty(island::taken_over);
         (taken.map_or(0, |taken| taken.len()), state.ops)
     }
 
-    /// Shows what came to the copy since; what a watcher is told of that.
+    /// Loads the new records of the journal replica, and returns their effects for watching sessions.
     async fn catch_up(&self, pool: &dyn BlockingPool) -> Result<Vec<Effect>, DiskError> {
         let _reading = self.reading.lock().await;
         let mut effects = Vec::new();
@@ -130,7 +134,7 @@ impl Follower {
         }
     }
 
-    /// Returns when so much of the journal is shown here.
+    /// Waits until `end` bytes of the journal are visible. Returns `false` at the deadline.
     pub(super) async fn wait(&self, end: u64, deadline: Instant) -> bool {
         let mut upto = self.upto.subscribe();
         matches!(
@@ -139,7 +143,7 @@ impl Follower {
         )
     }
 
-    /// The survivor's changes, as far as they are here, and the last of its ops that changed or showed something of an account.
+    /// All of the survivor's changes that are replicated here, and the revision of its accounts.
     pub(super) async fn replicated_changes(&self, pool: &dyn BlockingPool) -> Result<(Batch, u64), DiskError> {
         self.catch_up(pool).await?;
         let state = self.locked();
@@ -156,14 +160,16 @@ impl Follower {
 }
 
 impl GroupRouter {
-    /// Where no leader is heard: looks for a node that goes on alone, and serves the group through it. Where there is a majority again, and the
-    /// survivor has merged what it did or does not answer, the majority answers. Whether anybody does.
+    /// Starts, continues or ends proxying a group. Returns whether a survivor or a quorum serves the group.
+    ///
+    /// A node that hears no leader looks for a survivor. It returns to the trunk when the quorum is back and the
+    /// survivor has merged its island or is recorded as lost.
     pub(super) async fn look_for_survivor(&self, group: &Group) -> bool {
         let id = group.group();
         let followed = match self.mode(id) {
             Mode::Proxied(followed) if followed.is_pinned_in(&group.inner.replica.rows) => Some(followed),
             Mode::Proxied(_) => {
-                // The replica was opened anew, or the group began another life.
+                // The replica was reopened, or the group has a new incarnation. The pinned fork point is gone.
                 self.inner.set_mode(id, Mode::Quorate);
                 None
             }
@@ -222,7 +228,10 @@ impl GroupRouter {
         is_found
     }
 
-    /// A replica that has applied more than the survivor cannot show its island. The mail store then asks other nodes.
+    /// Records that this replica has applied entries beyond the survivor's fork point, or (with `None`) that it has
+    /// not.
+    ///
+    /// Such a replica cannot show the island, so the mail store asks other nodes.
     pub(super) fn set_ahead_of(&self, group: &Group, survivor: Option<NodeId>) {
         let id = group.group();
         let before = match survivor {
@@ -242,8 +251,10 @@ impl GroupRouter {
         }
     }
 
-    /// Whether the trunk can be shown to those who were shown the island. It is merged, or not there any more; or the log says that the survivor
-    /// is lost, so that it is merged as one of which they may have seen messages vanish.
+    /// Whether clients that have seen the island may now be shown the trunk.
+    ///
+    /// They may if the survivor has no unmerged journal. If it does not answer, they may once it is no voter or the log
+    /// records it as lost: its mail then gets new UIDs, so clients that saw it vanish fetch it again.
     async fn may_return_to_trunk(&self, group: &Group, followed: &Follower) -> bool {
         let survivor = followed.survivor();
         if let Some(progress) = self.peer_progress(survivor, &followed.header).await {
@@ -253,22 +264,22 @@ impl GroupRouter {
         !group.membership().voters.contains(&survivor) || episode.is_ok_and(|episode| episode != followed.lost_episode)
     }
 
-    /// The node that goes on alone, this one first.
+    /// Asks the site's other replicas for a node in survivor mode. The survivor `first` is preferred.
     async fn find_survivor(&self, group: &Group, first: Option<NodeId>) -> Option<SurvivorInfo> {
         let request = Request::Alone(group.group(), group.incarnation());
         let ask = async |node: NodeId| match self.call_peer(node, &request, POLL_INTERVAL).await {
             Ok(Response::Alone(info)) => info.filter(|info| info.header.island.replica == node),
             _ => None,
         };
-        // Also one that has taken a survivor's place.
+        // Learners are asked too, because one of them may have become a successor.
         let is_asked = |node: &NodeId| Some(*node) == first || group.inner.network.rpc.is_reachable(*node);
         let answers = join_all(group.neighbours().into_iter().filter(is_asked).map(ask)).await;
-        // Of several the one that has done the most; they are merged one after the other.
+        // Among several islands, follow the longest. All of them are merged in the end.
         let rank = |info: &SurvivorInfo| (Some(info.header.island.replica) == first, info.end);
         answers.into_iter().flatten().max_by_key(rank)
     }
 
-    /// Begins to show what a survivor does.
+    /// Loads a survivor's island from the local state and the local journal replica.
     pub(super) async fn follow(
         &self,
         group: &Group,
@@ -282,7 +293,7 @@ impl GroupRouter {
         let copy = self.inner.journal_replicas.find(&header).await?;
         let copy = copy.ok_or(SurvivorError::JournalNotReplicated)?;
         let AppliedState { pin: fork, applied, .. } = AppliedState::pin(replica).await?;
-        // Only succession after a restart depends on this.
+        // A failure is harmless here: only succession after a restart needs the commit position on disk.
         let _ = self.sync_commit_position(group).await;
         let missing = self.fetch_missing_commands(&header, applied).await?;
         let mut begun = None;
@@ -311,7 +322,7 @@ impl GroupRouter {
         Ok(follower)
     }
 
-    /// Entries of the trunk that the survivor has applied and this node has not: they are committed.
+    /// Fetches the commands between `applied` and the fork point. The survivor has applied them, so they are committed.
     async fn fetch_missing_commands(&self, header: &Header, mut applied: u64) -> Result<Vec<Command>, SurvivorError> {
         let fork = header.island.fork;
         if applied > fork {
@@ -338,6 +349,7 @@ impl GroupRouter {
         Ok(missing)
     }
 
+    /// Sends a request to another node's survivor service.
     pub(super) async fn call_peer(
         &self,
         node: NodeId,
@@ -348,7 +360,7 @@ impl GroupRouter {
         wire::ask(rpc, node, Class::Store, request, timeout).await
     }
 
-    /// Something came to a copy: who looks at the group here sees it.
+    /// Makes newly replicated records visible, if this node proxies that island.
     pub(super) async fn publish_replicated(&self, header: &Header) {
         let Mode::Proxied(follower) = self.mode(header.group) else {
             return;
@@ -370,7 +382,8 @@ impl GroupRouter {
         }
     }
 
-    /// Asks the survivor for a change; `None` when it is to be asked again. Notes in `is_in_doubt` that it may be done.
+    /// Forwards a command to the survivor. Returns `None` if the caller should retry, and sets `is_in_doubt` if this
+    /// attempt may have taken effect.
     pub(super) async fn proxy_propose(
         &self,
         group: GroupId,
@@ -398,7 +411,7 @@ impl GroupRouter {
         };
         Some(match answer {
             ProxyResult::Done(outcome, end) => {
-                // Who asked must see it here.
+                // A session must see its own write (I14), so wait until it has been replicated back.
                 if follower.wait(end, deadline).await {
                     Ok(outcome)
                 } else {
@@ -420,7 +433,8 @@ impl GroupRouter {
         })
     }
 
-    /// Returns when everything is shown here that the survivor has acknowledged; `false` when it does not answer.
+    /// Waits until all that the survivor has acknowledged is visible here. Returns `false` if it does not answer in
+    /// time.
     pub(super) async fn proxy_barrier(&self, follower: &Follower, deadline: Instant) -> bool {
         let timeout = deadline.saturating_duration_since(Instant::now()).min(TIMEOUT);
         let request = Request::End(follower.header);
@@ -430,7 +444,7 @@ impl GroupRouter {
         }
     }
 
-    /// Calls `read` with the island's state. On return the survivor has noted of which mailboxes somebody is told now.
+    /// Calls `read` with the island's state, and has the survivor record the mailboxes that were shown.
     pub(super) async fn proxy_read(
         &self,
         group: GroupId,
@@ -452,7 +466,8 @@ impl GroupRouter {
             header: follower.header,
             mailboxes: check.to_record.clone(),
         };
-        // A survivor that is silent, or merged just now, confirms no look anyway: what goes on without one is not held up for it.
+        // A failed renewal does not fail the read. If the survivor is silent or has just merged, read barriers fail
+        // anyway, and reads that need no barrier should not be held up.
         let is_renewal = check.unrecorded.is_empty();
         let timeout = if is_renewal { POLL_INTERVAL } else { TIMEOUT };
         let answer = self.call_peer(follower.survivor(), &request, timeout).await;
@@ -461,7 +476,7 @@ impl GroupRouter {
             return Ok(());
         }
         let reason = match answer {
-            // It is merged now.
+            // The survivor's island is sealed or already merged.
             Ok(Response::Shown(false)) if !check.is_changed => {
                 return self.check_unrecorded_read(group, check.unrecorded).await;
             }
@@ -475,7 +490,7 @@ impl GroupRouter {
     }
 }
 
-/// What these commands change, and how often the survivor counts as lost then.
+/// Applies committed commands on top of `view`. Returns their changes, and the survivor's loss episode after them.
 fn apply_committed(view: &dyn KvRead, commands: &[Command], survivor: NodeId) -> Result<(Batch, u64), ApplyError> {
     let mut state = Overlay::new(view);
     for command in commands {

@@ -1,7 +1,7 @@
-//! The state at which an island left the trunk, kept in the index until the island is merged.
+//! The fork point: the trunk's state on which an island starts. The index retains it until the island is merged.
 //!
-//! When the others are back the replica goes on with them, before the merge is over. A survivor that dies then and comes back alone needs the
-//! fork point to show its island.
+//! When the quorum returns, the replica applies new entries before the merge has ended. A survivor that crashes then,
+//! and restarts without a quorum, needs the retained fork point to serve its island again.
 
 use core_types::{GroupId, KvError};
 use state::digest;
@@ -16,17 +16,18 @@ use crate::recovery::ReplicaError;
 use crate::replica::Replica;
 use crate::scrub;
 
-/// The replica's present state.
+/// A pinned view of a replica's applied state, which can become a fork point.
 pub(super) struct AppliedState {
     pub(super) pin: Pin,
-    /// The last entry that is applied.
+    /// The index of the last applied entry.
     pub(super) applied: u64,
+    /// The encoded [`MachineRow`] of this state. Its position and digest identify a retained fork point.
     machine_row: Vec<u8>,
 }
 
 impl AppliedState {
     pub(super) async fn pin(replica: &Replica) -> Result<Self, ReplicaError> {
-        // Not in the middle of a write.
+        // The lock keeps the rows and the applied position consistent with each other.
         let _busy = replica.lock_open().await?;
         let machine_row = replica.rows.machine_row()?;
         let row = machine_row.as_deref().map(MachineRow::decode).transpose()?;
@@ -37,7 +38,7 @@ impl AppliedState {
         })
     }
 
-    /// Makes it the fork point.
+    /// Has the index retain this state as the fork point, across restarts.
     pub(super) async fn retain_as_fork_point(self, replica: &Replica) -> Pin {
         update_index(replica, || self.pin.keep(self.machine_row)).await;
         replica.rows.checkpoint(&*replica.pool).await;
@@ -45,7 +46,8 @@ impl AppliedState {
     }
 }
 
-/// The state after entry `fork`, if it is kept; [`GroupRouter::may_go_on`] says whether it is whole.
+/// The retained fork point, if it is the state after entry `fork`. Its rows are not verified: see
+/// [`GroupRouter::can_resume_from`].
 pub(super) async fn retained(replica: &Replica, fork: u64) -> Option<Pin> {
     let (pin, row) = replica.rows.kept()?;
     let row = MachineRow::decode(&row).ok()?;
@@ -55,8 +57,11 @@ pub(super) async fn retained(replica: &Replica, fork: u64) -> Option<Pin> {
 }
 
 impl GroupRouter {
-    /// Whether an island can go on from a fork point that was kept. An index proves only its present state when it is opened; and a journal
-    /// that has lost its end would give numbers again that are merged.
+    /// Whether an island may serve again from a retained fork point.
+    ///
+    /// It may not if the trunk has merged more records than the journal has. The journal has then lost its end, and the
+    /// island would reuse UIDs that are already merged (U1). The fork point's rows are checked too, because opening an
+    /// index verifies only its current state.
     pub(super) async fn can_resume_from(
         &self,
         group: GroupId,
@@ -80,12 +85,13 @@ impl GroupRouter {
     }
 }
 
-/// Nobody needs a fork point any more.
+/// Lets the index discard the retained fork point.
 pub(super) async fn release(replica: &Replica) {
     update_index(replica, || replica.rows.release_kept()).await;
 }
 
-/// An island is merged without its fork point too, so that nothing depends on this. The rows of a closed replica may be another opening's.
+/// Changes the retained fork point. A failure is only logged, because an island can be merged without it. A closed
+/// replica is skipped, because its rows may have been reopened by another.
 async fn update_index(replica: &Replica, change: impl FnOnce() -> Result<(), KvError>) {
     if let Ok(_busy) = replica.lock_open().await
         && let Err(error) = change()

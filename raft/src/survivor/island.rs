@@ -1,8 +1,13 @@
-//! One island: the state of a group as its survivor goes on with it, from where it left the trunk.
+//! An island: the state that a survivor serves, from its fork point on.
 //!
-//! What the trunk had stands in the index, pinned; what is different is in the journal and in [`Changes`].
+//! The fork point is pinned in the index. The rows that differ from it are in the journal, and cached in [`Changes`].
 //!
-//! Not here: when an island begins and ends; what its ops do (`state`).
+//! Invariants:
+//!
+//! - A change is durable in the journal before it is acknowledged or shown (I01, U1).
+//! - A read is recorded before it is answered, so that the merge knows which mailboxes were shown (U2).
+//!
+//! Not here: when an island starts and ends ([`super::quorum_loss`]); what its ops do (crate `state`).
 
 mod turns;
 
@@ -36,34 +41,34 @@ use crate::replica::Failed;
 use consensus::ReadFn;
 use turns::Turns;
 
-/// Why an op was not done on an island.
+/// Why an island did not apply an op or answer a read.
 #[derive(Debug, thiserror::Error)]
 pub enum IslandError {
-    /// What it did is being merged.
+    /// The island takes no changes, because it is being merged.
     #[error("this node's survivor-mode changes are being merged")]
     Sealed,
-    /// It could not be noted that somebody is told of a mailbox.
+    /// The record of a read was refused.
     #[error("cannot record what was exposed to the client: {0}")]
     NotShown(String),
-    /// It holds as much as it may.
+    /// The island has reached its size limit.
     #[error("the limit on survivor-mode changes is reached")]
     Full,
-    /// The state failed.
+    /// The state is corrupt, or the index failed.
     #[error(transparent)]
     Apply(#[from] ApplyError),
-    /// It could not be written down.
+    /// The journal record cannot be encoded. Nothing was changed.
     #[error(transparent)]
     Disk(#[from] DiskError),
-    /// It is done here, and not durable yet: it may be there after a restart, or not.
+    /// The op is applied in memory, but the journal write failed. It may or may not survive a restart.
     #[error("the outcome is unknown: {0}")]
     NotDurable(DiskError),
 }
 
-/// Where the trunk was left.
+/// What an island has of its fork point.
 enum Fork {
-    /// Its whole state.
+    /// The whole state, so the island can serve clients.
     Pinned(Pin),
-    /// Where the index has it no more, or never had: only what the island changed. Enough to hand it in.
+    /// Only the old values of the rows that the island changed, read from the journal. That is enough for a merge.
     Touched(Changes),
 }
 
@@ -73,47 +78,48 @@ pub(crate) struct Island {
     state: Mutex<State>,
     journal: Arc<Journal>,
     pool: Arc<dyn BlockingPool>,
-    /// Who else has what is in the journal.
+    /// Replicates the journal to other nodes.
     pub(super) shipper: JournalShipper,
     own: OwnOpFactory,
-    /// To be told why the node must stop.
+    /// Stops the node after a fatal journal error.
     node: Failed,
-    /// Octets of changed rows that are held.
+    /// The limit on the size of the changed rows.
     bytes_max: u64,
 }
 
-/// Makes a command of an op of the node itself.
+/// Wraps an op of the node itself in a command. Returns `None` while the node shuts down.
 pub(crate) type OwnOpFactory = Arc<dyn Fn(MailboxOp) -> Option<Command> + Send + Sync>;
 
-/// What an island needs of its node.
+/// What an island needs from its node: commands for its own ops, a way to stop the node, and room in the index.
 pub(crate) type IslandContext = (OwnOpFactory, Failed, Arc<Scratch>);
 
 struct State {
-    /// When this process last met the others, or began to do without them.
+    /// When this process loaded or started the island, or last reached a quorum. The queue takeover counts from here.
     since: Instant,
-    /// When the island began, by the time of its group.
+    /// When the island started, in op time.
     begun: Option<UnixMillis>,
-    /// How many accounts are merged, and of how many; while that is done.
+    /// During a merge, the number of merged accounts and of all accounts.
     merge_progress: Option<(u64, u64)>,
-    /// What that came to.
+    /// The sum of the merge results in this process.
     counts: MergeCounts,
     changes: Changes,
-    /// Of which mailboxes it is noted that somebody was told.
+    /// The mailboxes that the journal records as shown.
     shown: Exposure,
     turns: Turns,
+    /// The number of journal records.
     ops: u64,
     writes: ChangeCount,
     revisions: Revisions,
     is_sealed: bool,
-    /// Since when the others have been there, and are handed what it did.
+    /// Since when a quorum has been available for the merge.
     quorum_since: Option<Instant>,
-    /// Accounts that the group may have merged.
+    /// Accounts that the trunk may have merged already.
     submitted: BTreeSet<AccountId>,
-    /// An earlier process may have handed in any of them.
+    /// The island was loaded after its merge could have started, so an earlier process may have submitted any account.
     is_loaded_during_merge: bool,
 }
 
-/// The last ops that changed what is handed in: as long as they are the same, it is merged once.
+/// The numbers of the last records that changed an account and the queue. The trunk merges each revision once.
 #[derive(Clone, Copy, Debug, Default)]
 struct Revisions {
     accounts: u64,
@@ -141,19 +147,20 @@ impl Default for State {
     }
 }
 
-/// Who else may carry out a command.
+/// Whether the trunk may apply a command too.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Sharing {
-    /// Nobody.
+    /// Only this island applies it.
     Sole,
-    /// The others, who were asked first, or may be told of it.
+    /// It was proposed to the quorum first, or other nodes may still learn of it.
     Shared,
-    /// Nobody: it is the island's own last word before it is merged, when it takes nothing else any more.
+    /// Only this island applies it, to prepare its merge. It is admitted although the island is sealed.
     BeforeMerge,
 }
 
 impl Island {
-    /// Begins an island at a pinned state, with what was done by others from there on. Makes disk calls.
+    /// Starts an island at a pinned fork point. `records` are inherited from a predecessor or replayed from the log's
+    /// tail. Makes disk calls.
     pub(crate) fn begin(
         disk: &dyn Disk,
         pool: Arc<dyn BlockingPool>,
@@ -188,8 +195,9 @@ impl Island {
         })
     }
 
-    /// An island that an earlier process began; `None` when nothing was ever acknowledged on it. With a pin of its
-    /// fork point it can go on. Makes disk calls.
+    /// Loads an island from a journal or journal replica. Returns `None` if the file has no valid header.
+    ///
+    /// With a pinned fork point the island can serve clients. Without one it can only be merged. Makes disk calls.
     pub(crate) fn resume(
         disk: &dyn Disk,
         pool: Arc<dyn BlockingPool>,
@@ -210,6 +218,7 @@ impl Island {
                 after,
             } in record.rows
             {
+                // Without a pin, rebuild as much of the fork point as the journal has.
                 if let (None, Some(Some(old))) = (&fork, old) {
                     before.set(&key, Some(old.as_slice()));
                 }
@@ -235,19 +244,19 @@ impl Island {
         }))
     }
 
-    /// Whether the group's whole state can be shown.
+    /// Whether the island has its whole fork point, and so can serve clients.
     pub(crate) fn can_serve(&self) -> bool {
         matches!(self.fork, Fork::Pinned(_))
     }
 
-    /// Takes no more changes, or does again.
+    /// Stops or resumes taking changes. Either way, it ends [`Self::open_turns`].
     pub(crate) fn seal(&self, is_sealed: bool) {
         let mut state = self.locked();
         state.is_sealed = is_sealed;
         state.turns.is_open = false;
     }
 
-    /// Takes changes again, after a merge that did not come to its end.
+    /// Takes changes again after an interrupted merge.
     pub(super) async fn reopen(&self) {
         let shown = {
             let mut state = self.locked();
@@ -261,14 +270,15 @@ impl Island {
             }
             state.shown.take()
         };
-        // Whoever looks from now on, here or at a node that follows, may have seen the merged trunk: there has to be another merge. Where that
-        // cannot be noted now, it is with the next look here.
+        // Some accounts were submitted, so clients of this island may have seen the merged trunk. Recording the shown
+        // mailboxes again forces another merge. If that fails now, the next read records them.
         if !shown.is_empty() {
             let _ = self.show(shown).await;
         }
     }
 
-    /// The others were back before this process began: it waits for its merge, or until it is alone again.
+    /// Marks an island that was loaded after the replica had rejoined a quorum. It stays sealed until it is merged or
+    /// the quorum is lost again.
     pub(super) fn mark_loaded_during_merge(&self) {
         let mut state = self.locked();
         state.is_loaded_during_merge = true;
@@ -276,55 +286,62 @@ impl Island {
         state.quorum_since = Some(Instant::now());
     }
 
-    /// The others are there, or have gone again.
+    /// Records whether a quorum is available for the merge.
     pub(super) fn set_has_quorum(&self, has_quorum: bool) {
         let mut state = self.locked();
         state.quorum_since = has_quorum.then(|| state.quorum_since.unwrap_or_else(Instant::now));
     }
 
-    /// Whether the group may have merged some of it already.
+    /// Whether this process has submitted an account since the island last took changes in survivor mode.
     pub(super) fn is_submitted(&self) -> bool {
         !self.locked().submitted.is_empty()
     }
 
-    /// From now on the group may have merged this account.
+    /// Records that the trunk may merge this account from now on.
     pub(super) fn mark_submitted(&self, account: AccountId) {
         self.locked().submitted.insert(account);
     }
 
-    /// For how much longer nobody is shown an account while the island is merged. One that others may be shown as it is merged is held until the
-    /// merge is over or the island goes on; any other until `awaited` is over, and only while there are others.
+    /// How much longer reads of an account must wait during a merge.
+    ///
+    /// An account that other nodes may already show as merged is held until the merge ends or the island reopens,
+    /// because the island's state would be a step back (U4). Any other account is held for at most `awaited` after the
+    /// quorum has returned.
     pub(super) fn read_delay(&self, account: AccountId, awaited: Duration) -> Duration {
         let state = self.locked();
         let may_be_merged = state.is_loaded_during_merge || state.submitted.contains(&account);
         match state.quorum_since {
-            // Without its fork point it does not go on: there is nothing to wait for.
+            // No merge is running. An island without its fork point never reopens, so waiting would not help.
             None if !may_be_merged || !self.can_serve() => Duration::ZERO,
+            // A large merge serves the accounts whose turn has not come.
             Some(_) if !may_be_merged && state.turns.is_open => Duration::ZERO,
             Some(since) if !may_be_merged => awaited.saturating_sub(since.elapsed()),
             _ => Duration::MAX,
         }
     }
 
-    /// Whether other nodes may show a part of it as merged.
+    /// Whether other nodes may already show some of its accounts as merged.
     pub(super) fn may_be_partly_merged(&self) -> bool {
         let state = self.locked();
         state.is_loaded_during_merge || !state.submitted.is_empty()
     }
 
-    /// Takes no more changes for good; on return those that it took are in its journal, as far as they ever will be.
+    /// Seals the island for good, and flushes its journal as far as possible.
     pub(crate) async fn end(&self) {
         self.seal(true);
-        // An error was told to who asked for the change.
+        // The proposer of the affected op has already received the error.
         let _ = self.flush().await;
     }
 
-    /// Returns when all that it did is durable. Before that nothing of it may be merged: a journal that is found with less would
-    /// count its next changes as those that the group knows already.
+    /// Waits until all applied ops are durable.
+    ///
+    /// This must precede a merge. Otherwise a crash could shorten the journal, and later changes would get revisions
+    /// that the trunk takes for merged.
     pub(crate) async fn flush(&self) -> Result<(), IslandError> {
         self.wait_durable(self.journal.appended_count()).await
     }
 
+    /// Waits until `count` records are durable. Any error other than a full disk stops the node (I30).
     async fn wait_durable(&self, count: u64) -> Result<(), IslandError> {
         let written = self.journal.wait(count).await;
         written.map_err(|error| {
@@ -339,17 +356,17 @@ impl Island {
         self.journal.watch_durable()
     }
 
-    /// How many octets of its journal are durable.
+    /// How many bytes of the journal are durable.
     pub(super) fn durable_end(&self) -> u64 {
         self.journal.watch_durable().borrow().end
     }
 
-    /// Octets of its journal that are durable.
+    /// Reads a durable byte range of the journal.
     pub(super) async fn read_journal(&self, range: Range<u64>) -> Result<Vec<u8>, DiskError> {
         self.journal.read(range).await
     }
 
-    /// Where it left the trunk, and what is different since; `None` when only what it touched is known.
+    /// The pinned fork point and the changes since. `None` if the island has no pin.
     pub(crate) fn pinned_state(&self) -> Option<(&Pin, Changes)> {
         match &self.fork {
             Fork::Pinned(pin) => Some((pin, self.changes())),
@@ -357,7 +374,7 @@ impl Island {
         }
     }
 
-    /// Who is to have the bytes of messages that come here: this node, the first one, and those that copy what it does.
+    /// The nodes that must store the blobs of new messages: the survivor first, then its in-sync journal replicas.
     pub(crate) fn holders(&self) -> Vec<NodeId> {
         let mut holders = vec![self.id().replica];
         holders.extend(self.shipper.in_sync());
@@ -379,22 +396,22 @@ impl Island {
         self.locked().ops
     }
 
-    /// The last of them that changed or showed something of an account.
+    /// The number of the last record that changed or showed an account.
     pub(super) fn account_revision(&self) -> u64 {
         self.locked().revisions.accounts
     }
 
-    /// The last of them that changed the queue.
+    /// The number of the last record that changed the queue.
     pub(super) fn queue_revision(&self) -> u64 {
         self.locked().revisions.queue
     }
 
-    /// Whether they are all in the journal, as far as a crash is concerned.
+    /// Whether all applied ops are durable.
     pub(crate) fn is_durable(&self) -> bool {
         self.journal.is_durable()
     }
 
-    /// Whether its fork point stands in these rows: a replica that is opened again has others, and does not keep what was pinned.
+    /// Whether the fork point is valid for these rows. A reopened replica has new rows, and has dropped the old pins.
     pub(crate) fn is_pinned_in(&self, rows: &Arc<GroupRows>) -> bool {
         match &self.fork {
             Fork::Pinned(pin) => pin.is_of(rows),
@@ -402,17 +419,17 @@ impl Island {
         }
     }
 
-    /// Since when this process has done without the others.
+    /// When the current outage began for this process.
     pub(crate) fn since(&self) -> Instant {
         self.locked().since
     }
 
-    /// When it began, by the time of its group; also what an earlier process began.
+    /// When the island started, in op time. An earlier process may have started it.
     pub(super) fn begun(&self) -> Option<UnixMillis> {
         self.locked().begun
     }
 
-    /// How many of its accounts are merged, and how many there are; `None` before that has begun.
+    /// The number of merged accounts and of all accounts. `None` before the merge starts.
     pub(super) fn merge_progress(&self) -> Option<(u64, u64)> {
         self.locked().merge_progress
     }
@@ -421,24 +438,27 @@ impl Island {
         self.locked().merge_progress = Some((merged as u64, of as u64));
     }
 
-    /// Adds what the merge of an account came to.
+    /// Adds the result of a merge op.
     pub(super) fn add_merge_counts(&self, counts: &MergeCounts) {
         self.locked().counts.add(counts);
     }
 
-    /// What its merge has come to in this process.
+    /// The sum of the merge results in this process.
     pub(super) fn merge_counts(&self) -> MergeCounts {
         self.locked().counts
     }
 
-    /// Carries out a command; on return it is durable here, and on others that follow. `is_sole`: the others were not asked for it.
+    /// Applies a command. On return it is durable here and on the in-sync journal replicas. `is_sole` means that it was
+    /// never proposed to the quorum.
     pub(crate) async fn apply(&self, command: &Command, is_sole: bool) -> Result<(Outcome, Vec<Effect>), IslandError> {
         let sharing = if is_sole { Sharing::Sole } else { Sharing::Shared };
         self.apply_with(sharing, &|| Some(command.clone())).await
     }
 
-    /// The others are there and are about to be told of its queue: on return it is noted, durably, that they may work whatever is in it,
-    /// also for a process that finds this island after a crash in the middle.
+    /// Durably marks all queue entries as shared, before the queue is submitted for merge.
+    ///
+    /// From then on other nodes may send them. The mark keeps a survivor that crashes during the merge from sending
+    /// them too.
     pub(crate) async fn share_queue(&self) -> Result<(), IslandError> {
         self.locked().since = Instant::now();
         let mut has_sole = Ok(false);
@@ -456,7 +476,8 @@ impl Island {
         }
     }
 
-    /// Makes a command when it is its turn, and carries it out.
+    /// Applies the command that `make` returns, and waits until it is durable and replicated. `make` runs under the
+    /// state lock, so that the node's own op ids are applied in order.
     async fn apply_with(
         &self,
         sharing: Sharing,
@@ -474,6 +495,7 @@ impl Island {
         Ok((outcome, effects))
     }
 
+    /// Applies a command in memory and queues its journal record. Also returns the record count to wait for.
     fn apply_to(
         &self,
         fork: &dyn KvRead,
@@ -481,7 +503,7 @@ impl Island {
         make: &dyn Fn() -> Option<Command>,
     ) -> Result<(Outcome, Vec<Effect>, u64), IslandError> {
         let mut state = self.locked();
-        // No command is made while the node ends.
+        // There is no command while the node shuts down.
         let command = make().ok_or(IslandError::Sealed)?;
         let is_gated = state.is_sealed && sharing != Sharing::BeforeMerge;
         let Applied {
@@ -497,7 +519,7 @@ impl Island {
                     .ok_or(IslandError::Sealed)?,
                 false => sharing,
             };
-            // Who may not be told what is there could not even read: a few octets for each mailbox.
+            // A full island must still answer reads and prepare its merge. Both take only a few bytes.
             let is_small = sharing == Sharing::BeforeMerge || matches!(command.op, Op::Mailbox(MailboxOp::Show { .. }));
             if !is_small && self.is_full(&state.changes, view) {
                 return Err(IslandError::Full);
@@ -508,7 +530,7 @@ impl Island {
             })
         })?;
         let record = Record::of(fork, |key| state.changes.contains(key), &batch).map_err(ApplyError::from)?;
-        // Also a repetition waits for what it repeats.
+        // A repeated op gets an empty record, so that its reply waits until the original is durable.
         let count = self.journal.append(&record)?;
         state.writes.add(record.keys());
         for (key, after) in batch.iter() {
@@ -516,12 +538,13 @@ impl Island {
         }
         state.ops += 1;
         if !is_gated && state.revisions.accounts == state.ops {
-            // It may have changed a frozen account.
+            // The op may have changed an account that an interrupted merge had frozen.
             state.turns = Turns::default();
         }
         Ok((outcome, effects, count))
     }
 
+    /// Whether a size limit is exceeded. Without merge steps, the whole island must fit in memory for its merge.
     fn is_full(&self, changes: &Changes, view: &dyn KvRead) -> bool {
         let has_steps = || {
             state::group::Reader::new(view)
@@ -533,15 +556,17 @@ impl Island {
             || changes.bytes() > ISLAND_MEMORY_BYTES_MAX && !has_steps()
     }
 
-    /// Calls `read` with the island's state. On return all of that state is durable: what was shown would be gone after a crash, and its
-    /// numbers given again. It is also noted, durably, of which mailboxes somebody is told now, but for those that are given back.
+    /// Calls `read` with the island's state, and records the mailboxes that it shows.
+    ///
+    /// On return all that `read` saw is durable, because otherwise a crash could lead to the reuse of UIDs that a
+    /// client knows (U1). Returns the mailboxes that could not be recorded because the island is sealed.
     pub(super) async fn read(&self, read: &mut ReadFn<'_>) -> Result<Unrecorded, IslandError> {
         let mut check = ExposureCheck::default();
         let mut count = 0;
         let has_replicas = !self.shipper.is_empty();
         self.with_fork(&mut |fork| {
             let state = self.locked();
-            // Records are handed over under the same lock.
+            // Records are queued under the same lock, so this count covers all that `read` sees.
             count = self.journal.appended_count();
             check = state
                 .changes
@@ -553,13 +578,14 @@ impl Island {
             return Ok(Unrecorded::new());
         }
         match self.show(check.to_record).await {
-            // What was not changed here has the numbers of before. Of the rest the merge would not know that somebody was told.
+            // An unchanged mailbox still has the fork point's UIDs, so the caller may be able to show it. A changed one
+            // must not be shown without the merge knowing.
             Err(IslandError::Sealed) if !check.is_changed => Ok(check.unrecorded),
             shown => shown.map(|()| Unrecorded::new()),
         }
     }
 
-    /// Notes, durably, that somebody is told what is in these mailboxes, here or elsewhere.
+    /// Durably records that these mailboxes are shown to a client, at this node or at one that proxies.
     pub(super) async fn show(&self, mailboxes: Vec<MailboxGuid>) -> Result<(), IslandError> {
         let show = || {
             (self.own)(MailboxOp::Show {
@@ -575,12 +601,12 @@ impl Island {
         }
     }
 
-    /// The islands from which it went on, with each account and up to which op.
+    /// What this island took over from its predecessors: each one's id, account and revision.
     pub(super) fn taken_over(&self) -> Result<Vec<(IslandId, AccountId, u64)>, ReadError> {
         self.locked().changes.over_empty(island::taken_over)
     }
 
-    /// The accounts that it touched.
+    /// The accounts that the island changed or showed.
     pub(crate) async fn accounts(&self) -> Result<Vec<AccountId>, ReadError> {
         let mut accounts = Ok(Vec::new());
         self.with_fork_and_current(&mut |_, now| accounts = island::accounts(now))
@@ -588,13 +614,14 @@ impl Island {
         accounts
     }
 
-    /// Whether it did anything with its queue; also where so much was noted that what there is to hand in may come later.
+    /// Whether the island may have queue changes to merge. If the first part is empty but not the last, it may.
     pub(super) async fn has_queue(&self) -> Result<bool, ReadError> {
         let part = self.queue_part(&Changes::default(), None).await?;
         Ok(part.is_some_and(|part| !part.entries.is_empty() || part.last.is_some()))
     }
 
-    /// What it made of its queue, above an entry. `merged`: the changes that it had when the trunk merged its queue before.
+    /// The next part of the queue to merge, starting after the entry `after`. `merged` holds the island's changes as of
+    /// the previous merge of its queue.
     pub(crate) async fn queue_part(
         &self,
         merged: &Changes,
@@ -611,12 +638,12 @@ impl Island {
         part
     }
 
-    /// Continues a replay of the journal up to so many ops.
+    /// Continues a replay of the journal until it has `ops` records.
     pub(super) async fn replay(&self, from: Replay, ops: u64) -> Result<Replay, DiskError> {
         self.journal.replay(from, ops).await
     }
 
-    /// What differs from the fork point. It stays exact for what takes no changes.
+    /// The rows that differ from the fork point. The clone stays exact only for rows that do not change afterwards.
     pub(super) fn changes(&self) -> Changes {
         self.locked().changes.clone()
     }
@@ -631,7 +658,8 @@ impl Island {
         verified.await?.map_err(|error| failed(self.path(), &error))
     }
 
-    /// Shows the fork point to a caller that is reading the rows on which the island [stands](Self::stands_on).
+    /// Calls `read` with the fork point. The caller already holds the read lock of the rows in which it is
+    /// [pinned](Self::is_pinned_in).
     pub(super) fn with_locked_fork(&self, read: &mut dyn FnMut(&dyn KvRead)) {
         match &self.fork {
             Fork::Pinned(pin) => read(pin),
@@ -639,7 +667,7 @@ impl Island {
         }
     }
 
-    /// Shows the state at the fork point, and the present one.
+    /// Calls `read` with the fork point and the island's current state.
     pub(super) async fn with_fork_and_current(&self, read: &mut (dyn FnMut(&dyn KvRead, &dyn KvRead) + Send + '_)) {
         self.with_fork(&mut |fork| self.changes().over(fork, |now| read(fork, now)))
             .await;
@@ -666,7 +694,7 @@ impl Island {
 }
 
 impl State {
-    /// A row, as the next op leaves it.
+    /// Sets a row of the record that is being added, and advances the revision that the row belongs to.
     fn set_row(&mut self, key: &[u8], after: Option<&[u8]>) {
         match island::part_of(key) {
             Part::Accounts => self.revisions.accounts = self.ops + 1,
@@ -677,7 +705,7 @@ impl State {
     }
 }
 
-/// The group's time after these changes, where they set it.
+/// The op time that these changes have written, if any.
 fn time_of(changes: &Changes) -> Option<UnixMillis> {
     changes
         .over_empty(|rows| state::group::Reader::new(rows).time())

@@ -1,12 +1,14 @@
-//! The journal of an island: what was changed while no majority could be asked, durable before anything is acknowledged.
+//! The island journal: the durable record of the changes that a survivor accepts without a quorum.
 //!
-//! One file for each island, only appended to. Each record is `length (4) hash (32) payload`; its hash covers the hash before it, so
-//! that a record that is missing, of another island, or changed ends the chain. Several that wait share one sync.
+//! Each island has one append-only file. A record is `length (4) hash (32) payload`. Its hash covers the previous hash,
+//! so a record that is missing, altered or from another island ends the chain. Records that wait share a sync.
 //!
-//! A record holds rows, not ops: what each key had before the island first changed it, and what it has now. So the island can be shown
-//! and handed in by any program that reads rows, also when the trunk here has moved on or was lost.
+//! A record holds rows, not ops: each key's value before the island first changed it, and its new value. Any node can
+//! therefore read and merge the island without executing anything, even if the trunk has moved on or was lost.
 //!
-//! Not here: what is in the rows.
+//! Invariant (I30): after a failed write or sync, other than on a full disk, nothing more is written.
+//!
+//! Not here: the meaning of the rows (crate `state`).
 
 mod duplicate;
 mod reserve;
@@ -31,19 +33,20 @@ use duplicate::Duplicate;
 pub(crate) use duplicate::restore_missing;
 pub(crate) use reserve::Reserve;
 
-/// Where journals are.
+/// The folder for journals, in the data directory.
 pub(crate) const DIRECTORY: &str = "islands";
 const VERSION: u8 = 1;
-/// Octets of one record. Reason: an op is at most an entry of the log, and touches each of its messages in a few rows.
+/// The size limit of a record. Reason: an op fits in a log entry, and changes a few rows for each of its messages.
 const RECORD_BYTES_MAX: u64 = 64 * 1024 * 1024;
+/// The length and hash that precede each payload.
 const HEADER_BYTES: usize = 36;
-/// Records that share a sync where a journal begins with many. Reason: they may have a MiB each.
+/// How many of a new journal's initial records share a sync. Reason: each may have 1 MiB.
 const RECORDS_AT_ONCE: usize = 32;
 
-/// Of a record and all before it.
+/// The hash of a record and all records before it.
 type Hash = [u8; 32];
 
-/// What a journal says of its island.
+/// The first record of a journal, which identifies the island.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Header {
     pub(crate) group: GroupId,
@@ -52,14 +55,15 @@ pub(crate) struct Header {
     pub(crate) slot: Slot,
 }
 
-/// What an op changed.
+/// The rows that one op changed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Record {
     pub(crate) rows: Vec<Row>,
 }
 
 impl Record {
-    /// Of an op that makes `batch` of an island on top of `fork`. `is_changed`: an earlier op wrote that key.
+    /// Builds the record of an op that writes `batch`. `is_changed` tells whether an earlier op wrote a key; for other
+    /// keys the record includes the value in `fork`.
     pub(crate) fn of(
         fork: &dyn KvRead,
         is_changed: impl Fn(&[u8]) -> Result<bool, KvError>,
@@ -84,7 +88,7 @@ impl Record {
         self.rows.iter().map(|row| row.key.as_slice())
     }
 
-    /// Puts what it leaves above earlier changes.
+    /// Applies the record's new values to `changes`.
     pub(crate) fn add_to(&self, changes: &mut Batch) {
         for row in &self.rows {
             match &row.after {
@@ -95,23 +99,24 @@ impl Record {
     }
 }
 
-/// One key.
+/// The change of one key. A value of `None` means that the row does not exist.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Row {
     pub(crate) key: ByteBuf,
-    /// What stood there when the island left the trunk; `None` when an earlier record says it.
+    /// The value at the fork point. The outer `None` means that an earlier record has it.
     pub(crate) before: Option<Option<ByteBuf>>,
-    /// What stands there now.
+    /// The value after the op.
     pub(crate) after: Option<ByteBuf>,
 }
 
-/// The rows that the first records of a journal leave.
+/// The island's changes as of an earlier record, rebuilt by [`Journal::replay`].
 #[derive(Default)]
 pub(crate) struct Replay {
     pub(crate) changes: Changes,
     pub(crate) records: u64,
-    /// Leaves out the rows of other parts.
+    /// If set, only the rows of this part are loaded.
     pub(crate) only: Option<Part>,
+    /// The offset and hash at which the replay continues.
     position: (u64, Hash),
 }
 
@@ -138,31 +143,34 @@ pub(crate) struct Journal {
 /// How much of a journal is durable.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Durable {
-    /// Records since it was opened.
+    /// The number of records appended since the journal was opened.
     pub(crate) count: u64,
-    /// Octets of the file.
+    /// The length of the file in bytes.
     pub(crate) end: u64,
 }
 
+/// Records that are appended but not written yet.
 #[derive(Default)]
 struct Pending {
     payloads: Vec<Vec<u8>>,
-    /// Records that were handed over, those that wait among them.
+    /// The number of records appended since the journal was opened, including `payloads`.
     count: u64,
 }
 
-/// The end of a chain of records.
+/// A position in a hash chain of records, for reading or appending.
 pub(super) struct Chain {
     pub(super) file: Arc<dyn File>,
+    /// The offset after the last verified or written record.
     pub(super) end: u64,
+    /// The hash of that record.
     pub(super) last: Hash,
-    /// A write or a sync failed: what was handed over since may be anywhere, so nothing is written any more.
+    /// The error of a failed write or sync. The file's contents are then unknown, so nothing more is written.
     pub(super) failed: Option<DiskError>,
     twin: Option<Duplicate>,
     reserve: Reserve,
 }
 
-/// The name of a journal: they sort by group, then by age.
+/// The path of an island's journal. Paths sort by group, then by age.
 fn path(header: &Header) -> String {
     let Header {
         group,
@@ -176,7 +184,7 @@ fn path(header: &Header) -> String {
     )
 }
 
-/// The first number that no island of this fork point has had. Makes disk calls.
+/// The number for a new island at this fork point, above all that exist. Makes disk calls.
 pub(crate) fn next_number(
     disk: &dyn Disk,
     group: GroupId,
@@ -185,12 +193,13 @@ pub(crate) fn next_number(
 ) -> Result<u32, DiskError> {
     let found = list(disk, group, incarnation)?;
     let numbers = found.iter().filter(|name| name.fork == fork).map(|name| name.number);
-    // Logs of two lives have entries of one number, and their islands may be merged into one trunk.
+    // Two incarnations can have the same log index, and their islands may be merged into one trunk. So each incarnation
+    // has its own range of numbers.
     let before = first_number(incarnation).saturating_sub(1);
     Ok(numbers.max().unwrap_or(before).saturating_add(1))
 }
 
-/// The number of the first island of a fork point in this life of its group.
+/// The lowest island number of an incarnation.
 pub(crate) const fn first_number(incarnation: Incarnation) -> u32 {
     incarnation
         .recoveries()
@@ -198,10 +207,10 @@ pub(crate) const fn first_number(incarnation: Incarnation) -> u32 {
         .saturating_add(1)
 }
 
-/// Islands that one replica can begin at one fork point.
+/// How many islands a replica can start at one fork point.
 const ISLANDS_PER_INCARNATION: u32 = 1 << 16;
 
-/// The oldest journal of a group that is not merged, and where its island left the trunk. Makes disk calls.
+/// The path and fork point of a group's oldest unmerged journal. Makes disk calls.
 pub(crate) fn oldest(
     disk: &dyn Disk,
     group: GroupId,
@@ -213,7 +222,7 @@ pub(crate) fn oldest(
     Ok(open.map(|name| (name.path, name.fork)))
 }
 
-/// The journals of a group that are not merged, the oldest first. Makes disk calls.
+/// The paths of a group's unmerged journals, oldest first. Makes disk calls.
 pub(crate) fn unmerged_paths(
     disk: &dyn Disk,
     group: GroupId,
@@ -223,7 +232,7 @@ pub(crate) fn unmerged_paths(
     Ok(found.filter(|name| name.suffix == OPEN).map(|name| name.path).collect())
 }
 
-/// Whether a journal here was merged and is kept still. Makes a disk call.
+/// Whether this node still keeps a merged journal of any group. Makes a disk call.
 pub(crate) fn has_merged(disk: &dyn Disk) -> Result<bool, DiskError> {
     Ok(names(disk)?.iter().any(|name| name.ends_with(MERGED)))
 }
@@ -235,7 +244,7 @@ fn names(disk: &dyn Disk) -> Result<Vec<String>, DiskError> {
     }
 }
 
-/// The groups with a journal here that is not merged. Makes a disk call.
+/// The groups that have an unmerged journal here. Makes a disk call.
 pub(crate) fn groups(disk: &dyn Disk) -> Result<BTreeSet<GroupId>, DiskError> {
     let names = names(disk)?;
     let open = names.iter().filter(|name| name.ends_with(OPEN));
@@ -253,7 +262,7 @@ pub(crate) fn has_unmerged(disk: &dyn Disk, group: GroupId) -> Result<bool, Disk
         .any(|name| name.starts_with(&prefix) && !is_closed(name)))
 }
 
-/// Removes all journals of a life that has ended, and whose islands are merged. Makes disk calls.
+/// Removes all journals of an ended incarnation, after its islands are merged. Makes disk calls.
 pub(crate) fn remove_all(disk: &dyn Disk, group: GroupId, incarnation: Incarnation) -> Result<(), DiskError> {
     let found = list(disk, group, incarnation)?;
     for name in &found {
@@ -267,7 +276,7 @@ pub(crate) fn remove_all(disk: &dyn Disk, group: GroupId, incarnation: Incarnati
     }
 }
 
-/// Removes what a crash left of a journal that had just begun, and was not whole. Makes disk calls.
+/// Removes journals whose creation was interrupted by a crash. Makes disk calls.
 pub(crate) fn remove_incomplete(disk: &dyn Disk, group: GroupId, incarnation: Incarnation) -> Result<(), DiskError> {
     let prefix = prefix(group, incarnation);
     for name in names(disk)?
@@ -279,12 +288,12 @@ pub(crate) fn remove_incomplete(disk: &dyn Disk, group: GroupId, incarnation: In
     Ok(())
 }
 
-/// What the names of the journals of a group's life begin with.
+/// The prefix of the file names of an incarnation's journals.
 fn prefix(group: GroupId, incarnation: Incarnation) -> String {
     format!("{:0>8}-{incarnation}-", group.0)
 }
 
-/// Whether the journal of an island is here and not merged. Makes a disk call.
+/// Whether this node has the island's journal, unmerged. Makes a disk call.
 pub(crate) fn is_unmerged(disk: &dyn Disk, header: &Header) -> Result<bool, DiskError> {
     match disk.open(&path(header), OpenMode::Read) {
         Ok(_) => Ok(true),
@@ -293,7 +302,7 @@ pub(crate) fn is_unmerged(disk: &dyn Disk, header: &Header) -> Result<bool, Disk
     }
 }
 
-/// Keeps a merged journal until the next one of its group is merged. Makes disk calls.
+/// Marks a journal as merged, and removes the incarnation's older merged ones. Makes disk calls.
 pub(crate) fn retire(disk: &dyn Disk, path: &str) -> Result<(), DiskError> {
     let merged = format!("{}{MERGED}", path.strip_suffix(OPEN).unwrap_or(path));
     duplicate::remove(disk, path)?;
@@ -309,8 +318,8 @@ pub(crate) fn retire(disk: &dyn Disk, path: &str) -> Result<(), DiskError> {
     Ok(())
 }
 
-/// Sets a journal aside of which not even the header can be read, so that somebody may look at it; what a crash left of one that had
-/// just begun is removed. Makes disk calls.
+/// Quarantines a journal with an unreadable header, so that an administrator can inspect it. A file too short to hold a
+/// change is removed instead. Makes disk calls.
 pub(crate) fn quarantine(disk: &dyn Disk, path: &str) -> Result<(), DiskError> {
     duplicate::remove(disk, path)?;
     if disk.open(path, OpenMode::Read)?.len()? > HEADER_ONLY_BYTES_MAX {
@@ -329,16 +338,17 @@ pub(crate) fn quarantine(disk: &dyn Disk, path: &str) -> Result<(), DiskError> {
 const OPEN: &str = ".journal";
 const MERGED: &str = ".merged";
 const DAMAGED: &str = ".damaged";
-/// Behind the name of one that is not whole yet.
+/// Appended to a journal's name until its creation is complete.
 const INCOMPLETE: &str = ".new";
-/// More than a journal has with its header alone.
+/// An upper bound on the size of a journal that has only its header.
 const HEADER_ONLY_BYTES_MAX: u64 = 256;
 
-/// Up to the second hyphen: directory, group, incarnation.
+/// The length of a path's directory, group and incarnation, which end at the second hyphen.
 fn incarnation_prefix_length(path: &str) -> usize {
     path.match_indices('-').nth(1).map_or(path.len(), |(at, _)| at + 1)
 }
 
+/// A parsed file name.
 struct Name {
     path: String,
     fork: u64,
@@ -366,8 +376,8 @@ fn list(disk: &dyn Disk, group: GroupId, incarnation: Incarnation) -> Result<Vec
 }
 
 impl Journal {
-    /// Begins a journal with these records: on return its file, its name and they are durable, and a crash leaves all of them or none. Makes
-    /// disk calls.
+    /// Creates a journal with initial records. On return it is durable. A crash leaves all of the records or no
+    /// journal. Makes disk calls.
     pub(crate) fn create(
         disk: &dyn Disk,
         pool: Arc<dyn BlockingPool>,
@@ -390,7 +400,7 @@ impl Journal {
                 })
             });
         if let Err(error) = written.and_then(|()| writer.reserve.with_room(|| disk.rename(&incomplete, &path))) {
-            // What is left of it is removed when the next one begins.
+            // If this fails too, creating the next journal removes the file.
             let _ = disk.remove(&incomplete);
             return Err(error);
         }
@@ -415,12 +425,12 @@ impl Journal {
         }
     }
 
-    /// How much of it is durable, now and from now on.
+    /// Subscribes to the durable length of the journal.
     pub(crate) fn watch_durable(&self) -> watch::Receiver<Durable> {
         self.durable.subscribe()
     }
 
-    /// Octets of the file that are durable.
+    /// Reads a byte range of the file, which must be durable.
     pub(crate) async fn read(&self, range: Range<u64>) -> Result<Vec<u8>, DiskError> {
         let file = Arc::clone(&self.file);
         let read = blocking::run(&*self.pool, move || {
@@ -431,7 +441,7 @@ impl Journal {
         read.await
     }
 
-    /// Continues a replay until it has so many records, which must be durable.
+    /// Continues a replay until it has `records` records, which must be durable.
     pub(crate) async fn replay(&self, mut replay: Replay, records: u64) -> Result<Replay, DiskError> {
         let mut reader = Chain::new(Arc::clone(&self.file));
         let path = self.path.clone();
@@ -459,9 +469,11 @@ impl Journal {
         read.await
     }
 
-    /// Reads a journal: its header, and each record in order; all of them are durable on return. What is damaged is mended from its twin, and an
-    /// error where that cannot be done. What stands behind the last whole record was never acknowledged, and is cut off. `None` when not even
-    /// the header is whole. Makes disk calls.
+    /// Opens a journal and visits its records in order. On return all of them are durable.
+    ///
+    /// A corrupt record is repaired from the second copy, and is an error if that is corrupt too. Bytes after the last
+    /// complete record were never acknowledged, and are truncated. Returns `None` if the header is incomplete. Makes
+    /// disk calls.
     pub(crate) fn open(
         disk: &dyn Disk,
         pool: Arc<dyn BlockingPool>,
@@ -497,7 +509,7 @@ impl Journal {
         Ok(Some((Self::new(path.to_owned(), pool, writer), header)))
     }
 
-    /// Hands a record over; in the order of these calls they stand in the file. Durable after [`Self::wait`] with what it returns.
+    /// Queues a record for writing, in call order. Pass the result to [`Self::wait`] to make it durable.
     pub(crate) fn append(&self, record: &Record) -> Result<u64, DiskError> {
         let payload = encoded(&self.path, record)?;
         let mut pending = self.pending.lock();
@@ -506,23 +518,25 @@ impl Journal {
         Ok(pending.count)
     }
 
-    /// How many records were handed over.
+    /// The number of records appended since the journal was opened.
     pub(crate) fn appended_count(&self) -> u64 {
         self.pending.lock().count
     }
 
-    /// Whether all of them are durable.
+    /// Whether all appended records are durable.
     pub(crate) fn is_durable(&self) -> bool {
         self.durable.borrow().count >= self.appended_count()
     }
 
-    /// Returns when so many records are durable. Where there is no room for them, whoever waits next tries again; after any other failure
-    /// no record ever is, and the node has to stop.
+    /// Waits until `count` records are durable.
+    ///
+    /// After a full disk, the next call tries again. After any other failure no more records become durable, and the
+    /// node has to stop.
     pub(crate) async fn wait(&self, count: u64) -> Result<(), DiskError> {
         if self.durable.borrow().count >= count {
             return Ok(());
         }
-        // Whoever comes first writes for all that wait by then.
+        // Group commit: the caller that gets the lock writes the records of all that wait.
         let mut writer = Arc::clone(&self.writer).lock_owned().await;
         if let Some(error) = &writer.failed {
             return Err(error.clone());
@@ -536,7 +550,7 @@ impl Journal {
         };
         let durable = Arc::clone(&self.durable);
         let pending = Arc::clone(&self.pending);
-        // It comes to its end also when nobody waits for it any more.
+        // The job owns the lock and publishes its result, so it completes even if this future is dropped.
         let written = blocking::run(&*self.pool, move || {
             let written = writer.write(&payloads);
             match &written {
@@ -544,7 +558,8 @@ impl Journal {
                     let end = writer.end;
                     durable.send_replace(Durable { count: all, end });
                 }
-                // They go to the same place, in the same order: what stands there of them is overwritten with itself.
+                // Queue the records again. The retry writes the same bytes to the same offset, so a partial write does
+                // no harm.
                 Err(error) if error.kind == DiskErrorKind::Full => {
                     let mut pending = pending.lock();
                     drop(pending.payloads.splice(0..0, payloads));
@@ -558,7 +573,7 @@ impl Journal {
 }
 
 impl Chain {
-    /// At the beginning of a file.
+    /// Starts at the beginning of a file.
     pub(super) fn new(file: Arc<dyn File>) -> Self {
         Self {
             file,
@@ -570,6 +585,7 @@ impl Chain {
         }
     }
 
+    /// Appends and syncs records, first in the journal and then in its second copy.
     fn write(&mut self, payloads: &[Vec<u8>]) -> Result<(), DiskError> {
         let (bytes, last) = framed(self.last, payloads);
         self.reserve.with_room(|| self.file.write_at(self.end, &bytes))?;
@@ -582,7 +598,7 @@ impl Chain {
         Ok(())
     }
 
-    /// Goes past the next record of a file of this length, if there is a whole one, and gives what it holds.
+    /// Reads the next record's payload and advances. Returns `None` if no valid record follows within `length` bytes.
     pub(super) fn next(&mut self, length: u64) -> Result<Option<Vec<u8>>, DiskError> {
         let left = length.saturating_sub(self.end);
         let mut head = [0; HEADER_BYTES];
@@ -609,7 +625,7 @@ impl Chain {
     }
 }
 
-/// Records as they stand behind the one with this hash, and the hash of the last.
+/// Frames payloads to follow the record with the hash `last`. Also returns the hash of the last new record.
 fn framed(mut last: Hash, payloads: &[Vec<u8>]) -> (Vec<u8>, Hash) {
     let mut bytes = Vec::with_capacity(payloads.iter().map(|payload| payload.len() + HEADER_BYTES).sum());
     for payload in payloads {
@@ -633,7 +649,7 @@ fn encoded<T: Serialize>(path: &str, value: &T) -> Result<Vec<u8>, DiskError> {
     codec::encode(VERSION, value, RECORD_BYTES_MAX).map_err(|error| invalid(path, &error))
 }
 
-/// What a record holds: the first one a [`Header`], each further one a [`Record`].
+/// Decodes a payload: a [`Header`] for the first record, and a [`Record`] for every other.
 pub(super) fn decoded<T: DeserializeOwned>(path: &str, payload: &[u8]) -> Result<T, DiskError> {
     codec::decode(VERSION, payload, RECORD_BYTES_MAX).map_err(|error| invalid(path, &error))
 }

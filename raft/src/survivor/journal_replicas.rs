@@ -1,10 +1,14 @@
-//! Replicas of other survivors' island journals: a byte-for-byte prefix of each.
+//! Journal replicas: this node's copies of other survivors' island journals, one `.copy` file each.
 //!
-//! A copy is a file of its own, which only grows. It is durable before the survivor hears of it, and every record is verified by the
-//! chain that the survivor's own journal has: what does not follow what is here is not taken, and the survivor goes on from
-//! there. So one that was cut off, or started again, goes on from wherever it was.
+//! Invariants:
 //!
-//! Not here: who is sent what ([`super::shipping`]); handing in what a lost survivor did ([`super::replica_merge`]).
+//! - A replica is a byte-for-byte prefix of its journal. Each record is verified by the journal's hash chain, and
+//!   bytes that do not continue the replica are rejected.
+//! - Bytes are durable before the survivor is told of them.
+//!
+//! Every reply gives the replica's length, so shipping resumes at the right offset after a disconnect or restart.
+//!
+//! Not here: sending ([`super::shipping`]); merging a lost survivor's island ([`super::replica_merge`]).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,43 +26,44 @@ use crate::blocking;
 pub(crate) struct JournalReplicas {
     disk: Arc<dyn Disk>,
     pool: Arc<dyn BlockingPool>,
-    /// By the names of their files; `None` before the first look.
+    /// The replicas by path. `None` until the folder has been scanned.
     known: Mutex<Option<BTreeMap<String, SharedJournalReplica>>>,
-    /// There is none, as far as that is known.
+    /// The scan is done and there are no replicas. This spares idle groups the lock.
     is_empty: AtomicBool,
-    /// How many files could not be read at the first look.
+    /// How many files were unreadable in the scan.
     unreadable_count: AtomicU64,
 }
 
-/// One of them.
+/// A journal replica behind its lock.
 pub(crate) type SharedJournalReplica = Arc<Mutex<JournalReplica>>;
 
+/// One open journal replica.
 pub(crate) struct JournalReplica {
     pub(crate) header: Header,
     pub(crate) path: String,
-    /// Behind the last whole record.
+    /// The position after the last complete record.
     writer: Chain,
-    /// Octets that came: a large record comes in pieces.
+    /// The bytes received. It can exceed `writer.end`, because a large record arrives in pieces.
     length: u64,
-    /// Whole records, without the header.
+    /// The number of complete records, without the header.
     pub(crate) records: u64,
-    /// Up to where the blobs were told that its records refer to.
+    /// The blobs of the records up to here have been dealt with: see [`JournalReplicas::acknowledge_blobs`].
     acknowledged: Position,
-    /// It was removed: nothing is added.
+    /// The file was removed, so nothing may be appended.
     is_closed: bool,
 }
 
-/// A place in a copy between two records.
+/// A position between two records of a journal replica.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Position {
     pub(crate) end: u64,
     last: [u8; 32],
 }
 
-/// Messages that came to an island of which there is a copy here.
+/// The new blobs that a run of records in a journal replica refers to.
 #[derive(Clone, Debug)]
 pub struct CopiedBlobs {
-    /// Their blobs.
+    /// The blobs.
     pub blobs: Vec<BlobId>,
     path: String,
     acknowledged: Position,
@@ -90,13 +95,13 @@ impl JournalReplicas {
         }
     }
 
-    /// How many copies are here that cannot be read.
+    /// How many journal replicas cannot be read.
     pub(crate) fn unreadable_count(&self) -> u64 {
         self.unreadable_count.load(Ordering::Relaxed)
     }
 
-    /// Takes what a survivor's journal has from an offset on; how many octets of it are durable here then. `is_whole`: the last record
-    /// ends with them.
+    /// Appends bytes of a survivor's journal at `offset`, and returns the replica's durable length. `is_whole` means
+    /// that the bytes end at a record boundary.
     pub(crate) async fn append(
         &self,
         header: &Header,
@@ -106,11 +111,11 @@ impl JournalReplicas {
     ) -> Result<u64, DiskError> {
         let copy = self.find_or_create(header).await?;
         let mut copy = copy.lock_owned().await;
-        // It comes to its end also when nobody waits for it any more.
+        // The job owns the lock, so it completes even if this future is dropped.
         blocking::run(&*self.pool, move || copy.append(offset, &bytes, is_whole)).await
     }
 
-    /// The copies that are here of islands of a group, or of all groups.
+    /// The journal replicas of one group, or of all groups.
     pub(crate) async fn list(&self, group: Option<GroupId>) -> Result<Vec<(Header, SharedJournalReplica)>, DiskError> {
         if self.is_empty.load(Ordering::Acquire) {
             return Ok(Vec::new());
@@ -128,13 +133,13 @@ impl JournalReplicas {
         Ok(found)
     }
 
-    /// The copy of an island that is here.
+    /// The replica of an island's journal, if this node has one.
     pub(crate) async fn find(&self, header: &Header) -> Result<Option<SharedJournalReplica>, DiskError> {
         let known = self.lock_loaded().await?;
         Ok(known.as_ref().and_then(|known| known.get(&path(header)).cloned()))
     }
 
-    /// How many changes there are in the copy of an island here.
+    /// The number of records in the replica of an island's journal.
     pub(crate) async fn record_count(&self, header: &Header) -> Result<Option<u64>, DiskError> {
         let copy = self.find(header).await?;
         Ok(match copy {
@@ -143,7 +148,7 @@ impl JournalReplicas {
         })
     }
 
-    /// Counts the changes in a copy, as far as it can be read.
+    /// Counts the changes in a journal replica, as far as it can be read.
     pub(crate) async fn count_changes(&self, copy: &SharedJournalReplica) -> ChangeCount {
         let mut count = ChangeCount::default();
         let mut position = Position::default();
@@ -161,7 +166,7 @@ impl JournalReplicas {
         }
     }
 
-    /// Removes a copy of which so many changes are committed, if it has no more by now.
+    /// Removes a journal replica, unless it has grown beyond the `committed` records that were merged.
     pub(crate) async fn remove(&self, header: &Header, committed: u64) -> Result<(), DiskError> {
         let mut known = self.lock_loaded().await?;
         let path = path(header);
@@ -185,7 +190,7 @@ impl JournalReplicas {
         Ok(())
     }
 
-    /// Blobs of messages that came to an island, and were not told as [`Self::acknowledged`] yet: some of each copy.
+    /// The next batch of unacknowledged blobs from each journal replica.
     pub(crate) async fn blobs(&self) -> Result<Vec<CopiedBlobs>, DiskError> {
         let mut found = Vec::new();
         for (_, copy) in self.list(None).await? {
@@ -196,7 +201,7 @@ impl JournalReplicas {
         Ok(found)
     }
 
-    /// These blobs are here, or were noted elsewhere.
+    /// Records that these blobs are stored here or tracked elsewhere, so that [`Self::blobs`] moves on.
     pub(crate) async fn acknowledge_blobs(&self, blobs: &CopiedBlobs) -> Result<(), DiskError> {
         let copy = self
             .lock_loaded()
@@ -231,6 +236,7 @@ impl JournalReplicas {
         Ok(copy)
     }
 
+    /// Locks the map of replicas. The first call fills it from the disk.
     async fn lock_loaded(&self) -> Result<MutexGuard<'_, Option<BTreeMap<String, SharedJournalReplica>>>, DiskError> {
         let mut known = self.known.lock().await;
         if known.is_none() {
@@ -248,7 +254,7 @@ impl JournalReplicas {
     }
 }
 
-/// The copies on the disk, and how many more cannot be read. Makes disk calls.
+/// Opens the journal replicas on the disk, and counts those that are unreadable. Makes disk calls.
 fn scan(disk: &dyn Disk) -> Result<(Vec<JournalReplica>, u64), DiskError> {
     let names = match disk.list(DIRECTORY) {
         Err(error) if error.kind == DiskErrorKind::NotFound => return Ok((Vec::new(), 0)),
@@ -260,7 +266,7 @@ fn scan(disk: &dyn Disk) -> Result<(Vec<JournalReplica>, u64), DiskError> {
         let name = format!("{DIRECTORY}/{name}");
         match JournalReplica::open(disk, &name) {
             Ok(Some(copy)) => found.push(copy),
-            // Nothing was ever said of it.
+            // Without a complete header it holds no acknowledged change.
             Ok(None) => {
                 disk.remove(&name)?;
                 disk.sync_dir(DIRECTORY)?;
@@ -292,7 +298,7 @@ impl JournalReplica {
         }
     }
 
-    /// `None` when not even its header is whole. Makes disk calls.
+    /// Returns `None` if the header is incomplete. Makes disk calls.
     fn open(disk: &dyn Disk, path: &str) -> Result<Option<Self>, DiskError> {
         let file = disk.open(path, OpenMode::Write)?;
         let length = file.len()?;
@@ -308,13 +314,14 @@ impl JournalReplica {
         Ok(Some(held))
     }
 
-    /// Lets go of what stands behind the last whole record. Makes disk calls.
+    /// Discards the bytes after the last complete record. Makes disk calls.
     pub(super) fn truncate_partial_record(&mut self) -> Result<(), DiskError> {
         self.length = self.writer.end;
         self.writer.file.set_len(self.length)?;
         self.writer.file.sync_data()
     }
 
+    /// See [`JournalReplicas::append`]. Makes disk calls.
     fn append(&mut self, offset: u64, bytes: &[u8], is_whole: bool) -> Result<u64, DiskError> {
         if self.is_closed {
             return Err(invalid(&self.path, &"the journal replica was removed"));
@@ -326,13 +333,14 @@ impl JournalReplica {
             return Ok(self.length);
         }
         let file = Arc::clone(&self.writer.file);
-        // After a failure it is written again, to the same place.
+        // After a failed write the survivor sends the same bytes for the same offset again.
         file.write_at(offset, bytes)?;
         if let Err(error) = file.sync_data() {
             self.writer.failed = Some(error.clone());
             return Err(error);
         }
         self.length += bytes.len() as u64;
+        // Verify the records that are complete now. The first must be this island's header.
         loop {
             let is_first = self.writer.end == 0;
             let before = (self.writer.end, self.writer.last);
@@ -347,13 +355,13 @@ impl JournalReplica {
             }
         }
         if is_whole && self.writer.end != self.length {
-            // It does not follow what is here.
+            // The bytes should have completed a record, so they do not continue the hash chain.
             self.truncate_partial_record()?;
         }
         Ok(self.length)
     }
 
-    /// What records say from a place on, some of them, and the place behind these. Makes disk calls.
+    /// Reads about one chunk of records, and returns the position after them. Makes disk calls.
     pub(super) fn read(&self, from: Position) -> Result<(Vec<Record>, Position), DiskError> {
         let mut reader = Chain::new(Arc::clone(&self.writer.file));
         reader.end = from.end;
@@ -375,7 +383,7 @@ impl JournalReplica {
         Ok((records, position))
     }
 
-    /// Makes disk calls.
+    /// The blobs that the next unacknowledged records add, or `None` if there are no such records. Makes disk calls.
     fn blobs(&self) -> Result<Option<CopiedBlobs>, DiskError> {
         let (records, acknowledged) = self.read(self.acknowledged)?;
         let rows = records.iter().flat_map(|record| &record.rows);

@@ -1,8 +1,8 @@
 //! Restores accounts that only the lost nodes knew, when their directory log does not reach back to the creation.
 //!
-//! The directory keeps no trace of a removed account. So an account gets its address and password back only if the log of
-//! the new incarnation proves that nobody removed it. Otherwise its mail decides: if the mailbox group has no trace of a
-//! removal, the account is created under a new address without a password, and a note tells the administrator.
+//! The directory keeps no trace of a removed account. So an account gets its address and password back only if the log
+//! of the new incarnation proves that nobody removed it. Otherwise its mail decides: if the mailbox group has no trace
+//! of a removal, the account is created under a new address without a password, and a note tells the administrator.
 //!
 //! Every step can be repeated. Not here: replaying the log that is left, and merging the mail (`recovery_merge`).
 
@@ -20,6 +20,8 @@ use crate::log::GroupKey;
 use consensus::Consensus;
 
 impl GroupRouter {
+    /// Restores the accounts of an ended directory replica that the directory lacks. `removals` is the result of
+    /// [`Self::removals_since_recovery`].
     pub(super) async fn restore_accounts(
         &self,
         old: &Group,
@@ -37,9 +39,11 @@ impl GroupRouter {
                 was_removed(DirectoryOp::RemoveAccount { account }),
                 was_removed(DirectoryOp::RemoveDomain { domain }),
             );
+            // `Some(false)` proves that there was no removal, and `None` means that the log cannot tell.
             match (current, removed) {
                 (Some(current), _) if current.active => {}
                 (_, (Some(true), _)) => {}
+                // An earlier attempt added the account, and stopped before it was activated.
                 (Some(_), _) => self.restore_account(old, row).await?,
                 (None, (Some(false), Some(false))) if group.is_some() => self.restore_account(old, row).await?,
                 (None, _) => {
@@ -118,8 +122,8 @@ impl GroupRouter {
         Ok(false)
     }
 
-    /// Adds an account to the directory that only an ended replica of `group` knows, unless it was removed or has moved.
-    /// Returns the account's group, if the directory has the account now.
+    /// Adds an account to the directory that only an ended replica of `group` knows, unless it was removed or has
+    /// moved. Returns the account's group, if the directory has the account now.
     pub(super) async fn adopt_account(
         &self,
         group: GroupId,
@@ -176,7 +180,8 @@ impl GroupRouter {
         Ok(known.group)
     }
 
-    /// The account becomes active last, so that it is never usable without the restrictions in its records.
+    /// Recreates an account with its records and forwarding. It becomes active last, so that it is never usable without
+    /// the restrictions in its records.
     async fn restore_account(&self, old: &Group, row: DirectoryAccountRow) -> Result<(), MergeError> {
         let account = row.account;
         let records = read_old(old, |reader| reader.export_records(&Scope::Account(account)))?;
@@ -222,7 +227,7 @@ impl GroupRouter {
             return Ok(None);
         };
         let entries = inner.commands_from(&trunk.inner.replica, row.begun + 1).await?;
-        // Afterwards, because the log may be purged while it is read.
+        // Check this after the read, because the log may be purged meanwhile.
         let state = inner.dependencies.log.state(GroupKey { group, incarnation });
         let is_complete = state.is_some_and(|state| state.purged.is_none_or(|purged| purged.index <= row.begun));
         let removals = entries.into_iter().filter_map(|logged| match logged.command.op {
@@ -243,6 +248,7 @@ impl GroupRouter {
         }
     }
 
+    /// Logs a note for the administrator, and saves it in the folder of salvaged mail.
     async fn report_account(&self, account: AccountId, text: String) -> Result<(), MergeError> {
         tracing::error!(%account, note = text.trim_end(), "an account from before the recovery needs attention");
         let name = format!("account-{account}.txt");
@@ -264,7 +270,7 @@ fn adopted_name(account: AccountId) -> String {
     format!("recovered-{:.8}", account.to_string())
 }
 
-/// Nobody writes to the rows of an ended replica, so they need no lock.
+/// Reads an ended directory replica. Nothing writes to its rows, so they need no lock.
 fn read_old<T>(old: &Group, read: impl FnOnce(&Reader<'_>) -> Result<T, ReadError>) -> Result<T, ReadError> {
     let rows: &dyn KvRead = &*old.inner.replica.rows;
     read(&Reader::new(rows))

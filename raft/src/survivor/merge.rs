@@ -1,4 +1,9 @@
 //! Submits an island for merge into the trunk: first its queue, then each account.
+//!
+//! Invariant (I18): the trunk records the revision up to which it has merged each part, so any submission can be
+//! repeated.
+//!
+//! Not here: the order of the accounts ([`super::merge_accounts`]); the merge rules (crate `state`).
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -19,25 +24,27 @@ use super::merge_barrier::MERGE_WAIT_MAX;
 use super::quorum_loss::last_quorum_contact;
 use consensus::Consensus;
 
-/// How long the group may take for one piece of what is merged.
+/// How long the group may take to commit one merge op before it is proposed again.
 pub(super) const MERGE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// What an island hands in of its queue.
+/// The number of queue entries that an island submitted.
 #[derive(Debug, Default)]
 pub(super) struct QueueCounts {
     pub(super) entries: usize,
-    /// Of these, those that came to their end there.
+    /// How many of them were finished on the island.
     pub(super) settled: usize,
 }
 
 impl GroupRouter {
+    /// Merges an island that takes no changes. Returns the number of accounts, and the counts of the queue and the
+    /// merge.
     pub(super) async fn submit_for_merge(
         &self,
         group: GroupId,
         island: &Island,
     ) -> Result<(usize, QueueCounts, MergeCounts), MergeError> {
         island.flush().await?;
-        // What is in it is under way again while the accounts are merged.
+        // The queue goes first, so that its mail moves again while the accounts are merged.
         let queue = self.merge_queue(group, island).await?;
         let (accounts, counts) = self.merge_accounts(group, island).await?;
         Ok((accounts, queue, counts))
@@ -61,6 +68,7 @@ impl GroupRouter {
         }
     }
 
+    /// Merges the island's queue, one op for each part.
     pub(super) async fn merge_queue(&self, group: GroupId, island: &Island) -> Result<QueueCounts, MergeError> {
         let mut after = None;
         let mut counts = QueueCounts::default();
@@ -84,12 +92,13 @@ impl GroupRouter {
         }
     }
 
-    /// The replica here may have come back a moment ago, and not know yet what the others have done and merged.
+    /// Waits until the local replica is current. It may have just rejoined, and lack what the trunk has already merged.
     pub(super) async fn await_trunk(&self, group: GroupId) -> Result<(), MergeError> {
         Ok(self.inner.groups.read_barrier(group, MERGE_TIMEOUT).await?)
     }
 
-    /// The island's changes of the time when the group last merged its queue: what was held or released until then is no news.
+    /// The island's queue changes as of the previous merge of its queue. Holds and releases up to then are not
+    /// repeated.
     async fn queue_at_last_merge(&self, group: GroupId, island: &Island) -> Result<Changes, MergeError> {
         self.await_trunk(group).await?;
         match self.queue_merged_up_to(group, island).await? {
@@ -98,12 +107,12 @@ impl GroupRouter {
                 start.only = Some(Part::Queue);
                 Ok(island.replay(start, ops).await?.changes)
             }
-            // Never; or so far that the group takes nothing of this journal any more.
+            // The queue was never merged, or is merged so far that the trunk will ignore this submission.
             _ => Ok(Changes::default()),
         }
     }
 
-    /// Up to which op the group has merged an island's queue.
+    /// The revision up to which the trunk has merged an island's queue.
     pub(super) async fn queue_merged_up_to(&self, group: GroupId, island: &Island) -> Result<Option<u64>, MergeError> {
         Ok(self
             .inner
@@ -111,7 +120,7 @@ impl GroupRouter {
             .await?)
     }
 
-    /// Has the group merge an account; calls `begin` just before it may do so.
+    /// Stages an account in pieces and merges it with one op. `begin` is called just before that op is proposed.
     pub(super) async fn merge_account(
         &self,
         group: GroupId,
@@ -145,13 +154,15 @@ impl GroupRouter {
         .await
     }
 
+    /// Commits a merge op, and returns its counts. Any outcome other than success is an error.
     pub(super) async fn commit_merge_op(&self, group: GroupId, op: MailboxOp) -> Result<MergeCounts, MergeError> {
         let command = self.inner.own_command(Op::Mailbox(op));
         let begun = Instant::now();
         let answer = loop {
             let asked = Instant::now();
             let answer = self.propose_command_to_trunk(group, &command).await;
-            // An account with many changes takes its time, and only the answer to this very command tells what became of them.
+            // A large account takes time, and only the outcome of this very command has its counts. So keep asking
+            // under the same op id while the quorum is there.
             let is_slow = answer.is_none() && asked.elapsed() >= MERGE_TIMEOUT && begun.elapsed() < MERGE_WAIT_MAX;
             if !is_slow || !self.has_quorum(group).await {
                 break answer;
@@ -160,7 +171,7 @@ impl GroupRouter {
         self.inner.merge_op_count.fetch_add(1, Ordering::Release);
         match answer {
             Some(Outcome::Merged(counts)) => Ok(counts),
-            // Brought; or merged before.
+            // A piece was staged, or the trunk had merged this revision before.
             Some(Outcome::Done) => Ok(MergeCounts::default()),
             Some(other) => Err(MergeError::Refused(Box::new(other))),
             None => Err(MergeError::NoAnswer),
@@ -174,11 +185,12 @@ impl GroupRouter {
         }
     }
 
-    /// Asks the group itself, whoever answers for it here.
+    /// Proposes an op to the Raft group, bypassing the island. Returns `None` if the outcome is unknown.
     pub(super) async fn propose_to_trunk(&self, group: GroupId, op: Op) -> Option<Outcome> {
         self.propose_command_to_trunk(group, &self.inner.own_command(op)).await
     }
 
+    /// Like [`Self::propose_to_trunk`] for a finished command. It makes two attempts.
     pub(super) async fn propose_command_to_trunk(&self, group: GroupId, command: &Command) -> Option<Outcome> {
         for _ in 0..2 {
             if let Ok(outcome) = self.inner.groups.propose_by(group, command, MERGE_TIMEOUT).await {

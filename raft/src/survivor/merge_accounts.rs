@@ -19,11 +19,11 @@ const UNCHANGED_PER_OP: usize = 1024;
 #[derive(Clone, Copy)]
 struct Pending {
     account: AccountId,
-    /// The revision up to which it is merged.
+    /// The revision up to which the trunk has merged it.
     merged: Option<u64>,
     /// A later revision whose steps were interrupted.
     interrupted: Option<u64>,
-    /// Changed messages, counted up to one more than a step takes; 0 if the group's level has no steps.
+    /// The number of changed messages, capped at one more than fit in a step. 0 if the group's level has no steps.
     size: usize,
 }
 
@@ -33,8 +33,9 @@ pub(super) struct Pass<'a> {
     group: GroupId,
     island: &'a Island,
     accounts: Vec<AccountId>,
-    /// The last is next.
+    /// The accounts still to merge, in reverse order.
     pending: Vec<Pending>,
+    /// The most messages that one step merges.
     step_rows: usize,
     counts: MergeCounts,
 }
@@ -73,8 +74,8 @@ impl<'a> Pass<'a> {
                 island.mark_merged(account);
             }
         }
-        // Earlier merges in the order of the journal, which is then read once. Large accounts first, so that the many
-        // small ones are held briefly.
+        // Accounts that were merged before follow the order of their revisions, so that the journal is replayed only
+        // once. Among equals, large accounts go first, so that the many small ones are held only briefly.
         pass.pending
             .sort_by_key(|it| (Reverse(it.merged), it.size, Reverse(it.account)));
         Ok(pass)
@@ -92,6 +93,7 @@ impl<'a> Pass<'a> {
             self.merge_wanted().await?;
             self.island
                 .set_merge_progress(self.accounts.len() - self.pending.len(), self.accounts.len());
+            // An account for which a client waits goes next, unless it needs a replay of the journal.
             let wanted = self.island.wanted();
             let first = self
                 .pending
@@ -104,10 +106,11 @@ impl<'a> Pass<'a> {
         }
     }
 
-    /// The last pass, during which the island takes no changes. Returns the number of accounts.
+    /// Runs the last pass, during which the island takes no changes. Returns the number of accounts and the counts.
     pub(super) async fn finish(mut self) -> Result<(usize, MergeCounts), MergeError> {
         self.run().await?;
-        // Otherwise a node with a journal replica would merge them again.
+        // Accounts that were frozen early are merged at an older revision. Advance them to the last one, or a node with
+        // a journal replica would merge them again.
         let island = self.island.id();
         let revision = self.island.account_revision();
         let frozen = self
@@ -128,6 +131,7 @@ impl<'a> Pass<'a> {
         Ok((self.accounts.len(), self.counts))
     }
 
+    /// Looks up how far the trunk has merged an account, and how large its merge is.
     async fn inspect(&self, account: AccountId) -> Result<Pending, MergeError> {
         let id = self.island.id();
         let changes = self.island.changes();
@@ -149,13 +153,14 @@ impl<'a> Pass<'a> {
         .await
     }
 
-    /// Freezes an account. On return its changes are durable.
+    /// Freezes an account and returns its revision. On return its changes are durable.
     async fn freeze(&self, account: AccountId) -> Result<u64, MergeError> {
         let revision = self.island.freeze(account);
         self.island.flush().await?;
         Ok(revision)
     }
 
+    /// Merges one account. `earlier` caches the island's state at a previous merge, for the following accounts.
     async fn merge(&mut self, account: AccountId, earlier: &mut Replay) -> Result<(), MergeError> {
         let revision = self.freeze(account).await?;
         let mut pending = self.inspect(account).await?;
@@ -166,7 +171,7 @@ impl<'a> Pass<'a> {
             }
             let merged = pending.merged.map(|ops| (ops, &earlier.changes));
             match pending.interrupted {
-                // Its steps are completed first, so that all messages are compared with one earlier state.
+                // Complete the interrupted revision first, so that all messages are compared with one earlier state.
                 Some(ops) if ops < revision => {
                     let then = self.replay(Replay::default(), ops).await?;
                     self.merge_in_steps(account, (ops, &then.changes), merged).await?;
@@ -205,6 +210,7 @@ impl<'a> Pass<'a> {
         Ok(())
     }
 
+    /// Merges an account with a single op. `merged` is the revision of its previous merge and the island's state then.
     async fn merge_at_once(&mut self, account: AccountId, merged: Option<(u64, &Changes)>) -> Result<(), MergeError> {
         let island = self.island;
         let changes = self.island.changes();
@@ -216,6 +222,7 @@ impl<'a> Pass<'a> {
         Ok(())
     }
 
+    /// Merges an account as of `revision`, in steps. Small accounts that clients wait for are merged in between.
     async fn merge_in_steps(
         &mut self,
         account: AccountId,
@@ -230,6 +237,7 @@ impl<'a> Pass<'a> {
             .await?;
         while let Some(ops) = self.compare(changes, merged, |sides| plan.next_step(sides)).await? {
             if ops.is_empty() {
+                // The step had nothing to propose. Let other tasks run during a long scan.
                 tokio::task::yield_now().await;
                 continue;
             }
@@ -253,7 +261,7 @@ impl<'a> Pass<'a> {
         self.counts.add(counts);
     }
 
-    /// The island's changes after so many ops. It continues `from` if it can.
+    /// The island's changes after `ops` records. It continues `from` unless that is empty or already further.
     async fn replay(&self, mut from: Replay, ops: u64) -> Result<Replay, MergeError> {
         if !(1..=ops).contains(&from.records) {
             from = Replay::new(self.router.inner.scratch.changes());
@@ -261,7 +269,7 @@ impl<'a> Pass<'a> {
         Ok(self.island.replay(from, ops).await?)
     }
 
-    /// Calls `read` with all sides. The local replica applies nothing meanwhile.
+    /// Calls `read` with the fork point, the island and the trunk. The local replica applies nothing meanwhile.
     async fn compare<T: Send>(
         &self,
         changes: &Changes,

@@ -1,11 +1,11 @@
-//! Read barrier after quorum returns: holds reads until every voter's island is merged or has timed out.
+//! The merge barrier: after the quorum returns, reads wait until every voter's island is merged or has timed out.
 //!
-//! While there was none, a voter may have gone on alone, and shown people what it did. They are not to see that vanish and come back under the same
-//! numbers: a mail program that goes by numbers would not fetch it again. So a node that was without a majority for a while, or has just
-//! started, asks the voters before it shows an account: what one of them has to hand in is waited for. Who does not answer, or takes too long, is
-//! written down as lost, as the leader does it with voters that it does not hear: what he hands in gets new numbers then.
+//! During the outage a voter may have served clients from an island. Those clients must not see its mail vanish and
+//! return under the same UIDs, because they would not fetch it again (U2). So a node raises the barrier when it starts,
+//! or has been without a quorum for a while. Before it shows an account, it asks the other voters and waits for their
+//! merges. A voter that is silent or too slow is recorded as lost, so that its mail gets new UIDs.
 //!
-//! The other way round, a survivor that hands in what it did shows nobody an account as it was before, once others may show it as it is now.
+//! Conversely, a merging survivor does not show an account from its island once other nodes may show it as merged.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -31,9 +31,9 @@ use consensus::{Consensus, Unavailable};
 
 /// How long reads wait for a merge that reports no progress. Reason: a single op with 100,000 changes takes 22 s.
 pub(super) const MERGE_WAIT_MAX: Duration = Duration::from_secs(30);
-/// The same at the survivor, for accounts whose turn has not come. Reason: most merges are done by then.
+/// How long reads wait at the survivor, for accounts whose turn has not come. Reason: most merges are done by then.
 pub(super) const TURN_WAIT_MAX: Duration = Duration::from_secs(5);
-/// How long a voter is waited for that is there and cannot answer yet: it starts, or is of an earlier release.
+/// How long to wait for a voter that is reachable but refuses the request: it is starting, or runs an earlier release.
 const START_WAIT_MAX: Duration = Duration::from_secs(5);
 /// When a barrier is cleared in the background. Reason: just after quorum returns, a voter may still be creating its
 /// journal; and one that keeps failing must not keep an idle site busy.
@@ -45,26 +45,27 @@ pub(super) struct MergeBarriers(Mutex<BTreeMap<GroupId, MergeBarrier>>);
 
 #[derive(Clone, Default)]
 pub(super) struct MergeBarrier {
-    /// How often there was reason to doubt, and how much of that is settled.
+    /// How often the barrier was raised. It is up while `settled` is lower.
     raised: u64,
+    /// The value of `raised` for which all voters were last cleared.
     settled: u64,
     raised_at: Option<Instant>,
-    /// Since when it is being settled.
+    /// When a read first started to wait for the voters.
     since: Option<Instant>,
     /// Voters that have nothing to merge or are recorded as lost, since it was last raised.
     cleared: BTreeSet<NodeId>,
     /// When a voter last reported that its merge is under way.
     progress: Option<Instant>,
-    /// Held by who does it.
+    /// Lets only one read at a time ask the voters.
     resolving: Arc<tokio::sync::Mutex<()>>,
 }
 
 impl MergeBarriers {
-    /// Somebody may have gone on alone since it was last asked.
+    /// Raises the barrier, because a voter may have started an island since it was last asked.
     pub(super) fn raise(&self, group: GroupId) {
         let mut barriers = self.locked();
         let barrier = barriers.entry(group).or_default();
-        // Who was waited for before may have gone on alone since.
+        // Earlier answers no longer count: those voters may have started an island since.
         barrier.raised += 1;
         barrier.since = None;
         barrier.cleared.clear();
@@ -77,6 +78,7 @@ impl MergeBarriers {
         raised_at.map_or(Duration::ZERO, |at| at.elapsed())
     }
 
+    /// Marks a voter as cleared, unless the barrier was raised again since it was asked.
     fn clear(&self, group: GroupId, raised: u64, voter: NodeId) {
         if let Some(barrier) = self.locked().get_mut(&group).filter(|barrier| barrier.raised == raised) {
             barrier.cleared.insert(voter);
@@ -88,12 +90,13 @@ impl MergeBarriers {
         progress.is_some_and(|at| at.elapsed() < MERGE_WAIT_MAX)
     }
 
+    /// The group's barrier, if it is up.
     pub(super) fn raised(&self, group: GroupId) -> Option<MergeBarrier> {
         let barrier = self.locked().get(&group).cloned();
         barrier.filter(|barrier| barrier.settled < barrier.raised)
     }
 
-    /// Since when this one is being settled.
+    /// Starts the wait for the voters unless it is running, and returns when it started.
     fn begin(&self, group: GroupId) -> Instant {
         *self
             .locked()
@@ -103,6 +106,7 @@ impl MergeBarriers {
             .get_or_insert_with(Instant::now)
     }
 
+    /// Lowers the barrier, unless it was raised again after `raised`.
     fn settle(&self, group: GroupId, raised: u64) {
         let mut barriers = self.locked();
         let barrier = barriers.entry(group).or_default();
@@ -116,7 +120,7 @@ impl MergeBarriers {
 }
 
 impl GroupRouter {
-    /// Returns when people can be shown an account here: [`Consensus::account_read_barrier`].
+    /// Waits until an account may be shown here. Implements [`Consensus::account_read_barrier`].
     pub(super) async fn await_merge_barrier(
         &self,
         group: GroupId,
@@ -138,7 +142,7 @@ impl GroupRouter {
                                 () = self.await_account(group, account) => {}
                                 resolved = self.resolve_barrier(group, deadline) => resolved?,
                             }
-                            // What was merged meanwhile is to be seen.
+                            // The read must see what was merged during the wait.
                             self.inner.groups.read_barrier(group, left()).await?;
                         }
                         Ok(())
@@ -151,7 +155,7 @@ impl GroupRouter {
                     }
                 }
                 Mode::Merging(island) => {
-                    // Most merges are over soon. The account's turn may come while it is waited for.
+                    // Most merges end soon. Poll, because the account's turn may come during the wait.
                     let held = island.read_delay(account, TURN_WAIT_MAX);
                     if held.is_zero() {
                         return Ok(());
@@ -211,6 +215,7 @@ impl GroupRouter {
         }
     }
 
+    /// Whether the group's feature level allows merges in steps.
     async fn has_steps(&self, group: GroupId) -> bool {
         let level = self.inner.groups.group_level(group).await;
         level.is_ok_and(|level| level >= feature_level::MERGE_STEPS)
@@ -262,7 +267,7 @@ impl GroupRouter {
         }
     }
 
-    /// Answers [`Request::AccountUnmerged`].
+    /// Answers [`Request::AccountUnmerged`]. Returns `None` if no large merge is under way.
     pub(super) async fn is_account_unmerged(
         &self,
         group: GroupId,
@@ -280,7 +285,7 @@ impl GroupRouter {
         None
     }
 
-    /// Returns when nobody who goes on alone has anything that people may have been shown and that the majority lacks.
+    /// Waits until every other voter has merged its island or is recorded as lost, and then lowers the barrier.
     async fn resolve_barrier(&self, id: GroupId, deadline: Instant) -> Result<(), Unavailable> {
         let Some(barrier) = self.inner.barriers.raised(id) else {
             return Ok(());
@@ -315,7 +320,7 @@ impl GroupRouter {
         Ok(())
     }
 
-    /// Waits until a voter has nothing to hand in; gives it back when that is not to be waited for.
+    /// Waits until a voter has nothing to merge. Returns the voter if it is silent or too slow, and so counts as lost.
     async fn await_merge(&self, group: &Group, voter: NodeId, since: Instant) -> Option<NodeId> {
         let request = Request::Unmerged(group.group(), group.incarnation());
         let asked = Instant::now();
@@ -324,7 +329,8 @@ impl GroupRouter {
             match self.call_peer(voter, &request, POLL_INTERVAL).await {
                 Ok(Response::Unmerged(false)) => return None,
                 Ok(_) if since.elapsed() < MERGE_WAIT_MAX => heard = Instant::now(),
-                // The first second lets `await_account` find out.
+                // Past the limit, keep waiting only for a large merge that makes progress. `await_account` needs the
+                // first second to find out whether there is one.
                 Ok(_) if asked.elapsed() < POLL_INTERVAL || self.inner.barriers.is_progressing(group.group()) => {
                     heard = Instant::now()
                 }
@@ -336,7 +342,7 @@ impl GroupRouter {
         }
     }
 
-    /// Has the log say that people may be shown the trunk without what this replica did.
+    /// Records a replica as lost in the log, because clients are about to see the trunk without its island.
     async fn record_lost_voter(&self, group: GroupId, replica: NodeId) -> Result<(), MergeError> {
         let episode = self.lost_episode(group, replica).await?.saturating_add(1);
         let lost = Op::Group(GroupOp::ReplicaLost { replica, episode });
@@ -349,7 +355,7 @@ impl GroupRouter {
         }
     }
 
-    /// Whether there is anything here that this life of the group is to merge.
+    /// Whether this node has an unmerged journal of this incarnation of the group.
     pub(super) async fn has_unmerged(&self, group: GroupId, incarnation: Incarnation) -> Result<bool, DiskError> {
         let oldest = self
             .on_disk(move |disk| journal::oldest(disk, group, incarnation))

@@ -1,4 +1,6 @@
-//! Takes a survivor from its island back to the trunk, or back to its island if quorum is lost again.
+//! Takes a survivor from its island back to the trunk, or back to its island if the quorum is lost again.
+//!
+//! Invariant (U1): the journal is retired only after this replica has applied the merge and synced its commit position.
 
 use std::sync::Arc;
 
@@ -14,7 +16,7 @@ use crate::blocking;
 use crate::group::Group;
 
 impl GroupRouter {
-    /// Has the group merge what the island did, and goes on with the others; whether it is done.
+    /// Merges this node's island and switches the group back to its quorum. Returns whether it succeeded.
     pub(super) async fn merge(&self, group: &Group, island: &Arc<Island>) -> bool {
         let id = group.group();
         island.seal(true);
@@ -22,14 +24,15 @@ impl GroupRouter {
         self.inner.set_mode(id, Mode::Merging(Arc::clone(island)));
         let merged = async {
             island.share_queue().await?;
+            // The log must say whether the trunk was shown before the first account is merged.
             if !island.is_submitted() {
                 self.record_own_absence(group).await?;
                 self.inner.takeovers.set_unchecked(id, None);
             }
             let merged = self.submit_while_serving(id, island).await?;
             self.mark_predecessors_merged(id, island).await?;
-            // If all nodes lose their power now, and this one comes back alone, it has to know of the merge: it would give those numbers
-            // again.
+            // If all nodes lose power now and this one restarts alone, its replica must include the merge. Otherwise
+            // its next island would reuse the merged UIDs.
             group.read_barrier(MERGE_TIMEOUT).await?;
             self.sync_commit_position(group).await?;
             Ok::<_, MergeError>(merged)
@@ -38,7 +41,7 @@ impl GroupRouter {
         island.end_turns();
         match merged {
             Ok((accounts, queue)) => {
-                // Those of earlier attempts, too.
+                // The counts include earlier attempts.
                 let ops = island.ops();
                 let counts = island.merge_counts();
                 tracing::info!(
@@ -89,11 +92,12 @@ impl GroupRouter {
                     reason = reason.to_string(),
                     "this node's survivor-mode changes are not merged yet"
                 );
-                // Where a majority answers that only has no room, this node does not part from it again.
+                // The merge can fail although the quorum is there, for example on a full disk. The island then stays
+                // sealed, and the next poll tries again.
                 let is_alone = last_quorum_contact(group, true).await.is_none();
                 if is_alone {
                     island.set_has_quorum(false);
-                    // Whoever waits for the merge looks again.
+                    // Wake the reads that wait for the merge, so that they check again.
                     self.inner.set_mode(id, Mode::Merging(Arc::clone(island)));
                 }
                 if island.can_serve() && is_alone {
@@ -120,6 +124,7 @@ impl GroupRouter {
             // Wakes the clients that wait.
             self.inner.set_mode(id, Mode::Merging(Arc::clone(island)));
             pass.run().await?;
+            // The last pass merges what clients changed during the first.
             island.seal(true);
             island.flush().await?;
             if island.queue_revision() != queue_revision {
@@ -130,7 +135,7 @@ impl GroupRouter {
         Ok((pass.finish().await?.0, queue))
     }
 
-    /// Goes on alone with an island whose merge did not come to its end.
+    /// Returns to survivor mode after an interrupted merge.
     pub(super) async fn return_to_island(&self, group: &Group, island: &Arc<Island>) {
         tracing::warn!(group = group.group().0, "quorum lost again during a merge");
         self.start_shipping(group, island);

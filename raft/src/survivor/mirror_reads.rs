@@ -1,8 +1,8 @@
 //! Renumbers the mail that a mirror lacked while clients read it.
 //!
-//! A client that saw a message at the home site takes it for deleted if the mirror lacks it, and does not fetch that UID
-//! again (U2). So the mirror's node records each account's UIDNEXTs before the first read. When the home site is back,
-//! the messages from there on get new UIDs. After a failover the merge does that.
+//! A client that saw a message at the home site takes it for deleted if the mirror lacks it, and does not fetch that
+//! UID again (U2). So the mirror's node records each account's UIDNEXTs before the first read. When the home site is
+//! back, the messages from there on get new UIDs. After a failover the merge does that.
 
 use std::collections::BTreeMap;
 
@@ -30,6 +30,7 @@ pub(super) struct MirrorReads(Mutex<Option<Reads>>);
 
 type Reads = BTreeMap<(GroupId, AccountId), MirrorRead>;
 
+/// The UIDNEXT of each of an account's mailboxes when a client first read the account at the mirror.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 struct MirrorRead {
     group: GroupId,
@@ -43,6 +44,7 @@ impl MirrorRead {
         format!("{DIRECTORY}/{}-{}", self.group.0, self.account)
     }
 
+    /// Writes the record durably, followed by its hash.
     fn save(&self, disk: &dyn Disk) -> Result<(), DiskError> {
         let path = self.path();
         let bytes =
@@ -79,6 +81,7 @@ fn load(disk: &dyn Disk) -> Result<Reads, DiskError> {
 }
 
 impl GroupRouter {
+    /// Locks the records, and loads them on the first call.
     async fn mirror_reads(&self) -> Result<MappedMutexGuard<'_, Reads>, MergeError> {
         let mut reads = self.inner.mirror_reads.0.lock().await;
         if reads.is_none() {
@@ -87,7 +90,7 @@ impl GroupRouter {
         Ok(MutexGuard::map(reads, Option::get_or_insert_default))
     }
 
-    /// [`Consensus::record_mirror_read`].
+    /// Durably records an account's UIDNEXTs, unless that is done. Implements [`Consensus::record_mirror_read`].
     pub(super) async fn save_mirror_read(&self, group: GroupId, account: AccountId) -> Result<(), MergeError> {
         let trunk: &dyn Consensus = &self.inner.groups;
         let incarnation = trunk.membership(group)?.incarnation;
@@ -111,7 +114,8 @@ impl GroupRouter {
         Ok(())
     }
 
-    /// Renumbers what the recorded reads of a group lacked, if its quorum answers.
+    /// Renumbers the mail that the recorded reads of a group missed, and deletes the records. Does nothing while the
+    /// group's quorum is unreachable.
     pub(super) async fn settle_mirror_reads(&self, group: GroupId) -> Result<(), MergeError> {
         let trunk = &self.inner.groups;
         let all = (group, AccountId([0; 16]))..=(group, AccountId([0xFF; 16]));
@@ -127,8 +131,9 @@ impl GroupRouter {
             if is_away || trunk.read_barrier(group, POLL_INTERVAL).await.is_err() {
                 return Ok(());
             }
-            // A read in the next outage waits, and then makes a record of its own.
+            // The lock makes a read in the next outage wait, and then write a record of its own.
             let mut reads = self.mirror_reads().await?;
+            // After a failover the incarnation differs, and its merge has renumbered the mail.
             if trunk.membership(group)?.incarnation == read.incarnation {
                 self.renumber_unseen(&read).await?;
             }
@@ -138,6 +143,7 @@ impl GroupRouter {
         }
     }
 
+    /// Gives new UIDs to the messages at or above the recorded UIDNEXTs.
     async fn renumber_unseen(&self, read: &MirrorRead) -> Result<(), MergeError> {
         let trunk: &dyn Consensus = &self.inner.groups;
         let group = read.group;
@@ -151,6 +157,7 @@ impl GroupRouter {
                 let page = trunk
                     .query(group, move |view| Reader::new(view).messages(mailbox, from, limit))
                     .await?;
+                // Messages above `row.uid_next` were renumbered by this loop, or have arrived since.
                 let uids: Vec<_> = page
                     .iter()
                     .map(|message| message.uid)

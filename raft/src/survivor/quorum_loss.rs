@@ -1,8 +1,11 @@
 //! Quorum-loss detector: enters survivor mode when a group loses its quorum, and leaves it when quorum returns.
 //!
-//! A replica is alone when for the set time it has heard of no majority of the group's voters, directly or through another node. Where a
-//! majority answers it waits, also without a leader: there will be one. A node that stood still itself has heard nobody for that reason,
-//! and begins to count anew.
+//! Each mailbox group has a task that polls once a second. A voter enters survivor mode when it has had no contact with
+//! a quorum for `survivor_after`. While a majority of the voters answers, it waits even without a leader, because they
+//! will elect one. A node that was itself paused has heard nothing for that reason, and restarts the count.
+//!
+//! Invariant (U1): no island starts before the journals of earlier processes are loaded, because it could reuse their
+//! UIDs.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
@@ -38,52 +41,53 @@ use crate::log::{GroupKey, LogError};
 use crate::recovery::LoggedCommand;
 use consensus::Consensus;
 
-/// How it is decided who is alone.
+/// When a node enters survivor mode.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Settings {
-    /// After so long without a majority a replica goes on by itself; `None`: never.
+    /// How long a voter waits without a quorum. `None` turns survivor mode off.
     pub after: Option<Duration>,
-    /// The same for one that may have missed what the others did last: it has heard no majority since this process began, or was catching up
-    /// when it lost them. Where `after` is longer, that counts.
+    /// The wait of a replica that may be stale: it has heard no quorum since this process started, or was still
+    /// catching up. If `after` is longer, that applies.
     pub after_if_behind: Duration,
-    /// Another node says that this one is no member of the cluster. It never goes on by itself: nobody would take what it did.
+    /// A peer reports that this node is not a member. It then stays out of survivor mode, because no node would accept
+    /// its changes.
     pub is_stranger: bool,
 }
 
-/// Between two looks.
+/// The interval between two polls of a group.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// When a look that should have taken this long at most took longer, this node stood still.
+/// A poll that takes longer than this shows that the node itself was paused.
 const STALL: Duration = Duration::from_secs(4);
-/// How often a journal is looked for before people are served; then it is looked for on and on.
+/// How often loading a journal is tried before clients are served. After that, each poll tries again.
 const RESUME_ATTEMPTS: u32 = 10;
 
-/// Islands within [`FLAP_WINDOW`] that are begun after the set time; before each further one twice as long is waited. Reason: a link that
-/// comes and goes is no reason to part again and again, and each merge may give messages other UIDs.
+/// How many islands within [`FLAP_WINDOW`] start after the normal wait. Each further one doubles the wait. Reason: a
+/// flapping link should not fork the group again and again, because each merge may renumber messages.
 const ISLANDS_BEFORE_BACKOFF: usize = 2;
-/// For how long an island counts.
+/// How long an island counts towards [`ISLANDS_BEFORE_BACKOFF`].
 const FLAP_WINDOW: Duration = Duration::from_secs(10 * 60);
-/// At so many looks in a row a replica lacked what the group had decided: it is catching up. Reason: any replica lacks the last entries for a
-/// moment, and one look may fall into it.
+/// A replica that lacks committed entries in this many consecutive polls counts as stale. Reason: any replica lacks the
+/// latest entries for a moment, and a single poll may hit that moment.
 const POLLS_BEHIND: u32 = 3;
 
-/// What is known of a group.
+/// What the detector remembers of a group between polls.
 pub(super) struct Detector {
-    /// When a majority was heard last, or a node through which the group is served here.
+    /// The last contact with a quorum, or with the survivor through which this node serves the group.
     pub(super) heard: Instant,
-    /// When islands were begun here lately.
+    /// When this node started its recent islands.
     pub(super) island_starts: Vec<Instant>,
-    /// Replicas that the log counts as lost.
+    /// The replicas that this node, as leader, has recorded as lost.
     lost: BTreeSet<NodeId>,
-    /// Islands of an earlier process were looked for. Before that none begins: a journal that cannot be read may have given the same numbers.
+    /// The journals of earlier processes have been loaded. Until then no island starts.
     pub(super) is_resumed: bool,
-    /// At how many looks in a row at which a majority was heard this replica lacked what that had decided.
+    /// In how many polls with quorum contact this replica lacked committed entries, since it was last current.
     behind: u32,
-    /// When survivor mode begins, if the current look has found it not yet due.
+    /// When survivor mode begins, if the current poll has found it not yet due.
     pub(super) countdown: Option<Instant>,
 }
 
 impl Detector {
-    /// Nothing is known but that this process looks from now on.
+    /// The state at startup, in which the replica counts as stale.
     fn new() -> Self {
         Self {
             heard: Instant::now(),
@@ -95,7 +99,7 @@ impl Detector {
         }
     }
 
-    /// How long a majority is waited for.
+    /// How long to wait for a quorum: `after`, extended for a flapping link or a stale replica.
     pub(super) fn quorum_timeout(&mut self, after: Duration, if_behind: Duration) -> Duration {
         self.island_starts.retain(|begun| begun.elapsed() < FLAP_WINDOW);
         let further = self.island_starts.len().saturating_sub(ISLANDS_BEFORE_BACKOFF - 1);
@@ -110,13 +114,13 @@ impl Detector {
 }
 
 impl GroupRouter {
-    /// Finds what an earlier process did without the others, before anybody is shown anything.
+    /// Loads the islands of earlier processes. Call it before any client is served.
     pub fn resume_all(&self) -> BoxFuture<'_, ()> {
         // Boxed, so that callers in other crates do not compile it again.
         Box::pin(async move {
             for group in self.inner.groups.list() {
                 self.inner.barriers.raise(group.group());
-                // Once more for each journal that was never begun in earnest.
+                // A journal without a header is set aside, and the next attempt looks for another.
                 let mut attempts = 0;
                 while group.group() != GroupId::DIRECTORY && attempts < RESUME_ATTEMPTS && !self.resume(&group).await {
                     attempts += 1;
@@ -125,11 +129,11 @@ impl GroupRouter {
         })
     }
 
-    /// Looks after all groups, for as long as the node runs.
+    /// Runs the quorum-loss detector for all mailbox groups. It never returns.
     pub fn run(self, settings: watch::Receiver<Settings>) -> BoxFuture<'static, ()> {
         // Boxed, so that callers in other crates do not compile it again.
         Box::pin(async move {
-            // One task for each group: a merge takes its time, and holds up no other group.
+            // Each group has its own task, so that a long merge delays no other group.
             let mut tasks = JoinSet::new();
             let mut watchers: BTreeMap<GroupId, AbortHandle> = BTreeMap::new();
             let mut polls = poll_interval(self.inner.started_at);
@@ -155,6 +159,7 @@ impl GroupRouter {
         })
     }
 
+    /// Polls one group for as long as this node has a replica of it.
     async fn watch_group(self, id: GroupId, settings: watch::Receiver<Settings>) {
         let mut last = Instant::now();
         let mut detector = Detector::new();
@@ -165,6 +170,7 @@ impl GroupRouter {
         loop {
             polls.tick().await;
             let current = *settings.borrow();
+            // After a third of `survivor_after`, or a pause, another voter may be about to serve from an island.
             let is_silent = |after: Duration| detector.heard.elapsed() >= after / 3;
             if last.elapsed() > STALL || current.after.is_some_and(is_silent) {
                 self.inner.barriers.raise(id);
@@ -173,7 +179,7 @@ impl GroupRouter {
                 detector.heard = Instant::now();
             }
             last = Instant::now();
-            // It may be another opening of the replica than a moment ago.
+            // Look the replica up each time, because it may have been reopened.
             if let Some(group) = self.inner.groups.group(id) {
                 self.poll(&group, &mut detector, current).await;
                 clearing.try_join_next();
@@ -187,7 +193,7 @@ impl GroupRouter {
                 Some(group) => tokio::select! {
                     biased;
                     () = maintenance => {}
-                    // Others may be lost while a large copy is handed in.
+                    // Keep recording lost voters while a large journal replica is merged.
                     never = async {
                         tokio::time::sleep(POLL_INTERVAL).await;
                         self.keep_recording_lost(&group, &mut detector, current.after).await
@@ -229,7 +235,7 @@ impl GroupRouter {
         if is_learner || matches!(mode, Mode::Proxied(_)) {
             let asked = Instant::now();
             let is_answered = self.look_for_survivor(group).await;
-            // Otherwise it stood still while it asked.
+            // If the request took too long, this node was paused, and the silence proves nothing.
             if asked.elapsed() <= STALL {
                 self.succeed_survivor(group, detector, settings, is_answered).await;
             } else {
@@ -249,7 +255,7 @@ impl GroupRouter {
         detector.heard = detector.heard.max(heard.unwrap_or(detector.heard));
         let is_heard = heard.is_some();
         if is_closed {
-            // Whenever it is open again, it has missed what came meanwhile.
+            // Once it is open again, the replica will lack what was committed meanwhile.
             detector.behind = POLLS_BEHIND;
         } else if is_heard && group.inner.is_level() {
             detector.behind = 0;
@@ -258,7 +264,7 @@ impl GroupRouter {
             let is_behind = group.inner.lacks_committed_entries();
             detector.behind = detector.behind.saturating_add(is_behind.into());
         } else if asked.elapsed() > STALL {
-            // It stood still while it asked.
+            // This node was paused during the request, so the silence proves nothing.
             detector.heard = Instant::now();
         }
         match mode {
@@ -267,7 +273,7 @@ impl GroupRouter {
                     self.record_lost_replicas(group, detector, after).await;
                 }
             }
-            // In a larger site a node that follows may have taken the place of a survivor that died.
+            // In a larger site, a learner may have succeeded a survivor that died. Serve through it if so.
             Mode::Quorate if Self::shipping_targets(group).next().is_some() && self.look_for_survivor(group).await => {
                 detector.heard = Instant::now();
             }
@@ -276,18 +282,18 @@ impl GroupRouter {
                 let merged = tokio::select! {
                     biased;
                     merged = self.merge(group, &island) => merged,
-                    // Others may be lost and go on alone while this takes its time.
+                    // Other voters may be lost, and start islands, during a long merge.
                     never = self.keep_recording_lost(group, detector, after) => match never {},
                 };
-                // There may be another one, of an earlier process.
+                // After a merge, look for another journal of an earlier process.
                 detector.is_resumed = !merged;
             }
-            // A replica that was opened a moment ago did not know yet who follows.
+            // Add any targets that were missed: a replica that has just opened does not know its members yet.
             Mode::Survivor(island) => self.start_shipping(group, &island),
             Mode::Merging(island) if may_reopen(group, &island, detector, settings) => {
                 self.return_to_island(group, &island).await;
             }
-            // The others are not there: the wait for a merge begins when they are.
+            // There is no quorum. The time limit for held reads starts again when it returns.
             Mode::Merging(island) if detector.heard.elapsed() >= TURN_WAIT_MAX => island.set_has_quorum(false),
             Mode::Merging(_) | Mode::Proxied(_) => {}
         }
@@ -347,7 +353,7 @@ impl GroupRouter {
         self.inner.watch_mode(group).borrow().clone()
     }
 
-    /// [`Self::record_lost_replicas`] again and again.
+    /// Calls [`Self::record_lost_replicas`] at each poll, until the future is dropped.
     async fn keep_recording_lost(&self, group: &Group, detector: &mut Detector, after: Option<Duration>) -> Infallible {
         let Some(after) = after else {
             return std::future::pending().await;
@@ -359,11 +365,12 @@ impl GroupRouter {
         }
     }
 
-    /// Writes into the log which voters and mirrors this leader does not hear, so that it is known later whether anybody may have been shown what the
-    /// group did without them.
+    /// On the leader: writes `ReplicaLost` for each voter or mirror that has gone silent. A later merge learns from
+    /// this that clients may have seen the trunk without that replica's island.
     async fn record_lost_replicas(&self, group: &Group, detector: &mut Detector, after: Duration) {
         let rpc = &group.inner.network.rpc;
-        // A new leader has heard nobody yet. If it recorded a survivor that is back, the island's mail would get new UIDs.
+        // A new leader has heard nobody yet. If it recorded a survivor that is back, the island's mail would get new
+        // UIDs.
         let is_awaited = |voter: &NodeId| {
             let is_unrecorded = *voter != rpc.node() && !detector.lost.contains(voter);
             is_unrecorded && group.inner.heard_voter(*voter).is_none() && rpc.is_reachable(*voter)
@@ -381,7 +388,7 @@ impl GroupRouter {
             let is_silent = |silence| is_lost(silence, after, || rpc.is_reachable(*voter));
             (*voter, *voter != rpc.node() && heard.is_none_or(is_silent))
         });
-        // A mirror may take over. Its heartbeats may be too slow to count.
+        // A mirror can take over too. Its heartbeats may be too slow to judge by, so its connection decides.
         let mirrors = membership.learners.iter().filter(|node| rpc.is_remote(**node));
         let all: Vec<_> = voters
             .chain(mirrors.map(|node| (*node, !rpc.is_reachable(*node))))
@@ -399,7 +406,7 @@ impl GroupRouter {
                     return;
                 }
                 let op = Op::Group(GroupOp::ReplicaLost { replica, episode });
-                // A leader that has just lost its majority must not spend the time here in which it would notice.
+                // The timeout is short, so that a leader that has just lost its quorum notices that in time.
                 let command = self.inner.own_leader_command(op);
                 match self
                     .inner
@@ -414,7 +421,8 @@ impl GroupRouter {
         }
     }
 
-    /// Goes on without the others, if this replica may; whether it does. `survivor`: in place of one that served the group here.
+    /// Enters survivor mode if this replica is eligible, and returns whether it did. `survivor` is the predecessor
+    /// whose island the new one continues.
     pub(super) async fn begin(&self, group: &Group, survivor: Option<&Follower>) -> bool {
         match self.try_begin(group, survivor).await {
             Ok(Some(island)) => {
@@ -449,13 +457,14 @@ impl GroupRouter {
         }
     }
 
-    /// Has others copy what is done here.
+    /// Starts to ship the island's journal to each target that does not receive it yet.
     pub(super) fn start_shipping(&self, group: &Group, island: &Arc<Island>) {
         let rpc = &self.inner.groups.inner.dependencies.rpc;
         JournalShipper::add(island, rpc, Self::shipping_targets(group));
     }
 
-    /// On return it is durable here how far the group is known to have decided: after a crash this replica comes as far by itself.
+    /// Syncs the commit position, so that after a crash this replica applies as far without a leader. An empty write
+    /// does that.
     pub(super) async fn sync_commit_position(&self, group: &Group) -> Result<(), LogError> {
         let id = group.group();
         let incarnation = group.incarnation();
@@ -463,6 +472,7 @@ impl GroupRouter {
         self.inner.groups.inner.dependencies.log.write(key, Vec::new()).await
     }
 
+    /// Creates an island at the applied state. Returns `None` if this replica is not eligible.
     async fn try_begin(&self, group: &Group, survivor: Option<&Follower>) -> Result<Option<Island>, SurvivorError> {
         let replica = &group.inner.replica;
         let node = group.inner.config.node;
@@ -471,7 +481,7 @@ impl GroupRouter {
         if replica.closed().is_some() || !replica.has_what_was_before() || !may_begin || is_suspended {
             return Ok(None);
         }
-        // What is known to be decided is known without a sync of its own. A survivor that dies and comes back has to begin with as much.
+        // The commit position is not normally synced. After a crash, the survivor must reach the same fork point.
         self.sync_commit_position(group).await?;
         let present = AppliedState::pin(replica).await?;
         let pin = &present.pin;
@@ -484,7 +494,7 @@ impl GroupRouter {
                 .and_then(|slot| Ok((slot, reader.replica(node)?.caught_up)));
         })
         .await;
-        // One that never had everything shows too little.
+        // A replica that never caught up may lack mail and blobs.
         let (slot, caught_up) = own?;
         let Some(slot) = slot.filter(|_| caught_up > 0) else {
             return Ok(None);
@@ -493,7 +503,8 @@ impl GroupRouter {
             Some(survivor) => self.inherited_records(group, survivor, (pin, applied), slot).await?,
             None => Vec::new(),
         };
-        // The journal begins with it: a crash leaves no island that lacks what was acknowledged last.
+        // The log's tail may hold acknowledged ops. It goes into the journal's initial records, so that no crash leaves
+        // an island without them.
         let tail = self.inner.groups.inner.commands_from(replica, applied + 1).await?;
         let mut replayed = Ok(());
         pin.read(&mut |fork| replayed = replay_tail(fork, slot, &tail, &mut records))
@@ -529,7 +540,7 @@ impl GroupRouter {
         Ok(Some(island?))
     }
 
-    /// Looks for an island that an earlier process left; whether there is nothing more to look for.
+    /// Loads the oldest unmerged journal of an earlier process, if there is one. Returns `false` if it must be retried.
     pub(super) async fn resume(&self, group: &Group) -> bool {
         let replica = &group.inner.replica;
         if replica.closed().is_some() {
@@ -540,7 +551,7 @@ impl GroupRouter {
         let disk = Arc::clone(&replica.disk);
         let pool = Arc::clone(&replica.pool);
         let oldest = blocking::run(&*pool, move || {
-            // What cannot be removed now hides nothing.
+            // A leftover that cannot be removed does no harm.
             let _ = journal::remove_incomplete(&*disk, id, incarnation);
             journal::restore_missing(&*disk, id, incarnation)?;
             journal::oldest(&*disk, id, incarnation)
@@ -563,13 +574,14 @@ impl GroupRouter {
             return false;
         };
         self.inner.scratch.check_space(&self.inner.groups.inner.space).await;
+        // A replica that has moved past the fork point has been in contact with a quorum, so a merge may have begun.
         let is_past_fork = present.applied != fork;
         let pin = if !is_past_fork {
             Some(present.retain_as_fork_point(replica).await)
         } else if self.inner.journal_unreadable_for(id) < ISLAND_HAND_IN_AFTER {
             fork::retained(replica, fork).await
         } else {
-            // It grows with all that the trunk does.
+            // The journal stays unreadable. Give up the fork point, which grows with every change on the trunk.
             fork::release(replica).await;
             None
         };
@@ -590,7 +602,7 @@ impl GroupRouter {
                 if let Some((fork, _)) = island.pinned_state().filter(|_| is_past_fork)
                     && !matches!(self.can_resume_from(id, &island, fork).await, Ok(true))
                 {
-                    // It is found once more, only to be merged.
+                    // The next attempt loads the journal without its fork point, only to merge it.
                     fork::release(replica).await;
                     return false;
                 }
@@ -612,7 +624,7 @@ impl GroupRouter {
                 self.inner.set_mode(id, mode);
                 true
             }
-            // It has no header, and was put away: there may be another one.
+            // The journal had no header and was set aside. There may be another one.
             Ok(None) => false,
             Err(error) => {
                 tracing::error!(group = id.0, %error, "cannot read the survivor-mode journal");
@@ -622,7 +634,7 @@ impl GroupRouter {
     }
 }
 
-/// A failed sync stops the node.
+/// Stops the node if the error is a failed sync (I30).
 fn stop_if_sync_failed(group: &Group, error: &DiskError) {
     if error.kind == DiskErrorKind::SyncFailed {
         let failed = &group.inner.replica.ties.failed;
@@ -630,14 +642,14 @@ fn stop_if_sync_failed(group: &Group, error: &DiskError) {
     }
 }
 
-/// Whether an island that was being merged has waited long enough for the others, and can go on.
+/// Whether an island that was being merged has been without a quorum long enough to serve again, and is able to.
 fn may_reopen(group: &Group, island: &Island, detector: &Detector, settings: Settings) -> bool {
     let is_due = settings.after.is_some_and(|after| detector.heard.elapsed() >= after);
     is_due && !settings.is_stranger && island.can_serve() && island.is_pinned_in(&group.inner.replica.rows)
 }
 
-/// Adds to the first records of an island what stands at the end of the log, and is not known to be committed. It was acknowledged, or may
-/// happen yet: both are sound.
+/// Replays the log's tail on a new island, and appends the records. Each op in it was either acknowledged or may still
+/// take effect, so applying it is safe.
 fn replay_tail(
     fork: &dyn KvRead,
     slot: Slot,
@@ -671,24 +683,26 @@ pub(super) fn voter_status(group: &Group) -> (bool, usize) {
     (voters.contains(&node), voters.len())
 }
 
-/// When a majority of the group's voters answered for it last, this replica among them where it votes; `None` when none answers now.
-/// `is_island`: this node goes on alone, or is about to, also where it only follows.
+/// When this node last had contact with a quorum of the group, or `None` if it has none now.
+///
+/// A learner always reports contact, unless `is_island` says that it has an island or is about to start one.
 pub(super) async fn last_quorum_contact(group: &Group, is_island: bool) -> Option<Instant> {
     let inner = &group.inner;
     let (votes, voter_count) = voter_status(group);
     let node = inner.config.node;
     let now = Instant::now();
     if inner.replica.closed().is_some() || !(votes || is_island) || voter_count < 2 {
-        // It is not for this replica to go on alone.
+        // This replica cannot enter survivor mode, so report contact.
         return Some(now);
     }
     let led = inner.heard_quorum();
-    // Of three, a leader and this replica are a majority.
+    // With at most three voters, the leader and this voter are a quorum.
     let followed = (votes && voter_count <= 3).then(|| inner.heard_leader());
     let silence = led.into_iter().chain(followed).min();
     if let Some(silence) = silence.filter(|silence| *silence < 2 * POLL_INTERVAL) {
         return now.checked_sub(silence);
     }
+    // Recent Raft traffic proves nothing, so ask. Voters that answer without a leader will soon elect one.
     let voters = group.membership().voters;
     let others = voters.iter().filter(|voter| **voter != node);
     let asked = others.map(|voter| {

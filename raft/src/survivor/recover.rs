@@ -1,9 +1,9 @@
-//! A group whose majority is lost for good goes on with what this replica has.
+//! `group recover`: restarts a group from the local replica after its quorum is lost for good.
 //!
-//! It is for an administrator to say that they are lost: a node cannot tell the dead from those behind a cut. Where they were alive, the
-//! old life ends as soon as they hear of the new one, and what was acknowledged there meanwhile is handed in.
+//! An administrator decides that, because a node cannot tell dead peers from partitioned ones. If the peers were alive,
+//! they end the old incarnation when they learn of the new one, and merge what they acknowledged meanwhile.
 //!
-//! Not here: making the new state ([`crate::recovery`]).
+//! Not here: building the new state ([`crate::recovery`]); that merge ([`super::recovery_merge`]).
 
 use std::sync::Arc;
 
@@ -25,48 +25,48 @@ use crate::survivor::journal;
 /// What a recovery from the local replica would start from.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RecoveryPreview {
-    /// Which group.
+    /// The group.
     pub group: GroupId,
-    /// Its life.
+    /// Its current incarnation.
     pub incarnation: Incarnation,
-    /// Who votes in it, as far as this replica knows.
+    /// Its voters, as far as this replica knows.
     pub voters: Vec<NodeId>,
-    /// Those of them that answer for the group, this node among them.
+    /// The voters that answer for the group, including this node.
     pub answering: Vec<NodeId>,
-    /// The last entry that is applied here.
+    /// The index of the last applied entry.
     pub applied: u64,
-    /// Entries behind it, of which it is not known whether they were acknowledged. They are kept.
+    /// The number of entries in the log's tail, which may or may not have been acknowledged. They are kept.
     pub uncertain: u64,
-    /// Changes that were made without the others, here or by a node of whose journal there is a copy here. They are kept.
+    /// The number of survivor-mode changes, in this node's island or in its journal replicas. They are kept.
     pub alone: u64,
-    /// When the last change was made that is applied here.
+    /// The op time of the last applied change.
     pub last_change: Option<UnixMillis>,
 }
 
 impl RecoveryPreview {
-    /// Whether the group can go on as it is.
+    /// Whether a quorum answers, so that the group needs no recovery.
     #[must_use]
     pub fn has_majority(&self) -> bool {
         self.answering.len() * 2 > self.voters.len()
     }
 }
 
-/// Why a group was not recovered. It is as it was.
+/// Why a group was not recovered.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RecoverError {
-    /// This node has nothing of it, or nothing that can be used.
+    /// This node has no usable replica of the group.
     #[error("group {0}: {1}")]
     Unusable(GroupId, String),
     /// Enough voters answer.
     #[error("group {0} has a quorum: there is nothing to recover")]
     HasMajority(GroupId),
-    /// Something failed on the way.
+    /// A step of the recovery failed.
     #[error("group {0} was not recovered: {1}")]
     Failed(GroupId, String),
 }
 
 impl GroupRouter {
-    /// What a recovery of the group would begin with.
+    /// Previews what a recovery of the group would start from.
     ///
     /// # Errors
     /// [`RecoverError::Unusable`].
@@ -113,11 +113,11 @@ impl GroupRouter {
         })
     }
 
-    /// Begins another life of the group with what this replica has: this node is its only member, and the others hand in what they
-    /// have once they hear of it.
+    /// Starts a new incarnation of the group from the local replica, with this node as its only member. Other nodes
+    /// merge their changes into it when they learn of it.
     ///
     /// # Errors
-    /// [`RecoverError`]; the group is as it was.
+    /// [`RecoverError`]. A failure before the commit point leaves the old incarnation intact.
     pub fn recover(&self, id: GroupId) -> BoxFuture<'_, Result<(Incarnation, RecoveryRow), RecoverError>> {
         // Boxed, so that callers in other crates do not compile it again.
         Box::pin(async move {
@@ -134,8 +134,8 @@ impl GroupRouter {
         })
     }
 
-    /// The same after a rollback, whether or not the group has a quorum. A replica that is fenced or not open stays
-    /// closed until the repair opens the new incarnation.
+    /// Like [`Self::recover`] after a rollback, whether or not the group has a quorum. A replica that is fenced or not
+    /// open stays closed until the repair opens the new incarnation.
     ///
     /// # Errors
     /// [`RecoverError`], also if `key` is not this node's latest incarnation.
@@ -176,7 +176,7 @@ impl GroupRouter {
         })
     }
 
-    /// The group's turn is held.
+    /// Recovers a group whose replica is open. The caller holds the group's lock.
     fn recover_open(
         &self,
         id: GroupId,
@@ -189,7 +189,7 @@ impl GroupRouter {
                 Mode::Quorate | Mode::Proxied(_) => None,
             };
             if let Some(island) = &island {
-                // From here on changes wait for the new life.
+                // From here on, changes wait for the new incarnation.
                 island.seal(true);
                 self.inner.set_mode(id, Mode::Merging(Arc::clone(island)));
                 if let Err(error) = island.flush().await {
@@ -219,10 +219,11 @@ impl GroupRouter {
                 may_pass: Arc::default(),
                 ..replica.ties.clone()
             };
+            // Reopen the old incarnation if the new one could not be started.
             let incarnation = begun
                 .as_ref()
                 .map_or(replica.incarnation, |(incarnation, _)| *incarnation);
-            // Whatever fails from here on: the next start opens the latest life that the log knows.
+            // Whatever fails from here on, the next start opens the latest incarnation in the log.
             let opened = inner.open(id, incarnation, replica.kind, handles).await;
             drop(opening);
             if let Err(error) = &opened {
@@ -247,7 +248,7 @@ impl GroupRouter {
                 if row.island == Some(island.id()) {
                     let disk = Arc::clone(&replica.disk);
                     let path = island.path().to_owned();
-                    // Merged once more it would change nothing.
+                    // The new incarnation includes the island. If the journal stays, merging it changes nothing.
                     let _ = blocking::run(&*replica.pool, move || journal::retire(&*disk, &path)).await;
                 }
             }
@@ -258,7 +259,7 @@ impl GroupRouter {
                 // The site's other groups are waiting.
                 return Ok((incarnation, row));
             }
-            // It elects itself within a moment.
+            // As the only voter, this node elects itself within a moment.
             let leads = opened.read_barrier(opened.inner.config.request_timeout).await;
             leads.map_err(|error| {
                 failed(format!(

@@ -1,13 +1,17 @@
 //! Merges what a replica held when its incarnation ended because the group was recovered from another replica.
 //!
-//! Three things are merged, each as an island is: what the replica had applied beyond the point from which the new life goes on; the end
-//! of its log, of which nobody knows any more whether it was acknowledged; and what was done on islands. Accounts come first, so that their mail has a
-//! place. The directory has no islands: what it decided beyond that point is asked for again, op by op, and refused where it
-//! does not fit any more.
+//! A mailbox group's replica contributes three things, each merged like an island:
 //!
-//! Everything can be repeated: merges by their number, ops by their ids, messages by their GUIDs.
+//! 1. what it had applied beyond the recovery point;
+//! 2. its log's tail, which may or may not have been acknowledged;
+//! 3. its islands.
 //!
-//! Not here: the queue, whose messages need copies on the present voters first; letting go of what was handed in.
+//! Missing accounts are created first, so that their mail has a destination. The directory has no islands: its ops
+//! beyond the recovery point are proposed again one by one, and skipped if they no longer fit.
+//!
+//! Invariant (I18): every step can be repeated. Merges are recognised by revision, ops by id, and messages by GUID.
+//!
+//! Not here: requeueing mail, whose blobs must first reach the current voters; deleting the merged replica.
 
 use std::sync::Arc;
 
@@ -28,15 +32,15 @@ use crate::log::GroupKey;
 use crate::recovery::{LogEnd, LoggedCommand, ReplicaError, apply_log_tail};
 use consensus::Consensus;
 
-/// So much of an address is in the one that takes its place. Reason: with the rest it stays within 64 octets.
+/// How much of a local part is kept in a substitute address. Reason: the result must stay within 64 bytes.
 const NAME_CHARS: usize = 40;
 
 impl GroupRouter {
-    /// Hands in what the replica of an ended life had; gives the entries of its queue that the new life does not have. Afterwards, and
-    /// once these are safe, [`crate::Groups::forget`] lets go of it.
+    /// Merges the replica of an ended incarnation, and returns the queue entries that the new incarnation lacks. Once
+    /// the caller has made those durable, [`crate::Groups::forget`] deletes the replica.
     ///
     /// # Errors
-    /// What is wanting. It is to be asked again.
+    /// [`MergeError`]. The caller should retry.
     pub fn hand_in(&self, key: GroupKey) -> BoxFuture<'_, Result<Vec<QueueEntry>, String>> {
         // Boxed, so that callers in other crates do not compile it again.
         Box::pin(async move {
@@ -44,13 +48,13 @@ impl GroupRouter {
                 return Ok(Vec::new());
             }
             let trunk = self.inner.groups.group(key.group).ok_or(MergeError::NoReplica)?;
-            // What is compared with must be what the group has now.
+            // The comparison needs the trunk's current state.
             let timeout = trunk.inner.config.request_timeout;
             trunk.read_barrier(timeout).await.map_err(MergeError::from)?;
             let recoveries = self.recoveries(key.group).await?;
             let is_ours = |row: &RecoveryRow| row.ended == key.incarnation && row.by == trunk.inner.config.node;
             if recoveries.iter().any(|(_, row)| is_ours(row)) {
-                // The new life began with all that the replica had, but for islands that had left it earlier.
+                // This replica was the source of the recovery. Only islands with an earlier fork point are missing.
                 self.merge_journals(key).await?;
                 return Ok(Vec::new());
             }
@@ -72,6 +76,7 @@ impl GroupRouter {
         })
     }
 
+    /// The group's recoveries, each with the incarnation that it started.
     pub(super) async fn recoveries(&self, group: GroupId) -> Result<Vec<(Incarnation, RecoveryRow)>, MergeError> {
         let recoveries = self
             .inner
@@ -79,6 +84,7 @@ impl GroupRouter {
         Ok(recoveries.await?)
     }
 
+    /// Merges the applied state and the log's tail of an ended replica. Returns the queue entries that the trunk lacks.
     async fn merge_replica(
         &self,
         old: &Group,
@@ -95,14 +101,14 @@ impl GroupRouter {
             .read(&mut |view| own_recoveries = state::group::Reader::new(view).recoveries())
             .await;
         let own_recoveries = own_recoveries?;
-        // The last life that both sides know: usually the one that the replica was in.
+        // Find the last incarnation that both sides know. It is usually the replica's own.
         let ended = recoveries.iter().rev().map(|(_, row)| row).find(|row| {
             row.ended == replica.incarnation || own_recoveries.iter().any(|(_, own)| own.ended == row.ended)
         });
         let ended = ended.ok_or(MergeError::NoCommonIncarnation)?;
         let inner = &self.inner.groups.inner;
         let LogEnd { applied, mut tail, .. } = inner.log_end(replica).await?;
-        // Up to where the new life has all that the replica has. Of another life the numbers of entries say nothing.
+        // `common` is the last entry that the recovery included. Log indexes of different incarnations do not compare.
         let common = match ended.ended == replica.incarnation {
             true if inner.has_entry(replica, ended.last).await? => Some(ended.last.1),
             true => Some(ended.applied),
@@ -117,7 +123,7 @@ impl GroupRouter {
             return Ok(Vec::new());
         }
         if replica.kind == MachineKind::Directory {
-            // What came before a life began is in the life before, which is handed in by itself.
+            // Earlier entries belong to the previous incarnation, whose replica is merged separately.
             let begun = || own_recoveries.last().map_or(0, |(_, own)| own.begun);
             let removals = self.removals_since_recovery(old, recoveries).await?;
             let from = common.unwrap_or_else(begun) + 1;
@@ -130,6 +136,7 @@ impl GroupRouter {
             }
             return Ok(Vec::new());
         }
+        // The merge needs an island id. No real island of this incarnation has this number.
         let id = IslandId {
             replica: old.inner.config.node,
             fork: applied,
@@ -155,8 +162,9 @@ impl GroupRouter {
         self.unknown_queue_entries(old, &changes).await
     }
 
+    /// Merges each account. A failure is returned at the end, unless the group has stopped answering.
     async fn merge_parts(&self, group: GroupId, parts: Vec<IslandAccount>) -> Result<(), MergeError> {
-        // An account that is on its way here has to wait, and the others do not.
+        // An account that is still being moved to this group is refused for now, and must not hold up the others.
         let mut all = Ok(());
         for mut part in parts {
             self.inner
@@ -173,14 +181,14 @@ impl GroupRouter {
         all
     }
 
-    /// What the end of its log makes of the replica's state.
+    /// Applies the log's tail to the replica's state. Returns the changed rows, and the slot whose UIDs they use.
     async fn apply_tail_of(&self, old: &Group, tail: &[LoggedCommand]) -> Result<(Batch, Slot), MergeError> {
         let replica = &old.inner.replica;
         let node = old.inner.config.node;
         let mut done = None;
         let read = &mut |view: &dyn KvRead| {
             let slot = state::group::Reader::new(view).slot_of(node);
-            // Numbers of a replica without a slot are given anew in any case.
+            // Any slot will do for a replica without one, because its mail gets new UIDs in any case.
             let slot = slot.ok().flatten().unwrap_or(Slot(limits::SLOTS_MAX));
             let mut state = Overlay::new(view);
             done = Some(apply_log_tail(&mut state, replica.kind, slot, tail).map(|()| (state.into_batch(), slot)));
@@ -189,7 +197,7 @@ impl GroupRouter {
         Ok(done.ok_or(ReplicaError::Unreadable)??)
     }
 
-    /// What the replica had applied beyond the point from which the new life goes on.
+    /// The changes of each account that the replica had applied beyond the recovery point.
     async fn applied_parts(
         &self,
         old: &Group,
@@ -225,7 +233,7 @@ impl GroupRouter {
         Ok(self.inner.query_trunk(old.group(), read).await?)
     }
 
-    /// Makes the mailboxes of accounts that the new life does not know, unless they were removed or have moved.
+    /// Creates the accounts that the new incarnation lacks, unless they were removed or have moved.
     async fn create_missing_accounts(&self, old: &Group, changes: &Batch) -> Result<(), MergeError> {
         let id = old.group();
         let mut known = Ok(Vec::new());
@@ -267,7 +275,7 @@ impl GroupRouter {
         Ok(())
     }
 
-    /// Accepted mail that waits in the old queue, and that the new life does not have there.
+    /// The entries of the old queue that the new incarnation has never seen.
     async fn unknown_queue_entries(&self, old: &Group, changes: &Batch) -> Result<Vec<QueueEntry>, MergeError> {
         let mut entries = Ok(Vec::new());
         let read = &mut |view: &dyn KvRead| {
@@ -290,7 +298,7 @@ impl GroupRouter {
         Ok(self.inner.query_trunk(old.group(), unknown).await?)
     }
 
-    /// Islands that were not merged when the life ended.
+    /// Merges and retires the islands that were unmerged when the incarnation ended.
     async fn merge_journals(&self, key: GroupKey) -> Result<(), MergeError> {
         let GroupKey { group, incarnation } = key;
         let inner = &self.inner.groups.inner;
@@ -316,8 +324,7 @@ impl GroupRouter {
         Ok(())
     }
 
-    /// Asks the directory again for what it had decided beyond the point from which its new life goes on. Returns
-    /// whether the log reached back to that point.
+    /// Proposes the old directory's ops again, from index `from` on. Returns whether the log reached back that far.
     async fn replay_directory_log(&self, old: &Group, from: u64, removals: &[DirectoryOp]) -> Result<bool, MergeError> {
         let replica = &old.inner.replica;
         let key = incarnations::key_of(old);
@@ -364,8 +371,11 @@ impl GroupRouter {
         Ok(begins <= from)
     }
 
-    /// The command as it is to be asked again; `None` for what the new life remembers, or decides by itself. It is named by its place in
-    /// the old log: whoever of the old members hands it in, and however often, it is done once.
+    /// Prepares an old directory command to be proposed again. Returns `None` if the new incarnation has it or must not
+    /// get it.
+    ///
+    /// The new op id derives from the position in the old log, so the op takes effect once, however many of the old
+    /// members propose it.
     async fn command_to_replay(&self, old: &Group, logged: LoggedCommand) -> Result<Option<Command>, MergeError> {
         let LoggedCommand { mark, command } = logged;
         let mut is_known = Ok(true);
@@ -387,7 +397,7 @@ impl GroupRouter {
             ..
         } = &mut op
         {
-            // Its mail is in the group that it was given then.
+            // Pin the account to the group that it was assigned then, because its mail is there.
             let mut row = Ok(None);
             let read = &mut |view: &dyn KvRead| row = state::directory::Reader::new(view).account(*account);
             old.inner.replica.rows.read(read).await;
@@ -411,8 +421,9 @@ impl GroupRouter {
         }))
     }
 
-    /// The address of an account that only the old life had. Somebody may have missed it, and given the address anew; that need not be
-    /// the same person, so the old account and its mail stand beside it.
+    /// The address under which an account of the old incarnation is restored.
+    ///
+    /// If its address has been reassigned, the new owner may be another person. The old account then gets a substitute.
     pub(super) async fn address_for(&self, account: AccountId, address: &Address) -> Result<Address, MergeError> {
         let is_reassigned =
             self.read_directory(|reader| Ok(reader.account(account)?.is_none() && reader.is_taken(address)?));
@@ -430,15 +441,16 @@ impl GroupRouter {
         Ok(Address::parse(&other)?)
     }
 
+    /// Proposes a command to the trunk once, with the normal request timeout.
     async fn propose_once(&self, group: GroupId, command: Command) -> Result<Outcome, MergeError> {
         let timeout = self.inner.groups.inner.config.request_timeout;
         Ok(self.inner.groups.propose_by(group, &command, timeout).await?)
     }
 }
 
-/// What the end of a replica's log made of each account.
+/// The changes that the tail of a replica's log made to each account.
 async fn tail_parts(old: &Group, changes: &Batch, id: IslandId, ops: u64) -> Result<Vec<IslandAccount>, MergeError> {
-    // Another one than that of what was applied.
+    // The id must differ from that of the applied state, which is merged separately.
     let id = IslandId {
         fork: id.fork.saturating_add(1),
         ..id
@@ -458,7 +470,7 @@ async fn tail_parts(old: &Group, changes: &Batch, id: IslandId, ops: u64) -> Res
     Ok(parts?)
 }
 
-/// Who the members are and where groups are placed is for the new life alone.
+/// Whether an op concerns membership, placement or topology. The new incarnation decides those afresh.
 const fn is_topology_op(op: &DirectoryOp) -> bool {
     matches!(
         op,
@@ -486,7 +498,7 @@ const fn is_topology_op(op: &DirectoryOp) -> bool {
     )
 }
 
-/// What an op does, without what it holds: that may be a secret.
+/// The name of an op, without its fields, which may hold secrets.
 fn name_of(op: &Op) -> String {
     let text = format!("{op:?}");
     let inner = text.strip_prefix("Directory(").unwrap_or(&text);

@@ -1,13 +1,17 @@
 //! Merges an island from a journal replica when quorum has returned but the survivor has not.
 //!
-//! The survivor does it itself where it can: it may have more than its copies, and what is handed in twice gets new UIDs twice. So a
-//! node with a copy waits for it for [`ISLAND_HAND_IN_AFTER`], but not for one that is no member any more, or that says that it has
-//! nothing. Of several copies the longest is handed in; a merge knows how much of an island the trunk has, so it does no harm when two do
-//! it at once, or when the survivor comes back later, with as much or with more.
+//! The survivor merges its island itself if it can: it may have more than its replicas, and mail that is merged twice
+//! is renumbered twice. So a node with a replica waits [`ISLAND_HAND_IN_AFTER`] for it, unless it is no longer a member
+//! or reports that it has nothing to merge. Then the node with the longest replica merges.
 //!
-//! The queue is handed in later than the accounts: a survivor that is silent may be alive behind a cut, and send what is in it.
+//! The queue is merged later than the accounts, because a silent survivor may be alive behind a partition and still be
+//! sending its entries.
 //!
-//! A copy goes only when the trunk says that it has merged all of it.
+//! Invariants (I18):
+//!
+//! - The trunk records how far it has merged each island. It does no harm if two nodes merge at once, or if the
+//!   survivor returns later with as much or more.
+//! - A journal replica is deleted only after the trunk has merged all of it.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -34,11 +38,11 @@ use crate::group::Group;
 /// Survivors that are still absent after quorum has returned.
 pub(super) type AbsentSurvivors = BTreeMap<IslandId, Wait>;
 
-/// How far a node with a copy is with a survivor that is not back.
+/// The wait for one absent survivor.
 pub(super) struct Wait {
-    /// Since when it is waited for.
+    /// When the wait started.
     since: Instant,
-    /// All but the queue is merged from here.
+    /// This node has merged the accounts, so only the queue remains.
     has_accounts: bool,
 }
 
@@ -46,17 +50,16 @@ pub(super) struct Wait {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum MergeDuty {
     Nothing,
-    /// The survivor may still send what is in the queue.
+    /// Only the accounts, because the survivor may still be sending its queue.
     Accounts,
     Everything,
 }
 
 impl GroupRouter {
-    /// How many changes there are in copies here of what other nodes did without their majorities. They are not merged yet, as far as this
-    /// node knows.
+    /// Counts the records in this node's journal replicas, which are unmerged as far as it knows.
     pub fn copied(&self) -> BoxFuture<'_, u64> {
         Box::pin(async move {
-            // What cannot be read is something, too.
+            // An unreadable or empty replica counts as one, so that the node is never taken to hold nothing.
             let Ok(copies) = self.inner.journal_replicas.list(None).await else {
                 return 1;
             };
@@ -68,21 +71,23 @@ impl GroupRouter {
         })
     }
 
-    /// Blobs that such copies refer to and that were not told as [`Self::looked_after`] yet, some of each.
+    /// The next batch of blobs that each journal replica refers to. A batch is repeated until it is passed to
+    /// [`Self::looked_after`].
     ///
     /// # Errors
-    /// The copies cannot be read.
+    /// A journal replica cannot be read.
     pub fn copied_blobs(&self) -> BoxFuture<'_, Result<Vec<CopiedBlobs>, core_types::DiskError>> {
         Box::pin(async move { self.inner.journal_replicas.blobs().await })
     }
 
-    /// These blobs are here, or were noted elsewhere.
+    /// Records that these blobs are stored here or tracked elsewhere.
     pub async fn looked_after(&self, blobs: &CopiedBlobs) {
-        // Otherwise they are told again.
+        // After an error they are only reported again.
         let _ = self.inner.journal_replicas.acknowledge_blobs(blobs).await;
     }
 
-    /// Hands in what is here of lost survivors of a group, and lets go of copies of what is merged.
+    /// Merges the islands of a group's lost survivors when that is due, and deletes the journal replicas that are
+    /// merged.
     pub(super) async fn maintain_journal_replicas(&self, id: GroupId, absent: &mut AbsentSurvivors) {
         self.clean_up(id).await;
         let copies = match self.inner.journal_replicas.list(Some(id)).await {
@@ -101,7 +106,7 @@ impl GroupRouter {
             return;
         };
         if group.read_barrier(POLL_INTERVAL).await.is_err() {
-            // Without a majority there is nobody to hand it in to, and nobody is late.
+            // Nothing can be merged without a quorum. The wait for the survivors starts when it returns.
             absent.clear();
             return;
         }
@@ -132,7 +137,7 @@ impl GroupRouter {
         }
     }
 
-    /// Whether it is for this node to hand in the island now, or for somebody else.
+    /// Decides how much of an island this node should merge now.
     async fn merge_duty(
         &self,
         group: &Group,
@@ -145,13 +150,14 @@ impl GroupRouter {
         let members = || membership.voters.iter().chain(&membership.learners).copied();
         let may_work_queue = match self.peer_progress(survivor, header).await {
             Some(progress) if progress.is_survivor => {
+                // The survivor is back and merges its island itself.
                 *wait = Wait {
                     since: Instant::now(),
                     has_accounts: false,
                 };
                 return MergeDuty::Nothing;
             }
-            // It has merged it, or lost it.
+            // The survivor has merged its journal, or has lost it.
             Some(_) => false,
             None => members().any(|node| node == survivor),
         };
@@ -159,7 +165,7 @@ impl GroupRouter {
         if may_work_queue && waited < ISLAND_HAND_IN_AFTER {
             return MergeDuty::Nothing;
         }
-        // One that cannot do it is not waited for longer than the survivor.
+        // Leave the merge to a node with a better replica, but wait for that node no longer than for the survivor.
         let records = copy.lock().await.records;
         if waited < 2 * ISLAND_HAND_IN_AFTER && !self.has_longest_replica(group, header, records, |_| true).await {
             return MergeDuty::Nothing;
@@ -170,7 +176,8 @@ impl GroupRouter {
         MergeDuty::Everything
     }
 
-    /// Whether no other node that answers and `counts` has a longer copy of an island than this one, or one as long and a lower number.
+    /// Whether this node has the longest journal replica among the nodes that answer and pass `counts`. The lowest node
+    /// id wins a tie.
     pub(super) async fn has_longest_replica(
         &self,
         group: &Group,
@@ -196,7 +203,7 @@ impl GroupRouter {
         best.is_none_or(|best| best < (records, Reverse(node)))
     }
 
-    /// What another node has of an island; `None` when it does not answer.
+    /// Asks another node how much it has of an island. Returns `None` if it does not answer.
     pub(super) async fn peer_progress(&self, node: NodeId, header: &Header) -> Option<IslandProgress> {
         let rpc = &*self.inner.groups.inner.dependencies.rpc;
         match wire::ask(rpc, node, Class::Control, &Request::Has(*header), POLL_INTERVAL).await {
@@ -205,7 +212,7 @@ impl GroupRouter {
         }
     }
 
-    /// Has the group merge what is in a copy, unless it has, and removes the copy when that is all.
+    /// Merges an island from a journal replica, and deletes the replica once all of it is merged.
     async fn merge_from_replica(
         &self,
         id: GroupId,
@@ -220,7 +227,7 @@ impl GroupRouter {
         let island_pool = Arc::clone(pool);
         let context = island_context(&self.inner);
         let mut held = Arc::clone(copy).lock_owned().await;
-        // Nothing is added while it is read.
+        // The lock keeps the survivor from appending while the file is loaded.
         let read = blocking::run(&**pool, move || {
             held.truncate_partial_record()?;
             let path = held.path.clone();
@@ -257,8 +264,9 @@ impl GroupRouter {
         Ok(self.inner.journal_replicas.remove(header, ops).await?)
     }
 
-    /// Sees to it that the log says that a survivor was lost: since the majority is back, people were shown the trunk without what it did. A copy
-    /// does not know how often it had been lost before, which counts as never.
+    /// Makes sure that the log records the survivor as lost, because clients have seen the trunk without its island.
+    ///
+    /// An island without its fork point reports loss episode 0, so any recorded loss is enough to renumber its mail.
     async fn ensure_recorded_as_lost(&self, group: GroupId, replica: NodeId) -> Result<(), MergeError> {
         if self.lost_episode(group, replica).await? > 0 {
             return Ok(());
@@ -270,7 +278,7 @@ impl GroupRouter {
         }
     }
 
-    /// How often the log counts a replica as lost.
+    /// A replica's loss episode on the trunk: how often it has been recorded as lost.
     pub(super) async fn lost_episode(&self, group: GroupId, replica: NodeId) -> Result<u64, MergeError> {
         let row = self
             .inner
@@ -278,7 +286,7 @@ impl GroupRouter {
         Ok(row.await?.lost_episode)
     }
 
-    /// Up to which op the group has merged what an island made of this account.
+    /// The revision up to which the trunk has merged an island's changes to an account.
     pub(super) async fn merged_up_to(
         &self,
         group: GroupId,
@@ -291,14 +299,15 @@ impl GroupRouter {
             .await?)
     }
 
-    /// What this node has of an island.
+    /// How much this node has of an island. Answers [`Request::Has`].
     pub(super) async fn local_progress(&self, header: Header) -> Result<IslandProgress, core_types::DiskError> {
         let inner = &self.inner.groups.inner;
-        // One that cannot read its journal is waited for no longer than one that does not answer. It goes on trying, for it may have more.
+        // A survivor that cannot read its journal is waited for no longer than a silent one. It keeps trying, because
+        // it may have more than the replicas.
         let is_survivor = header.island.replica == inner.config.node
             && self.inner.journal_unreadable_for(header.group) < ISLAND_HAND_IN_AFTER
             && self.on_disk(move |disk| journal::is_unmerged(disk, &header)).await?;
-        // A replica that is closed hands in nothing.
+        // A node whose Raft replica is closed cannot merge, so its journal replica must not win.
         let group = inner.group(header.group);
         let can_merge = group
             .as_ref()

@@ -1,8 +1,8 @@
 //! Salvage of a replica whose incarnation has ended and whose log is corrupt, missing or an old image.
 //!
-//! Such a replica must never vote, and in an ended incarnation it never will. So it can be opened for the merge: with its
-//! log if that is readable, and otherwise with what index and snapshot have. Mail that it accepted beyond that has only
-//! its blob left. [`PENDING`] keeps the node from collecting blobs until those are copied to [`SALVAGED`].
+//! Such a replica must never vote, and in an ended incarnation it never will. So it can be opened for the merge: with
+//! its log if that is readable, and otherwise with what index and snapshot have. Mail that it accepted beyond that has
+//! only its blob left. [`PENDING`] keeps the node from collecting blobs until those are copied to [`SALVAGED`].
 //!
 //! Invariant: [`PENDING`] is durable before a repair mark is removed or a log is reset.
 //!
@@ -82,11 +82,11 @@ impl GroupRouter {
         self.inner.groups.inner.on_disk(job).await
     }
 
-    /// Finds what is left of a group's ended incarnations after the log was lost, and adds it to
+    /// Finds what remains of a group's ended incarnations after the log was lost, and adds it to
     /// [`crate::Groups::ended`].
     ///
     /// # Errors
-    /// Why it has to be repeated.
+    /// [`MergeError`]. The caller should retry.
     pub fn find_unlogged(&self, group: GroupId) -> BoxFuture<'_, Result<(), String>> {
         // Boxed, so that callers in other crates do not compile it again.
         Box::pin(async move {
@@ -126,6 +126,7 @@ impl Inner {
             let handles = ReplicaHandles::new(self.failed.clone());
             Box::pin(self.open_replica(group, incarnation, kind_of(group), handles, false))
         };
+        // Try the replica as it is, then without its repair marks, and finally with an empty log.
         match open().await {
             Err(OpenError::NeedsRepair { reason, .. }) if reason == SITE_RESTORED => {}
             Err(OpenError::NeedsRepair { reason, .. }) => {
@@ -150,8 +151,8 @@ impl Inner {
         open().await
     }
 
-    /// Called before a replica is rebuilt. If the node has no trace of this incarnation and no log of an earlier one, it
-    /// may have lost everything of an earlier one except its blobs.
+    /// Called before a replica is rebuilt. If the node has no trace of this incarnation and no log of an earlier one,
+    /// it may have lost everything of an earlier one except its blobs.
     pub(crate) async fn keep_blobs_of_unlogged(&self, key: GroupKey) -> Result<(), DiskError> {
         let is_earlier = |other: &GroupKey| other.group == key.group && other.incarnation < key.incarnation;
         if key.incarnation.recoveries() == 0 || self.dependencies.log.groups().iter().any(is_earlier) {
@@ -181,7 +182,7 @@ impl Inner {
         .await
     }
 
-    /// Replaces the log of an ended incarnation by an empty one. `opening` is held.
+    /// Replaces the log of an ended incarnation by an empty one. The caller holds `opening`.
     async fn reset_log(&self, key: GroupKey) -> Result<(), OpenError> {
         let failed = |detail: String| OpenError::Log {
             group: key.group,

@@ -1,4 +1,5 @@
-//! What a node answers to survivors, and to those that have copies of what they did.
+//! The survivor RPC service: answers survivors, the nodes that replicate their journals, and the nodes that proxy
+//! through them. [`super::wire`] describes each request.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -53,7 +54,7 @@ impl GroupRouter {
                     .await;
                 if matches!(self.mode(header.group), Mode::Proxied(_)) {
                     let this = self.clone();
-                    // The survivor does not wait for those who look here.
+                    // The survivor's acknowledgement does not wait for the readers at this node.
                     tokio::spawn(async move { this.publish_replicated(&header).await });
                 }
                 Ok(Response::Copied(length?))
@@ -83,7 +84,7 @@ impl GroupRouter {
                 Ok(Response::Unmerged(self.has_unmerged(group, incarnation).await?))
             }
             Request::End(header) => {
-                // While it is merged, and accounts may be shown as the group has them, nobody is told that the island is the latest.
+                // Once other nodes may show an account as merged, the island is no longer the latest state.
                 let island = self.island_of(&header).filter(|island| !island.may_be_partly_merged());
                 Ok(Response::End(island.map(|island| island.durable_end())))
             }
@@ -120,7 +121,7 @@ impl GroupRouter {
         }
     }
 
-    /// The island on which this node goes on alone with a group, or which is merged just now.
+    /// The island from which this node serves a group, including one that is being merged.
     fn island(&self, group: GroupId) -> Option<Arc<Island>> {
         self.inner.groups.group(group)?;
         match self.mode(group) {
@@ -129,11 +130,13 @@ impl GroupRouter {
         }
     }
 
+    /// The same, if it is the island that `header` names.
     fn island_of(&self, header: &Header) -> Option<Arc<Island>> {
         self.island(header.group).filter(|island| island.header == *header)
     }
 
-    /// Entries that this replica had applied when it left the trunk: they are committed.
+    /// One batch of the commands between `after` and the fork point. This replica has applied them, so they are
+    /// committed.
     async fn entries(&self, header: &Header, after: u64) -> Result<Response, SurvivorError> {
         let group = self.inner.groups.group(header.group);
         let (Some(group), Some(_)) = (group, self.island_of(header)) else {
@@ -157,7 +160,7 @@ impl GroupRouter {
         })
     }
 
-    /// Carries out a command of somebody at another node.
+    /// Applies a command that another node has proxied. `is_late` means that an earlier attempt may have taken effect.
     async fn propose_proxied(&self, header: &Header, command: &Command, is_late: bool) -> ProxyResult {
         let Some(island) = self.island_of(header) else {
             return ProxyResult::NotNow;

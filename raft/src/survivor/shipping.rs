@@ -1,11 +1,14 @@
 //! Journal shipping: replicates an island's journal to other live nodes, so that it outlives the survivor.
 //!
-//! Every node that follows the group is sent the journal, from wherever its copy ends. One that has everything is *in step*: from
-//! then on a change is acknowledged only when [`ISLAND_COPIES`] of those in step have it too, or all of them. Who takes longer than
-//! [`ISLAND_COPY_TIMEOUT`] falls out of step, and the survivor goes on without it. Only what is durable here is sent, so a copy is
-//! always a beginning of the journal, whoever of the two crashes.
+//! Each target is sent the journal from wherever its replica ends. A target that has all acknowledged records is *in
+//! sync*. One that takes longer than [`ISLAND_COPY_TIMEOUT`] falls out of sync, and the survivor continues without it.
 //!
-//! Not here: the other end ([`super::journal_replicas`]); bytes of messages, which are stored on those in step as on voters.
+//! Invariants:
+//!
+//! - A change is acknowledged only when [`ISLAND_COPIES`] in-sync targets have it, or all if there are fewer (I02).
+//! - Only durable bytes are sent, so a replica stays a prefix of the journal whichever node crashes.
+//!
+//! Not here: the receiving side ([`super::journal_replicas`]); blobs, which in-sync targets store as voters do.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -26,16 +29,16 @@ use super::island::Island;
 use super::journal::Durable;
 use super::wire::{self, Request, Response};
 
-/// How long a node that is out of step may take for a piece.
+/// How long a target that is out of sync may take for one chunk.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
-/// Between two attempts to reach a node.
+/// The pause before another attempt to reach a target.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// Ships an island's journal to other nodes, and tracks how much each has.
 #[derive(Default)]
 pub(crate) struct JournalShipper {
     state: Mutex<State>,
-    /// Changes with the state.
+    /// Signals that a target's progress has changed.
     progress: watch::Sender<()>,
     tasks: Mutex<JoinSet<()>>,
 }
@@ -43,15 +46,16 @@ pub(crate) struct JournalShipper {
 #[derive(Default)]
 struct State {
     targets: BTreeMap<NodeId, ShippingTarget>,
-    /// Up to which record everything may have been acknowledged.
+    /// The number of records that may have been acknowledged. A target needs as many to become in sync.
     released: u64,
 }
 
 #[derive(Default)]
 struct ShippingTarget {
-    /// Records that it has.
+    /// The number of records that the target has.
     copied: u64,
     is_in_sync: bool,
+    /// At least one attempt to ship to it has ended.
     was_tried: bool,
 }
 
@@ -60,7 +64,7 @@ impl State {
         self.targets.iter().filter(|(_, target)| target.is_in_sync)
     }
 
-    /// Whether enough others have so many records.
+    /// Whether enough in-sync targets have `count` records.
     fn has_enough(&self, count: u64) -> bool {
         let wanted = self.in_sync().count().min(ISLAND_COPIES);
         self.in_sync().filter(|(_, target)| target.copied >= count).count() >= wanted
@@ -68,7 +72,7 @@ impl State {
 }
 
 impl JournalShipper {
-    /// Sends the island's journal to these nodes for as long as there is the island.
+    /// Starts a shipping task for each of these nodes that has none. The tasks end with the island.
     pub(crate) fn add(island: &Arc<Island>, rpc: &Arc<dyn Rpc>, nodes: impl IntoIterator<Item = NodeId>) {
         let mut state = island.shipper.locked();
         let mut tasks = island.shipper.tasks.lock();
@@ -80,7 +84,7 @@ impl JournalShipper {
         }
     }
 
-    /// Returns when enough of them have all of it, or when the others had their time.
+    /// Waits until enough targets are in sync or all have been tried, but at most [`ISLAND_COPY_TIMEOUT`].
     pub(crate) async fn wait_for_targets(&self) {
         let deadline = Instant::now() + ISLAND_COPY_TIMEOUT;
         self.until(deadline, |state| {
@@ -89,17 +93,17 @@ impl JournalShipper {
         .await;
     }
 
-    /// Whether there is nobody who could have a copy.
+    /// Whether there are no targets, so that no journal replica can exist.
     pub(super) fn is_empty(&self) -> bool {
         self.locked().targets.is_empty()
     }
 
-    /// The nodes that have all that was acknowledged.
+    /// The targets that are in sync.
     pub(crate) fn in_sync(&self) -> Vec<NodeId> {
         self.locked().in_sync().map(|(node, _)| *node).collect()
     }
 
-    /// Returns when enough of those in step have so many records; those that do not in time are in step no more.
+    /// Waits until enough in-sync targets have `count` records. At the timeout, those that lag fall out of sync.
     pub(crate) async fn wait(&self, count: u64) {
         let deadline = Instant::now() + ISLAND_COPY_TIMEOUT;
         let is_enough = self.until(deadline, |state| {
@@ -125,7 +129,7 @@ impl JournalShipper {
         state.released = state.released.max(count);
     }
 
-    /// Whether it holds before the deadline.
+    /// Waits until the condition holds. Returns `false` at the deadline.
     async fn until(&self, deadline: Instant, mut holds: impl FnMut(&mut State) -> bool) -> bool {
         let mut progress = self.progress.subscribe();
         loop {
@@ -138,7 +142,7 @@ impl JournalShipper {
         }
     }
 
-    /// A node has so many records, or was not reached (`None`). Whether it is in step.
+    /// Records how many records a target has, or with `None` that the attempt failed. Returns whether it is in sync.
     fn record_attempt(&self, node: NodeId, copied: Option<u64>) -> bool {
         let mut state = self.locked();
         let released = state.released;
@@ -164,12 +168,12 @@ impl JournalShipper {
     }
 }
 
-/// Sends the journal to one node.
+/// Ships the journal to one target until the island is dropped.
 async fn ship_to(island: Weak<Island>, rpc: Arc<dyn Rpc>, to: NodeId) {
     let Some(mut durable) = island.upgrade().map(|island| island.watch_durable()) else {
         return;
     };
-    // Octets that it has, once it has said so.
+    // The length of the target's replica in bytes, once it has reported that.
     let mut replica_end = None;
     let mut is_in_sync = false;
     loop {
@@ -209,7 +213,8 @@ async fn ship_to(island: Weak<Island>, rpc: Arc<dyn Rpc>, to: NodeId) {
     }
 }
 
-/// Sends what a node lacks of what is durable now.
+/// Sends a target the durable bytes that it lacks. If `replica_end` is `None`, an empty request first asks for its
+/// length.
 async fn send(
     island: &Island,
     rpc: &dyn Rpc,
@@ -223,7 +228,7 @@ async fn send(
     } else {
         CATCH_UP_TIMEOUT
     };
-    // A copy that ends within a record that came only in part is cut once.
+    // A replica may discard an incomplete last record once. If it keeps shrinking, it is of another journal.
     let mut truncations = 0;
     while replica_end.is_none_or(|replica_end| replica_end < now.end) {
         let (offset, bytes) = match *replica_end {

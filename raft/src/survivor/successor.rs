@@ -1,10 +1,11 @@
 //! Survivor failover: a node that proxied a group through a failed survivor becomes its successor.
 //!
-//! It begins an island of its own, in its own lanes, that has all that the other one did, as far as it was copied here. So whoever moves from
-//! there to here finds everything that was acknowledged while this node was in step. The survivor may be alive behind a cut, or come back, and go on with
-//! its own island: both are merged, in any order.
+//! The successor starts an island of its own, in its own UID lane, that includes all that was replicated from the
+//! first. Clients therefore find everything that was acknowledged while this node was in sync. The first survivor may
+//! be alive behind a partition, or return, and continue its own island. Both islands are merged, in any order.
 //!
-//! Of those that had applied all that the survivor had, the one with the longest copy does it. The others find it as they found the survivor.
+//! Among the nodes that have applied the log up to the fork point, the one with the longest journal replica succeeds.
+//! The others find it as they found the first survivor.
 
 use std::sync::Arc;
 
@@ -26,11 +27,12 @@ use crate::generation::Pin;
 use crate::group::Group;
 use crate::recovery::ReplicaError;
 
-/// Octets of rows in one record of what is taken over.
+/// The size at which the inherited rows are split into another journal record.
 const RECORD_BYTES: usize = 1024 * 1024;
 
 impl GroupRouter {
-    /// Goes on in place of a survivor that has been silent for long. `is_answered`: it is not, or a majority is there.
+    /// Becomes the successor if the survivor has been silent for long enough. `is_answered` means that a survivor or a
+    /// quorum has just answered.
     pub(super) async fn succeed_survivor(
         &self,
         group: &Group,
@@ -69,14 +71,14 @@ impl GroupRouter {
             followed => followed,
         };
         let Some(survivor) = survivor else { return };
-        // One that has a longer copy and does not go on is not waited for any longer.
+        // Wait one more timeout for a node with a longer journal replica, and then go ahead without it.
         let is_late = silence >= wait.saturating_add(timeout);
         if (is_late || self.is_best_successor(group, &survivor).await) && self.begin(group, Some(&survivor)).await {
             detector.island_starts.push(Instant::now());
         }
     }
 
-    /// The islands with a journal replica here that fork at this replica's state.
+    /// The islands that have a journal replica here and fork exactly at this replica's applied state.
     async fn usable_journal_replicas(&self, group: &Group) -> Vec<Header> {
         let copies = self
             .inner
@@ -91,7 +93,7 @@ impl GroupRouter {
             .collect()
     }
 
-    /// Loads an island from its journal replica, without its survivor. Of a line of successors it takes the last.
+    /// Loads an island from its journal replica, without its survivor. From a line of successors it takes the last.
     pub(super) async fn restore_follower(&self, group: &Group) -> Option<Follower> {
         let mut restored = Vec::new();
         for header in self.usable_journal_replicas(group).await {
@@ -106,6 +108,7 @@ impl GroupRouter {
         restored.into_iter().max_by_key(Follower::progress)
     }
 
+    /// Whether this node is at the fork point, and has the longest journal replica among the nodes that are.
     async fn is_best_successor(&self, group: &Group, survivor: &Follower) -> bool {
         let Ok(Some(records)) = self.inner.journal_replicas.record_count(&survivor.header).await else {
             return false;
@@ -117,7 +120,7 @@ impl GroupRouter {
                 .await
     }
 
-    /// What an island begins with that takes the place of another one.
+    /// The initial records of a successor's island: the predecessor's changes, and the effect of `TakeOver`.
     pub(super) async fn inherited_records(
         &self,
         group: &Group,
@@ -139,7 +142,7 @@ impl GroupRouter {
         records
     }
 
-    /// Has a successor's island count its predecessors' changes, from their journal replicas.
+    /// Adds the predecessors' changes to a successor's count, from their journal replicas.
     pub(super) async fn count_inherited(&self, island: &Island) {
         let taken = island.taken_over().unwrap_or_default();
         if taken.is_empty() && island.writes().inherited == 0 {
@@ -161,8 +164,10 @@ impl GroupRouter {
         island.inherit_writes(&counts);
     }
 
-    /// The trunk's leader notes which voters it does not hear, and no others. People may have been shown the trunk while this node was alone, which the
-    /// log has to say before anything of that is merged. A voter says so itself if the trunk was not down.
+    /// Records this node as lost before its first merge, if the trunk's leader may not have done so.
+    ///
+    /// The log must show that clients may have seen the trunk during the outage. A leader records only silent voters,
+    /// so a successor that is a learner always records itself. A voter does so if the trunk may not have been down.
     pub(super) async fn record_own_absence(&self, group: &Group) -> Result<(), MergeError> {
         let id = group.group();
         let replica = group.inner.config.node;
@@ -180,10 +185,11 @@ impl GroupRouter {
         }
     }
 
-    /// Has the group note that the islands from which a merged one went on are merged as well, up to there.
+    /// Marks the predecessors of a merged island as merged too, up to the revisions that it inherited.
     pub(super) async fn mark_predecessors_merged(&self, id: GroupId, island: &Island) -> Result<(), MergeError> {
         for (taken, account, revision) in island.taken_over()? {
             if self.merged_up_to(id, &taken, account).await? < Some(revision) {
+                // An empty submission advances the merged revision, and changes nothing else.
                 let empty = IslandAccount {
                     island: taken,
                     revision,
@@ -203,7 +209,8 @@ impl GroupRouter {
         Ok(())
     }
 
-    /// Those who are to copy what is done here: who follows the group at this site, and where this node does so itself, who votes.
+    /// The nodes to which this node ships its journal: the site's learners, and its voters too if this node is a
+    /// learner.
     pub(super) fn shipping_targets(group: &Group) -> impl Iterator<Item = NodeId> + use<> {
         let node = group.inner.config.node;
         let membership = group.membership();
@@ -218,7 +225,7 @@ impl GroupRouter {
     }
 }
 
-/// The rows that another island changed, and what is different where this one goes on.
+/// Applies the `TakeOver` command on top of a predecessor's changes, and packs all changed rows into journal records.
 fn takeover_records(
     fork: &dyn KvRead,
     changes: &Batch,

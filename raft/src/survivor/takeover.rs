@@ -20,7 +20,7 @@ use super::wire::{Request, Response};
 use crate::group::Group;
 use consensus::Consensus;
 
-/// The least delay. Half of it is well above the age of a healthy node's last heartbeat.
+/// The shortest delay. Half of it is well above the age of a healthy node's last heartbeat.
 pub(super) const DELAY_MIN: Duration = Duration::from_secs(3);
 /// A request that takes this long counts as waiting.
 const SLOW: Duration = Duration::from_millis(250);
@@ -32,12 +32,13 @@ fn delay(after: Duration) -> Duration {
     (after / 10 * 3).max(DELAY_MIN).min(after)
 }
 
-/// Whether a leader records a silent voter as lost: well before that voter can serve alone. One that is reachable and
-/// only slow does not take over early.
+/// Whether a leader records a silent voter as lost. It does so well before that voter can enter survivor mode. A voter
+/// that is reachable and only slow does not take over early, so it gets more time.
 pub(super) fn is_lost(silence: Duration, after: Duration, is_reachable: impl FnOnce() -> bool) -> bool {
     silence >= after / 3 || silence >= delay(after) / 2 && !is_reachable()
 }
 
+/// The state of early takeovers, by group.
 #[derive(Default)]
 pub(super) struct Takeovers(Mutex<BTreeMap<GroupId, Takeover>>);
 
@@ -50,11 +51,12 @@ struct Takeover {
 }
 
 impl Takeovers {
+    /// Records that a request is waiting for the group's quorum.
     pub(super) fn note_waiting(&self, group: GroupId) {
         self.locked().entry(group).or_default().waited = Some(Instant::now());
     }
 
-    /// Runs beside a request to the quorum.
+    /// Reports a request to the quorum as waiting for as long as this future is polled beside it.
     pub(super) async fn while_waiting(&self, group: GroupId) -> Infallible {
         loop {
             sleep(SLOW).await;
@@ -62,6 +64,7 @@ impl Takeovers {
         }
     }
 
+    /// Sets when an island started whose outage [`GroupRouter::may_be_overlooked`] has yet to check.
     pub(super) fn set_unchecked(&self, group: GroupId, begun: Option<Instant>) {
         self.locked().entry(group).or_default().unchecked = begun;
     }
@@ -143,6 +146,7 @@ impl GroupRouter {
         let mut confirmed = 1;
         for (node, answer) in join_all(asked).await {
             match answer.map_err(RequestError::from) {
+                // The node has not raised its barrier since the island started, so it may have shown the trunk.
                 Ok(Response::BarrierAge(millis)) if Duration::from_millis(millis) > island_age => return true,
                 // A node votes before it offers this service, and raises its barrier in between.
                 Ok(Response::BarrierAge(_)) | Err(RequestError::Starting(_)) => {
@@ -155,6 +159,7 @@ impl GroupRouter {
         confirmed <= voters.len() / 2
     }
 
+    /// Whether the group's feature level allows an early takeover.
     pub(super) async fn allows_early_takeover(&self, group: GroupId) -> bool {
         let level = self.inner.groups.group_level(group).await;
         level.is_ok_and(|level| level >= feature_level::SURVIVOR_TAKEOVER)

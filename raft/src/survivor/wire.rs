@@ -1,4 +1,6 @@
-//! What survivors and the other nodes of their sites say to each other.
+//! The messages of the survivor RPC service, exchanged between a survivor and the other nodes of its site.
+//!
+//! The layout and the names of these types are a released format, pinned by fixtures.
 
 use bytes::Bytes;
 use core_types::{AccountId, GroupId, Incarnation, MailboxGuid, NodeId};
@@ -14,35 +16,35 @@ const VERSION: u8 = 1;
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Request {
-    /// From the survivor: what its journal has from an offset on.
+    /// From the survivor: bytes of its journal, for the receiver's journal replica.
     Copy {
         header: Header,
         offset: u64,
         bytes: Bytes,
-        /// The last record ends with them.
+        /// The bytes end at a record boundary.
         is_whole: bool,
     },
-    /// How much is there of an island?
+    /// Asks how much the receiver has of an island.
     Has(Header),
-    /// Does the node go on alone with this life of the group?
+    /// Asks whether the receiver serves this incarnation of the group in survivor mode.
     Alone(GroupId, Incarnation),
-    /// What the trunk did after this entry, up to where the island left it.
+    /// Asks the survivor for the committed commands between the entry `after` and its fork point.
     Entries { header: Header, after: u64 },
-    /// How far is the journal?
+    /// Asks the survivor for the durable length of its journal. This is the read barrier of a node that proxies.
     End(Header),
-    /// Somebody is told elsewhere what is in these mailboxes.
+    /// Asks the survivor to record that the sender shows these mailboxes to a client.
     Show {
         header: Header,
         mailboxes: Vec<MailboxGuid>,
     },
-    /// Of somebody elsewhere.
+    /// Asks the survivor to apply a command.
     Propose {
         header: Header,
         command: EncodedCommand,
-        /// It was asked of others before, and may have been done.
+        /// An earlier attempt went unanswered, and may have taken effect.
         is_late: bool,
     },
-    /// Did the node do anything without the others that this life of the group has not merged?
+    /// Asks whether the receiver has an unmerged journal of this incarnation of the group.
     Unmerged(GroupId, Incarnation),
     /// `Unmerged` for one account, whose turn is then advanced. Refused outside a large merge. Level 6.
     AccountUnmerged(GroupId, Incarnation, AccountId),
@@ -50,27 +52,29 @@ pub(crate) enum Request {
     AccountEnd(Header, AccountId),
     /// From a learner: a request is waiting there for the quorum. Level 6.
     Waiting(GroupId),
-    /// How long ago did the node last raise its read barrier? Level 6.
+    /// Asks how long ago the receiver last raised its merge barrier. Level 6.
     BarrierAge(GroupId),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Response {
-    /// So many octets of the journal are durable.
+    /// The durable length of the journal replica, in bytes.
     Copied(u64),
     Has(IslandProgress),
+    /// `None` if the node is not in survivor mode.
     Alone(Option<SurvivorInfo>),
     Entries {
-        /// The last of them.
+        /// The index of the last entry that this batch covers.
         upto: u64,
         commands: Vec<EncodedCommand>,
     },
-    /// Octets that are durable; `None` when the island is none any more.
+    /// The durable length of the journal in bytes. `None` if the island is closed, or is no longer the latest state.
     End(Option<u64>),
-    /// It is noted; `false`: too late, the island is merged.
+    /// Whether the read was recorded. It is not if the island is sealed or closed.
     Shown(bool),
     Proposed(ProxyResult),
     Unmerged(bool),
+    /// Acknowledges [`Request::Waiting`].
     Noted,
     /// In milliseconds.
     BarrierAge(u64),
@@ -80,39 +84,42 @@ pub(crate) enum Response {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct SurvivorInfo {
     pub(crate) header: Header,
-    /// Octets of its journal.
+    /// The durable length of its journal, in bytes.
     pub(crate) end: u64,
-    /// Who is to have the bytes of new messages.
+    /// The nodes that must store the blobs of new messages.
     pub(crate) holders: Vec<NodeId>,
 }
 
 /// The result of a command that was proxied to a survivor.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum ProxyResult {
-    /// It is in the journal, before this octet.
+    /// The command's outcome, and a journal length that includes its record.
     Done(Outcome, u64),
-    /// Nothing was done: the island is merged now, or is none any more.
+    /// Nothing was applied, because the island is sealed or closed. The sender retries.
     NotNow,
-    /// Nothing was done, and asking again does not help.
+    /// Nothing was applied, and a retry does not help.
     Unavailable(String),
+    /// Too few nodes have stored the command's blob.
     NotEnoughCopies {
         present: usize,
         needed: usize,
-        /// Who is to have them.
+        /// The nodes that must store it.
         holders: Vec<NodeId>,
     },
+    /// The survivor's disk or island is full.
     Full,
+    /// The command may or may not have been applied.
     Unknown,
 }
 
 /// How much of an island a node holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct IslandProgress {
-    /// The journal itself, which is not merged yet: it hands it in.
+    /// The node has the unmerged journal itself, and will merge it.
     pub(crate) is_survivor: bool,
-    /// It has applied what the survivor had when it left the trunk: it can go on from there, and others can follow it.
+    /// The node has applied the log up to the fork point, so it could become the successor.
     pub(crate) is_level: bool,
-    /// A copy with so many changes, which it can hand in.
+    /// The number of records in its journal replica, if it has one and is able to merge it.
     pub(crate) copied: Option<u64>,
 }
 
@@ -125,7 +132,7 @@ impl Protocol for SurvivorProtocol {
     const VERSION: u8 = VERSION;
 }
 
-/// Asks another node.
+/// Sends a request to another node's survivor service.
 pub(crate) async fn ask(
     rpc: &dyn Rpc,
     to: NodeId,

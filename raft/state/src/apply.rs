@@ -114,8 +114,8 @@ pub fn apply(view: &dyn KvRead, kind: MachineKind, command: &Command) -> Result<
     apply_as(view, kind, Side::Trunk, command)
 }
 
-/// Applies a command to the state of an island of a mailbox group: numbers come from the lanes of `slot`, and the state notes what
-/// [`crate::island::hand_in`] needs. What concerns the group as a whole is refused: the majority decides that.
+/// Applies a command to an island of a mailbox group. Numbers come from the lanes of `slot`, and the state records what
+/// [`crate::island::hand_in`] needs. Ops that need a quorum are refused (I19).
 ///
 /// # Errors
 /// [`ApplyError`].
@@ -124,8 +124,8 @@ pub fn apply_on_island(view: &dyn KvRead, slot: Slot, command: &Command) -> Resu
     on_island(view, Side::Island { slot, is_sole }, command)
 }
 
-/// The same for a command that the others may carry out, too, since they were asked first. What it puts into the queue is not the
-/// island's alone.
+/// Like [`apply_on_island`], for a command that the trunk may apply too, because it was proposed to the quorum first.
+/// The queue entries that it creates are shared.
 ///
 /// # Errors
 /// [`ApplyError`].
@@ -152,16 +152,17 @@ pub fn replay_on_island(view: &dyn KvRead, slot: Slot, command: &Command) -> Res
 }
 
 fn on_island(view: &dyn KvRead, side: Side, command: &Command) -> Result<Applied, ApplyError> {
-    // Only the majority makes accounts, or has them come. An island that finds one at the end of its log gives it the numbers that it has
-    // there.
+    // Only a quorum creates accounts or moves them in. An island that finds such an op in the log's tail applies it as
+    // the trunk does, so that both assign the same numbers.
     let is_account = command.op.properties().brings_account;
     let side = if is_account { Side::Trunk } else { side };
     apply_as(view, MachineKind::Mailbox, side, command)
 }
 
-/// Applies a command that stands at the end of the log of a replica whose majority is lost for good. It was acknowledged, or might have
-/// happened: whatever it concerns, it is done. Numbers are those of the replica's island, since the lost ones may have given the trunk's
-/// to something else.
+/// Applies a command from the log's tail of a replica whose quorum is lost for good.
+///
+/// The command was acknowledged or could have been, so it is applied even if it needs a quorum. Numbers come from the
+/// replica's slot, because the lost nodes may have assigned the trunk's numbers to other mail.
 ///
 /// # Errors
 /// [`ApplyError`].
@@ -172,20 +173,20 @@ pub fn apply_tail(view: &dyn KvRead, kind: MachineKind, slot: Slot, command: &Co
     apply_as(view, kind, side, command)
 }
 
-/// Who makes a change.
+/// The side on which a command is applied.
 #[derive(Clone, Copy)]
 enum Side {
-    /// The majority.
+    /// The quorum's history.
     Trunk,
-    /// A replica that is alone for a while.
+    /// A replica in survivor mode.
     Island {
         slot: Slot,
-        /// Nobody else was asked for it.
+        /// The command was never proposed to the quorum.
         is_sole: bool,
     },
     /// An island that applies the tail of its log.
     Replay(Slot),
-    /// A replica that is left for good.
+    /// A replica that applies the tail of its log after its quorum is lost for good.
     Tail(Slot),
 }
 

@@ -292,12 +292,12 @@ pub enum MailboxOp {
         /// As there.
         new_guid: MailboxGuid,
     },
-    /// On an island: clients are told what is in these mailboxes.
+    /// On an island: records that these mailboxes are shown to a client.
     Show {
-        /// The mailboxes; those that are not there (any more) are passed over.
+        /// The mailboxes. Those that do not exist are skipped.
         mailboxes: Vec<MailboxGuid>,
     },
-    /// Brings a piece of what an island made of an account; nobody sees it before [`MailboxOp::MergeIsland`].
+    /// Stores a piece of an island's changes to an account. It is invisible until [`MailboxOp::MergeIsland`].
     StageIsland {
         /// Which island.
         island: IslandId,
@@ -309,7 +309,7 @@ pub enum MailboxOp {
         #[serde(with = "serde_bytes")]
         data: Vec<u8>,
     },
-    /// Merges what an island made of an account, once, and all of it at once.
+    /// Merges an island's staged changes to an account, atomically and only once.
     MergeIsland {
         /// Which island.
         island: IslandId,
@@ -317,28 +317,28 @@ pub enum MailboxOp {
         account: AccountId,
         /// How many pieces there are.
         pieces: u32,
-        /// [`crate::island::IslandAccount::revision`]: one that went on after a merge is merged again.
+        /// [`crate::island::IslandAccount::revision`]. An island that has changed since a merge is merged again.
         revision: u64,
     },
-    /// [`MailboxOp::EnqueueAll`] of entries that others may have, too: the queue may have been asked for them before, or another node may
-    /// hand them over. An island works them only when it has been alone for a while.
+    /// [`MailboxOp::EnqueueAll`] for entries that other nodes may have too, from an earlier proposal or in their spool.
+    /// An island sends them only after the queue takeover.
     EnqueueShared(Vec<QueueEntry>),
-    /// On an island: the others are about to be told of its queue, and may work every entry that is in it now.
+    /// On an island: marks all queue entries as shared, before the queue is merged.
     ShareQueue,
-    /// Merges entries of an island's queue, at most [`core_types::limits::QUEUE_POSTPONED_MAX`]. Done again it changes nothing.
+    /// Merges at most [`core_types::limits::QUEUE_POSTPONED_MAX`] entries of an island's queue. It can be repeated.
     MergeQueue {
         /// Which island.
         island: IslandId,
-        /// What it made of them. Once the last part is merged, whoever hands in as much or less of the island changes nothing.
+        /// The entries. After the last part, a submission of the same or an earlier revision changes nothing.
         part: QueuePart,
     },
     /// A step on an account's way from one group to another.
     Relocate(Box<Step>),
-    /// On an island: it goes on from where the island of another node was, which is silent.
+    /// On a successor's island: continues the island of a survivor that has gone silent.
     TakeOver {
         /// That island.
         island: IslandId,
-        /// The last of its ops that changed or showed something of an account, as far as this node has them.
+        /// The revision of its accounts, as far as it was replicated to this node.
         revision: u64,
     },
     /// Writes and deletes records of an account, all or none.

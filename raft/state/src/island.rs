@@ -1,10 +1,11 @@
-//! What an island notes while it is alone, and what it hands in when the majority is back.
+//! What an island records about its changes, and what it submits for merge when the quorum returns.
 //!
-//! An island's state is the trunk's at its fork point and what [`crate::apply_on_island`] made of it. [`hand_in`] says what is
-//! different, account by account: not what was done, but what came of it, so that a hundred thousand ops on one message are one
-//! change, and a merge needs neither the fork point nor the order of what happened. `docs/design/survivor-mode.md` has the rules.
+//! An island's state is the fork point plus the ops of [`crate::apply_on_island`]. [`hand_in`] computes the difference
+//! for one account. It holds results, not ops: any number of ops on one message are one change, and the merge needs
+//! neither the fork point nor the order of events. `docs/design/survivor-mode.md` has the rules.
 //!
-//! Not here: merging ([`crate::MailboxOp::MergeIsland`]), journals, who is alone.
+//! Not here: the merge itself ([`crate::MailboxOp::MergeIsland`]); journals and the detection of quorum loss (crate
+//! `raft`).
 
 mod known_moves;
 mod queue;
@@ -37,56 +38,55 @@ pub use shared::{Shared, SharedFlagsRow, SharedNameRow, SharedSubscriptionRow};
 pub use special_uses::{SpecialUseRow, SpecialUses};
 pub use steps::{Cursor, MergeStep, Plan, Sides, StagedPart};
 
-/// Names an island.
+/// Identifies an island within its group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct IslandId {
-    /// The replica that was alone.
+    /// The survivor.
     pub replica: NodeId,
-    /// The log index at which it left the trunk.
+    /// The log index of the fork point.
     pub fork: u64,
-    /// Counts its islands from there.
+    /// Distinguishes the survivor's islands at the same fork point.
     pub number: u32,
 }
 
-/// What a mailbox was when an island left the trunk.
+/// A mailbox at the fork point.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ForkMailbox {
     /// Its name.
     pub name: MailboxName,
-    /// UIDs below are of before.
+    /// Its UIDNEXT. Lower UIDs were assigned before the fork.
     pub uid_next: Uid,
-    /// So are MODSEQs up to this.
+    /// Its HIGHESTMODSEQ. Higher MODSEQs belong to changes after the fork.
     pub highest_modseq: ModSeq,
 }
 
-/// What an island notes of a mailbox before it first changes it or tells of it.
+/// What an island records about a mailbox before it first changes or shows it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NoteRow {
-    /// `None`: the mailbox was made on the island.
+    /// The mailbox at the fork point. `None` if it was created on the island.
     pub fork: Option<ForkMailbox>,
-    /// Somebody was told what is in it.
+    /// Whether it was shown to a client.
     pub is_shown: bool,
 }
 
-/// What an island made of an account.
+/// An island's changes to one account, as they are submitted for merge. The code calls this a *part*.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct IslandAccount {
-    /// Which island.
+    /// The island.
     pub island: IslandId,
-    /// The last of its ops that changed or showed something of an account then.
+    /// The number of the island's last op that changed or showed an account.
     pub revision: u64,
-    /// How often the log had counted this replica as lost when it left. If the trunk counts more, somebody may have been shown
-    /// the trunk since.
+    /// The survivor's loss episode at the fork point. If the trunk's differs, clients may have seen the trunk since.
     pub lost_episode: u64,
     /// The account.
     pub account: AccountId,
-    /// The last UIDVALIDITY that it gave there.
+    /// The last UIDVALIDITY that the account assigned on the island.
     pub uid_validity_last: UidValidity,
-    /// Its mailboxes that were changed or shown.
+    /// The mailboxes that were changed or shown.
     pub mailboxes: Vec<IslandMailbox>,
-    /// Its messages that came, went, moved, or have other flags; also those that are again as they were.
+    /// The messages that were added, expunged, moved or flagged, even if a later op undid the change.
     pub messages: Vec<IslandMessage>,
-    /// Names to which it subscribed (`true`) or ended that.
+    /// The names that were subscribed (`true`) or unsubscribed (`false`).
     pub subscriptions: Vec<(MailboxName, bool)>,
     /// The records that it wrote. They are encoded behind the rest, in version 2.
     #[serde(skip)]
@@ -122,7 +122,8 @@ pub struct ReplicaProgress {
 }
 
 impl IslandAccount {
-    /// As [`crate::MailboxOp::StageIsland`] brings it, piece by piece.
+    /// Encodes it in the oldest version that can hold it, followed by a hash. [`crate::MailboxOp::StageIsland`] carries
+    /// the result in pieces.
     ///
     /// # Errors
     /// [`CodecError`] when it is larger than [`ISLAND_ACCOUNT_BYTES_MAX`].
@@ -143,10 +144,12 @@ impl IslandAccount {
         Ok(bytes)
     }
 
-    /// Has it compared with `merged`, which is what the same island had made of the account earlier, and what the trunk has merged. Compared
-    /// with the fork point it would undo what people did with that on the trunk since, and what the island itself took back would stay.
+    /// Makes `merged`, an earlier submission of the same island that the trunk has merged, the base of the comparison.
     ///
-    /// Numbers still go by the fork point: whoever looked at the island has not seen what came to the trunk since then.
+    /// With the fork point as the base, a second merge would undo what clients have done on the trunk since the first,
+    /// and would miss changes that the island has reverted.
+    ///
+    /// Numbering still uses the fork point, because the island's clients have seen none of the trunk's mail since then.
     /// Records need no rebase, because the trunk's history names the writes that it has merged.
     pub fn rebase(&mut self, merged: &Self) {
         let messages: BTreeMap<_, _> = merged.messages.iter().map(|then| (then.guid, then)).collect();
@@ -169,7 +172,7 @@ impl IslandAccount {
         }
         let mut subscriptions: BTreeMap<_, _> = self.subscriptions.drain(..).collect();
         for (name, then) in &merged.subscriptions {
-            // What is not named any more is as at the fork point again.
+            // A change that is no longer listed was reverted on the island, so the trunk has to revert it too.
             if subscriptions.remove(name) != Some(*then) {
                 subscriptions.insert(name.clone(), !then);
             }
@@ -182,8 +185,8 @@ impl IslandAccount {
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, CodecError> {
         let (encoded, sum) = bytes.split_last_chunk::<32>().ok_or(CodecError::Empty)?;
         if blake3::hash(encoded).as_bytes() != sum {
-            // A node of the version before sends no hash. What has one does not decode with it: nothing may be left over. The survivor
-            // and a node with a copy may hand in at once, and one of them more than the other.
+            // Older nodes send no hash. A submission with a wrong hash fails this decoding too, because bytes are left
+            // over. That happens when the survivor and another node stage different revisions at once.
             let old = codec::decode(VERSION, bytes, ISLAND_ACCOUNT_BYTES_MAX);
             return old.map_err(|_| CodecError::Malformed("pieces of different times".to_owned()));
         }
@@ -216,7 +219,7 @@ impl IslandAccount {
     }
 }
 
-/// The version of what is handed in.
+/// The base version of a submission's encoding.
 const VERSION: u8 = 1;
 /// The version if the island wrote records, which needs feature level 2.
 const VERSION_WITH_RECORDS: u8 = 2;
@@ -225,28 +228,28 @@ const VERSION_WITH_ORIGIN: u8 = 3;
 /// The version if the island wrote special uses, which needs feature level 7.
 const VERSION_WITH_SPECIAL_USES: u8 = 4;
 
-/// What an island made of a mailbox.
+/// A mailbox that an island changed or showed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct IslandMailbox {
     /// The mailbox.
     pub guid: MailboxGuid,
-    /// What it was; `None`: it was made there.
+    /// The mailbox at the fork point. `None` if it was created on the island.
     pub fork: Option<ForkMailbox>,
-    /// Its name there.
+    /// Its name on the island.
     pub name: MailboxName,
-    /// RFC 6154.
+    /// Its special use (RFC 6154).
     pub special_use: Option<SpecialUse>,
-    /// Its UIDVALIDITY there.
+    /// Its UIDVALIDITY on the island.
     pub uid_validity: UidValidity,
-    /// No UID at or above this was given there.
+    /// Its UIDNEXT on the island.
     pub uid_next: Uid,
-    /// No MODSEQ above this.
+    /// Its HIGHESTMODSEQ on the island.
     pub highest_modseq: ModSeq,
-    /// It was deleted there.
+    /// Whether it was deleted on the island.
     pub is_deleted: bool,
-    /// Somebody was told what is in it.
+    /// Whether it was shown to a client.
     pub is_shown: bool,
-    /// UIDs that left it, or that its mail had when it was deleted, with their messages.
+    /// The UIDs that have left it, each with its message. For a deleted mailbox this includes its changed messages.
     pub vanished: Vec<(Uid, MessageGuid)>,
 }
 
@@ -261,10 +264,10 @@ impl IslandMailbox {
     }
 }
 
-/// Where a message is or was.
+/// Where a message is on one side.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Place {
-    /// It was never here.
+    /// This side never had it, or has forgotten it.
     Never,
     /// In a mailbox.
     In(MailboxGuid, Uid),
@@ -272,20 +275,20 @@ pub enum Place {
     Gone(MailboxGuid),
 }
 
-/// What an island made of a message.
+/// A message that an island changed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct IslandMessage {
     /// The message.
     pub guid: MessageGuid,
-    /// Where it was when the island left the trunk.
+    /// Its place at the fork point.
     pub fork: Place,
-    /// Its flags then.
+    /// Its flags at the fork point.
     pub fork_flags: Flags,
-    /// Where it is there.
+    /// Its place on the island.
     pub place: Place,
-    /// The message as it is there, or was last.
+    /// Its row on the island, or its last row if it was expunged.
     pub row: MessageRow,
-    /// What it looks like ([`crate::command::NewMessage::structure`]), if it came there.
+    /// Its MIME structure ([`crate::command::NewMessage::structure`]), if its blob is new on the island.
     #[serde(with = "serde_bytes")]
     pub structure: Vec<u8>,
 }
@@ -300,7 +303,7 @@ pub(crate) fn place(view: &dyn KvRead, account: AccountId, message: MessageGuid)
     })
 }
 
-/// The accounts of which an island changed or showed something, in their order.
+/// The accounts that an island changed or showed, in ascending order.
 ///
 /// # Errors
 /// [`ReadError`].
@@ -317,7 +320,7 @@ pub fn has_account(island: &dyn KvRead, account: AccountId) -> Result<bool, Read
     Ok(island.get(&keys::island_account(account))?.is_some())
 }
 
-/// The mailbox that a row belongs to, if whoever reads that row may tell a client of it.
+/// The mailbox that reading this key may show to a client, if any.
 #[must_use]
 pub fn mailbox_of(key: &[u8]) -> Option<MailboxGuid> {
     let shown = [Space::Mailbox, Space::Message, Space::Change];
@@ -329,31 +332,32 @@ pub fn mailbox_of(key: &[u8]) -> Option<MailboxGuid> {
         .then_some(MailboxGuid(*guid))
 }
 
-/// Which part of what an island is handed in changes with a row.
+/// The part of an island's submission that a changed row belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Part {
-    /// None.
+    /// The row is not submitted.
     None,
-    /// What it made of an account.
+    /// The changes to accounts.
     Accounts,
-    /// What it made of its queue.
+    /// The changes to the queue.
     Queue,
 }
 
-/// Which part a changed row is of.
+/// The part that a change of this key belongs to.
 #[must_use]
 pub fn part_of(key: &[u8]) -> Part {
     Space::of(key).map_or(Part::None, |space| space.class().part)
 }
 
-/// The blob of a row that says that messages refer to it.
+/// The blob whose references this key counts, if it is such a key.
 #[must_use]
 pub fn blob_of(key: &[u8]) -> Option<BlobId> {
     let (space, rest) = key.split_first()?;
     (*space == Space::Blob as u8).then(|| rest.try_into().ok().map(BlobId))?
 }
 
-/// What a watcher is told of a row that an island changed, by a node that only hears of rows.
+/// The effect that a changed row has for watching sessions. A node that proxies needs this, because a journal has only
+/// rows.
 #[must_use]
 pub fn effect_of(key: &[u8], after: Option<&[u8]>) -> Option<Effect> {
     let of = |row: MailboxRow| Effect::Mailbox {
@@ -383,7 +387,7 @@ pub fn effect_of(key: &[u8], after: Option<&[u8]>) -> Option<Effect> {
     }
 }
 
-/// Up to how many of its ops the trunk has merged what an island made of an account; `None`: nothing that it remembers.
+/// The revision up to which the trunk has merged an island's changes to an account. `None` if it remembers no merge.
 ///
 /// # Errors
 /// [`ReadError`].
@@ -391,7 +395,7 @@ pub fn merged(trunk: &dyn KvRead, island: &IslandId, account: AccountId) -> Resu
     store::load(trunk, &keys::merged(island, account))
 }
 
-/// The same for its queue.
+/// The revision up to which the trunk has merged an island's queue.
 ///
 /// # Errors
 /// [`ReadError`].
@@ -399,7 +403,8 @@ pub fn merged_queue(trunk: &dyn KvRead, island: &IslandId) -> Result<Option<u64>
     store::load(trunk, &keys::merged_queue(island))
 }
 
-/// What an island went on from ([`crate::MailboxOp::TakeOver`]), for each account up to which op; `changes` shows only what it changed.
+/// What a successor's island took over ([`crate::MailboxOp::TakeOver`]): each predecessor, account and revision.
+/// `changes` must show only the rows that the island wrote.
 ///
 /// # Errors
 /// [`ReadError`].
@@ -417,7 +422,7 @@ pub fn taken_over(changes: &dyn KvRead) -> Result<Vec<(IslandId, AccountId, u64)
     Ok(taken)
 }
 
-/// Whether an island changed a mailbox, or noted that somebody was told what is in it.
+/// Whether an island has changed or shown a mailbox.
 ///
 /// # Errors
 /// [`ReadError`].
@@ -432,7 +437,7 @@ pub fn is_changed(island: &dyn KvRead, mailbox: MailboxGuid) -> Result<bool, Rea
     Ok(note.is_some())
 }
 
-/// What an island made of an account: `fork` shows the trunk where the island left it.
+/// Computes an island's changes to an account since the fork point `fork`, for submission to the merge.
 ///
 /// # Errors
 /// [`ReadError`].
@@ -463,7 +468,7 @@ fn outline(
     island: &dyn KvRead,
     account: AccountId,
 ) -> Result<IslandAccount, ReadError> {
-    // It may have gone to another group at the end of the log.
+    // An op in the log's tail may have moved the account to another group.
     let owner = Reader::new(island).account(account)?;
     let mailboxes = mailboxes(island, account)?;
     Ok(IslandAccount {
@@ -541,6 +546,7 @@ fn changes(
     Ok(vanished)
 }
 
+/// Compares one message on the island with the fork point. `known` collects the blobs whose structure is included.
 fn message(
     fork: &dyn KvRead,
     island: &dyn KvRead,
@@ -557,9 +563,9 @@ fn message(
             retained.map(|retained| retained.message)
         }
     };
-    // Without a row it came and went so long ago that nothing of it is kept.
+    // Without a row, it was expunged so long ago that it is no longer retained.
     let Some(row) = row else { return Ok(None) };
-    // Once for all copies, and not where the others have it.
+    // Send a blob's structure only once for all its copies, and not at all if the fork point has it.
     let is_new = before.is_none() && !Reader::new(fork).references_blob(row.blob)? && known.insert(row.blob);
     let structure = if is_new {
         Reader::new(island).structure_of_blob(row.blob)?
@@ -567,6 +573,7 @@ fn message(
         None
     };
     let mut structure = structure.unwrap_or_default();
+    // If the message joined a thread on the island, the trunk has to put it in the same one.
     if before.is_none()
         && let Some(thread) = crate::threads::joined(island, account, row.email_id)?
         && crate::threads::joined(fork, account, row.email_id)?.is_none()
@@ -583,6 +590,7 @@ fn message(
     }))
 }
 
+/// The subscriptions that differ between the fork point and the island.
 fn subscriptions(
     fork: &dyn KvRead,
     island: &dyn KvRead,

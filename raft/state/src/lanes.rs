@@ -1,25 +1,23 @@
-//! Which UIDs and UIDVALIDITYs a slot may give.
+//! UID lanes: the UIDs and UIDVALIDITY values that each slot may assign, and the MODSEQ lift of islands.
 //!
-//! The space of UIDs is cut into absolute blocks of 2^12; block `b` belongs to slot `b mod 32`. Slot 0 is the trunk's, the
-//! others belong to the islands of the replica that holds the slot. So no two sides of a partition ever give one number,
-//! whatever each knows of the other. UIDVALIDITYs are kept apart in the same way, by their residue mod 32.
+//! The UID space is divided into blocks of 2^12, and block `b` belongs to slot `b mod 32`. The trunk uses slot 0, and
+//! an island uses the slot of its replica. UIDVALIDITY values are separated in the same way, by their residue mod 32.
 //!
-//! Not here: how far an island begins above what it knows.
+//! Invariant (U1): two sides of a partition never assign the same number, whatever each knows of the other.
 
 use core_types::limits::SLOTS_MAX;
 use core_types::{ModSeq, Slot, Uid, UidValidity};
 
-/// UIDs of one block.
+/// The number of UIDs in a block.
 pub const BLOCK_UIDS: u32 = 1 << 12;
 
 /// The trunk's slot.
 pub const TRUNK: Slot = Slot(0);
 
-/// Slots with the trunk's.
+/// The number of slots, including the trunk's.
 const SLOT_COUNT: u32 = SLOTS_MAX as u32 + 1;
 
-/// The least UID that `slot` may give and that is not below `uid_next`. `None` when there is none left, and for a slot
-/// that does not exist.
+/// The lowest UID of `slot` that is not below `uid_next`. `None` if there is none left, or the slot does not exist.
 ///
 /// UID 0 does not exist (RFC 9051 nz-number): the first block begins at 1.
 #[must_use]
@@ -51,15 +49,17 @@ pub(crate) const fn span(count: u32) -> u32 {
         .saturating_add(count % BLOCK_UIDS)
 }
 
-/// The slot to which a UID's block belongs.
+/// The slot that owns a UID's block.
 #[must_use]
 pub fn slot_of(uid: Uid) -> Slot {
-    // A remainder of 32 fits.
+    // The remainder is below 32, so it fits.
     Slot(u8::try_from(uid.0 / BLOCK_UIDS % SLOT_COUNT).unwrap_or(0))
 }
 
-/// The UIDVALIDITY of a mailbox made at `op_time_seconds` by `slot`, in an account whose last one was `last`. `None` when
-/// none is left (the year 2106, or an account that made mailboxes faster than one each 32 s ever since).
+/// The UIDVALIDITY of a mailbox that `slot` creates at `op_time_seconds`, in an account whose last value is `last`.
+///
+/// `None` if no value is left: in the year 2106, or earlier for an account that keeps creating more than one mailbox
+/// every 32 s.
 #[must_use]
 pub fn next_uid_validity(slot: Slot, op_time_seconds: u32, last: UidValidity) -> Option<UidValidity> {
     if slot.0 > SLOTS_MAX {
@@ -70,14 +70,17 @@ pub fn next_uid_validity(slot: Slot, op_time_seconds: u32, last: UidValidity) ->
     least.checked_add(ahead).map(UidValidity)
 }
 
-/// Where an island's MODSEQs begin in a mailbox whose highest one was `known` when it left the trunk: so far above the trunk's
-/// and other islands' that nobody who comes from one side asks the other for changes since a MODSEQ that means something there.
+/// The MODSEQ at which an island continues a mailbox whose HIGHESTMODSEQ was `known` at the fork point.
+///
+/// It lies so far from the trunk's and other islands' values that a client's MODSEQ from one side is never mistaken for
+/// one of another side (U4).
 #[must_use]
 pub fn lifted(slot: Slot, known: ModSeq) -> ModSeq {
     ModSeq(known.0.saturating_add((1 << 36) * (u64::from(slot.0) + 1)))
 }
 
-/// The same where an island goes on from another one, whose MODSEQs were lifted already: no two islands come to one sum of both.
+/// Lifts a predecessor's MODSEQ again for its successor. The step differs from that of [`lifted`], so that no two
+/// islands arrive at the same sum.
 #[must_use]
 pub fn lifted_again(slot: Slot, known: ModSeq) -> ModSeq {
     ModSeq(

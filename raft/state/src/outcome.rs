@@ -84,7 +84,7 @@ pub enum Outcome {
     RecordsChanged(Vec<Option<Version>>),
 }
 
-/// What a merge made of an account: how often each rule of `docs/design/survivor-mode.md` decided.
+/// The result of a merge: how often each rule of `docs/design/survivor-mode.md` applied.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MergeCounts {
     /// Messages that came from the island, with the UIDs that they had there.
@@ -93,7 +93,7 @@ pub struct MergeCounts {
     pub brought_anew: u32,
     /// Messages of the trunk that got other UIDs.
     pub renumbered: u32,
-    /// Messages that the island had expunged, and that went.
+    /// Messages that were expunged because the island had expunged them.
     pub expunged: u32,
     /// Messages that were expunged on one side, and stay where the other side moved them.
     pub moved_and_expunged: u32,
@@ -101,22 +101,22 @@ pub struct MergeCounts {
     pub moved_twice: u32,
     /// Messages whose flags the island had changed.
     pub flagged: u32,
-    /// Messages whose mailbox is not there any more, and that went to another one.
+    /// Messages that went to another mailbox because theirs no longer exists.
     pub rehomed: u32,
-    /// Mailboxes that the island had made.
+    /// Mailboxes that the island had created.
     pub mailboxes_made: u32,
-    /// Mailboxes that the island had made under a name that there was: their mail went to that one.
+    /// Mailboxes whose name both sides had created. The trunk's mailbox got their mail.
     pub mailboxes_joined: u32,
     /// Mailboxes that the island had renamed.
     pub mailboxes_renamed: u32,
     /// Mailboxes that the island had deleted.
     pub mailboxes_deleted: u32,
-    /// Mailboxes that the island had deleted, and that stay for the mail that came to them meanwhile.
+    /// Mailboxes that the island had deleted, and that stay because the trunk has new mail in them.
     pub mailboxes_kept: u32,
 }
 
 impl MergeCounts {
-    /// Of several accounts.
+    /// Adds the counts of another merge.
     pub fn add(&mut self, other: &Self) {
         let Self {
             brought,

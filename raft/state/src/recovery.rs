@@ -1,14 +1,15 @@
-//! What the replicas of a life that has ended hand in to the one that took its place.
+//! The changes that a replica of an ended incarnation submits for merge into the new incarnation.
 //!
-//! A group's new life begins with what one replica had ([`crate::recover`]). Another one may have applied more of the old log. It hands
-//! that in as an island does. An island knows the state that it left; such a replica has moved on, and that state is nowhere any more. But
-//! the new life remembers of each mailbox which UIDs and MODSEQs were common ([`RecoveredRow`]), and numbers only rise: what is below
-//! was there, what is above came later. So the state at the fork is told from what the two sides have now, as far as a merge needs it.
+//! A new incarnation starts from one replica ([`crate::recover`]). Another replica may have applied more of the old
+//! log, and submits the difference as an island does. Unlike an island, it no longer has the state at the fork. But the
+//! new incarnation remembers each mailbox's last common UIDNEXT and HIGHESTMODSEQ ([`RecoveredRow`]), and numbers only
+//! rise: what is below them existed at the fork, and what is above came later. That is enough to reconstruct as much of
+//! the fork point as a merge needs.
 //!
 //! The flags at the fork come from [`ForkFlagsRow`]. Without that row, a message that both sides changed gets what
 //! either side set.
 //!
-//! Not here: what was on an island or only in a log (it has its fork point); merging.
+//! Not here: islands and log tails, which have their fork point; the merge itself.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -32,14 +33,14 @@ use crate::rows::{
 };
 use crate::store::{self, ReadError};
 
-/// A replica of an ended life beside the new one.
+/// A replica of an ended incarnation, paired with the trunk into which it is merged.
 #[derive(Clone, Copy)]
 pub struct EndedReplica<'a> {
-    /// The state of the new life.
+    /// The state of the new incarnation.
     pub trunk: &'a dyn KvRead,
-    /// The state of the replica.
+    /// The state of the ended replica.
     pub replica: &'a dyn KvRead,
-    /// The last life that both know.
+    /// The last incarnation that both know.
     pub ended: Incarnation,
     /// Whether the replica has applied the whole log of the one that was recovered.
     pub has_tail: bool,
@@ -47,11 +48,11 @@ pub struct EndedReplica<'a> {
     pub progress: Option<ReplicaProgress>,
 }
 
-/// Marks of one account's mailboxes.
+/// The mailboxes of one account to submit, each with the record that an island would have of it.
 type Notes = BTreeMap<MailboxGuid, (MailboxRow, NoteRow)>;
 
 impl EndedReplica<'_> {
-    /// What it made of each account of which it holds something that the new life may not have.
+    /// The submission for each account of which the replica has something that the trunk may lack.
     ///
     /// # Errors
     /// [`ReadError`].
@@ -135,12 +136,12 @@ impl EndedReplica<'_> {
         }
     }
 
-    /// The records that were written here since the fork.
+    /// The records that the replica has written since the fork.
     fn records(&self, account: AccountId) -> Result<Option<IslandRecords>, ReadError> {
         let Some(mut records) = island::written_records(self.trunk, self.replica, account)? else {
             return Ok(None);
         };
-        // The new life applied the tail of its log under other versions than this side.
+        // The new incarnation applied the tail of its log under other versions than this replica did.
         for op in crate::records::head(self.trunk, account)?.history.shared_ops() {
             if group::Reader::new(self.replica).has_decided(op)? {
                 records.history.share(op);
@@ -149,8 +150,8 @@ impl EndedReplica<'_> {
         Ok(Some(records))
     }
 
-    /// Whether somebody may have been shown this side after the new life began. Only whether messages get other UIDs rests on the
-    /// clocks of two nodes here.
+    /// Whether clients may have seen this replica after the recovery. This compares the clocks of two nodes, but
+    /// decides only whether messages get new UIDs.
     fn was_shown(&self) -> Result<bool, ReadError> {
         let trunk = group::Reader::new(self.trunk);
         let held = group::Reader::new(self.replica);
@@ -161,13 +162,13 @@ impl EndedReplica<'_> {
         Ok(held.replica(row.by)?.lost_episode > row.lost_episode || held.time()? > Some(row.time))
     }
 
-    /// Which mailboxes changed here since the fork, or may have been looked at.
+    /// The mailboxes that the replica has changed since the fork, or may have shown.
     fn notes(&self, account: AccountId, deleted: Vec<MailboxRow>, is_shown: bool) -> Result<Notes, ReadError> {
         let mut notes = Notes::new();
         let mut note = |row: MailboxRow, is_deleted: bool| -> Result<(), ReadError> {
             let fork = self.fork_of(row.guid)?;
             let is_changed = match &fork {
-                // One that was deleted before leaves nothing.
+                // The mailbox did not exist at the fork. If both sides have it as deleted, there is nothing to merge.
                 None => !is_deleted || Reader::new(self.trunk).deleted_mailbox(row.guid)?.is_none(),
                 Some(fork) => is_deleted || row.highest_modseq > fork.highest_modseq || row.name != fork.name,
             };
@@ -185,33 +186,33 @@ impl EndedReplica<'_> {
         Ok(notes)
     }
 
-    /// Names to which only this side is subscribed.
+    /// The names that are subscribed only on the replica.
     fn subscribed(&self, account: AccountId) -> Result<BTreeSet<MailboxName>, ReadError> {
         let ours = subscriptions(self.trunk, account)?;
         let theirs = subscriptions(self.replica, account)?;
         Ok(theirs.difference(&ours).cloned().collect())
     }
 
-    /// The state at the fork, as far as a merge asks for it: the messages that changed here since.
+    /// Reconstructs the fork point for the messages that the replica has changed since.
     fn fork(&self, account: AccountId, notes: &Notes) -> Result<Batch, ReadError> {
         let mut fork = Batch::default();
         for (mailbox, (row, note)) in notes {
             let Some(before) = &note.fork else { continue };
             put(&mut fork, keys::mailbox(*mailbox), row)?;
             for (uid, message) in changed_since(self.replica, *mailbox, before.highest_modseq)? {
-                // A merge here may have brought back what was gone then.
+                // A merge on the replica may have brought back a message that was expunged at the fork.
                 if let Some(gone) = self.expunged_at_fork(account, message)? {
                     put(&mut fork, keys::guid(account, message), &gone)?;
                     continue;
                 }
-                // It had this number already: there it was. But an island that was merged later gave numbers below the trunk's, too: what the
-                // new life never had came with it.
+                // A UID below the common UIDNEXT means that the message existed at the fork. The exception is mail of
+                // an island that was merged later, which can have low UIDs too. The trunk has never seen that mail.
                 if uid >= before.uid_next || island::place(self.trunk, account, message)? == island::Place::Never {
                     continue;
                 }
                 let (mailbox, uid) = self.place_at_fork(account, message)?.unwrap_or((*mailbox, uid));
                 if let Some(message_row) = self.row_at_fork(account, message, (mailbox, uid))? {
-                    // Of a mailbox only that it was there.
+                    // Only the existence of the mailbox matters, so any row will do.
                     put(&mut fork, keys::mailbox(mailbox), row)?;
                     let row = MessageRow { uid, ..message_row };
                     put(&mut fork, keys::guid(account, message), &GuidRow::Live { mailbox, uid })?;
@@ -219,7 +220,7 @@ impl EndedReplica<'_> {
                 }
             }
         }
-        // Records are compared with the new life itself, so none is to differ from this state.
+        // Records are compared with the trunk directly, so none may differ between this state and the replica.
         let head = Space::RecordHead.key(&[&account.0]);
         if let Some(row) = self.replica.get(&head)? {
             fork.put(head, row);
@@ -236,8 +237,8 @@ impl EndedReplica<'_> {
         Ok(fork)
     }
 
-    /// Where a message was at the fork that is there still on one side. It may have left other mailboxes before: a merge tells of that once
-    /// more.
+    /// The place at the fork of a message that is still in that place on one side. The change log does not tell,
+    /// because a merge reports again the UIDs that the message left earlier.
     fn place_at_fork(&self, account: AccountId, message: MessageGuid) -> Result<Option<(MailboxGuid, Uid)>, ReadError> {
         for view in [self.trunk, self.replica] {
             if let Some((mailbox, row)) = Reader::new(view).message_by_guid(account, message)?
@@ -249,7 +250,7 @@ impl EndedReplica<'_> {
         Ok(None)
     }
 
-    /// What is remembered of a message that had been expunged at the fork already, and is gone still in the new life.
+    /// The trunk's memory of a message that was already expunged at the fork, and is still gone.
     fn expunged_at_fork(&self, account: AccountId, message: MessageGuid) -> Result<Option<GuidRow>, ReadError> {
         let row = store::load(self.trunk, &keys::guid(account, message))?;
         let Some(GuidRow::Gone { mailbox, modseq, .. }) = row else {
@@ -259,12 +260,13 @@ impl EndedReplica<'_> {
         Ok(row.filter(|_| fork.is_some_and(|fork| modseq <= fork.highest_modseq)))
     }
 
-    /// What a mailbox was at the fork; `None`: it was not there.
+    /// A mailbox at the fork. `None` if it did not exist.
     fn fork_of(&self, mailbox: MailboxGuid) -> Result<Option<ForkMailbox>, ReadError> {
         let known: Option<RecoveredRow> = store::load(self.trunk, &keys::recovered(mailbox, self.ended))?;
         Ok(known.and_then(|known| known.fork))
     }
 
+    /// A message's row at the fork. If both sides may have changed it, it gets the flags that they have in common.
     fn row_at_fork(
         &self,
         account: AccountId,
@@ -276,7 +278,7 @@ impl EndedReplica<'_> {
         let ours = last_row(self.trunk, account, message)?;
         let theirs = last_row(self.replica, account, message)?;
         Ok(match (ours, theirs) {
-            // The new life did nothing with it.
+            // The trunk has not changed it since.
             (Some(ours), _) if there.is_some_and(|there| there.guid == message && there.modseq <= known) => Some(ours),
             (Some(ours), Some(theirs)) => Some(MessageRow {
                 flags: common_flags(&ours.flags, &theirs.flags),
@@ -291,7 +293,7 @@ pub(crate) fn subscriptions(view: &dyn KvRead, account: AccountId) -> Result<BTr
     Reader::new(view).subscriptions(account).map(BTreeSet::from_iter)
 }
 
-/// Messages of a mailbox that changed after a MODSEQ, or left it.
+/// The messages of a mailbox that changed or left it after a MODSEQ.
 pub(crate) fn changed_since(
     view: &dyn KvRead,
     mailbox: MailboxGuid,
@@ -318,7 +320,7 @@ pub(crate) fn changed_since(
     Ok(changed)
 }
 
-/// A message as it is, or was when it was expunged.
+/// A message's current row, or its last one if it is retained.
 fn last_row(view: &dyn KvRead, account: AccountId, message: MessageGuid) -> Result<Option<MessageRow>, ReadError> {
     if let Some((_, row)) = Reader::new(view).message_by_guid(account, message)? {
         return Ok(Some(row));

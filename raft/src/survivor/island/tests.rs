@@ -1,4 +1,4 @@
-//! What one island does by itself.
+//! Tests of a single island, without a cluster.
 
 use core_types::{EmailId, Flags, GroupId, Incarnation, KvEngine as _, MessageGuid, NodeId, OpId, Slot, UnixMillis};
 use platform::{CallClass, Effect as Fault, FaultRule, FaultyDisk, InlinePool};
@@ -52,7 +52,7 @@ fn delivery(number: u8) -> MailboxOp {
     })
 }
 
-/// An island of a group with one account, alone since its first moment.
+/// A new island of a group with one account.
 async fn island(disk: &FaultyDisk) -> Arc<Island> {
     island_of(disk, ISLAND_BYTES_MAX).await
 }
@@ -185,7 +185,7 @@ async fn a_flush_fails_while_the_journal_is_not_durable() {
         let done = island.apply(&command(number.into(), delivery(number)), true).await;
         assert!(matches!(done, Err(IslandError::NotDurable(_))), "{done:?}");
         assert!(island.flush().await.is_err());
-        // There is room again; after a failed sync nothing helps but a new start.
+        // A full disk is retried successfully. After a failed sync, only a restart helps.
         assert_eq!(island.flush().await.is_err(), stops);
         assert_eq!(island.node.watch().borrow().is_some(), stops);
     }
@@ -264,11 +264,11 @@ async fn reads_wait_for_the_whole_merge_only_for_submitted_accounts() {
     island.set_has_quorum(true);
     island.mark_submitted(ANN);
     assert_eq!(held(), (Duration::MAX, short, true));
-    // The others are lost in the middle of the merge.
+    // The quorum is lost in the middle of the merge.
     island.set_has_quorum(false);
     assert_eq!(held(), (Duration::MAX, Duration::ZERO, true));
     tokio::time::advance(short).await;
-    // And come back: that is another merge.
+    // It returns, which starts another merge.
     island.set_has_quorum(true);
     assert_eq!(held(), (Duration::MAX, short, true));
     tokio::time::advance(short).await;

@@ -11,23 +11,25 @@ use state::{MailboxOp, Op, ReadError, island};
 
 use super::{Island, Sharing};
 
+/// The progress of a merge through the island's accounts.
 #[derive(Default)]
 pub(super) struct Turns {
     /// Although the island is sealed, accounts that are not frozen take changes.
     pub(super) is_open: bool,
+    /// The merge takes more than one step.
     is_large: bool,
     /// This attempt at a large merge has made progress, so other nodes wait for an account as long as it takes.
     is_active: bool,
     /// Accounts that have not changed since the revision at which they are merged.
     frozen: BTreeMap<AccountId, u64>,
-    /// Those of them whose merge is complete.
+    /// The frozen accounts whose merge is complete.
     done: BTreeSet<AccountId>,
     /// Accounts for which a client waits at another node.
     wanted: BTreeSet<AccountId>,
 }
 
 impl Turns {
-    /// How a sealed island applies an op; `None` if the op has to wait.
+    /// Decides how a sealed island applies an op. Returns `None` if the op has to wait for the end of the merge.
     pub(super) fn admit(&self, view: &dyn KvRead, op: &Op, sharing: Sharing) -> Result<Option<Sharing>, ReadError> {
         let op = match op {
             Op::Mailbox(op) if self.is_open => op,
@@ -74,19 +76,21 @@ impl Island {
         state.turns.is_large = true;
     }
 
-    /// The trunk has merged something. A merge that is stuck, as on a full disk, must not hold reads for good.
+    /// Records that the trunk has merged something. Until then other nodes do not wait without limit, because a merge
+    /// that is stuck, as on a full disk, must not hold reads for good.
     pub(crate) fn note_progress(&self) {
         let turns = &mut self.locked().turns;
         turns.is_active = turns.is_large;
     }
 
-    /// The attempt to merge has ended.
+    /// Ends this attempt to merge.
     pub(crate) fn end_turns(&self) {
         let turns = &mut self.locked().turns;
         turns.is_open = false;
         turns.is_active = false;
     }
 
+    /// Whether accounts that are not frozen take changes during the merge.
     pub(crate) fn is_open(&self) -> bool {
         self.locked().turns.is_open
     }
@@ -108,7 +112,7 @@ impl Island {
             .unwrap_or(state.revisions.accounts)
     }
 
-    /// The trunk has everything of a frozen account.
+    /// Records that the trunk has all changes of a frozen account.
     pub(crate) fn mark_merged(&self, account: AccountId) {
         let mut state = self.locked();
         state.submitted.insert(account);
@@ -116,11 +120,13 @@ impl Island {
         state.turns.wanted.remove(&account);
     }
 
+    /// The accounts for which a client waits at another node.
     pub(crate) fn wanted(&self) -> BTreeSet<AccountId> {
         self.locked().turns.wanted.clone()
     }
 
-    /// Whether the trunk has everything of an account; if not, its turn is advanced. `None` outside a large merge.
+    /// Returns whether the trunk has all changes of an account, and advances its turn if not. `None` outside a large
+    /// merge.
     pub(crate) fn request_turn(&self, account: AccountId) -> Option<bool> {
         let mut state = self.locked();
         if !state.turns.is_active {

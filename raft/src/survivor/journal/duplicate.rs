@@ -1,9 +1,10 @@
-//! A second local copy of an island journal.
-//! The last node of a site has nobody who could repair its journal, and one bad sector would take all that
-//! stands behind it: acknowledged mail, and the knowledge of which UIDs were given.
+//! The second local copy of an island journal, called its twin.
 //!
-//! The twin gets only what is durable in the journal, and is synced before the change is acknowledged. Where it
-//! reaches, the journal was intact once: that tells corruption from a torn write.
+//! The last node of a site has no peer to repair its journal from. One bad sector would lose all records after it:
+//! acknowledged mail, and the knowledge of which UIDs were assigned.
+//!
+//! Invariant: the twin gets only what is durable in the journal, and is synced before the change is acknowledged. So an
+//! invalid record within the twin's length is corruption, and one beyond it is a torn write.
 
 use std::sync::Arc;
 
@@ -18,7 +19,7 @@ pub(super) struct Duplicate {
 }
 
 impl Duplicate {
-    /// That of a journal, if there is one. Makes a disk call.
+    /// Opens a journal's twin for reading, if it has one. Makes a disk call.
     pub(super) fn open(disk: &dyn Disk, journal: &str) -> Result<Option<Self>, DiskError> {
         let Some(path) = path_of(journal) else { return Ok(None) };
         match disk.open(&path, OpenMode::Read) {
@@ -28,8 +29,8 @@ impl Duplicate {
         }
     }
 
-    /// Makes it the same as a journal that is durable up to its end. A journal does without one that cannot be written: only a failed sync is an
-    /// error. Makes disk calls.
+    /// Creates or overwrites the twin from a durable journal. Only a failed sync is an error: if the twin cannot be
+    /// written, the journal continues without one. Makes disk calls.
     pub(super) fn create(disk: &dyn Disk, journal: &str, writer: &Chain) -> Result<Option<Self>, DiskError> {
         let Some(path) = path_of(journal) else { return Ok(None) };
         match copy(disk, writer, &path) {
@@ -42,7 +43,7 @@ impl Duplicate {
         }
     }
 
-    /// Takes what has just become durable in the journal. Only a failed sync is an error.
+    /// Writes bytes that have just become durable in the journal. Only a failed sync is an error.
     pub(super) fn write(&self, offset: u64, bytes: &[u8]) -> Result<(), DiskError> {
         match self.file.write_at(offset, bytes) {
             Ok(()) => self.file.sync_data(),
@@ -51,6 +52,7 @@ impl Duplicate {
         }
     }
 
+    /// Reads the journal's next record, and repairs it from the twin if it is invalid.
     fn next_or_repair(&self, journal: &mut Chain, length: u64) -> Result<Option<Vec<u8>>, DiskError> {
         let found = journal.next(length);
         if matches!(found, Ok(Some(_))) {
@@ -59,6 +61,7 @@ impl Duplicate {
         let at = journal.end;
         let twin_length = self.file.len()?;
         if twin_length <= at {
+            // The twin ends here too, so this is the journal's end or a torn write.
             return found;
         }
         let mut own = Chain::new(Arc::clone(&self.file));
@@ -76,7 +79,7 @@ impl Duplicate {
         journal.file.write_at(at, &bytes)?;
         journal.end = own.end;
         journal.last = own.last;
-        // Once for all that is missing at the end.
+        // A truncated journal is reported once, not for each missing record.
         if at <= length {
             tracing::warn!(
                 twin = self.path,
@@ -88,7 +91,7 @@ impl Duplicate {
     }
 }
 
-/// [`Chain::next`] of a journal of this length; a record that is not whole there is written again from its twin, without a sync.
+/// Like [`Chain::next`], but an invalid record is rewritten from the twin. The caller syncs the journal.
 pub(super) fn next(twin: Option<&Duplicate>, journal: &mut Chain, length: u64) -> Result<Option<Vec<u8>>, DiskError> {
     match twin {
         Some(twin) => twin.next_or_repair(journal, length),
@@ -96,8 +99,8 @@ pub(super) fn next(twin: Option<&Duplicate>, journal: &mut Chain, length: u64) -
     }
 }
 
-/// Puts an empty journal, which is mended when it is opened, in the place of each that is gone and has a twin. Removes twins that a crash has
-/// left of merged ones. Makes disk calls.
+/// Creates an empty journal for each twin whose journal is missing. Opening that journal then restores its records.
+/// Also removes the twins that a crash left of merged or quarantined journals. Makes disk calls.
 pub(crate) fn restore_missing(disk: &dyn Disk, group: GroupId, incarnation: Incarnation) -> Result<(), DiskError> {
     let names = names(disk)?;
     let prefix = prefix(group, incarnation);
@@ -114,7 +117,7 @@ pub(crate) fn restore_missing(disk: &dyn Disk, group: GroupId, incarnation: Inca
     Ok(())
 }
 
-/// Removes that of a journal, if there is one. Makes a disk call.
+/// Removes a journal's twin, if it has one. Makes a disk call.
 pub(super) fn remove(disk: &dyn Disk, journal: &str) -> Result<(), DiskError> {
     match path_of(journal).map(|path| disk.remove(&path)) {
         Some(Err(error)) if error.kind != DiskErrorKind::NotFound => Err(error),
@@ -122,7 +125,7 @@ pub(super) fn remove(disk: &dyn Disk, journal: &str) -> Result<(), DiskError> {
     }
 }
 
-/// `None` for what is merged, or a copy from another node.
+/// The path of a journal's twin. `None` for merged journals and journal replicas, which have no twin.
 pub(super) fn path_of(journal: &str) -> Option<String> {
     Some(format!("{}{TWIN}", journal.strip_suffix(OPEN)?))
 }
@@ -145,5 +148,5 @@ fn copy(disk: &dyn Disk, journal: &Chain, path: &str) -> Result<Arc<dyn File>, D
 }
 
 const TWIN: &str = ".twin";
-/// Octets that are copied at once.
+/// How many bytes are copied at once.
 const PIECE_BYTES: usize = 1024 * 1024;

@@ -8,7 +8,7 @@ use core_types::{Disk, DiskError, DiskErrorKind, File, OpenMode};
 use super::DIRECTORY;
 
 const PATH: &str = "survivor.reserve";
-/// The least that is released: a block of the file system.
+/// The least amount that is released: one block of the file system.
 const BLOCK_BYTES: u64 = 4096;
 /// Bytes that are written at once.
 const PIECE_BYTES: usize = 32 * 1024;
@@ -56,6 +56,7 @@ impl Reserve {
         }
     }
 
+    /// Shrinks the reserve by up to `bytes`. Returns whether it freed any space.
     fn release(&self, bytes: u64) -> bool {
         self.0.as_ref().is_some_and(|file| {
             let length = file.len().unwrap_or(0);

@@ -1,4 +1,4 @@
-//! Journals through crashes, full disks and damage.
+//! Tests of the journal under crashes, full disks and corruption.
 
 use platform::{CallClass, Effect, FaultRule, FaultyDisk, InlinePool};
 
@@ -176,7 +176,7 @@ async fn without_a_twin_a_corrupt_record_ends_the_journal() {
     assert_eq!(read(&disk).1.last(), Some(&record(9)));
 }
 
-/// A journal of five records, two of which it began with; and its length.
+/// Writes a journal of two initial and three appended records, and returns its length.
 async fn journal_of_five(disk: &FaultyDisk) -> u64 {
     let journal = Journal::create(disk, Arc::new(InlinePool), &header(), &[record(1), record(2)]).unwrap();
     for number in 3..=5 {

@@ -1,4 +1,4 @@
-//! Copies that are cut off anywhere, and what is not one.
+//! Tests of journal replicas that are cut off at any point, or are sent bytes that do not continue them.
 
 use std::sync::Arc;
 
@@ -85,7 +85,7 @@ async fn a_replica_resumes_after_any_crash_and_stays_a_prefix_of_the_journal() {
                 .zip(1..)
                 .all(|(found, number)| *found == record(number, usize::from(number) * 37))
         );
-        // Not before all of it is merged.
+        // A replica is not removed before all of it is merged.
         copy.remove(&header(), 18).await.unwrap();
         assert_eq!(copy.record_count(&header()).await.unwrap(), Some(19));
         copy.remove(&header(), 19).await.unwrap();

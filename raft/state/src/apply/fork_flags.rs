@@ -56,7 +56,7 @@ pub fn record_merge_bases(
     })
 }
 
-/// Called before messages get other flags or leave their mailbox.
+/// Saves the flags of messages that are about to change or leave their mailbox for the first time since a recovery.
 pub(super) fn before_change(
     tx: &mut Tx<'_>,
     account: AccountId,
@@ -73,8 +73,8 @@ pub(super) fn before_change(
     Ok(())
 }
 
-/// Every replica of an ended incarnation submits the same changes. This moves the base forward, so that a later replica
-/// does not undo what a client has done since the first.
+/// Moves a message's merge base forward. Every replica of an ended incarnation submits the same changes, and a later
+/// one must not undo what a client has done since the first.
 pub(super) fn advance_base(tx: &mut Tx<'_>, part: &IslandAccount, theirs: &IslandMessage) -> Result<(), Halt> {
     let Place::In(mailbox, _) = theirs.place else {
         return Ok(());
@@ -97,6 +97,7 @@ pub(super) fn advance_base(tx: &mut Tx<'_>, part: &IslandAccount, theirs: &Islan
     Ok(())
 }
 
+/// Saves a message's flags for each recovery since which it has not changed.
 fn save_base(tx: &mut Tx<'_>, account: AccountId, mailbox: MailboxGuid, old: &MessageRow) -> Result<(), Halt> {
     for (ended, common) in recent_forks(tx, mailbox)? {
         if old.modseq <= common {
@@ -135,6 +136,7 @@ fn recent_forks(tx: &mut Tx<'_>, mailbox: MailboxGuid) -> Result<Vec<Fork>, Halt
     Ok(forks)
 }
 
+/// Changes a message's row, and creates it if there is none.
 fn edit(
     tx: &mut Tx<'_>,
     account: AccountId,

@@ -1,7 +1,14 @@
-//! `MergeIsland`: what an island made of an account becomes part of the trunk, all at once.
+//! `MergeIsland`: merges an island's changes to one account into the trunk, atomically.
 //!
-//! The rules stand in `docs/design/survivor-mode.md`, and as a small program in `simtests/model`, with which this is compared step by step. No
-//! message is dropped: what a limit keeps out, and what has no account any more, is retained as if it had been expunged.
+//! Each message is compared in three states: the fork point, the trunk (*ours*) and the island (*theirs*). The rules
+//! are in `docs/design/survivor-mode.md`. `simtests/model` implements them too, and a test compares the two.
+//!
+//! Invariants:
+//!
+//! - No message is dropped (I17). One that a limit keeps out, or whose account is gone, is retained like an expunged
+//!   one.
+//! - Merging the same revision again has no effect (I18).
+//! - The numbering rules U1 to U4 hold afterwards for the clients of both sides.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,18 +35,20 @@ use crate::rows::{
 };
 use crate::{lanes, manifest, store};
 
-/// Where a message goes.
+/// Where the merge puts a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Placement {
-    /// It stays as the trunk has it, or has it not.
+    /// The trunk's place stands, even if that is no mailbox. Only the flags are merged.
     Trunk,
-    /// It goes where the island has it.
+    /// The message goes to the mailbox in which the island has it, under the island's UID if possible.
     Island(MailboxGuid, Uid),
-    /// It goes.
+    /// The message is expunged.
     Expunged,
 }
 
-/// A message that needs another UID, above everything that anybody was told; in the order in which they get them.
+/// A message that needs a new UID, above all that either side has announced.
+///
+/// The order of the fields is the order of assignment: the trunk's mail first, then the island's, each by old UID.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Renumbering {
     is_theirs: bool,
@@ -48,25 +57,26 @@ struct Renumbering {
     mailbox: MailboxGuid,
 }
 
-/// On an island: notes that somebody is told what is in these mailboxes.
+/// `Show`: records on an island that these mailboxes are shown to a client.
 pub(crate) fn show(tx: &mut Tx<'_>, mailboxes: &[MailboxGuid]) -> Result<Outcome, Halt> {
     if tx.slot == lanes::TRUNK {
         return refuse(Refusal::Invalid("only islands note what they show".to_owned()));
     }
     for mailbox in mailboxes {
-        // Of an account that lives elsewhere there may be rows still.
+        // An account that has moved to another group may have left rows behind.
         if let Some(account) = tx.any_mailbox(*mailbox)?.map(|row| row.account)
             && tx.exists(&keys::account(account))?
         {
             tx.note(account, *mailbox, true)?;
-            // News also where it was noted before: the island may have been merged since, and has to be once more.
+            // Advance the revision even if the mailbox was shown before. The island may have been merged since then,
+            // and must be merged again.
             tx.note_account(account)?;
         }
     }
     Ok(Outcome::Done)
 }
 
-/// Keeps a piece until all are there. Those of an island that never merges are let go after a while.
+/// `StageIsland`: stores one piece of a submission until its merge. Pieces that are never merged are pruned.
 pub(crate) fn stage(
     tx: &mut Tx<'_>,
     island: IslandId,
@@ -82,6 +92,7 @@ pub(crate) fn stage(
     Ok(Outcome::Done)
 }
 
+/// `MergeIsland`: assembles the staged pieces and merges them, unless the trunk already has this revision.
 pub(crate) fn apply(
     tx: &mut Tx<'_>,
     island: IslandId,
@@ -100,6 +111,7 @@ pub(crate) fn apply(
         encoded.extend_from_slice(&data);
         tx.delete(key);
     }
+    // A repetition succeeds even if pieces are missing: another node's attempt may have consumed them.
     let merged = keys::merged(&island, account);
     if tx.load::<u64>(&merged)?.is_some_and(|known| known >= revision) {
         return Ok(Outcome::Done);
@@ -119,17 +131,19 @@ pub(crate) fn apply(
     merge_all(tx, &part, Scope::Whole)
 }
 
+/// Merges a whole account, or the part of it that one step covers.
 pub(super) fn merge_all(tx: &mut Tx<'_>, part: &IslandAccount, scope: Scope) -> Result<Outcome, Halt> {
     let leaving = keys::leaving(part.account);
     match tx.load::<LeavingRow>(&leaving)? {
+        // The account has moved to another group, so its new mail is forwarded there.
         Some(row) if row.left.is_some() => return relocation::send_on(tx, part, &row),
-        // Whoever moves it begins anew.
+        // The account is being moved. The merge makes the copy outdated, so the move has to start again.
         Some(_) => tx.delete(leaving),
         None => {}
     }
     if !tx.exists(&keys::account(part.account))? {
         return match crate::relocation::refusal(tx.view(), part.account)? {
-            // It is on its way here, and this is asked again.
+            // The account is still being moved to this group. The submitter retries.
             Some(refusal) => refuse(refusal),
             None => retain_all(tx, part),
         };
@@ -156,7 +170,7 @@ pub(super) fn merge_all(tx: &mut Tx<'_>, part: &IslandAccount, scope: Scope) -> 
     merge.restamp_changes(tx)?;
     let counts = merge.counts;
     for (name, subscribed) in &part.subscriptions {
-        // Too many are the account's trouble, not the merge's.
+        // A refused subscription, such as one over the limit, must not fail the merge.
         match account::subscribe(tx, part.account, name, *subscribed) {
             Ok(_) | Err(Halt::Refused(_)) => {}
             Err(failed) => return Err(failed),
@@ -166,8 +180,10 @@ pub(super) fn merge_all(tx: &mut Tx<'_>, part: &IslandAccount, scope: Scope) -> 
     Ok(Outcome::Merged(counts))
 }
 
-/// Whether somebody may have been shown the trunk since the island left it. Who was shown the island may look at any other next, so for
-/// those the trunk counts as shown from now on.
+/// Returns whether clients may have seen the trunk since the fork point.
+///
+/// If clients have seen this island, they may visit any other island next. So this also advances the loss episode of
+/// all other replicas, which makes the trunk count as shown in their merges.
 fn propagate_shown(tx: &mut Tx<'_>, part: &IslandAccount) -> Result<bool, Halt> {
     let reader = group::Reader::new(tx.view());
     let is_trunk_shown = reader.replica(part.island.replica)?.lost_episode != part.lost_episode;
@@ -182,21 +198,22 @@ fn propagate_shown(tx: &mut Tx<'_>, part: &IslandAccount) -> Result<bool, Halt> 
     Ok(is_trunk_shown)
 }
 
+/// The state of one merge. Its phases are the methods that [`merge_all`] calls.
 struct Merge<'p> {
     part: &'p IslandAccount,
     scope: Scope,
-    /// Somebody may have been shown the trunk since the island left it.
+    /// Clients may have seen the trunk since the fork point, so the island's mail cannot keep its UIDs.
     is_trunk_shown: bool,
-    /// The trunk's mailboxes before the merge, of those that the island names.
+    /// The trunk's rows before the merge, for the mailboxes that the island names.
     ours: BTreeMap<MailboxGuid, MailboxRow>,
     placements: BTreeMap<MessageGuid, (Placement, &'p IslandMessage)>,
-    /// What was taken out of its mailbox here and is to go into another, or back under another UID.
+    /// Messages that were taken out of a trunk mailbox, and wait to enter another one or to get a new UID.
     detached: BTreeMap<MessageGuid, MessageRow>,
     counts: MergeCounts,
 }
 
 impl Merge<'_> {
-    /// Looks at what there is, and puts MODSEQs above both sides': all changes of the merge get the next one.
+    /// Raises each HIGHESTMODSEQ above both sides' (U4), and decides where each message goes.
     fn plan(&mut self, tx: &mut Tx<'_>) -> Result<(), Halt> {
         for mailbox in &self.part.mailboxes {
             if let Some(row) = tx.any_mailbox(mailbox.guid)? {
@@ -204,7 +221,8 @@ impl Merge<'_> {
                 row.highest_modseq = row.highest_modseq.max(mailbox.highest_modseq);
                 tx.modseq(self.part.account, mailbox.guid)?;
             } else if let Some(mut tombstone) = tx.load::<DeletedMailboxRow>(&keys::deleted_mailbox(mailbox.guid))? {
-                // A trunk that does not know of the deletion may have it yet, and must not give those numbers again.
+                // The mailbox is deleted here, but a merge with a side that still has it may need its numbers. Raise
+                // them, so that the island's are never reused (U1).
                 let row = &mut tombstone.mailbox;
                 row.uid_next = row.uid_next.max(mailbox.uid_next);
                 row.highest_modseq = row.highest_modseq.max(mailbox.highest_modseq);
@@ -233,7 +251,7 @@ impl Merge<'_> {
         Ok(())
     }
 
-    /// Takes out of their mailboxes what does not stay there, so that no message is in two places.
+    /// Removes the messages that do not stay in their trunk mailbox, so that none is ever in two places.
     fn detach_messages(&mut self, tx: &mut Tx<'_>) -> Result<(), Halt> {
         let account = self.part.account;
         for (guid, (placement, theirs)) in &self.placements {
@@ -249,7 +267,8 @@ impl Merge<'_> {
                 (Placement::Expunged, Place::In(mailbox, _)) => {
                     expunge::apply(tx, account, mailbox, &[*guid], false)?;
                 }
-                // It came and went there: it is not delivered again, and can be restored for a while.
+                // It arrived on the island and was expunged there. Retain it, so that it can be restored and is not
+                // delivered again.
                 (Placement::Expunged, Place::Never) => retain(tx, self.part, theirs)?,
                 (Placement::Island(..) | Placement::Expunged, _) => {}
             }
@@ -257,7 +276,7 @@ impl Merge<'_> {
         Ok(())
     }
 
-    /// Deletes, renames and makes mailboxes as the island did.
+    /// Deletes, renames and creates mailboxes as the island did. That order frees each name before it is needed.
     fn merge_mailboxes(&mut self, tx: &mut Tx<'_>) -> Result<(), Halt> {
         let account = self.part.account;
         let inbox = tx.account(account)?.inbox;
@@ -270,6 +289,7 @@ impl Merge<'_> {
             match self.ours.get(&theirs.guid) {
                 None if !tx.exists(&keys::deleted_mailbox(theirs.guid))? => write_tombstone(tx, account, theirs)?,
                 None => {}
+                // The client that deleted the mailbox never saw the trunk's new mail, so that mail stays.
                 Some(_) if self.has_new_mail(tx, theirs)? => {
                     self.expunge_old(tx, theirs)?;
                     self.counts.mailboxes_kept += 1;
@@ -287,7 +307,8 @@ impl Merge<'_> {
                 continue;
             }
             if tx.exists(&keys::mailbox_name(account, &theirs.name))? {
-                // It counts as deleted: nobody may bring it again, with other numbers.
+                // Both sides created this name. The trunk's mailbox gets the mail, and a tombstone keeps a later merge
+                // from creating the island's with other numbers.
                 write_tombstone(tx, account, theirs)?;
                 self.counts.mailboxes_joined += 1;
             } else {
@@ -298,7 +319,7 @@ impl Merge<'_> {
         Ok(())
     }
 
-    /// Whether the trunk put mail into a mailbox since the island left, and that is there still.
+    /// Whether a mailbox holds mail that the trunk has added since the fork point.
     fn has_new_mail(&self, tx: &Tx<'_>, theirs: &IslandMailbox) -> Result<bool, Halt> {
         let from = theirs.fork.as_ref().map_or(Uid(0), |fork| fork.uid_next);
         let range = (
@@ -308,6 +329,7 @@ impl Merge<'_> {
         Ok(!store::keys(tx.view(), &range, 1)?.is_empty())
     }
 
+    /// Expunges the mail that a mailbox had at the fork point.
     fn expunge_old(&self, tx: &mut Tx<'_>, theirs: &IslandMailbox) -> Result<(), Halt> {
         let end = theirs.fork.as_ref().map_or(Uid(0), |fork| fork.uid_next);
         let range = (keys::message(theirs.guid, Uid(0)), keys::message(theirs.guid, end));
@@ -318,9 +340,10 @@ impl Merge<'_> {
         Ok(())
     }
 
+    /// Applies the island's renames. If a new name is taken, the mailbox keeps its old one or gets a numbered one.
     fn rename(&mut self, tx: &mut Tx<'_>) -> Result<(), Halt> {
         let account = self.part.account;
-        // Old names go first, so that a name may pass from one mailbox to another.
+        // Free all old names first, so that a name can pass from one mailbox to another.
         let mut renamed: BTreeMap<MailboxGuid, (MailboxName, &MailboxName)> = BTreeMap::new();
         for theirs in self.part.mailboxes.iter().filter(|theirs| !theirs.is_deleted) {
             let is_renamed = theirs.fork.as_ref().is_some_and(|fork| fork.name != theirs.name);
@@ -342,7 +365,7 @@ impl Merge<'_> {
         Ok(())
     }
 
-    /// Puts in what the island has: first what keeps its UID, then what gets another one.
+    /// Merges flags and inserts messages: first those that keep their UID, then those that need a new one.
     fn insert_messages(&mut self, tx: &mut Tx<'_>) -> Result<(), Halt> {
         let mut destinations = BTreeMap::new();
         let mut renumberings = BTreeSet::new();
@@ -355,6 +378,7 @@ impl Merge<'_> {
                     let destination = self.destination(tx, mailbox, &mut destinations)?;
                     let trunk_uid_next = self.ours.get(&mailbox).map_or(Uid(1), |row| row.uid_next);
                     rehomed += u32::from(destination != mailbox);
+                    // The island's UID is kept only if no client of the trunk can have synchronised past it (U2).
                     if destination == mailbox && uid >= trunk_uid_next && !self.is_trunk_shown {
                         self.enter(tx, destination, *guid, Some(uid))?;
                         brought += 1;
@@ -375,6 +399,8 @@ impl Merge<'_> {
                 self.detach_new_mail(tx, theirs, &mut renumberings)?;
             }
         }
+        // New UIDs must lie above the island's too. A step that assigns none leaves UIDNEXT low, so that the mail of
+        // later steps can keep its UIDs.
         for theirs in &self.part.mailboxes {
             let is_due = self.scope != Scope::Step || renumberings.iter().any(|entry| entry.mailbox == theirs.guid);
             if is_due && let Some(row) = tx.any_mailbox(theirs.guid)? {
@@ -397,7 +423,9 @@ impl Merge<'_> {
         Ok(())
     }
 
-    /// Where the mail of a mailbox goes: there; or, if it is not there any more, into the one that has its name, or a new one.
+    /// The trunk mailbox that receives the mail of an island's mailbox. `destinations` caches the results.
+    ///
+    /// It is the same mailbox if that exists, or else the one with its name, a new one, or as a last resort the INBOX.
     fn destination(
         &self,
         tx: &mut Tx<'_>,
@@ -424,7 +452,7 @@ impl Merge<'_> {
         Ok(destination)
     }
 
-    /// Puts a message into a mailbox, where it is in none.
+    /// Inserts a message that is in no mailbox, under the given UID or a new one.
     fn enter(&self, tx: &mut Tx<'_>, mailbox: MailboxGuid, guid: MessageGuid, uid: Option<Uid>) -> Result<(), Halt> {
         let account = self.part.account;
         let theirs = self.placements.get(&guid).map(|(_, theirs)| *theirs);
@@ -432,7 +460,7 @@ impl Merge<'_> {
             let Some(theirs) = theirs else { return Ok(()) };
             return self.enter_theirs(tx, mailbox, theirs, uid);
         };
-        // Of a message that went there, the last flags are those with which it went.
+        // If the island expunged the message, its last flags there do not count.
         let theirs = theirs.filter(|theirs| matches!(theirs.place, Place::In(..)));
         let flags = theirs.map_or_else(
             || left.flags.clone(),
@@ -441,7 +469,7 @@ impl Merge<'_> {
         put(tx, account, mailbox, &MessageRow { flags, ..left }, uid)
     }
 
-    /// Puts in a message that the trunk does not have, or has let go.
+    /// Inserts a message that the trunk never had, or has expunged.
     fn enter_theirs(
         &self,
         tx: &mut Tx<'_>,
@@ -452,7 +480,7 @@ impl Merge<'_> {
         let account = self.part.account;
         let retained = keys::retained(account, theirs.guid);
         if tx.exists(&retained)? {
-            // Its bytes are referred to by that row still.
+            // The retained row holds a reference to the blob, which passes to the message.
             tx.delete(retained);
         } else {
             threads::refer_merged(tx, account, theirs, self.part.island.replica)?;
@@ -460,7 +488,7 @@ impl Merge<'_> {
         put(tx, account, mailbox, &theirs.row, uid)
     }
 
-    /// Flags of a message that stays where it is: as the side has them that changed them.
+    /// Merges the flags of a message that stays in its trunk mailbox.
     fn merge_flags_in_place(&self, tx: &mut Tx<'_>, theirs: &IslandMessage) -> Result<(), Halt> {
         let account = self.part.account;
         let (Place::In(mailbox, _), Place::In(..)) = (place(tx.view(), account, theirs.guid)?, theirs.place) else {
@@ -474,12 +502,14 @@ impl Merge<'_> {
             false => merge_flags(&theirs.fork_flags, &row.flags, &theirs.row.flags),
         };
         let flags = keywords::merge(tx, account, mailbox, &flags)?;
-        // Also where they come out as they were: somebody may have been told otherwise.
+        // Write them even if they are unchanged: a client of the island may know other flags, and needs a new MODSEQ.
         messages::set_flags(tx, account, mailbox, &row, flags)
     }
 
-    /// Mail that the trunk put into a mailbox after the island had left it: whoever was told of the mailbox there may have seen it vanish, or
-    /// look for mail above what it was told.
+    /// Takes out the mail that the trunk has added to a mailbox since the fork point, and adds it to `renumberings`.
+    ///
+    /// A client that read the mailbox on the island may have seen that mail vanish, or may ask only for UIDs above the
+    /// island's (U2).
     fn detach_new_mail(
         &mut self,
         tx: &mut Tx<'_>,
@@ -511,10 +541,11 @@ impl Merge<'_> {
         Ok(())
     }
 
-    /// Whatever changed on either side since the fork has changed now: nobody has a MODSEQ above that.
+    /// Gives every change since the fork point a MODSEQ above both sides', and reports every UID that is gone (U4). A
+    /// client of either side then learns of all changes with CHANGEDSINCE.
     fn restamp_changes(&self, tx: &mut Tx<'_>) -> Result<(), Halt> {
         let account = self.part.account;
-        // Numbers that the island's mail had, kept or not.
+        // The UIDs of the island's mail. Those that it did not keep are reported as vanished.
         let mut island_uids: BTreeMap<MailboxGuid, Vec<(Uid, MessageGuid)>> = BTreeMap::new();
         for message in &self.part.messages {
             if let Place::In(mailbox, uid) = message.place {
@@ -559,24 +590,26 @@ impl Merge<'_> {
     }
 }
 
-/// What the merge does with a message that was in one place when the island left, and is in others now.
+/// Decides where a message goes, from its place at the fork point, on the trunk and on the island.
 fn resolve_placement(fork: Place, ours: Place, theirs: Place) -> Placement {
     match (ours, theirs) {
-        // Only the trunk did something with it, or nobody.
+        // The island did not move or expunge it.
         _ if theirs == fork => Placement::Trunk,
-        // Only the island did.
+        // Only the island moved or expunged it.
         (_, Place::In(mailbox, uid)) if ours == fork => Placement::Island(mailbox, uid),
         (_, Place::Gone(_)) if ours == fork => Placement::Expunged,
-        // Expunged on one side and moved to another mailbox on the other: it stays.
+        // The trunk expunged it and the island moved it. A move beats an expunge.
         (Place::Gone(left), Place::In(mailbox, uid)) if left != mailbox => Placement::Island(mailbox, uid),
+        // The island expunged it from the mailbox in which the trunk still has it.
         (Place::In(mailbox, _), Place::Gone(left)) if left == mailbox => Placement::Expunged,
-        // The island comes later in merge order.
+        // Both sides moved it, and the island wins.
         (Place::In(..), Place::In(mailbox, uid)) => Placement::Island(mailbox, uid),
+        // The trunk moved what the island expunged, or expunged it from the mailbox in which the island has it.
         _ => Placement::Trunk,
     }
 }
 
-/// Each flag as the side has it that changed it; where both did, they did the same.
+/// Three-way merge of flags: each flag is taken from the side that changed it. If both did, they agree.
 fn merge_flags(fork: &Flags, ours: &Flags, theirs: &Flags) -> Flags {
     let changed = ours.system ^ fork.system;
     let mut flags = Flags::system((ours.system & changed) | (theirs.system & !changed));
@@ -595,7 +628,7 @@ fn merge_flags(fork: &Flags, ours: &Flags, theirs: &Flags) -> Flags {
     flags
 }
 
-/// Puts a message into a mailbox, under a UID that it has or the next one. Where there is none left, it is retained.
+/// Inserts a message under the given UID or the next one. If a limit refuses that, the message is retained instead.
 pub(super) fn put(
     tx: &mut Tx<'_>,
     account: AccountId,
@@ -620,7 +653,7 @@ pub(super) fn put(
     }
 }
 
-/// Keeps a message that came to an island and is in no mailbox now: as an expunged one.
+/// Retains a message from the island as if it had been expunged on the trunk.
 fn retain(tx: &mut Tx<'_>, part: &IslandAccount, theirs: &IslandMessage) -> Result<(), Halt> {
     let (Place::Gone(mailbox) | Place::In(mailbox, _)) = theirs.place else {
         return Ok(());
@@ -631,6 +664,7 @@ fn retain(tx: &mut Tx<'_>, part: &IslandAccount, theirs: &IslandMessage) -> Resu
     retain_row(tx, part.account, mailbox, uid_validity, theirs.row.clone())
 }
 
+/// Writes the rows that an expunge leaves: the memory of the GUID, and the message for the retention time.
 fn retain_row(
     tx: &mut Tx<'_>,
     account: AccountId,
@@ -658,7 +692,7 @@ fn retain_row(
     Ok(())
 }
 
-/// The account was removed meanwhile: its new mail is retained for as long as what was in it.
+/// Retains the island's new mail of an account that the trunk has removed, like the rest of that account's mail.
 fn retain_all(tx: &mut Tx<'_>, part: &IslandAccount) -> Result<Outcome, Halt> {
     for message in &part.messages {
         if place(tx.view(), part.account, message.guid)? == Place::Never {
@@ -677,7 +711,7 @@ pub(super) fn touch(tx: &mut Tx<'_>, account: AccountId, mailbox: MailboxGuid, u
     Ok(())
 }
 
-/// Tells of a UID that is in the mailbox no more.
+/// Reports a UID as vanished at `modseq`.
 pub(super) fn vanish(
     tx: &mut Tx<'_>,
     mailbox: MailboxGuid,

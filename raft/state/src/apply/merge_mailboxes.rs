@@ -10,7 +10,7 @@ use crate::island::IslandMailbox;
 use crate::rows::{DeletedMailboxRow, MailboxRow, Prunable};
 use crate::{keys, manifest, store};
 
-/// The row of a mailbox that the island made, without messages.
+/// The row of an island's mailbox, without messages.
 fn empty_row(account: AccountId, theirs: &IslandMailbox) -> MailboxRow {
     MailboxRow {
         guid: theirs.guid,
@@ -30,7 +30,7 @@ fn empty_row(account: AccountId, theirs: &IslandMailbox) -> MailboxRow {
     }
 }
 
-/// Brings a mailbox as the island made it. There may be more of them then than one may make.
+/// Creates a mailbox that the island created. The limit on the number of mailboxes does not apply.
 pub(super) fn create_mailbox(
     tx: &mut Tx<'_>,
     account: AccountId,
@@ -40,8 +40,9 @@ pub(super) fn create_mailbox(
     tx.account(account)?.mailbox_count += 1;
     tx.put(keys::mailbox_name(account, &theirs.name), &theirs.guid)?;
     let mut created = empty_row(account, theirs);
-    // After a recovery: others that were lost may have given more numbers in it than this one knows.
+    // After a recovery, other lost nodes may have assigned more numbers in it than this island knows.
     recovery::raise_unknown(tx, &mut created)?;
+    // Its mail arrives in later steps, and can keep its UIDs only while UIDNEXT is below them.
     if scope == Scope::Step && created.uid_next == theirs.uid_next {
         created.uid_next = Uid(1);
     }
@@ -50,7 +51,7 @@ pub(super) fn create_mailbox(
     Ok(())
 }
 
-/// Remembers a mailbox that the island made and that is not here: its numbers were given.
+/// Writes a tombstone for an island's mailbox that the trunk does not get, to remember which numbers were used.
 pub(super) fn write_tombstone(tx: &mut Tx<'_>, account: AccountId, theirs: &IslandMailbox) -> Result<(), Halt> {
     tx.prune_after(DELIVERY_MEMORY.max(RETENTION), Prunable::Mailbox(theirs.guid))?;
     let tombstone = DeletedMailboxRow {
@@ -61,7 +62,7 @@ pub(super) fn write_tombstone(tx: &mut Tx<'_>, account: AccountId, theirs: &Isla
     Ok(())
 }
 
-/// The first of these names that no mailbox has, or one like the first.
+/// The first of these names that is free, or else the first one with a number appended.
 pub(super) fn free_name(tx: &Tx<'_>, account: AccountId, wanted: &[&MailboxName]) -> Result<MailboxName, Halt> {
     for name in wanted {
         if !tx.exists(&keys::mailbox_name(account, name))? {
@@ -70,7 +71,7 @@ pub(super) fn free_name(tx: &Tx<'_>, account: AccountId, wanted: &[&MailboxName]
     }
     let first = wanted.first().map_or("", |name| name.as_str());
     for number in 2_u32.. {
-        // Where the long name has no room for a number, another one has.
+        // A name at the length limit has no room for the number.
         let name = MailboxName::parse(&format!("{first} {number}"))
             .or_else(|_| MailboxName::parse(&format!("Renamed {number}")))
             .map_err(|error| store::corrupt(&[], &error.to_string()))?;
@@ -81,7 +82,9 @@ pub(super) fn free_name(tx: &Tx<'_>, account: AccountId, wanted: &[&MailboxName]
     Ok(MailboxName::inbox())
 }
 
-/// The mailbox that takes the place of one that was deleted here; `None` where there may be no more of them.
+/// Finds or creates the replacement for a mailbox that the trunk has deleted. `None` if no mailbox can be created.
+///
+/// Its GUID derives from the deleted one's, so that every merge picks the same replacement.
 pub(super) fn replacement(
     tx: &mut Tx<'_>,
     account: AccountId,

@@ -1,8 +1,9 @@
-//! `MergeQueue`: what an island made of entries of its queue becomes part of the trunk's.
+//! `MergeQueue`: merges an island's queue entries into the trunk's queue.
 //!
-//! Entries are known by their ids, and each has the same recipients wherever it is. What is settled on one side is settled. An entry that
-//! is gone on one side is gone: all its recipients are settled, or an administrator dropped it. So it does not matter which side merges
-//! what, and in which order. What is merged already is not merged again: the group went on with it.
+//! An entry has the same id and recipients on every side. A recipient that is settled on either side is settled (I20).
+//! An entry that is gone on either side is gone, because all its recipients are settled or an administrator dropped it.
+//! So the order of merges does not matter. A revision that is already merged is ignored, because the trunk has worked
+//! on its entries since.
 //!
 //! Not here: which entries an island may work (`smtp/queue`).
 
@@ -17,10 +18,10 @@ use crate::outcome::{Outcome, Refusal};
 use crate::rows::{Prunable, QueueEntry, QueuedRecipient};
 use crate::{lanes, store};
 
-/// Why an entry is held of which nobody remembers whether it was here.
+/// The reason for holding an entry so old that the trunk may have sent and forgotten it.
 const TOO_OLD: &str = "it comes from a node that was alone for very long, and may have been sent";
 
-/// On an island: nothing that is in its queue now is the island's alone any more.
+/// `ShareQueue`: marks all entries in an island's queue as shared, so that they wait for the queue takeover.
 pub(crate) fn share(tx: &mut Tx<'_>) -> Result<Outcome, Halt> {
     if tx.slot == lanes::TRUNK {
         return refuse(Refusal::Invalid("only islands note what others may have".to_owned()));
@@ -39,15 +40,17 @@ pub(crate) fn share(tx: &mut Tx<'_>) -> Result<Outcome, Halt> {
     Ok(Outcome::Done)
 }
 
+/// `MergeQueue`: merges one part of an island's queue.
 pub(crate) fn apply(tx: &mut Tx<'_>, island: IslandId, part: &QueuePart) -> Result<Outcome, Halt> {
     if part.entries.len() > QUEUE_POSTPONED_MAX {
         return refuse(Refusal::Limit("QUEUE_POSTPONED_MAX".to_owned()));
     }
     let merged = keys::merged_queue(&island);
-    // What the group did with the entries since then counts.
+    // The trunk's later work on these entries must not be undone by a repetition.
     if tx.load::<u64>(&merged)?.is_some_and(|known| known >= part.revision) {
         return Ok(Outcome::Done);
     }
+    // The revision counts as merged only with its last part.
     if part.last.is_none() {
         tx.put(merged, &part.revision)?;
         tx.prune_after(DELIVERY_MEMORY, Prunable::MergedQueue(island))?;
@@ -56,7 +59,7 @@ pub(crate) fn apply(tx: &mut Tx<'_>, island: IslandId, part: &QueuePart) -> Resu
     for theirs in &part.entries {
         match (queue::load(tx, theirs.id)?, &theirs.entry) {
             (None, _) if tx.exists(&keys::queue_gone(theirs.id))? => {}
-            // Others may hold a copy of it, and are not to bring it any more.
+            // The island finished it. Leave a tombstone, so that no copy in another node's spool brings it back.
             (None, None) => queue::bury(tx, theirs.id)?,
             (None, Some(entry)) if is_valid(theirs.id, entry) => add_entry(tx, island, time, entry)?,
             (None, Some(_)) => return refuse(Refusal::Invalid("an entry for nobody, or under another id".to_owned())),
@@ -71,11 +74,11 @@ fn is_valid(id: QueueId, entry: &QueueEntry) -> bool {
     entry.id == id && entry.recipients.iter().any(QueuedRecipient::is_waiting)
 }
 
-/// Takes in an entry that came to the island.
+/// Adds an entry that only the island has. Its times are converted from the island's clock, which read `time`.
 fn add_entry(tx: &mut Tx<'_>, island: IslandId, time: UnixMillis, theirs: &QueueEntry) -> Result<(), Halt> {
     blobs::refer(tx, theirs.blob, &[island.replica], &[])?;
     let queued_at = theirs.expires.0.saturating_sub(millis(QUEUE_EXPIRY));
-    // The trunk may have had it, and forgotten that.
+    // The trunk may have had the entry, sent it and forgotten it.
     let is_too_old = tx.time.0.saturating_sub(queued_at) >= millis(SPOOL_AGE_MAX);
     let held = theirs.held.clone().or_else(|| is_too_old.then(|| TOO_OLD.to_owned()));
     let pause_max = queue::pause_max(&theirs.destination);
@@ -89,14 +92,14 @@ fn add_entry(tx: &mut Tx<'_>, island: IslandId, time: UnixMillis, theirs: &Queue
     queue::put(tx, None, &entry)
 }
 
-/// An attempt that was under way there may be so still: its node tells the group now. It has its whole time once more, whatever the
-/// clocks were on the two sides.
+/// Renews the lease of an attempt that was in flight on the island, because its node may still report the result. The
+/// lease gets its full length, so that the clocks of the two sides do not matter.
 fn renewed_attempt(tx: &Tx<'_>, theirs: &QueueEntry) -> Option<(NodeId, UnixMillis)> {
     let longest = millis(queue::attempt_max(&theirs.destination));
     theirs.attempt.map(|(node, _)| (node, tx.time.saturating_add(longest)))
 }
 
-/// Puts together what both sides made of an entry.
+/// Merges an entry that both sides have.
 fn merge_entry(
     tx: &mut Tx<'_>,
     island: IslandId,
@@ -110,11 +113,11 @@ fn merge_entry(
         held: if submitted.is_control { &theirs.held } else { &ours.held }.clone(),
         ..ours.clone()
     };
-    // Of another node's attempt an island knows only the beginning: where the trunk has counted it, the trunk knows better.
+    // An island knows only the start of another node's attempt. If the trunk has counted it, the trunk knows more.
     let is_outdated_attempt =
         theirs.attempt.is_some_and(|(node, _)| node != island.replica) && theirs.attempts <= ours.attempts;
     if ours.attempt.is_some_and(|(node, _)| node == island.replica) {
-        // It was under way when that node left: nobody knows better what became of it.
+        // The survivor had this attempt in flight at the fork point, so its island knows the result.
         new.attempt = renewed_attempt(tx, theirs);
         new.next_attempt = queue::in_group_time(tx, time, theirs.next_attempt, queue::pause_max(&ours.destination));
     } else if !is_outdated_attempt && ours.attempt.is_none_or(|(_, until)| until <= tx.time) {

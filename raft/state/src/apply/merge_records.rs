@@ -15,6 +15,7 @@ use crate::records::{History, MergePolicy, RecordKey, Value};
 use crate::rows::{OpRow, RecordRow};
 use crate::{group, keys};
 
+/// Merges each record that the island wrote, unless the trunk's history already includes that write.
 pub(super) fn apply(tx: &mut Tx<'_>, part: &IslandAccount) -> Result<(), Halt> {
     let Some(island) = &part.records else { return Ok(()) };
     let mut writer = Writer::open(tx, part.account)?;
@@ -33,6 +34,7 @@ pub(super) fn apply(tx: &mut Tx<'_>, part: &IslandAccount) -> Result<(), Halt> {
     writer.commit(tx)
 }
 
+/// Merges one record. `holder` is the node that has the blob of the island's value.
 fn merge_one(
     tx: &mut Tx<'_>,
     writer: &mut Writer,
@@ -45,10 +47,11 @@ fn merge_one(
         if ours.op == theirs.op {
             return Ok(());
         }
+        // The writes conflict if the island never saw the trunk's.
         let is_concurrent = !island.includes(&ours);
         if is_concurrent && island.shares(theirs.op) {
             match tx.load::<OpRow>(&keys::op(theirs.op))? {
-                // The trunk applied the island's last write too, and then went on.
+                // The trunk applied the island's last write too, and has overwritten it since.
                 Some(row) if !matches!(row.outcome, Outcome::Refused(_)) => return Ok(()),
                 // The op is settled and forgotten. The trunk probably applied it, but may never have seen it.
                 None if group::Reader::new(tx.view()).has_decided(theirs.op)? => {
@@ -84,6 +87,7 @@ fn merge_one(
     Ok(())
 }
 
+/// Adds a reference to the blob of a record's value, if it has one.
 fn refer(tx: &mut Tx<'_>, row: &RecordRow, holders: &[NodeId]) -> Result<(), Halt> {
     let blob = row.value.as_ref().and_then(Value::blob);
     blob.map_or(Ok(()), |blob| blobs::refer(tx, blob, holders, &[]))

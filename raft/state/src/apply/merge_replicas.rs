@@ -48,10 +48,12 @@ pub(super) fn rebase(tx: &mut Tx<'_>, part: &mut IslandAccount) -> Result<(), Ha
         .unwrap_or_default();
     part.skip_known_arrivals(tx.view())?;
     for mailbox in &mut part.mailboxes {
+        // A mailbox that was renumbered after its old incarnation stopped serving needs no second renumbering.
         mailbox.is_shown &= !row.renumbered.contains(&mailbox.guid);
         if mailbox.is_shown && origin.progress.is_final {
             row.renumbered.insert(mailbox.guid);
         }
+        // If another replica has brought the same rename, make it look like no change.
         if let Some(fork) = &mut mailbox.fork
             && fork.name != mailbox.name
             && !row.renamed.insert((mailbox.guid, mailbox.name.clone()))

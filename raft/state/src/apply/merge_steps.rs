@@ -14,6 +14,7 @@ use crate::rows::{ChangeRow, MessageRow, Prunable};
 /// How much of an account's merge one op does.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Scope {
+    /// The whole account.
     Whole,
     /// Leaves the trunk's own changes alone, and UIDNEXT as low as possible so that later steps can keep their UIDs.
     Step,
@@ -75,7 +76,7 @@ pub(super) fn apply(tx: &mut Tx<'_>, step: &MergeStep) -> Result<Outcome, Halt> 
     Ok(Outcome::Merged(counts))
 }
 
-/// The items to work on: none if the account or the mailbox is gone.
+/// Checks the size of a step, and returns the items to work on: none if the account or the mailbox is gone.
 fn admit<'i, T>(tx: &mut Tx<'_>, account: AccountId, mailbox: MailboxGuid, items: &'i [T]) -> Result<&'i [T], Halt> {
     if items.len() > MESSAGES_PER_OP_MAX {
         return refuse(Refusal::Limit("MESSAGES_PER_OP_MAX".to_owned()));
@@ -90,6 +91,7 @@ fn admit<'i, T>(tx: &mut Tx<'_>, account: AccountId, mailbox: MailboxGuid, items
     Ok(items)
 }
 
+/// Merges a staged part, and advances the cursor by compare-and-set.
 fn merge_part(tx: &mut Tx<'_>, staged: &StagedPart) -> Result<Outcome, Halt> {
     let StagedPart { island, account, .. } = *staged;
     let mut encoded = Vec::new();
@@ -99,6 +101,8 @@ fn merge_part(tx: &mut Tx<'_>, staged: &StagedPart) -> Result<Outcome, Halt> {
         encoded.extend_from_slice(&data);
         tx.delete(key);
     }
+    // Two nodes may submit the same island. The step counts only with its own pieces, and at the state it was planned
+    // for.
     if *blake3::hash(&encoded).as_bytes() != staged.hash
         || island::merged(tx.view(), &island, account)? != staged.merged
         || Cursor::load(tx.view(), island, account)? != staged.after

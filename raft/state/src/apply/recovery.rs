@@ -1,12 +1,13 @@
-//! The state with which a group begins another life, when its majority was lost for good and one replica is left.
+//! The initial state of a new incarnation, when a group is recovered from its one remaining replica.
 //!
-//! Nobody knows what the lost ones gave and told since they were heard last. So every mailbox goes on far above: UIDs and MODSEQs
-//! jump by more than they can have come to meanwhile, and by another distance for each slot, so that two nodes that recover one group
-//! without knowing of each other do not give one number either. What came to the replica while it was alone gets a new UID up there:
-//! whoever looked at the lost ones last may have been told of more than the old one. What the lost ones hand in gets new UIDs as well,
-//! since the numbers here have passed theirs.
+//! It is unknown which numbers the lost nodes have assigned since they were last heard. So UIDs and MODSEQs jump by
+//! more than those nodes can have used (U1, U4). The distance depends on the slot, so that two nodes that recover one
+//! group independently do not collide either.
 //!
-//! Not here: finding out that the majority is lost; the log of the new life; what others hand in ([`crate::recovery`]).
+//! Mail that the replica accepted in survivor mode is renumbered above the jump, because a client of the lost nodes may
+//! know a higher UIDNEXT (U2). Mail that the lost nodes submit later gets new UIDs for the same reason.
+//!
+//! Not here: deciding that the quorum is lost; the new log; what other replicas submit ([`crate::recovery`]).
 
 use std::collections::BTreeMap;
 
@@ -26,16 +27,16 @@ use crate::rows::{
 };
 use crate::{digest, directory, group, lanes, store};
 
-/// UIDs that the lost ones cannot have given meanwhile. Reason: as many as 131,072 messages in one mailbox; there is room for a
-/// thousand such jumps.
+/// The UID jump: more than the lost nodes can have assigned. Reason: it covers 131,072 messages in one mailbox, and
+/// leaves room for a thousand jumps.
 pub(super) const UIDS: u32 = 1 << 22;
-/// MODSEQs, the same. More than any island's lift.
+/// The MODSEQ jump. It exceeds any island's lift.
 pub(super) const MOD_SEQS: u64 = 1 << 42;
-/// UIDVALIDITYs, the same: an account makes few mailboxes at once.
+/// The UIDVALIDITY jump. Reason: an account creates few mailboxes at once.
 pub(super) const UID_VALIDITIES: u32 = 32 * 1024;
-/// Jumps of a replica that has no slot.
+/// The jump multiplier of a replica without a slot.
 const SLOTLESS: u32 = core_types::limits::SLOTS_MAX as u32 + 1;
-/// Node ids, the same: the lost nodes cannot have admitted so many meanwhile.
+/// The jump of node ids: more nodes than the lost ones can have admitted.
 const NODES: u64 = 100;
 
 /// The period of the clock's share in the UID jump after a rollback: 12 days. Cost: up to 2^25 more UIDs for each jump.
@@ -50,8 +51,8 @@ pub enum RecoveryCause {
     Rollback,
 }
 
-/// What changes of a group's state when its life `begun` begins as `row` says. `view` shows the state of the replica that is left,
-/// with the changes of its island if it went on alone.
+/// The changes that start the incarnation `begun`, which `row` describes. `view` is the remaining replica's state,
+/// including its island if it has one.
 ///
 /// # Errors
 /// [`ApplyError`] when the state is damaged.
@@ -107,7 +108,7 @@ fn change(
     let slots = group::Reader::new(tx.view()).slots()?;
     for (_, replica) in &slots {
         let known = group::Reader::new(tx.view()).replica(*replica)?;
-        // The others have to catch up with this life first.
+        // The other replicas have to catch up with this incarnation first.
         let caught_up = if *replica == row.by { row.begun } else { 0 };
         tx.put(keys::replica(*replica), &ReplicaRow { caught_up, ..known })?;
     }
@@ -122,7 +123,7 @@ fn change(
     }
 }
 
-/// The nodes are the same, and the directory's group has one voter. What else there is is for its new leader to decide.
+/// Recovers the directory: all nodes stay members, and its group has one voter. The new leader decides the rest.
 fn directory(tx: &mut Tx<'_>, begun: Incarnation, row: &RecoveryRow) -> Result<(), Halt> {
     if let Some(cluster) = tx.load::<ClusterRow>(&keys::cluster())? {
         let next_node = NodeId(cluster.next_node.0.saturating_add(NODES));
@@ -131,7 +132,7 @@ fn directory(tx: &mut Tx<'_>, begun: Incarnation, row: &RecoveryRow) -> Result<(
     note_group(tx, GroupId::DIRECTORY, begun, row.ended, row.by, row.applied)
 }
 
-/// Writes down that a group was recovered, and that the node which did it is its only voter.
+/// Records that a group was recovered, and that the recovering node is its only voter.
 pub(crate) fn note_group(
     tx: &mut Tx<'_>,
     group: GroupId,
@@ -191,7 +192,7 @@ fn mailboxes(tx: &mut Tx<'_>, jump_multiplier: u32, clock: UnixMillis, recovery:
         };
         raise(tx.mailbox(row.account, row.guid)?, jump_multiplier);
         raise_by_clock(tx.mailbox(row.account, row.guid)?, clock);
-        // What is left of an account that has gone to another group is nobody's.
+        // Skip the leftover rows of an account that has moved to another group.
         if notes.contains_key(&row.guid) && tx.exists(&keys::account(row.account))? {
             give_new_uids(tx, &row, fork.as_ref().map_or(Uid(0), |fork| fork.uid_next))?;
         }
@@ -199,7 +200,7 @@ fn mailboxes(tx: &mut Tx<'_>, jump_multiplier: u32, clock: UnixMillis, recovery:
         let recovered = RecoveredRow { fork, highest_modseq };
         tx.put(keys::recovered(row.guid, recovery.ended), &recovered)?;
     }
-    // Others may know mailboxes still that were deleted here.
+    // Other replicas may still have mailboxes that were deleted here.
     for row in store::list::<DeletedMailboxRow>(tx.view(), &Space::DeletedMailbox.range(&[]), usize::MAX)? {
         let row = row.mailbox;
         if let Some(fork) = notes.get(&row.guid).and_then(|note| note.fork.clone()) {
@@ -214,7 +215,7 @@ fn mailboxes(tx: &mut Tx<'_>, jump_multiplier: u32, clock: UnixMillis, recovery:
     Ok(())
 }
 
-/// What the island noted is taken out: it is the trunk now, and nobody may merge it once more.
+/// Removes and returns the island's bookkeeping. The island becomes the trunk, and must not be merged again.
 fn take_notes(tx: &mut Tx<'_>, recovery: &RecoveryRow) -> Result<BTreeMap<MailboxGuid, NoteRow>, Halt> {
     let mut notes = BTreeMap::new();
     store::scan(
@@ -257,7 +258,7 @@ fn fork_of(row: &MailboxRow) -> ForkMailbox {
     }
 }
 
-/// Puts the numbers of a mailbox that this life did not know above whatever those that were lost may have given.
+/// Raises the numbers of a mailbox that the recovery did not know above all that the lost nodes may have assigned.
 pub(crate) fn raise_unknown(tx: &Tx<'_>, row: &mut MailboxRow) -> Result<(), Halt> {
     let reader = group::Reader::new(tx.view());
     if let Some((_, last)) = reader.recoveries()?.last() {
@@ -266,7 +267,7 @@ pub(crate) fn raise_unknown(tx: &Tx<'_>, row: &mut MailboxRow) -> Result<(), Hal
     Ok(())
 }
 
-/// How many times the distance a node jumps.
+/// The multiplier of a node's jumps.
 fn jump_multiplier(slots: &[(Slot, NodeId)], by: NodeId) -> u32 {
     let slot = slots.iter().find(|(_, replica)| *replica == by);
     slot.map_or(SLOTLESS, |(slot, _)| u32::from(slot.0))
@@ -277,7 +278,7 @@ fn raise(row: &mut MailboxRow, jump_multiplier: u32) {
     row.uid_next = lanes::next_block(above).unwrap_or(above);
     let highest_modseq = row.highest_modseq.0;
     row.highest_modseq = ModSeq(highest_modseq.saturating_add(MOD_SEQS.saturating_mul(jump_multiplier.into())));
-    // Of what vanished elsewhere nothing is known: whoever asks for changes compares everything once.
+    // It is unknown what vanished on the lost nodes, so a client that asks for changes must compare everything once.
     row.forgotten_modseq = row.highest_modseq;
 }
 
@@ -289,7 +290,7 @@ fn raise_by_clock(row: &mut MailboxRow, clock: UnixMillis) {
     row.forgotten_modseq = row.highest_modseq;
 }
 
-/// Messages that came after the others were heard last, from this UID on.
+/// Renumbers the messages from this UID on, which arrived after the lost nodes were last heard.
 fn give_new_uids(tx: &mut Tx<'_>, mailbox: &MailboxRow, from: Uid) -> Result<(), Halt> {
     let range = (
         keys::message(mailbox.guid, from),

@@ -1,6 +1,7 @@
 //! The rows that tell `Prune` what to let go of, and when.
 //!
-//! A row holds one [`Prunable`], or from level 7 a list of them: an op that removes messages dooms three things of each.
+//! A row holds one [`Prunable`], or from level 7 a list of them, because an op that removes messages schedules three
+//! entries for each.
 
 use core_types::UnixMillis;
 

@@ -1,8 +1,8 @@
-//! `TakeOver`: an island goes on from where the one of another node was.
+//! `TakeOver`: a successor's island continues the island of a failed survivor.
 //!
-//! Its rows stand in the state already. That node may be alive behind a cut, and go on as well: MODSEQs are lifted above what it gives, and
-//! the queue is not this node's alone. When this island is merged, so is the other one, up to the ops that were here
-//! ([`crate::island::taken_over`]).
+//! The predecessor's rows are already in the state. The predecessor may still be alive behind a partition, so MODSEQs
+//! are lifted above those it assigns (U4), and the queue becomes shared. Merging this island also marks the predecessor
+//! as merged up to the inherited revision ([`crate::island::taken_over`]).
 
 use core_types::MailboxGuid;
 
@@ -13,6 +13,7 @@ use crate::keys::{self, Space};
 use crate::outcome::{Outcome, Refusal};
 use crate::{lanes, store};
 
+/// Takes over the island `other`, of which this one has the changes up to `revision`.
 pub(crate) fn apply(tx: &mut Tx<'_>, other: &IslandId, revision: u64) -> Result<Outcome, Halt> {
     if tx.slot == lanes::TRUNK {
         return refuse(Refusal::Invalid("only islands go on from others".to_owned()));

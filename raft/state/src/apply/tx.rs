@@ -179,7 +179,7 @@ impl<'a> Tx<'a> {
         self.effects.push(Effect::Manifest(ManifestEntry { line }));
     }
 
-    /// Remembers to let go of something.
+    /// Schedules something to be pruned at op time `due`.
     pub(crate) fn prune_at(&mut self, due: UnixMillis, prunable: Prunable) -> Result<(), ApplyError> {
         if self.level >= feature_level::RANGES && schedule::may_be_listed(prunable) {
             self.prunable.entry(due).or_default().push(prunable);
@@ -292,8 +292,8 @@ impl<'a> Tx<'a> {
         Ok(edited.row.highest_modseq)
     }
 
-    /// On an island: notes what a mailbox was when it left the trunk, before the first change, and whether anybody was told of it
-    /// (U2); from then on its MODSEQs are those of the island (U4).
+    /// On an island: records a mailbox's state at the fork point before its first change or read, and whether it is
+    /// shown (U2). The first call also lifts its MODSEQs (U4).
     pub(crate) fn note(&mut self, account: AccountId, mailbox: MailboxGuid, is_shown: bool) -> Result<(), Halt> {
         if self.slot == lanes::TRUNK {
             return Ok(());
@@ -318,7 +318,7 @@ impl<'a> Tx<'a> {
         Ok(())
     }
 
-    /// On an island: notes that a mailbox was not there when it left the trunk.
+    /// On an island: records that a mailbox did not exist at the fork point.
     pub(crate) fn note_made(&mut self, account: AccountId, mailbox: MailboxGuid) -> Result<(), ApplyError> {
         if self.slot == lanes::TRUNK {
             return Ok(());
@@ -331,8 +331,8 @@ impl<'a> Tx<'a> {
         self.note_account(account)
     }
 
-    /// On an island: notes that something of an account changed. Its row is written with it, changed or not: what is handed in after a
-    /// restart has only rows that the island wrote.
+    /// On an island: records that an account has changed. The account's row is rewritten even if it is the same,
+    /// because a merge after a restart sees only the rows that the island wrote.
     pub(crate) fn note_account(&mut self, account: AccountId) -> Result<(), ApplyError> {
         if self.slot == lanes::TRUNK {
             return Ok(());
@@ -344,7 +344,8 @@ impl<'a> Tx<'a> {
         self.put(keys::island_account(account), &())
     }
 
-    /// On an island: notes that something was done with an entry of the queue, and, for one that comes, whether nobody else can have it.
+    /// On an island: records that a queue entry has changed. For a new entry, `is_sole` says that no other node can
+    /// have it.
     pub(crate) fn note_queued(&mut self, entry: QueueId, is_sole: Option<bool>) -> Result<(), Halt> {
         let key = keys::island_queue(entry);
         if self.slot == lanes::TRUNK || (is_sole.is_none() && self.exists(&key)?) {

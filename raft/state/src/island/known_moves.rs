@@ -21,12 +21,14 @@ impl IslandAccount {
         self.skip_known(trunk, false)
     }
 
-    /// The same, also for messages that are still in that mailbox. They then keep their UIDs on the trunk.
+    /// Like [`Self::skip_known_moves`], but also for messages that are still in that mailbox. They keep their trunk
+    /// UIDs.
     pub(crate) fn skip_known_arrivals(&mut self, trunk: &dyn KvRead) -> Result<(), ReadError> {
         self.skip_known(trunk, true)
     }
 
     fn skip_known(&mut self, trunk: &dyn KvRead, includes_unmoved: bool) -> Result<(), ReadError> {
+        // Collect the messages that both sides moved, by their mailbox and UID on the island.
         let mut contested: BTreeMap<MailboxGuid, BTreeMap<Uid, &mut IslandMessage>> = BTreeMap::new();
         for message in self.messages.iter_mut().filter(|message| message.place != message.fork) {
             let ours = place(trunk, self.account, message.guid)?;
@@ -39,6 +41,7 @@ impl IslandAccount {
                 contested.entry(mailbox).or_default().insert(uid, message);
             }
         }
+        // The merge ignores the place of a message whose `fork` equals its `place`.
         for mailbox in &self.mailboxes {
             let Some(messages) = contested.get_mut(&mailbox.guid) else {
                 continue;

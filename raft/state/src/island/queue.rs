@@ -1,4 +1,4 @@
-//! What an island hands in of its queue.
+//! The queue entries that an island submits for merge.
 
 use core_types::limits::{ENTRY_BYTES_MAX, ISLAND_PIECE_BYTES, QUEUE_POSTPONED_MAX};
 use core_types::{KvRead, QueueId, UnixMillis, codec};
@@ -9,32 +9,35 @@ use crate::mailbox::Reader;
 use crate::rows::{QueueEntry, RecipientState};
 use crate::store::{self, ReadError};
 
-/// What an island made of an entry of the queue.
+/// A queue entry that an island changed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct IslandEntry {
     /// The entry.
     pub id: QueueId,
-    /// As it is there; `None`: it was there, and is not any more, since all its recipients are settled or an administrator dropped it.
+    /// Its state on the island. `None` if it is gone, because all recipients are settled or an administrator dropped
+    /// it.
     pub entry: Option<QueueEntry>,
-    /// Whether it is held was decided there.
+    /// Whether the island held or released it.
     pub is_control: bool,
 }
 
-/// A part of an island's queue, as one op can bring it.
+/// As much of an island's queue as fits in one op.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct QueuePart {
-    /// The last of the island's ops that changed something in its queue.
+    /// The number of the island's last op that changed its queue.
     pub revision: u64,
-    /// The group's time there.
+    /// The island's op time, to which the times in the entries refer.
     pub time: UnixMillis,
-    /// Entries with which something was done there.
+    /// The changed entries.
     pub entries: Vec<IslandEntry>,
-    /// The last one that was looked at, when there may be more.
+    /// The entry after which the next part starts. `None` in the last part.
     pub last: Option<QueueId>,
 }
 
-/// What an island made of the entries of its queue above `after`: as many of them as one op can bring. `fork` shows the trunk where
-/// the island left it, or the island as it was when its queue was merged before; `revision` is [`QueuePart::revision`].
+/// Computes the part of an island's queue that starts after the entry `after`.
+///
+/// `fork` is the fork point, or the island's state at the previous merge of its queue. `revision` becomes
+/// [`QueuePart::revision`].
 ///
 /// # Errors
 /// [`ReadError`].
@@ -63,7 +66,8 @@ pub fn hand_in_queue(
         let entry = Reader::new(island).queue_entry(id)?;
         part.last = Some(id);
         if entry.is_none() && island.get(&keys::queue_gone(id))?.is_none() {
-            // It was only noted that others have it, too, and the island is shown by what it changed: the trunk's is as it was.
+            // The entry was only marked as shared, and this view has only the rows that the island wrote. The trunk's
+            // entry stands.
             continue;
         }
         let was_held = Reader::new(fork).queue_entry(id)?.and_then(|entry| entry.held);
@@ -87,8 +91,10 @@ pub fn hand_in_queue(
     Ok(part)
 }
 
-/// The entry with its length. It came in one op, but may have grown since: then it goes without what was said of it and what can be
-/// found out anew.
+/// Returns an entry that fits in an op, and its encoded length.
+///
+/// The entry arrived in one op, but may have grown since. It then loses the remote servers' replies, and its structure,
+/// which can be parsed again.
 fn shrink_to_fit(entry: QueueEntry) -> (QueueEntry, usize) {
     let length = |entry: &QueueEntry| codec::encode(0, entry, ENTRY_BYTES_MAX - OP_BYTES).map(|bytes| bytes.len());
     if let Ok(bytes) = length(&entry) {
@@ -105,12 +111,12 @@ fn shrink_to_fit(entry: QueueEntry) -> (QueueEntry, usize) {
             RecipientState::Failed(reply) => reply.clear(),
         }
     }
-    // Whatever is left came in an op like that which is to bring it.
+    // What remains arrived in an op, so it fits in one.
     let bytes = length(&entry).unwrap_or(ISLAND_PIECE_BYTES);
     (entry, bytes)
 }
 
-/// Whether there is an entry that nobody else can have.
+/// Whether the island's queue has a sole entry: one that no other node can have.
 ///
 /// # Errors
 /// [`ReadError`].
@@ -123,7 +129,7 @@ pub fn has_sole(island: &dyn KvRead) -> Result<bool, ReadError> {
     Ok(has_sole)
 }
 
-/// Of an entry that is gone: its id and the marks beside it.
+/// The bytes that an entry takes even if it is gone: its id and flags.
 const SETTLED_BYTES: usize = 32;
-/// What an op has beside one entry.
+/// The bytes of an op apart from its one entry.
 const OP_BYTES: u64 = 256;

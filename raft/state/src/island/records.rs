@@ -11,9 +11,9 @@ use crate::store::ReadError;
 /// What an island wrote to an account's records.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct IslandRecords {
-    /// The writes that the island includes.
+    /// The history of the writes that the island includes.
     pub history: History,
-    /// The counter at the fork point.
+    /// The account's change counter at the fork point.
     pub since: u64,
     /// The last state of each record that was written since, oldest first.
     pub written: Vec<(RecordKey, RecordRow)>,
@@ -39,7 +39,7 @@ impl IslandRecords {
     }
 }
 
-/// The records that `island` wrote after it parted from `fork`; `None` if there are none.
+/// The records that `island` has written since the fork point `fork`, or `None` if there are none.
 pub(crate) fn written(
     fork: &dyn KvRead,
     island: &dyn KvRead,

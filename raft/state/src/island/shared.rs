@@ -1,9 +1,10 @@
-//! What both an island and the trunk may have changed by the same op: one at the end of the log when the majority was lost, or one that
-//! the majority had been asked for.
+//! Shared ops: those that both an island and the trunk may have applied, because they were in the log's tail or in
+//! flight when the quorum was lost.
 //!
-//! The merge gives each flag, name and subscription to the side that changed it since the fork. Of an op that both carried out that says
-//! nothing: who took a flag away again on the island would find it there, since the trunk seems to have set it. So the island notes what such
-//! ops did, and what is handed in is compared with the state that they left, if the trunk has done them; if it has not, they are the island's.
+//! The merge takes each flag, name and subscription from the side that changed it since the fork point. A shared op
+//! breaks that rule. If it sets a flag and a client then clears it on the island, only the trunk seems to have changed
+//! the flag, and it would come back. So the island records what shared ops did. If the trunk applied such an op, its
+//! result becomes the base of the comparison. If not, the op counts as a change of the island.
 
 use std::collections::BTreeMap;
 
@@ -15,49 +16,50 @@ use crate::island::{IslandAccount, IslandMailbox, IslandMessage, Place};
 use crate::keys::{self, Space};
 use crate::store::{self, ReadError};
 
+/// The mask of all system flags.
 const SYSTEM: u8 = 0b1_1111;
 
-/// What an island notes of a message when its flags are changed by an op that the others may carry out, too.
+/// What an island records about a message whose flags a shared op changes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SharedFlagsRow {
-    /// The last of these ops.
+    /// The last such op.
     pub op: OpId,
-    /// The flags that they set or took away.
+    /// The flags that those ops set or cleared.
     pub touched: Flags,
-    /// Those that are set after the last one.
+    /// Which of them are set after the last op.
     pub set: Flags,
 }
 
-/// What an island notes of a mailbox that such an op renames.
+/// What an island records about a mailbox that a shared op renames.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SharedNameRow {
-    /// The last of these ops.
+    /// The last such op.
     pub op: OpId,
-    /// Its name before the last one.
+    /// The name before that op.
     pub before: MailboxName,
-    /// And after it.
+    /// The name after it.
     pub name: MailboxName,
 }
 
-/// What an island notes of a name to which such an op subscribes, or ends that.
+/// What an island records about a name that a shared op subscribes or unsubscribes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SharedSubscriptionRow {
-    /// The last of these ops.
+    /// The last such op.
     pub op: OpId,
-    /// Whether it is subscribed after it.
+    /// Whether the name is subscribed after that op.
     pub subscribed: bool,
 }
 
-/// All that an island noted of what is in a part.
+/// The records of shared ops that concern one submission.
 #[derive(Debug, Default)]
 pub struct Shared {
     flags: BTreeMap<MessageGuid, SharedFlagsRow>,
     names: BTreeMap<MailboxGuid, SharedNameRow>,
-    /// Also whether it is subscribed on the island now.
+    /// Each name with its record, and whether it is subscribed on the island now.
     subscriptions: Vec<(MailboxName, SharedSubscriptionRow, bool)>,
 }
 
-/// What there is to note after one more of these ops. `before`: the message's flags.
+/// Updates a message's record for another shared op. `before` holds the message's flags before that op.
 pub(crate) fn noted(
     known: Option<SharedFlagsRow>,
     op: OpId,
@@ -80,7 +82,7 @@ pub(crate) fn noted(
 }
 
 impl Shared {
-    /// Reads it from the island.
+    /// Loads the records that concern `part` from the island.
     ///
     /// # Errors
     /// [`ReadError`].
@@ -111,7 +113,7 @@ impl Shared {
         Ok(shared)
     }
 
-    /// Leaves out what was noted in the same way when the island was merged before: that merge has settled it.
+    /// Drops the records that are unchanged since an earlier merge, which has already dealt with them.
     pub fn since(&mut self, merged: &Self) {
         self.flags.retain(|message, row| merged.flags.get(message) != Some(row));
         self.names.retain(|mailbox, row| merged.names.get(mailbox) != Some(row));
@@ -119,7 +121,8 @@ impl Shared {
         self.subscriptions.retain(|(_, row, _)| !is_settled(row));
     }
 
-    /// Puts into the part what it is to be compared with. `trunk` shows the trunk once it has decided everything that stood in the log.
+    /// Adjusts the base that `part` is compared with, according to which shared ops the trunk applied. `trunk` must be
+    /// recent enough to have decided all of them.
     ///
     /// # Errors
     /// [`ReadError`].
@@ -130,13 +133,14 @@ impl Shared {
             let Some(row) = self.flags.get(&message.guid) else {
                 continue;
             };
-            // Its maker may have had its answer from the island alone. Then nothing was done with the message on the trunk.
+            // The trunk may have forgotten the op because its proposer got the outcome from the island alone. In that
+            // case the message is unchanged on the trunk.
             let is_applied = group.remembers(row.op)?
                 || (has_decided(row.op)? && is_touched(trunk, part.account, &part.mailboxes, message)?);
             let now = if is_applied {
                 row.set.clone()
             } else {
-                // As if the trunk had had the opposite all the time: then the island changed it.
+                // Pretend that the fork point had the opposite of the island's flags, so that they count as changed.
                 let mut opposite = row.touched.clone();
                 opposite.remove(&message.row.flags);
                 opposite
@@ -147,7 +151,7 @@ impl Shared {
             let (Some(row), Some(fork)) = (self.names.get(&mailbox.guid), &mut mailbox.fork) else {
                 continue;
             };
-            // In the same way: one of the two is not the name that it has on the island.
+            // If the trunk did not apply the rename, pick a base that differs from the island's name, so that it wins.
             fork.name = if has_decided(row.op)? || row.before == mailbox.name {
                 row.name.clone()
             } else {
@@ -164,7 +168,7 @@ impl Shared {
     }
 }
 
-/// Whether the trunk may have changed a message since the island left it.
+/// Whether the trunk may have changed a message since the fork point.
 fn is_touched(
     trunk: &dyn KvRead,
     account: AccountId,
@@ -183,7 +187,7 @@ fn is_touched(
     Ok(same.is_none())
 }
 
-/// The flags, those of `mask` as they are in `others`.
+/// Returns `flags` with those in `mask` taken from `others`.
 fn overlaid(flags: &Flags, mask: &Flags, others: &Flags) -> Flags {
     let mut result = flags.clone();
     let mut set = others.clone();

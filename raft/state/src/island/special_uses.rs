@@ -1,4 +1,4 @@
-//! The special uses that an island has written. `apply::special_use` notes and merges them.
+//! The special uses that an island has written. `apply::special_use` records and merges them.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use crate::keys::Space;
 use crate::rows::SpecialUse;
 use crate::store::{self, ReadError};
 
-/// What an island notes of a mailbox whose special use it sets or takes away.
+/// What an island records about a mailbox whose special use it sets or clears.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SpecialUseRow {
     /// The last op that did so.
@@ -21,10 +21,10 @@ pub struct SpecialUseRow {
     pub is_shared: bool,
 }
 
-/// The notes of an account's mailboxes.
+/// These rows for the mailboxes of one account.
 pub type SpecialUses = BTreeMap<MailboxGuid, SpecialUseRow>;
 
-/// The notes of those of `mailboxes` that still exist.
+/// Loads the rows of those `mailboxes` that still exist.
 pub(super) fn written(
     island: &dyn KvRead,
     account: AccountId,

@@ -52,7 +52,8 @@ pub enum MergeStep {
     },
 }
 
-/// Names a staged part. It is refused unless `merged` and `after` are current, because two nodes may submit one island.
+/// Identifies a staged part. It is refused unless `merged` and `after` are current, because two nodes may submit one
+/// island.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StagedPart {
     /// The island.
@@ -71,7 +72,7 @@ pub struct StagedPart {
     pub cursor: Cursor,
 }
 
-/// How far the steps of an account have come: the island's revision in the upper half, and its merged rows in the lower.
+/// The progress of an account's steps: the island's revision in the upper half, and its merged rows in the lower.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cursor(u64);
 
@@ -126,7 +127,7 @@ pub struct Sides<'a> {
 }
 
 impl Sides<'_> {
-    /// An account as a single op merges it.
+    /// The submission that merges an account with a single op.
     ///
     /// # Errors
     /// [`ReadError`].
@@ -154,7 +155,8 @@ impl Sides<'_> {
 
 /// The steps that remain of one account's merge.
 pub struct Plan {
-    /// The account without messages, subscriptions, records and special uses. Its mailboxes ask for no creation, rename or deletion.
+    /// The template of each step: the account without messages, subscriptions, records and special uses. Its mailboxes
+    /// ask for no creation, rename or deletion.
     empty: IslandAccount,
     /// The account without messages.
     outline: IslandAccount,
@@ -164,14 +166,16 @@ pub struct Plan {
     rows_read: u64,
     /// How many of them an earlier attempt has merged.
     rows_to_skip: u64,
+    /// The most messages in one step.
     rows_max: usize,
 }
 
 enum Task {
     /// Lifts MODSEQs, creates and renames mailboxes, and merges special uses and the records that messages refer to.
     Begin,
-    /// Notes which of the trunk's messages and changes precede the merge.
+    /// Plans the scans of the trunk's own messages and changes, as they are before the island's mail arrives.
     Survey,
+    /// Works through a key range of a mailbox, one page for each step.
     Scan(Scan, MailboxGuid, (Vec<u8>, Vec<u8>)),
     /// Deletes mailboxes and raises UIDNEXT.
     Close,
@@ -185,7 +189,9 @@ enum Scan {
     Arrivals,
     /// The island's other changes.
     Changes,
+    /// The trunk's mail since the fork point, which gets new UIDs.
     Renumber,
+    /// The trunk's changes since the fork point, which get new MODSEQs.
     Restamp,
 }
 
@@ -311,6 +317,7 @@ impl Plan {
         Ok(())
     }
 
+    /// Makes the step for the first page of `range`, and schedules the rest of the range as the next task.
     fn scan(
         &mut self,
         sides: &Sides<'_>,
@@ -394,6 +401,7 @@ impl Plan {
                 }
             };
             let place = super::place(sides.island, account, guid)?;
+            // Each message is submitted by one scan: as an arrival if its UID is new, and otherwise as a change.
             let is_due = if place == Place::In(mailbox, uid) {
                 matches!(scan, Scan::Arrivals) || uid < first_new
             } else {
@@ -424,6 +432,7 @@ impl Plan {
         })?;
         part.skip_known_moves(sides.trunk)?;
         part.subscriptions.clear();
+        // Name only the mailboxes that this step needs, because the merge gives each of them a new MODSEQ.
         let is_named = |theirs: &&IslandMailbox| {
             theirs.guid == mailbox
                 || part
@@ -438,6 +447,7 @@ impl Plan {
         self.submit(sides, &part, self.rows_read)
     }
 
+    /// The ops that stage and merge `part`, and move the cursor to `rows`.
     fn submit(&mut self, sides: &Sides<'_>, part: &IslandAccount, rows: u64) -> Result<Vec<MailboxOp>, ReadError> {
         let (mut ops, pieces, hash) = stage(part.island.of_steps(), part)?;
         let cursor = Cursor(part.revision << 32 | rows);
@@ -453,6 +463,7 @@ impl Plan {
         Ok(ops)
     }
 
+    /// The ops that merge subscriptions and records, and mark the revision as merged.
     fn finish(&mut self) -> Result<Vec<MailboxOp>, ReadError> {
         let part = &mut self.outline;
         part.mailboxes.clear();
@@ -468,7 +479,8 @@ impl Plan {
     }
 }
 
-/// Adjusts a part for an earlier merge, whose part `merged` makes, and for ops that both sides applied.
+/// Adjusts the base of a part for an earlier merge, and for ops that both sides applied. `merged` computes the
+/// corresponding part from the island's state at that merge.
 fn adjust_base(
     sides: &Sides<'_>,
     part: &mut IslandAccount,
@@ -500,7 +512,7 @@ fn stage(island: IslandId, part: &IslandAccount) -> Result<(Vec<MailboxOp>, u32,
     Ok((ops, piece, *blake3::hash(&encoded).as_bytes()))
 }
 
-/// A mailbox's numbers at the fork point, with its present name.
+/// A mailbox's numbers at the fork point, with its current name.
 fn at_fork(mailbox: &IslandMailbox) -> ForkMailbox {
     let fork = mailbox.fork.as_ref();
     ForkMailbox {
@@ -510,6 +522,7 @@ fn at_fork(mailbox: &IslandMailbox) -> ForkMailbox {
     }
 }
 
+/// The UID at byte offset `at` of a key.
 pub(super) fn uid_at(key: &[u8], at: usize) -> Result<Uid, ReadError> {
     store::part(key, at).map(u32::from_be_bytes).map(Uid)
 }

@@ -1,4 +1,4 @@
-//! What a group remembers of majorities that were lost for good.
+//! The rows that a group keeps about its recoveries.
 
 use std::collections::BTreeSet;
 
@@ -7,34 +7,34 @@ use serde::{Deserialize, Serialize};
 
 use crate::island::{ForkMailbox, IslandId};
 
-/// How a life of a group began: from one replica, whose majority was lost for good.
+/// How an incarnation started: from one replica, after the quorum was lost for good.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RecoveryRow {
-    /// The life that ended.
+    /// The incarnation that ended.
     pub ended: Incarnation,
-    /// The replica that was left.
+    /// The node whose replica was recovered.
     pub by: NodeId,
-    /// Up to which entry of the ended life the new one has everything that was committed. What others hold beyond it they hand in.
+    /// That replica's applied index. Other replicas submit what they have beyond it.
     pub applied: u64,
-    /// The last entry that the replica had, by term and index: what stood up to there in its log is in the new life, too. Who has
-    /// the same entry has the same ones before it.
+    /// The term and index of that replica's last entry. The new incarnation includes its log up to there, and by log
+    /// matching so does any replica that has this entry.
     pub last: (u64, u64),
-    /// Where the log of the new life begins.
+    /// The index at which the new incarnation's log starts.
     pub begun: u64,
-    /// The island that became the trunk, if the replica had gone on alone.
+    /// The island that became the trunk, if the replica was in survivor mode.
     pub island: Option<IslandId>,
-    /// How often the ended life had counted that replica as lost: where others counted further, they went on without it.
+    /// That replica's loss episode. Another replica with a higher count has served clients without it.
     pub lost_episode: u64,
-    /// When, by the clock of that node.
+    /// The time of the recovery, by that node's clock.
     pub time: UnixMillis,
 }
 
-/// What a mailbox was when a life of its group ended, for those who hand in what they made of it since.
+/// A mailbox at a recovery, as the base for merging the other replicas of the ended incarnation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RecoveredRow {
-    /// As all replicas knew it. `None`: some may not have known it.
+    /// The state that all replicas had in common. `None` if some may not have known the mailbox.
     pub fork: Option<ForkMailbox>,
-    /// The HIGHESTMODSEQ with which it began the next life.
+    /// Its HIGHESTMODSEQ at the start of the new incarnation.
     pub highest_modseq: ModSeq,
 }
 
@@ -71,19 +71,19 @@ impl ForkAccountRow {
     }
 }
 
-/// That a group was recovered, for the administrator.
+/// The directory's record of a group's recovery, for the administrator.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RecoveredGroupRow {
     /// The group.
     pub group: GroupId,
-    /// Its life since then.
+    /// The incarnation that the recovery started.
     pub incarnation: Incarnation,
-    /// The life that ended.
+    /// The incarnation that ended.
     pub ended: Incarnation,
-    /// The node whose replica was left.
+    /// The node whose replica was recovered.
     pub by: NodeId,
-    /// Up to which entry of the ended life everything was there.
+    /// That replica's applied index.
     pub applied: u64,
-    /// When.
+    /// The time of the recovery.
     pub time: UnixMillis,
 }
