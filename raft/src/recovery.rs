@@ -234,6 +234,7 @@ impl Inner {
             .unwrap_or(ended)
             .next(self.config.node)
             .ok_or(ReplicaError::NoIncarnationLeft)?;
+        debug_assert!(incarnation > ended, "I23: a recovery starts a later incarnation");
         let LogEnd { applied, last, tail } = self.log_end(replica).await?;
         // An island with an earlier fork point does not fit on this state. It is merged from its journal afterwards.
         let island = island.filter(|island| island.island.fork == applied);

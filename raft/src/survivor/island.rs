@@ -491,6 +491,10 @@ impl Island {
         };
         let (outcome, effects, count) = done?;
         self.wait_durable(count).await?;
+        debug_assert!(
+            self.journal.watch_durable().borrow().count >= count,
+            "I01: an op is durable before it is acknowledged"
+        );
         self.shipper.wait(count).await;
         Ok((outcome, effects))
     }

@@ -587,6 +587,7 @@ impl Chain {
 
     /// Appends and syncs records, first in the journal and then in its second copy.
     fn write(&mut self, payloads: &[Vec<u8>]) -> Result<(), DiskError> {
+        debug_assert!(self.failed.is_none(), "I30: a failed sync is never retried");
         let (bytes, last) = framed(self.last, payloads);
         self.reserve.with_room(|| self.file.write_at(self.end, &bytes))?;
         self.file.sync_data()?;

@@ -358,6 +358,10 @@ impl JournalReplica {
             // The bytes should have completed a record, so they do not continue the hash chain.
             self.truncate_partial_record()?;
         }
+        debug_assert!(
+            self.writer.end <= self.length,
+            "I02: only durable records count as replicated"
+        );
         Ok(self.length)
     }
 

@@ -108,6 +108,10 @@ impl<'a> Pass<'a> {
 
     /// Runs the last pass, during which the island takes no changes. Returns the number of accounts and the counts.
     pub(super) async fn finish(mut self) -> Result<(usize, MergeCounts), MergeError> {
+        debug_assert!(
+            !self.island.is_open() && self.island.is_durable(),
+            "I18: the last pass merges a final, durable journal"
+        );
         self.run().await?;
         // Accounts that were frozen early are merged at an older revision. Advance them to the last one, or a node with
         // a journal replica would merge them again.

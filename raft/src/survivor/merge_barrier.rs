@@ -110,6 +110,10 @@ impl MergeBarriers {
     fn settle(&self, group: GroupId, raised: u64) {
         let mut barriers = self.locked();
         let barrier = barriers.entry(group).or_default();
+        debug_assert!(
+            raised <= barrier.raised,
+            "U2: a barrier is not cleared before it is raised"
+        );
         barrier.settled = raised;
         barrier.since = None;
     }

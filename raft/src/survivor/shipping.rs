@@ -126,6 +126,10 @@ impl JournalShipper {
                 target.is_in_sync = false;
             }
         }
+        debug_assert!(
+            state.has_enough(count),
+            "I02: the in-sync replicas have each acknowledged record"
+        );
         state.released = state.released.max(count);
     }
 

@@ -218,6 +218,7 @@ fn apply_as(view: &dyn KvRead, kind: MachineKind, side: Side, command: &Command)
             return finish(view, state, Outcome::Refused(refusal), Vec::new(), None);
         }
     };
+    debug_assert!(meta.time <= Some(time), "I36: op time never goes back");
     meta.time = Some(time);
     state.put(keys::meta(), tx::encoded(&meta)?);
 
@@ -229,6 +230,10 @@ fn apply_as(view: &dyn KvRead, kind: MachineKind, side: Side, command: &Command)
         Err(Halt::Refused(refusal)) => (Outcome::Refused(refusal), None),
         Err(Halt::Failed(error)) => return Err(error),
     };
+    debug_assert!(
+        may_decide || changed.is_none() || !matches!(command.op, Op::Directory(_)),
+        "I19: an island accepts no directory change"
+    );
     let (mut effects, mut message_sums) = (Vec::new(), None);
     if let Some((sums, (batch, caused))) = changed {
         state.append(batch);

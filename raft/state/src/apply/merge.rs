@@ -232,6 +232,10 @@ impl Merge<'_> {
         for message in &self.part.messages {
             let ours = place(tx.view(), self.part.account, message.guid)?;
             let placement = resolve_placement(message.fork, ours, message.place);
+            debug_assert!(
+                placement != Placement::Expunged || matches!(message.place, Place::Gone(_)),
+                "I17: a merge removes only what the island expunged"
+            );
             let counts = &mut self.counts;
             match (ours, message.place) {
                 _ if ours == message.fork || message.place == message.fork => {}
@@ -557,6 +561,8 @@ impl Merge<'_> {
                 continue;
             }
             let now = tx.modseq(account, theirs.guid)?;
+            #[cfg(debug_assertions)]
+            self.assert_numbering(tx, theirs)?;
             let since = theirs.fork.as_ref().map_or(ModSeq(0), |fork| fork.highest_modseq);
             let range = (
                 keys::change(theirs.guid, ModSeq(since.0.saturating_add(1)), Uid(0)),
@@ -585,6 +591,25 @@ impl Merge<'_> {
                     vanish(tx, theirs.guid, now, uid, guid)?;
                 }
             }
+        }
+        Ok(())
+    }
+
+    /// Checks a mailbox that the trunk had before the merge, and still has.
+    #[cfg(debug_assertions)]
+    fn assert_numbering(&self, tx: &mut Tx<'_>, theirs: &IslandMailbox) -> Result<(), Halt> {
+        if let Some(before) = self.ours.get(&theirs.guid)
+            && let Some(after) = tx.any_mailbox(theirs.guid)?
+        {
+            debug_assert!(
+                self.scope == Scope::Step || after.uid_next >= theirs.uid_next,
+                "U2: later mail gets UIDs above the island's"
+            );
+            debug_assert_eq!(after.uid_validity, before.uid_validity, "U3: a merge keeps UIDVALIDITY");
+            debug_assert!(
+                after.highest_modseq >= theirs.highest_modseq,
+                "U4: HIGHESTMODSEQ does not fall for the island's clients"
+            );
         }
         Ok(())
     }

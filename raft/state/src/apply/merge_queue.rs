@@ -128,6 +128,13 @@ fn merge_entry(
             recipient.state = theirs.state.clone();
         }
     }
+    debug_assert!(
+        ours.recipients
+            .iter()
+            .zip(&new.recipients)
+            .all(|(before, after)| before.is_waiting() || !after.is_waiting()),
+        "I20: a settled recipient stays settled"
+    );
     if !new.recipients.iter().any(QueuedRecipient::is_waiting) {
         queue::remove(tx, ours)
     } else if new == *ours {

@@ -71,6 +71,12 @@ pub(crate) fn enter(
     let slot = tx.slot;
     let row = tx.mailbox(account, mailbox)?;
     let uid = lanes::next_uid(slot, row.uid_next).ok_or_else(|| Refusal::Limit("UIDs".to_owned()))?;
+    debug_assert!(uid >= row.uid_next, "I07: UIDs ascend in commit order");
+    debug_assert_eq!(
+        lanes::slot_of(uid),
+        slot,
+        "U1: a side assigns only the UIDs of its own lane"
+    );
     enter_at(tx, account, mailbox, message, uid)
 }
 

@@ -75,6 +75,8 @@ pub(crate) fn encoded<T: Serialize + ?Sized>(row: &T) -> Result<Vec<u8>, ApplyEr
 
 /// A mailbox that the command touches.
 struct Edited {
+    /// UIDNEXT and HIGHESTMODSEQ before the command.
+    before: (Uid, ModSeq),
     row: MailboxRow,
     /// Its MODSEQ was raised.
     changed: bool,
@@ -245,6 +247,7 @@ impl<'a> Tx<'a> {
                 Ok(row.map(|row| {
                     &mut free
                         .insert(Edited {
+                            before: (row.uid_next, row.highest_modseq),
                             row,
                             changed: false,
                             announced: false,
@@ -260,6 +263,7 @@ impl<'a> Tx<'a> {
         self.mailboxes.insert(
             row.guid,
             Edited {
+                before: (row.uid_next, row.highest_modseq),
                 row,
                 changed: false,
                 announced: true,
@@ -402,6 +406,12 @@ impl<'a> Tx<'a> {
             self.put_if_new(keys::account(account), &row)?;
         }
         for (guid, edited) in std::mem::take(&mut self.mailboxes) {
+            let (uid_next, highest_modseq) = edited.before;
+            debug_assert!(edited.row.uid_next >= uid_next, "I09: UIDNEXT never falls");
+            debug_assert!(
+                edited.row.highest_modseq >= highest_modseq,
+                "I10: HIGHESTMODSEQ never falls"
+            );
             self.put_if_new(keys::mailbox(guid), &edited.row)?;
             if edited.changed || edited.announced {
                 let (account, highest_modseq) = (edited.row.account, edited.row.highest_modseq);
