@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use core_types::{Batch, GroupId, MailboxName, NodeId};
-use state::island::{IslandId, hand_in};
+use state::island::{IslandId, account_changes};
 use state::overlay::Changed;
 use state::{GroupOp, MailboxOp, MemoryEngine, Outcome};
 
@@ -151,7 +151,7 @@ impl Story {
             fork: 1,
             number: 0,
         };
-        let part = hand_in(
+        let part = account_changes(
             island,
             1,
             &Changed { base, batch: fork },

@@ -26,7 +26,7 @@ use state::change_count::ChangeCount;
 use state::island::{self, IslandId, Part, QueuePart};
 use state::{
     Applied, ApplyError, Command, Effect, MailboxOp, MergeCounts, Op, Outcome, ReadError, apply_on_island,
-    apply_on_island_too,
+    apply_shared_on_island,
 };
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -530,7 +530,7 @@ impl Island {
             }
             Ok(match sharing {
                 Sharing::Sole | Sharing::BeforeMerge => apply_on_island(view, self.header.slot, &command)?,
-                Sharing::Shared => apply_on_island_too(view, self.header.slot, &command)?,
+                Sharing::Shared => apply_shared_on_island(view, self.header.slot, &command)?,
             })
         })?;
         let record = Record::of(fork, |key| state.changes.contains(key), &batch).map_err(ApplyError::from)?;
@@ -635,7 +635,7 @@ impl Island {
         let last = self.locked().revisions.queue;
         self.with_fork_and_current(&mut |base, now| {
             part = merged
-                .over(base, |then| island::hand_in_queue(last, then, now, after))
+                .over(base, |then| island::queue_changes(last, then, now, after))
                 .map(Some);
         })
         .await;

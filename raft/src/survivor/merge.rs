@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use core_types::GroupId;
 use core_types::limits::ISLAND_PIECE_BYTES;
-use state::island::{IslandAccount, Part, merged_queue};
+use state::island::{IslandAccount, Part, merged_queue_revision};
 use state::{Command, MailboxOp, MergeCounts, Op, Outcome};
 use tokio::time::Instant;
 
@@ -116,7 +116,7 @@ impl GroupRouter {
     pub(super) async fn queue_merged_up_to(&self, group: GroupId, island: &Island) -> Result<Option<u64>, MergeError> {
         Ok(self
             .inner
-            .query_trunk(group, |trunk| merged_queue(trunk, &island.id()))
+            .query_trunk(group, |trunk| merged_queue_revision(trunk, &island.id()))
             .await?)
     }
 

@@ -140,7 +140,7 @@ impl<'a> Pass<'a> {
         let id = self.island.id();
         let changes = self.island.changes();
         self.compare(&changes, None, |sides| {
-            let merged = island::merged(sides.trunk, &id, account)?;
+            let merged = island::merged_revision(sides.trunk, &id, account)?;
             let cursor = Cursor::load(sides.trunk, id, account)?;
             let has_steps = state::group::Reader::new(sides.trunk).feature_level()? >= feature_level::MERGE_STEPS;
             Ok(Pending {

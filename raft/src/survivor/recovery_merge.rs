@@ -228,7 +228,7 @@ impl GroupRouter {
                 progress,
                 ended,
             };
-            ended_replica.hand_in(id)
+            ended_replica.changes(id)
         };
         Ok(self.inner.query_trunk(old.group(), read).await?)
     }
@@ -462,7 +462,7 @@ async fn tail_parts(old: &Group, changes: &Batch, id: IslandId, ops: u64) -> Res
         parts = island::accounts(&now).and_then(|accounts| {
             let parts = accounts
                 .into_iter()
-                .map(|account| island::hand_in(id, ops, view, &now, account));
+                .map(|account| island::account_changes(id, ops, view, &now, account));
             parts.collect()
         });
     };

@@ -295,7 +295,7 @@ impl GroupRouter {
     ) -> Result<Option<u64>, MergeError> {
         Ok(self
             .inner
-            .query_trunk(group, |view| island::merged(view, id, account))
+            .query_trunk(group, |view| island::merged_revision(view, id, account))
             .await?)
     }
 

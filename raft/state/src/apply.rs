@@ -115,7 +115,7 @@ pub fn apply(view: &dyn KvRead, kind: MachineKind, command: &Command) -> Result<
 }
 
 /// Applies a command to an island of a mailbox group. Numbers come from the lanes of `slot`, and the state records what
-/// [`crate::island::hand_in`] needs. Ops that need a quorum are refused (I19).
+/// [`crate::island::account_changes`] needs. Ops that need a quorum are refused (I19).
 ///
 /// # Errors
 /// [`ApplyError`].
@@ -129,7 +129,7 @@ pub fn apply_on_island(view: &dyn KvRead, slot: Slot, command: &Command) -> Resu
 ///
 /// # Errors
 /// [`ApplyError`].
-pub fn apply_on_island_too(view: &dyn KvRead, slot: Slot, command: &Command) -> Result<Applied, ApplyError> {
+pub fn apply_shared_on_island(view: &dyn KvRead, slot: Slot, command: &Command) -> Result<Applied, ApplyError> {
     let is_sole = false;
     on_island(view, Side::Island { slot, is_sole }, command)
 }

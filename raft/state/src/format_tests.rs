@@ -179,7 +179,7 @@ fn apply_line(engine: &MemoryEngine, kind: MachineKind, mode: &str, bytes: &[u8]
     let applied = match mode {
         "trunk" => crate::apply(engine, kind, &command),
         "island" => crate::apply_on_island(engine, slot, &command),
-        "shared-island" => crate::apply_on_island_too(engine, slot, &command),
+        "shared-island" => crate::apply_shared_on_island(engine, slot, &command),
         "tail" => crate::apply_tail(engine, kind, slot, &command),
         _ => panic!("unknown mode {mode}"),
     };

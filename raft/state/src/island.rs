@@ -1,8 +1,8 @@
 //! What an island records about its changes, and what it submits for merge when the quorum returns.
 //!
-//! An island's state is the fork point plus the ops of [`crate::apply_on_island`]. [`hand_in`] computes the difference
-//! for one account. It holds results, not ops: any number of ops on one message are one change, and the merge needs
-//! neither the fork point nor the order of events. `docs/design/survivor-mode.md` has the rules.
+//! An island's state is the fork point plus the ops of [`crate::apply_on_island`]. [`account_changes`] computes the
+//! difference for one account. It holds results, not ops: any number of ops on one message are one change, and the
+//! merge needs neither the fork point nor the order of events. `docs/design/survivor-mode.md` has the rules.
 //!
 //! Not here: the merge itself ([`crate::MailboxOp::MergeIsland`]); journals and the detection of quorum loss (crate
 //! `raft`).
@@ -30,7 +30,7 @@ use crate::outcome::Effect;
 use crate::rows::{ChangeRow, DeletedMailboxRow, GuidRow, MailboxRow, MessageRow, RetainedRow, SpecialUse};
 use crate::store::{self, ReadError};
 
-pub use queue::{IslandEntry, QueuePart, hand_in_queue, has_sole};
+pub use queue::{IslandEntry, QueuePart, has_sole, queue_changes};
 pub use records::IslandRecords;
 pub(crate) use records::written as written_records;
 pub(crate) use shared::noted as noted_flags;
@@ -391,7 +391,7 @@ pub fn effect_of(key: &[u8], after: Option<&[u8]>) -> Option<Effect> {
 ///
 /// # Errors
 /// [`ReadError`].
-pub fn merged(trunk: &dyn KvRead, island: &IslandId, account: AccountId) -> Result<Option<u64>, ReadError> {
+pub fn merged_revision(trunk: &dyn KvRead, island: &IslandId, account: AccountId) -> Result<Option<u64>, ReadError> {
     store::load(trunk, &keys::merged(island, account))
 }
 
@@ -399,7 +399,7 @@ pub fn merged(trunk: &dyn KvRead, island: &IslandId, account: AccountId) -> Resu
 ///
 /// # Errors
 /// [`ReadError`].
-pub fn merged_queue(trunk: &dyn KvRead, island: &IslandId) -> Result<Option<u64>, ReadError> {
+pub fn merged_queue_revision(trunk: &dyn KvRead, island: &IslandId) -> Result<Option<u64>, ReadError> {
     store::load(trunk, &keys::merged_queue(island))
 }
 
@@ -441,7 +441,7 @@ pub fn is_changed(island: &dyn KvRead, mailbox: MailboxGuid) -> Result<bool, Rea
 ///
 /// # Errors
 /// [`ReadError`].
-pub fn hand_in(
+pub fn account_changes(
     id: IslandId,
     revision: u64,
     fork: &dyn KvRead,
@@ -460,7 +460,7 @@ pub fn hand_in(
     Ok(part)
 }
 
-/// [`hand_in`] without messages and vanished UIDs.
+/// [`account_changes`] without messages and vanished UIDs.
 fn outline(
     id: IslandId,
     revision: u64,

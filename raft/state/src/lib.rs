@@ -38,7 +38,7 @@ mod store;
 pub mod threads;
 
 pub use apply::{
-    Applied, ApplyError, FEATURE_LEVEL, MachineKind, RecoveryCause, apply, apply_on_island, apply_on_island_too,
+    Applied, ApplyError, FEATURE_LEVEL, MachineKind, RecoveryCause, apply, apply_on_island, apply_shared_on_island,
     apply_tail, recover, recover_from, replay_on_island,
 };
 pub use command::{Command, DirectoryOp, GroupOp, MailboxOp, Op, SiteOp};

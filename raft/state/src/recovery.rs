@@ -56,7 +56,7 @@ impl EndedReplica<'_> {
     ///
     /// # Errors
     /// [`ReadError`].
-    pub fn hand_in(&self, id: IslandId) -> Result<Vec<IslandAccount>, ReadError> {
+    pub fn changes(&self, id: IslandId) -> Result<Vec<IslandAccount>, ReadError> {
         let is_shown = self.was_shown()?;
         let mut deleted: BTreeMap<AccountId, Vec<MailboxRow>> = BTreeMap::new();
         for row in store::list::<DeletedMailboxRow>(self.replica, &Space::DeletedMailbox.range(&[]), usize::MAX)? {
@@ -68,7 +68,7 @@ impl EndedReplica<'_> {
             let notes = self.notes(account, deleted.remove(&account).unwrap_or_default(), is_shown)?;
             let records = self.records(account)?;
             if !notes.is_empty() || self.has_other_subscriptions(account)? || records.is_some() {
-                let part = self.hand_in_account(id, account, &notes)?;
+                let part = self.account_changes(id, account, &notes)?;
                 let origin = self.origin(account)?;
                 parts.push(IslandAccount {
                     records,
@@ -101,7 +101,7 @@ impl EndedReplica<'_> {
         })
     }
 
-    fn hand_in_account(&self, id: IslandId, account: AccountId, notes: &Notes) -> Result<IslandAccount, ReadError> {
+    fn account_changes(&self, id: IslandId, account: AccountId, notes: &Notes) -> Result<IslandAccount, ReadError> {
         let mut noted = Batch::default();
         for (mailbox, (_, note)) in notes {
             put(&mut noted, keys::island_mailbox(account, *mailbox), note)?;
@@ -112,7 +112,7 @@ impl EndedReplica<'_> {
             base: self.replica,
             batch: &noted,
         };
-        let mut part = island::hand_in(id, 1, &fork, &now, account)?;
+        let mut part = island::account_changes(id, 1, &fork, &now, account)?;
         for message in &mut part.messages {
             let row = store::load(self.trunk, &keys::fork_flags(account, message.guid, self.ended))?;
             if let Some(flags) = row.and_then(|row| self.base_flags(row, message)) {

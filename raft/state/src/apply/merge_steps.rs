@@ -104,7 +104,7 @@ fn merge_part(tx: &mut Tx<'_>, staged: &StagedPart) -> Result<Outcome, Halt> {
     // Two nodes may submit the same island. The step counts only with its own pieces, and at the state it was planned
     // for.
     if *blake3::hash(&encoded).as_bytes() != staged.hash
-        || island::merged(tx.view(), &island, account)? != staged.merged
+        || island::merged_revision(tx.view(), &island, account)? != staged.merged
         || Cursor::load(tx.view(), island, account)? != staged.after
     {
         return refuse(Refusal::Invalid("another attempt has continued this merge".to_owned()));

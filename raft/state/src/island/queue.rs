@@ -41,7 +41,7 @@ pub struct QueuePart {
 ///
 /// # Errors
 /// [`ReadError`].
-pub fn hand_in_queue(
+pub fn queue_changes(
     revision: u64,
     fork: &dyn KvRead,
     island: &dyn KvRead,

@@ -132,8 +132,10 @@ impl Sides<'_> {
     /// # Errors
     /// [`ReadError`].
     pub fn whole(&self, (id, revision): (IslandId, u64), account: AccountId) -> Result<IslandAccount, ReadError> {
-        let mut part = super::hand_in(id, revision, self.fork, self.island, account)?;
-        adjust_base(self, &mut part, |then| super::hand_in(id, 0, self.fork, then, account))?;
+        let mut part = super::account_changes(id, revision, self.fork, self.island, account)?;
+        adjust_base(self, &mut part, |then| {
+            super::account_changes(id, 0, self.fork, then, account)
+        })?;
         part.skip_known_moves(self.trunk)?;
         Ok(part)
     }

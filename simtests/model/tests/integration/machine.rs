@@ -149,13 +149,13 @@ impl Island {
     /// What it made of the account; `None`: nothing.
     fn part(&self, revision: u64) -> Option<IslandAccount> {
         let Product { fork, engine, .. } = &self.pair.product;
-        let whole = island::hand_in(self.id, revision, fork.as_ref().unwrap(), engine, ANN).unwrap();
+        let whole = island::account_changes(self.id, revision, fork.as_ref().unwrap(), engine, ANN).unwrap();
         let (before, now) = self.pair.product.journal();
         let accounts = island::accounts(engine).unwrap();
         assert_eq!(accounts, island::accounts(&now).unwrap());
         accounts.first()?;
         // A journal says the same without the rest of the state. It does not say how often the replica had been lost.
-        let copied = island::hand_in(self.id, revision, &before, &now, ANN).unwrap();
+        let copied = island::account_changes(self.id, revision, &before, &now, ANN).unwrap();
         let lost_episode = whole.lost_episode;
         assert_eq!(whole, IslandAccount { lost_episode, ..copied });
         Some(whole)

@@ -2,7 +2,7 @@
 
 use core_types::{Batch, GroupId, NodeId};
 use state::command::FlagChange;
-use state::island::{IslandId, hand_in};
+use state::island::{IslandId, account_changes};
 use state::overlay::Changed;
 use state::{GroupOp, MailboxOp, MemoryEngine, Outcome};
 
@@ -114,7 +114,7 @@ impl World {
     async fn merge(&self, fork: &Batch, rows: &Batch, revision: u64) {
         let (island, account, base) = (ISLAND, self.owner.account().id, &MemoryEngine::default());
         let [fork, now] = [fork, rows].map(|batch| Changed { base, batch });
-        let data = hand_in(island, revision, &fork, &now, account)
+        let data = account_changes(island, revision, &fork, &now, account)
             .unwrap()
             .encode()
             .unwrap();

@@ -71,7 +71,7 @@ fn merge_island(trunk: &mut Group, number: u32, ops: Vec<MailboxOp>) {
     };
     merge(
         trunk,
-        &island::hand_in(id, 9, &fork.engine, &alone.engine, ANN).unwrap(),
+        &island::account_changes(id, 9, &fork.engine, &alone.engine, ANN).unwrap(),
     );
 }
 

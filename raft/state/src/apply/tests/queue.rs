@@ -577,7 +577,7 @@ fn a_submission_from_the_tail_of_the_log_is_queued_only_if_the_trunk_queues_it()
 
         // Its client still waits, and the trunk may have queued it.
         let in_doubt = trunk.command(Op::Mailbox(submit(3)));
-        let applied = apply_on_island_too(&survivor.engine, Slot(3), &in_doubt).unwrap();
+        let applied = apply_shared_on_island(&survivor.engine, Slot(3), &in_doubt).unwrap();
         assert_eq!(applied.outcome, Outcome::RecipientsCounted { wait_millis: None });
     }
     let mut older = Group::with_ann().at_level(feature_level::SUBMIT - 1);

@@ -9,9 +9,9 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::command::QueueAction;
-use crate::island::{IslandId, QueuePart, hand_in_queue, has_sole};
+use crate::island::{IslandId, QueuePart, has_sole, queue_changes};
 use crate::rows::{Destination, QueueEntry, QueuedRecipient, RecipientState, RecoveryRow};
-use crate::{apply_on_island, apply_on_island_too, keys, recover};
+use crate::{apply_on_island, apply_shared_on_island, keys, recover};
 
 const ISLAND: IslandId = IslandId {
     replica: NodeId(3),
@@ -99,7 +99,11 @@ impl Alone {
 
     fn ask_as(&mut self, op: MailboxOp, is_sole: bool) -> Outcome {
         let command = self.now.command(Op::Mailbox(op));
-        let how = if is_sole { apply_on_island } else { apply_on_island_too };
+        let how = if is_sole {
+            apply_on_island
+        } else {
+            apply_shared_on_island
+        };
         let applied = how(&self.now.engine, Slot(3), &command).unwrap();
         self.now.engine.write(&applied.batch).unwrap();
         applied.outcome
@@ -112,7 +116,7 @@ impl Alone {
     fn parts(&self) -> Vec<QueuePart> {
         let (mut parts, mut after) = (Vec::new(), None);
         loop {
-            let part = hand_in_queue(self.now.seq, &self.fork.engine, &self.now.engine, after).unwrap();
+            let part = queue_changes(self.now.seq, &self.fork.engine, &self.now.engine, after).unwrap();
             after = part.last;
             parts.push(part);
             if after.is_none() {

@@ -199,8 +199,8 @@ fn island_after(fork: &Group, steps: &[Step]) -> IslandAccount {
         fork: 50,
         number: 1,
     };
-    let part = island::hand_in(id, 9, &fork.engine, &alone.engine, ANN).unwrap();
-    let restarted = island::hand_in(id, 9, &before, &after, ANN).unwrap();
+    let part = island::account_changes(id, 9, &fork.engine, &alone.engine, ANN).unwrap();
+    let restarted = island::account_changes(id, 9, &before, &after, ANN).unwrap();
     let changes = |part: &IslandAccount| -> Vec<_> {
         let messages = part.messages.iter();
         messages

@@ -8,7 +8,7 @@ use super::*;
 use crate::island::{self, IslandAccount, IslandId};
 use crate::records::MergePolicy::{self, IslandWins, KeepBoth, NeedsQuorum};
 use crate::records::{Expected, RecordChange};
-use crate::{apply_on_island_too, apply_tail};
+use crate::{apply_shared_on_island, apply_tail};
 
 /// A survivor.
 pub(super) struct Island {
@@ -50,7 +50,7 @@ impl Island {
 
     /// Applies an op from the tail of the log.
     fn replay(&mut self, command: &Command) {
-        let outcome = self.keep(apply_on_island_too(&self.now.engine, Slot(self.slot), command).unwrap());
+        let outcome = self.keep(apply_shared_on_island(&self.now.engine, Slot(self.slot), command).unwrap());
         assert!(matches!(outcome, Outcome::RecordsChanged(_)), "{outcome:?}");
     }
 
@@ -72,7 +72,7 @@ impl Island {
     }
 
     pub(super) fn part(&self) -> IslandAccount {
-        let part = island::hand_in(self.id(), self.ops, &self.fork.engine, &self.now.engine, ANN).unwrap();
+        let part = island::account_changes(self.id(), self.ops, &self.fork.engine, &self.now.engine, ANN).unwrap();
         // A journal alone gives the same.
         let (before, mut rows) = (MemoryEngine::default(), Batch::default());
         for (key, _) in self.changes.iter() {
@@ -85,7 +85,7 @@ impl Island {
         after.add(&self.changes);
         assert_eq!(island::accounts(&after).unwrap(), [ANN]);
         assert_eq!(
-            island::hand_in(self.id(), self.ops, &before, &after, ANN).unwrap(),
+            island::account_changes(self.id(), self.ops, &before, &after, ANN).unwrap(),
             part
         );
         part
@@ -300,7 +300,7 @@ fn nodes_that_return_after_a_recovery_bring_their_records_once() {
             replica: &behind.engine,
             ended: core_types::Incarnation(1),
         };
-        let parts = held.hand_in(id).unwrap();
+        let parts = held.changes(id).unwrap();
         merge(&mut new, &parts[0]);
         assert_eq!(new.records(), before);
     }

@@ -113,7 +113,7 @@ fn parts_of(node: u64, has_tail: bool, is_final: bool, trunk: &Group, other: &Gr
         }),
         ended: ENDED,
     };
-    held.hand_in(id).unwrap()
+    held.changes(id).unwrap()
 }
 
 fn seen(group: &Group, mailbox: MailboxGuid) -> BTreeMap<Uid, MessageGuid> {
@@ -180,7 +180,7 @@ fn an_island_becomes_the_trunk_and_its_mail_lies_above_what_anybody_was_told() {
     assert!(there.keys().all(|uid| uid.0 > 1 << 22));
     assert_eq!(seen(&new, ARCHIVE).len(), 1);
     // The same island once more changes nothing: its journal may be found again after a crash.
-    let part = island::hand_in(id, 3, &trunk.engine, &alone.engine, ANN).unwrap();
+    let part = island::account_changes(id, 3, &trunk.engine, &alone.engine, ANN).unwrap();
     merge(&mut new, &part);
     assert_eq!(seen(&new, INBOX), there);
 }

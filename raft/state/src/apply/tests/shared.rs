@@ -6,7 +6,7 @@ use proptest::prelude::*;
 use super::recovery::{copy_of, merge};
 use super::*;
 use crate::island::{self, IslandId, Shared};
-use crate::{apply_on_island, apply_on_island_too};
+use crate::{apply_on_island, apply_shared_on_island};
 
 const ISLAND: IslandId = IslandId {
     replica: NodeId(3),
@@ -54,7 +54,7 @@ pub(super) fn merged(fork: &Group, tail: &[Op], committed: usize, own: &[Op]) ->
     alone.seq = fork.seq;
     for (place, op) in tail.iter().enumerate() {
         let command = alone.command(op.clone());
-        let applied = apply_on_island_too(&alone.engine, Slot(3), &command).unwrap();
+        let applied = apply_shared_on_island(&alone.engine, Slot(3), &command).unwrap();
         alone.engine.write(&applied.batch).unwrap();
         if place < committed {
             trunk.run(&command);
@@ -65,7 +65,7 @@ pub(super) fn merged(fork: &Group, tail: &[Op], committed: usize, own: &[Op]) ->
         let applied = apply_on_island(&alone.engine, Slot(3), &command).unwrap();
         alone.engine.write(&applied.batch).unwrap();
     }
-    let mut part = island::hand_in(ISLAND, 9, &fork.engine, &alone.engine, ANN).unwrap();
+    let mut part = island::account_changes(ISLAND, 9, &fork.engine, &alone.engine, ANN).unwrap();
     let shared = Shared::of(&alone.engine, &part).unwrap();
     shared.settle(&trunk.engine, &mut part).unwrap();
     // Its next ops are other ones than those of the island.
@@ -135,12 +135,12 @@ fn a_flag_that_the_island_alone_set_stays_when_its_maker_goes_on_with_the_trunk(
     let (mut trunk, mut alone) = (copy_of(&fork), copy_of(&fork));
     alone.seq = fork.seq;
     let command = alone.command(store(FlagChange::Add, Flags::SEEN));
-    let applied = apply_on_island_too(&alone.engine, Slot(3), &command).unwrap();
+    let applied = apply_shared_on_island(&alone.engine, Slot(3), &command).unwrap();
     alone.engine.write(&applied.batch).unwrap();
     // It has its answer, and says so with its next op.
     trunk.seq = 100;
     trunk.applied(subscribe("x", true));
-    let mut part = island::hand_in(ISLAND, 9, &fork.engine, &alone.engine, ANN).unwrap();
+    let mut part = island::account_changes(ISLAND, 9, &fork.engine, &alone.engine, ANN).unwrap();
     let shared = Shared::of(&alone.engine, &part).unwrap();
     shared.settle(&trunk.engine, &mut part).unwrap();
     merge(&mut trunk, &part);
@@ -156,7 +156,7 @@ fn what_the_trunk_did_after_a_shared_op_stays() {
     let (mut trunk, alone) = merged(&fork, &tail, 2, &[]);
     trunk.applied(rename("a"));
     trunk.applied(subscribe("x", false));
-    let mut part = island::hand_in(ISLAND, 10, &fork.engine, &alone.engine, ANN).unwrap();
+    let mut part = island::account_changes(ISLAND, 10, &fork.engine, &alone.engine, ANN).unwrap();
     let shared = Shared::of(&alone.engine, &part).unwrap();
     shared.settle(&trunk.engine, &mut part).unwrap();
     merge(&mut trunk, &part);

@@ -6,7 +6,7 @@ use super::records_merge::{Island, command_of};
 use super::recovery::{copy_of, merge};
 use super::shared::merged;
 use super::*;
-use crate::apply_on_island_too;
+use crate::apply_shared_on_island;
 use crate::rows::SpecialUse::{self, Junk, Sent, Trash};
 
 fn set(number: u8, special_use: Option<SpecialUse>) -> MailboxOp {
@@ -148,7 +148,7 @@ fn an_op_that_both_sides_applied_does_not_undo_a_later_one() {
         let mut trunk = with_two_sent_mailboxes();
         let (fork, alone) = (copy_of(&trunk), copy_of(&trunk));
         let shared = command_of(1, &mut trunk, set(6, Some(Sent)));
-        let applied = apply_on_island_too(&alone.engine, Slot(3), &shared).unwrap();
+        let applied = apply_shared_on_island(&alone.engine, Slot(3), &shared).unwrap();
         alone.engine.write(&applied.batch).unwrap();
         if is_applied {
             trunk.run(&shared);
@@ -163,7 +163,7 @@ fn an_op_that_both_sides_applied_does_not_undo_a_later_one() {
         let id = Island::of(&fork, 3).id();
         merge(
             &mut trunk,
-            &crate::island::hand_in(id, 1, &fork.engine, &alone.engine, ANN).unwrap(),
+            &crate::island::account_changes(id, 1, &fork.engine, &alone.engine, ANN).unwrap(),
         );
         let expected = if is_applied {
             [None, Some(Sent), None]

@@ -146,7 +146,7 @@ impl Parted {
             progress: None,
             ended: ENDED,
         };
-        for part in held.hand_in(id).unwrap() {
+        for part in held.changes(id).unwrap() {
             let staged = trunk.stage(seq, &model, part);
             trunk.merge(seq, &staged, what);
             trunk.compare_but_flags(what);
