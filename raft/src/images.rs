@@ -171,7 +171,11 @@ impl Groups {
     ///
     /// # Errors
     /// Why it cannot be opened.
-    pub fn read_fenced<'a>(&'a self, group: GroupId, read: &'a mut ReadFn<'_>) -> BoxFuture<'a, Result<u64, String>> {
+    pub fn read_fenced<'a>(
+        &'a self,
+        group: GroupId,
+        read: &'a mut ReadFn<'_>,
+    ) -> BoxFuture<'a, Result<u64, ReplicaError>> {
         Box::pin(async move {
             let _opening = self.inner.opening.lock().await;
             let stopped = self.load_fenced(group).await?;

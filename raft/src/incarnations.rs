@@ -2,7 +2,7 @@
 //!
 //! Every request names the group's incarnation. A node that learns of a later one joins it with an empty replica, and
 //! closes the old replica before the new one can vote: at once, or after [`staging`] if the state has to cross the WAN.
-//! The ended replica stays on disk until it is merged ([`crate::survivor::GroupRouter::hand_in`]).
+//! The ended replica stays on disk until it is merged ([`crate::survivor::GroupRouter::merge_ended_replica`]).
 //!
 //! Not here: starting an incarnation ([`crate::recovery`]).
 

@@ -88,12 +88,6 @@ pub enum ReplicaError {
     Repair(#[from] RepairError),
 }
 
-impl From<ReplicaError> for String {
-    fn from(error: ReplicaError) -> Self {
-        error.to_string()
-    }
-}
-
 /// Changes made in survivor mode, on top of the applied state.
 pub(crate) struct IslandChanges<'a> {
     pub(crate) island: IslandId,

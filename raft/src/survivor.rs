@@ -60,7 +60,7 @@ pub(crate) use changes::Changes;
 pub use error::MergeError;
 pub use island::IslandError;
 pub(crate) use journal::{oldest as oldest_journal, remove_all as remove_journals};
-pub use journal_replicas::CopiedBlobs;
+pub use journal_replicas::ReplicatedBlobs;
 pub use quorum_loss::Settings;
 pub use recover::{RecoverError, RecoveryPreview};
 pub use salvage::SALVAGED;
@@ -130,7 +130,7 @@ pub struct IslandStatus {
     /// Whether all records are durable on this node.
     pub is_durable: bool,
     /// Whether the island is being merged.
-    pub is_returning: bool,
+    pub is_merging: bool,
     /// Whether clients can read the island, which needs its fork point.
     pub is_shown: bool,
     /// When the island started, in op time.
@@ -191,7 +191,7 @@ impl GroupRouter {
     pub fn island_statuses(&self) -> Vec<IslandStatus> {
         let modes = self.inner.modes.lock();
         let statuses = modes.iter().filter_map(|(group, mode)| {
-            let (island, is_returning) = match &*mode.borrow() {
+            let (island, is_merging) = match &*mode.borrow() {
                 Mode::Quorate | Mode::Proxied(_) => return None,
                 Mode::Survivor(island) => (Arc::clone(island), false),
                 Mode::Merging(island) => (Arc::clone(island), true),
@@ -201,7 +201,7 @@ impl GroupRouter {
                 ops: island.ops(),
                 writes: island.writes().all,
                 is_durable: island.is_durable(),
-                is_returning,
+                is_merging,
                 is_shown: island.can_serve(),
                 begun: island.begun(),
                 merged: island.merge_progress(),
@@ -262,7 +262,7 @@ impl GroupRouter {
 
     /// The groups whose island journal cannot be read, each with the error. They do not enter survivor mode here.
     #[must_use]
-    pub fn unread(&self) -> Vec<(GroupId, String)> {
+    pub fn unreadable_journals(&self) -> Vec<(GroupId, String)> {
         let unread = self.inner.unreadable_journals.lock();
         unread.iter().map(|(group, (_, why))| (*group, why.clone())).collect()
     }
@@ -290,7 +290,7 @@ impl GroupRouter {
     /// Counts the changes merged from here so recently that other nodes may not know yet which blobs to fetch.
     ///
     /// A merge by an earlier process counts as one change, merged when this process started.
-    pub fn just_merged(&self) -> BoxFuture<'_, u64> {
+    pub fn recently_merged_count(&self) -> BoxFuture<'_, u64> {
         Box::pin(async move {
             let recent = {
                 let merges = self.inner.merges.lock();

@@ -11,6 +11,7 @@ use directory::LookupError;
 use mailstore::StoreError;
 use platform::LockError;
 use raft::log::LogError;
+use raft::survivor::MergeError;
 use raft::{GroupError, OpenError};
 use state::Refusal;
 use transport::RequestError;
@@ -45,7 +46,7 @@ pub(crate) enum ClusterError {
     #[error(transparent)]
     Recovery(AdminError),
     #[error(transparent)]
-    Merge(BoxError),
+    Merge(#[from] MergeError),
     #[error("cannot salvage its mail: {0}")]
     Salvage(BoxError),
     #[error("it keeps its old replica until the new state is complete and the link is stable")]

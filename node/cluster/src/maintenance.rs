@@ -327,7 +327,7 @@ async fn collect_garbage(cluster: Arc<Cluster>) {
 /// Whether this node has no ended incarnation, journal replica or island that is still to be merged.
 async fn is_everything_merged(cluster: &Cluster) -> bool {
     cluster.groups.ended().is_empty()
-        && cluster.survivors.copied().await == 0
+        && cluster.survivors.replicated_record_count().await == 0
         && cluster.survivors.unmerged_groups().await == 0
         && cluster.survivors.island_statuses().is_empty()
 }

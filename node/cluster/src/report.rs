@@ -219,10 +219,11 @@ async fn answer(cluster: &Cluster, request: Request) -> Response {
         Request::Alone => {
             let islands = cluster.survivors.island_statuses();
             let island_ops: u64 = islands.iter().map(|island| island.ops).sum();
-            let ops = island_ops.saturating_add(cluster.survivors.just_merged().await);
+            let ops = island_ops.saturating_add(cluster.survivors.recently_merged_count().await);
             // The number of changes in an ended incarnation is unknown, so each counts as one.
             let ended = cluster.groups.ended().len() as u64;
-            let journals = cluster.survivors.copied().await + cluster.survivors.unmerged_groups().await;
+            let journals =
+                cluster.survivors.replicated_record_count().await + cluster.survivors.unmerged_groups().await;
             Response::Alone(ops.saturating_add(ended).saturating_add(journals))
         }
         Request::Leaving => Response::Leaving(cluster.store.spool().is_closed()),

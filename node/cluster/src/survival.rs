@@ -24,16 +24,16 @@ const RESERVE_DIVISOR: u64 = 4;
 pub(crate) async fn run(cluster: Arc<Cluster>) {
     let (sender, settings) = watch::channel(Settings {
         after: None,
-        after_if_behind: cluster.intervals.alone_if_behind,
-        is_stranger: false,
+        after_if_stale: cluster.intervals.alone_if_behind,
+        is_non_member: false,
     });
     let worker = cluster.workers.register("survivor-settings");
     let follow = async {
         for pass in 0_u64.. {
             let run = worker.start();
             let peers = cluster.transport.peers_status();
-            let is_stranger = peers.iter().any(|peer| peer.refuses_as_stranger);
-            sender.send_modify(|settings| settings.is_stranger = is_stranger);
+            let is_non_member = peers.iter().any(|peer| peer.refuses_as_stranger);
+            sender.send_modify(|settings| settings.is_non_member = is_non_member);
             let read = cluster.setting(SURVIVOR_AFTER.name);
             // While the directory cannot be read, the last value stays in force.
             if let Ok(setting) = read.await.inspect_err(|error| run.fail(error)) {

@@ -649,7 +649,7 @@ fn alone_status(lonely: &IslandStatus) -> api::Alone {
     api::Alone {
         since: lonely.begun.map(|time| time.0),
         changes: lonely.writes,
-        merging: lonely.is_returning,
+        merging: lonely.is_merging,
         shown: lonely.is_shown,
         accounts_merged,
         accounts,

@@ -104,7 +104,7 @@ fn of_groups(cluster: &Cluster, groups: &[GroupStatus], checks: &mut Vec<Check>)
             );
         }
     }
-    for (group, reason) in cluster.survivors.unread() {
+    for (group, reason) in cluster.survivors.unreadable_journals() {
         checks.push(HealthCode::JournalUnreadable.check(format!(
             "this node's survivor-mode journal for group {group} cannot be read: {reason}."
         )));
@@ -114,7 +114,7 @@ fn of_groups(cluster: &Cluster, groups: &[GroupStatus], checks: &mut Vec<Check>)
     }
     for lonely in cluster.survivors.island_statuses() {
         let (group, ops) = (lonely.group, lonely.writes);
-        let (message, advice) = if lonely.is_returning {
+        let (message, advice) = if lonely.is_merging {
             let (merged, accounts) = lonely.merged.unwrap_or_default();
             let so_far = match accounts {
                 0 => String::new(),

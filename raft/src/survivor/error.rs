@@ -158,9 +158,3 @@ pub enum MergeError {
     #[error(transparent)]
     Disk(#[from] DiskError),
 }
-
-impl From<MergeError> for String {
-    fn from(error: MergeError) -> Self {
-        error.to_string()
-    }
-}

@@ -62,7 +62,7 @@ pub(crate) struct Position {
 
 /// The new blobs that a run of records in a journal replica refers to.
 #[derive(Clone, Debug)]
-pub struct CopiedBlobs {
+pub struct ReplicatedBlobs {
     /// The blobs.
     pub blobs: Vec<BlobId>,
     path: String,
@@ -191,7 +191,7 @@ impl JournalReplicas {
     }
 
     /// The next batch of unacknowledged blobs from each journal replica.
-    pub(crate) async fn blobs(&self) -> Result<Vec<CopiedBlobs>, DiskError> {
+    pub(crate) async fn blobs(&self) -> Result<Vec<ReplicatedBlobs>, DiskError> {
         let mut found = Vec::new();
         for (_, copy) in self.list(None).await? {
             let copy = copy.lock_owned().await;
@@ -202,7 +202,7 @@ impl JournalReplicas {
     }
 
     /// Records that these blobs are stored here or tracked elsewhere, so that [`Self::blobs`] moves on.
-    pub(crate) async fn acknowledge_blobs(&self, blobs: &CopiedBlobs) -> Result<(), DiskError> {
+    pub(crate) async fn acknowledge_blobs(&self, blobs: &ReplicatedBlobs) -> Result<(), DiskError> {
         let copy = self
             .lock_loaded()
             .await?
@@ -388,11 +388,11 @@ impl JournalReplica {
     }
 
     /// The blobs that the next unacknowledged records add, or `None` if there are no such records. Makes disk calls.
-    fn blobs(&self) -> Result<Option<CopiedBlobs>, DiskError> {
+    fn blobs(&self) -> Result<Option<ReplicatedBlobs>, DiskError> {
         let (records, acknowledged) = self.read(self.acknowledged)?;
         let rows = records.iter().flat_map(|record| &record.rows);
         let new = rows.filter(|row| row.before == Some(None) && row.after.is_some());
-        Ok((acknowledged != self.acknowledged).then(|| CopiedBlobs {
+        Ok((acknowledged != self.acknowledged).then(|| ReplicatedBlobs {
             blobs: new.filter_map(|row| state::island::blob_of(&row.key)).collect(),
             path: self.path.clone(),
             acknowledged,

@@ -70,26 +70,20 @@ impl GroupRouter {
     }
 
     /// The passwords and restrictions that an ended directory replica has and the current one lacks. Needs no quorum.
-    pub fn ended_logins(&self, key: GroupKey) -> BoxFuture<'_, Result<Vec<LoginChange>, String>> {
+    pub fn ended_logins(&self, key: GroupKey) -> BoxFuture<'_, Result<Vec<LoginChange>, MergeError>> {
         Box::pin(async move {
             let node = self.inner.groups.inner.config.node;
             let recoveries = self.recoveries(key.group).await?;
             let is_recovered_here = recoveries
                 .iter()
                 .any(|(_, row)| row.ended == key.incarnation && row.by == node);
-            if is_recovered_here || self.inner.groups.is_merged(key).await.map_err(MergeError::from)? {
+            if is_recovered_here || self.inner.groups.is_merged(key).await? {
                 return Ok(Vec::new());
             }
-            let old = self
-                .inner
-                .groups
-                .inner
-                .open_ended(key)
-                .await
-                .map_err(MergeError::from)?;
+            let old = self.inner.groups.inner.open_ended(key).await?;
             let logins = self.lacking_logins(&old).await;
             crate::incarnations::end(&old).await;
-            Ok(logins?)
+            logins
         })
     }
 

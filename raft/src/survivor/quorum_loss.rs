@@ -48,10 +48,10 @@ pub struct Settings {
     pub after: Option<Duration>,
     /// The wait of a replica that may be stale: it has heard no quorum since this process started, or was still
     /// catching up. If `after` is longer, that applies.
-    pub after_if_behind: Duration,
+    pub after_if_stale: Duration,
     /// A peer reports that this node is not a member. It then stays out of survivor mode, because no node would accept
     /// its changes.
-    pub is_stranger: bool,
+    pub is_non_member: bool,
 }
 
 /// The interval between two polls of a group.
@@ -100,14 +100,14 @@ impl Detector {
     }
 
     /// How long to wait for a quorum: `after`, extended for a flapping link or a stale replica.
-    pub(super) fn quorum_timeout(&mut self, after: Duration, if_behind: Duration) -> Duration {
+    pub(super) fn quorum_timeout(&mut self, after: Duration, if_stale: Duration) -> Duration {
         self.island_starts.retain(|begun| begun.elapsed() < FLAP_WINDOW);
         let further = self.island_starts.len().saturating_sub(ISLANDS_BEFORE_BACKOFF - 1);
         let longer = (0..further).fold(after, |longer, _| longer.saturating_mul(2).min(SURVIVOR_DELAY_MAX));
         let least = if self.behind < POLLS_BEHIND {
             after
         } else {
-            after.max(if_behind)
+            after.max(if_stale)
         };
         longer.max(least)
     }
@@ -324,12 +324,15 @@ impl GroupRouter {
     /// Enters survivor mode once this voter has waited long enough. `is_early`: an early takeover is due.
     async fn begin_if_due(&self, group: &Group, detector: &mut Detector, settings: Settings, is_early: bool) {
         let silence = detector.heard.elapsed();
-        let Some(after) = settings.after.filter(|_| detector.is_resumed && !settings.is_stranger) else {
+        let Some(after) = settings
+            .after
+            .filter(|_| detector.is_resumed && !settings.is_non_member)
+        else {
             return;
         };
         let wait = match self.inner.countdowns.is_skipped(group.group()) {
             true => self.shortest_wait(group.group(), after).await,
-            false => detector.quorum_timeout(after, settings.after_if_behind),
+            false => detector.quorum_timeout(after, settings.after_if_stale),
         };
         let is_due = silence >= wait;
         if !is_due && !is_early {
@@ -645,7 +648,7 @@ fn stop_if_sync_failed(group: &Group, error: &DiskError) {
 /// Whether an island that was being merged has been without a quorum long enough to serve again, and is able to.
 fn may_reopen(group: &Group, island: &Island, detector: &Detector, settings: Settings) -> bool {
     let is_due = settings.after.is_some_and(|after| detector.heard.elapsed() >= after);
-    is_due && !settings.is_stranger && island.can_serve() && island.is_pinned_in(&group.inner.replica.rows)
+    is_due && !settings.is_non_member && island.can_serve() && island.is_pinned_in(&group.inner.replica.rows)
 }
 
 /// Replays the log's tail on a new island, and appends the records. Each op in it was either acknowledged or may still

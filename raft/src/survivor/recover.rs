@@ -70,7 +70,7 @@ impl GroupRouter {
     ///
     /// # Errors
     /// [`RecoverError::Unusable`].
-    pub fn remains(&self, id: GroupId) -> BoxFuture<'_, Result<RecoveryPreview, RecoverError>> {
+    pub fn preview_recovery(&self, id: GroupId) -> BoxFuture<'_, Result<RecoveryPreview, RecoverError>> {
         Box::pin(async move {
             let unusable = |reason: String| RecoverError::Unusable(id, reason);
             let Some(group) = self.inner.groups.group(id) else {
@@ -123,7 +123,7 @@ impl GroupRouter {
         Box::pin(async move {
             let lock = self.inner.group_lock(id);
             let _guard = lock.lock().await;
-            if self.remains(id).await?.has_majority() {
+            if self.preview_recovery(id).await?.has_majority() {
                 return Err(RecoverError::HasMajority(id));
             }
             let groups = &self.inner.groups;

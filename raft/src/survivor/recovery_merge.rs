@@ -41,16 +41,16 @@ impl GroupRouter {
     ///
     /// # Errors
     /// [`MergeError`]. The caller should retry.
-    pub fn hand_in(&self, key: GroupKey) -> BoxFuture<'_, Result<Vec<QueueEntry>, String>> {
+    pub fn merge_ended_replica(&self, key: GroupKey) -> BoxFuture<'_, Result<Vec<QueueEntry>, MergeError>> {
         // Boxed, so that callers in other crates do not compile it again.
         Box::pin(async move {
-            if self.inner.groups.is_merged(key).await.map_err(MergeError::from)? {
+            if self.inner.groups.is_merged(key).await? {
                 return Ok(Vec::new());
             }
             let trunk = self.inner.groups.group(key.group).ok_or(MergeError::NoReplica)?;
             // The comparison needs the trunk's current state.
             let timeout = trunk.inner.config.request_timeout;
-            trunk.read_barrier(timeout).await.map_err(MergeError::from)?;
+            trunk.read_barrier(timeout).await?;
             let recoveries = self.recoveries(key.group).await?;
             let is_ours = |row: &RecoveryRow| row.ended == key.incarnation && row.by == trunk.inner.config.node;
             if recoveries.iter().any(|(_, row)| is_ours(row)) {
@@ -58,13 +58,7 @@ impl GroupRouter {
                 self.merge_journals(key).await?;
                 return Ok(Vec::new());
             }
-            let opened = self
-                .inner
-                .groups
-                .inner
-                .open_ended(key)
-                .await
-                .map_err(MergeError::from)?;
+            let opened = self.inner.groups.inner.open_ended(key).await?;
             let merged = self.merge_replica(&opened, &recoveries).await;
             incarnations::end(&opened).await;
             let left = merged?;

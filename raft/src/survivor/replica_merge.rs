@@ -28,7 +28,7 @@ use transport::Class;
 use super::error::MergeError;
 use super::island::Island;
 use super::journal::{self, Header};
-use super::journal_replicas::{CopiedBlobs, SharedJournalReplica};
+use super::journal_replicas::{ReplicatedBlobs, SharedJournalReplica};
 use super::quorum_loss::POLL_INTERVAL;
 use super::wire::{self, IslandProgress, Request, Response};
 use super::{GroupRouter, Merge, island_context};
@@ -57,7 +57,7 @@ enum MergeDuty {
 
 impl GroupRouter {
     /// Counts the records in this node's journal replicas, which are unmerged as far as it knows.
-    pub fn copied(&self) -> BoxFuture<'_, u64> {
+    pub fn replicated_record_count(&self) -> BoxFuture<'_, u64> {
         Box::pin(async move {
             // An unreadable or empty replica counts as one, so that the node is never taken to hold nothing.
             let Ok(copies) = self.inner.journal_replicas.list(None).await else {
@@ -72,16 +72,16 @@ impl GroupRouter {
     }
 
     /// The next batch of blobs that each journal replica refers to. A batch is repeated until it is passed to
-    /// [`Self::looked_after`].
+    /// [`Self::acknowledge_replicated_blobs`].
     ///
     /// # Errors
     /// A journal replica cannot be read.
-    pub fn copied_blobs(&self) -> BoxFuture<'_, Result<Vec<CopiedBlobs>, core_types::DiskError>> {
+    pub fn replicated_blobs(&self) -> BoxFuture<'_, Result<Vec<ReplicatedBlobs>, core_types::DiskError>> {
         Box::pin(async move { self.inner.journal_replicas.blobs().await })
     }
 
     /// Records that these blobs are stored here or tracked elsewhere.
-    pub async fn looked_after(&self, blobs: &CopiedBlobs) {
+    pub async fn acknowledge_replicated_blobs(&self, blobs: &ReplicatedBlobs) {
         // After an error they are only reported again.
         let _ = self.inner.journal_replicas.acknowledge_blobs(blobs).await;
     }

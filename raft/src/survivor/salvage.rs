@@ -87,25 +87,20 @@ impl GroupRouter {
     ///
     /// # Errors
     /// [`MergeError`]. The caller should retry.
-    pub fn find_unlogged(&self, group: GroupId) -> BoxFuture<'_, Result<(), String>> {
+    pub fn find_unlogged(&self, group: GroupId) -> BoxFuture<'_, Result<(), MergeError>> {
         // Boxed, so that callers in other crates do not compile it again.
         Box::pin(async move {
             let groups = &self.inner.groups;
             let inner = &self.inner.groups.inner;
-            groups
-                .read_barrier(group, inner.config.request_timeout)
-                .await
-                .map_err(MergeError::from)?;
+            groups.read_barrier(group, inner.config.request_timeout).await?;
             for (_, row) in self.recoveries(group).await? {
                 let key = GroupKey {
                     group,
                     incarnation: row.ended,
                 };
                 let _opening = inner.opening.lock().await;
-                if inner.dependencies.log.state(key).is_none()
-                    && inner.has_remains(key).await.map_err(MergeError::from)?
-                {
-                    inner.reset_log(key).await.map_err(MergeError::from)?;
+                if inner.dependencies.log.state(key).is_none() && inner.has_remains(key).await? {
+                    inner.reset_log(key).await?;
                 }
             }
             Ok(())

@@ -40,7 +40,7 @@ impl GroupRouter {
         settings: Settings,
         is_answered: bool,
     ) {
-        let Some(after) = settings.after.filter(|_| !is_answered && !settings.is_stranger) else {
+        let Some(after) = settings.after.filter(|_| !is_answered && !settings.is_non_member) else {
             detector.heard = Instant::now();
             return;
         };
@@ -49,7 +49,7 @@ impl GroupRouter {
         let (followed, wait) = match self.mode(group.group()) {
             Mode::Proxied(survivor) => (Some(survivor), timeout),
             // This process has not followed the survivor, so its journal replica may be stale.
-            _ => (None, timeout.max(settings.after_if_behind)),
+            _ => (None, timeout.max(settings.after_if_stale)),
         };
         if !detector.is_resumed || followed.is_none() && self.usable_journal_replicas(group).await.is_empty() {
             return;

@@ -90,7 +90,7 @@ impl GroupRouter {
         };
         let id = group.group();
         let rpc = &group.inner.network.rpc;
-        let timeout = detector.quorum_timeout(delay(after), settings.after_if_behind);
+        let timeout = detector.quorum_timeout(delay(after), settings.after_if_stale);
         loop {
             if detector.heard.elapsed() >= timeout
                 && self.inner.takeovers.is_waiting(id)

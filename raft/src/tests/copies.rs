@@ -46,7 +46,7 @@ impl Site {
     async fn until_no_copies(&self) {
         let begun = Instant::now();
         for face in self.faces.values() {
-            while face.copied().await > 0 {
+            while face.replicated_record_count().await > 0 {
                 assert!(begun.elapsed() < 5 * ISLAND_HAND_IN_AFTER);
                 tokio::time::sleep(Duration::from_secs(1)).await;
             }
@@ -180,7 +180,7 @@ async fn a_node_with_a_copy_may_crash_at_any_step() {
             let before = applied(&site);
             while applied(&site) < before + step {
                 tokio::time::sleep(Duration::from_micros(500)).await;
-                if site.faces[&4].copied().await == 0 {
+                if site.faces[&4].replicated_record_count().await == 0 {
                     break;
                 }
             }

@@ -64,7 +64,7 @@ async fn merge_unheard(site: &mut Site) {
     }
     site.cluster.net.cut_off(3);
     *site.cluster.net.loses_answer.lock() = None;
-    assert!(site.faces[&3].island_statuses()[0].is_returning);
+    assert!(site.faces[&3].island_statuses()[0].is_merging);
 }
 
 #[tokio::test(start_paused = true)]
@@ -131,10 +131,10 @@ async fn no_island_begins_beside_a_journal_that_cannot_be_read() {
         file.write_at(200, &[0xff; 8]).unwrap();
     }
     site.boot(3).await;
-    site.settings.send_modify(|settings| settings.after_if_behind = AFTER);
+    site.settings.send_modify(|settings| settings.after_if_stale = AFTER);
     tokio::time::sleep(AFTER * 3 / 2).await;
     assert_eq!(site.faces[&3].island_statuses(), []);
-    assert_eq!(site.faces[&3].unread().len(), 1);
+    assert_eq!(site.faces[&3].unreadable_journals().len(), 1);
 }
 
 #[tokio::test(start_paused = true)]

@@ -111,7 +111,10 @@ async fn other_accounts_are_served_by_every_node_while_a_large_one_is_merged() {
     // The learner finds nothing left to merge in its journal replica.
     sleep(AFTER).await;
     assert_eq!(
-        (site.faces[&4].copied().await, site.faces[&4].merge_op_count()),
+        (
+            site.faces[&4].replicated_record_count().await,
+            site.faces[&4].merge_op_count()
+        ),
         (0, 1),
         "only the queue"
     );
@@ -213,7 +216,7 @@ async fn a_client_that_roams_to_a_learner_during_a_long_merge_misses_nothing() {
         site.deliver_again(1, 2).await;
         while program.look(&site, 1).await.is_err() {}
         sleep(AFTER).await;
-        assert!(site.faces[&3].island_statuses()[0].is_returning);
+        assert!(site.faces[&3].island_statuses()[0].is_merging);
         let _ = program.look(&site, 4).await;
         *site.cluster.net.loses_answer.lock() = None;
         program.roam(&site, &[1]).await;

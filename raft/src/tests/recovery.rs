@@ -20,7 +20,7 @@ impl Site {
         let groups = self.cluster.running[&node].clone();
         let ended = groups.ended();
         for key in &ended {
-            let left = self.faces[&node].hand_in(*key).await.unwrap();
+            let left = self.faces[&node].merge_ended_replica(*key).await.unwrap();
             assert!(left.is_empty(), "{left:?}");
             groups.forget(*key).await.unwrap();
         }
@@ -83,7 +83,7 @@ async fn the_last_one_of_three_goes_on_for_good_and_takes_new_ones_in() {
     site.crash(2).await;
     // One part of the mail came while it was alone.
     site.deliver(3, 2).await.unwrap();
-    let remains = site.faces[&3].remains(MAIL).await.unwrap();
+    let remains = site.faces[&3].preview_recovery(MAIL).await.unwrap();
     assert_eq!((remains.voters.len(), &remains.answering[..]), (3, &[NodeId(3)][..]));
     assert!(remains.alone > 0 && remains.last_change.is_some(), "{remains:?}");
     site.recover().await;

@@ -164,7 +164,7 @@ async fn a_rebuilt_index_has_the_fork_point_again() {
         site.crash(node).await;
     }
     site.boot(3).await;
-    assert!(site.faces[&3].island_statuses()[0].is_returning);
+    assert!(site.faces[&3].island_statuses()[0].is_merging);
     sleep(AFTER * 3 / 2).await;
     assert_eq!(site.seen(3).await, shown);
     site.deliver(3, 5).await.unwrap();

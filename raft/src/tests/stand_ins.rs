@@ -39,7 +39,7 @@ async fn who_follows_takes_the_place_of_a_survivor_that_dies() {
         site.until_served(4).await;
         let told = site.seen(4).await;
         assert_eq!(told.len(), 5);
-        let inherited = site.faces[&3].remains(MAIL).await.unwrap().alone;
+        let inherited = site.faces[&3].preview_recovery(MAIL).await.unwrap().alone;
         site.crash(3).await;
         let begun = Instant::now();
         site.until_on_its_own(4).await;
@@ -52,7 +52,7 @@ async fn who_follows_takes_the_place_of_a_survivor_that_dies() {
             site.deliver_again(4, number).await;
         }
         site.flag(4, 2).await;
-        let preview = site.faces[&4].remains(MAIL).await.unwrap();
+        let preview = site.faces[&4].preview_recovery(MAIL).await.unwrap();
         assert_eq!(preview.alone, inherited + 4, "three deliveries and a flag");
         if comes_back {
             // It has its own island still, and goes on with that.
@@ -145,7 +145,7 @@ async fn a_successor_counts_each_change_of_a_predecessor_that_only_queued() {
     site.until_on_its_own(4).await;
     site.deliver_again(4, 6).await;
     assert_eq!(writes(&site, 4), 5);
-    assert_eq!(site.faces[&4].remains(MAIL).await.unwrap().alone, 5);
+    assert_eq!(site.faces[&4].preview_recovery(MAIL).await.unwrap().alone, 5);
     site.crash(4).await;
     site.boot(4).await;
     site.until_on_its_own(4).await;

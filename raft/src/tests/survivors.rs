@@ -53,8 +53,8 @@ impl Site {
             tasks: BTreeMap::new(),
             settings: watch::Sender::new(Settings {
                 after: Some(AFTER),
-                after_if_behind: AFTER_IF_BEHIND,
-                is_stranger: false,
+                after_if_stale: AFTER_IF_BEHIND,
+                is_non_member: false,
             }),
             seq: 0,
         };
@@ -299,12 +299,12 @@ async fn an_administrator_ends_the_waits_of_one_outage() {
 #[tokio::test(start_paused = true)]
 async fn who_is_called_a_stranger_never_goes_on_alone() {
     let mut site = Site::start().await;
-    site.settings.send_modify(|settings| settings.is_stranger = true);
+    site.settings.send_modify(|settings| settings.is_non_member = true);
     site.crash(1).await;
     site.crash(2).await;
     tokio::time::sleep(AFTER_IF_BEHIND * 2).await;
     assert_eq!(site.faces[&3].island_statuses(), []);
-    site.settings.send_modify(|settings| settings.is_stranger = false);
+    site.settings.send_modify(|settings| settings.is_non_member = false);
     site.deliver(3, 1).await.unwrap();
 }
 
@@ -607,15 +607,15 @@ async fn since_when_a_node_is_alone_is_told_also_after_a_restart_and_then_what_w
         .iter()
         .map(|merge| (merge.group, merge.survivor, merge.accounts, merge.counts.brought));
     assert_eq!(told.collect::<Vec<_>>(), [(MAIL, NodeId(3), 1, 1)]);
-    assert_eq!(site.faces[&3].just_merged().await, 1);
+    assert_eq!(site.faces[&3].recently_merged_count().await, 1);
     // After a restart nobody knows how long ago that was.
     tokio::time::sleep(Duration::from_secs(61)).await;
-    assert_eq!(site.faces[&3].just_merged().await, 0);
+    assert_eq!(site.faces[&3].recently_merged_count().await, 0);
     site.crash(3).await;
     site.boot(3).await;
-    assert_eq!(site.faces[&3].just_merged().await, 1);
+    assert_eq!(site.faces[&3].recently_merged_count().await, 1);
     tokio::time::sleep(Duration::from_secs(61)).await;
-    assert_eq!(site.faces[&3].just_merged().await, 0);
+    assert_eq!(site.faces[&3].recently_merged_count().await, 0);
 }
 
 #[tokio::test(start_paused = true)]
@@ -665,12 +665,7 @@ async fn a_survivor_does_not_part_again_from_a_majority_that_has_no_room() {
     tokio::time::sleep(AFTER).await;
     for _ in 0..100 {
         tokio::time::sleep(Duration::from_millis(100)).await;
-        assert!(
-            site.faces[&3]
-                .island_statuses()
-                .iter()
-                .all(|lonely| lonely.is_returning)
-        );
+        assert!(site.faces[&3].island_statuses().iter().all(|lonely| lonely.is_merging));
     }
     assert_eq!(site.seen(3).await.len(), 2, "what it has is shown meanwhile");
     for node in 1..=3 {

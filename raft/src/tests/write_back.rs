@@ -60,7 +60,7 @@ async fn the_index_is_never_behind_the_snapshot() {
 /// Node 3 is killed this long after the others, and restarts alone. It must show what it showed before.
 async fn kill_the_survivor(policy: FlushPolicy, alone_for: Duration) {
     let mut site = Site::start().await;
-    site.settings.send_modify(|settings| settings.after_if_behind = AFTER);
+    site.settings.send_modify(|settings| settings.after_if_stale = AFTER);
     site.crash(3).await;
     let (groups, engine) = boot_on_layer(&mut site.cluster, 3, policy);
     groups.open_group(GROUP, LIFE, MachineKind::Directory).await.unwrap();

@@ -50,7 +50,7 @@ pub(crate) async fn carry_over(cluster: &Cluster, ended: GroupKey) -> bool {
             .add_pending_logins(logins)
             .await
             .map_err(|error| error.to_string()),
-        Err(error) => Err(error),
+        Err(error) => Err(error.to_string()),
     };
     if let Err(error) = carried {
         tracing::warn!(

@@ -25,7 +25,7 @@ pub(super) async fn run(cluster: Arc<Cluster>) {
     loop {
         worker.tick(PAUSE).await;
         let run = worker.start();
-        let found = match cluster.survivors.copied_blobs().await {
+        let found = match cluster.survivors.replicated_blobs().await {
             Ok(found) => found,
             Err(error) => {
                 run.fail(&error);
@@ -42,9 +42,9 @@ pub(super) async fn run(cluster: Arc<Cluster>) {
                     lacking.push_back(*blob);
                 }
             }
-            cluster.survivors.looked_after(&copied).await;
+            cluster.survivors.acknowledge_replicated_blobs(&copied).await;
         }
-        if !lacking.is_empty() && cluster.survivors.copied().await == 0 {
+        if !lacking.is_empty() && cluster.survivors.replicated_record_count().await == 0 {
             // The journals are merged, so the groups' blob repair takes over.
             lacking.clear();
         }

@@ -72,8 +72,7 @@ fn report(cluster: &Cluster, group: GroupId, result: Result<(), ClusterError>) {
 
 /// Merges the changes of an ended incarnation into the current one, spools its outbound mail, and deletes it.
 async fn merge_ended(cluster: &Cluster, key: GroupKey) -> Result<(), ClusterError> {
-    let merged = cluster.survivors.hand_in(key).await;
-    let queue = merged.map_err(|error| ClusterError::Merge(error.into()))?;
+    let queue = cluster.survivors.merge_ended_replica(key).await?;
     if !queue.is_empty() {
         cluster.store.spool_left(key.group, queue).await?;
     }
@@ -112,7 +111,7 @@ pub async fn remains(cluster: &Arc<Cluster>) -> Vec<api::Remains> {
             missing,
             ..api::Remains::default()
         };
-        match cluster.survivors.remains(id).await {
+        match cluster.survivors.preview_recovery(id).await {
             Ok(remains) => with_details(preview, &remains),
             Err(error) => api::Remains {
                 unusable: Some(error.to_string()),

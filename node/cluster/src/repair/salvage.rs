@@ -37,6 +37,7 @@ impl Salvage {
             match cluster.survivors.find_unlogged(group).await {
                 Ok(()) => drop(self.searched.insert((group, incarnation))),
                 Err(error) => {
+                    let error = error.to_string();
                     tracing::debug!(%group, error, "cannot search for ended replicas yet");
                     if group == GroupId::DIRECTORY {
                         return;

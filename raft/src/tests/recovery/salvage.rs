@@ -280,7 +280,7 @@ async fn an_adoption_that_was_interrupted_is_finished() {
     site.bring_back_without_merge(Damage::CorruptLog).await;
     let groups = site.cluster.running[&1].clone();
     let directory = groups.ended().into_iter().find(|key| key.group == GROUP).unwrap();
-    site.faces[&1].hand_in(directory).await.unwrap();
+    site.faces[&1].merge_ended_replica(directory).await.unwrap();
     groups.forget(directory).await.unwrap();
     site.change_directory(1, Op::Directory(add)).await;
     site.hand_in(1).await;
