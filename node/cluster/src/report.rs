@@ -227,9 +227,9 @@ async fn answer(cluster: &Cluster, request: Request) -> Response {
             Response::Alone(ops.saturating_add(ended).saturating_add(journals))
         }
         Request::Leaving => Response::Leaving(cluster.store.spool().is_closed()),
-        Request::Ways => Response::Ways(uplinks::ways(cluster)),
-        Request::Rest { uplink, time } => Response::Rest(uplinks::rest(cluster, &uplink, time)),
-        Request::Resting => Response::Resting(uplinks::resting(cluster)),
+        Request::Ways => Response::Ways(uplinks::connected_paths(cluster)),
+        Request::Rest { uplink, time } => Response::Rest(uplinks::drain(cluster, &uplink, time)),
+        Request::Resting => Response::Resting(uplinks::drained(cluster)),
         Request::Links => Response::Links(uplinks::links(cluster)),
         Request::Waiting => Response::Waiting(uplinks::waiting(cluster).await),
         Request::Voters => Response::Voters(planner::local_voters(cluster)),

@@ -1,6 +1,7 @@
-//! This node's uplinks: opening them, keeping the ways to other sites open, and saying in the directory how this node is reached.
+//! This node's uplinks: opens their sockets, keeps connections to other sites, and publishes its addresses in the
+//! directory.
 //!
-//! Not here: which of them carries what (`transport`); how other nodes are reached (`members`).
+//! Not here: which path carries a request (`transport`), or the addresses of other nodes (`members`).
 
 mod checks;
 mod links;
@@ -8,7 +9,7 @@ mod network;
 mod states;
 
 pub use checks::checks;
-pub(crate) use links::{Link, PathInfo, Waiting, links, waiting, ways};
+pub(crate) use links::{Link, PathInfo, Waiting, connected_paths, links, waiting};
 pub use links::{LinkMetrics, UplinkMetrics, WanMetrics, metrics};
 pub use network::with_failover;
 pub use states::{UplinkState, states};
@@ -29,12 +30,13 @@ use transport::{PathStatus, Rpc, TcpFallback};
 
 use crate::Cluster;
 use crate::environment::Network;
+use crate::error::ClusterError;
 use crate::report;
 use crate::sites::seal_keys;
 use config::Config;
 
-/// The sockets of the uplinks that are not open yet. One that cannot be opened now (a device that is not there, an address that is still
-/// to come) keeps nothing else from working, and is tried again.
+/// Opens the sockets of the uplinks that `are_open` does not name. One that cannot be opened, such as an unplugged
+/// modem, is left out, and the caller tries it again later.
 pub(crate) fn open(config: &Config, network: &dyn Network, are_open: &[String]) -> Vec<transport::Uplink> {
     let open = |uplink: &config::Uplink| {
         let socket = network.uplink_socket(uplink.listen, uplink.device.as_deref());
@@ -81,7 +83,7 @@ pub fn inbound_status(inlet: &state::rows::Inlet) -> api::Inbound {
     }
 }
 
-/// The uplinks of all nodes as the directory has them, and how each node says that its ways are.
+/// The uplinks of all nodes from the directory, with the states and paths that each node reports.
 pub fn of_all(cluster: &Cluster) -> BoxFuture<'_, Result<Vec<api::NodeUplinks>, AdminError>> {
     Box::pin(async move {
         let read = cluster
@@ -109,28 +111,28 @@ pub fn of_all(cluster: &Cluster) -> BoxFuture<'_, Result<Vec<api::NodeUplinks>, 
                 .map(|site| site.name.clone())
         };
         let asked = nodes.iter().map(|row| report::links(cluster, row.node));
-        let rests = nodes.iter().map(|row| report::rests(cluster, row.node));
+        let drained_names = nodes.iter().map(|row| report::rests(cluster, row.node));
         let probed = nodes.iter().map(|row| states(cluster, row.node));
-        let (probed, answers, rests, waiting) = tokio::join!(
+        let (probed, answers, drained_names, waiting) = tokio::join!(
             futures_util::future::join_all(probed),
             futures_util::future::join_all(asked),
-            futures_util::future::join_all(rests),
+            futures_util::future::join_all(drained_names),
             links::waiting_at_sites(cluster, &nodes, &sites)
         );
-        let shown = nodes.iter().zip(answers).zip(rests).zip(probed);
-        let shown = shown.map(|(((row, answer), rests), probed)| {
+        let shown = nodes.iter().zip(answers).zip(drained_names).zip(probed);
+        let shown = shown.map(|(((row, answer), drained_names), probed)| {
             let own = uplinks
                 .iter()
                 .find(|of| of.node == row.node)
                 .map(|of| of.uplinks.as_slice());
             let links = answer.as_deref().ok();
-            let ways: Option<Vec<PathInfo>> = links.map(|links| links.iter().map(|link| link.way.clone()).collect());
+            let paths: Option<Vec<PathInfo>> = links.map(|links| links.iter().map(|link| link.way.clone()).collect());
             let uplink = |uplink: &NodeUplink| {
                 let probed = probed.iter().flatten().find(|probed| probed.name == uplink.name);
                 let probed = probed.cloned().unwrap_or_default();
-                let state = match ways.as_ref().map(|ways| state_of(uplink, ways, has_others)) {
+                let state = match paths.as_ref().map(|paths| state_of(uplink, paths, has_others)) {
                     None => "unknown",
-                    Some(_) if rests.contains(&uplink.name) => "rests",
+                    Some(_) if drained_names.contains(&uplink.name) => "rests",
                     Some(_) if probed.problem.is_some() && !probed.is_site_link => "down",
                     Some(_) if probed.is_up => "works",
                     Some(by_other_sites) => by_other_sites,
@@ -164,7 +166,7 @@ pub fn of_all(cluster: &Cluster) -> BoxFuture<'_, Result<Vec<api::NodeUplinks>, 
     })
 }
 
-/// Asks each node of a site once.
+/// Pings each node of a site once.
 pub fn ping(cluster: &Cluster, site: SiteId) -> BoxFuture<'_, Result<Vec<api::Pong>, AdminError>> {
     Box::pin(async move {
         let nodes = cluster.store.directory().query(|reader| reader.nodes()).await?;
@@ -190,8 +192,8 @@ pub fn ping(cluster: &Cluster, site: SiteId) -> BoxFuture<'_, Result<Vec<api::Po
     })
 }
 
-/// Has an uplink of this node rest for a while, or puts it back; whether there is such an uplink.
-pub(crate) fn rest(cluster: &Cluster, uplink: &str, time: Duration) -> bool {
+/// Takes an uplink of this node out of use for `time`; zero puts it back. Returns whether the uplink exists.
+pub(crate) fn drain(cluster: &Cluster, uplink: &str, time: Duration) -> bool {
     let known = cluster.uplinks.get(uplink).filter(|_| !uplink.is_empty());
     if let Some(known) = known {
         tracing::info!(uplink, ?time, "an administrator changed the drain time of an uplink");
@@ -203,8 +205,8 @@ pub(crate) fn rest(cluster: &Cluster, uplink: &str, time: Duration) -> bool {
     known.is_some()
 }
 
-/// The uplinks of this node that rest.
-pub fn resting(cluster: &Cluster) -> Vec<String> {
+/// The names of this node's drained uplinks.
+pub fn drained(cluster: &Cluster) -> Vec<String> {
     let drained = cluster
         .uplinks
         .all()
@@ -213,20 +215,20 @@ pub fn resting(cluster: &Cluster) -> Vec<String> {
     drained.map(|uplink| uplink.spec.name.clone()).collect()
 }
 
-/// How an uplink is, by the ways that go over it.
-fn state_of(uplink: &NodeUplink, ways: &[PathInfo], has_others: bool) -> &'static str {
-    if ways.iter().any(|way| way.uplink == uplink.name && !way.is_silent) {
+/// An uplink's state as far as its paths to other sites show it, in the words of the admin API.
+fn state_of(uplink: &NodeUplink, paths: &[PathInfo], has_others: bool) -> &'static str {
+    if paths.iter().any(|path| path.uplink == uplink.name && !path.is_silent) {
         "works"
-    } else if has_others && is_needed(uplink.is_metered, ways) {
+    } else if has_others && is_needed(uplink.is_metered, paths) {
         "down"
     } else {
         "idle"
     }
 }
 
-/// Whether an uplink should lead anywhere, by all ways of its node: a metered one is dialled only where nothing else does.
-fn is_needed(is_metered: bool, ways: &[PathInfo]) -> bool {
-    !is_metered || ways.iter().all(|way| way.is_silent)
+/// Whether an uplink should have a path. A metered one is dialled only while none of its node's paths works.
+fn is_needed(is_metered: bool, paths: &[PathInfo]) -> bool {
+    !is_metered || paths.iter().all(|path| path.is_silent)
 }
 
 /// Starts the probes and the upkeep of the paths to other sites.
@@ -236,9 +238,9 @@ pub(crate) fn spawn_all(cluster: &Arc<Cluster>, tasks: &mut JoinSet<()>) {
     let cluster = Arc::clone(cluster);
     tasks.spawn(async move {
         let site_paths = |name: &str| {
-            let mut working = ways(&cluster);
-            working.retain(|way| !way.is_silent && !way.uplink.is_empty() && !way.observed.is_empty());
-            (!working.is_empty()).then(|| working.iter().any(|way| way.uplink == name))
+            let mut working = connected_paths(&cluster);
+            working.retain(|path| !path.is_silent && !path.uplink.is_empty() && !path.observed.is_empty());
+            (!working.is_empty()).then(|| working.iter().any(|path| path.uplink == name))
         };
         cluster.uplinks.probe(&site_paths).await;
     });
@@ -250,10 +252,10 @@ type PathTraffic = BTreeMap<(String, NodeId, String), (u64, u64)>;
 /// Adds what the paths have carried since the last call to their uplinks' counters.
 fn count_traffic(cluster: &Cluster, before: &mut PathTraffic) {
     let mut now = PathTraffic::new();
-    for way in ways(cluster) {
-        let (sent, received) = now.entry((way.uplink, way.node, way.to)).or_default();
-        *sent += way.sent_bytes;
-        *received += way.received_bytes;
+    for path in connected_paths(cluster) {
+        let (sent, received) = now.entry((path.uplink, path.node, path.to)).or_default();
+        *sent += path.sent_bytes;
+        *received += path.received_bytes;
     }
     for (path, (sent, received)) in &now {
         // A new connection counts from zero.
@@ -266,15 +268,15 @@ fn count_traffic(cluster: &Cluster, before: &mut PathTraffic) {
     *before = now;
 }
 
-/// Looks after the ways to other sites for ever.
+/// Maintains the uplinks' sockets, the connections to other sites, and the published addresses. It never returns.
 async fn run(cluster: Arc<Cluster>) {
     let worker = cluster.workers.register("uplinks");
-    let (mut sightings, mut open_at) = (BTreeMap::new(), Instant::now());
+    let (mut observations, mut open_at) = (BTreeMap::new(), Instant::now());
     let (mut worked, mut traffic) = (BTreeMap::new(), PathTraffic::new());
     loop {
         let run = worker.start();
         if close_dead(&cluster, &mut worked) {
-            // At the next look its address is free.
+            // The closed socket's address is free by the next pass.
             open_at = Instant::now() + POLL_INTERVAL / 2;
         }
         count_traffic(&cluster, &mut traffic);
@@ -282,7 +284,7 @@ async fn run(cluster: Arc<Cluster>) {
             open_at = Instant::now();
         }
         if Instant::now() >= open_at {
-            let left_out = [cluster.transport.uplinks(), resting(&cluster)].concat();
+            let left_out = [cluster.transport.uplinks(), drained(&cluster)].concat();
             for uplink in open(&cluster.config, cluster.network.as_ref(), &left_out) {
                 if let Err(error) = cluster.transport.add_uplink(uplink) {
                     run.fail(&error);
@@ -292,38 +294,38 @@ async fn run(cluster: Arc<Cluster>) {
             open_at = Instant::now() + OPEN_AGAIN;
         }
         keep_open(&cluster);
-        if let Err(error) = publish(&cluster, &mut sightings).await {
+        if let Err(error) = publish(&cluster, &mut observations).await {
             run.fail(&error);
-            tracing::debug!(error, "how this node is reached was not written down yet");
+            tracing::debug!(%error, "cannot publish this node's addresses yet");
         }
         if let Err(error) = seal_keys::rotate_if_due(&cluster).await {
             run.fail(&error);
-            tracing::debug!(error = error.to_string(), "what crosses sites has no new key yet");
+            tracing::debug!(error = error.to_string(), "cannot rotate the site encryption key yet");
         }
         run.finish();
         worker.tick(POLL_INTERVAL).await;
     }
 }
 
-/// Closes the sockets of uplinks by which nothing has been reached for long, so that they are opened anew: the device or the address to
-/// which one is bound may have gone and come again. Returns whether there was any.
+/// Closes the sockets of uplinks that have reached nothing for [`DEAD_AFTER`], so that they are opened again. A socket
+/// stays dead if its device or address has disappeared and returned. Returns whether any was closed.
 fn close_dead(cluster: &Cluster, worked: &mut BTreeMap<String, Instant>) -> bool {
     if cluster.members.gateway_nodes().is_empty() {
-        // Nobody is there yet who could be reached, and the first node of another site may come at any time.
+        // With a single site, silence proves nothing, and a new site's first node may connect at any time.
         worked.clear();
         return false;
     }
-    let (ways, now, mut closed) = (ways(cluster), Instant::now(), false);
+    let (paths, now, mut closed) = (connected_paths(cluster), Instant::now(), false);
     for uplink in &cluster.config.uplinks {
         let since = worked.entry(uplink.name.clone()).or_insert(now);
-        let is_used = ways.iter().any(|way| way.uplink == uplink.name && !way.is_silent);
+        let is_used = paths.iter().any(|path| path.uplink == uplink.name && !path.is_silent);
         let is_up = cluster
             .uplinks
             .get(&uplink.name)
             .is_some_and(|line| line.state() == uplink::State::Up);
         // Behind NAT, the one path through an edge may be at another node.
         let is_used = is_used || (is_up && !cluster.uplinks.edges().is_empty());
-        if is_used || !is_needed(uplink.metered, &ways) || resting(cluster).contains(&uplink.name) {
+        if is_used || !is_needed(uplink.metered, &paths) || drained(cluster).contains(&uplink.name) {
             *since = now;
         } else if now.duration_since(*since) >= DEAD_AFTER {
             cluster.transport.remove_uplink(&uplink.name);
@@ -333,45 +335,45 @@ fn close_dead(cluster: &Cluster, worked: &mut BTreeMap<String, Instant>) -> bool
     closed
 }
 
-/// Keeps connections to two nodes of each other site, so that nothing has to wait for one. A node without uplinks leaves that to
-/// those of its site that have some, where there are any.
+/// Keeps connections to two nodes of each other site, so that no request waits for a handshake.
 fn keep_open(cluster: &Cluster) {
     if !keeps_open(cluster) {
         return;
     }
-    for doors in cluster.members.gateway_nodes() {
-        for node in doors.into_iter().take(GATEWAYS) {
-            // To ask is to want it.
+    for gateways in cluster.members.gateway_nodes() {
+        for node in gateways.into_iter().take(GATEWAYS) {
+            // The transport dials a node whenever it is asked about it.
             let _ = cluster.transport.is_reachable(node);
         }
     }
 }
 
+/// A node without uplinks leaves the connections to its site's gateways, if there are any.
 fn keeps_open(cluster: &Cluster) -> bool {
     !cluster.config.uplinks.is_empty() || !cluster.members.has_gateway()
 }
 
-/// Brings the directory to what is so.
-async fn publish(cluster: &Cluster, sightings: &mut BTreeMap<String, ObservedAddress>) -> Result<(), String> {
+/// Writes this node's cluster address and uplinks to the directory, if they have changed.
+async fn publish(cluster: &Cluster, observations: &mut BTreeMap<String, ObservedAddress>) -> Result<(), ClusterError> {
     let (this, directory) = (cluster.identity.node(), cluster.store.directory());
     let read = directory
         .query(|reader| Ok((reader.node(this)?, reader.uplinks()?)))
         .await;
-    let (row, known) = read.map_err(|error| error.to_string())?;
-    // One that has just joined does not have the directory yet.
+    let (row, known) = read?;
+    // A node that has just joined does not have the directory yet.
     let Some(row) = row else { return Ok(()) };
     let known = known.into_iter().find(|row| row.node == this);
     let known = known.map(|row| row.uplinks).unwrap_or_default();
     if !cluster.config.uplinks.is_empty() {
         let peers = cluster.transport.peers_status();
-        learn(sightings, peers.iter().flat_map(|peer| &peer.paths));
+        learn(observations, peers.iter().flat_map(|peer| &peer.paths));
     }
-    let uplinks = uplinks_of(&cluster.config, sightings, &known);
+    let uplinks = uplinks_of(&cluster.config, observations, &known);
     let mut ops = Vec::new();
     if let Some(address) = cluster
         .config
         .advertised()
-        .filter(|address| *address != row.address && is_somewhere(address))
+        .filter(|address| *address != row.address && is_dialable(address))
     {
         tracing::info!(address, before = row.address, "this node's advertised address changed");
         ops.push(DirectoryOp::SetNodeAddress { node: this, address });
@@ -381,26 +383,30 @@ async fn publish(cluster: &Cluster, sightings: &mut BTreeMap<String, ObservedAdd
         ops.push(DirectoryOp::SetUplinks { node: this, uplinks });
     }
     for op in ops {
-        let outcome = directory.propose(op).await.map_err(|error| error.to_string())?;
+        let outcome = directory.propose(op).await?;
         if let Outcome::Refused(refusal) = outcome {
             tracing::warn!(%refusal, "the directory refuses the addresses in this node's configuration");
-            return Err(refusal.to_string());
+            return Err(refusal.into());
         }
     }
     Ok(())
 }
 
-/// The uplinks as the directory is to know them; `known` is what it says.
-fn uplinks_of(config: &Config, sightings: &BTreeMap<String, ObservedAddress>, known: &[NodeUplink]) -> Vec<NodeUplink> {
+/// The uplinks as the directory should have them. `known` is what it has now.
+fn uplinks_of(
+    config: &Config,
+    observations: &BTreeMap<String, ObservedAddress>,
+    known: &[NodeUplink],
+) -> Vec<NodeUplink> {
     let uplink = |uplink: &config::Uplink| {
         let advertised = uplink.advertised.as_deref();
         let address = match advertised.and_then(|address| address.strip_prefix(':')) {
             None => advertised.map(str::to_owned),
             Some(port) => {
-                let seen = sightings
+                let seen = observations
                     .get(&uplink.name)
-                    .map(|sighting| address_with(sighting.address, port));
-                // After a start nobody has seen it yet: it is likely to be where it was.
+                    .map(|observation| address_with(observation.address, port));
+                // After a restart no peer has reported the address yet, and it has probably not changed.
                 let before = known.iter().find(|known| known.name == uplink.name);
                 seen.or_else(|| before.and_then(|before| before.address.clone()))
             }
@@ -421,8 +427,8 @@ fn address_with(address: IpAddr, port: &str) -> String {
     }
 }
 
-/// Whether an address leads anywhere: a socket may listen on all of them.
-fn is_somewhere(address: &str) -> bool {
+/// Whether a peer could dial an address. It cannot dial a wildcard or port 0.
+fn is_dialable(address: &str) -> bool {
     address
         .parse::<SocketAddr>()
         .map_or(true, |address| !address.ip().is_unspecified() && address.port() != 0)
@@ -432,12 +438,12 @@ fn is_somewhere(address: &str) -> bool {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct ObservedAddress {
     address: IpAddr,
-    /// Another address, of which the last look was the first to tell.
+    /// A different address that only the last pass has seen.
     next: Option<IpAddr>,
 }
 
-/// Takes over what other sites see. What is said differently than before counts when it is said twice.
-fn learn<'a>(sightings: &mut BTreeMap<String, ObservedAddress>, paths: impl Iterator<Item = &'a PathStatus>) {
+/// Records the addresses that other sites see. A new address replaces the known one after two passes in a row.
+fn learn<'a>(observations: &mut BTreeMap<String, ObservedAddress>, paths: impl Iterator<Item = &'a PathStatus>) {
     let mut votes: BTreeMap<&str, BTreeMap<IpAddr, usize>> = BTreeMap::new();
     for path in paths.filter(|path| !path.is_silent) {
         if let Ok(observed) = path.observed.parse::<SocketAddr>() {
@@ -446,35 +452,35 @@ fn learn<'a>(sightings: &mut BTreeMap<String, ObservedAddress>, paths: impl Iter
         }
     }
     for (uplink, votes) in votes {
-        let known = sightings.get(uplink).map(|sighting| sighting.address);
+        let known = observations.get(uplink).map(|observation| observation.address);
         let most = votes
             .iter()
             .max_by_key(|(_, count)| **count)
             .map(|(address, _)| *address);
-        // As long as anybody sees the one that is known, nothing changed: an uplink may have one of each family.
+        // The known address stays while any peer sees it, because an uplink may have one of each family.
         let Some(address) = known.filter(|known| votes.contains_key(known)).or(most) else {
             continue;
         };
-        let sighting = sightings
+        let observation = observations
             .entry(uplink.to_owned())
             .or_insert(ObservedAddress { address, next: None });
-        if sighting.address == address {
-            sighting.next = None;
-        } else if sighting.next == Some(address) {
-            *sighting = ObservedAddress { address, next: None };
+        if observation.address == address {
+            observation.next = None;
+        } else if observation.next == Some(address) {
+            *observation = ObservedAddress { address, next: None };
         } else {
-            sighting.next = Some(address);
+            observation.next = Some(address);
         }
     }
 }
 
-/// How long nothing may be reached by an uplink before its socket is opened anew.
+/// How long an uplink may reach nothing before its socket is opened again.
 const DEAD_AFTER: Duration = Duration::from_secs(180);
 /// Between two attempts to open an uplink.
 const OPEN_AGAIN: Duration = Duration::from_secs(30);
-/// Between two looks at how this node is reached; well within the time for which a connection is kept up.
+/// Between two passes. It is well below the time after which the transport closes an unused connection.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
-/// Nodes of each other site to which a connection is kept: two, so that one may die.
+/// Nodes of each other site to which a connection is kept. Two, so that one may fail.
 const GATEWAYS: usize = 2;
 
 #[cfg(test)]
@@ -505,17 +511,17 @@ mod tests {
     fn an_address_that_changed_counts_when_it_is_seen_twice() {
         let config = "data_dir = \"/x\"\n[listen]\n[[uplink]]\nname = \"dsl\"\nlisten = \"192.0.2.1:7433\"\nadvertised = \":7500\"\n";
         let config = Config::parse(config, std::path::Path::new("c"), std::iter::empty()).unwrap();
-        let mut sightings = BTreeMap::new();
-        let published = |sightings: &BTreeMap<String, ObservedAddress>, known: &[NodeUplink]| {
-            uplinks_of(&config, sightings, known).remove(0).address
+        let mut observations = BTreeMap::new();
+        let published = |observations: &BTreeMap<String, ObservedAddress>, known: &[NodeUplink]| {
+            uplinks_of(&config, observations, known).remove(0).address
         };
-        assert_eq!(published(&sightings, &[]), None);
+        assert_eq!(published(&observations, &[]), None);
         learn(
-            &mut sightings,
+            &mut observations,
             [path("dsl", "198.51.100.1:4242"), path("other", "9.9.9.9:1")].iter(),
         );
-        assert_eq!(published(&sightings, &[]).as_deref(), Some("198.51.100.1:7500"));
-        let known = uplinks_of(&config, &sightings, &[]);
+        assert_eq!(published(&observations, &[]).as_deref(), Some("198.51.100.1:7500"));
+        let known = uplinks_of(&config, &observations, &[]);
         assert_eq!(
             published(&BTreeMap::new(), &known).as_deref(),
             Some("198.51.100.1:7500")
@@ -526,22 +532,22 @@ mod tests {
             path("dsl", "198.51.100.1:4242"),
         ];
         for _ in 0..3 {
-            learn(&mut sightings, moved.iter());
+            learn(&mut observations, moved.iter());
         }
         assert_eq!(
-            published(&sightings, &known).as_deref(),
+            published(&observations, &known).as_deref(),
             Some("198.51.100.1:7500"),
             "it is still there"
         );
         let moved = &moved[..2];
-        learn(&mut sightings, moved.iter());
-        assert_eq!(published(&sightings, &known).as_deref(), Some("198.51.100.1:7500"));
-        learn(&mut sightings, moved.iter());
-        assert_eq!(published(&sightings, &known).as_deref(), Some("[2001:db8::7]:7500"));
+        learn(&mut observations, moved.iter());
+        assert_eq!(published(&observations, &known).as_deref(), Some("198.51.100.1:7500"));
+        learn(&mut observations, moved.iter());
+        assert_eq!(published(&observations, &known).as_deref(), Some("[2001:db8::7]:7500"));
     }
 
     #[test]
-    fn an_address_that_leads_nowhere_is_not_told() {
+    fn an_address_that_cannot_be_dialled_is_not_published() {
         for (address, leads) in [
             ("0.0.0.0:7433", false),
             ("[::]:7433", false),
@@ -549,7 +555,7 @@ mod tests {
             ("10.0.0.1:1", true),
             ("host:1", true),
         ] {
-            assert_eq!(is_somewhere(address), leads, "{address}");
+            assert_eq!(is_dialable(address), leads, "{address}");
         }
     }
 }

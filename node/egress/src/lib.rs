@@ -210,7 +210,7 @@ async fn published(egress: &Egress) -> Result<BTreeMap<NodeId, Vec<Exit>>, Looku
 
 /// The connections of an exit of this node while it is in use; without a name, those of any of its uplinks.
 fn outbound_by(egress: &Egress, uplink: &str) -> Option<Arc<dyn Outbound>> {
-    if egress.cluster.shutdown.is_stopped() || uplinks::resting(&egress.cluster).iter().any(|name| name == uplink) {
+    if egress.cluster.shutdown.is_stopped() || uplinks::drained(&egress.cluster).iter().any(|name| name == uplink) {
         None
     } else if ["", ANY_UPLINK, ANY_UNMETERED].contains(&uplink) {
         let scope = Scope {

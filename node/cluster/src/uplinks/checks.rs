@@ -1,4 +1,4 @@
-//! The coded checks of uplinks. They are those of the whole site: an administrator asks any node, and few of them have uplinks.
+//! The health checks of uplinks. They cover the whole site, because an administrator may ask a node that has none.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -10,27 +10,32 @@ use state::rows::NodeUplink;
 use transport::{PathStatus, Peers, Rpc};
 
 use super::states::{self, UplinkState};
-use super::{PathInfo, keeps_open, resting, state_of, uplinks_of, ways};
+use super::{PathInfo, connected_paths, drained, keeps_open, state_of, uplinks_of};
 use crate::Cluster;
 use crate::report;
 
-/// A node's uplinks, and what it says of them.
+/// A node's uplinks, with the paths and states that it reports.
 struct Gateway {
     node: NodeId,
-    /// Without those that rest.
+    /// Without the drained ones.
     uplinks: Vec<NodeUplink>,
-    ways: Vec<PathInfo>,
+    paths: Vec<PathInfo>,
     probed: Vec<UplinkState>,
 }
 
-/// What is wrong with this site's uplinks.
+/// The failed health checks of this site's uplinks.
 pub fn checks(cluster: &Cluster) -> BoxFuture<'_, Vec<Check>> {
     Box::pin(async move {
         let has_others = !cluster.members.gateway_nodes().is_empty();
         let own = uplinks_of(&cluster.config, &BTreeMap::new(), &[]);
         let mut gateways = vec![Gateway {
             probed: states::own(cluster),
-            ..Gateway::new(cluster.identity.node(), own, &resting(cluster), ways(cluster))
+            ..Gateway::new(
+                cluster.identity.node(),
+                own,
+                &drained(cluster),
+                connected_paths(cluster),
+            )
         }];
         gateways.extend(neighbours(cluster).await);
         let peers = cluster.transport.peers_status();
@@ -38,9 +43,9 @@ pub fn checks(cluster: &Cluster) -> BoxFuture<'_, Vec<Check>> {
         let is_reached = far.any(|peer| peer.connected || peer.via_relay.is_some())
             || gateways
                 .iter()
-                .flat_map(|gateway| &gateway.ways)
-                .any(|way| !way.is_silent);
-        // A node that leaves the other sites to others of its own may have had nothing to do with them.
+                .flat_map(|gateway| &gateway.paths)
+                .any(|path| !path.is_silent);
+        // A node that relies on gateways may never have dialled another site, so it cannot judge alone.
         let is_known = keeps_open(cluster) || gateways.len() > 1;
         let has_other_entrance = is_reached || cluster.uplinks.edges().iter().any(|edge| edge.is_connected);
         let mut checks = of_probes(&gateways, cluster.uplinks.is_offline(), has_other_entrance);
@@ -83,12 +88,12 @@ pub fn checks(cluster: &Cluster) -> BoxFuture<'_, Vec<Check>> {
 }
 
 impl Gateway {
-    fn new(node: NodeId, mut uplinks: Vec<NodeUplink>, resting: &[String], ways: Vec<PathInfo>) -> Self {
-        uplinks.retain(|uplink| !resting.contains(&uplink.name));
+    fn new(node: NodeId, mut uplinks: Vec<NodeUplink>, drained: &[String], paths: Vec<PathInfo>) -> Self {
+        uplinks.retain(|uplink| !drained.contains(&uplink.name));
         Self {
             node,
             uplinks,
-            ways,
+            paths,
             probed: Vec::new(),
         }
     }
@@ -104,15 +109,15 @@ async fn neighbours(cluster: &Cluster) -> Vec<Gateway> {
     let asked = rows
         .filter(|row| !row.uplinks.is_empty() && is_neighbour(row.node))
         .map(|row| async move {
-            let (probed, links, resting) = tokio::join!(
+            let (probed, links, drained) = tokio::join!(
                 states::states(cluster, row.node),
                 report::links(cluster, row.node),
                 report::rests(cluster, row.node)
             );
-            let ways = links.ok()?.into_iter().map(|link| link.way).collect();
+            let paths = links.ok()?.into_iter().map(|link| link.way).collect();
             Some(Gateway {
                 probed: probed.unwrap_or_default(),
-                ..Gateway::new(row.node, row.uplinks, &resting, ways)
+                ..Gateway::new(row.node, row.uplinks, &drained, paths)
             })
         });
     join_all(asked).await.into_iter().flatten().collect()
@@ -166,16 +171,16 @@ fn of_gateways(gateways: &[Gateway]) -> Vec<Check> {
     for Gateway {
         node,
         uplinks,
-        ways,
+        paths,
         probed,
     } in gateways
     {
         // A path through an edge shows no public address, and serves all uplinks.
         let is_relayed = gateways
             .iter()
-            .flat_map(|gateway| &gateway.ways)
-            .any(|way| !way.is_silent && way.observed.is_empty());
-        for NodeUplink { name, .. } in uplinks.iter().filter(|uplink| state_of(uplink, ways, true) == "down") {
+            .flat_map(|gateway| &gateway.paths)
+            .any(|path| !path.is_silent && path.observed.is_empty());
+        for NodeUplink { name, .. } in uplinks.iter().filter(|uplink| state_of(uplink, paths, true) == "down") {
             if !probed
                 .iter()
                 .any(|state| state.name == *name && (state.problem.is_some() || is_relayed))
@@ -187,7 +192,7 @@ fn of_gateways(gateways: &[Gateway]) -> Vec<Check> {
             }
         }
     }
-    for (one, other) in not_separated(gateways.iter().flat_map(|gateway| &gateway.ways)) {
+    for (one, other) in not_separated(gateways.iter().flat_map(|gateway| &gateway.paths)) {
         checks.push(HealthCode::UplinkNotSeparated.check(format!(
             "uplinks {one} and {other} have the same public address: one failure may take down both."
         )));
@@ -195,7 +200,7 @@ fn of_gateways(gateways: &[Gateway]) -> Vec<Check> {
     checks
 }
 
-/// Uplinks of this node whose ways work now, and have all failed again and again lately.
+/// This node's uplinks whose paths work now, but have all failed repeatedly of late.
 fn flapping<'a>(paths: impl Iterator<Item = &'a PathStatus>) -> Vec<String> {
     let mut steady: BTreeMap<&str, bool> = BTreeMap::new();
     for path in paths {
@@ -209,11 +214,11 @@ fn flapping<'a>(paths: impl Iterator<Item = &'a PathStatus>) -> Vec<String> {
 }
 
 /// Pairs of uplinks that other sites see at one address.
-fn not_separated<'a>(ways: impl Iterator<Item = &'a PathInfo>) -> Vec<(String, String)> {
+fn not_separated<'a>(paths: impl Iterator<Item = &'a PathInfo>) -> Vec<(String, String)> {
     let mut seen: BTreeMap<IpAddr, String> = BTreeMap::new();
     let mut pairs = Vec::new();
-    for way in ways.filter(|way| !way.is_silent && !way.uplink.is_empty()) {
-        let Some(address) = way
+    for path in paths.filter(|path| !path.is_silent && !path.uplink.is_empty()) {
+        let Some(address) = path
             .observed
             .parse::<SocketAddr>()
             .ok()
@@ -221,12 +226,12 @@ fn not_separated<'a>(ways: impl Iterator<Item = &'a PathInfo>) -> Vec<(String, S
         else {
             continue;
         };
-        // On one machine all are.
+        // In a trial on one machine, all uplinks have the same address.
         if address.is_loopback() {
             continue;
         }
-        let first = seen.entry(address).or_insert_with(|| way.uplink.clone());
-        let pair = (first.clone(), way.uplink.clone());
+        let first = seen.entry(address).or_insert_with(|| path.uplink.clone());
+        let pair = (first.clone(), path.uplink.clone());
         if pair.0 != pair.1 && !pairs.contains(&pair) {
             pairs.push(pair);
         }
@@ -234,7 +239,7 @@ fn not_separated<'a>(ways: impl Iterator<Item = &'a PathInfo>) -> Vec<(String, S
     pairs
 }
 
-/// So many failures in a row, each soon after the last one, are no accident.
+/// Failures of a path in quick succession from which it counts as flapping.
 const FLAPPING: u32 = 3;
 
 #[cfg(test)]
@@ -251,8 +256,8 @@ mod tests {
             is_metered: *name == "mobile",
         };
         let working = uplinks.iter().filter(|(_, seen)| !seen.is_empty());
-        let ways = working.map(|(name, seen)| link(NodeId(9), path(name, seen)).way);
-        Gateway::new(NodeId(node), uplinks.iter().map(uplink).collect(), &[], ways.collect())
+        let paths = working.map(|(name, seen)| link(NodeId(9), path(name, seen)).way);
+        Gateway::new(NodeId(node), uplinks.iter().map(uplink).collect(), &[], paths.collect())
     }
 
     fn told(gateways: &[Gateway]) -> Vec<String> {
@@ -311,7 +316,7 @@ mod tests {
         assert_eq!(told(&[failing("dsl", 3, false), failing("fibre", 2, false)]), ["dsl"]);
         // The other end of one of them is what flaps.
         assert!(told(&[failing("dsl", 9, false), failing("dsl", 0, false)]).is_empty());
-        assert!(told(&[failing("dsl", 9, true)]).is_empty(), "that is told already");
+        assert!(told(&[failing("dsl", 9, true)]).is_empty(), "it is reported as down");
         assert!(told(&[failing("", 9, false)]).is_empty(), "no uplink is named");
     }
 }

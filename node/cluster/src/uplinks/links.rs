@@ -1,4 +1,4 @@
-//! What a node tells of its paths to other sites and of the mail that waits for them: to other nodes, to administrators, and as metrics.
+//! Reports of this node's paths to other sites and of the mail queued for them: for peers, the admin API and metrics.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use transport::{Condition, PathStatus};
 use crate::Cluster;
 use crate::report;
 
-/// A connection to a node of another site, as nodes tell each other.
+/// A connection to a node of another site, as nodes report it to each other.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct PathInfo {
     pub(super) node: NodeId,
@@ -33,7 +33,7 @@ pub(crate) struct PathInfo {
 
 const TCP_PREFIX: &str = "tcp://";
 
-/// A path with or without a connection: a [`PathInfo`], and what older programs do not tell.
+/// A path with or without a connection: a [`PathInfo`], and the fields that older versions do not report.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Link {
     pub(super) way: PathInfo,
@@ -130,15 +130,15 @@ pub(crate) fn links(cluster: &Cluster) -> Vec<Link> {
 }
 
 /// The connections of this node to other sites.
-pub(crate) fn ways(cluster: &Cluster) -> Vec<PathInfo> {
-    let ways = links(cluster).into_iter().map(|link| link.way);
-    ways.filter(|way| !way.remote.is_empty()).collect()
+pub(crate) fn connected_paths(cluster: &Cluster) -> Vec<PathInfo> {
+    let paths = links(cluster).into_iter().map(|link| link.way);
+    paths.filter(|way| !way.remote.is_empty()).collect()
 }
 
 /// Recipients at other sites whose mail waits, by the group whose queue has it and their site.
 pub(crate) type Waiting = BTreeMap<(GroupId, SiteId), u64>;
 
-/// What waits in those groups of this node that belong to its site.
+/// The mail for other sites that is queued in this node's groups. Mirrors are left out.
 pub(crate) async fn waiting(cluster: &Cluster) -> Option<Waiting> {
     if cluster.members.gateway_nodes().is_empty() {
         return Some(Waiting::new());
@@ -166,18 +166,18 @@ pub(crate) async fn waiting(cluster: &Cluster) -> Option<Waiting> {
     read.await.ok()
 }
 
-/// What waits at each site of which any node says it, by the name of the site that it waits for.
+/// The queued recipients at each site that has an answering node, by the name of their home site.
 pub(super) async fn waiting_at_sites(
     cluster: &Cluster,
     nodes: &[NodeRow],
     sites: &[SiteRow],
 ) -> BTreeMap<SiteId, BTreeMap<String, u64>> {
     let answers = futures_util::future::join_all(nodes.iter().map(|row| report::waiting(cluster, row.node))).await;
-    let mut told: BTreeMap<SiteId, Waiting> = BTreeMap::new();
+    let mut reported: BTreeMap<SiteId, Waiting> = BTreeMap::new();
     for (row, answer) in nodes.iter().zip(answers) {
         let Some(answer) = answer else { continue };
-        let all = told.entry(row.site).or_default();
-        // Each replica of a group tells of the same mail.
+        let all = reported.entry(row.site).or_default();
+        // Each replica of a group reports the same mail.
         for (key, count) in answer {
             let most = all.entry(key).or_default();
             *most = count.max(*most);
@@ -189,7 +189,7 @@ pub(super) async fn waiting_at_sites(
             .map(|row| (row.name.clone(), for_site(all, row.site)))
             .collect()
     };
-    told.iter().map(|(site, all)| (*site, named(all))).collect()
+    reported.iter().map(|(site, all)| (*site, named(all))).collect()
 }
 
 fn for_site(waiting: &Waiting, site: SiteId) -> u64 {
