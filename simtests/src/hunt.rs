@@ -25,6 +25,7 @@ pub fn seconds(mutant: Mutant) -> u64 {
     match mutant {
         Mutant::DeleteReferredBlob => 60,
         Mutant::MergeKeepsTrunkFlags | Mutant::MergeDropsRecord => 45,
+        Mutant::DnsIgnoresUplinks => 15,
         _ => 30,
     }
 }
@@ -35,6 +36,7 @@ pub fn family(mutant: Mutant) -> Family {
     match mutant {
         Mutant::MergeKeepsTrunkFlags | Mutant::MergeDropsRecord => Family::Survivors,
         Mutant::FullLeaderStays | Mutant::CloseBeforeSnapshot | Mutant::SpoolWaitsForTakeover => Family::Availability,
+        Mutant::DnsIgnoresUplinks => Family::Lines,
         _ => Family::Faults,
     }
 }

@@ -41,11 +41,13 @@ pub enum Mutant {
     SpoolWaitsForTakeover,
     /// A follower confirms a piggybacked blob without writing it.
     PiggybackDropped,
+    /// DNS queries follow system routing, whichever uplinks work.
+    DnsIgnoresUplinks,
 }
 
 impl Mutant {
     /// All of them.
-    pub const ALL: [Self; 16] = [
+    pub const ALL: [Self; 17] = [
         Self::AckBeforeSync,
         Self::ReceiptsNotChecked,
         Self::SkipReadIndex,
@@ -62,6 +64,7 @@ impl Mutant {
         Self::CloseBeforeSnapshot,
         Self::SpoolWaitsForTakeover,
         Self::PiggybackDropped,
+        Self::DnsIgnoresUplinks,
     ];
 
     /// What it is called on a command line.
@@ -84,6 +87,7 @@ impl Mutant {
             Self::FullLeaderStays => "full-leader-stays",
             Self::CloseBeforeSnapshot => "close-before-snapshot",
             Self::SpoolWaitsForTakeover => "spool-waits-for-takeover",
+            Self::DnsIgnoresUplinks => "dns-ignores-uplinks",
         }
     }
 

@@ -12,6 +12,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use async_trait::async_trait;
+use core_types::mutants::{Mutant, is_planted};
 use core_types::{BoxFuture, Domain};
 use dns::{Addresses, Answer, Dns, DnsError, Dnssec, MailExchanger, RecordType, TrafficCounter, Validated};
 
@@ -84,6 +85,9 @@ struct Resolver {
 impl Resolver {
     /// Whom to ask, in order.
     fn choices(&self) -> Vec<Arc<dyn Dns>> {
+        if is_planted(Mutant::DnsIgnoresUplinks) {
+            return vec![Arc::clone(&self.system)];
+        }
         if self.epoch.swap(self.uplinks.epoch(), Relaxed) != self.uplinks.epoch() {
             let bound = self.public.values().chain(self.of_lines.values());
             bound

@@ -98,6 +98,11 @@ fn a_survivor_that_hides_its_spool_is_found() {
     violates_availability(Mutant::SpoolWaitsForTakeover);
 }
 
+#[test]
+fn dns_that_ignores_the_uplinks_is_found() {
+    violates_availability(Mutant::DnsIgnoresUplinks);
+}
+
 fn violates_availability(mutant: Mutant) {
     let found = Hunt::with(Path::new(env!("CARGO_BIN_EXE_sim"))).hunt(mutant);
     assert!(
