@@ -46,7 +46,7 @@ impl Removal {
             let is_first = stored.is_none();
             if is_first {
                 let reason = format!("{reason}. {REJOIN_ADVICE}");
-                tracing::error!(reason, "the node stops serving");
+                tracing::error!(reason, "the node serves no more");
                 *stored = Some(reason);
             }
             is_first

@@ -4,7 +4,7 @@
 //!
 //! - A group gets new voters only once its membership matches the last plan. The exceptions are a planned voter that is
 //!   unavailable, and a voter that died during the exchange.
-//! - A plan revotes one current voter at a time.
+//! - A plan replaces one current voter at a time.
 //! - The number of voters falls only if an administrator forces a node out.
 //! - A voter moves only to replace a dead, closed or leaving one, or to balance sites, failure domains and load.
 //!
@@ -239,7 +239,7 @@ impl PlanInput {
         voters.iter().filter(is_reached).count() * 2 > voters.len()
     }
 
-    /// Revotes one unfit voter: a dead one first, then a lost one. Without a candidate, only a forced node is dropped.
+    /// Replaces one unfit voter: a dead one first, then a lost one. Without a candidate, only a forced node is dropped.
     fn exchange_one(&self, group: &GroupRow, voters: &mut BTreeSet<NodeId>, load: &Load) {
         if !self.has_reachable_quorum(group, voters) {
             return;
