@@ -195,7 +195,7 @@ async fn a_node_leaves_a_metered_line_without_cutting_its_clients_off() {
     assert_eq!(open.read_u8().await.unwrap(), b'1');
     assert_eq!(client.nodes().await.unwrap()[0].line.uplink(), Some("mobile"));
     fibre.drain(Duration::ZERO);
-    until(|| fibre.traffic() != (0, 0)).await;
+    until(|| fibre.traffic.totals() != (0, 0)).await;
     assert_eq!(client.nodes().await.unwrap()[0].line.uplink(), Some("fibre"));
     open.write_all(b"still here").await.unwrap();
     assert!(read_all(open).await.ends_with("still here"));
@@ -383,7 +383,13 @@ impl uplink::Sockets for Loopback {
     fn outbound(&self, _: &Spec) -> Arc<dyn Outbound> {
         Arc::new(Self)
     }
-    fn dns(&self, _: &Spec, _: &[SocketAddr], _: dns::Dnssec) -> io::Result<Arc<dyn dns::Dns>> {
+    fn dns(
+        &self,
+        _: &Spec,
+        _: &[SocketAddr],
+        _: dns::Dnssec,
+        _: &uplink::TrafficCounter,
+    ) -> io::Result<Arc<dyn dns::Dns>> {
         Err(io::ErrorKind::Unsupported.into())
     }
     fn name_servers(&self, _: &[SocketAddr]) -> Vec<SocketAddr> {
