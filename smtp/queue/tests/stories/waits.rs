@@ -82,15 +82,13 @@ async fn local_mail_that_just_missed_its_group_is_retried_at_once() {
     let test = TestStore::new(1).await;
     let account = &test.accounts[0];
     queued(&test, account, from(None), 0).await;
+    test.set_available(account.group, true);
+    test.groups.refuse_next(account.group);
     let worker = worker(&test, 1);
     let counters = Arc::clone(&worker.counters);
     start(worker);
-    while counters.counts().deferred == 0 {
-        tokio::task::yield_now().await;
-        tokio::time::advance(SECOND / 1000).await;
-    }
-    test.set_available(account.group, true);
-    tokio::time::sleep(SECOND / 2).await;
+    tokio::time::sleep(SECOND).await;
+    assert_eq!(counters.counts().deferred, 1);
     assert_eq!(inbox(&test, account).await.len(), 1);
 }
 
