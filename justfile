@@ -1,6 +1,6 @@
 # `just verify` changes no source file; `just fix` applies the automatic fixes.
 
-# Format, lints and tests, without the end-to-end programs and the simulation.
+# Format, lints and tests, without the end-to-end tests and the simulation.
 verify:
     .ci/run quick
 
@@ -22,10 +22,11 @@ fix:
 t crate *options:
     cargo test --locked -p {{crate}} {{options}}
 
-# One end-to-end program, on the incremental debug build: `just e2e kill_nine --rounds 20`.
+# One end-to-end module or program, on the incremental debug build: `just e2e rooms`, `just e2e kill_nine --rounds 20`.
 e2e name *options:
     cargo build --workspace --locked --features everpost/failpoints,simtests/simulation --bins --examples
-    python3 node/tests/e2e/{{name}}.py --binary target/debug/everpost {{options}}
+    bash -c 'source .ci/lib.sh && unset CI && install_pytest && end_to_end target/debug/everpost "$@"' e2e \
+        {{name}} {{options}}
 
 # What a release must pass: both scripts at larger sizes and a seed campaign. About fifteen hours on two cores.
 release-check seeds="3000":

@@ -95,9 +95,38 @@ idle() {
     "$@"
 }
 
-# e2e BINARY MINUTES NAME [OPTION...]: a step that runs node/tests/e2e/NAME.py.
+# Installs pytest into target/pytest, unless the pinned versions are there.
+install_pytest() {
+    cmp -s node/tests/requirements.txt target/pytest/requirements.txt && return
+    python3 -m venv --clear target/pytest &&
+        target/pytest/bin/pip install --quiet --requirement node/tests/requirements.txt &&
+        cp node/tests/requirements.txt target/pytest/
+}
+
+# end_to_end BINARY NAME [OPTION...]: runs the program node/tests/e2e/NAME.py, or else the pytest module test_NAME.py.
+# E2E_ENGINE is the index engine (redb). E2E_PYTHON names another interpreter for pytest, for the sake of its libraries.
+end_to_end() {
+    local engine=${E2E_ENGINE:-redb} python=${E2E_PYTHON:-target/pytest/bin/python} paths site
+    if [ -e "node/tests/e2e/$2.py" ]; then
+        EVERPOST_INDEX_ENGINE=$engine python3 "node/tests/e2e/$2.py" --binary "$1" "${@:3}"
+        return
+    fi
+    case $2 in
+    jmap) paths=(node/tests/jmap/conformance) ;;
+    dav) paths=(node/tests/groupware/dav) ;;
+    *) paths=(node/tests/*/"test_$2.py") ;;
+    esac
+    if [ -n "${E2E_PYTHON:-}" ]; then
+        site=$(echo "$PWD"/target/pytest/lib/python3*/site-packages)
+        local -x PYTHONPATH=${PYTHONPATH:+$PYTHONPATH:}$site
+    fi
+    # Without capture, the log has the measurements, and shows where a step was when it timed out.
+    "$python" -m pytest --verbose --capture=no --binary="$1" --engine="$engine" "${paths[@]}" "${@:3}"
+}
+
+# e2e BINARY MINUTES NAME [OPTION...]: a step that runs end_to_end.
 e2e() {
-    step "e2e-$3" "$2" python3 "node/tests/e2e/$3.py" --binary "$1" "${@:4}"
+    step "e2e-$3" "$2" end_to_end "$1" "${@:3}"
 }
 
 # finish [MINUTES]: prints the times and the counts, with a warning if the run took longer than MINUTES, and exits.

@@ -2,7 +2,7 @@
 
 Sizes: KILL_ROUNDS (4), KILL_POINTS (7), KILL_ALONE (1), DAMAGE_CASES (9), MANY_MESSAGES (1000), GROW_NODES (7),
 SIM_SEEDS (60 fresh seeds of a family), SIM_MINUTES (2; no fresh seed of a family starts later), CAMPAIGN_SEEDS (3000).
-E2E_BUILD=release runs the end-to-end programs on the shipped binary, except those that need the debug build.
+E2E_BUILD=release runs the end-to-end tests on the shipped binary, except those that need the debug build.
 """
 
 import os
@@ -15,6 +15,8 @@ from runner import Load, Step
 
 # The commits of 0.1 and 0.11, with their builds. The release build also serves `bench/compare.py --before`.
 RELEASES = {"8f7f76c": "debug", "33f21abf": "release"}
+# 0.1 has no redb.
+FIRST_RELEASE, *REDB_RELEASES = RELEASES
 
 ROOT = Path(__file__).resolve().parents[1]
 SCENARIOS = sorted(path.stem for path in ROOT.glob("simtests/scenarios/*.txt"))
@@ -37,13 +39,15 @@ DEBUG_ONLY = {"bench_smoke", "damage_matrix", "kill_alone", "kill_points", "larg
 DEBUG_ONLY |= {"console_update", "playbook"}
 
 ALONE = Load.ALONE
+SLED = "E2E_ENGINE=sled"
+DEBIAN_PYTHON = "E2E_PYTHON=/usr/bin/python3"
 SEED = "--seed $((16#${COMMIT:0:7}))"
-SCHEMATHESIS = '"$PWD/target/schemathesis/bin/st"'
+SCHEMATHESIS = 'schemathesis="$PWD/target/schemathesis/bin/st"'
 SIEVE = "python3 store/sieve/tests/differential.py --binary $OUT/debug/interpret"
 FUZZ = "FUZZER=$OUT/fuzzer/fuzzer .ci/fuzz"
 RUSTDOC = "RUSTDOCFLAGS='-Dwarnings --cfg tokio_unstable' cargo doc --no-deps --workspace --locked --keep-going -q"
 DENY = "PATH=$PATH:$PWD/target/deny/bin cargo-deny --locked --log-level error check bans licenses sources"
-PACKAGES = "python3 node/tests/e2e/packages.py --binary $DEBUG"
+PACKAGES = "end_to_end $DEBUG packages"
 COMPARE = "python3 bench/compare.py --binary $OUT/release/everpost --scale 0.01 --rounds 1"
 
 
@@ -56,12 +60,13 @@ def e2e(
     needs: Sequence[str] = (),
     load: Load = Load.WAITS,
     build: str = "",
-    python: str = "python3",
+    prefix: str = "",
 ) -> Step:
+    """`prefix` sets variables of `end_to_end`, or is a function of steps.sh that does."""
     build = build or ("debug" if program in DEBUG_ONLY else E2E_BUILD)
     name = f"e2e-{program}-{variant}" if variant else f"e2e-{program}"
-    command = f"{python} node/tests/e2e/{program}.py --binary $OUT/{build}/everpost {options}"
-    return Step(name, minutes, command, build, ("peers", *needs), load, isolated=True)
+    command = f"{prefix} end_to_end $OUT/{build}/everpost {program} {options}".strip()
+    return Step(name, minutes, command, build, ("peers", "pytest", *needs), load, isolated=True)
 
 
 def network_test(module: str) -> Step:
@@ -72,13 +77,13 @@ def network_test(module: str) -> Step:
     return Step(name, 40, command, E2E_BUILD, ("internet",), ALONE, isolated=True, show_log=True)
 
 
-def on_redb(program: str, options: str = "", load: Load = Load.WAITS) -> Step:
-    return e2e(program, 15, options, variant="redb", load=load, python="EVERPOST_INDEX_ENGINE=redb python3")
+def on_both_engines(program: str, options: str = "", load: Load = Load.WAITS) -> list[Step]:
+    return [e2e(program, 15, options, load=load), e2e(program, 15, options, variant="sled", load=load, prefix=SLED)]
 
 
 def in_both_browsers(program: str) -> list[Step]:
     needs = ["browser", "namespace"]
-    firefox = e2e(program, 30, "--browser firefox", variant="firefox", needs=[*needs, "firefox"])
+    firefox = e2e(program, 30, "--param=browser=firefox", variant="firefox", needs=[*needs, "firefox"])
     return [e2e(program, 30, needs=needs), firefox]
 
 
@@ -86,10 +91,14 @@ def measure(program: str, minutes: int, variant: str = "", needs: Sequence[str] 
     return e2e(program, minutes, variant=variant, needs=["generator", *needs], load=ALONE, build="release")
 
 
-def upgrade(program: str, minutes: int, commit: str, sites: bool = False) -> Step:
-    options = f"--released target/released/everpost-{commit}" + (" --sites" if sites else "")
-    variant = f"sites-{commit}" if sites else commit
-    return e2e(program, minutes, options, variant=variant, needs=[f"released {commit} {RELEASES[commit]}"], load=ALONE)
+def upgrade(
+    program: str, minutes: int, commit: str, sites: bool = False, sled: bool = False, needs: Sequence[str] = ()
+) -> Step:
+    options = f"--param=released=target/released/everpost-{commit}" + (" --param=sites=yes" if sites else "")
+    variant = ("sites-" if sites else "") + commit + ("-sled" if sled else "")
+    needs = [*needs, f"released {commit} {RELEASES[commit]}"]
+    prefix = SLED if sled or commit == FIRST_RELEASE else ""
+    return e2e(program, minutes, options, variant=variant, needs=needs, load=ALONE, prefix=prefix)
 
 
 def simulation(name: str, minutes: int, command: str) -> Step:
@@ -115,7 +124,7 @@ DEFAULT = {
         e2e("split_delivery", 15),
         e2e("sendmail", 15),
         e2e("sink", 15, load=ALONE),
-        e2e("kill_all", 15, load=ALONE),
+        *on_both_engines("kill_all", load=ALONE),
         e2e("lost", 15),
         e2e("returned", 15),
         e2e("last_copy", 15),
@@ -132,8 +141,8 @@ DEFAULT = {
         e2e("list_mail", 15),
         e2e("forwarding", 15),
         e2e("large_lists", 15),
-        e2e("sending_rules", 15),
-        e2e("sending_rules", 15, "--cluster", variant="cluster"),
+        e2e("sending_rules", 15, "-m 'not cluster'"),
+        e2e("sending_rules", 15, "-m cluster", variant="cluster"),
         e2e("spf_agreement", 15, needs=["namespace"]),
         e2e("outbound_tls", 15),
         e2e("trust_store", 15),
@@ -161,22 +170,16 @@ DEFAULT = {
         e2e("managesieve", 15, needs=["roundcube"]),
         e2e("scram", 15),
         e2e("roundcube", 15, needs=["browser", "roundcube"]),
-        e2e("imap_clients", 15, python="python_with_clients", needs=["clients"]),
-        e2e("kill_nine", 15, f"--rounds ${{KILL_ROUNDS:-4}} {SEED}", load=ALONE),
-        e2e("kill_points", 15, f"--rounds ${{KILL_POINTS:-7}} {SEED}", load=ALONE),
-        e2e("kill_alone", 15, f"--spool ${{KILL_ALONE:-1}} --islands ${{KILL_ALONE:-1}} {SEED}", load=ALONE),
-        e2e("damage_matrix", 15, f"--cases ${{DAMAGE_CASES:-9}} {SEED}"),
-        e2e("damage", 15),
-        e2e("damage_alone", 15, "--only 'bit flipped'"),
-        on_redb("kill_all", load=ALONE),
-        on_redb("kill_nine", f"--rounds ${{KILL_ROUNDS:-4}} {SEED}", ALONE),
-        on_redb("kill_points", f"--rounds ${{KILL_POINTS:-7}} {SEED}", ALONE),
-        on_redb("kill_alone", f"--spool ${{KILL_ALONE:-1}} --islands ${{KILL_ALONE:-1}} {SEED}", ALONE),
-        on_redb("damage"),
-        on_redb("damage_matrix", f"--all --only index {SEED}"),
-        on_redb("damage_alone", "--only 'bit flipped'"),
+        e2e("imap_clients", 15, prefix="with_clients", needs=["clients"]),
+        *on_both_engines("kill_nine", f"--rounds ${{KILL_ROUNDS:-4}} {SEED}", load=ALONE),
+        *on_both_engines("kill_points", f"--rounds ${{KILL_POINTS:-7}} {SEED}", load=ALONE),
+        *on_both_engines("kill_alone", f"--spool ${{KILL_ALONE:-1}} --islands ${{KILL_ALONE:-1}} {SEED}", load=ALONE),
+        *on_both_engines("damage_matrix", f"--cases ${{DAMAGE_CASES:-9}} {SEED}"),
+        e2e("damage_matrix", 15, f"--all --only index {SEED}", variant="index"),
+        *on_both_engines("damage"),
+        *on_both_engines("damage_alone", "--only 'bit flipped'"),
         e2e("truthful_status", 15),
-        e2e("truthful_status", 20, "--outgrown", variant="outgrown", load=Load.ONE_CORE),
+        e2e("truthful_status", 20, "-k outgrown", variant="outgrown", load=Load.ONE_CORE, prefix=SLED),
         e2e("waits", 15, load=ALONE),
         e2e("sick_nodes", 40, needs=["namespace"], load=ALONE),
         e2e("three_sites", 15, load=ALONE),
@@ -185,12 +188,12 @@ DEFAULT = {
         e2e("mirrors", 15, needs=["namespace"], load=ALONE),
         e2e("flapping_link", 15, needs=["namespace"], load=ALONE),
         e2e("snapshots", 15, needs=["namespace"], load=ALONE),
-        e2e("snapshots", 15, "--nodes 7", variant="large-site", needs=["namespace"], load=ALONE),
+        e2e("snapshots", 15, "--param=nodes=7", variant="large-site", needs=["namespace"], load=ALONE),
         e2e("limits", 15, load=ALONE),
         e2e("floods", 15, load=ALONE),
         e2e("many_domains", 15, f"--messages {MANY_MESSAGES} --domains {MANY_MESSAGES // 10}", load=ALONE),
         e2e("grow", 15, "--nodes ${GROW_NODES:-7}", load=ALONE),
-        e2e("large_folder", 15, "--messages 20000", load=ALONE),
+        e2e("large_folder", 15, "--param=messages=20000", load=ALONE),
         e2e("bench_smoke", 15, load=ALONE),
     ],
     "data": [
@@ -200,8 +203,8 @@ DEFAULT = {
         e2e("backup_outages", 20),
         e2e("backup_restore", 15, needs=["s3"]),
         e2e("undelete", 15),
-        e2e("archiving", 15),
-        e2e("archiving", 15, "--cluster", variant="cluster"),
+        e2e("archiving", 15, "-m 'not cluster'"),
+        e2e("archiving", 15, "-m cluster", variant="cluster"),
         e2e("cold_tier", 15, needs=["s3"]),
         e2e("reputation", 15, needs=["namespace"]),
         e2e("s3_buckets", 15, needs=["s3"]),
@@ -209,10 +212,10 @@ DEFAULT = {
         e2e("service_keys", 20, needs=["s3", "namespace"]),
         e2e("encryption_at_rest", 15),
         e2e("setup_three", 15),
-        e2e("alerts", 20, load=ALONE),
+        e2e("alerts", 20, "--numprocesses=8", load=ALONE),
         e2e("monitoring_rules", 10, needs=["promtool"]),
         e2e("rolling_restart", 15, load=ALONE),
-        e2e("migration", 30, "--messages 20000", load=ALONE),
+        e2e("migration", 30, "--param=messages=20000", load=ALONE),
         e2e("migration_sync", 30),
         e2e("migration_cloud", 15),
     ],
@@ -225,11 +228,11 @@ DEFAULT = {
         e2e("app_passwords", 20),
         e2e("login_policy", 60, needs=["browser"]),
         e2e("single_sign_on", 20, needs=["clients"]),
-        e2e("saml_login", 20, python="/usr/bin/python3", needs=["browser"]),
+        e2e("saml_login", 20, prefix=DEBIAN_PYTHON, needs=["browser"]),
         e2e("ldap_sync", 20, load=ALONE),
         e2e("active_directory", 20, needs=["namespace", "samba"]),
         e2e("self_service", 20),
-        e2e("request_memory", 15, "--users 2 --only rules", variant="rules"),
+        e2e("request_memory", 15, "--param=users=2 -k test_rules", variant="rules"),
         e2e("console_addresses", 20),
         e2e("console_input", 20),
         e2e("console_mail", 20),
@@ -237,10 +240,10 @@ DEFAULT = {
         e2e("console_cluster", 20),
         e2e("console_browser", 20, needs=["browser"]),
         e2e("accessibility", 20, needs=["browser"]),
-        e2e("openapi_fuzz", 20, f"--schemathesis {SCHEMATHESIS}", needs=["namespace", "schemathesis"], load=ALONE),
+        e2e("openapi_fuzz", 20, f"--param={SCHEMATHESIS}", needs=["namespace", "schemathesis"], load=ALONE),
     ],
     "jmap": [
-        e2e("jmap_libraries", 10, python="python_with_clients", needs=["browser"]),
+        e2e("jmap_libraries", 10, prefix="with_clients", needs=["browser"]),
         e2e("jmap", 15),
         e2e("jmap_nodes", 20),
         e2e("jmap_cluster", 20),
@@ -267,7 +270,7 @@ DEFAULT = {
         e2e("webmail_failover", 20, needs=["browser"]),
     ],
     "groupware": [
-        e2e("dav", 10, "--front", variant="front"),
+        e2e("dav", 10, "--param=front=yes", variant="front"),
         e2e("dav_bad_input", 20),
         e2e("dav_discovery", 20),
         e2e("global_address_book", 20),
@@ -277,25 +280,25 @@ DEFAULT = {
         e2e("groupware_feeds", 10, needs=["browser", "namespace"]),
         e2e("invitation_failover", 20),
         e2e("rooms", 20),
-        e2e("thunderbird", 20, needs=["thunderbird"]),
+        e2e("thunderbird", 20, needs=["namespace", "thunderbird"]),
         *in_both_browsers("webmail_calendar"),
         e2e("webmail_contacts", 20, needs=["browser"]),
         *in_both_browsers("webmail_invitations"),
         e2e("webmail_suite", 20, needs=["browser"]),
-        e2e("applications", 20, python="python_with_clients", needs=["browser"]),
-        e2e("dav_clients", 20, python="target/caldav/bin/python", needs=["caldav"]),
+        e2e("applications", 20, prefix="with_clients", needs=["browser"]),
+        e2e("dav_clients", 20, prefix="E2E_PYTHON=target/caldav/bin/python", needs=["caldav"]),
     ],
     "office": [
         e2e("files_webdav", 15, needs=["litmus"]),
         e2e("files_survivor", 20),
-        e2e("files_rclone", 30, needs=["rclone"], load=ALONE, build="release", python="python_with_rclone"),
-        e2e("libreoffice", 15, needs=["libreoffice"], python="/usr/bin/python3"),
+        e2e("files_rclone", 30, needs=["rclone"], load=ALONE, build="release", prefix="with_rclone"),
+        e2e("libreoffice", 15, needs=["libreoffice"], prefix=DEBIAN_PYTHON),
         e2e("files_operations", 20, needs=["namespace", "scanners"]),
         e2e("chat", 15, needs=["namespace", "synapse"]),
         e2e("activesync", 15, needs=["namespace", "horde"]),
         e2e("vpn", 10, needs=["namespace", "wireguard"]),
         e2e("console_update", 20, needs=["namespace"], load=ALONE),
-        upgrade("console_update", 20, "33f21abf"),
+        upgrade("console_update", 20, "33f21abf", needs=["namespace"]),
         e2e("playbook", 30, needs=["namespace", "ansible"], load=ALONE),
         e2e("manual", 30, needs=["namespace", "debian_system", "s3"], build="release"),
     ],
@@ -308,7 +311,7 @@ DEFAULT = {
         e2e("unknown_groups", 20),
         e2e("idle_sites", 20, needs=["namespace"], load=ALONE),
         e2e("tcp_fallback", 20, needs=["namespace"], load=ALONE),
-        e2e("jmap", 15, "--front", variant="front"),
+        e2e("jmap", 15, "--param=front=yes", variant="front"),
     ],
     "lines": [network_test(module) for module in NETWORK_TESTS],
     "scenarios": [
@@ -329,12 +332,14 @@ DEFAULT = {
     "fuzz": [Step("fuzz-targets", 45, FUZZ, "fuzzer", load=Load.ONE_CORE, isolated=True)],
     "deny": [Step("cargo-deny", 20, DENY, needs=("deny",))],
     "upgrade": [
-        *(e2e("released_data", 5, f"--fixtures node/fixtures/v{n}", variant=f"v{n}") for n in (2, 3, 4, 5, 6)),
-        e2e("released_services", 8, "--fixtures node/fixtures/0.11", variant="0.11"),
+        *(e2e("released_data", 5, f"--param=fixtures=node/fixtures/v{n}", variant=f"v{n}") for n in (2, 3, 4, 5, 6)),
+        e2e("released_services", 8, "--param=fixtures=node/fixtures/0.11", variant="0.11"),
         *(upgrade("upgrade", 15, commit) for commit in RELEASES),
         *(upgrade("upgrade", 20, commit, sites=True) for commit in RELEASES),
+        *(upgrade("upgrade", 15, commit, sled=True) for commit in REDB_RELEASES),
+        *(upgrade("upgrade", 20, commit, sites=True, sled=True) for commit in REDB_RELEASES),
         # Only 0.1 creates clusters without the spam filter.
-        upgrade("spam_upgrade", 5, "8f7f76c"),
+        upgrade("spam_upgrade", 5, FIRST_RELEASE),
     ],
     "docs": [Step("rustdoc", 20, RUSTDOC, needs=("compiler",))],
     "shipped": [
@@ -361,8 +366,8 @@ ONLY_IF_NAMED = {
     "advisories": [Step("cargo-deny-advisories", 20, "check_advisories", needs=("deny",))],
     # These download packages, so they keep the machine's network.
     "packages": [
-        Step("debian-package", 30, f"{PACKAGES} --part deb", "debug", ("debootstrap",)),
-        Step("cargo-install", 60, f"{PACKAGES} --part cargo", needs=("compiler", "build debug")),
+        Step("debian-package", 30, f"{PACKAGES} -k 'not cargo'", "debug", ("pytest", "debootstrap")),
+        Step("cargo-install", 60, f"{PACKAGES} -k cargo", needs=("compiler", "build debug", "pytest")),
     ],
     "measure": [
         Step("bench-compare", 15, COMPARE, "release", ("generator", "peers"), isolated=True),

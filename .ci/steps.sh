@@ -194,13 +194,17 @@ need_namespace() {
     return 1
 }
 
+need_pytest() {
+    debian $(python3 -c 'import ensurepip' 2>/dev/null || echo python3-venv) && install_pytest
+}
+
 # pytest, and the programs of the small Internet in node/tests/harness.
 need_internet() {
     need_namespace && debian $(
         not_installed bind9:named bind9-dnsutils:dig bind9-utils:dnssec-signzone postfix:postfix nftables:nft \
             sasl2-bin:saslpasswd2 tcpdump:tcpdump iproute2:ip procps:pgrep openssl:openssl pebble:pebble curl:curl
         dpkg -s libsasl2-modules >/dev/null 2>&1 || echo libsasl2-modules
-    ) && install_once target/pytest venv target/pytest $(grep -v '^#' node/tests/requirements.txt)
+    ) && need_pytest
 }
 
 need_browser() {
@@ -229,8 +233,8 @@ need_rclone() {
     need_namespace && conda_forge target/rclone rclone
 }
 
-python_with_rclone() {
-    PATH=$PWD/target/rclone/bin:$PATH python3 "$@"
+with_rclone() {
+    PATH=$PWD/target/rclone/bin:$PATH "$@"
 }
 
 need_thunderbird() {
@@ -246,8 +250,8 @@ need_clients() {
             imapflow@2.10.2 jmap-jam@0.13.1 oidc-provider@8.8.1 axe-core@4.14.1
 }
 
-python_with_clients() {
-    PYTHONPATH=target/clients/python NODE_PATH=$PWD/target/clients/node_modules python3 "$@"
+with_clients() {
+    PYTHONPATH=target/clients/python NODE_PATH=$PWD/target/clients/node_modules "$@"
 }
 
 need_schemathesis() {

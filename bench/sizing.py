@@ -8,7 +8,7 @@ from pathlib import Path
 
 Costs = dict[str, dict[str, float]]
 
-# node/tests/e2e/user_cost.py sums each cost over this many nodes.
+# node/tests/performance/test_user_cost.py sums each cost over this many nodes.
 MEASURED_NODES = 3
 REPLICAS_MAX = 5
 # From docs/reference/configuration.md, with redb and the default cache_mib.
@@ -116,7 +116,7 @@ def positive(text: str) -> float:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--users", type=positive, nargs="+", default=[50, 500, 5_000, 50_000])
-    parser.add_argument("--costs", type=Path, default=Path(__file__).with_name("costs.json"), help="from user_cost.py")
+    parser.add_argument("--costs", type=Path, default=Path(__file__).with_name("costs.json"), help="measured costs")
     defaults = dataclasses.asdict(Assumptions())
     for name, default in defaults.items():
         parser.add_argument(f"--{name.replace('_', '-')}", type=positive, default=default, help=f"default: {default}")

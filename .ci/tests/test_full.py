@@ -18,7 +18,14 @@ from results import load  # noqa: E402
 from runner import UNSHARE  # noqa: E402
 from steps import MUTANTS, ROOT, SCENARIOS, STEPS  # noqa: E402
 
-SOURCES = {path.stem: path.read_text() for path in ROOT.glob("node/tests/e2e/*.py")}
+TESTS = ROOT / "node/tests"
+# By the name under which they are imported.
+SOURCES = {
+    ".".join(path.relative_to(TESTS).with_suffix("").parts).removeprefix("e2e."): path.read_text()
+    for path in TESTS.rglob("*.py")
+    if path.parent.name != "uplinks"
+}
+FOLDERS = {"jmap": "jmap.conformance.test_", "dav": "groupware.dav.test_"}
 FAKE_FUNCTIONS = """
 note() { echo "$1" >>target/notes; }
 await() { until [ -e "target/$1" ]; do sleep 0.02; done; }
@@ -28,22 +35,38 @@ need_missing() { false; }
 """
 
 
-def programs_in(text):
-    return set(re.findall(r"node/tests/e2e/(\w+)\.py", text) + re.findall(r"\be2e \S+ \d+ (\w+)", text))
+def modules_in(text):
+    """The programs and pytest modules that the calls of `end_to_end` and `e2e` run."""
+    modules = set()
+    for name in re.findall(r"\b(?:end_to_end \S+|e2e \S+ \d+) (\w+)", text):
+        pattern = rf"{FOLDERS[name]}\w+" if name in FOLDERS else rf"(\w+\.test_)?{name}"
+        found = {it for it in SOURCES if re.fullmatch(pattern, it)}
+        assert len(found) == 1 or name in FOLDERS, f"{name} names {found or 'nothing'}"
+        modules |= found
+    return modules
+
+
+def imports_of(module):
+    found = set()
+    for source, names in re.findall(r"(?m)^(?:from|import) ([\w.]+)(?: import (.*))?", SOURCES[module]):
+        source = ("harness" + source).rstrip(".") if source.startswith(".") else source
+        found |= {source, *(f"{source}.{name}" for name in re.findall(r"\w+", names))}
+    return found & SOURCES.keys()
 
 
 def with_imports(modules):
-    imports = {name for it in modules for name in re.findall(r"^(?:from|import) (\w+)", SOURCES[it], re.M)}
-    more = imports & SOURCES.keys() - modules
+    more = {name for it in modules for name in imports_of(it)} - modules
     return with_imports(modules | more) if more else modules
 
 
 class Table(unittest.TestCase):
-    def test_every_end_to_end_program_is_in_the_gate_or_a_step(self):
+    def test_every_end_to_end_module_is_in_the_gate_or_a_step(self):
         gate = re.sub(r"(?m)^ *#.*", "", (CI / "run").read_text())
-        # The programs named *_write create fixtures.
-        programs = {name for name, text in SOURCES.items() if "__main__" in text and not name.endswith("_write")}
-        self.assertEqual(programs, programs_in(" ".join([gate, *(step.command for step in STEPS)])))
+        modules = {it for it, text in SOURCES.items() if ".test_" in it or ("." not in it and "__main__" in text)}
+        self.assertEqual(modules, modules_in(" ".join([gate, *(step.command for step in STEPS)])))
+
+    def test_no_module_imports_a_test_module(self):
+        self.assertEqual({(it, name) for it in SOURCES for name in imports_of(it) if ".test_" in name}, set())
 
     def test_names_are_unique_and_prerequisites_exist(self):
         names = [step.name for step in STEPS] + list({part for step in STEPS for part in step.parts})
@@ -53,13 +76,17 @@ class Table(unittest.TestCase):
         used |= {f"compile_{step.build}" for step in STEPS if step.build}
         self.assertEqual(used - set(functions), set())
 
-    def test_programs_that_need_a_namespace_declare_it(self):
+    def test_modules_that_need_a_namespace_declare_it(self):
         for step in STEPS:
-            modules = with_imports(programs_in(step.command))
+            modules = with_imports(modules_in(step.command))
             # Without a namespace, a program that uses `machines` skips every case and exits with 0.
-            for module, need in ("webdriver", "browser"), ("machines", "namespace"):
-                if module in modules:
-                    self.assertTrue(step.isolated and need in step.needs, f"{step.name} needs {need}")
+            needs = {"browser"} if "harness.webdriver" in modules else set()
+            if "machines" in modules or any(
+                re.search(r"mark\.own_(network|mounts|system)", SOURCES[it]) for it in modules
+            ):
+                needs.add("namespace")
+            for need in needs:
+                self.assertTrue(step.isolated and need in step.needs, f"{step.name} needs {need}")
 
     def test_network_tests_are_found(self):
         self.assertIn("lines-failover", [step.name for step in STEPS])

@@ -1,9 +1,24 @@
-"""The options and fixtures of every pytest folder. docs/development/network-tests.md explains how to run them."""
+"""The options and fixtures of every pytest folder. docs/development/end-to-end-tests.md explains how to run them."""
 
+from importlib.util import find_spec
 from pathlib import Path
 
 import pytest
-from harness.internet import Internet
+
+# Failed assertions show their values in the support modules too.
+pytest.register_assert_rewrite("testsite", *(it.parent.name for it in Path(__file__).parent.glob("*/__init__.py")))
+
+from harness.internet import Internet  # noqa: E402
+
+pytest_plugins = ["harness.plugin"]
+# These import client libraries that .ci/steps.py provides. Without them, a module is only collected if it is named.
+LIBRARIES = {
+    "files/test_libreoffice.py": "uno",
+    "jmap/test_jmap_libraries.py": "jmapc",
+    "logins/test_applications.py": "authlib",
+    "logins/test_saml_login.py": "saml2",
+}
+collect_ignore = [module for module, library in LIBRARIES.items() if not find_spec(library)]
 
 
 def pytest_addoption(parser):

@@ -1,4 +1,4 @@
-//! AUTH with bearer tokens. `node/tests/e2e/single_sign_on.py` has real ones.
+//! AUTH with bearer tokens. `node/tests/logins/test_single_sign_on.py` has real ones.
 
 use std::sync::Arc;
 

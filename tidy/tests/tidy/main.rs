@@ -360,9 +360,9 @@ fn every_bad_input_has_its_test() {
     }
     for path in files()
         .iter()
-        .filter(|path| path.starts_with("node/tests/e2e/") && path.ends_with(".py"))
+        .filter(|path| path.starts_with("node/tests/") && path.ends_with(".py"))
     {
-        for case in read(path).split("@case\ndef ").skip(1) {
+        for case in read(path).split("\ndef test_").skip(1) {
             names.extend(case.split('(').next().map(str::to_owned));
         }
     }

@@ -1,0 +1,1 @@
+"""Accounts, tenants, keys, the audit log, status and alerts."""

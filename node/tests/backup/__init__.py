@@ -1,0 +1,1 @@
+"""Backup, restore, undelete and legal holds."""

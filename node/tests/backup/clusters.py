@@ -1,0 +1,73 @@
+"""New clusters to back up and to restore into."""
+
+import contextlib
+import imaplib
+import json
+import re
+import subprocess
+
+from harness.cluster import Cluster
+from harness.site import running_site
+from testsite import message, ok, wait_for
+
+
+class Client(imaplib.IMAP4):
+    def list(self):
+        """Only the mailboxes that can be selected."""
+        return "OK", [line for line in ok(super().list()) if not re.search(rb"(?i)\\(Noselect|NonExistent)", line)]
+
+
+class BackupCluster(Cluster):
+    def login(self, node, address, password):
+        client = Client(*self.address(node, "imap"), timeout=120)
+        client.login(address, password)
+        return client
+
+
+@contextlib.contextmanager
+def new_cluster(nodes=1, kind=BackupCluster):
+    with running_site(kind) as site:
+        site.start_outside()
+        for _ in range(nodes):
+            site.add_node()
+        if nodes > 2:
+            site.wait_clean(timeout=180)
+        yield site
+
+
+def append(client, mailbox, ident, flags="", size=600):
+    ok(client.append(mailbox, flags and f"({flags})", '"17-May-2021 08:30:00 +0000"', message(ident, size)))
+
+
+def send(site, recipient, text):
+    with contextlib.closing(site.smtp(1)) as client:
+        client.sendmail("sender@outside.test", [recipient], text)
+
+
+def expunge(client, mailbox, uids):
+    ok(client.select(mailbox))
+    ok(client.uid("STORE", uids, "+FLAGS.SILENT", r"(\Deleted)"))
+    ok(client.expunge())
+
+
+def kill_when(site, condition, *arguments):
+    command = [site.binary, "--dir", site.node(1)["dir"], *arguments]
+    with subprocess.Popen([str(part) for part in command], stdout=subprocess.DEVNULL, stderr=subprocess.PIPE) as child:
+        try:
+            wait_for("progress", lambda: child.poll() is not None or condition(), 300, 0.005)
+            assert child.poll() is None, f"it ended before it was killed: {child.stderr.read()!r}"
+        finally:
+            child.kill()
+
+
+def ids_of(account):
+    texts = (it["text"] for box in account.values() for it in box["messages"].values())
+    return sorted(re.search(r"X-E2E-Id: (\S+)", text)[1] for text in texts)
+
+
+def restore(site, target, *options, code=0):
+    """The report, or the error."""
+    command = ["--json", "backup", "restore", "--from", target, *options]
+    found, out, error = site.ask(1, *command, check=False, timeout=1800)
+    assert found == code, (found, out[-1000:], error[-2000:])
+    return json.loads(out) if code == 0 else out + error

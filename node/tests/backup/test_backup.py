@@ -1,0 +1,240 @@
+"""`everpost backup` create, list, verify and prune, and the schedule. Backups are read here without Everpost."""
+
+import os
+import resource
+import signal
+import subprocess
+import threading
+import time
+from pathlib import Path
+
+import pytest
+from harness.parameters import parameters
+from testsite import DOMAIN, memory, message, need, ok, run_program, wait_for
+
+from backup.targets import Bucket, BucketServer, backup, catalog, command, fill, mailboxes, refused
+
+S3_ENVIRONMENT = {"AWS_ACCESS_KEY_ID": "id", "AWS_SECRET_ACCESS_KEY": "secret", "NO_PROXY": "127.0.0.1"}
+PARAMS = parameters(messages=600)  # the size of the case `measured`
+
+
+def checks(site):
+    return {check["code"] for check in site.status(1)["checks"] if check["code"].startswith("BACKUP")}
+
+
+def message_file(target, entry):
+    return target / "messages" / entry["blob"][:2] / f"{entry['blob']}.eml.zst"
+
+
+pytestmark = [pytest.mark.site(nodes=1, users=2), pytest.mark.environment(**S3_ENVIRONMENT)]
+
+
+def test_a_backup_is_incremental_private_and_readable(site):
+    target, text = site.dir / "plain", message("plain")
+    assert not checks(site) and "none yet" in site.ask(1, "status")
+    with site.imap(1, 1) as client:
+        ok(client.create("Old.Mail"))
+        ok(client.append("Old.Mail", r"(\Seen $Work)", '"01-Feb-2001 10:00:00 +0000"', text))
+        ok(client.append("INBOX", None, None, message("recent")))
+        assert "not encrypted" in site.ask(1, "backup", "create", "--to", target, check=False)[2]
+        again = backup(site, "create", "--to", target)
+        assert again["new_messages"] == 0 and again["messages"] >= 2, again
+        [entry] = mailboxes(target, again, site.user(1))["Old.Mail"]
+        assert sorted(entry["flags"]) == ["$Work", "\\Seen"], entry
+        assert run_program(need("zstd"), "-dc", message_file(target, entry)) == text
+        ok(client.select("Old.Mail"))
+        ok(client.store("1", "FLAGS", r"(\Flagged)"))
+    changed = backup(site, "create", "--to", target)
+    assert mailboxes(target, changed, site.user(1))["Old.Mail"][0]["flags"] == ["\\Flagged"]
+    assert all(path.stat().st_mode & 0o077 == 0 for path in [target, *target.rglob("*")])
+    assert len(backup(site, "list", "--from", target)) == 3
+    assert f"{target}; not verified yet" in site.ask(1, "status")
+
+    for exclusion in ("--exclude-folder", "old*"), ("--exclude-older-than", "365d"):
+        part = mailboxes(target, backup(site, "create", "--to", target, *exclusion), site.user(1))
+        assert part["Old.Mail"] == [] and part["INBOX"], part
+        assert mailboxes(target, backup(site, "create", "--to", target), site.user(1))["Old.Mail"]
+    for options, included in (("--exclude-account", "USER1@*"), 2), (("--account", site.user(1).upper()), 1):
+        index = catalog(target, backup(site, "create", "--to", target, *options)["index"])
+        assert list(index["accounts"]) == [site.user(included)], index
+    assert backup(site, "create", "--to", target, "--domain", DOMAIN)["scope"] == DOMAIN
+    refused(site, 67, "no domain", "create", "--to", target, "--domain", "nowhere.test")
+
+
+def test_corruption_is_reported_and_repaired_and_prune_frees_files(site):
+    target = site.dir / "pruned"
+    fill(site, 1, "Pruned", 3)
+    entries = mailboxes(target, backup(site, "create", "--to", target), site.user(1))["Pruned"]
+    file = message_file(target, entries[0])
+    file.write_bytes(file.read_bytes()[:-5])
+    refused(site, 1, f"{file} is corrupt", "verify", "--from", target)
+    assert checks(site) == {"BACKUP_CORRUPT"}
+    backup(site, "create", "--to", target, "--full")
+    assert backup(site, "verify", "--from", target)["backups"] == 2
+    assert not checks(site) and "; verified " in site.ask(1, "status")
+
+    with site.imap(1, 1) as client:
+        ok(client.delete("Pruned"))
+    last = backup(site, "create", "--to", target)
+    prune = ("prune", "--from", target, "--keep-last", 1)
+    refused(site, 2, "--yes", *prune)
+    assert len(backup(site, *prune, "--dry-run")["removed"]) == 2 and file.exists()
+    assert backup(site, *prune, "--yes")["kept"] == [last["id"]] and not file.exists()
+    backup(site, "verify", "--from", target)
+
+
+def test_an_encrypted_backup_shows_nothing_and_needs_its_key(site):
+    target, key, other = site.dir / "encrypted", site.dir / "key", site.dir / "other-key"
+    key.write_text(os.urandom(32).hex() + "\n")
+    other.write_text(os.urandom(32).hex())
+    fill(site, 1, "Secret", 2)
+    backup(site, "create", "--to", target, "--key-file", key)
+    for path in filter(Path.is_file, target.rglob("*")):
+        assert DOMAIN.encode() not in path.read_bytes() and not path.read_bytes().startswith(b"\x28\xb5\x2f\xfd")
+    assert backup(site, "verify", "--from", target, "--key-file", key)["messages"] >= 2
+    refused(site, 78, "wrong key", "list", "--from", target, "--key-file", other)
+    refused(site, 78, "--key-file", "create", "--to", target)
+    backup(site, "create", "--to", target, "--key-file", key)
+
+
+def test_a_bad_or_full_target_is_named_and_holds_no_half_backup(site):
+    target = site.dir / "full"
+    refused(site, 73, "not empty", "create", "--to", site.dir)
+    refused(site, 2, "not supported", "create", "--to", "sftp://127.0.0.1/mail")
+    refused(site, 67, "no backup", "list", "--from", target)
+    fill(site, 1, "Large", 1, 400_000)
+
+    def limit_files():
+        signal.signal(signal.SIGXFSZ, signal.SIG_IGN)
+        resource.setrlimit(resource.RLIMIT_FSIZE, (100_000, 100_000))
+
+    arguments = command(site, "create", "--to", target)
+    done = subprocess.run(arguments, capture_output=True, text=True, preexec_fn=limit_files, timeout=120)
+    assert done.returncode == 1 and f"cannot write {target}/" in done.stderr, done.stderr
+    assert backup(site, "list", "--from", target) == [] and not list((target / ".tmp").iterdir())
+    backup(site, "create", "--to", target)
+    backup(site, "verify", "--from", target)
+
+
+def test_an_s3_backup_goes_on_after_a_kill_and_through_failures(site):
+    fill(site, 1, "Bucket", 100)
+    with BucketServer(("127.0.0.1", 0), Bucket) as server:
+        server.objects, target = {}, f"s3://bucket/a/b?endpoint=http://127.0.0.1:{server.server_port}"
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+
+        def stored():
+            return sum("/messages/" in name for name in list(server.objects))
+
+        server.fault = lambda method, key: 403 if "/messages/" in key else None
+        refused(site, 1, "cannot write s3://bucket/a/b/messages/", "create", "--to", target)
+        killed = threading.Event()
+        server.fault = lambda method, key: "/messages/" in key and stored() >= 40 and killed.wait(120) and 500
+        with subprocess.Popen(command(site, "create", "--to", target)) as child:
+            try:
+                wait_for("the first messages", lambda: stored() >= 40, 120)
+                refused(site, 75, "a backup is running", "prune", "--from", target, "--yes")
+            finally:
+                child.kill()
+        killed.set()
+        assert backup(site, "list", "--from", target) == []
+        before, failed = stored(), set()
+
+        def fail_some_once(method, key):
+            if "/messages/0" in key and (method, key) not in failed:
+                failed.add((method, key))
+                return 503
+
+        server.fault = fail_some_once
+        resumed = backup(site, "create", "--to", target)
+        assert 0 < resumed["new_messages"] == stored() - before, resumed
+        last = backup(site, "create", "--to", target)
+        assert backup(site, "prune", "--from", target, "--keep-last", 1, "--yes")["kept"] == [last["id"]]
+        assert backup(site, "verify", "--from", target)["messages"] == stored()
+        server.shutdown()
+
+
+def test_a_message_that_is_being_moved_is_in_each_backup_once(site):
+    target, stop, moves = site.dir / "moving", threading.Event(), []
+    fill(site, 2, "A", 300)
+    fill(site, 2, "B", 300)
+
+    def move():
+        with site.imap(1, 2) as client:
+            while not stop.wait(0.03):
+                source, destination = ("A", "B") if len(moves) % 2 else ("B", "A")
+                ok(client.select(source))
+                moves.append(ok(client.xatom("MOVE", "1:5", destination)))
+
+    mover = threading.Thread(target=move)
+    mover.start()
+    try:
+        snapshots = [backup(site, "create", "--to", target, "--account", site.user(2)) for _ in range(6)]
+    finally:
+        stop.set()
+        mover.join()
+    consistent = [snapshot for snapshot in snapshots if not snapshot["busy_accounts"]]
+    assert consistent and len(moves) > 5, (snapshots, len(moves))
+    for snapshot in consistent:
+        found = mailboxes(target, snapshot, site.user(2))
+        blobs = [entry["blob"] for entry in found["A"] + found["B"]]
+        assert len(blobs) == len(set(blobs)) == 600, len(blobs)
+    backup(site, "verify", "--from", target)
+
+
+def test_the_schedule_reports_a_failure_and_then_backs_up_verifies_and_prunes(site):
+    target = site.dir / "scheduled"
+    for name, value in ("target", "relative"), ("time", "25:00"), ("keep", "30"):
+        assert site.ask(1, "setting", "set", f"backup.{name}", value, check=False)[0] == 2
+    refused(site, 2, "only 360 seconds", "prune", "--from", target, "--keep", "6m", "--yes")
+    for name, value in ("interval", "10s"), ("keep", "10s"), ("exclude_folders", "A, B"), ("target", f"{target}/"):
+        site.ask(1, "setting", "set", f"backup.{name}", value)
+    wait_for("the failure", lambda: checks(site) == {"BACKUP_FAILED", "BACKUP_OVERDUE"}, 60, 0.5)
+    target.mkdir()
+    wait_for("a verified backup", lambda: site.status(1)["backup"]["verified"], 120, 0.5)
+    first = min((target / "snapshots").iterdir())
+    wait_for("the prune", lambda: not first.exists(), 120, 0.5)
+    site.ask(1, "setting", "set", "backup.interval", "1d")
+    assert not checks(site)
+    assert backup(site, "list")[-1]["exclusions"]["folders"] == ["A", "B"]
+    site.ask(1, "setting", "set", "backup.interval", "never")
+    if os.geteuid() == 0:
+        admin_socket = Path(site.node(1)["dir"]) / "admin.sock"
+        os.chown(admin_socket, 12345, -1)
+        try:
+            refused(site, 77, "sudo -u '#12345'", "create")
+            backup(site, "create", "--to", site.dir / "not-scheduled")
+        finally:
+            os.chown(admin_socket, 0, -1)
+
+
+def test_a_message_that_the_node_cannot_read_makes_the_backup_incomplete(site):
+    target = site.dir / "incomplete"
+    fill(site, 2, "Lost", 2, 2_000_000)
+    entries = mailboxes(target, backup(site, "create", "--to", target), site.user(2))["Lost"]
+    file = wait_for("the file", lambda: site.blob_files(1).get(f"{entries[0]['blob']}.eml.zst"), 60)
+    content = file.read_bytes()
+    file.unlink()
+    target = site.dir / "incomplete-2"
+    refused(site, 1, 'cannot read 1 of the messages in "Lost"', "create", "--to", target)
+    [snapshot] = backup(site, "list", "--from", target)
+    assert snapshot["problems"] and mailboxes(target, snapshot, site.user(2))["Lost"] == entries[1:]
+    backup(site, "verify", "--from", target)
+    file.write_bytes(content)
+    assert mailboxes(target, backup(site, "create", "--to", target), site.user(2))["Lost"] == entries
+
+
+def test_measured(site, count=PARAMS.messages):
+    """An unchanged cluster takes under 10 s, and no command more than 256 MiB."""
+    target = site.dir / "measured"
+    fill(site, 1, "Measured", count, 4000)
+    seconds = {}
+    steps = {"first": ("create", "--to"), "unchanged": ("create", "--to"), "verify": ("verify", "--from")}
+    for name, arguments in steps.items():
+        begin = time.monotonic()
+        with subprocess.Popen(command(site, *arguments, target), stderr=subprocess.DEVNULL) as child:
+            _, status, usage = os.wait4(child.pid, 0)
+        seconds[name], peak = time.monotonic() - begin, usage.ru_maxrss / 1024
+        print(f"        {name}: {count} messages, {seconds[name]:.2f} s, {peak:.0f} MiB", flush=True)
+        assert status == 0 and peak < 256
+    print(f"        node: {memory(site.node(1)['pid'], 'VmHWM'):.0f} MiB at its peak")
+    assert seconds["unchanged"] < 10

@@ -1,0 +1,1 @@
+"""Released formats and interfaces, and rolling upgrades."""

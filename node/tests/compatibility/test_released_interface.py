@@ -1,0 +1,344 @@
+"""What scripts and monitoring use of the released versions is still there: additions pass, removals and renames fail.
+
+The lists in node/fixtures/*/interface/ hold one fact a line: commands and flags, exit codes, `--json` keys, admin
+routes, metrics and health codes. No wording of help or messages is compared. `write=yes` adds what the binary shows to
+the newest lists; routes.txt, health.txt and everpost.toml come from the sources. test_released_services.py checks the
+rest.
+"""
+
+import http.client
+import json
+import os
+import re
+import signal
+import string
+import subprocess
+import tempfile
+from pathlib import Path
+
+import pytest
+from harness.cluster import FIXTURES, Cluster
+from harness.parameters import parameters
+from testsite import DOMAIN, Site, message, run_program, wait_for
+
+from compatibility.released_lists import Lists, admin_request, request
+
+RELEASES = [FIXTURES, FIXTURES.with_name("0.11"), FIXTURES.with_name("0.12")]
+# Each is run with `--json` on a healthy cluster, in this order. The words before `|` name the command in the lists.
+COMMANDS = """
+domain add | other.test
+domain add | other.test
+domain set | other.test --catch-all user1@example.test
+domain set | other.test --site site-1
+domain list |
+account add | spare@example.test --password secret --quota-bytes 100000
+account add | spare@example.test --password secret
+account add | nobody@unknown.test --password secret
+account passwd | spare@example.test --password changed
+account passwd | nobody@example.test --password changed
+account quota | spare@example.test --unlimited
+account forward | spare@example.test --to user1@example.test --keep-copy
+account list |
+account move | spare@example.test --site site-2 --no-wait
+account remove | user3@example.test --dry-run
+account remove | user3@example.test
+account remove | user3@example.test --yes
+alias set | info@example.test user1@example.test
+alias list |
+alias remove | info@example.test --dry-run
+alias remove | info@example.test --yes
+alias remove | info@example.test --yes
+list add | all@example.test user1@example.test --owner user1@example.test
+list set | all@example.test --post anyone
+list members | all@example.test --add user2@example.test
+list list |
+list remove | all@example.test --dry-run
+list remove | all@example.test --yes
+domain remove | example.test --yes
+domain remove | other.test --dry-run
+domain remove | other.test --yes
+setting set | survivor_after 5
+setting set | survivor_after soon
+setting set | no_such_setting 1
+setting set | replace_after 86400
+setting set | postmaster user1@example.test
+setting set | submission.recipients_per_5min 100
+setting set | submission.recipients_per_5min.user1@example.test 100
+setting clear | replace_after
+setting list |
+route set | world.test mx:
+route list |
+route test | somebody@world.test
+route test | somebody@busy.test
+route remove | world.test --dry-run
+route remove | world.test --yes
+queue list |
+queue show | $entry
+queue hold | $entry
+queue release | $entry
+queue drop | $entry --dry-run
+queue drop | $entry --yes
+queue show | $entry
+queue retry | --all
+status |
+status --wan |
+node list |
+node add | mx9
+node drain | 3 --dry-run
+node drain | 99 --dry-run
+node replace | 3
+node remove | 3 --dry-run
+cluster upgrade | --dry-run
+cluster restart | --dry-run
+group rebalance | --site site-1 --dry-run
+group list |
+group pin | --group 1
+group unpin | --group 1
+group move | --group 99 --from 1 --to 2
+group recover | --group 1 --yes
+site list |
+site token | site-2 mx8
+site ping | site-2 --count 1
+site rotate-key |
+site fail-over | site-1 --dry-run
+site fail-back | site-1
+site remove | site-2 --dry-run
+site add | site-3 --mailbox-groups 1
+mirror set | --site site-1 --at site-2
+mirror list |
+mirror remove | --site site-1 --dry-run
+uplink list |
+uplink test | world.test
+uplink drain | --node 1 wan --undo
+"""
+# Objects that do not exist, so that a request changes nothing.
+PLACEHOLDERS = {"domain": "none.test", "address": "none@none.test", "site": "none", "group": "99", "node": "99"}
+PLACEHOLDERS |= dict.fromkeys(("id", "name", "tenant", "blob"), "none")
+PARAMS = parameters(
+    fixtures=RELEASES,  # directories with interface/
+    write=False,  # add what the binary shows to the lists
+)
+
+
+def options_in(text):
+    """The options in a help text: `--flag`, `--flag=` if it takes a value, and `--flag=value` for each choice."""
+    for block in re.split(r"(?m)^(?= {2,6}-[-\w])", text)[1:]:
+        short, name, value = re.match(r" +(?:(-\w), )?(--[\w-]+)( <)?", block).groups()
+        yield from filter(None, [short, name + ("=" if value else "")])
+        listed = re.search(r"\[possible values: (.*?)\]", block, re.S)
+        choices = re.findall(r"[\w-]+", listed[1]) if listed else re.findall(r"(?m)^ +- ([\w-]+)(?::|$)", block)
+        yield from (f"{name}={choice}" for choice in choices)
+
+
+class Interface(Lists):
+    def commands(self):
+        """Reads the help of every released command; with `write=yes`, of every command that a help text lists."""
+        released = [[]] if self.write else [line.split()[1:] for line in self.pinned("commands") if " -" not in line]
+        while released:
+            words = released.pop()
+            done = subprocess.run([self.cluster.binary, *words, "--help"], capture_output=True, text=True, timeout=30)
+            if done.returncode == 0:
+                name = " ".join(["everpost", *words])
+                self.seen["commands"] |= {name, *(f"{name} {option}" for option in options_in(done.stdout))}
+            if self.write and (listed := re.search(r"(?s)\nCommands:(.*?)\n\n", done.stdout)):
+                released += [[*words, verb] for verb in re.findall(r"(?m)^  (\S+)", listed[1]) if verb != "help"]
+        self.compare("commands")
+
+    def configuration(self, folder):
+        template = string.Template((folder / "everpost.toml").read_text())
+        text = template.substitute(dns_port=self.cluster.dns_port, relay_port=self.cluster.relay_port)
+
+        def init(text, **environment):
+            with tempfile.TemporaryDirectory() as directory:
+                Path(directory, "everpost.toml").write_text(text)
+                if "data.key" in text:
+                    run_program(self.cluster.binary, "key", "generate", "data.key", cwd=directory)
+                command = [self.cluster.binary, "cluster", "init", "--config", "everpost.toml"]
+                environment = {**os.environ, **environment}
+                return subprocess.run(command, cwd=directory, env=environment, capture_output=True, timeout=30)
+
+        for environment in ({}, {"EVERPOST_PLAIN_LOGIN": "loopback"}, {"EVERPOST_PLAIN_LOGIN": "always"}):
+            done = init(text, **environment)
+            assert done.returncode == 0, done.stderr
+        # A key or a variable that is merely ignored would pass above.
+        assert init(f"no_such_key = 1\n{text}").returncode == 78
+        assert init(text, EVERPOST_PASSWORD__PASSES="0").returncode == 78
+
+    def scrape(self, node):
+        """Notes the metrics of a node: the type of each, and each of its labels."""
+        status, body = request(http.client.HTTPConnection(*self.cluster.address(node, "metrics")), "GET", "/metrics")
+        assert status == 200, body
+        text = body.decode()
+        found = {f"{name} {kind}" for name, kind in re.findall(r"(?m)^# TYPE (\S+) (\S+)", text)}
+        # OpenMetrics names a counter's family without the suffix of its samples.
+        found |= {line.replace(" ", "_total ") for line in found if re.search(r"(?<!_total) counter$", line)}
+        for name, labels in re.findall(r"(?m)^(\w+)(?:\{(.*)\})? ", text):
+            found.add(name)
+            for label, value in re.findall(r'(\w+)="([^"]*)"', labels):
+                found.add(f"{name}{{{label}={value}}}" if label in ("state", "outcome") else f"{name}{{{label}}}")
+        self.seen["metrics"] |= found
+        return found
+
+    def set_up(self):
+        cluster = self.cluster
+        cluster.start_outside()
+        for node in (1, 2, 3, 4):
+            if node == 4:
+                cluster.everpost("site", "add", "site-2", "--mailbox-groups", 1)
+            address = f"{cluster.host(node)}:{cluster.cluster_port + 1}"
+            uplink = f'[[uplink]]\nname = "wan"\nlisten = "{address}"\nadvertised = "{address}"\n'
+            cluster.add_node(f"site-{(node + 2) // 3}", 1, uplink)
+        cluster.everpost("domain", "add", DOMAIN)
+        cluster.add_users([1, 3], "--site", "site-1")
+        cluster.add_users([2], "--site", "site-2")
+        cluster.submit(1, ["somebody@busy.test"], message("deferred"))
+        wait_for("an attempt", lambda: [entry["state"] for entry in cluster.queue()] == ["deferred"], 60, 0.2)
+        wait_for("three voters", lambda: len(cluster.json("group", "list")[1]["voters"]) == 3, 60, 0.2)
+        wait_for("a check with exit 0", lambda: cluster.everpost("check", check=False)[0] == 0, 60, 0.2)
+
+    def is_mirror_settled(self):
+        """A removal is refused while the new mirror's nodes join the group."""
+        is_current = all(mirror["state"] == "current" for mirror in self.cluster.json("mirror", "list"))
+        code, *_ = self.cluster.everpost("mirror", "remove", "--site", "site-1", "--dry-run", check=False)
+        return is_current and code == 0
+
+    def healthy(self):
+        cluster = self.cluster
+        self.run("check |")
+        entry = cluster.queue()[0]["id"]
+        for line in COMMANDS.strip().splitlines():
+            if line.startswith("mirror remove"):
+                wait_for("a mirror that can be removed", self.is_mirror_settled, 60, 0.2)
+            self.run(line, entry=entry)
+        self.run("status | --no-such-flag")
+        for path in ("/livez", "/readyz"):
+            assert request(http.client.HTTPConnection(*cluster.address(1, "metrics")), "GET", path)[0] == 200, path
+        wait_for(
+            "a mirror's lag", lambda: "everpost_mirror_lag_seconds{group}" in self.scrape(1) | self.scrape(4), 60, 0.2
+        )
+        cluster.everpost("mirror", "remove", "--site", "site-1", "--force", "--yes")
+
+    def blocked_sender(self):
+        cluster = self.cluster
+        cluster.everpost("sender", "block", "world.test")
+        cluster.everpost("setting", "clear", "checks.exempt_networks")
+        with cluster.smtp(1) as client:
+            client.mail("somebody@world.test")
+            assert client.rcpt(cluster.user(1))[0] >= 500
+        cluster.everpost("setting", "set", "checks.exempt_networks", "127.0.0.0/8")
+        wait_for("a counted refusal", lambda: "everpost_filter_refusals_total{stage}" in self.scrape(1), 30, 0.2)
+
+    def routes(self):
+        """A route is there if its answer is not what the router says to an unknown path or method."""
+        for route in self.pinned("routes"):
+            method, path = route.format(**PLACEHOLDERS).split()
+            # The router's answers may quote the request.
+            unknown = [
+                (status, body.replace(other.encode(), method.encode()).replace(where.encode(), path.encode()))
+                for other, where in ((method, "/v1/no-such-path"), ("TRACE", path))
+                for status, body in [admin_request(self.cluster, other, where)]
+            ]
+            answer = admin_request(self.cluster, method, path)
+            if answer[0] != 405 and answer not in unknown:
+                self.seen["routes"].add(route)
+        self.compare("routes")
+
+    def degraded(self):
+        """Mail waits for a site that is down; then node 3 is a survivor, and merges."""
+        cluster = self.cluster
+        cluster.end(4, signal.SIGTERM)
+        cluster.deliver(3, [2], message("waits"))
+        wait_for("waiting mail", lambda: "everpost_site_waiting_recipients{site}" in self.scrape(3), 60, 0.2)
+        cluster.kill(1, 2)
+        self.run("status |", state="node down: ")
+        cluster.wait_status(3, "survivor mode", lambda status: "alone" in status["groups"][1])
+        cluster.deliver(3, [1], message("island"))
+        self.run("status |", node=3, state="survivor: ")
+        self.run("cluster recover | --dry-run", node=3, state="survivor: ")
+        self.run("group recover | --all --dry-run", node=3, state="survivor: ")
+        self.scrape(3)
+        codes = {check["code"] for check in cluster.status(3)["checks"]}
+        assert {"GROUP_ALONE", "NODE_UNREACHABLE"} <= codes, codes
+        cluster.start(1)
+        cluster.start(2)
+        cluster.wait_status(3, "the merge", lambda status: "merged" in status["groups"][1])
+        self.note("status", cluster.ask(3, "--json", "status", check=False)[1])
+        self.scrape(3)
+        cluster.end(3, signal.SIGTERM)
+        self.run("recover mail | --from-blobs $data --to $out", data=cluster.node(3)["dir"], out=cluster.dir / "mail")
+
+    def quickstart(self):
+        site = Site(self.cluster.binary, nodes=1, users=1)
+        try:
+            self.note("quickstart.json", json.dumps(site.info))
+        finally:
+            site.stop()
+            site.close(False)
+
+    def health(self):
+        """Most codes take a fault that other programs provoke; here each has to be a string in the binary."""
+        program = self.cluster.binary.read_bytes()
+        codes = self.pinned("health")
+        for code in codes:
+            # Strings stand side by side, so only a longer released code can be told from this one.
+            longer = sum(program.count(other.encode()) for other in codes if other != code and code in other)
+            if program.count(code.encode()) > longer if longer else code.encode() in program:
+                self.seen["health"].add(code)
+        self.compare("health")
+
+
+pytestmark = pytest.mark.site(kind=Cluster)
+
+
+@pytest.fixture(scope="module")
+def interface(site):
+    return Interface(site, [release / "interface" for release in PARAMS.fixtures], PARAMS.write)
+
+
+@pytest.mark.story
+def test_two_sites_start(interface):
+    interface.set_up()
+
+
+@pytest.mark.story
+def test_commands_run_on_a_healthy_cluster(interface):
+    interface.healthy()
+
+
+@pytest.mark.story
+def test_the_filter_refuses_a_sender(interface):
+    interface.blocked_sender()
+
+
+@pytest.mark.story
+def test_admin_routes(interface):
+    interface.routes()
+
+
+@pytest.mark.story
+def test_commands_run_on_a_degraded_cluster(interface):
+    interface.degraded()
+
+
+@pytest.mark.story
+def test_a_quickstart_runs(interface):
+    interface.quickstart()
+
+
+@pytest.mark.story
+@pytest.mark.parametrize("name", ["exits", "json", "metrics"])
+def test_nothing_released_is_missing(interface, name):
+    interface.compare(name)
+
+
+def test_commands_and_flags(interface):
+    interface.commands()
+
+
+@pytest.mark.parametrize("release", PARAMS.fixtures, ids=lambda release: release.name)
+def test_configuration_keys(interface, release):
+    interface.configuration(release / "interface")
+
+
+def test_health_codes(interface):
+    interface.health()

@@ -1,0 +1,161 @@
+"""The binary opens a released data directory with calendars, contacts and other records, and restores its backup.
+
+write_records.py writes the fixtures. Both nodes must show what the release showed, and accept the passwords,
+tokens and links that it issued. The cluster has one node, so no replica can repair what the binary fails to read.
+"""
+
+import copy
+import itertools
+import json
+import signal
+
+import pytest
+from harness.cluster import assert_same
+from harness.davclient import card
+from harness.parameters import parameters
+from harness.webadmin import ADMIN_PASSWORD, Api
+from testsite import DOMAIN, PASSWORD, ok, wait_for
+
+from compatibility.fixture_cluster import FIXTURE_TIME, assert_no_repairs, known_keys
+from compatibility.released_node import RELEASES, USER1, USER2, USER3, FixtureNode, read_views
+
+# A restore leaves out deleted data, the outbox, the audit log, and what describes the old cluster.
+NOT_RESTORED = (
+    "audit ",
+    "undelete ",
+    "webmail drive/deleted",
+    "target list",
+    "JMAP EmailSubmission",
+    "records added-groups",
+    "records job-targets",
+    "records removed-",
+)
+# It chooses new groups, frees the quota of what it leaves out, knows no logins, and restarts the expiry of held mail.
+CHANGED_BY_RESTORE = {"account": ("group", "used_bytes", "last_login"), "hold": ("group", "expires")}
+PARAMS = parameters(fixtures=RELEASES[-1])  # the directory with records.json
+
+
+def assert_views(found, expected):
+    for name, view in expected.items():
+        if name.startswith("filter show"):
+            # A newer binary may list more keys, after the released ones.
+            del found[name]["values"][len(view["values"]) :]
+        assert_same(known_keys(found.get(name), view), view, name)
+
+
+EXPECTED = {"level": 6} | json.loads((PARAMS.fixtures / "records.json").read_text())
+TIMED = {"Snoozed": 1, "Reminder": 1} if EXPECTED["level"] >= 7 else {}
+new_cluster = pytest.mark.site("new cluster", kind=FixtureNode)
+pytestmark = [pytest.mark.site(kind=FixtureNode), pytest.mark.story, pytest.mark.configured_engine]
+
+
+@pytest.fixture(scope="module")
+def node(site):
+    return site
+
+
+@pytest.fixture(scope="module")
+def expected():
+    return EXPECTED
+
+
+def test_the_node_starts(node):
+    node.open(PARAMS.fixtures)
+
+
+def test_mail_calendars_contacts_and_records_are_there(node, expected):
+    assert_views(read_views(node, expected["level"]), expected["views"])
+
+
+def test_passwords_tokens_and_links_work(node, expected):
+    credentials_work(node, expected)
+
+
+def test_a_sync_token_and_an_upload_are_still_valid(node, expected):
+    client = node.dav(USER1)
+    path = client.address_book + "new.vcf"
+    client.put(path, card("new")).expect(201)
+    changes, _ = client.sync(client.address_book, expected["sync_token"])
+    assert list(changes or ()) == [path], changes
+    assert node.jmap(USER1).download(expected["upload"]).expect(200).body == b"uploaded"
+
+
+def credentials_work(node, expected):
+    node.login(1, USER1, expected["app_password"]).logout()
+    node.login(1, f"imported@{DOMAIN}", PASSWORD).logout()
+    # The LDAP server is down, so this takes the cached password.
+    node.login(1, f"synced@{DOMAIN}", PASSWORD).logout()
+    assert Api(node.address(1, "admin")[1], expected["token"]).call("GET", "/v1/domains")
+    console = node.web("admin")
+    console.log_in("owner", ADMIN_PASSWORD).expect()
+    console.get("/tenants").expect(200, "acme")
+    web = node.web()
+    assert web.log_in(USER3, PASSWORD, "/account").path.startswith("/account/login/verify"), web.page.path
+    web.submit("/account/login/verify", code=expected["recovery_code"]).expect()
+    web.get("/account/forwarding").expect(200, USER2)
+    node.web().get(expected["feed"]).expect(200, "UID:weekly")
+    with node.login(1, USER2, PASSWORD) as client:
+        ok(client.xatom("URLFETCH", expected["imap_url"]))
+        assert b"This is Work." in client.response("URLFETCH")[1][0][1]
+    if expected["level"] >= 7:
+        assert node.web().get(f"/s/{expected['file_link']}?download=1").expect().html == "second"
+        assert node.dav(USER2).get(node.drive(1).root + "Work/plan.txt").expect(200).body == b"second"
+        node.web().get(expected["invitation"]).expect(200, f"invited@{DOMAIN}")
+        node.login(1, f"former@{DOMAIN}", PASSWORD).logout()
+
+
+def test_nothing_was_quarantined(node):
+    assert_no_repairs(node, 1)
+
+
+def test_timed_mail_arrives_when_it_is_due(node):
+    timed_mail_arrives(node, {"Scheduled": 2, **TIMED})
+
+
+@new_cluster
+def test_the_backup_is_restored_into_a_new_cluster(node, fixtures=PARAMS.fixtures):
+    node.unpack(fixtures / "backup.tar.xz")
+    node.add_node(mailbox_groups=1)
+    node.everpost("backup", "verify", "--from", node.dir / "backup")
+    node.everpost("backup", "restore", "--from", node.dir / "backup", "--yes", timeout=240)
+
+
+def timed_mail_arrives(node, subjects):
+    """`subjects` has the user who gets each message a day after the fixture's time."""
+
+    def count(subject):
+        with node.imap(1, subjects[subject], select="INBOX") as client:
+            return len(ok(client.search(None, "SUBJECT", subject))[0].split())
+
+    assert not any(map(count, subjects))
+    node.end(1, signal.SIGTERM)
+    node.set_clock(FIXTURE_TIME + 86400 + 3600)
+    node.start(1)
+    node.wait_for_leaders(1)
+    for subject in subjects:
+        wait_for(f"one message {subject!r}", lambda subject=subject: count(subject) == 1, 60, 0.3)
+
+
+@new_cluster
+def test_mail_calendars_contacts_and_records_are_restored(node, expected):
+    found = read_views(node, expected["level"], NOT_RESTORED)
+    views = {name: copy.deepcopy(view) for name, view in expected["views"].items() if not name.startswith(NOT_RESTORED)}
+    for name, view in views.items():
+        rows = view if isinstance(view, list) else [view]
+        for row, key in itertools.product(rows, CHANGED_BY_RESTORE.get(name.split()[0], ())):
+            row.pop(key, None)
+    # A restore raises UIDNEXT beyond the UIDs that the old cluster may have given out after the backup.
+    for name, mailbox in views["IMAP mail"].items():
+        assert found["IMAP mail"][name]["uidnext"] > mailbox.pop("uidnext"), name
+    assert_views(found, views)
+
+
+@new_cluster
+def test_restored_passwords_tokens_and_links_work(node, expected):
+    credentials_work(node, expected)
+
+
+@new_cluster
+@pytest.mark.skipif(not TIMED, reason="the release has none")
+def test_restored_snoozes_and_reminders_fall_due(node):
+    timed_mail_arrives(node, TIMED)

@@ -1,0 +1,358 @@
+"""A cluster that the released binary wrote is upgraded node by node under load.
+
+One node is rolled back while the versions are mixed, and another after all nodes have run the new binary.
+`cluster upgrade` is refused until the last node runs the new binary. After it, the released binary is refused.
+
+The load is deliveries, APPENDs, flag changes and relayed mail on every node. While a node restarts, no other node
+refuses anything for more than 3 s. A slow answer has the same bound with `strict=yes`, and three times as much without,
+for machines under load. With `sites=yes` there are two sites of three nodes, and the second mirrors the first.
+"""
+
+import re
+import shutil
+import signal
+import subprocess
+import threading
+import time
+from pathlib import Path
+
+import pytest
+from harness.cluster import Cluster, assert_same, read_queue
+from harness.parameters import parameters
+from load import Load
+from survivor import TOLERANCE
+from testsite import DOMAIN, PASSWORD, message, ok, wait_for
+
+GAP_MAX = 3.0
+OWN_PASSWORD = "not the usual one"
+# The highest feature level of each release.
+LEVELS = {"0.1": 1, "0.11": 6, "0.12": 7}
+PARAMS = parameters(
+    released=Path,  # the binary of an earlier release
+    sites=False,  # two sites with a mirror
+    strict=False,  # fail above the bounds, not only above three times as much
+)
+
+
+def level_of(binary):
+    version = subprocess.run([binary, "--version"], capture_output=True, text=True, check=True).stdout
+    return LEVELS[re.search(r"\d+\.\d+", version)[0]]
+
+
+def current_level():
+    """Between releases, the level is ahead of the version number."""
+    source = (Path(__file__).resolve().parents[3] / "raft/state/src/apply/group.rs").read_text()
+    return int(re.search(r"const FEATURE_LEVEL: u32 = (\d+);", source)[1])
+
+
+class RelayLoad(Load):
+    """The load, and on each node a client that submits mail for another domain."""
+
+    def __init__(self, site, seed, pause):
+        super().__init__(site, seed, pause)
+        self.relayed = set()
+        for node in range(1, site.count + 1):
+            self.successes[node, "relay"] = []
+            thread = threading.Thread(target=self._work, args=(node, "relay"), name=f"relay-{node}", daemon=True)
+            self.threads.append(thread)
+
+    def _operation(self, kind):
+        return self._relay if kind == "relay" else super()._operation(kind)
+
+    def _open(self, node, kind):
+        if kind != "relay":
+            return super()._open(node, kind)
+        session = self.site.smtp(node, "submission", timeout=self.timeout)
+        session.login(self.site.user(node), PASSWORD)
+        return session
+
+    def _relay(self, node, session, rng, ident):
+        assert not session.sendmail(self.site.user(node), ["somebody@world.test"], message(ident), ["BODY=8BITMIME"])
+        self.relayed.add(ident)
+
+    def longest_refusal(self, begin, end, nodes):
+        """The longest time from a failure on one of these nodes to the same client's next success."""
+        longest = 0.0
+        for node in nodes:
+            for moment, text in self.failures.get(node, []):
+                if begin <= moment <= end:
+                    successes = self.successes[node, text.split(":")[0]]
+                    longest = max(longest, next((at for at in successes if at > moment), end) - moment)
+        return longest
+
+
+class Upgrade:
+    def __init__(self, cluster, new, sites, tolerance):
+        self.cluster, self.old, self.new, self.sites = cluster, cluster.binary, new, sites
+        self.tolerance = tolerance
+        self.old_level, self.new_level = level_of(self.old), current_level()
+        self.nodes = range(1, 3 * sites + 1)
+        # The load leaves this user's mail alone.
+        self.idle_user = Load.users(len(self.nodes)) + 1
+
+    def set_up(self):
+        cluster = self.cluster
+        cluster.start_outside()
+        for node in self.nodes:
+            if node == 4:
+                cluster.everpost("site", "add", "site-2", "--mailbox-groups", 1)
+            cluster.add_node(f"site-{(node + 2) // 3}")
+        cluster.wait_clean()
+        cluster.everpost("domain", "add", DOMAIN)
+        cluster.everpost("setting", "set", "submission.recipients_per_5min", 1_000_000)
+        for user in range(1, self.idle_user + 1):
+            cluster.add_users([user], "--site", f"site-{1 + (user - 1) % self.sites}")
+        if self.sites > 1:
+            cluster.everpost("mirror", "set", "--site", "site-1", "--at", "site-2")
+            self.wait_for_mirrors()
+
+    def wait_for_mirrors(self):
+        def current():
+            mirrors = self.cluster.json("mirror", "list")
+            return mirrors and all(row["state"] == "current" and not row["late_nodes"] for row in mirrors)
+
+        wait_for("current mirrors", current, 120, 0.5)
+        assert not any(row["failed_over"] for row in self.cluster.json("mirror", "list"))
+
+    def write(self):
+        cluster = self.cluster
+        cluster.deliver(1, [self.idle_user], message("before"))
+        with cluster.imap(2, self.idle_user, select="INBOX") as client:
+            ok(client.store("1", "+FLAGS", r"(\Flagged work)"))
+            ok(client.create("Kept"))
+            ok(client.copy("1", "Kept"))
+        cluster.everpost("account", "passwd", cluster.user(self.idle_user), "--password", OWN_PASSWORD)
+        for name in ("deferred", "held"):
+            cluster.submit(1, [f"{name}@busy.test"], message(name))
+        wait_for("two attempts", lambda: [entry["state"] for entry in cluster.queue()] == ["deferred"] * 2, 60, 0.3)
+        cluster.everpost("queue", "hold", "--recipient", "held@busy.test")
+        self.before = self.state(1)
+        assert len(self.before["queue"]) == 2, self.before["queue"]
+        self.load = RelayLoad(cluster, "upgrade", pause=0.15 * len(self.nodes) / 3)
+        self.load.start()
+        self.wait_for_successes()
+        self.check()
+
+    def state(self, node):
+        """What the load does not change. Each site has its own queue, so that is read on node 1."""
+        mail = self.cluster.read_mail(node, self.cluster.user(self.idle_user), OWN_PASSWORD)
+        queue = {key: entry for key, entry in read_queue(self.cluster).items() if entry["destination"] == "busy.test"}
+        return {"mail": mail, "queue": queue}
+
+    def wait_for_successes(self):
+        begin = time.monotonic()
+        wait_for("successes on all nodes", lambda: self.load.works(self.nodes, begin), 60)
+
+    def replace(self, node, binary):
+        """Restarts a node with another binary, under load."""
+        cluster, load = self.cluster, self.load
+        load.go_on()
+        self.wait_for_successes()
+        begin = time.monotonic()
+        cluster.end(node, signal.SIGTERM)
+        assert cluster.children[node].returncode == 0, f"exit {cluster.children[node].returncode}"
+        cluster.start(node, binary)
+        cluster.wait_for_leaders(node)
+        self.wait_for_successes()
+        end = time.monotonic()
+        self.assert_served(begin, end, node)
+        self.check(node)
+
+    def assert_served(self, begin, end, node=None):
+        load = self.load
+        others = set(self.nodes) - {node}
+        refused = load.longest_refusal(begin, end, others)
+        gap, where = load.longest_gap(begin, end, others)
+        away = f"; node away for {load.longest_gap(begin, end, [node])[0]:.1f} s" if node else ""
+        print(f"        refused for {refused:.1f} s, longest wait {gap:.1f} s at {where}{away}", flush=True)
+        assert refused <= GAP_MAX and gap <= self.tolerance * GAP_MAX, load.refusals
+
+    def data_dir(self, node):
+        return Path(self.cluster.node(node)["dir"])
+
+    def is_refused_for(self, old_node, asked):
+        cluster = self.cluster
+        cluster.binary = self.new
+        levels = {row["node"]: row["max_level"] for row in cluster.json("node", "list", node=asked)}
+        assert levels == {node: self.old_level if node == old_node else self.new_level for node in self.nodes}, levels
+        plan = cluster.json("cluster", "upgrade", "--dry-run", node=asked)
+        assert [row["node"] for row in plan["nodes"] if row["not_ready"]] == [old_node], plan
+        refusals = [(asked, f"node {old_node} (mx{old_node}) runs version")]
+        if self.old_level == 1:
+            refusals.append((old_node, "previous version"))
+        for node, words in refusals:
+            code, *output = cluster.ask(node, "cluster", "upgrade", "--yes", check=False)
+            assert code == 77 and words in "".join(output), (code, output)
+        assert cluster.json("cluster", "upgrade", "--dry-run", node=asked)["level"] == self.old_level
+        assert self.formats() == {self.old_level}
+
+    def formats(self):
+        files = [self.data_dir(node) / "format" for node in self.nodes]
+        return {int(file.read_text()) if file.exists() else 1 for file in files}
+
+    def raise_level(self):
+        cluster, last = self.cluster, self.nodes[-1]
+        self.old_identity = (self.data_dir(last) / "identity").read_bytes()
+        assert cluster.json("cluster", "upgrade", "--dry-run")["level"] == self.old_level
+        for kind in "node", "authority", "session", "links":
+            code, _, error = cluster.everpost("key", "rotate", kind, "--yes", check=False)
+            assert code != 0 and "cluster upgrade" in error, (kind, code, error)
+        self.load.go_on()
+        self.wait_for_successes()
+        begin = time.monotonic()
+        assert cluster.json("cluster", "upgrade", "--yes", node=last)["level"] == self.new_level
+        wait_for("marked data directories", lambda: self.formats() == {self.new_level}, 30)
+        # The leaders raise their groups within a second.
+        time.sleep(3)
+        self.wait_for_successes()
+        self.assert_served(begin, time.monotonic())
+        assert "nothing to upgrade" in cluster.everpost("cluster", "upgrade")
+        self.check()
+
+    def released_binary_is_refused(self):
+        """It does not start on the upgraded data. With only the node's former identity, its peers refuse it."""
+        cluster, last = self.cluster, self.nodes[-1]
+        data, aside = self.data_dir(last), cluster.dir / "aside"
+        cluster.end(last, signal.SIGTERM)
+        command = [self.old, "run", "--config", cluster.config(last)]
+        ended = subprocess.run(command, capture_output=True, text=True, timeout=30, check=False)
+        words = ["identity", "version 2"] if self.old_level == 1 else [f"has format version {self.new_level}"]
+        assert ended.returncode != 0 and all(word in ended.stderr for word in words), ended
+
+        data.rename(aside)
+        data.mkdir(mode=0o700)
+        (data / "identity").write_bytes(self.old_identity)
+        for name in ("seed", "places", "seal.keys"):
+            if (aside / name).exists():
+                shutil.copy(aside / name, data)
+        offsets = {node: cluster.log_size(node) for node in (last - 1, last)}
+        cluster.start(last, self.old)
+        for node, offset in offsets.items():
+            wait_for(
+                f"the refusal in the log of node {node}",
+                lambda node=node, offset=offset: f"node {last} is too old" in cluster.log_since(node, offset),
+                30,
+            )
+        cluster.end(last, signal.SIGKILL)
+        shutil.rmtree(data)
+        aside.rename(data)
+        cluster.start(last, self.new)
+        cluster.wait_for_leaders(last)
+        self.check(last)
+        self.load.go_on()
+        self.wait_for_successes()
+
+    def check(self, node=1):
+        """Pauses the load, and compares what a node shows with all that was acknowledged and seen before."""
+        load = self.load
+        load.hold()
+        self.cluster.wait_clean(node)
+        seen = {user: dict(uids) for user, uids in load.seen.items()}
+        load.check(node, whole=True)
+        for user, uids in seen.items():
+            assert_same({ident: load.seen[user].get(ident) for ident in uids}, uids, f"UIDs of user {user}")
+        assert_same(self.state(node), self.before, f"node {node}")
+
+    def finish(self):
+        self.cluster.binary = self.new
+        self.load.finish(self.nodes)
+        for node in self.nodes:
+            assert_same(self.state(node), self.before, f"node {node}")
+
+    def all_is_relayed(self):
+        cluster = self.cluster
+        cluster.stop_deferring()
+        cluster.everpost("queue", "release", "--state", "held")
+
+        def is_empty():
+            # One node of each site.
+            for node in self.nodes[::3]:
+                cluster.everpost("queue", "retry", "--all", node=node)
+            return not any(read_queue(cluster, node) for node in self.nodes[::3])
+
+        wait_for("empty queues", is_empty, 120, 1)
+        assert sorted(to for to, _ in cluster.busy.transactions()) == [[b"deferred@busy.test"], [b"held@busy.test"]]
+        sent = [re.search(rb"X-E2E-Id: (\S+)", text)[1].decode() for _, text in cluster.world.transactions()]
+        print(f"        {len(self.load.relayed)} submitted, {len(sent)} relayed", flush=True)
+        assert self.load.relayed <= set(sent), f"lost: {sorted(self.load.relayed - set(sent))}"
+        assert len(sent) == len(set(sent)), f"sent twice: {sorted(ident for ident in sent if sent.count(ident) > 1)}"
+
+
+NODES = range(1, 7 if PARAMS.sites else 4)
+FIRST, SECOND, *OTHERS = NODES
+LAST = NODES[-1]
+raises_the_level = pytest.mark.skipif(
+    PARAMS.released is not None and level_of(PARAMS.released) == current_level(), reason="the release has this level"
+)
+pytestmark = [
+    pytest.mark.site(kind=Cluster, binary=PARAMS.released),
+    pytest.mark.story,
+    pytest.mark.skipif(not PARAMS.released, reason="needs --param released=BINARY"),
+]
+
+
+@pytest.fixture(scope="module")
+def upgrade(site):
+    return Upgrade(site, PARAMS.binary, 2 if PARAMS.sites else 1, 1 if PARAMS.strict else TOLERANCE)
+
+
+def test_the_released_binary_starts_a_cluster(upgrade):
+    upgrade.set_up()
+
+
+def test_it_takes_mail_and_load(upgrade):
+    upgrade.write()
+
+
+@pytest.mark.parametrize("node", [FIRST, SECOND])
+def test_a_node_is_upgraded(upgrade, node):
+    upgrade.replace(node, upgrade.new)
+
+
+def test_the_first_node_is_rolled_back(upgrade):
+    upgrade.replace(FIRST, upgrade.old)
+
+
+@pytest.mark.parametrize("node", [*OTHERS, FIRST])
+def test_the_remaining_nodes_are_upgraded(upgrade, node):
+    upgrade.replace(node, upgrade.new)
+
+
+def test_the_last_node_is_rolled_back(upgrade):
+    upgrade.replace(LAST, upgrade.old)
+
+
+@raises_the_level
+def test_cluster_upgrade_waits_for_the_last_node(upgrade):
+    upgrade.is_refused_for(LAST, SECOND)
+
+
+def test_the_last_node_is_upgraded_again(upgrade):
+    upgrade.replace(LAST, upgrade.new)
+
+
+@raises_the_level
+def test_cluster_upgrade_raises_the_level(upgrade):
+    upgrade.raise_level()
+
+
+@raises_the_level
+def test_the_released_binary_is_refused(upgrade):
+    upgrade.released_binary_is_refused()
+
+
+def test_every_node_has_all_that_was_acknowledged(upgrade):
+    upgrade.finish()
+
+
+def test_all_mail_for_other_domains_is_sent_once(upgrade):
+    upgrade.all_is_relayed()
+
+
+@pytest.mark.skipif(not PARAMS.sites, reason="needs --param sites=yes")
+def test_the_mirror_is_current(upgrade):
+    upgrade.wait_for_mirrors()
+
+
+def test_the_check_is_clean(site):
+    site.wait_clean()

@@ -1,0 +1,45 @@
+"""Starts and follows jobs in the console."""
+
+import json
+
+from testsite import fetch_all, wait_for
+
+
+def ask(site, *command, node=1):
+    return json.loads(site.ask(node, "--json", *command))
+
+
+def finish(web, state="Done", text=""):
+    """Reloads the page of a job until it has ended. Its node may restart meanwhile."""
+    path = web.page.expect().path
+    assert path.startswith("/jobs/show"), path
+
+    def has_ended():
+        try:
+            return web.get(path).status == 200 and "\nRunning\n" not in web.page.text
+        except OSError:
+            return False
+
+    wait_for("the end of the job", has_ended, 240, 0.3)
+    return web.page.expect(200, f"\n{state}\n").expect(200, text)
+
+
+def start(web, page, state="Done", text="", **fields):
+    web.get(page).expect()
+    web.submit("/jobs/start", **fields)
+    return finish(web, state, text)
+
+
+def carry_out(web, **fields):
+    web.submit("/jobs/confirm", **fields)
+    return finish(web)
+
+
+def mail(site, user, node=1):
+    with site.imap(node, user, select="INBOX") as client:
+        return sorted(body for _, body in fetch_all(client))
+
+
+def totals(site, node=1):
+    history = ask(site, "stats", "mail", node=node)
+    return [sum(point[name] for point in history[span]) for span in ("hours", "days") for name in ("received", "held")]

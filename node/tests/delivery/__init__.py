@@ -1,0 +1,1 @@
+"""Incoming mail: authentication, lists, forwarding, Sieve and traces."""

@@ -1,1 +1,0 @@
-"""The JMAP tests that jmap.py runs, one module for each area."""

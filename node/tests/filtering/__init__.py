@@ -1,0 +1,1 @@
+"""Spam, viruses, sender checks and held mail."""

@@ -1,0 +1,55 @@
+"""Spam, a fake clamd, and the list of held mail."""
+
+import contextlib
+import json
+import socketserver
+import threading
+
+from testsite import fetch_all, message, ok
+
+GTUBE = b"XJS*C4JDBQADN1.NSBN3*2IDNEN*GTUBE-STANDARD-ANTI-UBE-TEST-EMAIL*C.34X\r\n"
+
+
+class Clamd(socketserver.StreamRequestHandler):
+    """Finds a virus in every message."""
+
+    def handle(self):
+        if self.rfile.read(6) == b"zPING\0":
+            self.wfile.write(b"PONG\0")
+            return
+        self.rfile.read(4)
+        while length := int.from_bytes(self.rfile.read(4), "big"):
+            self.rfile.read(length)
+        self.wfile.write(b"stream: Test.Virus FOUND\0")
+
+
+@contextlib.contextmanager
+def all_mail_is_infected(site):
+    with socketserver.ThreadingTCPServer(("127.0.0.1", 0), Clamd) as clamd:
+        threading.Thread(target=clamd.serve_forever, daemon=True).start()
+        site.ask(1, "scanner", "add", "clamd", f"127.0.0.1:{clamd.server_address[1]}", "--force")
+        try:
+            site.ask(1, "scanner", "list")
+            yield
+        finally:
+            site.ask(1, "scanner", "remove", "clamd", "--yes")
+            clamd.shutdown()
+
+
+def send(site, node, sender, user, ident, subject="an offer"):
+    with contextlib.closing(site.smtp(node)) as client:
+        client.sendmail(sender, [site.user(user)], message(ident, 0, subject) + GTUBE)
+
+
+def held(site, node, *options):
+    return json.loads(site.ask(node, "--json", "hold", "list", *options))
+
+
+def mailbox(site, node, user):
+    with site.imap(node, user) as client:
+        count = int(ok(client.select("INBOX"))[0])
+        return [body for _, body in fetch_all(client)] if count else []
+
+
+def copies(site, node, user, ident):
+    return sum(f"X-E2E-Id: {ident}\r\n".encode() in body for body in mailbox(site, node, user))

@@ -1,0 +1,1 @@
+"""Calendars, contacts and invitations."""

@@ -1,0 +1,141 @@
+"""Thunderbird with its default settings: account setup, mail, contacts, inviting, answering and moving.
+
+It needs root, thunderbird and bind9. Another domain of the node stands for an outside server.
+"""
+
+import shutil
+import time
+
+import pytest
+from harness.davclient import card, event
+from harness.jmapclient import equal, until
+from jmap.jmap_outbox import inbox
+from outside import NameServer, OutsideSite
+from testsite import DOMAIN, PASSWORD, run_program
+
+from groupware.dav.sharing import grant
+from groupware.invitation_support import START, Person, answered, meeting
+from groupware.marionette import Thunderbird
+
+OTHER = "other.test"
+# Seconds in which a second copy of a mail would have come.
+SETTLING = 2
+RECORDS = ["autoconfig.example A 127.0.0.1", "mail.example A 127.0.0.1"]
+for service in "caldavs", "carddavs":
+    RECORDS += [f"_{service}._tcp.example {data}" for data in ("SRV 0 1 443 mail.example", "TXT path=/dav/")]
+
+
+class DiscoverableSite(OutsideSite):
+    dns_port = 53
+
+    def announce(self):
+        """Serves the domain's host names on the standard port, and makes the test's DNS server the system's."""
+        (self.outside / "resolv.conf").write_text("nameserver 127.0.0.1\n")
+        run_program("mount", "--bind", self.outside / "resolv.conf", "/etc/resolv.conf")
+        self.everpost("quickstart", "stop")
+        files = [*self.authority.issue("localhost", f"*.{DOMAIN}"), self.authority.certificate]
+        for file, name in zip(files, ("mail.pem", "mail.key", "ca.pem"), strict=True):
+            shutil.copyfile(file, self.dir / "tls" / name)
+        self.settings["EVERPOST_LISTEN__HTTPS"] = f'["{self.node(1)["https"]}", "127.0.0.1:443"]'
+        self.restart_all()
+
+
+class Desk:
+    """The user at Thunderbird, with a second calendar and a team's."""
+
+    def __init__(self, server, thunderbird):
+        self.server, self.call, self.user, owner = server, thunderbird.call, Person(server), Person(server)
+        self.user.request("MKCALENDAR", f"{self.user.calendars}Work/").expect(201)
+        grant(owner, owner.calendar, self.user, "d:write").expect(200)
+        self.team = f"Calendar ({owner})"
+
+    def others(self):
+        """A colleague and an outsider."""
+        return Person(self.server), Person(self.server, domain=OTHER)
+
+
+def received(people, *subjects):
+    for person in people:
+        person.mail(subjects[-1])
+    time.sleep(SETTLING)
+    equal([[it["Subject"] for it in person.mails()] for person in people], [list(subjects)] * len(people))
+
+
+def address_and_password_set_everything_up(desk):
+    authority = "".join(desk.server.site.authority.certificate.read_text().splitlines()[1:-1])
+    found = desk.call("setUp", authority, desk.user.address, PASSWORD)
+    equal(found, [["Calendar", desk.team, "Work"], ["Contacts", "Directory"]])
+
+
+pytestmark = [
+    pytest.mark.site(kind=DiscoverableSite, nodes=1, users=1),
+    pytest.mark.own_network,
+    pytest.mark.own_mounts,
+]
+
+
+@pytest.fixture(scope="module")
+def desk(site, stack, server):
+    site.announce()
+    stack.enter_context(NameServer(site, RECORDS))
+    thunderbird = stack.enter_context(Thunderbird(site.outside / "profile"))
+    site.everpost("domain", "add", OTHER)
+    desk = Desk(server, thunderbird)
+    thunderbird.connect()
+    address_and_password_set_everything_up(desk)
+    return desk
+
+
+def test_mail_is_sent_and_filed(desk):
+    colleague = Person(desk.server)
+    desk.call("send", colleague.address, "Grüße")
+    received([colleague], "Grüße")
+    equal(len(inbox(desk.user.user, "Sent")), 1)
+
+
+def test_contacts_go_both_ways(desk):
+    desk.user.put(f"{desk.user.address_book}a.vcf", card("a", "Bakery")).expect(201)
+    equal(desk.call("addContact", "Dairy", "milk@dairy.test"), ["Bakery", "Dairy"])
+    until(lambda: "milk@dairy.test" in desk.user.get(desk.user.address_book).text)
+
+
+def test_a_meeting_invites_once_and_moves_without_mail(desk):
+    for uid, first, second in ("own", "Calendar", "Work"), ("team", desk.team, "Calendar"):
+        guests = desk.others()
+        attendees = [f"ATTENDEE;PARTSTAT=NEEDS-ACTION;RSVP=TRUE:mailto:{it}" for it in guests]
+        desk.call("invite", first, event(uid, uid, "DESCRIPTION:One\x0bTwo", *attendees, start=START))
+        guests[0].save(answered(guests[0].sees(uid), guests[0], "TENTATIVE"))
+        desk.call("sees", first, uid, "PARTSTAT=TENTATIVE")
+        desk.call("move", first, uid, second, 0)
+        desk.call("sees", second, uid, "PARTSTAT=TENTATIVE")
+        desk.call("undo")
+        desk.call("sees", first, uid, "PARTSTAT=TENTATIVE")
+        desk.call("move", first, uid, first, 2)
+        guests[0].sees(uid, "T110000Z")
+        received(guests, f"Invitation: {uid}", f"Updated invitation: {uid}")
+
+
+def test_an_event_is_saved_after_the_connection_has_been_idle(desk):
+    desk.call("invite", "Calendar", event("before"))
+    time.sleep(40)
+    desk.call("invite", "Calendar", event("after"))
+    assert desk.user.read("after")
+
+
+def test_an_answer_arrives_once(desk):
+    colleague, outsider = desk.others()
+    organizers = {
+        "outside": outsider,
+        "fresh": colleague,
+        "fresh@host": Person(desk.server),
+        "known": Person(desk.server),
+    }
+    for uid, organizer in organizers.items():
+        organizer.save(meeting(uid, organizer, [("PARTSTAT=NEEDS-ACTION;RSVP=TRUE", desk.user)], title=uid))
+        if uid == "known":
+            desk.call("sees", "Calendar", uid, "NEEDS-ACTION")
+        desk.call("accept", f"Invitation: {uid}", uid)
+        received([organizer], f"Accepted: {uid}")
+        organizer.sees_answers(uid, desk.user, "ACCEPTED")
+    for uid in organizers:
+        desk.call("sees", "Calendar", uid, "PARTSTAT=ACCEPTED")

@@ -1,0 +1,1 @@
+"""The commands of the guides to other programs, as they are written."""

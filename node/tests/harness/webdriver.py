@@ -1,0 +1,140 @@
+"""Headless Chromium or Firefox, driven through the W3C WebDriver protocol."""
+
+import http.client
+import json
+import os
+
+from outside import Program
+from testsite import is_free, need, wait_for
+
+from . import firefox
+
+ELEMENT = "element-6066-11e4-a52e-4f735466cecf"
+ENTER = "\ue007"
+OPTIONS = (
+    "--headless=new",
+    "--window-size=1600,1000",
+    "--disable-gpu",
+    "--disable-dev-shm-usage",
+    "--disable-background-networking",
+    "--disable-component-update",
+    "--disable-sync",
+    "--no-first-run",
+)
+
+
+def chromium_capabilities(directory, hosts, proxy_port, downloads, more_options):
+    options = [*OPTIONS, *more_options, f"--user-data-dir={directory}/profile"]
+    # Chromium does not start as root with its sandbox.
+    options += ["--no-sandbox"] if os.geteuid() == 0 else []
+    # It reaches nothing but the test's own server.
+    rules = [*(f"MAP {host} 127.0.0.1" for host in hosts), "MAP * ~NOTFOUND", "EXCLUDE 127.0.0.1"]
+    options += [f"--host-resolver-rules={', '.join(rules)}", *(["--ignore-certificate-errors"] if hosts else [])]
+    proxy = [f"--proxy-server=socks5://127.0.0.1:{proxy_port}", "--proxy-bypass-list=<-loopback>"]
+    options += proxy if proxy_port else ["--no-proxy-server"]
+    preferences = {"download.default_directory": str(downloads)}
+    preferences["profile.default_content_setting_values.automatic_downloads"] = 1
+    return {"goog:chromeOptions": {"binary": need("chromium"), "args": options, "prefs": preferences}}
+
+
+class BrowserError(Exception):
+    """The driver refused a command."""
+
+
+class Browser(Program):
+    """Elements are named by CSS selectors. An action waits until its element can be used."""
+
+    name, chromium_options, firefox_preferences = "chromium", (), ()
+
+    def __init__(self, directory, port, hosts=(), proxy_port=None):
+        """`hosts` are patterns of names that lead to 127.0.0.1, with any certificate. Firefox needs a SOCKS proxy."""
+        self.port, self.session, self.downloads = port, "", directory / "downloads"
+        self.downloads.mkdir(exist_ok=True)
+        if self.name == "firefox":
+            driver = firefox.driver(directory)
+            wanted = firefox.capabilities(hosts, proxy_port, self.downloads, dict(self.firefox_preferences))
+        else:
+            driver = [need("chromedriver")]
+            wanted = chromium_capabilities(directory, hosts, proxy_port, self.downloads, self.chromium_options)
+        capabilities = {"alwaysMatch": wanted}
+        super().__init__(["env", f"HOME={directory}", *driver, f"--port={port}"], directory / "driver.log")
+        try:
+            wait_for("the browser's driver", lambda: not is_free(port), 60)
+            self.session = "/" + self.call("POST", "", capabilities=capabilities)["sessionId"]
+        except BaseException:
+            self.stop()
+            raise
+
+    def call(self, method, path, **body):
+        connection = http.client.HTTPConnection("127.0.0.1", self.port, timeout=180)
+        connection.request(method, f"/session{self.session}{path}", json.dumps(body) if method == "POST" else None)
+        with connection.getresponse() as response:
+            value = json.load(response)["value"]
+        if response.status != 200:
+            raise BrowserError((value["message"] or value["error"]).splitlines()[0])
+        return value
+
+    def open(self, url):
+        self.call("POST", "/url", url=url)
+
+    def script(self, source, *arguments):
+        return self.call("POST", "/execute/sync", script=source, args=arguments)
+
+    def firefox_script(self, source, *arguments):
+        """Runs in the browser's own window, with its privileges."""
+        self.call("POST", "/moz/context", context="chrome")
+        try:
+            return self.script(source, *arguments)
+        finally:
+            self.call("POST", "/moz/context", context="content")
+
+    def texts(self, selector):
+        source = "return [...document.querySelectorAll(arguments[0])].map(e => e.textContent.trim())"
+        # Firefox answers null if the page is left meanwhile.
+        while (found := self.script(source, selector)) is None:
+            pass
+        return found
+
+    def click(self, selector):
+        self.act(selector, lambda element: self.call("POST", f"/element/{element}/click"))
+
+    def type(self, selector, text):
+        self.act(selector, lambda element: self.call("POST", f"/element/{element}/value", text=text))
+
+    def enter_frame(self, selector):
+        self.act(selector, lambda element: self.call("POST", "/frame", id={ELEMENT: element}))
+
+    def leave_frame(self):
+        self.call("POST", "/frame", id=None)
+
+    def act(self, selector, action):
+        def attempt():
+            action(self.call("POST", "/element", using="css selector", value=selector)[ELEMENT])
+            return True
+
+        self.wait(selector, attempt, True)
+
+    def wait(self, what, look, expected):
+        """Waits until `look` returns `expected`. A page that is still loading may make it fail."""
+        seen = None
+
+        def is_so():
+            nonlocal seen
+            try:
+                seen = look()
+            except BrowserError as error:
+                seen = error
+            return seen == expected
+
+        try:
+            wait_for(what, is_so, 30, 0.2)
+        except TimeoutError:
+            page = self.script("return document.body.innerText")
+            raise AssertionError(f"{what}: {seen!r}, expected {expected!r}. The page shows:\n{page[:2000]}") from None
+
+    def stop(self):
+        try:
+            if self.session:
+                self.call("DELETE", "")
+        finally:
+            super().stop()

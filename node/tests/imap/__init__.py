@@ -1,0 +1,1 @@
+"""IMAP extensions, and real IMAP clients."""

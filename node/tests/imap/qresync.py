@@ -1,0 +1,134 @@
+"""A QRESYNC client that moves between nodes."""
+
+import copy
+import os
+import random
+import re
+import signal
+import socket
+
+from testsite import PASSWORD, wait_for
+
+
+class Session:
+    def __init__(self, site, node, user):
+        self.socket = socket.create_connection(site.address(node, "imap"), timeout=90)
+        self.file = self.socket.makefile("r", newline="\r\n")
+        self.ok(f"LOGIN {site.user(user)} {PASSWORD}")
+
+    def __enter__(self):
+        return self
+
+    def __exit__(self, *_):
+        self.file.close()
+        self.socket.close()
+
+    def ok(self, command):
+        self.socket.sendall(f"a {command}\r\n".encode())
+        lines = []
+        while not (line := self.file.readline()).startswith("a "):
+            assert line, f"{command}: closed after {lines[-3:]}"
+            lines.append(line)
+        assert line.startswith("a OK"), f"{command}: {line}"
+        return "".join([*lines, line])
+
+
+def flags_by_uid(answer):
+    found = re.findall(r"FETCH \(UID (\d+) FLAGS \(([^)]*)\)", answer)
+    return {int(uid): set(flags.split()) - {"\\Recent"} for uid, flags in found}
+
+
+class Cache:
+    """What a client remembers of INBOX. It learns by QRESYNC alone."""
+
+    def __init__(self):
+        self.validity, self.modseq, self.flags = None, None, {}
+
+    def resync(self, session):
+        known = f" (QRESYNC ({self.validity} {self.modseq}))" if self.validity else ""
+        answer = session.ok("SELECT INBOX" + known)
+        if not known:
+            answer += session.ok("UID FETCH 1:* FLAGS")
+        self.validity = re.search(r"UIDVALIDITY (\d+)", answer)[1]
+        self.modseq = re.search(r"HIGHESTMODSEQ (\d+)", answer)[1]
+        for uids in re.findall(r"VANISHED \(EARLIER\) (\S+)", answer):
+            for part in uids.split(","):
+                first, last = int(part.split(":")[0]), int(part.split(":")[-1])
+                self.flags = {uid: flags for uid, flags in self.flags.items() if not first <= uid <= last}
+        self.flags.update(flags_by_uid(answer))
+        return answer
+
+
+class Story:
+    def __init__(self, site, user=1):
+        self.site, self.user = site, user
+        self.random = random.Random(user)
+        self.caches = [Cache()]
+
+    def change(self, node):
+        with Session(self.site, node, self.user) as session:
+            for _ in range(4):
+                session.ok("APPEND INBOX {1+}\r\nx")
+            modseq = re.search(r"HIGHESTMODSEQ (\d+)", session.ok("SELECT INBOX (CONDSTORE)"))[1]
+            one, two, three = self.random.sample(sorted(flags_by_uid(session.ok("UID FETCH 1:* FLAGS"))), 3)
+            store = f"UID STORE {one} (UNCHANGEDSINCE {modseq}) FLAGS (k{self.random.randrange(10**6)})"
+            assert "MODIFIED" not in session.ok(store)
+            assert f"[MODIFIED {one}]" in session.ok(store)
+            session.ok(f"UID MOVE {two} Trash")
+            session.ok(f"UID STORE {three} +FLAGS (\\Deleted)")
+            session.ok("EXPUNGE")
+
+    def check(self, node):
+        """Clients with every history so far come to this node; others like them stay away."""
+        arrived = copy.deepcopy(self.caches)
+        with Session(self.site, node, self.user) as session:
+            session.ok("ENABLE QRESYNC")
+            for cache in arrived:
+                since = cache.modseq
+                answer = cache.resync(session)
+                expected = flags_by_uid(session.ok("UID FETCH 1:* FLAGS"))
+                assert cache.flags == expected, f"since {since}: {cache.flags} != {expected}\n{answer}"
+            again = arrived[0].resync(session)
+            assert "FETCH" not in again and "VANISHED" not in again, again
+        self.caches.append(arrived[0])
+
+    def visit(self, *nodes):
+        for node in nodes:
+            self.change(node)
+            for other in nodes:
+                self.check(other)
+
+    def only(self, *nodes):
+        """Stopped processes stand for the other side of a partition."""
+        for kind in (signal.SIGSTOP, signal.SIGCONT):
+            for node in range(1, self.site.count + 1):
+                if (node in nodes) == (kind == signal.SIGCONT):
+                    os.kill(self.site.node(node)["pid"], kind)
+
+    def wait_selectable(self, node):
+        def selects():
+            try:
+                with Session(self.site, node, self.user) as session:
+                    return session.ok("SELECT INBOX")
+            except AssertionError as error:
+                assert "UNAVAILABLE" in str(error), error
+                return None
+
+        wait_for(f"INBOX at node {node}", selects, 120, 0.5)
+
+    def side(self, *nodes):
+        self.only(*nodes)
+        self.wait_selectable(nodes[0])
+        self.check(nodes[0])
+        self.visit(*nodes)
+
+    def merge(self):
+        self.only(1, 2, 3)
+
+        def merged():
+            return all(check["code"] != "GROUP_ALONE" for check in self.site.status(3)["checks"])
+
+        wait_for("the merge", merged, 120, 0.5)
+        self.site.wait_equal()
+        self.check(1)
+        self.visit(3, 2, 1)

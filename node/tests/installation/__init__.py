@@ -1,0 +1,1 @@
+"""Setup, packages, updates and the commands of the manual."""

@@ -1,0 +1,1 @@
+"""JMAP on several nodes and with client libraries."""

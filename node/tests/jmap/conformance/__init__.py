@@ -1,0 +1,1 @@
+"""The JMAP methods of one node, rule by rule."""

@@ -1,0 +1,1 @@
+"""Passwords, second factors, bans, directories and single sign-on."""

@@ -1,0 +1,1 @@
+"""Import and export of mail, calendars and contacts."""

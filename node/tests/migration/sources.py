@@ -1,0 +1,194 @@
+"""Dovecot as the old server, and comparisons with its mail."""
+
+import contextlib
+import hashlib
+import imaplib
+import json
+import os
+import re
+import socket
+import subprocess
+import tempfile
+from pathlib import Path
+
+from testsite import DOMAIN, PASSWORD, Skipped, need, ok, run_program, wait_for
+
+CONFIG = """\
+base_dir = {here}/run
+state_dir = {here}/state
+log_path = {here}/log
+protocols = imap pop3
+listen = 127.0.0.1
+ssl_cert = <{here}/cert.pem
+ssl_key = <{here}/key.pem
+mail_plugins = listescape
+mail_fsync = never
+first_valid_uid = 1
+auth_failure_delay = 0
+namespace inbox {{
+  inbox = yes
+  separator = /
+}}
+passdb {{
+  driver = passwd-file
+  args = {here}/masters
+  master = yes
+}}
+passdb {{
+  driver = static
+  args = password={password}
+}}
+userdb {{
+  driver = passwd-file
+  args = {here}/users
+  default_fields = uid=nobody gid=nogroup home={here}/mail
+}}
+service imap-login {{
+  inet_listener imap {{
+    port = {imap}
+  }}
+  inet_listener imaps {{
+    port = {imaps}
+  }}
+}}
+service pop3-login {{
+  inet_listener pop3 {{
+    port = {pop3}
+  }}
+  inet_listener pop3s {{
+    port = 0
+  }}
+}}
+"""
+LOCATIONS = {
+    "old": "maildir:~/old",
+    "small": "maildir:~/small:LAYOUT=fs",
+    "boxes": "mbox:~/boxes",
+    "maildir": f"maildir:~/maildirs/user1@{DOMAIN}",
+    "mbox": f"mbox:~/mboxes/user1@{DOMAIN}:DIRNAME=messages.mbox:INDEX=~/index"
+    f":INBOX=~/mboxes/user1@{DOMAIN}/INBOX/messages.mbox",
+}
+
+
+class Dovecot:
+    """Serves the users of `locations` from `mail`."""
+
+    def __init__(self, here, locations=LOCATIONS, settings=""):
+        self.here, self.mail, self.ports = here, here / "mail", {}
+        with contextlib.ExitStack() as stack:
+            for service in "imap", "imaps", "pop3":
+                self.ports[service] = stack.enter_context(socket.create_server(("127.0.0.1", 0))).getsockname()[1]
+        here.chmod(0o755)
+        self.mail.mkdir()
+        self.give()
+        key = ["-newkey", "rsa:2048", "-nodes", "-keyout", here / "key.pem"]
+        run_program(need("openssl"), "req", "-x509", *key, "-subj", "/CN=old", "-out", here / "cert.pem")
+        (here / "users").write_text("".join(f"{user}:::::::userdb_mail={place}\n" for user, place in locations.items()))
+        (here / "masters").write_text("admin:{PLAIN}master\n")
+        (here / "password").write_text(PASSWORD + "\n")
+        (here / "conf").write_text(CONFIG.format(here=here, password=PASSWORD, **self.ports) + settings)
+        self.process = subprocess.Popen([need("dovecot"), "-F", "-c", here / "conf"], env={**os.environ, "TZ": "UTC"})
+
+    def listens(self):
+        assert self.process.poll() is None, f"Dovecot exited with {self.process.returncode}"
+        with socket.socket() as probe:
+            return probe.connect_ex(self.address("imap")) == 0
+
+    def address(self, service):
+        return "127.0.0.1", self.ports[service]
+
+    def server(self, service):
+        return "{}:{}".format(*self.address(service))
+
+    def give(self):
+        run_program("chown", "-R", "nobody:nogroup", self.mail)
+
+
+@contextlib.contextmanager
+def dovecot(*options):
+    if os.geteuid() != 0:
+        raise Skipped("Dovecot needs root")
+    with tempfile.TemporaryDirectory(prefix="everpost-dovecot-") as name:
+        old = Dovecot(Path(name), *options)
+        try:
+            wait_for("the start of Dovecot", old.listens, 60)
+            yield old
+        finally:
+            old.process.terminate()
+            old.process.wait(30)
+
+
+def login(address, user):
+    client = imaplib.IMAP4(*address, timeout=300)
+    client.login(user, PASSWORD)
+    return client
+
+
+def names(response):
+    lines = [line.decode() for line in ok(response) if line and b"\\noselect" not in line.lower()]
+    return {line.split('"/" ', 1)[1].strip('"') for line in lines}
+
+
+def contents(address, user):
+    """For each mailbox: UIDVALIDITY, UIDNEXT, its subscription, and each message's UID, flags, date and hash."""
+    found = {}
+    with login(address, user) as client:
+        subscribed = names(client.lsub())
+        for name in names(client.list()):
+            count = int(ok(client.select(f'"{name}"', readonly=True))[0])
+            validity, following = (int(client.response(code)[1][0]) for code in ("UIDVALIDITY", "UIDNEXT"))
+            messages = []
+            for part in ok(client.uid("FETCH", "1:*", "(UID FLAGS INTERNALDATE BODY.PEEK[])")) if count else []:
+                if isinstance(part, tuple):
+                    flags = sorted(set(imaplib.ParseFlags(part[0])) - {b"\\Recent"})
+                    uid, date = int(re.search(rb"UID (\d+)", part[0])[1]), imaplib.Internaldate2tuple(part[0])
+                    messages.append((uid, flags, tuple(date), hashlib.sha256(part[1]).hexdigest()))
+            assert len(messages) == count
+            found[name] = validity, following, name in subscribed, messages
+    return found
+
+
+def assert_kept(source, copy):
+    """The copy may have further empty mailboxes and subscriptions, and a higher UIDNEXT."""
+    for name, (validity, following, is_subscribed, messages) in source.items():
+        assert name in copy, (name, sorted(copy))
+        assert copy[name][0] == validity and copy[name][1] >= following, (name, source[name][:3], copy[name][:3])
+        assert copy[name][2] or not is_subscribed, f"{name} is not subscribed"
+        assert copy[name][3] == messages, (name, len(messages), len(copy[name][3]), messages[:3], copy[name][3][:3])
+    assert not [name for name in copy if name not in source and copy[name][3]]
+
+
+def mbsync(root, address, user):
+    """Synchronises the copy in `root`; its files."""
+    (root / "mail").mkdir(parents=True, exist_ok=True)
+    (root / "rc").write_text(
+        "FSync no\n\n"
+        f"IMAPStore far\nHost {address[0]}\nPort {address[1]}\nUser {user}\nPass {PASSWORD}\nSSLType None\n"
+        f"AuthMechs LOGIN\nTimeout 300\n\nMaildirStore near\nPath {root}/mail/\nInbox {root}/mail/INBOX\n"
+        "SubFolders Verbatim\n\nChannel all\nFar :far:\nNear :near:\nPatterns *\nCreate Near\nExpunge Both\n"
+        "SyncState *\n"
+    )
+    run_program(need("mbsync"), "-c", root / "rc", "all", env={**os.environ, "HOME": str(root)}, timeout=900)
+    return sorted(path.relative_to(root) for path in root.rglob("*") if path.parent.name in ("cur", "new"))
+
+
+def run_json(site, *arguments, exit_code=0):
+    code, out, error = site.ask(1, "--json", *arguments, check=False, timeout=1800)
+    assert code == exit_code, (code, out[-1000:], error[-2000:])
+    return json.loads(out)["accounts"]
+
+
+def total(account, key):
+    return sum(mailbox[key] for mailbox in account["mailboxes"])
+
+
+def start(site, *arguments):
+    command = [site.binary, "--dir", site.node(1)["dir"], *arguments]
+    return subprocess.Popen([str(part) for part in command], stdout=subprocess.DEVNULL, stderr=subprocess.PIPE)
+
+
+def write(root, files):
+    for name, content in files.items():
+        (root / name).parent.mkdir(parents=True, exist_ok=True)
+        (root / name).write_bytes(content)
+    return root

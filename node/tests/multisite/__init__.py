@@ -1,0 +1,1 @@
+"""Several sites, and the links between them."""

@@ -1,0 +1,1 @@
+"""Outgoing mail: sending rules, smart hosts and TLS policies."""

@@ -1,0 +1,49 @@
+"""Accounts that send, and what they leave in the queue."""
+
+import json
+import smtplib
+import tempfile
+from pathlib import Path
+
+from harness.jmapclient import User, equal, message, until
+from testsite import PASSWORD
+
+SPAM = "XJS*C4JDBQADN1.NSBN3*2IDNEN*GTUBE-STANDARD-ANTI-UBE-TEST-EMAIL*C.34X"
+
+
+def submit(user, to, raw=None, node=1, sender=None):
+    """The reply that refuses a submission, or "250"."""
+    with user.server.site.smtp(node, "submission") as client:
+        try:
+            client.user, client.password = user.address, PASSWORD
+            client.auth("PLAIN", client.auth_plain)
+            equal(client.sendmail(sender or user.address, to, raw or message(sender=user.address)), {})
+        except smtplib.SMTPResponseException as error:
+            return f"{error.smtp_code} {error.smtp_error.decode()}"
+    return "250"
+
+
+def account(server, address):
+    server.admin("account", "add", address, "--password", PASSWORD)
+    return User(server, address)
+
+
+def activate(user, script):
+    new = {"name": "main", "blobId": user.upload(script.encode())}
+    response = user.call("SieveScript/set", create={"new": new}, onSuccessActivateScript="#new")
+    assert response["created"], response
+    return response["created"]["new"]["id"]
+
+
+def queued(server):
+    return json.loads(server.admin("--json", "queue", "list", "--limit", 1000))["entries"]
+
+
+def drain(server):
+    until(lambda: all(it["state"] == "held" for it in queued(server)), "an idle queue")
+
+
+def exported(user, pattern):
+    with tempfile.TemporaryDirectory() as target:
+        user.server.admin("export", "legal-hold", "--account", user.address, "--to", target)
+        return sorted(path.read_text() for path in Path(target, "legal-hold").glob(f"*/{pattern}"))

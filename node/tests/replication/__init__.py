@@ -1,0 +1,1 @@
+"""The nodes of one site: failures, growth, snapshots and restarts."""

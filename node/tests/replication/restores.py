@@ -1,0 +1,142 @@
+"""Nodes that go back to snapshots of their disks."""
+
+import os
+import shutil
+import signal
+import subprocess
+import time
+
+from mirrors import Story
+from testsite import run_program, wait_for
+
+
+class Restores(Story):
+    def __init__(self, site):
+        super().__init__(site)
+        self.nodes = list(range(1, site.count + 1))
+        self.count = 0
+
+    def send_next(self, node):
+        self.count += 1
+        self.send(node, 1, f"m{self.count}")
+        return self.has_all(node, 1)
+
+    def copy(self, *nodes):
+        for node in nodes:
+            image = self.site.dir / f"image-{node}"
+            shutil.rmtree(image, ignore_errors=True)
+            run_program("cp", "-a", self.site.node(node)["dir"], image)
+        self.in_images = dict(self.sent[1])
+
+    def take_snapshots(self, *rounds):
+        """The nodes of a round are copied at one instant. Mail arrives after each round."""
+        for nodes in rounds:
+            # A node reports its position within two seconds, and its peers save it within two more.
+            time.sleep(5)
+            for node in nodes:
+                os.kill(self.site.node(node)["pid"], signal.SIGSTOP)
+            self.copy(*nodes)
+            for node in nodes:
+                os.kill(self.site.node(node)["pid"], signal.SIGCONT)
+            self.send_next(nodes[0])
+
+    def put_back(self):
+        self.site.kill(*self.nodes)
+        for node in self.nodes:
+            shutil.rmtree(self.site.node(node)["dir"])
+            run_program("cp", "-a", self.site.dir / f"image-{node}", self.site.node(node)["dir"])
+        self.sent[1] = dict(self.in_images)
+
+    def boot(self, nodes):
+        site, self.booted = self.site, time.monotonic()
+        for node in nodes:
+            command = [*site.inside(node), site.binary, "run", "--config", site.dir / f"node-{node}.toml"]
+            with open(site.dir / f"node-{node}.log", "ab") as log:
+                site.processes[node] = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+            site.node(node)["pid"] = site.processes[node].pid
+
+    def serves(self, nodes):
+        """Reading the inbox fails the case if a UID has meant another message."""
+        first = wait_for("any node", lambda: next((node for node in nodes if self.inbox(node, 1)), None), 120, 0.2)
+        self.send_next(first)
+        seconds = time.monotonic() - self.booted
+        for node in nodes:
+            self.has_all(node, 1)
+        print(f"        {seconds:.0f} s without mail; every node serves after {time.monotonic() - self.booted:.0f} s")
+
+    def checks(self, node):
+        try:
+            return {check["code"]: check["message"] for check in self.site.status(node)["checks"]}
+        except RuntimeError:
+            return {"NO_STATUS": ""}
+
+    def is_repaired(self):
+        codes = {"NO_STATUS", "SITE_ROLLED_BACK", "REPLICA_REPAIRING", "NOT_HANDED_IN", "MAIL_SALVAGED"}
+        if any(codes & self.checks(node).keys() for node in self.nodes):
+            return False
+        return self.site.count < 3 or self.site.ask(1, "check", check=False)[0] == 0
+
+    def returns(self):
+        self.boot(self.nodes)
+        self.serves(self.nodes)
+        wait_for("a repaired site", self.is_repaired, 180, 1)
+
+    def cold_copy(self):
+        self.send_next(1)
+        for node in self.nodes:
+            self.site.processes[node].terminate()
+        for node in self.nodes:
+            self.site.processes[node].wait(60)
+        self.copy(*self.nodes)
+        self.returns()
+        self.put_back()
+        assert "marked as restored" in self.site.ask(1, "cluster", "restored")
+        self.returns()
+
+    def declared_late(self):
+        self.put_back()
+        self.boot(self.nodes)
+        self.has_all(1, 1)
+        wait_for("the admin socket", lambda: "NO_STATUS" not in self.checks(1), 30)
+        assert "is recovered" in self.site.ask(1, "cluster", "restored")
+        self.serves(self.nodes)
+        wait_for("a repaired site", self.is_repaired, 180, 1)
+
+    def one_by_one(self):
+        self.send_next(1)
+        self.take_snapshots(*([node] for node in self.nodes[1:] + [1]))
+        self.put_back()
+        self.returns()
+
+    def newest_is_missing(self):
+        self.put_back()
+        self.boot([2, 3])
+        wait_for("the cause", lambda: "waits for node 1" in self.checks(2).get("SITE_ROLLED_BACK", ""), 60, 0.5)
+        _, out, told = self.site.ask(2, "cluster", "recover", "--dry-run", check=False)
+        assert "node 3 has the newest" in told and "nothing to recover" not in out, (out, told)
+        self.refused(2, "nothing can be recovered", "cluster", "recover", "--yes")
+        wait_for("survivor mode", lambda: self.inbox(3, 1), 120, 1)
+        self.send(3, 1, "on-the-survivor")
+        self.boot([1])
+        for node in self.nodes:
+            self.has_all(node, 1)
+        self.send_next(2)
+        wait_for("a repaired site", self.is_repaired, 180, 1)
+
+    def only_a_fenced_node_is_left(self):
+        self.put_back()
+        self.boot([1, 3])
+        wait_for("the fence", lambda: "SITE_ROLLED_BACK" in self.checks(3), 60, 0.5)
+        self.site.kill(1)
+        groups = self.ask(3, "cluster", "recover", "--dry-run")["groups"]
+        assert sum(group["messages"] for group in groups) == len(self.sent[1]) - 1, groups
+        self.ask(3, "cluster", "recover", "--yes")
+        wait_for("the older mail", lambda: self.inbox(3, 1), 60, 0.5)
+        self.boot([1, 2])
+        self.send_next(3)
+        wait_for("a repaired site", self.is_repaired, 180, 1)
+
+    def quorum_agrees(self):
+        self.take_snapshots([1], [2, 3])
+        self.put_back()
+        self.returns()

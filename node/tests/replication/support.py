@@ -1,0 +1,76 @@
+"""Pauses nodes, injects faults, sends mail and reads health codes."""
+
+import contextlib
+import imaplib
+import os
+import re
+import signal
+import subprocess
+import time
+
+from testsite import (
+    PASSWORD,
+    alive,
+    fetch_all,
+    message,
+    need,
+    ok,
+    wait_for,
+)
+
+
+def inbox(site, node, address):
+    """The messages of an INBOX, or None while the node cannot show it."""
+    try:
+        with contextlib.closing(imaplib.IMAP4(*site.address(node, "imap"), timeout=60)) as client:
+            client.login(address, PASSWORD)
+            ok(client.select("INBOX"))
+            return [text for _, text in fetch_all(client)]
+    except (imaplib.IMAP4.error, AssertionError):
+        return None
+
+
+def ident(text):
+    return re.search(rb"X-E2E-Id: (\S+)", text)[1].decode()
+
+
+def wait_inbox(site, node, address, idents):
+    def is_there():
+        return sorted(map(ident, inbox(site, node, address) or [])) == sorted(idents)
+
+    wait_for(f"{idents} for {address}", is_there, 90, 1)
+
+
+def send(site, node, address, name):
+    with contextlib.closing(site.smtp(node)) as client:
+        assert not client.sendmail("sender@outside.test", [address], message(name))
+
+
+def codes(site, node):
+    return [check["code"] for check in site.status(node)["checks"]]
+
+
+@contextlib.contextmanager
+def paused(site, node):
+    """The node hears of nothing that happens meanwhile."""
+    pid = site.node(node)["pid"]
+    os.kill(pid, signal.SIGSTOP)
+    try:
+        # Until its connections have timed out, its socket would collect what the others send.
+        time.sleep(4)
+        yield
+    finally:
+        os.kill(pid, signal.SIGCONT)
+
+
+@contextlib.contextmanager
+def injected(site, node, calls, effect, files=()):
+    options = ["-qqf", "-o", os.devnull, "-e", f"trace={calls}", "-e", f"inject={calls}:{effect}"]
+    options += [f"--trace-path={file}" for file in files]
+    with subprocess.Popen([need("strace"), *options, "-p", str(site.node(node)["pid"])]) as tracer:
+        try:
+            yield
+        finally:
+            tracer.kill()
+    if not alive(site.node(node)["pid"]):
+        site.restart(node)

@@ -1,0 +1,202 @@
+"""Administration from a node without mailbox replicas; adding groups and rebalancing accounts.
+
+Node 2 is front-only. The first cluster has three store nodes. The second has one, a mirror, and the first one's backup.
+"""
+
+import contextlib
+import http.client
+import json
+import signal
+
+import pytest
+from filtering.holding import copies, held, mailbox, send
+from harness.cluster import Cluster
+from testsite import DOMAIN, message, ok, wait_for
+
+FRONT = 2
+USERS = range(1, 9)
+
+
+def add_node(cluster, site="site-1", **settings):
+    cluster.node_environment = {f"EVERPOST_{name.upper()}": value for name, value in settings.items()}
+    cluster.add_node(site)
+    cluster.node_environment = {}
+
+
+def ask(cluster, *arguments):
+    return cluster.json(*arguments, node=FRONT)
+
+
+def fails(cluster, code, text, *arguments):
+    result = cluster.ask(FRONT, *arguments, check=False)
+    assert result[0] == code and text in result[2], result
+
+
+def queue(cluster, *options):
+    return ask(cluster, "queue", "list", *options)
+
+
+def homes(cluster):
+    return {account["address"]: account["group"] for account in ask(cluster, "account", "list")}
+
+
+def readiness(cluster):
+    with contextlib.closing(http.client.HTTPConnection(*cluster.address(FRONT, "metrics"), timeout=60)) as client:
+        client.request("GET", "/readyz")
+        return client.getresponse().status
+
+
+def start(cluster):
+    cluster.start_outside()
+    add_node(cluster, failure_domain="rack-1")
+    add_node(cluster, roles='["front"]')
+
+
+new_cluster = pytest.mark.site("new cluster", kind=Cluster)
+pytestmark = [pytest.mark.site(kind=Cluster), pytest.mark.story]
+
+
+@pytest.fixture(scope="module")
+def work(tmp_path_factory):
+    return tmp_path_factory.mktemp("work")
+
+
+def test_start(cluster):
+    start(cluster)
+
+
+def test_fill(cluster):
+    add_node(cluster)
+    add_node(cluster)
+    cluster.wait_clean(FRONT, 180)
+    ask(cluster, "domain", "add", DOMAIN)
+    ask(cluster, "filter", "set", "hold", "100")
+    cluster.add_users(USERS)
+    for user in USERS:
+        cluster.deliver(1, [user], message(f"inbox{user}"))
+        cluster.submit(user, ["ann@busy.test"], message(f"queued{user}"))
+    send(cluster, 1, "ann@world.test", 1, "spam")
+    wait_for("the attempts", lambda: [entry["state"] for entry in cluster.queue()] == ["deferred"] * 8, 90, 0.5)
+
+
+def test_the_status_covers_the_site(cluster):
+    cluster.wait_status(FRONT, "the queue", lambda it: (it["queue"], it["queue_status"]["filter_held"]) == (8, 1))
+    status = cluster.status(FRONT)
+    assert [[group["group"] for group in status[key]] for key in ("groups", "remote_groups")] == [[0], [1, 2]], status
+    assert "mailboxes are available" in cluster.ask(FRONT, "status")
+    assert readiness(cluster) == 200
+    profiles = [(node["roles"], node["failure_domain"]) for node in ask(cluster, "node", "list")]
+    assert profiles[:2] == [(["store", "front"], "rack-1"), (["front"], None)], profiles
+
+
+def test_the_queue_is_listed_and_changed(cluster):
+    ids = [entry["id"] for entry in cluster.queue()]
+    first = queue(cluster, "--limit", 5)
+    second = queue(cluster, "--after", first["next"])
+    assert [entry["id"] for entry in first["entries"] + second["entries"]] == ids
+    assert (first["total"], second["next"]) == (8, None)
+    assert ask(cluster, "queue", "hold", "--all")["done"] == 8
+    assert ask(cluster, "queue", "show", ids[0])[0]["state"] == "held"
+    assert ask(cluster, "queue", "drop", ids[0], "--yes")["done"] == 1
+    assert [entry["id"] for entry in cluster.queue()] == ids[1:]
+
+
+def test_a_backup_is_made_and_held_mail_released(cluster, work):
+    ask(cluster, "backup", "create", "--to", work / "backup")
+    (entry,) = held(cluster, FRONT)["messages"]
+    assert "This is spam." in cluster.ask(FRONT, "hold", "show", entry["id"])
+    ask(cluster, "hold", "release", entry["id"])
+    wait_for("the released message", lambda: copies(cluster, 1, 1, "spam") == 1, 60, 0.5)
+    ask(cluster, "setting", "set", "daily_report.to", cluster.user(2))
+    ask(cluster, "daily-report", "send")
+    wait_for("the daily report", lambda: len(mailbox(cluster, 1, 2)) == 2, 60, 0.5)
+
+
+def test_a_new_group_takes_nothing_until_it_has_three_voters(cluster):
+    cluster.end(4, signal.SIGTERM)
+    fails(cluster, 2, "may have 1024", "group", "add", "--count", 1023)
+    fails(cluster, 67, "no site", "group", "add", "--site", "nowhere")
+    assert ask(cluster, "group", "add", "--count", 2) == {"groups": [3, 4]}
+    cluster.wait_status(FRONT, "four groups", lambda it: sum(bool(one["leader"]) for one in it["remote_groups"]) == 4)
+    cluster.add_users([9])
+    for number in range(12):
+        cluster.submit(9, ["bob@busy.test"], message(f"early{number}"), node=1 + number % 2)
+    groups = [entry["group"] for entry in cluster.queue("bob@busy.test")]
+    assert len(groups) == 12 and {*groups, *homes(cluster).values()} == {1, 2}, groups
+    fails(cluster, 75, "voters", "account", "move", cluster.user(9), "--group", 3)
+    ask(cluster, "account", "remove", cluster.user(9), "--yes")
+    cluster.start(4)
+    cluster.wait_clean(FRONT, 180)
+
+
+def test_a_rebalance_is_resumed_and_keeps_the_mail(cluster):
+    before, mail = homes(cluster), [mailbox(cluster, 1, user) for user in USERS]
+    plan = ask(cluster, "group", "rebalance", "--dry-run")
+    assert len(plan["moves"]) == 4 and sum(group["before"]["recent_messages"] for group in plan["groups"]) == 10, plan
+    fails(cluster, 2, "--yes", "group", "rebalance")
+    assert homes(cluster) == before
+    # As an interrupted command leaves it.
+    ask(cluster, "account", "move", plan["moves"][0]["address"], "--group", plan["moves"][0]["to"], "--no-wait")
+    ask(cluster, "group", "rebalance", "--yes")
+    assert sorted(homes(cluster).values()) == [1, 1, 2, 2, 3, 3, 4, 4]
+    assert [mailbox(cluster, 1, user) for user in USERS] == mail
+    assert ask(cluster, "group", "rebalance", "--yes")["moves"] == []
+
+
+def test_a_survivor_is_named(cluster):
+    cluster.kill(3, 4)
+    cluster.wait_status(FRONT, "a survivor", lambda it: [one.get("through") for one in it["remote_groups"]] == [1] * 4)
+    assert queue(cluster)["total"] == 19
+    advice = "group 4 has no replica on this node: run the command on node 1"
+    fails(cluster, 0, advice, "cluster", "recover", "--dry-run")
+
+
+def test_unreachable_groups_are_named(cluster, work):
+    cluster.kill(1)
+    wait_for("the node to be unready", lambda: readiness(cluster) == 503, 60, 0.5)
+    assert "group 4 is not served" in json.dumps(cluster.status(FRONT)["checks"])
+    assert queue(cluster)["unconfirmed_groups"] == held(cluster, FRONT)["unconfirmed_groups"] == [1, 2, 3, 4]
+    fails(cluster, 69, "groups 1 2 3 4", "queue", "retry", "--all")
+    fails(cluster, 69, "groups 1 2 3 4", "queue", "show", "0" * 8)
+    fails(cluster, 69, "is not available", "backup", "create", "--to", work / "partial")
+
+
+@new_cluster
+def test_start_again(cluster):
+    start(cluster)
+
+
+@new_cluster
+def test_the_backup_restores_mail_queue_and_held_mail(cluster, work):
+    ask(cluster, "backup", "restore", "--from", work / "backup", "--yes")
+    assert (len(cluster.queue()), held(cluster, 1)["total"]) == (7, 1)
+    assert [copies(cluster, 1, user, f"inbox{user}") for user in USERS] == [1] * 8
+
+
+@new_cluster
+def test_mail_is_imported_undeleted_and_purged(cluster, work):
+    (work / "mbox").write_bytes(b"From ann@world.test Thu Jan  1 00:00:00 2026\n" + message("imported"))
+    ask(cluster, "import", "mbox", cluster.user(3), work / "mbox", "--mailbox", "INBOX")
+    for command in "undelete", "purge":
+        with cluster.imap(1, 3, select="INBOX") as client:
+            ok(client.store("1:*", "+FLAGS", "\\Deleted"))
+            ok(client.expunge())
+        report = ask(cluster, command, cluster.user(3), "--yes")
+        assert report["messages"] == 2, report
+    assert report["done"], report
+
+
+@new_cluster
+def test_accounts_keep_their_mirror(cluster):
+    ask(cluster, "site", "add", "away", "--mailbox-groups", 1)
+    add_node(cluster, "away")
+    ask(cluster, "mirror", "set", "--account", cluster.user(1), "--at", "away")
+    assert ask(cluster, "group", "add") == {"groups": [4]}
+    mirrored = homes(cluster)[cluster.user(1)]
+    moves = cluster.json("group", "rebalance", "--site", "site-1", "--dry-run", node=3)["moves"]
+    assert {(move["from"], move["to"]) for move in moves} == {(3 - mirrored, 4)}, moves
+    ask(cluster, "mirror", "set", "--site", "site-1", "--at", "away")
+    ask(cluster, "group", "add")
+    ask(cluster, "group", "rebalance", "--yes")
+    assert sorted(homes(cluster).values()) == [1, 1, 2, 2, 4, 4, 5, 5]
+    assert 5 in [group["group"] for group in cluster.status(3)["groups"]]

@@ -1,0 +1,1 @@
+"""The cold tier and encryption at rest."""

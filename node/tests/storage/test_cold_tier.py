@@ -1,0 +1,261 @@
+"""Storage policies: plain files, and a cold tier in a folder (three nodes) and in SeaweedFS (one encrypted node)."""
+
+import contextlib
+import poplib
+import re
+import shutil
+import signal
+
+import pytest
+from harness.cluster import Cluster
+from harness.jmapclient import Server
+from harness.seaweed import BUCKET, CREDENTIALS, HOST, Seaweed
+from harness.site import running_site
+from testsite import DOMAIN, PASSWORD, message, need, ok, run_program, wait_for
+
+from storage.tiers import ALL, COLD, FRESH, OLD, SHARED, apply_until, assert_readable, codes, files, fill, move, refused
+
+OTHER = "user@other.test"
+NODES = (1, 2, 3)
+# After the last cold message was lost and restored.
+RESTORED = [*COLD[:-1], SHARED, FRESH, COLD[-1]]
+
+
+def objects(site):
+    return sorted(site.tier.glob("*/??/*.eml.zst"))
+
+
+pytestmark = [pytest.mark.site(kind=Cluster), pytest.mark.story]
+
+
+def test_start(site):
+    for _ in NODES:
+        site.add_node()
+    site.wait_clean(timeout=120)
+    fill(site)
+    site.everpost("domain", "add", "other.test")
+    site.everpost("account", "add", OTHER, "--password", PASSWORD)
+    with site.login(1, OTHER, PASSWORD) as client:
+        ok(client.append("INBOX", None, OLD, SHARED))
+    site.tier = site.dir / "cold tier"
+    site.tier.mkdir()
+
+
+def test_bad_policies_change_nothing(site):
+    refused(site, 2, "absolute folder", "set", DOMAIN, "--tier", "cold")
+    refused(site, 2, "at least one day", "set", DOMAIN, "--tier", site.tier, "--after", "90")
+    refused(site, 1, "not a folder", "set", DOMAIN, "--tier", site.dir / "missing")
+    refused(site, 67, "nowhere.test", "set", "nowhere.test", "--compression", "off")
+    status = site.json("storage", "show")
+    assert status["last_pass"] is None and not any(site.tier.iterdir())
+    assert all(row["policy"]["compression"] and not row["policy"]["tier"] for row in status["domains"])
+
+
+def test_compression_goes_off_and_on(site):
+    site.everpost("storage", "set", DOMAIN, "--compression", "off")
+    apply_until(site, NODES, "plain files", lambda node: len(files(site, node, "eml")) == len(ALL))
+    assert {path.read_bytes() for path in files(site, 2, "eml")} == set(ALL) and not files(site, 2, "zst")
+    assert_readable(site, 2)
+    site.everpost("storage", "set", DOMAIN, "--compression", "on")
+    # Without a request.
+    wait_for("compressed files", lambda: not any(files(site, node, "eml") for node in NODES), 60, 0.5)
+
+
+def test_old_mail_moves_once(site):
+    site.everpost("storage", "set", DOMAIN, "--tier", f"{site.tier}/", "--after", "30d")
+    wait_for("the first stub", lambda: files(site, 2, "cold"), 60, 0.005)
+    site.end(2, signal.SIGKILL)
+    site.start(2)
+    site.wait_serving(2)
+    move(site, NODES, len(COLD))
+    assert len(objects(site)) == len(COLD)
+    assert {run_program("zstd", "-dc", path) for path in objects(site)} == set(COLD)
+    for node in NODES:
+        assert_readable(site, node)
+    site.wait_clean()
+    report = site.json("storage", "apply", "--verify")
+    assert (report["cold"], report["verified"], report["cold_bytes"]) == (len(COLD), len(COLD), sum(map(len, COLD)))
+    assert len(files(site, 1, "zst")) == 2, "repair or reading brought files back"
+
+
+def test_a_wiped_node_gets_stubs(site):
+    site.end(3, signal.SIGTERM)
+    site.recovered = site.dir / "recovered"
+    run_program(site.binary, "recover", "mail", "--from-blobs", site.node(3)["dir"], "--to", site.recovered)
+    assert set(ALL) <= {path.read_bytes() for path in site.recovered.rglob("cur/*")}
+    shutil.rmtree(site.blob_dir(3))
+    # A start writes the files of the journal's last segment again, even those of cold messages.
+    shutil.rmtree(site.blob_dir(3).with_name("blobs.journal"))
+    # While a node is down no pass can move anything, so these stubs come from repair.
+    site.end(2, signal.SIGTERM)
+    site.start(3)
+    wait_for("stubs on node 3", lambda: len(files(site, 3, "cold")) == len(COLD), 90, 0.5)
+    # Each has a file until its stub is confirmed.
+    wait_for("their confirmation", lambda: len(files(site, 3, "zst")) <= 2, 10, 0.5)
+    site.start(2)
+    site.wait_clean(timeout=120)
+    assert_readable(site, 3)
+
+
+def test_an_unmounted_tier_loses_nothing(site):
+    site.tier.rename(site.dir / "unmounted")
+    site.tier.mkdir()
+    refused(site, 1, "mount the tier", "apply", "--verify", node=2)
+    # Another domain, or another age, must not turn the mount point into a tier.
+    refused(site, 1, "mount the tier", "set", "other.test", "--tier", site.tier, node=2)
+    assert not any(site.tier.iterdir())
+    assert codes(site, 2) & {"STORAGE_POLICY_FAILING", "TIER_MESSAGES_LOST"} == {"STORAGE_POLICY_FAILING"}
+    with site.imap(2, 1, select="INBOX") as client:
+        kind, text = client.fetch("2", "(BODY.PEEK[])")
+        assert kind == "NO" and b"UNAVAILABLE" in text[0], (kind, text)
+        assert ok(client.fetch(str(len(ALL)), "(BODY.PEEK[])"))[0][1] == FRESH
+    site.tier.rmdir()
+    (site.dir / "unmounted").rename(site.tier)
+    site.ask(2, "storage", "apply")
+    assert "STORAGE_POLICY_FAILING" not in codes(site, 2)
+    assert_readable(site, 2)
+
+
+def test_a_corrupt_object_is_reported(site):
+    path = objects(site)[0]
+    good = path.read_bytes()
+    path.write_bytes(good[:40] + bytes([good[40] ^ 1]) + good[41:])
+    refused(site, 1, path.name, "apply", "--verify")
+    assert "TIER_MESSAGES_LOST" in codes(site, 1)
+    site.end(1, signal.SIGKILL)
+    site.start(1)
+    site.wait_serving(1)
+    wait_for("the report after a restart", lambda: "TIER_MESSAGES_LOST" in codes(site, 1), 20, 1)
+    path.write_bytes(good)
+    site.everpost("storage", "apply")
+    assert "TIER_MESSAGES_LOST" not in codes(site, 1)
+
+
+def test_a_lost_object_comes_back_from_a_backup(site):
+    target = site.dir / "backup"
+    site.everpost("backup", "create", "--to", target, timeout=170)
+    next(path for path in objects(site) if run_program("zstd", "-dc", path) == COLD[-1]).unlink()
+    refused(site, 1, "missing or corrupt", "apply", "--verify")
+    with site.imap(1, 1, select="INBOX") as client:
+        ok(client.store(str(len(COLD)), "+FLAGS", "\\Deleted"))
+        ok(client.expunge())
+    site.everpost("backup", "restore", "--from", target, "--account", site.user(1), "--yes", timeout=170)
+    apply_until(site, NODES, "the new upload", lambda _: len(objects(site)) == len(COLD))
+    move(site, NODES, len(COLD))
+    assert "TIER_MESSAGES_LOST" not in codes(site, 1)
+    assert_readable(site, 3, RESTORED)
+
+
+def test_mail_moves_to_another_tier(site):
+    old, site.tier = site.tier, site.dir / "second tier"
+    site.tier.mkdir()
+    site.everpost("storage", "set", DOMAIN, "--tier", site.tier)
+    for node in NODES:
+
+        def report(node=node):
+            last = site.json("storage", "show", node=node)["last_pass"]
+            return last if last["recalled"] else None
+
+        # The same pass moves them on, so they do not pile up on the disk.
+        found = wait_for("a pass that recalls", report, 60, 0.2)
+        assert found["moved"] == len(COLD) and found["cold_by_tier"] == {str(site.tier): len(COLD)}, found
+    wait_for("an empty old tier", lambda: not any(old.glob("*/??/*")), 60, 0.5)
+    assert_readable(site, 2, RESTORED)
+
+
+def test_purge_deletes_the_object(site):
+    site.everpost("purge", site.user(1), "--live", "--message-id", "old0@outside.test", "--yes", timeout=170)
+    wait_for("the deletion", lambda: len(objects(site)) == len(COLD) - 1, 60, 0.5)
+    assert COLD[1] not in {run_program("zstd", "-dc", path) for path in objects(site)}
+
+
+def test_switching_off_brings_mail_back(site):
+    site.everpost("storage", "set", DOMAIN, "--tier", "off")
+    apply_until(site, NODES, "the recall", lambda node: not files(site, node, "cold"))
+    wait_for("an empty tier", lambda: not objects(site), 60, 0.5)
+    for node in NODES:
+        assert_readable(site, node, [each for each in RESTORED if each is not COLD[1]])
+
+
+def s3_get(server, path):
+    options = ["-sSf", "--noproxy", "*", "--aws-sigv4", "aws:amz:us-east-1:s3", "-u", ":".join(CREDENTIALS.values())]
+    options += ["-H", "x-amz-content-sha256: UNSIGNED-PAYLOAD"]
+    return run_program(need("curl"), *options, f"http://{HOST}:{server.port}/{BUCKET}{path}")
+
+
+def s3_names(server):
+    return re.findall("<Key>(.*?[^/])</Key>", s3_get(server, "").decode())
+
+
+def test_by_last_access():
+    with running_site(nodes=2, front_nodes=1, users=1) as site:
+        server = Server(site)
+        user = server.user()
+        site.tier = site.dir / "tier"
+        site.tier.mkdir()
+        mail = [message(name, subject=name) for name in ("imap", "pop3", "values", "download", "listed")]
+        for each in mail:
+            ok(user.imap().append("INBOX", None, OLD, each))
+
+        def settle(cold):
+            apply_until(site, (1, 2), "the stubs", lambda node: len(files(site, node, "cold")) == len(cold))
+            wait_for("the objects", lambda: len(objects(site)) == len(cold), 60, 0.5)
+            assert {run_program("zstd", "-dc", path) for path in objects(site)} == set(cold)
+
+        refused(site, 2, "needs a tier", "set", DOMAIN, "--since", "access")
+        assert "access" in site.ask(1, "storage", "set", DOMAIN, "--tier", site.tier, "--since", "access")
+        settle(mail)
+        # None of these is a read.
+        site.ask(1, "backup", "create", "--to", site.dir / "backup")
+        site.ask(1, "search", "rebuild")
+        site.ask(1, "storage", "apply", "--verify")
+        front = user.on(3).imap()
+        ok(front.select())
+        ok(front.fetch("1:*", "(BODYSTRUCTURE PREVIEW BODY.PEEK[HEADER] BINARY.SIZE[1])"))
+        assert ok(front.search(None, "TEXT", "listed")) == [b"5"]
+        emails = {it["subject"]: it for it in user.call("Email/get", ids=user.call("Email/query")["ids"])["list"]}
+        with contextlib.closing(poplib.POP3(*site.address(2, "pop3"), timeout=60)) as client:
+            client.user(user.address)
+            client.pass_(PASSWORD)
+            client.top(5, 0)
+            # From here on they are.
+            client.retr(2)
+        ok(front.fetch("1", "(BODY.PEEK[1])"))
+        user.get("Email", emails["values"]["id"], fetchTextBodyValues=True)
+        user.download(emails["download"]["blobId"]).expect(200)
+        settle(mail[4:])
+        site.kill(2)
+        site.restart(2)
+        site.wait_equal()
+        site.ask(2, "storage", "apply")
+        settle(mail[4:])
+        site.ask(1, "storage", "set", DOMAIN, "--since", "arrival")
+        settle(mail)
+
+
+def test_s3_with_encryption():
+    with running_site(Cluster) as site, Seaweed(site.dir / "s3") as server:
+        key, configure = site.dir / "data.key", site.configure
+        run_program(site.binary, "key", "generate", key)
+
+        def with_key(extra):
+            number = configure(extra)
+            site.config(number).write_text(f'encryption_key_file = "{key}"\n' + site.config(number).read_text())
+            return number
+
+        site.configure, site.node_environment = with_key, CREDENTIALS
+        site.add_node()
+        fill(site)
+        site.everpost("storage", "set", DOMAIN, "--tier", server.url("cold"), "--after", "30d")
+        move(site, [1], len(ALL) - 1)
+        assert_readable(site, 1)
+        names = [name for name in s3_names(server) if name.endswith(".enc")]
+        assert len(names) == len(ALL) - 1, names
+        sealed, plain = site.dir / "object", site.dir / "object.zst"
+        sealed.write_bytes(s3_get(server, f"/{names[0]}"))
+        run_program(site.binary, "key", "decrypt", sealed, "--key-file", key, "--to", plain)
+        assert run_program("zstd", "-dc", plain) in ALL and plain.read_bytes()[:40] not in sealed.read_bytes()
+        site.everpost("storage", "set", DOMAIN, "--tier", "off")
+        move(site, [1], 0)
+        wait_for("an empty bucket", lambda: s3_names(server) == ["cold/everpost-tier"], 60, 0.5)
+        assert_readable(site, 1)

@@ -1,0 +1,53 @@
+"""Old mail, and its move to a cold tier."""
+
+from testsite import DOMAIN, fetch_all, message, ok, wait_for
+
+OLD = '"17-May-2019 08:30:00 +0000"'
+# Only these may move: `fresh` is new, and another domain has `shared` too.
+COLD = [message("old-large", 2_500_000), *(message(f"old{number}") for number in range(20))]
+FRESH, SHARED = message("fresh"), message("shared")
+ALL = [*COLD, SHARED, FRESH]
+
+
+def files(site, node, suffix):
+    return sorted(site.blob_dir(node).glob(f"??/??/*.{suffix}"))
+
+
+def codes(site, node):
+    return {check["code"] for check in site.status(node)["checks"]}
+
+
+def assert_readable(site, node, expected=ALL):
+    with site.imap(node, 1, select="INBOX") as client:
+        assert [body for _, body in fetch_all(client)] == expected, f"node {node} serves other bytes"
+
+
+def refused(site, exit_code, text, *arguments, node=1):
+    code, _, error = site.ask(node, "storage", *arguments, check=False)
+    assert code == exit_code and text in error, (arguments, code, error)
+
+
+def apply_until(site, nodes, what, condition):
+    """Another node may learn of a policy a moment later, and has to write its journal out first."""
+
+    def done():
+        for node in nodes:
+            site.ask(node, "storage", "apply", check=False)
+        return all(condition(node) for node in nodes)
+
+    wait_for(what, done, 90, 0.5)
+
+
+def move(site, nodes, count):
+    def moved(node):
+        return len(files(site, node, "cold")) == count and len(files(site, node, "zst")) == len(ALL) - count
+
+    apply_until(site, nodes, "the move to the tier", moved)
+
+
+def fill(site):
+    site.everpost("domain", "add", DOMAIN)
+    site.add_users([1])
+    with site.imap(1, 1) as client:
+        for each in ALL:
+            ok(client.append("INBOX", None, None if each is FRESH else OLD, each))

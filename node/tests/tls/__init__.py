@@ -1,0 +1,1 @@
+"""Certificates, ACME and the HTTPS listener."""

@@ -1,0 +1,1 @@
+"""The webmail, mostly in a browser."""

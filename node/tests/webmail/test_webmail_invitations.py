@@ -1,0 +1,253 @@
+"""Invitations in the webmail: between two accounts, and to and from an outside address through Postfix.
+
+Besides a browser it needs root, postfix and bind9.
+"""
+
+import contextlib
+import re
+from email.message import EmailMessage
+from email.policy import SMTP
+
+import pytest
+from groupware.invitation_support import (
+    LATER,
+    START,
+    Person,
+    calendar_of,
+    has,
+    imip,
+    meeting,
+    parameters,
+    parse,
+    verdict,
+    with_override,
+)
+from harness.davclient import event
+from harness.jmapclient import equal, until
+from outside import NameServer, OutsideSite, Postfix
+
+from webmail.calendar_support import answers, create_event, delete_event, open_event
+from webmail.webmail_support import Page
+
+OLGA, DAY = "olga@postfix.test", "2090-01-02"
+RECORDS = [
+    "postfix MX 10 mx.postfix",
+    "mx.postfix A 127.0.2.1",
+    'postfix TXT "v=spf1 ip4:127.0.2.1 -all"',
+    '_dmarc.postfix TXT "v=DMARC1; p=none"',
+]
+STATUS = ".invitation [role=status]"
+
+
+class PostfixSite(OutsideSite):
+    """Only Postfix's address passes SPF for its domain."""
+
+    def __init__(self, binary, **options):
+        super().__init__(binary, **options)
+        self.servers = contextlib.ExitStack()
+        relaying = [
+            ("127.0.2.2", {"mynetworks": "127.0.0.0/8", "smtpd_relay_restrictions": "permit_mynetworks, reject"})
+        ]
+        try:
+            self.servers.enter_context(NameServer(self, RECORDS))
+            more = {"submission": "127.0.2.2", "settings": {"smtp_bind_address": "127.0.2.1"}}
+            postfix = Postfix(self, "mx.postfix.test", ["postfix.test"], "127.0.2.1", ["olga"], relaying, **more)
+            self.postfix = self.servers.enter_context(postfix)
+            self.everpost("setting", "clear", "checks.exempt_networks")
+        except Exception:
+            self.stop()
+            raise
+
+    def stop(self):
+        self.servers.close()
+        super().stop()
+
+    def to_olga(self, subject):
+        (mail,) = until(
+            lambda: [it for it in map(parse, self.postfix.mail("olga")) if it["Subject"] == subject], subject
+        )
+        return mail
+
+    def from_olga(self, person, method, calendar, subject):
+        mail = imip(OLGA, method, calendar, To=person, Subject=subject)
+        return verdict(self, lambda: self.postfix.submit(OLGA, [person.address], mail))
+
+
+def log_in(page):
+    person = Person(page.server)
+    page.log_in(person.user)
+    return person
+
+
+def read(page, subject, shown=".invitation"):
+    user = page.user
+    (email_id,) = until(lambda: user.call("Email/query", filter={"subject": subject})["ids"], subject)
+    found = user.get("Email", email_id, properties=["threadId", "mailboxIds"])
+    page.go(f"/?mailbox={next(iter(found['mailboxIds']))}&thread={found['threadId']}&email={email_id}")
+    page.shows(shown)
+
+
+def press(page, key, status):
+    page.click(f".invitation [data-key={key}]")
+    page.shows(STATUS, status)
+
+
+PAGE_CLASS = Page
+pytestmark = pytest.mark.site(kind=PostfixSite, nodes=1, users=1)
+
+
+def test_between_two_accounts(page):
+    ann, bob = log_in(page), Person(page.server)
+    bob.save(event("trip", "Trip <b>north</b>", start="20900101T000000Z").replace("PT1H", "P3D"))
+    create_event(page, "Review", f"{DAY}T10:00", f"{DAY}T11:00", [bob.address])
+    page.log_in(bob.user)
+    read(page, "Invitation")
+    has(page.texts(".invitation")[0], "Review", "10:00", ann.address, "At the same time: Trip <b>north</b>")
+    press(page, "tentative", "maybe")
+    press(page, "accepted", "You have accepted")
+    equal(page.script("return document.activeElement.ariaPressed"), "true")
+    page.audit("invitation")
+    for language in "ru", "mn":
+        page.look(360, "dark", language)
+        page.shows(".invitation [aria-pressed=true]")
+        equal(
+            page.script(
+                "const card = document.querySelector('.invitation'); return card.scrollWidth - card.clientWidth"
+            ),
+            0,
+        )
+        page.audit(f"invitation-{language}")
+    page.look()
+    page.click(".invitation [data-key=open]")
+    page.shows(".calendar-event", "Review")
+
+    page.log_in(ann.user)
+    read(page, "Accepted")
+    page.shows(STATUS, "up to date")
+    page.audit("invitation-reply")
+    open_event(page, "Review", DAY)
+    equal(answers(page)[bob.address], "ACCEPTED")
+    delete_event(page)
+    page.log_in(bob.user)
+    read(page, "Canceled")
+    page.shows(STATUS, "up to date")
+    read(page, "Invitation")
+    page.shows(STATUS, "has changed since")
+    page.lacks(".invitation [aria-pressed]")
+
+
+def test_another_time_is_proposed_declined_and_accepted(page):
+    bob, ann = log_in(page), Person(page.server)
+    ann.save(meeting("p", ann, [bob]))
+    read(page, "Invitation")
+    page.click(".invitation [data-key=propose]")
+    page.shows("dialog [name=start]")
+    page.audit("invitation-propose")
+    page.script(
+        """const form = document.querySelector("dialog[open] form");
+        form.start.value = "2090-01-03T14:00";
+        form.start.dispatchEvent(new Event("change"));
+        form.comment.value = "After <b>lunch</b>";"""
+    )
+    page.click("dialog[open] [value=yes]")
+    page.shows(STATUS, "maybe")
+    ann.sees_answers("p", bob, "TENTATIVE")
+
+    page.log_in(ann.user)
+    read(page, "proposed")
+    has(page.texts(".invitation")[0], "Proposed change", "Instead of", "After <b>lunch</b>", without=["not certain"])
+    page.audit("invitation-counter")
+    press(page, "decline_proposal", "You have declined this proposal")
+    has(calendar_of(bob.mail("Proposal declined: Planning")), "METHOD:DECLINECOUNTER")
+    has(bob.read("p"), START)
+    press(page, "accept_proposal", "at the proposed time")
+    has(bob.sees("p", "SEQUENCE:1"), "DTSTART:20900103T", "DTEND:20900103T")
+    page.log_in(bob.user)
+    read(page, "declined")
+    page.shows(STATUS, "has changed since")
+
+
+def test_to_an_outside_address(page):
+    site, ann = page.server.site, log_in(page)
+    create_event(page, "Visit", f"{DAY}T10:00", f"{DAY}T11:00", [OLGA])
+    mail = site.to_olga("Invitation: Visit")
+    has(mail["DKIM-Signature"], f"d={page.server.domain}")
+    has(calendar_of(mail), "METHOD:REQUEST", f"mailto:{ann}", without=["SCHEDULE-", "X-EVERPOST"])
+    reply = meeting(
+        re.search(r"\nUID:(.*)\r", calendar_of(mail))[1], ann, [("PARTSTAT=ACCEPTED", OLGA)], "COMMENT:Gladly"
+    )
+    equal(site.from_olga(ann, "REPLY", reply, "Accepted"), "applied")
+    read(page, "Accepted")
+    has(page.texts(".invitation")[0], "Visit", "Gladly", "accepted")
+    open_event(page, "Visit", DAY)
+    equal(answers(page)[OLGA], "ACCEPTED")
+    delete_event(page)
+    has(calendar_of(site.to_olga("Canceled: Visit")), "METHOD:CANCEL")
+
+
+def test_from_an_outside_address(page):
+    site, bob = page.server.site, log_in(page)
+    equal(site.from_olga(bob, "REQUEST", meeting("o", OLGA, [bob], "LOCATION:Room 4"), "First"), "unknown")
+    read(page, "First")
+    has(page.texts(".invitation")[0], "Room 4", "not in your calendar", without=["not certain"])
+    page.audit("invitation-outside")
+    press(page, "accepted", "You have accepted")
+    equal(parameters(calendar_of(site.to_olga("Accepted: Planning")), bob), ["ACCEPTED"])
+
+    update = meeting("o", OLGA, [bob], "SEQUENCE:1", start=LATER)
+    forged = imip(OLGA, "REQUEST", update, To=bob, Subject="Forged", Authentication_Results="mx; dmarc=pass")
+    equal(verdict(site, lambda: bob.user.deliver(forged, OLGA)), "unauthenticated")
+    read(page, "Forged", ".invitation[data-state=forged]")
+    page.lacks(".invitation button")
+    page.audit("invitation-forged")
+    has(bob.read("o"), START)
+
+    equal(site.from_olga(bob, "REQUEST", update, "Moved"), "applied")
+    read(page, "Moved")
+    press(page, "declined", "You have declined")
+    has(calendar_of(site.to_olga("Declined: Planning")), "SEQUENCE:1", LATER)
+
+
+def test_the_senders_limit_delays_outside_invitations(page):
+    site, ann = page.server.site, Person(page.server)
+    limit = f"submission.recipients_per_5min.{ann}"
+    site.everpost("setting", "set", limit, 1)
+    ann.save(meeting("one", ann, [OLGA], title="One"))
+    site.to_olga("Invitation: One")
+    ann.save(meeting("two", ann, [OLGA], title="Two"))
+    until(lambda: "exceeded its recipient rate limit" in (site.dir / "node-1.log").read_text())
+    equal(parameters(ann.read("two"), OLGA, "SCHEDULE-STATUS"), ["1.0"])
+    site.everpost("setting", "clear", limit)
+    site.to_olga("Invitation: Two")
+
+
+def test_the_user_decides_about_unverified_mail(page):
+    bob = log_in(page)
+    bob.save(meeting("u", OLGA, [bob]))
+    cancel = meeting("u", OLGA, [bob], "SEQUENCE:1")
+    bob.user.append(imip(OLGA, "CANCEL", cancel, Subject="Spam"), "Junk")
+    read(page, "Spam", ".invitation[data-state=junk]")
+    page.lacks(".invitation button")
+    bob.user.append(imip(OLGA, "CANCEL", cancel, Subject="Imported"))
+    read(page, "Imported", ".invitation-unverified")
+    has(bob.read("u"), without=["CANCELLED"])
+    press(page, "update", "up to date")
+    has(bob.read("u"), "STATUS:CANCELLED")
+
+
+def test_a_plain_file_adds_and_never_replaces(page):
+    bob = log_in(page)
+    bob.save(event("mine", "Mine"))
+    flights = with_override(with_override(event("out", "Flight"), event("back", "Return")), event("mine", "Theirs"))
+    for subject, content in ("Tickets", flights), ("Broken", "BEGIN:VCAL"):
+        mail = EmailMessage(SMTP)
+        mail["From"], mail["Subject"] = OLGA, subject
+        mail.set_content("Attached.")
+        mail.add_attachment(content.encode(), "application", "octet-stream", filename="trip.ics")
+        bob.user.append(bytes(mail))
+    read(page, "Tickets")
+    page.audit("invitation-file")
+    press(page, "add", "This is in your calendar")
+    has("".join(bob.objects(bob.calendar).values()), "Flight", "Return", "Mine", without=["Theirs"])
+    read(page, "Broken", ".message .notice")
+    page.shows(".message .notice", "cannot be read")

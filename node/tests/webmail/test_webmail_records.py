@@ -1,0 +1,70 @@
+"""What the webmail stores survives a backup, and a cluster that is not upgraded refuses only what it cannot store."""
+
+import json
+
+import pytest
+from backup.clusters import new_cluster, restore
+from backup.web_cluster import WebSite
+from compatibility.released_node import RELEASES, USER1, FixtureNode
+from harness.jmapclient import Server, User, equal, message, until
+from harness.webclient import WebClient
+from jmap.jmap_later import keywords, places, schedule, snooze, soon
+from testsite import DOMAIN
+
+PREFERENCES = "/mail/api/preferences"
+CHOICES = {"timeZone": "Asia/Tokyo", "density": "compact"}
+
+
+class LocalSite(WebSite):
+    ca = None
+
+    def host(self, _number):
+        return "127.0.0.1"
+
+
+def first_user(site):
+    server = Server(site)
+    server.tls = WebClient(0).tls
+    return User(server, site.user(1))
+
+
+def choose(user):
+    user.browser().http("POST", PREFERENCES, json.dumps(CHOICES), {"Content-Type": "application/json"}).expect(200)
+
+
+pytestmark = [pytest.mark.site(kind=FixtureNode), pytest.mark.configured_engine]
+
+
+@pytest.fixture(scope="module")
+def node(site):
+    return site
+
+
+def test_a_restore_keeps_preferences_and_timed_mail():
+    with new_cluster(1, LocalSite) as old, new_cluster(1, LocalSite) as new:
+        old.everpost("domain", "add", DOMAIN)
+        old.add_users([1])
+        user, when = first_user(old), soon(30)
+        choose(user)
+        snoozed = user.append(message(), flags="\\Seen work")
+        snooze(user, snoozed, when)
+        scheduled, _ = schedule(user, when, "far@world.test")
+        old.everpost("backup", "create", "--to", old.dir / "backup")
+        restore(new, old.dir / "backup", "--yes")
+        user = first_user(new)
+        equal(user.browser().http("GET", PREFERENCES).json(), CHOICES)
+        equal([places(user, it) for it in (snoozed, scheduled)], [["Snoozed"], ["Scheduled"]])
+        until(lambda: [places(user, it) for it in (snoozed, scheduled)] == [["Inbox"], ["Sent"]], "their time", 90)
+        equal((keywords(user, snoozed), len(until(new.world.transactions))), (["$new", "work"], 1))
+
+
+def test_the_folders_of_timed_mail_wait_for_the_upgrade(node):
+    node.open(RELEASES[0])
+    user = node.jmap(USER1)
+    choose(user)
+    equal(user.browser().http("GET", PREFERENCES).json(), CHOICES)
+    folders = {role: {"name": role.title(), "role": role} for role in ("snoozed", "scheduled")}
+    refusals = user.call("Mailbox/set", create=folders)["notCreated"]
+    equal(["cluster upgrade" in it["description"] for it in refusals.values()], [True, True], refusals)
+    node.everpost("cluster", "upgrade", "--yes")
+    until(lambda: not user.call("Mailbox/set", create=folders)["notCreated"], "the folders")

@@ -1,0 +1,163 @@
+"""What the browser tests of the webmail share.
+
+They need `npm install --prefix target/clients axe-core`, and chromium with chromium-driver or, for
+`--param browser=firefox`, firefox-esr with geckodriver.
+"""
+
+import base64
+import contextlib
+import re
+
+from harness import firefox
+from harness.axe import violations
+from harness.jmapclient import equal
+from harness.webdriver import ELEMENT, ENTER, Browser
+
+from webmail.socks import Socks
+
+CONTROL, ESCAPE, DOWN = "\ue009", "\ue00c", "\ue015"
+
+
+class Page(Browser):
+    """The webmail in a browser. `user` is the JMAP client of whoever is logged in."""
+
+    def __init__(self, server, screenshots=None, port=None):
+        self.network = Socks()
+        super().__init__(server.site.dir, server.site.base + 1999, ["localhost"], self.network.port)
+        self.server, self.screenshots, self.user = server, screenshots, None
+        self.origin = f"https://localhost:{port or server.port('https')}"
+
+    def log_in(self, user, skip_welcome=True):
+        self.open("about:blank")
+        self.clear_cookies()
+        self.open(self.origin)
+        self.type("[name=name]", user.address)
+        self.type("[name=password]", user.password + ENTER)
+        self.shows("#compose")
+        self.user = user
+        if skip_welcome:
+            self.skip_welcome()
+
+    def stored_preferences(self):
+        return self.script("return fetch('/mail/api/preferences').then(it => it.ok ? it.json() : null)")
+
+    def skip_welcome(self):
+        """Declines the question of a first login."""
+        if self.stored_preferences() == {}:
+            self.click("#welcome [type=button]")
+            self.wait("the welcome's end", self.stored_preferences, {"welcomed": True})
+
+    def go(self, path="/"):
+        self.open(self.origin + path)
+        self.shows("#compose")
+
+    def open_app(self, app, query=""):
+        self.open(f"{self.origin}/?app={app}{query}")
+        self.shows("#create")
+
+    def reload(self):
+        self.call("POST", "/refresh")
+        self.shows("body:not(.in-view) #compose, #main > .view")
+
+    def stop(self):
+        try:
+            super().stop()
+        finally:
+            self.network.stop()
+
+    def clear_cookies(self):
+        if self.name == "firefox":
+            self.firefox_script(firefox.CLEAR_COOKIES)
+        else:
+            self.devtools("Network.clearBrowserCookies")
+
+    def allow(self, permission):
+        if self.name == "firefox":
+            self.firefox_script(firefox.ALLOW, self.origin, firefox.PERMISSIONS[permission])
+        else:
+            self.devtools("Browser.grantPermissions", permissions=[permission], origin=self.origin)
+
+    def resize(self, width, height=800):
+        if self.name == "firefox":
+            self.firefox_script(firefox.RESIZE, width, height)
+            self.wait("the size", lambda: self.script("return [innerWidth, innerHeight]"), [width, height])
+        else:
+            metrics = {"width": width, "height": height, "deviceScaleFactor": 1, "mobile": False}
+            self.devtools("Emulation.setDeviceMetricsOverride", **metrics)
+
+    @contextlib.contextmanager
+    def latency(self, milliseconds):
+        """Adds this much to each round trip."""
+        self.network.delay = milliseconds / 2000
+        try:
+            yield
+        finally:
+            self.network.delay = 0
+
+    @contextlib.contextmanager
+    def offline(self):
+        """Ends the browser's connections, and refuses new ones. `navigator.onLine` stays true."""
+        self.network.set_online(False)
+        try:
+            yield
+        finally:
+            self.network.set_online(True)
+
+    def pdf(self):
+        return base64.b64decode(self.call("POST", "/print"))
+
+    def drag(self, selector, dx, dy, pointer="mouse"):
+        """From the middle of the element."""
+
+        def perform(element):
+            steps = [{"type": "pointerMove", "origin": {ELEMENT: element}, "x": 0, "y": 0}]
+            steps.append({"type": "pointerDown", "button": 0})
+            for step in range(5):
+                x, y = (total * (step + 1) // 5 - total * step // 5 for total in (dx, dy))
+                steps.append({"type": "pointerMove", "origin": "pointer", "x": x, "y": y, "duration": 30})
+            steps.append({"type": "pointerUp", "button": 0})
+            source = {"type": "pointer", "id": pointer, "parameters": {"pointerType": pointer}, "actions": steps}
+            self.call("POST", "/actions", actions=[source])
+
+        self.act(selector, perform)
+
+    def look(self, width=1280, theme="light", language="en"):
+        self.resize(width)
+        for name, value in ("language", language), ("theme", theme):
+            self.call("POST", "/cookie", cookie={"name": name, "value": value, "secure": True})
+        self.reload()
+
+    def shows(self, selector, text=""):
+        self.wait(f"{text!r} in {selector}", lambda: any(text in found for found in self.texts(selector)), True)
+
+    def lacks(self, selector):
+        self.wait(selector, lambda: self.texts(selector), [])
+
+    def keys(self, text, holding=None):
+        """Types wherever the focus is."""
+        steps = [(kind, key) for key in text.replace("\n", ENTER) for kind in ("keyDown", "keyUp")]
+        steps = [("keyDown", holding), *steps, ("keyUp", holding)] if holding else steps
+        actions = [{"type": kind, "value": key} for kind, key in steps]
+        self.call("POST", "/actions", actions=[{"type": "key", "id": "keyboard", "actions": actions}])
+
+    def devtools(self, command, **parameters):
+        return self.call("POST", "/goog/cdp/execute", cmd=command, params=parameters)
+
+    def capture(self, name):
+        if self.screenshots:
+            (self.screenshots / f"webmail-{name}.png").write_bytes(base64.b64decode(self.call("GET", "/screenshot")))
+
+    def audit(self, name):
+        self.capture(name)
+        equal(violations(self), [], name)
+
+    def errors(self):
+        """The script errors and policy violations since the last call."""
+        if self.name == "firefox":
+            # Unlike Chromium, it also logs a JmapError that the page has handled by showing a toast.
+            return [it for it in self.firefox_script(firefox.TAKE_ERRORS) if not re.search(r"/jmap.js \d+: Error:", it)]
+        log = self.call("POST", "/se/log", type="browser")
+        return [entry["message"] for entry in log if entry["source"] in ("javascript", "security", "console-api")]
+
+    def prepare(self):
+        """Runs before each test, after the login."""

@@ -1,0 +1,1 @@
+"""The built-in name server, and DNS updates."""

@@ -1,0 +1,36 @@
+"""BIND as a parent zone, and queries with dig."""
+
+import re
+import subprocess
+
+from outside import Program
+from testsite import need, wait_for
+
+# Seconds until an address that lets no mail in has left the answers.
+BOUND = 30
+NAMED_CONF = """
+options {{
+    directory "{here}"; pid-file none; session-keyfile "session.key"; recursion no; dnssec-validation no; notify no;
+    listen-on {{ {address}; }}; listen-on-v6 {{ none; }};
+}};
+controls {{ }};
+"""
+
+
+def dig(server, name, kind, *options):
+    command = [need("dig"), f"@{server}", name, kind, "+tries=1", "+time=5", *options]
+    return subprocess.run(command, capture_output=True, text=True, timeout=30).stdout
+
+
+def start_bind(stack, here, address, zones, first_zone):
+    (here / "named.conf").write_text(NAMED_CONF.format(here=here, address=address) + zones)
+    stack.enter_context(Program([need("named"), "-g", "-n", "1", "-c", here / "named.conf"], here / "named.log"))
+    wait_for("BIND", lambda: "status: NOERROR" in dig(address, first_zone, "SOA"), 20, 0.2)
+
+
+def addresses(text):
+    return set(re.findall(r"(?m)^[^;]\S*\s+\d+\s+IN\s+A\s+(\S+)$", text))
+
+
+def is_secure(text, status="NOERROR"):
+    return f"status: {status}" in text and re.search(r"flags:[a-z ]* ad[ ;]", text)
