@@ -13,8 +13,8 @@ from pathlib import Path
 
 from runner import Load, Step
 
-# The commits of 0.1 and 0.11, with their builds. The release build also serves `bench/compare.py --before`.
-RELEASES = {"8f7f76c": "debug", "33f21abf": "release"}
+# The commits of 0.1, 0.11 and 0.12, with their builds. The release build also serves `bench/compare.py --before`.
+RELEASES = {"8f7f76c": "debug", "33f21abf": "debug", "7742318f": "release"}
 # 0.1 has no redb.
 FIRST_RELEASE, *REDB_RELEASES = RELEASES
 
