@@ -278,6 +278,7 @@ DEFAULT = {
         e2e("groupware_survivor", 20),
         e2e("groupware_import", 20),
         e2e("groupware_feeds", 10, needs=["browser", "namespace"]),
+        e2e("invitations", 20),
         e2e("invitation_failover", 20),
         e2e("rooms", 20),
         e2e("thunderbird", 20, needs=["namespace", "thunderbird"]),
