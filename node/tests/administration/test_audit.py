@@ -10,7 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
-from harness.parameters import parameters
+from harness.parameters import Parameters
 from harness.webadmin import Api, add_administrator, console, token
 from harness.webclient import WebClient
 from testsite import DOMAIN, PASSWORD, message, wait_for
@@ -18,7 +18,7 @@ from testsite import DOMAIN, PASSWORD, message, wait_for
 from administration.tenant_site import TenantSite
 
 SECRET = "hunter2-hunter2"
-PARAMS = parameters(entries=int)  # the size of the log to measure
+PARAMS = Parameters(entries=int)  # the size of the log to measure
 
 
 def entries(site, *options, node=1):

@@ -16,7 +16,7 @@ import threading
 from pathlib import Path
 
 import pytest
-from harness.parameters import parameters
+from harness.parameters import Parameters
 from harness.webadmin import Api
 from testsite import DOMAIN, PASSWORD, need, run_program, wait_for
 
@@ -33,7 +33,7 @@ passes = 1
 """
 # With these the cluster's owner restarts nodes and starts work in the background. A tenant's owner tries them.
 NOT_AS_CLUSTER_OWNER = ("start_job", "search_backups", "set_target")
-PARAMS = parameters(
+PARAMS = Parameters(
     schemathesis="schemathesis",  # the program, from PyPI
     examples=20,  # random requests for each endpoint
     phases="coverage,fuzzing",

@@ -1,7 +1,7 @@
 """DNSSEC, DKIM, SRS, ID token, ACME, backup and storage keys are replaced under load, with one of three nodes down.
 
 BIND serves the signed parent zone, and Unbound validates from the parent's key. All TTLs are the product's: libfaketime
-moves the clocks of the nodes and of Unbound's cache together. The program has a network of its own, without a route.
+moves the clocks of the nodes and of Unbound's cache together. The module has a network of its own, without a route.
 """
 
 import contextlib

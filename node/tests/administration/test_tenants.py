@@ -7,7 +7,7 @@ from contextlib import closing
 
 import pytest
 from filtering.holding import GTUBE
-from harness.parameters import parameters
+from harness.parameters import Parameters
 from harness.webadmin import console
 from harness.webclient import WebClient
 from logins.ldap_servers import BASE, SERVICE, SERVICE_PASSWORD, Slapd, make_certificates
@@ -18,7 +18,7 @@ from administration.tenant_site import Api, Customer, TenantSite
 
 MIB = 2**20
 NO_MAIL = {"folders": [], "messages": []}
-PARAMS = parameters(nodes=3)
+PARAMS = Parameters(nodes=3)
 
 
 def tenant(site, name, domain, *options):

@@ -9,13 +9,13 @@ import time
 from pathlib import Path
 
 import pytest
-from harness.parameters import parameters
+from harness.parameters import Parameters
 from testsite import DOMAIN, memory, message, need, ok, run_program, wait_for
 
 from backup.targets import Bucket, BucketServer, backup, catalog, command, fill, mailboxes, refused
 
 S3_ENVIRONMENT = {"AWS_ACCESS_KEY_ID": "id", "AWS_SECRET_ACCESS_KEY": "secret", "NO_PROXY": "127.0.0.1"}
-PARAMS = parameters(messages=600)  # the size of the case `measured`
+PARAMS = Parameters(messages=600)  # the size of the case `measured`
 
 
 def checks(site):

@@ -12,7 +12,7 @@ import time
 
 import pytest
 from harness.cluster import read_queue
-from harness.parameters import parameters
+from harness.parameters import Parameters
 from testsite import DOMAIN, PASSWORD, message, ok, wait_for
 
 from backup.clusters import append, expunge, ids_of, kill_when, new_cluster, restore, send
@@ -20,7 +20,7 @@ from backup.targets import backup, catalog, fill, mailboxes, refused
 from backup.web_cluster import WebSite
 
 NOBODY = 65534
-PARAMS = parameters(messages=1000)  # the size of the case `all nodes lost`
+PARAMS = Parameters(messages=1000)  # the size of the case `all nodes lost`
 
 
 @contextlib.contextmanager

@@ -15,7 +15,7 @@ import time
 
 import pytest
 from harness.cluster import assert_same, read_queue
-from harness.parameters import parameters
+from harness.parameters import Parameters
 from harness.seaweed import CREDENTIALS, Seaweed
 from migration.sources import mbsync
 from testsite import DOMAIN, PASSWORD, message, ok, wait_for
@@ -30,7 +30,7 @@ SCRIPT = 'require "fileinto";\nif header :is "subject" "sorted" { fileinto "v1.2
 LIMIT = f"submission.recipients_per_5min.{ANN}"
 LONGEST_RECOVERY_JUMP = 32 << 22
 GTUBE = b"XJS*C4JDBQADN1.NSBN3*2IDNEN*GTUBE-STANDARD-ANTI-UBE-TEST-EMAIL*C.34X\r\n"
-PARAMS = parameters(
+PARAMS = Parameters(
     messages=600,  # the messages of the largest account
     nodes=3,  # the nodes of the clusters that use a folder
 )

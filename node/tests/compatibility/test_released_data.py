@@ -12,7 +12,7 @@ import signal
 
 import pytest
 from harness.cluster import FIXTURES, assert_same, read_queue
-from harness.parameters import parameters
+from harness.parameters import Parameters
 from testsite import check_stored, message, need, ok, run_program, wait_for
 
 from compatibility.fixture_cluster import (
@@ -23,7 +23,7 @@ from compatibility.fixture_cluster import (
 )
 
 NODES = (1, 2, 3)
-PARAMS = parameters(fixtures=FIXTURES)  # the directory with data.tar.xz and data.json
+PARAMS = Parameters(fixtures=FIXTURES)  # the directory with data.tar.xz and data.json
 EXPECTED = json.loads((PARAMS.fixtures / "data.json").read_text())
 pytestmark = [pytest.mark.site(kind=FixtureCluster), pytest.mark.story, pytest.mark.configured_engine]
 

@@ -18,7 +18,7 @@ from pathlib import Path
 
 import pytest
 from harness.cluster import FIXTURES, Cluster
-from harness.parameters import parameters
+from harness.parameters import Parameters
 from testsite import DOMAIN, Site, message, run_program, wait_for
 
 from compatibility.released_lists import Lists, admin_request, request
@@ -114,7 +114,7 @@ uplink drain | --node 1 wan --undo
 # Objects that do not exist, so that a request changes nothing.
 PLACEHOLDERS = {"domain": "none.test", "address": "none@none.test", "site": "none", "group": "99", "node": "99"}
 PLACEHOLDERS |= dict.fromkeys(("id", "name", "tenant", "blob"), "none")
-PARAMS = parameters(
+PARAMS = Parameters(
     fixtures=RELEASES,  # directories with interface/
     write=False,  # add what the binary shows to the lists
 )

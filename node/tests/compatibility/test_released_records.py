@@ -12,7 +12,7 @@ import signal
 import pytest
 from harness.cluster import assert_same
 from harness.davclient import card
-from harness.parameters import parameters
+from harness.parameters import Parameters
 from harness.webadmin import ADMIN_PASSWORD, Api
 from testsite import DOMAIN, PASSWORD, ok, wait_for
 
@@ -32,7 +32,7 @@ NOT_RESTORED = (
 )
 # It chooses new groups, frees the quota of what it leaves out, knows no logins, and restarts the expiry of held mail.
 CHANGED_BY_RESTORE = {"account": ("group", "used_bytes", "last_login"), "hold": ("group", "expires")}
-PARAMS = parameters(fixtures=RELEASES[-1])  # the directory with records.json
+PARAMS = Parameters(fixtures=RELEASES[-1])  # the directory with records.json
 
 
 def assert_views(found, expected):

@@ -13,7 +13,7 @@ import string
 
 import pytest
 from harness.davclient import event
-from harness.parameters import parameters
+from harness.parameters import Parameters
 from testsite import DOMAIN, PASSWORD, run_program
 
 from compatibility.released_lists import Lists
@@ -26,7 +26,7 @@ FILES["maildir/cur/first:2,S"] = text("maildir").decode()
 FILES |= {"event.ics": event("imported"), "large.txt": "large.test\n"}
 FILES["users.csv"] = f"address,password\naway@split.test,{PASSWORD}\n"
 SECRET_SETTINGS = {"alerts.heartbeat", "alerts.webhook"}
-PARAMS = parameters(
+PARAMS = Parameters(
     fixtures=RELEASES,  # directories with services/
     write=False,  # add what the binary shows to the lists
 )

@@ -6,10 +6,10 @@ from pathlib import Path
 import pytest
 from filtering.samples import assert_refused, executable, places, spam, stored
 from harness.cluster import Cluster
-from harness.parameters import parameters
+from harness.parameters import Parameters
 from testsite import DOMAIN, wait_for
 
-PARAMS = parameters(released=Path)  # a binary of version 0.4 or older
+PARAMS = Parameters(released=Path)  # a binary of version 0.4 or older
 pytestmark = [
     pytest.mark.site(kind=Cluster),
     pytest.mark.configured_engine,

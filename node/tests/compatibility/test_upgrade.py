@@ -18,7 +18,7 @@ from pathlib import Path
 
 import pytest
 from harness.cluster import Cluster, assert_same, read_queue
-from harness.parameters import parameters
+from harness.parameters import Parameters
 from load import Load
 from survivor import TOLERANCE
 from testsite import DOMAIN, PASSWORD, message, ok, wait_for
@@ -27,7 +27,7 @@ GAP_MAX = 3.0
 OWN_PASSWORD = "not the usual one"
 # The highest feature level of each release.
 LEVELS = {"0.1": 1, "0.11": 6, "0.12": 7}
-PARAMS = parameters(
+PARAMS = Parameters(
     released=Path,  # the binary of an earlier release
     sites=False,  # two sites with a mirror
     strict=False,  # fail above the bounds, not only above three times as much

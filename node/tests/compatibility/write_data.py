@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 from harness.cluster import read_queue
-from harness.parameters import parameters
+from harness.parameters import Parameters
 from imap.wire import Wire, literals
 from testsite import DOMAIN, PASSWORD, ok, wait_for
 
@@ -21,7 +21,7 @@ from compatibility.writing import archive, send, text
 PASSWORDS = {f"user1@{DOMAIN}": PASSWORD, f"user2@{DOMAIN}": "the second one", "carol@other.test": "c4r0l!"}
 USER1, USER2, CAROL = PASSWORDS
 LOCKED, RENAMED = "locked@other.test", "renamed@other.test"
-PARAMS = parameters(out=Path)  # the directory that gets the two files
+PARAMS = Parameters(out=Path)  # the directory that gets the two files
 
 
 def relay(cluster, expected, node, name):

@@ -19,7 +19,7 @@ from unittest import mock
 import pytest
 from harness.davclient import card, event, task
 from harness.jmapclient import message
-from harness.parameters import parameters
+from harness.parameters import Parameters
 from harness.webadmin import console, token
 from jmap.alarms import alarm, utc
 from jmap.jmap_later import snooze
@@ -104,7 +104,7 @@ SAML_METADATA = """<EntityDescriptor xmlns="urn:oasis:names:tc:SAML:2.0:metadata
 <X509Data><X509Certificate>{}</X509Certificate></X509Data></KeyInfo></KeyDescriptor>
 <SingleSignOnService Binding="urn:oasis:names:tc:SAML:2.0:bindings:HTTP-Redirect" Location="https://idp.test/sso"/>
 </IDPSSODescriptor></EntityDescriptor>"""
-PARAMS = parameters(out=Path)  # the directory that gets the three files
+PARAMS = Parameters(out=Path)  # the directory that gets the three files
 pytestmark = [pytest.mark.site(kind=FixtureNode), pytest.mark.story, pytest.mark.configured_engine]
 
 

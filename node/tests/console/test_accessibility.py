@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from administration.tenant_site import ROLES, Customer, TenantSite
 from harness.axe import violations
-from harness.parameters import parameters
+from harness.parameters import Parameters
 from harness.webadmin import add_administrator, console
 from harness.webclient import WebClient
 from testsite import PASSWORD
@@ -18,7 +18,7 @@ from console.browser import Console
 from console.crawl import crawl
 
 LOOKS = [("en", "light", 1280), ("mn", "dark", 320), ("ru", "dark", 768)]
-PARAMS = parameters(screenshots=Path)  # a folder for pictures of the pages
+PARAMS = Parameters(screenshots=Path)  # a folder for pictures of the pages
 
 
 def find_pages(site, customer):

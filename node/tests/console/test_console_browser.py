@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 from filtering.holding import copies, send
-from harness.parameters import parameters
+from harness.parameters import Parameters
 from harness.webdriver import ENTER
 from outside import NameServer, OutsideSite
 from testsite import fetch_all, message, ok, wait_for
@@ -17,7 +17,7 @@ from console.browser import Console
 
 PASSWORD = "correct horse battery"
 TAB = "\ue004"
-PARAMS = parameters(screenshots=Path)  # a folder for pictures of the pages
+PARAMS = Parameters(screenshots=Path)  # a folder for pictures of the pages
 pytestmark = [pytest.mark.site(kind=OutsideSite, users=2), pytest.mark.story]
 
 

@@ -16,7 +16,7 @@ import threading
 from pathlib import Path
 
 import pytest
-from harness.parameters import parameters
+from harness.parameters import Parameters
 from harness.signers import PYTHON
 from outside import OutsideSite
 from testsite import Skipped, fetch_all, message, run_program
@@ -41,7 +41,7 @@ MALFORMED = """
     include:a.test/24 exists ip4 ip4:1.2.3 ip4:1.2.3.4/33 ip4:1.2.3.4//32 ip6:::1/129 ip6:1.2.3.4 redirect= exp=-all
     redirect:a.test =x 1x=y x=%a a:%{x}.test a:%{c}.test a:%(d).test a:ä.test moo
 """.split()
-PARAMS = parameters(
+PARAMS = Parameters(
     seed=1,
     count=1000,  # how many messages are checked
 )

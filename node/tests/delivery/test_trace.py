@@ -1,7 +1,7 @@
 """The message trace, the log lines and the metrics of two sites with one node each.
 
 Users 1 and 3 live at the first site (node 1), users 2 and 4 at the second (node 2). Outbound mail goes to a server in
-this program.
+this module.
 """
 
 import contextlib

@@ -19,7 +19,7 @@ from pathlib import Path
 import pytest
 from harness.filesclient import FilesClient
 from harness.jmapclient import equal
-from harness.parameters import parameters
+from harness.parameters import Parameters
 from outside import OutsideSite
 from testsite import PASSWORD, memory, need, run_program, wait_for
 
@@ -45,7 +45,7 @@ AuthUserFile passwords
 Require valid-user
 </Location>
 """
-PARAMS = parameters(
+PARAMS = Parameters(
     files=10_000,  # the number of small files
     mib=1024,  # the size of the large file
 )

@@ -9,14 +9,14 @@ from urllib.parse import parse_qs, urlsplit
 import pytest
 from harness.guides import Browser, GuideSite, block, fetch
 from harness.jmapclient import equal, until
-from harness.parameters import parameters
+from harness.parameters import Parameters
 from logins.credentials import totp, turn_on_totp
 from outside import Program, listens
 from testsite import PASSWORD
 
 API = "https://chat.example.org/_matrix/client/v3"
 CONFIG = Path("/etc/matrix-synapse")
-PARAMS = parameters(synapse=Path("target/synapse"))  # its virtual environment
+PARAMS = Parameters(synapse=Path("target/synapse"))  # its virtual environment
 
 
 def start_synapse(site, program):

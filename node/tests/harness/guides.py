@@ -1,6 +1,7 @@
 """Runs the commands and example files of a guide as they are written, with the host names under `example.org`.
 
-The program gets its own network, processes and mounts. What a guide writes to the system's directories ends with it.
+With the marker `own_system`, a module has its own network and mounts.
+What a guide writes to the system's directories ends with it.
 """
 
 import os
@@ -35,7 +36,7 @@ def block(guide, text):
 
 
 class GuideSite(Machines):
-    """Nodes with the standard ports and a trusted certificate. The program's own network is the neighbouring server."""
+    """Nodes with the standard ports and a trusted certificate. The module's own network is the neighbouring server."""
 
     def __init__(self, binary, nodes=1, example=None, listen=""):
         self.listen, self.work = listen, Path("/run/guide")

@@ -9,15 +9,28 @@ given = {}
 declared = set()
 
 
-def parameters(**defaults):
-    """Declares a module's sizes and inputs, which `--param NAME=VALUE` overrides. The result also has `binary`.
+class Parameters:
+    """A module's sizes and inputs, which `--param NAME=VALUE` overrides, and the `binary` under test.
 
     A value has the type of its default, and a list is separated by commas. A type as the default stands for None.
+    Values are looked up on use, because pytest may import a conftest.py before it has read the command line.
     """
-    declared.update(defaults)
-    values = {name: None if isinstance(default, type) else default for name, default in defaults.items()}
-    values |= {name: _parse(given[name], default) for name, default in defaults.items() if name in given}
-    return SimpleNamespace(binary=options.binary, **values)
+
+    def __init__(self, **defaults):
+        declared.update(defaults)
+        self._defaults = defaults
+
+    @property
+    def binary(self):
+        return options.binary
+
+    def __getattr__(self, name):
+        if name not in self._defaults:
+            raise AttributeError(name)
+        default = self._defaults[name]
+        if name in given:
+            return _parse(given[name], default)
+        return None if isinstance(default, type) else default
 
 
 def _parse(text, default):

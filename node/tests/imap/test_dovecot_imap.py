@@ -18,7 +18,7 @@ import tempfile
 from pathlib import Path
 
 import pytest
-from harness.parameters import parameters
+from harness.parameters import Parameters
 from testsite import PASSWORD, Skipped, is_free, need, wait_for
 
 START = datetime.datetime(2024, 1, 1, tzinfo=datetime.timezone.utc)
@@ -59,7 +59,7 @@ service imap-login {{
   }}
 }}
 """
-PARAMS = parameters(seed=1, messages=400)
+PARAMS = Parameters(seed=1, messages=400)
 
 
 class Imap:

@@ -8,7 +8,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor, wait
 
 import pytest
-from harness.parameters import parameters
+from harness.parameters import Parameters
 from testsite import memory, ok
 
 # Seconds. A large command reports progress every 10 s, so clients with this timeout stay connected.
@@ -16,7 +16,7 @@ SILENCE_MAX = 60
 SUBJECTS = 4
 # One more than the mailbox groups of a quickstart.
 USERS = 5
-PARAMS = parameters(messages=500_000, nodes=3)
+PARAMS = Parameters(messages=500_000, nodes=3)
 
 
 class Folders:

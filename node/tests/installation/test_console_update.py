@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 from console.jobs import carry_out, finish, mail, start
 from harness.cluster import Cluster
-from harness.parameters import parameters
+from harness.parameters import Parameters
 from harness.webadmin import console
 from replication.installed import NODES, Machines, deliver_until
 from testsite import DOMAIN, run_program, wait_for
@@ -21,7 +21,7 @@ from testsite import DOMAIN, run_program, wait_for
 from installation.other_versions import renumber, version_of
 
 PAGE = "/nodes/upgrade"
-PARAMS = parameters(released=Path)  # the binary that creates the cluster, of 0.11 or later
+PARAMS = Parameters(released=Path)  # the binary that creates the cluster, of 0.11 or later
 
 
 class Office(Machines):

@@ -16,7 +16,7 @@ from pathlib import Path
 
 import pytest
 from harness.guides import ROOT, blocks
-from harness.parameters import parameters
+from harness.parameters import Parameters
 from harness.seaweed import CREDENTIALS
 from harness.site import on_failure
 from migration.old_office import DOVECOT, RIGHTS
@@ -32,7 +32,7 @@ ANN = "ann@example.org"
 NOT_RUN = ("cargo build", "cargo install", "podman build")
 CONFIG, KEY = "/etc/everpost/everpost.toml", "/etc/everpost/backup.key"
 CONFIRM = [("Type restore to continue", "restore")]
-PARAMS = parameters(
+PARAMS = Parameters(
     system=Path("target/debian-system"),  # see need_debian_system
     transcript=False,  # print each command and its output
 )

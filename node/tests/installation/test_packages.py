@@ -11,7 +11,7 @@ import tempfile
 from pathlib import Path
 
 import pytest
-from harness.parameters import parameters
+from harness.parameters import Parameters
 from testsite import Site, Skipped, find_message, message, need, run_program
 
 SOURCE = Path(__file__).resolve().parents[3]
@@ -40,9 +40,9 @@ serves() {
     test -z "$(find /var/lib/everpost ! -user everpost)"
 }
 """
-PARAMS = parameters(
+PARAMS = Parameters(
     mirror=str,  # the Debian mirror (default: debootstrap's)
-    system=str,  # a folder that debootstrap has filled as this program would; it is copied
+    system=str,  # a folder that debootstrap has filled as this module would; it is copied
 )
 
 

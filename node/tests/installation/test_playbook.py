@@ -14,7 +14,7 @@ import threading
 from pathlib import Path
 
 import pytest
-from harness.parameters import parameters
+from harness.parameters import Parameters
 from harness.site import on_failure
 from machines import ip
 from testsite import fetch_all, message, need, run_program, wait_for
@@ -24,7 +24,7 @@ from installation.other_versions import renumber, version_of
 
 PACKAGING = Path(__file__).resolve().parents[3] / "packaging"
 ADMIN = "admin@example.org"
-PARAMS = parameters(system=Path("target/debian-system"))  # see need_debian_system
+PARAMS = Parameters(system=Path("target/debian-system"))  # see need_debian_system
 
 
 class Office:

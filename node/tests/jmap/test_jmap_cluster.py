@@ -5,9 +5,8 @@ import json
 
 import pytest
 from harness.jmapclient import MethodError, Server, User, equal, message
-from processes import ProcessSite
-
 from imap import qresync
+from processes import ProcessSite
 
 PROPERTIES = {"Email": ["threadId", "mailboxIds", "keywords"], "Thread": ["emailIds"]}
 

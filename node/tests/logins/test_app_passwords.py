@@ -4,14 +4,14 @@ import json
 import re
 
 import pytest
-from harness.parameters import parameters
+from harness.parameters import Parameters
 from harness.webclient import WebClient
 from testsite import PASSWORD, wait_for
 
 from logins.credentials import PAGE, Session, check, expect_end, self_service, sessions, turn_on_totp
 from logins.gsasl import SCRAM, gsasl, is_offered, set_scram
 
-PARAMS = parameters(nodes=3)
+PARAMS = Parameters(nodes=3)
 
 
 def add(site, user, name):

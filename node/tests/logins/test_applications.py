@@ -19,7 +19,7 @@ import requests
 from authlib.oidc.discovery import OpenIDProviderMetadata
 from console.browser import Console
 from harness.axe import violations
-from harness.parameters import parameters
+from harness.parameters import Parameters
 from harness.webadmin import Api, console
 from harness.webclient import WebClient
 from harness.webdriver import ENTER
@@ -36,7 +36,7 @@ for (const [name, value] of Object.entries(arguments[1])) {
 }
 document.body.append(form);
 form.submit();"""
-PARAMS = parameters(screenshots=Path)  # a folder for pictures of the pages
+PARAMS = Parameters(screenshots=Path)  # a folder for pictures of the pages
 
 
 def first_part(token):

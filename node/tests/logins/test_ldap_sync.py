@@ -9,7 +9,7 @@ from contextlib import closing
 
 import pytest
 from harness.jmapclient import Server, User
-from harness.parameters import parameters
+from harness.parameters import Parameters
 from harness.webclient import WebClient
 from jmap.jmap_outbox import send
 from testsite import PASSWORD, wait_for
@@ -18,7 +18,7 @@ from logins.ldap_servers import BASE, SERVICE, SERVICE_PASSWORD, Imitation, Prox
 from logins.ldap_site import LdapSite, at, changes, dn, person
 
 ODD_DN = f"cn=Дорж\\, (Бат)*,{BASE}"
-PARAMS = parameters(
+PARAMS = Parameters(
     users=5000,  # at least 600, for two pages
     nodes=3,
 )

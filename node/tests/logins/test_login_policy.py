@@ -11,7 +11,7 @@ import ssl
 from base64 import b64encode
 
 import pytest
-from harness.parameters import parameters
+from harness.parameters import Parameters
 from harness.webclient import WebClient
 from harness.webdriver import Browser
 from testsite import PASSWORD, need, run_program, wait_for
@@ -23,7 +23,7 @@ from logins.web_sessions import LONG, administrator, client, enrol, invite, pres
 SERVICES = {"imap": "imap", "pop3": "pop3", "smtp": "submission", "sieve": "managesieve"}
 ALL = {*SERVICES, "jmap", "dav"}
 ENROL = "Set up a second factor"
-PARAMS = parameters(nodes=3)
+PARAMS = Parameters(nodes=3)
 
 
 def accepting(site, user, password):

@@ -14,11 +14,11 @@ import threading
 
 import pytest
 from harness.jmapclient import basic
-from harness.parameters import parameters
+from harness.parameters import Parameters
 from testsite import PASSWORD
 
 OFFICE = "192.0.2.1"
-PARAMS = parameters(users=500)
+PARAMS = Parameters(users=500)
 
 
 def exchange(service, user, password):

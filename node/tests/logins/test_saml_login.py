@@ -15,7 +15,7 @@ from urllib.parse import urlencode
 
 import pytest
 from cryptography.hazmat.primitives.hashes import SHA256
-from harness.parameters import parameters
+from harness.parameters import Parameters
 from harness.webadmin import console
 from harness.webclient import WebClient
 from harness.webdriver import ENTER, Browser
@@ -28,7 +28,7 @@ from logins.credentials import totp, turn_on_totp
 REALMS = {"https": "/account", "admin": ""}
 RESPONSE_ONLY = {"sign_response": True, "sign_assertion": False}
 SIGNATURE = re.compile(r"<(\w+):Signature\b.*?</\1:Signature>", re.DOTALL)
-PARAMS = parameters(xmlsec=Path)  # the xmlsec1 that the nodes use
+PARAMS = Parameters(xmlsec=Path)  # the xmlsec1 that the nodes use
 
 
 class Login:

@@ -14,7 +14,7 @@ from pathlib import Path
 from urllib.parse import parse_qsl, quote_plus, urlencode, urlsplit
 
 import pytest
-from harness.parameters import parameters
+from harness.parameters import Parameters
 from harness.webclient import WebClient
 from testsite import DOMAIN, Skipped, is_free, message, need, ok, run_program, wait_for
 
@@ -22,7 +22,7 @@ from logins.credentials import PROTOCOLS, Session, totp, turn_on_totp
 
 SECRET = "a secret: +/%"
 REALMS = {"https": "/account", "admin": ""}
-PARAMS = parameters(
+PARAMS = Parameters(
     nodes=3,
     packages=Path("target/clients"),  # the folder with node_modules
 )

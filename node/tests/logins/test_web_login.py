@@ -5,7 +5,7 @@ import json
 import re
 
 import pytest
-from harness.parameters import parameters
+from harness.parameters import Parameters
 from harness.webdriver import Browser
 from testsite import DOMAIN, PASSWORD, wait_for
 
@@ -22,7 +22,7 @@ from logins.web_sessions import (
     shows,
 )
 
-PARAMS = parameters(nodes=3)  # 1 leaves out survivor mode
+PARAMS = Parameters(nodes=3)  # 1 leaves out survivor mode
 
 
 def with_code(web, name, code, password=LONG, base=""):

@@ -12,7 +12,7 @@ import socket
 import time
 
 import pytest
-from harness.parameters import parameters
+from harness.parameters import Parameters
 from testsite import DOMAIN, PASSWORD, memory, message, ok, wait_for
 
 from migration.sources import (
@@ -30,7 +30,7 @@ from migration.sources import (
 FOLDERS = ["Sent", "Work", "Work/v1.2", "Entw&APw-rfe", "Work/~home", "a b", "Empty"]
 FLAGS = [r"\Deleted", r"\Seen $Label1", r"\Answered \Draft \Flagged a b", "", r"\Deleted"]
 TRAP = b"\r\nFrom nobody Thu Jan  1 00:00:00 1970\r\nSubject: no message\r\n>From quoted\r\n"
-PARAMS = parameters(messages=600, nodes=3)
+PARAMS = Parameters(messages=600, nodes=3)
 
 
 def fill(old, user, folders):

@@ -12,7 +12,7 @@ import subprocess
 import time
 
 import pytest
-from harness.parameters import parameters
+from harness.parameters import Parameters
 from harness.webadmin import console
 from testsite import PASSWORD, message, ok, wait_for
 
@@ -29,7 +29,7 @@ plugin {
 }
 """
 USERS = 21
-PARAMS = parameters(messages=600, nodes=3)
+PARAMS = Parameters(messages=600, nodes=3)
 
 
 class Move:

@@ -10,12 +10,12 @@ import time
 
 import pytest
 from harness.metered import SO_RCVBUFFORCE, MeteredSite
-from harness.parameters import parameters
+from harness.parameters import Parameters
 from testsite import message, ok, wait_for
 
 BORDER_NODES = 3
 SECONDS = 10
-PARAMS = parameters(nodes=5)  # per site
+PARAMS = Parameters(nodes=5)  # per site
 
 
 def grow(site, nodes):

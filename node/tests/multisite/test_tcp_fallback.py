@@ -1,6 +1,6 @@
 """Two sites whose firewall blocks UDP: they join and exchange mail over TCP, and return to UDP when it is allowed.
 
-Node 2 accepts no connections. It reaches node 1 only through a proxy in this program.
+Node 2 accepts no connections. It reaches node 1 only through a proxy in this module.
 """
 
 import contextlib

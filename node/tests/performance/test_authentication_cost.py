@@ -7,14 +7,14 @@ program only reports it. Use an optimised binary.
 
 import pytest
 from delivery.letters import PARTNER, letter
-from harness.parameters import parameters
+from harness.parameters import Parameters
 from harness.signers import ALGORITHMS, Signers, txt
 from outside import NameServer, OutsideSite, Sink
 from testsite import ok, wait_for
 
 from performance.throughput import SINK, USERS, compare, pour
 
-PARAMS = parameters(messages=3000, size=10_000, sessions=48, rounds=3)
+PARAMS = Parameters(messages=3000, size=10_000, sessions=48, rounds=3)
 
 
 def verifying(site, args, signers):

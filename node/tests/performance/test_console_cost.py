@@ -7,14 +7,14 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 from administration.tenant_site import Customer, TenantSite
 from console.crawl import crawl
-from harness.parameters import parameters
+from harness.parameters import Parameters
 from harness.webadmin import console
 from harness.webclient import WebClient
 from testsite import PASSWORD
 
 GIB = 2**30
 FEW = 100
-PARAMS = parameters(accounts=50_000, nodes=3)
+PARAMS = Parameters(accounts=50_000, nodes=3)
 
 
 def milliseconds(web, path):

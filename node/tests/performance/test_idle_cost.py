@@ -8,10 +8,10 @@ import time
 
 import pytest
 from harness.metered import MeteredSite
-from harness.parameters import parameters
+from harness.parameters import Parameters
 from testsite import message
 
-PARAMS = parameters(nodes=3, groups=64, settle=65, seconds=30)
+PARAMS = Parameters(nodes=3, groups=64, settle=65, seconds=30)
 pytestmark = [pytest.mark.site(kind=MeteredSite), pytest.mark.own_network]
 
 

@@ -10,13 +10,13 @@ import time
 
 import pytest
 from harness.metered import MeteredSite, end_idle
-from harness.parameters import parameters
+from harness.parameters import Parameters
 from harness.site import running_site
 from testsite import message, ok
 
 # The accounts of the small cluster, and those that a turn uses in either.
 SAMPLE = 100
-PARAMS = parameters(accounts=50_000, connections=10_000, active=1000, nodes=1, groups=16, rounds=9)
+PARAMS = Parameters(accounts=50_000, connections=10_000, active=1000, nodes=1, groups=16, rounds=9)
 
 
 def turn(site, users, samples):

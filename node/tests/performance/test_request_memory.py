@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 from harness.davclient import DavClient, card, event, prop
 from harness.jmapclient import Server, User, equal, message, until
-from harness.parameters import parameters
+from harness.parameters import Parameters
 from harness.site import running_site
 from jmap.jmap_outbox import identity
 from testsite import memory, ok
@@ -21,7 +21,7 @@ from testsite import memory, ok
 MB = 1_000_000
 PEAK_MB = 400
 CONTENT = ["blobId", "size", "subject", "replyTo", "htmlBody", "textBody", "attachments", "bodyValues"]
-PARAMS = parameters(
+PARAMS = Parameters(
     users=20,
     scale=1.0,  # a factor for the sizes of the messages
     nodes=1,  # the first serves the clients, and is measured

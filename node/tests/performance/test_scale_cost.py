@@ -10,12 +10,12 @@ import time
 
 import pytest
 from harness.metered import MeteredSite, in_parallel
-from harness.parameters import parameters
+from harness.parameters import Parameters
 from harness.site import running_site
 from testsite import message, ok
 
 REPLICAS = 5
-PARAMS = parameters(nodes=[3, 6, 9, 12], groups=16, messages=3000)
+PARAMS = Parameters(nodes=[3, 6, 9, 12], groups=16, messages=3000)
 
 
 def wait_placed(site, groups):

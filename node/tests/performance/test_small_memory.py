@@ -2,7 +2,7 @@
 
 The first of three nodes has the default configuration, and a /proc/meminfo that shows 256 MB. It serves logins, IMAP,
 JMAP and a message of 40 MB, while mail arrives and is indexed. Its resident set must never exceed that memory.
-The program needs root and an optimised binary.
+The module needs root and an optimised binary.
 """
 
 import contextlib
@@ -13,11 +13,11 @@ import threading
 import pytest
 from harness.jmapclient import Server, User, ref
 from harness.metered import MeteredSite, end_idle, in_parallel
-from harness.parameters import parameters
+from harness.parameters import Parameters
 from testsite import fetch_all, find_message, message, ok
 
 MB = 1_000_000
-PARAMS = parameters(megabytes=256, nodes=3, groups=16, users=50, messages=5000)
+PARAMS = Parameters(megabytes=256, nodes=3, groups=16, users=50, messages=5000)
 
 
 def restart_small(site, megabytes):

@@ -8,13 +8,13 @@ import json
 import random
 
 import pytest
-from harness.parameters import parameters
+from harness.parameters import Parameters
 from outside import OutsideSite
 from testsite import message, wait_for
 
 from performance.throughput import USERS, compare, pour
 
-PARAMS = parameters(messages=3000, size=4000, sessions=48, rounds=3)
+PARAMS = Parameters(messages=3000, size=4000, sessions=48, rounds=3)
 
 
 def prose(size):

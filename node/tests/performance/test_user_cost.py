@@ -9,12 +9,12 @@ from pathlib import Path
 
 import pytest
 from harness.metered import MeteredSite, end_idle
-from harness.parameters import parameters
+from harness.parameters import Parameters
 
 # What grows with the mail. The log, the journal and the trace are bounded.
 FOLDERS = ("blobs", "index", "snapshots", "search", "manifest")
 READERS = range(50)
-PARAMS = parameters(accounts=1000, messages=3000, output=Path)
+PARAMS = Parameters(accounts=1000, messages=3000, output=Path)
 
 
 def totals(site):

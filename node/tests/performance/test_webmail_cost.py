@@ -16,7 +16,7 @@ from pathlib import Path
 
 import pytest
 from harness.jmapclient import Server, User, equal, message, ref
-from harness.parameters import parameters
+from harness.parameters import Parameters
 from harness.webdriver import ENTER, Browser
 from imap.roundcube import DRIVER_PORT, WEB_PORT, start_roundcube
 from outside import OutsideSite, Program
@@ -65,7 +65,7 @@ return (async () => {
   return {jumps, frames, blank, total: Number(list.querySelector(".row[data-id]").ariaSetSize)};
 })();
 """
-PARAMS = parameters(messages=100_000)
+PARAMS = Parameters(messages=100_000)
 
 
 def start_dovecot(stack, directory, port):

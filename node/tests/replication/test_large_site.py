@@ -10,14 +10,14 @@ from pathlib import Path
 
 import pytest
 from grow import USERS, GrowingSite
-from harness.parameters import parameters
+from harness.parameters import Parameters
 from harness.retry import retry
 from testsite import message, ok, wait_for
 
 REPLICAS = 5
 RACKS = 3
 TIMEOUT = 400
-PARAMS = parameters(nodes=7)  # to how many nodes the site grows: 7 to 12
+PARAMS = Parameters(nodes=7)  # to how many nodes the site grows: 7 to 12
 
 
 class LargeSite(GrowingSite):

@@ -1,12 +1,12 @@
 """A site goes back to snapshots of its running nodes, or to a cold copy. It serves again and uses no UID twice."""
 
 import pytest
-from harness.parameters import parameters
+from harness.parameters import Parameters
 from machines import Machines
 
 from replication.restores import Restores
 
-PARAMS = parameters(nodes=3)
+PARAMS = Parameters(nodes=3)
 three_nodes = pytest.mark.skipif(PARAMS.nodes != 3, reason="needs three nodes")
 pytestmark = [pytest.mark.site(kind=Machines, nodes=PARAMS.nodes), pytest.mark.own_network, pytest.mark.story]
 

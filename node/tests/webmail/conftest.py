@@ -4,9 +4,9 @@ from pathlib import Path
 
 import pytest
 from harness.jmapclient import equal
-from harness.parameters import parameters
+from harness.parameters import Parameters
 
-PARAMS = parameters(browser="chromium", screenshots=Path)
+PARAMS = Parameters(browser="chromium", screenshots=Path)
 
 
 @pytest.fixture(scope="module")

@@ -1,6 +1,6 @@
 """Unbound validates the cluster's zone from its DS record, and Postfix keeps delivering while an ISP and nodes fail.
 
-One site of three nodes has two ISPs. Each node has an address at each ISP, with source routing. This program's network
+One site of three nodes has two ISPs. Each node has an address at each ISP, with source routing. This module's network
 is the Internet: a root name server (BIND) that delegates the domain, Unbound, and Postfix. It has no route elsewhere.
 """
 
@@ -274,7 +274,7 @@ class Story:
 
 
 def use_own_resolver(stack):
-    """Postfix reads /etc/resolv.conf, which only this program's mount namespace has changed."""
+    """Postfix reads /etc/resolv.conf, which only this module's mount namespace has changed."""
     file = stack.enter_context(tempfile.NamedTemporaryFile("w"))
     file.write(f"nameserver {RESOLVER}\noptions trust-ad\n")
     file.flush()

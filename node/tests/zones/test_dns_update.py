@@ -1,6 +1,6 @@
 """A domain whose DNS is hosted on BIND: its zone file loads, `domain check` compares it, and RFC 2136 keeps it current.
 
-Three nodes stand behind NAT. The public address of the third is a name of dynamic DNS. BIND runs in this program's
+Three nodes stand behind NAT. The public address of the third is a name of dynamic DNS. BIND runs in this module's
 network, which has no route elsewhere.
 """
 

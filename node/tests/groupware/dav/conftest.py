@@ -1,11 +1,11 @@
 """One node serves all modules of this folder. With `--param front=yes`, clients connect to a front-only node."""
 
 import pytest
-from harness.parameters import parameters
+from harness.parameters import Parameters
 from harness.site import Site, running_site
 from testsite import FrontSite
 
-PARAMS = parameters(front=False)
+PARAMS = Parameters(front=False)
 
 
 @pytest.fixture(scope="package")

@@ -4,11 +4,11 @@ import functools
 
 import pytest
 from harness.jmapclient import Server
-from harness.parameters import parameters
+from harness.parameters import Parameters
 from harness.site import Site, running_site
 from testsite import FrontSite
 
-PARAMS = parameters(front=False)
+PARAMS = Parameters(front=False)
 
 
 @pytest.fixture(scope="package")
