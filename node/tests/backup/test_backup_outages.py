@@ -10,7 +10,6 @@ import socket
 import subprocess
 import time
 
-import pytest
 from harness.cluster import read_queue
 from harness.parameters import Parameters
 from testsite import DOMAIN, PASSWORD, message, ok, wait_for
@@ -141,11 +140,6 @@ def newer(site, node, since):
 def known_targets(site):
     path = f"{site.node(1)['dir']}/admin.sock"
     return subprocess.check_output(["curl", "-s", "--unix-socket", path, "http://localhost/v1/backups"], text=True)
-
-
-@pytest.fixture
-def work(tmp_path):
-    return tmp_path
 
 
 def test_a_survivor(work):

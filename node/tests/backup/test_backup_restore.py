@@ -13,7 +13,6 @@ import socket
 import threading
 import time
 
-import pytest
 from harness.cluster import assert_same, read_queue
 from harness.parameters import Parameters
 from harness.seaweed import CREDENTIALS, Seaweed
@@ -205,11 +204,6 @@ def it_works_again(site, lost_uid):
     site.everpost("queue", "release", "--all")
     wait_for("its delivery", lambda: any(b"X-E2E-Id: queued" in it[1] for it in site.busy.transactions()), 60, 0.3)
     assert site.json("hold", "list")["total"] == 1
-
-
-@pytest.fixture
-def work(tmp_path):
-    return tmp_path
 
 
 def test_through_a_folder(work):
