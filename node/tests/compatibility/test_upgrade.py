@@ -17,7 +17,7 @@ import time
 from pathlib import Path
 
 import pytest
-from harness.cluster import Cluster, assert_same, read_queue
+from harness.cluster import WORLD, Cluster, assert_same, read_queue
 from harness.parameters import Parameters
 from load import Load
 from survivor import TOLERANCE
@@ -194,9 +194,14 @@ class Upgrade:
         cluster, last = self.cluster, self.nodes[-1]
         self.old_identity = (self.data_dir(last) / "identity").read_bytes()
         assert cluster.json("cluster", "upgrade", "--dry-run")["level"] == self.old_level
-        for kind in "node", "authority", "session", "links":
-            code, _, error = cluster.everpost("key", "rotate", kind, "--yes", check=False)
-            assert code != 0 and "cluster upgrade" in error, (kind, code, error)
+        # Commands that need a level above the release's.
+        if self.old_level < LEVELS["0.12"]:
+            commands = [("key", "rotate", kind, "--yes") for kind in ("node", "authority", "session", "links")]
+        else:
+            commands = [("route", "set", "fallback", f"smtp://{WORLD}:{cluster.relay_port}")]
+        for command in commands:
+            code, _, error = cluster.everpost(*command, check=False)
+            assert code != 0 and "cluster upgrade" in error, (command, code, error)
         self.load.go_on()
         self.wait_for_successes()
         begin = time.monotonic()
