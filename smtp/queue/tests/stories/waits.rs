@@ -82,8 +82,10 @@ async fn local_mail_that_just_missed_its_group_is_retried_at_once() {
     let test = TestStore::new(1).await;
     let account = &test.accounts[0];
     queued(&test, account, from(None), 0).await;
+    live(&test, 5 * SECOND).await;
+    // The store remembers this failure, so the first attempt is deferred although the group is back.
+    test.store.try_group(account.group, SECOND).await.unwrap_err();
     test.set_available(account.group, true);
-    test.groups.refuse_next(account.group);
     let worker = worker(&test, 1);
     let counters = Arc::clone(&worker.counters);
     start(worker);
