@@ -206,6 +206,18 @@ impl Uplinks {
         is_unprobed || self.all.iter().any(|uplink| !uplink.is_usable())
     }
 
+    /// Whether a server's silence since `begun` may be this node's own fault: each unmetered uplink is down, or can be
+    /// probed and has not been heard from since. A line that has just died still counts as up for a few seconds.
+    #[must_use]
+    pub fn may_have_failed_since(&self, begun: Instant) -> bool {
+        let mut unmetered = self.all.iter().filter(|uplink| !uplink.spec.is_metered);
+        unmetered.all(|uplink| match uplink.state() {
+            State::Down => true,
+            State::Up => !uplink.is_site_link() && uplink.facts.lock().heard_at.is_none_or(|at| at < begun),
+            State::Unknown => false,
+        })
+    }
+
     /// Whether neither an uplink nor a gateway is usable.
     #[must_use]
     pub fn is_offline(&self) -> bool {

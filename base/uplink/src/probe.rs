@@ -180,6 +180,7 @@ impl Prober<'_> {
         self.uplink.facts.lock().is_site_link = is_site_link;
         if let Some((_, server)) = answered {
             self.uplinks.add_proven_targets(&[server]);
+            self.uplink.facts.lock().heard_at = Some(Instant::now());
         }
         let (state, problem) = if answered.is_some() || is_heard || (is_site_link && !silence_counts) {
             (State::Up, None)

@@ -294,3 +294,16 @@ async fn a_router_with_a_public_address_proves_nothing() {
     wait(10).await;
     assert_eq!(states(&uplinks), [State::Unknown; 3]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_silent_server_is_told_from_a_line_that_has_just_died() {
+    for (dead, is_own_fault) in [(SERVER, false), ("fibre", true)] {
+        let net = Net::default();
+        let uplinks = start(&net, &["fibre", "mobile"]).await;
+        net.cut(&[dead]);
+        let begun = Instant::now();
+        assert_eq!(line(uplinks.unmetered_outbound(), SERVER, 2500).await, "");
+        assert_eq!(states(&uplinks)[0], State::Up);
+        assert_eq!(uplinks.may_have_failed_since(begun), is_own_fault, "{dead}");
+    }
+}

@@ -107,7 +107,10 @@ impl Handler<ZoneProtocol> for ZoneService {
                 Err(Refused::because("the uplink is metered"))
             }
             Request::Probe(address) if outbound::is_public(address) || zones.cluster.config.relay.allow_private => {
-                Ok(Response::Probed(probe::for_other_site(zones, address).await))
+                let greeting = probe::for_other_site(zones, address).await;
+                greeting
+                    .map(Response::Probed)
+                    .ok_or_else(|| Refused::because("the uplink may be down"))
             }
             Request::Probe(_) => Err(Refused::because("the address is private")),
         }

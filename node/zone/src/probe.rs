@@ -450,12 +450,13 @@ async fn hairpin(zones: &Zones, uplink: &str, address: IpAddr) -> (Greeting, Str
     greeting(outbound.as_ref(), SocketAddr::new(address, cluster.config.relay.port)).await
 }
 
-/// Probes an address of another site.
-pub(crate) async fn for_other_site(zones: &Zones, address: IpAddr) -> Greeting {
+/// Probes an address of another site. `None` if the failure may be that of this node's own line, which must not take
+/// a working address out of DNS.
+pub(crate) async fn for_other_site(zones: &Zones, address: IpAddr) -> Option<Greeting> {
+    let (uplinks, begun) = (&zones.cluster.uplinks, Instant::now());
     let to = SocketAddr::new(address, zones.cluster.config.relay.port);
-    greeting(zones.cluster.uplinks.unmetered_outbound().as_ref(), to)
-        .await
-        .0
+    let (greeting, _) = greeting(uplinks.unmetered_outbound().as_ref(), to).await;
+    (greeting != Greeting::Silence || !uplinks.may_have_failed_since(begun)).then_some(greeting)
 }
 
 /// Also returns the host name in the greeting.
