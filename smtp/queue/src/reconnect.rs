@@ -11,11 +11,12 @@ use std::time::Duration;
 
 use core_types::{AccountId, Domain, GroupId};
 use futures_util::future::join_all;
+use relay::Relay;
 use state::MailboxOp;
 use state::command::QueueAction;
 use state::rows::{Destination, QueueEntry};
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep_until, timeout_at};
+use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
 use crate::routes::{RouteNames, Routes};
 use crate::scan::{Seen, Standing, for_each_scheduled, last_reply};
@@ -59,17 +60,24 @@ pub(crate) async fn run(worker: Worker, times: Arc<Times>) -> Infallible {
     };
     let (mut scanned, mut rescan_at, mut pause) = (None, None, TICK);
     let (counters, mut woken_at) = (Arc::clone(&links.worker.counters), None::<Instant>);
-    let mut epoch = links.worker.relay.network_epoch();
+    let relay = Arc::clone(&links.worker.relay);
+    let mut epoch = relay.network_epoch();
     loop {
         // The first deferral of an outage starts the probes at once, so that a short outage delays mail no further.
         let may_wake = links.links.is_empty() && pause == TICK && woken_at.is_none_or(|at| at + TICK <= Instant::now());
+        let is_failing_over = pause == TICK
+            && links
+                .links
+                .values()
+                .any(|link| link.first_seen.elapsed() < FAILOVER_TIME);
         let (finished, is_woken) = tokio::select! {
             biased;
             finished = links.wait(pause) => (finished, false),
             () = counters.group_unavailable.notified(), if may_wake => (Vec::new(), true),
+            () = until_network_changes(relay.as_ref(), epoch), if is_failing_over => (Vec::new(), false),
         };
         let (reached, begun) = (links.reached(finished), Instant::now());
-        let has_network_changed = std::mem::replace(&mut epoch, links.worker.relay.network_epoch()) != epoch;
+        let has_network_changed = std::mem::replace(&mut epoch, relay.network_epoch()) != epoch;
         if has_network_changed {
             links.start_over();
         }
@@ -104,13 +112,13 @@ impl Links {
         }
     }
 
-    /// Returns the probes that finish during the pause. A group that answers ends it, unless scans are slow.
+    /// Returns the probes that finish during the pause. A destination that answers ends it, unless scans are slow.
     async fn wait(&mut self, pause: Duration) -> Vec<(DestinationKey, bool)> {
         let (mut finished, end) = (Vec::new(), Instant::now() + pause);
         while let Ok(Some(Ok(result))) = timeout_at(end, self.probes.join_next()).await {
-            let is_group_back = matches!(result, (DestinationKey::Here(_), true));
+            let (_, is_back) = result;
             finished.push(result);
-            if is_group_back && pause == TICK {
+            if is_back && pause == TICK {
                 return finished;
             }
         }
@@ -223,6 +231,12 @@ impl Links {
     }
 }
 
+async fn until_network_changes(relay: &dyn Relay, epoch: u64) {
+    while relay.network_epoch() == epoch {
+        sleep(NETWORK_POLL_INTERVAL).await;
+    }
+}
+
 async fn make_due(worker: &Worker, times: &Times, EntryRef { group, id }: EntryRef) -> bool {
     let op = MailboxOp::QueueControl {
         entry: id,
@@ -254,6 +268,9 @@ fn waiting_account(entry: &QueueEntry) -> Option<AccountId> {
 }
 
 const TICK: Duration = Duration::from_secs(5);
+/// For so long after a destination's first deferral, a change of the uplinks is noticed at the shorter interval.
+const FAILOVER_TIME: Duration = Duration::from_secs(30);
+const NETWORK_POLL_INTERVAL: Duration = Duration::from_millis(250);
 const RESCAN_AFTER: Duration = Duration::from_secs(60);
 /// The pause after a scan, in multiples of its duration.
 const SCAN_PAUSE_FACTOR: u32 = 20;

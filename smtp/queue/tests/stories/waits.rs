@@ -137,6 +137,20 @@ async fn a_returning_uplink_retries_only_the_mail_that_found_no_connection() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn outbound_mail_leaves_as_soon_as_a_probe_succeeds() {
+    let test = TestStore::new(1).await;
+    let relay = Arc::new(FakeRelay::taking());
+    relay.set_link(false);
+    start(worker_with(&test, &relay));
+    sent_to(&test, &submitted(&test), &["a@one.example"], 0).await;
+    tokio::time::sleep(4 * SECOND).await;
+    assert_eq!((relay.attempts().len(), relay.taken().len()), (1, 0));
+    relay.set_link(true);
+    tokio::time::sleep(4 * SECOND).await;
+    assert_eq!(relay.taken().len(), 1);
+}
+
+#[tokio::test(start_paused = true)]
 async fn mail_that_fails_although_probes_succeed_returns_to_its_backoff() {
     let test = TestStore::new(1).await;
     let relay = Arc::new(FakeRelay::new(|_, _| relay::Outcome {
