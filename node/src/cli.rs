@@ -11,6 +11,7 @@ use std::process::ExitCode;
 use backup::recover;
 use config::{Config, Finding};
 use ctl::{Cli, Exit, Failure, Local, output};
+use tokio::runtime::Builder;
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, Layer};
@@ -20,10 +21,26 @@ use crate::{allocator, commands, dialer, quickstart, trust};
 /// Runs the command line of this process.
 #[must_use]
 pub fn main() -> ExitCode {
+    if let Some(dir) = edge::directory_to_serve() {
+        // An edge only copies bytes, and each further thread would keep a heap of its own.
+        return run_to_exit(Builder::new_current_thread(), edge::serve(&dir), false);
+    }
     let cli = Cli::from_args(std::env::args_os()).unwrap_or_else(|error| error.exit());
     let json = cli.json;
+    let default_dir = cli.is_dir_default.then(|| cli.dir.clone());
+    let command = async {
+        let mut result = carry_out(cli).await;
+        if let (Err(failure), Some(dir)) = (&mut result, default_dir) {
+            install::explain_default_dir(failure, &dir);
+        }
+        result
+    };
+    run_to_exit(Builder::new_multi_thread(), command, json)
+}
+
+/// Runs a command on a new runtime, and reports its failure.
+fn run_to_exit(mut builder: Builder, command: impl Future<Output = Result<(), Failure>>, json: bool) -> ExitCode {
     allocator::configure();
-    let mut builder = tokio::runtime::Builder::new_multi_thread();
     builder
         .on_thread_park(allocator::release)
         .thread_keep_alive(allocator::THREAD_KEEP_ALIVE);
@@ -34,11 +51,7 @@ pub fn main() -> ExitCode {
             return ExitCode::from(Exit::Failed as u8);
         }
     };
-    let default_dir = cli.is_dir_default.then(|| cli.dir.clone());
-    let mut result = runtime.block_on(carry_out(cli));
-    if let (Err(failure), Some(dir)) = (&mut result, default_dir) {
-        install::explain_default_dir(failure, &dir);
-    }
+    let result = runtime.block_on(command);
     // Blocking jobs of a node that has stopped are not waited for.
     runtime.shutdown_background();
     match result {

@@ -30,6 +30,24 @@ struct Stored {
     state: State,
 }
 
+/// The state directory, if the process was started as an edge in the way of its unit or of `edge setup`.
+///
+/// Such a process skips the parser of the whole command line, whose code and data would stay resident for its lifetime.
+pub(super) fn directory_to_serve() -> Option<PathBuf> {
+    let arguments = Vec::from_iter(std::env::args_os().skip(1));
+    let words = arguments.iter().map(|argument| argument.to_str());
+    let has_variable = PARSER_VARIABLES.iter().any(|name| std::env::var_os(name).is_some());
+    match words.collect::<Option<Vec<_>>>()?.as_slice() {
+        _ if has_variable => None,
+        ["edge", "run"] => Some(DEFAULT_DIR.into()),
+        ["edge", "run", "--dir", dir] if dir.starts_with('/') => Some(dir.into()),
+        _ => None,
+    }
+}
+
+/// The environment variables that change where a command acts.
+const PARSER_VARIABLES: [&str; 2] = ["EVERPOST_DIR", "EVERPOST_URL"];
+
 pub(super) async fn run(command: LocalEdge, dir: Option<PathBuf>, json: bool) -> Result<(), Failure> {
     let dir = dir.unwrap_or_else(|| DEFAULT_DIR.into());
     match command {
@@ -139,7 +157,7 @@ async fn start(dir: &Path, listen: Option<SocketAddr>) -> Result<Option<u32>, Fa
     Ok(Some(pid))
 }
 
-async fn serve(dir: &Path) -> Result<(), Failure> {
+pub(super) async fn serve(dir: &Path) -> Result<(), Failure> {
     let Some(Stored { listen, state }) = read(dir)? else {
         let text = format!("{} holds no edge: run `everpost edge setup`", dir.display());
         return Err(Failure::new(Exit::Configuration, text));

@@ -33,7 +33,8 @@ class Edge:
         return f"edge add {self.name} {self.address} --hostname {self.name}.example.org --code {self.code}"
 
     def megabytes(self, kind):
-        return int(re.search(rf"{kind}:\s*(\d+)", self.host.path(f"/proc/{self.pid}/status").read_text())[1]) / 1024
+        status = self.host.path(f"/proc/{self.pid}/status").read_text()
+        return int(re.search(rf"{kind}:\s*(\d+)", status)[1]) * 1024 / 1e6
 
 
 @pytest.fixture
