@@ -96,6 +96,7 @@ def test_pairing_and_revocation(internet, line, node):
 
     edge.host.run(f"kill {edge.pid}")
     wait_for("the report", lambda: node.checks("EDGE_DOWN"), 90)
+    wait_for("the end of the process", lambda: not edge.host.path(f"/proc/{edge.pid}").exists())
     spent = edge.add_command()
     edge.start()
     assert edge.code is None
