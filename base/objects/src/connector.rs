@@ -183,7 +183,8 @@ impl Dial {
     }
 
     async fn open_direct(&self, url: &Uri) -> io::Result<Stream> {
-        let port = url.port_u16().unwrap_or(if is_plain(url) { 80 } else { 443 });
+        let default_port = if is_plain(url) { 80 } else { 443 };
+        let port = url.port_u16().unwrap_or(default_port);
         let (stream, _) = dial::connect_host(host(url), port, self.traffic).await?;
         self.secure(stream, url).await
     }
