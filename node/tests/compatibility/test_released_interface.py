@@ -19,7 +19,8 @@ from pathlib import Path
 import pytest
 from harness.cluster import FIXTURES, Cluster
 from harness.parameters import Parameters
-from testsite import DOMAIN, Site, message, run_program, wait_for
+from harness.site import running_site
+from testsite import DOMAIN, message, run_program, wait_for
 
 from compatibility.released_lists import Lists, admin_request, request
 
@@ -131,39 +132,6 @@ def options_in(text):
 
 
 class Interface(Lists):
-    def commands(self):
-        """Reads the help of every released command; with `write=yes`, of every command that a help text lists."""
-        released = [[]] if self.write else [line.split()[1:] for line in self.pinned("commands") if " -" not in line]
-        while released:
-            words = released.pop()
-            done = subprocess.run([self.cluster.binary, *words, "--help"], capture_output=True, text=True, timeout=30)
-            if done.returncode == 0:
-                name = " ".join(["everpost", *words])
-                self.seen["commands"] |= {name, *(f"{name} {option}" for option in options_in(done.stdout))}
-            if self.write and (listed := re.search(r"(?s)\nCommands:(.*?)\n\n", done.stdout)):
-                released += [[*words, verb] for verb in re.findall(r"(?m)^  (\S+)", listed[1]) if verb != "help"]
-        self.compare("commands")
-
-    def configuration(self, folder):
-        template = string.Template((folder / "everpost.toml").read_text())
-        text = template.substitute(dns_port=self.cluster.dns_port, relay_port=self.cluster.relay_port)
-
-        def init(text, **environment):
-            with tempfile.TemporaryDirectory() as directory:
-                Path(directory, "everpost.toml").write_text(text)
-                if "data.key" in text:
-                    run_program(self.cluster.binary, "key", "generate", "data.key", cwd=directory)
-                command = [self.cluster.binary, "cluster", "init", "--config", "everpost.toml"]
-                environment = {**os.environ, **environment}
-                return subprocess.run(command, cwd=directory, env=environment, capture_output=True, timeout=30)
-
-        for environment in ({}, {"EVERPOST_PLAIN_LOGIN": "loopback"}, {"EVERPOST_PLAIN_LOGIN": "always"}):
-            done = init(text, **environment)
-            assert done.returncode == 0, done.stderr
-        # A key or a variable that is merely ignored would pass above.
-        assert init(f"no_such_key = 1\n{text}").returncode == 78
-        assert init(text, EVERPOST_PASSWORD__PASSES="0").returncode == 78
-
     def scrape(self, node):
         """Notes the metrics of a node: the type of each, and each of its labels."""
         status, body = request(http.client.HTTPConnection(*self.cluster.address(node, "metrics")), "GET", "/metrics")
@@ -179,112 +147,11 @@ class Interface(Lists):
         self.seen["metrics"] |= found
         return found
 
-    def set_up(self):
-        cluster = self.cluster
-        cluster.start_outside()
-        for node in (1, 2, 3, 4):
-            if node == 4:
-                cluster.everpost("site", "add", "site-2", "--mailbox-groups", 1)
-            address = f"{cluster.host(node)}:{cluster.cluster_port + 1}"
-            uplink = f'[[uplink]]\nname = "wan"\nlisten = "{address}"\nadvertised = "{address}"\n'
-            cluster.add_node(f"site-{(node + 2) // 3}", 1, uplink)
-        cluster.everpost("domain", "add", DOMAIN)
-        cluster.add_users([1, 3], "--site", "site-1")
-        cluster.add_users([2], "--site", "site-2")
-        cluster.submit(1, ["somebody@busy.test"], message("deferred"))
-        wait_for("an attempt", lambda: [entry["state"] for entry in cluster.queue()] == ["deferred"], 60, 0.2)
-        wait_for("three voters", lambda: len(cluster.json("group", "list")[1]["voters"]) == 3, 60, 0.2)
-        wait_for("a check with exit 0", lambda: cluster.everpost("check", check=False)[0] == 0, 60, 0.2)
-
     def is_mirror_settled(self):
         """A removal is refused while the new mirror's nodes join the group."""
         is_current = all(mirror["state"] == "current" for mirror in self.cluster.json("mirror", "list"))
         code, *_ = self.cluster.everpost("mirror", "remove", "--site", "site-1", "--dry-run", check=False)
         return is_current and code == 0
-
-    def healthy(self):
-        cluster = self.cluster
-        self.run("check |")
-        entry = cluster.queue()[0]["id"]
-        for line in COMMANDS.strip().splitlines():
-            if line.startswith("mirror remove"):
-                wait_for("a mirror that can be removed", self.is_mirror_settled, 60, 0.2)
-            self.run(line, entry=entry)
-        self.run("status | --no-such-flag")
-        for path in ("/livez", "/readyz"):
-            assert request(http.client.HTTPConnection(*cluster.address(1, "metrics")), "GET", path)[0] == 200, path
-        wait_for(
-            "a mirror's lag", lambda: "everpost_mirror_lag_seconds{group}" in self.scrape(1) | self.scrape(4), 60, 0.2
-        )
-        cluster.everpost("mirror", "remove", "--site", "site-1", "--force", "--yes")
-
-    def blocked_sender(self):
-        cluster = self.cluster
-        cluster.everpost("sender", "block", "world.test")
-        cluster.everpost("setting", "clear", "checks.exempt_networks")
-        with cluster.smtp(1) as client:
-            client.mail("somebody@world.test")
-            assert client.rcpt(cluster.user(1))[0] >= 500
-        cluster.everpost("setting", "set", "checks.exempt_networks", "127.0.0.0/8")
-        wait_for("a counted refusal", lambda: "everpost_filter_refusals_total{stage}" in self.scrape(1), 30, 0.2)
-
-    def routes(self):
-        """A route is there if its answer is not what the router says to an unknown path or method."""
-        for route in self.pinned("routes"):
-            method, path = route.format(**PLACEHOLDERS).split()
-            # The router's answers may quote the request.
-            unknown = [
-                (status, body.replace(other.encode(), method.encode()).replace(where.encode(), path.encode()))
-                for other, where in ((method, "/v1/no-such-path"), ("TRACE", path))
-                for status, body in [admin_request(self.cluster, other, where)]
-            ]
-            answer = admin_request(self.cluster, method, path)
-            if answer[0] != 405 and answer not in unknown:
-                self.seen["routes"].add(route)
-        self.compare("routes")
-
-    def degraded(self):
-        """Mail waits for a site that is down; then node 3 is a survivor, and merges."""
-        cluster = self.cluster
-        cluster.end(4, signal.SIGTERM)
-        cluster.deliver(3, [2], message("waits"))
-        wait_for("waiting mail", lambda: "everpost_site_waiting_recipients{site}" in self.scrape(3), 60, 0.2)
-        cluster.kill(1, 2)
-        self.run("status |", state="node down: ")
-        cluster.wait_status(3, "survivor mode", lambda status: "alone" in status["groups"][1])
-        cluster.deliver(3, [1], message("island"))
-        self.run("status |", node=3, state="survivor: ")
-        self.run("cluster recover | --dry-run", node=3, state="survivor: ")
-        self.run("group recover | --all --dry-run", node=3, state="survivor: ")
-        self.scrape(3)
-        codes = {check["code"] for check in cluster.status(3)["checks"]}
-        assert {"GROUP_ALONE", "NODE_UNREACHABLE"} <= codes, codes
-        cluster.start(1)
-        cluster.start(2)
-        cluster.wait_status(3, "the merge", lambda status: "merged" in status["groups"][1])
-        self.note("status", cluster.ask(3, "--json", "status", check=False)[1])
-        self.scrape(3)
-        cluster.end(3, signal.SIGTERM)
-        self.run("recover mail | --from-blobs $data --to $out", data=cluster.node(3)["dir"], out=cluster.dir / "mail")
-
-    def quickstart(self):
-        site = Site(self.cluster.binary, nodes=1, users=1)
-        try:
-            self.note("quickstart.json", json.dumps(site.info))
-        finally:
-            site.stop()
-            site.close(False)
-
-    def health(self):
-        """Most codes take a fault that other programs provoke; here each has to be a string in the binary."""
-        program = self.cluster.binary.read_bytes()
-        codes = self.pinned("health")
-        for code in codes:
-            # Strings stand side by side, so only a longer released code can be told from this one.
-            longer = sum(program.count(other.encode()) for other in codes if other != code and code in other)
-            if program.count(code.encode()) > longer if longer else code.encode() in program:
-                self.seen["health"].add(code)
-        self.compare("health")
 
 
 pytestmark = pytest.mark.site(kind=Cluster)
@@ -296,33 +163,100 @@ def interface(site):
 
 
 @pytest.mark.story
-def test_two_sites_start(interface):
-    interface.set_up()
+def test_two_sites_start(cluster, interface):
+    cluster.start_outside()
+    for node in (1, 2, 3, 4):
+        if node == 4:
+            cluster.everpost("site", "add", "site-2", "--mailbox-groups", 1)
+        address = f"{cluster.host(node)}:{cluster.cluster_port + 1}"
+        uplink = f'[[uplink]]\nname = "wan"\nlisten = "{address}"\nadvertised = "{address}"\n'
+        cluster.add_node(f"site-{(node + 2) // 3}", 1, uplink)
+    cluster.everpost("domain", "add", DOMAIN)
+    cluster.add_users([1, 3], "--site", "site-1")
+    cluster.add_users([2], "--site", "site-2")
+    cluster.submit(1, ["somebody@busy.test"], message("deferred"))
+    wait_for("an attempt", lambda: [entry["state"] for entry in cluster.queue()] == ["deferred"], 60, 0.2)
+    wait_for("three voters", lambda: len(cluster.json("group", "list")[1]["voters"]) == 3, 60, 0.2)
+    wait_for("a check with exit 0", lambda: cluster.everpost("check", check=False)[0] == 0, 60, 0.2)
 
 
 @pytest.mark.story
-def test_commands_run_on_a_healthy_cluster(interface):
-    interface.healthy()
+def test_commands_run_on_a_healthy_cluster(cluster, interface):
+    interface.run("check |")
+    entry = cluster.queue()[0]["id"]
+    for line in COMMANDS.strip().splitlines():
+        if line.startswith("mirror remove"):
+            wait_for("a mirror that can be removed", interface.is_mirror_settled, 60, 0.2)
+        interface.run(line, entry=entry)
+    interface.run("status | --no-such-flag")
+    for path in ("/livez", "/readyz"):
+        assert request(http.client.HTTPConnection(*cluster.address(1, "metrics")), "GET", path)[0] == 200, path
+    wait_for(
+        "a mirror's lag",
+        lambda: "everpost_mirror_lag_seconds{group}" in interface.scrape(1) | interface.scrape(4),
+        60,
+        0.2,
+    )
+    cluster.everpost("mirror", "remove", "--site", "site-1", "--force", "--yes")
 
 
 @pytest.mark.story
-def test_the_filter_refuses_a_sender(interface):
-    interface.blocked_sender()
+def test_the_filter_refuses_a_sender(cluster, interface):
+    cluster.everpost("sender", "block", "world.test")
+    cluster.everpost("setting", "clear", "checks.exempt_networks")
+    with cluster.smtp(1) as client:
+        client.mail("somebody@world.test")
+        assert client.rcpt(cluster.user(1))[0] >= 500
+    cluster.everpost("setting", "set", "checks.exempt_networks", "127.0.0.0/8")
+    wait_for("a counted refusal", lambda: "everpost_filter_refusals_total{stage}" in interface.scrape(1), 30, 0.2)
 
 
 @pytest.mark.story
-def test_admin_routes(interface):
-    interface.routes()
+def test_admin_routes(cluster, interface):
+    """A route is there if its answer is not what the router says to an unknown path or method."""
+    for route in interface.pinned("routes"):
+        method, path = route.format(**PLACEHOLDERS).split()
+        # The router's answers may quote the request.
+        unknown = [
+            (status, body.replace(other.encode(), method.encode()).replace(where.encode(), path.encode()))
+            for other, where in ((method, "/v1/no-such-path"), ("TRACE", path))
+            for status, body in [admin_request(cluster, other, where)]
+        ]
+        answer = admin_request(cluster, method, path)
+        if answer[0] != 405 and answer not in unknown:
+            interface.seen["routes"].add(route)
+    interface.compare("routes")
 
 
 @pytest.mark.story
-def test_commands_run_on_a_degraded_cluster(interface):
-    interface.degraded()
+def test_commands_run_on_a_degraded_cluster(cluster, interface):
+    """Mail waits for a site that is down; then node 3 is a survivor, and merges."""
+    cluster.end(4, signal.SIGTERM)
+    cluster.deliver(3, [2], message("waits"))
+    wait_for("waiting mail", lambda: "everpost_site_waiting_recipients{site}" in interface.scrape(3), 60, 0.2)
+    cluster.kill(1, 2)
+    interface.run("status |", state="node down: ")
+    cluster.wait_status(3, "survivor mode", lambda status: "alone" in status["groups"][1])
+    cluster.deliver(3, [1], message("island"))
+    interface.run("status |", node=3, state="survivor: ")
+    interface.run("cluster recover | --dry-run", node=3, state="survivor: ")
+    interface.run("group recover | --all --dry-run", node=3, state="survivor: ")
+    interface.scrape(3)
+    codes = {check["code"] for check in cluster.status(3)["checks"]}
+    assert {"GROUP_ALONE", "NODE_UNREACHABLE"} <= codes, codes
+    cluster.start(1)
+    cluster.start(2)
+    cluster.wait_status(3, "the merge", lambda status: "merged" in status["groups"][1])
+    interface.note("status", cluster.ask(3, "--json", "status", check=False)[1])
+    interface.scrape(3)
+    cluster.end(3, signal.SIGTERM)
+    interface.run("recover mail | --from-blobs $data --to $out", data=cluster.node(3)["dir"], out=cluster.dir / "mail")
 
 
 @pytest.mark.story
 def test_a_quickstart_runs(interface):
-    interface.quickstart()
+    with running_site(nodes=1, users=1) as site:
+        interface.note("quickstart.json", json.dumps(site.info))
 
 
 @pytest.mark.story
@@ -331,14 +265,51 @@ def test_nothing_released_is_missing(interface, name):
     interface.compare(name)
 
 
-def test_commands_and_flags(interface):
-    interface.commands()
+def test_commands_and_flags(cluster, interface):
+    """Reads the help of every released command; with `write=yes`, of every command that a help text lists."""
+    released = (
+        [[]] if interface.write else [line.split()[1:] for line in interface.pinned("commands") if " -" not in line]
+    )
+    while released:
+        words = released.pop()
+        done = subprocess.run([cluster.binary, *words, "--help"], capture_output=True, text=True, timeout=30)
+        if done.returncode == 0:
+            name = " ".join(["everpost", *words])
+            interface.seen["commands"] |= {name, *(f"{name} {option}" for option in options_in(done.stdout))}
+        if interface.write and (listed := re.search(r"(?s)\nCommands:(.*?)\n\n", done.stdout)):
+            released += [[*words, verb] for verb in re.findall(r"(?m)^  (\S+)", listed[1]) if verb != "help"]
+    interface.compare("commands")
 
 
 @pytest.mark.parametrize("release", PARAMS.fixtures, ids=lambda release: release.name)
-def test_configuration_keys(interface, release):
-    interface.configuration(release / "interface")
+def test_configuration_keys(cluster, interface, release):
+    template = string.Template((release / "interface/everpost.toml").read_text())
+    text = template.substitute(dns_port=cluster.dns_port, relay_port=cluster.relay_port)
+
+    def init(text, **environment):
+        with tempfile.TemporaryDirectory() as directory:
+            Path(directory, "everpost.toml").write_text(text)
+            if "data.key" in text:
+                run_program(cluster.binary, "key", "generate", "data.key", cwd=directory)
+            command = [cluster.binary, "cluster", "init", "--config", "everpost.toml"]
+            environment = {**os.environ, **environment}
+            return subprocess.run(command, cwd=directory, env=environment, capture_output=True, timeout=30)
+
+    for environment in ({}, {"EVERPOST_PLAIN_LOGIN": "loopback"}, {"EVERPOST_PLAIN_LOGIN": "always"}):
+        done = init(text, **environment)
+        assert done.returncode == 0, done.stderr
+    # A key or a variable that is merely ignored would pass above.
+    assert init(f"no_such_key = 1\n{text}").returncode == 78
+    assert init(text, EVERPOST_PASSWORD__PASSES="0").returncode == 78
 
 
-def test_health_codes(interface):
-    interface.health()
+def test_health_codes(cluster, interface):
+    """Most codes take a fault that other programs provoke; here each has to be a string in the binary."""
+    program = cluster.binary.read_bytes()
+    codes = interface.pinned("health")
+    for code in codes:
+        # Strings stand side by side, so only a longer released code can be told from this one.
+        longer = sum(program.count(other.encode()) for other in codes if other != code and code in other)
+        if program.count(code.encode()) > longer if longer else code.encode() in program:
+            interface.seen["health"].add(code)
+    interface.compare("health")

@@ -119,26 +119,6 @@ class Services(Lists):
         node = self.cluster
         return {"dir": node.dir, "server": f"127.0.0.1:{SERVER_PORT}", "dns": f"127.0.0.1:{node.dns_port}"}
 
-    def commands(self):
-        node = self.cluster
-        node.write_files(FILES)
-        run_program("openssl", "genrsa", "-out", node.dir / "dkim.pem", 2048)
-        values = self.placeholders() | {"imap": node.node(1)["imap"]}
-        values["held"] = node.json("hold", "list")["messages"][0]["id"]
-        for line in "".join((folder / "commands.txt").read_text() for folder in self.folders).splitlines():
-            if "$job" in line:
-                values["job"] = node.json("job", "list")["jobs"][0]["id"]
-            self.run(line, **values)
-
-    def settings(self):
-        """A line of settings.txt has a name and a value, which must be accepted and then listed."""
-        node = self.cluster
-        for line in sorted(self.pinned("settings")):
-            name, value = string.Template(line).substitute(self.placeholders()).split()
-            node.api("PUT", "/v1/settings", {"name": name, "value": value})
-            listed = {setting["name"]: setting["value"] for setting in node.api("GET", "/v1/settings")}
-            assert listed.get(name) == ("***" if name in SECRET_SETTINGS else value), (line, listed.get(name))
-
 
 pytestmark = [pytest.mark.site(kind=FixtureNode), pytest.mark.configured_engine]
 
@@ -166,7 +146,15 @@ def test_web_routes(services):
 
 
 def test_commands_run(services):
-    services.commands()
+    node = services.cluster
+    node.write_files(FILES)
+    run_program("openssl", "genrsa", "-out", node.dir / "dkim.pem", 2048)
+    values = services.placeholders() | {"imap": node.node(1)["imap"]}
+    values["held"] = node.json("hold", "list")["messages"][0]["id"]
+    for line in "".join((folder / "commands.txt").read_text() for folder in services.folders).splitlines():
+        if "$job" in line:
+            values["job"] = node.json("job", "list")["jobs"][0]["id"]
+        services.run(line, **values)
 
 
 def test_exit_codes(services):
@@ -178,4 +166,10 @@ def test_json_keys_of_commands(services):
 
 
 def test_settings(services):
-    services.settings()
+    """A line of settings.txt has a name and a value, which must be accepted and then listed."""
+    node = services.cluster
+    for line in sorted(services.pinned("settings")):
+        name, value = string.Template(line).substitute(services.placeholders()).split()
+        node.api("PUT", "/v1/settings", {"name": name, "value": value})
+        listed = {setting["name"]: setting["value"] for setting in node.api("GET", "/v1/settings")}
+        assert listed.get(name) == ("***" if name in SECRET_SETTINGS else value), (line, listed.get(name))

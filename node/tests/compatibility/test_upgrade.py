@@ -90,22 +90,6 @@ class Upgrade:
         # The load leaves this user's mail alone.
         self.idle_user = Load.users(len(self.nodes)) + 1
 
-    def set_up(self):
-        cluster = self.cluster
-        cluster.start_outside()
-        for node in self.nodes:
-            if node == 4:
-                cluster.everpost("site", "add", "site-2", "--mailbox-groups", 1)
-            cluster.add_node(f"site-{(node + 2) // 3}")
-        cluster.wait_clean()
-        cluster.everpost("domain", "add", DOMAIN)
-        cluster.everpost("setting", "set", "submission.recipients_per_5min", 1_000_000)
-        for user in range(1, self.idle_user + 1):
-            cluster.add_users([user], "--site", f"site-{1 + (user - 1) % self.sites}")
-        if self.sites > 1:
-            cluster.everpost("mirror", "set", "--site", "site-1", "--at", "site-2")
-            self.wait_for_mirrors()
-
     def wait_for_mirrors(self):
         def current():
             mirrors = self.cluster.json("mirror", "list")
@@ -113,25 +97,6 @@ class Upgrade:
 
         wait_for("current mirrors", current, 120, 0.5)
         assert not any(row["failed_over"] for row in self.cluster.json("mirror", "list"))
-
-    def write(self):
-        cluster = self.cluster
-        cluster.deliver(1, [self.idle_user], message("before"))
-        with cluster.imap(2, self.idle_user, select="INBOX") as client:
-            ok(client.store("1", "+FLAGS", r"(\Flagged work)"))
-            ok(client.create("Kept"))
-            ok(client.copy("1", "Kept"))
-        cluster.everpost("account", "passwd", cluster.user(self.idle_user), "--password", OWN_PASSWORD)
-        for name in ("deferred", "held"):
-            cluster.submit(1, [f"{name}@busy.test"], message(name))
-        wait_for("two attempts", lambda: [entry["state"] for entry in cluster.queue()] == ["deferred"] * 2, 60, 0.3)
-        cluster.everpost("queue", "hold", "--recipient", "held@busy.test")
-        self.before = self.state(1)
-        assert len(self.before["queue"]) == 2, self.before["queue"]
-        self.load = RelayLoad(cluster, "upgrade", pause=0.15 * len(self.nodes) / 3)
-        self.load.start()
-        self.wait_for_successes()
-        self.check()
 
     def state(self, node):
         """What the load does not change. Each site has its own queue, so that is read on node 1."""
@@ -170,82 +135,9 @@ class Upgrade:
     def data_dir(self, node):
         return Path(self.cluster.node(node)["dir"])
 
-    def is_refused_for(self, old_node, asked):
-        cluster = self.cluster
-        cluster.binary = self.new
-        levels = {row["node"]: row["max_level"] for row in cluster.json("node", "list", node=asked)}
-        assert levels == {node: self.old_level if node == old_node else self.new_level for node in self.nodes}, levels
-        plan = cluster.json("cluster", "upgrade", "--dry-run", node=asked)
-        assert [row["node"] for row in plan["nodes"] if row["not_ready"]] == [old_node], plan
-        refusals = [(asked, f"node {old_node} (mx{old_node}) runs version")]
-        if self.old_level == 1:
-            refusals.append((old_node, "previous version"))
-        for node, words in refusals:
-            code, *output = cluster.ask(node, "cluster", "upgrade", "--yes", check=False)
-            assert code == 77 and words in "".join(output), (code, output)
-        assert cluster.json("cluster", "upgrade", "--dry-run", node=asked)["level"] == self.old_level
-        assert self.formats() == {self.old_level}
-
     def formats(self):
         files = [self.data_dir(node) / "format" for node in self.nodes]
         return {int(file.read_text()) if file.exists() else 1 for file in files}
-
-    def raise_level(self):
-        cluster, last = self.cluster, self.nodes[-1]
-        self.old_identity = (self.data_dir(last) / "identity").read_bytes()
-        assert cluster.json("cluster", "upgrade", "--dry-run")["level"] == self.old_level
-        # Commands that need a level above the release's.
-        if self.old_level < LEVELS["0.12"]:
-            commands = [("key", "rotate", kind, "--yes") for kind in ("node", "authority", "session", "links")]
-        else:
-            commands = [("route", "set", "fallback", f"smtp://{WORLD}:{cluster.relay_port}")]
-        for command in commands:
-            code, _, error = cluster.everpost(*command, check=False)
-            assert code != 0 and "cluster upgrade" in error, (command, code, error)
-        self.load.go_on()
-        self.wait_for_successes()
-        begin = time.monotonic()
-        assert cluster.json("cluster", "upgrade", "--yes", node=last)["level"] == self.new_level
-        wait_for("marked data directories", lambda: self.formats() == {self.new_level}, 30)
-        # The leaders raise their groups within a second.
-        time.sleep(3)
-        self.wait_for_successes()
-        self.assert_served(begin, time.monotonic())
-        assert "nothing to upgrade" in cluster.everpost("cluster", "upgrade")
-        self.check()
-
-    def released_binary_is_refused(self):
-        """It does not start on the upgraded data. With only the node's former identity, its peers refuse it."""
-        cluster, last = self.cluster, self.nodes[-1]
-        data, aside = self.data_dir(last), cluster.dir / "aside"
-        cluster.end(last, signal.SIGTERM)
-        command = [self.old, "run", "--config", cluster.config(last)]
-        ended = subprocess.run(command, capture_output=True, text=True, timeout=30, check=False)
-        words = ["identity", "version 2"] if self.old_level == 1 else [f"has format version {self.new_level}"]
-        assert ended.returncode != 0 and all(word in ended.stderr for word in words), ended
-
-        data.rename(aside)
-        data.mkdir(mode=0o700)
-        (data / "identity").write_bytes(self.old_identity)
-        for name in ("seed", "places", "seal.keys"):
-            if (aside / name).exists():
-                shutil.copy(aside / name, data)
-        offsets = {node: cluster.log_size(node) for node in (last - 1, last)}
-        cluster.start(last, self.old)
-        for node, offset in offsets.items():
-            wait_for(
-                f"the refusal in the log of node {node}",
-                lambda node=node, offset=offset: f"node {last} is too old" in cluster.log_since(node, offset),
-                30,
-            )
-        cluster.end(last, signal.SIGKILL)
-        shutil.rmtree(data)
-        aside.rename(data)
-        cluster.start(last, self.new)
-        cluster.wait_for_leaders(last)
-        self.check(last)
-        self.load.go_on()
-        self.wait_for_successes()
 
     def check(self, node=1):
         """Pauses the load, and compares what a node shows with all that was acknowledged and seen before."""
@@ -263,24 +155,6 @@ class Upgrade:
         self.load.finish(self.nodes)
         for node in self.nodes:
             assert_same(self.state(node), self.before, f"node {node}")
-
-    def all_is_relayed(self):
-        cluster = self.cluster
-        cluster.stop_deferring()
-        cluster.everpost("queue", "release", "--state", "held")
-
-        def is_empty():
-            # One node of each site.
-            for node in self.nodes[::3]:
-                cluster.everpost("queue", "retry", "--all", node=node)
-            return not any(read_queue(cluster, node) for node in self.nodes[::3])
-
-        wait_for("empty queues", is_empty, 120, 1)
-        assert sorted(to for to, _ in cluster.busy.transactions()) == [[b"deferred@busy.test"], [b"held@busy.test"]]
-        sent = [re.search(rb"X-E2E-Id: (\S+)", text)[1].decode() for _, text in cluster.world.transactions()]
-        print(f"        {len(self.load.relayed)} submitted, {len(sent)} relayed", flush=True)
-        assert self.load.relayed <= set(sent), f"lost: {sorted(self.load.relayed - set(sent))}"
-        assert len(sent) == len(set(sent)), f"sent twice: {sorted(ident for ident in sent if sent.count(ident) > 1)}"
 
 
 NODES = range(1, 7 if PARAMS.sites else 4)
@@ -302,11 +176,40 @@ def upgrade(site):
 
 
 def test_the_released_binary_starts_a_cluster(upgrade):
-    upgrade.set_up()
+    cluster = upgrade.cluster
+    cluster.start_outside()
+    for node in upgrade.nodes:
+        if node == 4:
+            cluster.everpost("site", "add", "site-2", "--mailbox-groups", 1)
+        cluster.add_node(f"site-{(node + 2) // 3}")
+    cluster.wait_clean()
+    cluster.everpost("domain", "add", DOMAIN)
+    cluster.everpost("setting", "set", "submission.recipients_per_5min", 1_000_000)
+    for user in range(1, upgrade.idle_user + 1):
+        cluster.add_users([user], "--site", f"site-{1 + (user - 1) % upgrade.sites}")
+    if upgrade.sites > 1:
+        cluster.everpost("mirror", "set", "--site", "site-1", "--at", "site-2")
+        upgrade.wait_for_mirrors()
 
 
 def test_it_takes_mail_and_load(upgrade):
-    upgrade.write()
+    cluster = upgrade.cluster
+    cluster.deliver(1, [upgrade.idle_user], message("before"))
+    with cluster.imap(2, upgrade.idle_user, select="INBOX") as client:
+        ok(client.store("1", "+FLAGS", r"(\Flagged work)"))
+        ok(client.create("Kept"))
+        ok(client.copy("1", "Kept"))
+    cluster.everpost("account", "passwd", cluster.user(upgrade.idle_user), "--password", OWN_PASSWORD)
+    for name in ("deferred", "held"):
+        cluster.submit(1, [f"{name}@busy.test"], message(name))
+    wait_for("two attempts", lambda: [entry["state"] for entry in cluster.queue()] == ["deferred"] * 2, 60, 0.3)
+    cluster.everpost("queue", "hold", "--recipient", "held@busy.test")
+    upgrade.before = upgrade.state(1)
+    assert len(upgrade.before["queue"]) == 2, upgrade.before["queue"]
+    upgrade.load = RelayLoad(cluster, "upgrade", pause=0.15 * len(upgrade.nodes) / 3)
+    upgrade.load.start()
+    upgrade.wait_for_successes()
+    upgrade.check()
 
 
 @pytest.mark.parametrize("node", [FIRST, SECOND])
@@ -329,7 +232,20 @@ def test_the_last_node_is_rolled_back(upgrade):
 
 @raises_the_level
 def test_cluster_upgrade_waits_for_the_last_node(upgrade):
-    upgrade.is_refused_for(LAST, SECOND)
+    cluster = upgrade.cluster
+    cluster.binary = upgrade.new
+    levels = {row["node"]: row["max_level"] for row in cluster.json("node", "list", node=SECOND)}
+    assert levels == {node: upgrade.old_level if node == LAST else upgrade.new_level for node in upgrade.nodes}, levels
+    plan = cluster.json("cluster", "upgrade", "--dry-run", node=SECOND)
+    assert [row["node"] for row in plan["nodes"] if row["not_ready"]] == [LAST], plan
+    refusals = [(SECOND, f"node {LAST} (mx{LAST}) runs version")]
+    if upgrade.old_level == 1:
+        refusals.append((LAST, "previous version"))
+    for node, words in refusals:
+        code, *output = cluster.ask(node, "cluster", "upgrade", "--yes", check=False)
+        assert code == 77 and words in "".join(output), (code, output)
+    assert cluster.json("cluster", "upgrade", "--dry-run", node=SECOND)["level"] == upgrade.old_level
+    assert upgrade.formats() == {upgrade.old_level}
 
 
 def test_the_last_node_is_upgraded_again(upgrade):
@@ -338,12 +254,63 @@ def test_the_last_node_is_upgraded_again(upgrade):
 
 @raises_the_level
 def test_cluster_upgrade_raises_the_level(upgrade):
-    upgrade.raise_level()
+    cluster, last = upgrade.cluster, upgrade.nodes[-1]
+    upgrade.old_identity = (upgrade.data_dir(last) / "identity").read_bytes()
+    assert cluster.json("cluster", "upgrade", "--dry-run")["level"] == upgrade.old_level
+    # Commands that need a level above the release's.
+    if upgrade.old_level < LEVELS["0.12"]:
+        commands = [("key", "rotate", kind, "--yes") for kind in ("node", "authority", "session", "links")]
+    else:
+        commands = [("route", "set", "fallback", f"smtp://{WORLD}:{cluster.relay_port}")]
+    for command in commands:
+        code, _, error = cluster.everpost(*command, check=False)
+        assert code != 0 and "cluster upgrade" in error, (command, code, error)
+    upgrade.load.go_on()
+    upgrade.wait_for_successes()
+    begin = time.monotonic()
+    assert cluster.json("cluster", "upgrade", "--yes", node=last)["level"] == upgrade.new_level
+    wait_for("marked data directories", lambda: upgrade.formats() == {upgrade.new_level}, 30)
+    # The leaders raise their groups within a second.
+    time.sleep(3)
+    upgrade.wait_for_successes()
+    upgrade.assert_served(begin, time.monotonic())
+    assert "nothing to upgrade" in cluster.everpost("cluster", "upgrade")
+    upgrade.check()
 
 
 @raises_the_level
 def test_the_released_binary_is_refused(upgrade):
-    upgrade.released_binary_is_refused()
+    """It does not start on the upgraded data. With only the node's former identity, its peers refuse it."""
+    cluster, last = upgrade.cluster, upgrade.nodes[-1]
+    data, aside = upgrade.data_dir(last), cluster.dir / "aside"
+    cluster.end(last, signal.SIGTERM)
+    command = [upgrade.old, "run", "--config", cluster.config(last)]
+    ended = subprocess.run(command, capture_output=True, text=True, timeout=30, check=False)
+    words = ["identity", "version 2"] if upgrade.old_level == 1 else [f"has format version {upgrade.new_level}"]
+    assert ended.returncode != 0 and all(word in ended.stderr for word in words), ended
+
+    data.rename(aside)
+    data.mkdir(mode=0o700)
+    (data / "identity").write_bytes(upgrade.old_identity)
+    for name in ("seed", "places", "seal.keys"):
+        if (aside / name).exists():
+            shutil.copy(aside / name, data)
+    offsets = {node: cluster.log_size(node) for node in (last - 1, last)}
+    cluster.start(last, upgrade.old)
+    for node, offset in offsets.items():
+        wait_for(
+            f"the refusal in the log of node {node}",
+            lambda node=node, offset=offset: f"node {last} is too old" in cluster.log_since(node, offset),
+            30,
+        )
+    cluster.end(last, signal.SIGKILL)
+    shutil.rmtree(data)
+    aside.rename(data)
+    cluster.start(last, upgrade.new)
+    cluster.wait_for_leaders(last)
+    upgrade.check(last)
+    upgrade.load.go_on()
+    upgrade.wait_for_successes()
 
 
 def test_every_node_has_all_that_was_acknowledged(upgrade):
@@ -351,7 +318,22 @@ def test_every_node_has_all_that_was_acknowledged(upgrade):
 
 
 def test_all_mail_for_other_domains_is_sent_once(upgrade):
-    upgrade.all_is_relayed()
+    cluster = upgrade.cluster
+    cluster.stop_deferring()
+    cluster.everpost("queue", "release", "--state", "held")
+
+    def is_empty():
+        # One node of each site.
+        for node in upgrade.nodes[::3]:
+            cluster.everpost("queue", "retry", "--all", node=node)
+        return not any(read_queue(cluster, node) for node in upgrade.nodes[::3])
+
+    wait_for("empty queues", is_empty, 120, 1)
+    assert sorted(to for to, _ in cluster.busy.transactions()) == [[b"deferred@busy.test"], [b"held@busy.test"]]
+    sent = [re.search(rb"X-E2E-Id: (\S+)", text)[1].decode() for _, text in cluster.world.transactions()]
+    print(f"        {len(upgrade.load.relayed)} submitted, {len(sent)} relayed", flush=True)
+    assert upgrade.load.relayed <= set(sent), f"lost: {sorted(upgrade.load.relayed - set(sent))}"
+    assert len(sent) == len(set(sent)), f"sent twice: {sorted(ident for ident in sent if sent.count(ident) > 1)}"
 
 
 @pytest.mark.skipif(not PARAMS.sites, reason="needs --param sites=yes")

@@ -222,59 +222,11 @@ class Comparison:
                     break
         assert not different, "\n".join(different)
 
-    def sort(self):
-        orders = [*KEYS, *(f"REVERSE {key}" for key in KEYS), "SUBJECT REVERSE DATE", "REVERSE FROM TO SIZE"]
-        self.agree(f"SORT ({order}) UTF-8 {keys}" for order in orders for keys in ("ALL", "UNSEEN"))
-
-    def thread(self):
-        searches = ("ALL", "SEEN", "1:20", "SUBJECT nothing")
-        self.agree(f"THREAD {name} UTF-8 {keys}" for name in ("REFERENCES", "ORDEREDSUBJECT") for keys in searches)
-
-    def refs(self):
-        """REFS has only an expired draft, so the order within a thread is left out: the members must agree."""
-
-        def members(response):
-            threads, depth = [], 0
-            for token in re.findall(rb"[()]|\d+", response):
-                if token == b"(" and depth == 0:
-                    threads.append([])
-                depth += {b"(": 1, b")": -1}.get(token, 0)
-                if token.isdigit():
-                    threads[-1].append(int(token))
-            return sorted(map(sorted, threads))
-
-        self.agree(["THREAD REFS UTF-8 ALL", "THREAD REFS UTF-8 SEEN"], members)
-
     def search(self):
         texts = [text.swapcase() for texts in WORDS.values() for text in texts]
         self.agree(search(key, text) for key in ("SUBJECT", "FROM", "TO", "BODY", "TEXT") for text in texts)
         keys = ["OR CC bob NOT TO ann", 'HEADER References ""', "LARGER 900", "SINCE 4-Jan-2024 UNSEEN", "OLDER 60"]
         self.agree(f"SEARCH {key}" for key in [*keys, "YOUNGER 60", 'SENTON 3-Jan-2024 HEADER Date "2024"'])
-
-    def extended_results(self):
-        def items(response):
-            """RFC 4731 fixes neither the order of the items nor how a set is cut into ranges."""
-            found = dict(re.findall(rb"(MIN|MAX|ALL|COUNT) (\S+)", response))
-            ranges = [part.split(b":") for part in found.pop(b"ALL", b"0").split(b",")]
-            return found, [number for ends in ranges for number in range(int(ends[0]), int(ends[-1]) + 1)]
-
-        options = ("", "MIN MAX", "COUNT ALL")
-        forms = ("SEARCH RETURN ({}) SEEN", "SEARCH RETURN ({}) DRAFT", "SORT RETURN ({}) (SUBJECT) UTF-8 ALL")
-        self.agree([form.format(each) for form in forms for each in options], items)
-        self.agree(["SEARCH RETURN (SAVE) FROM bob", "SEARCH $ UNSEEN", "FETCH $ UID", "SORT (DATE) UTF-8 UID $"])
-
-    def binary(self):
-        """RFC 3516 4.3 allows a literal8 for any data; Dovecot always sends one."""
-        items = ["BINARY.PEEK[1]", "BINARY.PEEK[2]", "BINARY.PEEK[2]<3.10>"]
-        self.agree((f"FETCH 1:* {item}" for item in items), without_literal8)
-        # RFC 3516 4.2: BINARY.SIZE is the size of the data. For some base64 parts Dovecot 2.3 reports another size than
-        # it sends, so its data are the reference.
-        for part in (1, 2):
-            data = self.theirs.ask(f"FETCH 1:* BINARY.PEEK[{part}]")
-            sizes = [re.search(rb"\{(\d+)\}", response)[1] for response in data]
-            expected = [b"* %d FETCH (BINARY.SIZE[%d] %b)" % (at, part, size) for at, size in enumerate(sizes, 1)]
-            for client in self.ours:
-                assert client.ask(f"FETCH 1:* BINARY.SIZE[{part}]") == expected, part
 
 
 def without_literal8(response):
@@ -355,15 +307,29 @@ def test_both_servers_take_the_mail(both):
 
 
 def test_sort(both):
-    both.sort()
+    orders = [*KEYS, *(f"REVERSE {key}" for key in KEYS), "SUBJECT REVERSE DATE", "REVERSE FROM TO SIZE"]
+    both.agree(f"SORT ({order}) UTF-8 {keys}" for order in orders for keys in ("ALL", "UNSEEN"))
 
 
 def test_thread(both):
-    both.thread()
+    searches = ("ALL", "SEEN", "1:20", "SUBJECT nothing")
+    both.agree(f"THREAD {name} UTF-8 {keys}" for name in ("REFERENCES", "ORDEREDSUBJECT") for keys in searches)
 
 
 def test_refs(both):
-    both.refs()
+    """REFS has only an expired draft, so the order within a thread is left out: the members must agree."""
+
+    def members(response):
+        threads, depth = [], 0
+        for token in re.findall(rb"[()]|\d+", response):
+            if token == b"(" and depth == 0:
+                threads.append([])
+            depth += {b"(": 1, b")": -1}.get(token, 0)
+            if token.isdigit():
+                threads[-1].append(int(token))
+        return sorted(map(sorted, threads))
+
+    both.agree(["THREAD REFS UTF-8 ALL", "THREAD REFS UTF-8 SEEN"], members)
 
 
 def test_search(both):
@@ -371,11 +337,30 @@ def test_search(both):
 
 
 def test_extended_results(both):
-    both.extended_results()
+    def items(response):
+        """RFC 4731 fixes neither the order of the items nor how a set is cut into ranges."""
+        found = dict(re.findall(rb"(MIN|MAX|ALL|COUNT) (\S+)", response))
+        ranges = [part.split(b":") for part in found.pop(b"ALL", b"0").split(b",")]
+        return found, [number for ends in ranges for number in range(int(ends[0]), int(ends[-1]) + 1)]
+
+    options = ("", "MIN MAX", "COUNT ALL")
+    forms = ("SEARCH RETURN ({}) SEEN", "SEARCH RETURN ({}) DRAFT", "SORT RETURN ({}) (SUBJECT) UTF-8 ALL")
+    both.agree([form.format(each) for form in forms for each in options], items)
+    both.agree(["SEARCH RETURN (SAVE) FROM bob", "SEARCH $ UNSEEN", "FETCH $ UID", "SORT (DATE) UTF-8 UID $"])
 
 
 def test_binary(both):
-    both.binary()
+    """RFC 3516 4.3 allows a literal8 for any data; Dovecot always sends one."""
+    items = ["BINARY.PEEK[1]", "BINARY.PEEK[2]", "BINARY.PEEK[2]<3.10>"]
+    both.agree((f"FETCH 1:* {item}" for item in items), without_literal8)
+    # RFC 3516 4.2: BINARY.SIZE is the size of the data. For some base64 parts Dovecot 2.3 reports another size than
+    # it sends, so its data are the reference.
+    for part in (1, 2):
+        data = both.theirs.ask(f"FETCH 1:* BINARY.PEEK[{part}]")
+        sizes = [re.search(rb"\{(\d+)\}", response)[1] for response in data]
+        expected = [b"* %d FETCH (BINARY.SIZE[%d] %b)" % (at, part, size) for at, size in enumerate(sizes, 1)]
+        for client in both.ours:
+            assert client.ask(f"FETCH 1:* BINARY.SIZE[{part}]") == expected, part
 
 
 def test_binary_append(both):

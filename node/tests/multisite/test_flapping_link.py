@@ -43,82 +43,15 @@ class Flaps(Restores):
     def has_heard(self):
         return any("NOT_HANDED_IN" in self.checks(node) for node in HOME)
 
-    def home_is_restored(self):
-        self.round_trip(1)
-        self.ask(1, "mirror", "set", "--site", "site-1", "--at", "site-2")
-        self.until(1, 1, state="current", late_nodes=[])
-        self.nodes = HOME
-        self.take_snapshots(HOME)
-        self.until_mirrored()
-        self.in_images = self.sent[1]
-        # For the mirror's nodes to learn that the logs have advanced.
-        time.sleep(3)
-        self.put_back()
-        self.returns()
-
     def until_mirrored(self):
         self.until(1, 1, state="current", late_nodes=[])
         count = len(self.sent[1]) + len(self.sent[2])
         wait_for("the copy", lambda: all(len(self.site.blob_files(node)) >= count for node in MIRROR), 60, 0.5)
 
-    def link_is_cut(self):
-        self.until_mirrored()
-        self.site.cut(HOME, MIRROR)
-        print(f"        {self.longest_wait(15, ((1, 1), (4, 2))):.1f} s without mail at either site")
-
     def fail_over(self):
         self.until(4, 1, state="silent")
         self.ask(4, "site", "fail-over", "site-1", "--yes")
         self.round_trip(4)
-
-    def flaps(self):
-        self.fail_over()
-        self.site.heal()
-        wait_for("the first contact", self.has_heard, 60)
-        waits = []
-        for seconds in (1, 3, 5):
-            self.site.cut(HOME, MIRROR)
-            waits.append(self.longest_wait(6))
-            self.site.heal()
-            waits.append(self.longest_wait(seconds))
-        self.site.cut(HOME, MIRROR)
-        waits.append(self.longest_wait(10))
-        print(f"        {max(waits):.1f} s without mail at the home site")
-        self.warns(1, "NOT_HANDED_IN")
-
-    def restarts(self):
-        self.site.kill(*HOME)
-        for node in HOME:
-            self.site.restart(node)
-        self.longest_wait(3)
-        self.ask(1, "account", "add", f"user3@{DOMAIN}", "--password", PASSWORD, "--site", "site-1")
-        with self.site.imap(2, 1, select="INBOX") as client:
-            ok(client.store("1", "+FLAGS", r"(\Flagged)"))
-
-    def link_returns(self):
-        assert self.inbox(1, 1) and self.inbox(4, 1), "the UIDs of both sides are recorded"
-        self.site.heal()
-        print(f"        {self.longest_wait(35):.1f} s without mail at the home site")
-        for node in HOME + MIRROR:
-            self.has_all(node, 1)
-        with self.site.imap(5, 1, select="INBOX") as client:
-            assert ok(client.search(None, "FLAGGED")) == [b"1"]
-        assert "user3@" in self.site.ask(5, "account", "list")
-        self.until(4, 1, late_nodes=[])
-        self.ask(4, "site", "fail-back", "site-1")
-        self.round_trip(1)
-
-    def site_is_lost(self):
-        self.until_mirrored()
-        self.site.kill(*HOME)
-        begin = time.monotonic()
-        self.fail_over()
-        print(f"        {time.monotonic() - begin:.0f} s without mail, with the command given at once")
-        for node in HOME:
-            self.site.restart(node)
-        for node in HOME:
-            self.has_all(node, 1)
-        self.until(4, 1, late_nodes=[])
 
 
 pytestmark = [pytest.mark.site(kind=Sites, nodes=6), pytest.mark.own_network, pytest.mark.story]
@@ -130,24 +63,73 @@ def story(site):
 
 
 def test_the_home_site_goes_back_to_snapshots_and_its_mirror_has_the_rest(story):
-    story.home_is_restored()
+    story.round_trip(1)
+    story.ask(1, "mirror", "set", "--site", "site-1", "--at", "site-2")
+    story.until(1, 1, state="current", late_nodes=[])
+    story.nodes = HOME
+    story.take_snapshots(HOME)
+    story.until_mirrored()
+    story.in_images = story.sent[1]
+    # For the mirror's nodes to learn that the logs have advanced.
+    time.sleep(3)
+    story.put_back()
+    story.returns()
 
 
-def test_both_sites_work_without_the_link(story):
-    story.link_is_cut()
+def test_both_sites_work_without_the_link(site, story):
+    story.until_mirrored()
+    site.cut(HOME, MIRROR)
+    print(f"        {story.longest_wait(15, ((1, 1), (4, 2))):.1f} s without mail at either site")
 
 
-def test_after_a_failover_the_home_site_serves_over_a_flapping_link(story):
-    story.flaps()
+def test_after_a_failover_the_home_site_serves_over_a_flapping_link(site, story):
+    story.fail_over()
+    site.heal()
+    wait_for("the first contact", story.has_heard, 60)
+    waits = []
+    for seconds in (1, 3, 5):
+        site.cut(HOME, MIRROR)
+        waits.append(story.longest_wait(6))
+        site.heal()
+        waits.append(story.longest_wait(seconds))
+    site.cut(HOME, MIRROR)
+    waits.append(story.longest_wait(10))
+    print(f"        {max(waits):.1f} s without mail at the home site")
+    story.warns(1, "NOT_HANDED_IN")
 
 
-def test_it_also_does_after_a_restart(story):
-    story.restarts()
+def test_it_also_does_after_a_restart(site, story):
+    site.kill(*HOME)
+    for node in HOME:
+        site.restart(node)
+    story.longest_wait(3)
+    story.ask(1, "account", "add", f"user3@{DOMAIN}", "--password", PASSWORD, "--site", "site-1")
+    with site.imap(2, 1, select="INBOX") as client:
+        ok(client.store("1", "+FLAGS", r"(\Flagged)"))
 
 
-def test_the_link_returns_and_everything_is_merged(story):
-    story.link_returns()
+def test_the_link_returns_and_everything_is_merged(site, story):
+    assert story.inbox(1, 1) and story.inbox(4, 1), "the UIDs of both sides are recorded"
+    site.heal()
+    print(f"        {story.longest_wait(35):.1f} s without mail at the home site")
+    for node in HOME + MIRROR:
+        story.has_all(node, 1)
+    with site.imap(5, 1, select="INBOX") as client:
+        assert ok(client.search(None, "FLAGGED")) == [b"1"]
+    assert "user3@" in site.ask(5, "account", "list")
+    story.until(4, 1, late_nodes=[])
+    story.ask(4, "site", "fail-back", "site-1")
+    story.round_trip(1)
 
 
-def test_the_home_site_is_lost_fails_over_and_starts_again(story):
-    story.site_is_lost()
+def test_the_home_site_is_lost_fails_over_and_starts_again(site, story):
+    story.until_mirrored()
+    site.kill(*HOME)
+    begin = time.monotonic()
+    story.fail_over()
+    print(f"        {time.monotonic() - begin:.0f} s without mail, with the command given at once")
+    for node in HOME:
+        site.restart(node)
+    for node in HOME:
+        story.has_all(node, 1)
+    story.until(4, 1, late_nodes=[])

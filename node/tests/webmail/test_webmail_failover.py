@@ -51,42 +51,10 @@ class Story:
         self.site, self.proxy, self.browser = site, proxy, browser
         self.ann, self.bob = browser.server.user(), browser.server.user()
 
-    def a_draft_is_begun(self):
-        until(lambda: listens("127.0.0.1", self.proxy.port), "HAProxy")
-        self.browser.log_in(self.ann)
-        self.browser.script("window.isFirstLoad = true")
-        self.browser.begin(self.bob.address, "Minutes", LINES[0])
-        self.browser.attach("minutes.bin", ATTACHMENT)
-        self.browser.shows(".compose-attachments small", "B")
-        self.browser.status("saved")
-
     def kill_serving_node(self):
         [killed] = self.proxy.serving()
         self.site.kill(killed)
         self.ann, self.bob = (user.on(killed % 3 + 1) for user in (self.ann, self.bob))
-
-    def one_draft_holds_all_text(self):
-        self.browser.write("\n" + LINES[1])
-        self.kill_serving_node()
-        self.browser.write("\n" + LINES[2])
-        self.browser.keys("s", CONTROL)
-        self.browser.write("\n" + LINES[3])
-        self.browser.status("saved")
-        self.check(self.ann, "Drafts")
-
-    def push_resumes(self):
-        self.ann.deliver(message("After the crash"))
-        self.browser.shows("main", "After the crash")
-        assert self.browser.script("return window.isFirstLoad")
-
-    def the_message_arrives_once(self):
-        self.browser.send()
-        until(lambda: mail_in(self.bob), "the message", 120)
-        self.check(self.bob, "INBOX")
-        self.check(self.ann, "Sent")
-        equal(mail_in(self.ann, "Drafts"), [])
-        equal(len(self.ann.call("EmailSubmission/query")["ids"]), 1)
-        assert self.browser.script("return window.isFirstLoad")
 
     def check(self, user, mailbox):
         [mail] = mail_in(user, mailbox)
@@ -107,16 +75,36 @@ def story(site, stack, server):
 
 
 def test_a_draft_is_begun(story):
-    story.a_draft_is_begun()
+    until(lambda: listens("127.0.0.1", story.proxy.port), "HAProxy")
+    story.browser.log_in(story.ann)
+    story.browser.script("window.isFirstLoad = true")
+    story.browser.begin(story.bob.address, "Minutes", LINES[0])
+    story.browser.attach("minutes.bin", ATTACHMENT)
+    story.browser.shows(".compose-attachments small", "B")
+    story.browser.status("saved")
 
 
 def test_one_draft_holds_all_text(story):
-    story.one_draft_holds_all_text()
+    story.browser.write("\n" + LINES[1])
+    story.kill_serving_node()
+    story.browser.write("\n" + LINES[2])
+    story.browser.keys("s", CONTROL)
+    story.browser.write("\n" + LINES[3])
+    story.browser.status("saved")
+    story.check(story.ann, "Drafts")
 
 
 def test_push_resumes(story):
-    story.push_resumes()
+    story.ann.deliver(message("After the crash"))
+    story.browser.shows("main", "After the crash")
+    assert story.browser.script("return window.isFirstLoad")
 
 
 def test_the_message_arrives_once(story):
-    story.the_message_arrives_once()
+    story.browser.send()
+    until(lambda: mail_in(story.bob), "the message", 120)
+    story.check(story.bob, "INBOX")
+    story.check(story.ann, "Sent")
+    equal(mail_in(story.ann, "Drafts"), [])
+    equal(len(story.ann.call("EmailSubmission/query")["ids"]), 1)
+    assert story.browser.script("return window.isFirstLoad")

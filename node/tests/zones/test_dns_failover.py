@@ -103,32 +103,6 @@ class Story:
         self.site, self.stack = site, stack
         self.unbound = self.postfix = None
 
-    def delegate(self):
-        """Does at the parent zone what `domain ds` says. Unbound knows only the root's address and the DS record."""
-        site, here = self.site, self.site.outside
-        delegation = {}
-
-        def has_all_glue():
-            delegation.update(json.loads(site.everpost("--json", "domain", "ds", DOMAIN)))
-            glue = {record["value"] for record in delegation["name_servers"] if record["type"] == "A"}
-            return glue == of("ab", (1, 2, 3))
-
-        # Nodes exchange their addresses every two seconds.
-        wait_for("glue for all six addresses", has_all_glue, 30, 0.5)
-        records = "".join("{name}. {type} {value}\n".format(**record) for record in delegation["name_servers"])
-        head = "$TTL 3600\n@ SOA ns.root.test. admin.test. 1 3600 600 86400 1\n@ NS ns.root.test.\n"
-        (here / "root.zone").write_text(f"{head}test. NS ns.root.test.\nns.root.test. A {ROOT}\n")
-        (here / "test.zone").write_text(f"{head}ns.root.test. A {ROOT}\n{records}{DOMAIN}. DS {delegation['ds']}\n")
-        zones = 'zone "." { type primary; file "root.zone"; };\nzone "test" { type primary; file "test.zone"; };\n'
-        start_bind(self.stack, here, ROOT, zones, "test")
-        (here / "ds").write_text(site.everpost("domain", "ds", DOMAIN))
-        (here / "hints").write_text(f". 3600 NS ns.root.test.\nns.root.test. 3600 A {ROOT}\n")
-        (here / "unbound.conf").write_text(UNBOUND_CONF.format(address=RESOLVER, here=here))
-        self.at_every_node(HOST, "RRSIG")
-        self.follows(of("ab", (1, 2, 3)), (1, 2, 3))
-        self.stack.callback(lambda: self.unbound and self.unbound.stop())
-        self.restart_unbound()
-
     def at_every_node(self, name, text):
         servers = of("b", (1, 2, 3))
         wait_for(f"{text} of {name}", lambda: all(text in dig(one, name, "A", "+dnssec") for one in servers), 30, 0.5)
@@ -151,75 +125,6 @@ class Story:
         assert answers() == [expected] * len(nodes), answers()
         print(f"        {len(expected)} addresses after {time.monotonic() - begin:.1f} s (bound {BOUND})", flush=True)
 
-    def validates(self):
-        def add(*record):
-            self.site.everpost("domain", "record", "add", DOMAIN, *record)
-
-        add("*.wild", "TXT", "any")
-        add("big", "TXT", "x" * 3000)
-        add("@", "CAA", '0 issue "ca.test"')
-        add("www", "CNAME", "mail")
-        self.at_every_node(f"www.{DOMAIN}", HOST)
-        for record in json.loads(self.site.everpost("--json", "domain", "dns", DOMAIN))["records"]:
-            answer = dig(RESOLVER, record["name"].replace("*", "a.b"), record["type"], "+nosplit")
-            assert is_secure(answer) and record["value"].lower() in answer.replace('" "', "").lower(), (record, answer)
-        for name, kind, status in (
-            ("nothing", "A", "NXDOMAIN"),
-            ("zzz", "A", "NXDOMAIN"),
-            ("a.b.mail", "A", "NXDOMAIN"),
-            ("mail", "TXT", "NOERROR"),
-            ("_tcp", "SRV", "NOERROR"),
-            ("wild", "TXT", "NOERROR"),
-            ("x.wild", "A", "NOERROR"),
-            ("mail", "DS", "NOERROR"),
-        ):
-            answer = dig(RESOLVER, f"{name}.{DOMAIN}", kind)
-            assert is_secure(answer, status) and "ANSWER: 0" in answer, answer
-        assert is_secure(dig(RESOLVER, f"www.{DOMAIN}", "A"))
-
-    def serves_nothing_else(self):
-        server = f"{ISPS['b']}.1"
-        assert "status: REFUSED" in dig(server, "other.test", "A", "+recurse")
-        assert "Transfer failed" in dig(server, DOMAIN, "AXFR")
-        answer = dig(server, f"big.{DOMAIN}", "TXT", "+ignore", "+bufsize=4096")
-        assert re.search(r"flags:[a-z ]* tc[ ;]", answer) and "malformed" not in answer, answer
-        labels = b"".join(bytes([len(label)]) + label.encode() for label in DOMAIN.split("."))
-        query = struct.pack("!6H", 1, 0, 1, 0, 0, 0) + labels + struct.pack("!BHH", 0, 15, 1)
-        responses = []
-        with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as client:
-            client.connect((server, 53))
-            for junk in (b"", b"\xff" * 600, query[:-3]):
-                client.send(junk)
-            for _ in range(50):
-                for _ in range(20):
-                    client.send(query)
-                time.sleep(0.005)
-                with contextlib.suppress(BlockingIOError):
-                    client.setblocking(False)
-                    while True:
-                        responses.append(client.recv(2000))
-        full = sum(len(response) > len(query) for response in responses)
-        assert 50 <= full <= 300 and any(response[2] & 2 for response in responses), (full, len(responses))
-        assert not any(response[3] & 15 for response in responses), "garbage was answered"
-        assert addresses(dig(server, HOST, "A", "+tcp"))
-        assert not any("hickory_server" in log.read_text() for log in self.site.dir.glob("node-*.log"))
-
-    def start_postfix(self):
-        relay = {"mynetworks": "127.0.0.0/8", "smtpd_relay_restrictions": "permit_mynetworks, reject"}
-        settings = {"disable_dns_lookups": "no", "smtp_dns_support_level": "dnssec", "transport_maps": ""}
-        postfix = Postfix(
-            self.site,
-            "mx.postfix.test",
-            ["postfix.test"],
-            "127.0.0.24",
-            ["anna"],
-            [(SENDER, relay)],
-            None,
-            SENDER,
-            settings,
-        )
-        self.postfix = self.stack.enter_context(postfix)
-
     def delivers(self, ident, expected):
         """Unbound starts with an empty cache, and so has to find a name server that still answers."""
         self.restart_unbound()
@@ -237,40 +142,6 @@ class Story:
         assert "connect to" not in log and re.findall(r"relay=\S+\[(\S+)\]:25.*status=sent", log)[-1] in expected, log[
             -3000:
         ]
-
-    def one_isp_fails(self):
-        logs = list(self.site.dir.glob("node-*.log"))
-        wait_for("the probe targets", lambda: any("are probed against" in log.read_text() for log in logs), 60, 0.5)
-        self.site.line("a", works=False)
-        self.follows(of("b", (1, 2, 3)), (1, 2, 3))
-        self.delivers("one-isp", of("b", (1, 2, 3)))
-
-    def two_nodes_die(self):
-        self.site.kill(1, 2)
-        self.follows(of("b", (3,)), (3,))
-        self.delivers("survivor", of("b", (3,)))
-        spf = dig(RESOLVER, DOMAIN, "TXT")
-        assert all(f"ip4:{address} " in spf for address in of("ab", (1, 2, 3))), spf
-
-    def survivor_restarts(self):
-        self.site.kill(3)
-        self.site.restart(3)
-        self.follows(of("b", (3,)), (3,))
-        self.delivers("restarted", of("b", (3,)))
-
-    def last_address_stays(self):
-        self.site.line("b", works=False)
-        try:
-            lan, both = self.site.host(3), of("ab", (3,))
-            wait_for("both addresses of the survivor", lambda: addresses(dig(lan, HOST, "A")) == both, BOUND, 0.5)
-        finally:
-            self.site.line("b", works=True)
-
-    def all_return(self):
-        self.site.line("a", works=True)
-        for node in (1, 2):
-            self.site.restart(node)
-        self.follows(of("ab", (1, 2, 3)), (1, 2, 3))
 
 
 def use_own_resolver(stack):
@@ -295,19 +166,102 @@ def story():
 
 
 def test_the_domain_is_delegated(story):
-    story.delegate()
+    """Does at the parent zone what `domain ds` says. Unbound knows only the root's address and the DS record."""
+    site, here = story.site, story.site.outside
+    delegation = {}
+
+    def has_all_glue():
+        delegation.update(json.loads(site.everpost("--json", "domain", "ds", DOMAIN)))
+        glue = {record["value"] for record in delegation["name_servers"] if record["type"] == "A"}
+        return glue == of("ab", (1, 2, 3))
+
+    # Nodes exchange their addresses every two seconds.
+    wait_for("glue for all six addresses", has_all_glue, 30, 0.5)
+    records = "".join("{name}. {type} {value}\n".format(**record) for record in delegation["name_servers"])
+    head = "$TTL 3600\n@ SOA ns.root.test. admin.test. 1 3600 600 86400 1\n@ NS ns.root.test.\n"
+    (here / "root.zone").write_text(f"{head}test. NS ns.root.test.\nns.root.test. A {ROOT}\n")
+    (here / "test.zone").write_text(f"{head}ns.root.test. A {ROOT}\n{records}{DOMAIN}. DS {delegation['ds']}\n")
+    zones = 'zone "." { type primary; file "root.zone"; };\nzone "test" { type primary; file "test.zone"; };\n'
+    start_bind(story.stack, here, ROOT, zones, "test")
+    (here / "ds").write_text(site.everpost("domain", "ds", DOMAIN))
+    (here / "hints").write_text(f". 3600 NS ns.root.test.\nns.root.test. 3600 A {ROOT}\n")
+    (here / "unbound.conf").write_text(UNBOUND_CONF.format(address=RESOLVER, here=here))
+    story.at_every_node(HOST, "RRSIG")
+    story.follows(of("ab", (1, 2, 3)), (1, 2, 3))
+    story.stack.callback(lambda: story.unbound and story.unbound.stop())
+    story.restart_unbound()
 
 
 def test_unbound_validates_every_record_and_every_denial(story):
-    story.validates()
+    def add(*record):
+        story.site.everpost("domain", "record", "add", DOMAIN, *record)
+
+    add("*.wild", "TXT", "any")
+    add("big", "TXT", "x" * 3000)
+    add("@", "CAA", '0 issue "ca.test"')
+    add("www", "CNAME", "mail")
+    story.at_every_node(f"www.{DOMAIN}", HOST)
+    for record in json.loads(story.site.everpost("--json", "domain", "dns", DOMAIN))["records"]:
+        answer = dig(RESOLVER, record["name"].replace("*", "a.b"), record["type"], "+nosplit")
+        assert is_secure(answer) and record["value"].lower() in answer.replace('" "', "").lower(), (record, answer)
+    for name, kind, status in (
+        ("nothing", "A", "NXDOMAIN"),
+        ("zzz", "A", "NXDOMAIN"),
+        ("a.b.mail", "A", "NXDOMAIN"),
+        ("mail", "TXT", "NOERROR"),
+        ("_tcp", "SRV", "NOERROR"),
+        ("wild", "TXT", "NOERROR"),
+        ("x.wild", "A", "NOERROR"),
+        ("mail", "DS", "NOERROR"),
+    ):
+        answer = dig(RESOLVER, f"{name}.{DOMAIN}", kind)
+        assert is_secure(answer, status) and "ANSWER: 0" in answer, answer
+    assert is_secure(dig(RESOLVER, f"www.{DOMAIN}", "A"))
 
 
 def test_no_recursion_no_transfer_and_a_rate_limit(story):
-    story.serves_nothing_else()
+    server = f"{ISPS['b']}.1"
+    assert "status: REFUSED" in dig(server, "other.test", "A", "+recurse")
+    assert "Transfer failed" in dig(server, DOMAIN, "AXFR")
+    answer = dig(server, f"big.{DOMAIN}", "TXT", "+ignore", "+bufsize=4096")
+    assert re.search(r"flags:[a-z ]* tc[ ;]", answer) and "malformed" not in answer, answer
+    labels = b"".join(bytes([len(label)]) + label.encode() for label in DOMAIN.split("."))
+    query = struct.pack("!6H", 1, 0, 1, 0, 0, 0) + labels + struct.pack("!BHH", 0, 15, 1)
+    responses = []
+    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as client:
+        client.connect((server, 53))
+        for junk in (b"", b"\xff" * 600, query[:-3]):
+            client.send(junk)
+        for _ in range(50):
+            for _ in range(20):
+                client.send(query)
+            time.sleep(0.005)
+            with contextlib.suppress(BlockingIOError):
+                client.setblocking(False)
+                while True:
+                    responses.append(client.recv(2000))
+    full = sum(len(response) > len(query) for response in responses)
+    assert 50 <= full <= 300 and any(response[2] & 2 for response in responses), (full, len(responses))
+    assert not any(response[3] & 15 for response in responses), "garbage was answered"
+    assert addresses(dig(server, HOST, "A", "+tcp"))
+    assert not any("hickory_server" in log.read_text() for log in story.site.dir.glob("node-*.log"))
 
 
 def test_postfix_starts(story):
-    story.start_postfix()
+    relay = {"mynetworks": "127.0.0.0/8", "smtpd_relay_restrictions": "permit_mynetworks, reject"}
+    settings = {"disable_dns_lookups": "no", "smtp_dns_support_level": "dnssec", "transport_maps": ""}
+    postfix = Postfix(
+        story.site,
+        "mx.postfix.test",
+        ["postfix.test"],
+        "127.0.0.24",
+        ["anna"],
+        [(SENDER, relay)],
+        None,
+        SENDER,
+        settings,
+    )
+    story.postfix = story.stack.enter_context(postfix)
 
 
 def test_postfix_delivers(story):
@@ -315,20 +269,39 @@ def test_postfix_delivers(story):
 
 
 def test_one_of_two_isps_is_cut(story):
-    story.one_isp_fails()
+    logs = list(story.site.dir.glob("node-*.log"))
+    wait_for("the probe targets", lambda: any("are probed against" in log.read_text() for log in logs), 60, 0.5)
+    story.site.line("a", works=False)
+    story.follows(of("b", (1, 2, 3)), (1, 2, 3))
+    story.delivers("one-isp", of("b", (1, 2, 3)))
 
 
 def test_two_of_three_nodes_are_killed_as_well(story):
-    story.two_nodes_die()
+    story.site.kill(1, 2)
+    story.follows(of("b", (3,)), (3,))
+    story.delivers("survivor", of("b", (3,)))
+    spf = dig(RESOLVER, DOMAIN, "TXT")
+    assert all(f"ip4:{address} " in spf for address in of("ab", (1, 2, 3))), spf
 
 
 def test_the_survivor_restarts(story):
-    story.survivor_restarts()
+    story.site.kill(3)
+    story.site.restart(3)
+    story.follows(of("b", (3,)), (3,))
+    story.delivers("restarted", of("b", (3,)))
 
 
 def test_the_last_addresses_stay(story):
-    story.last_address_stays()
+    story.site.line("b", works=False)
+    try:
+        lan, both = story.site.host(3), of("ab", (3,))
+        wait_for("both addresses of the survivor", lambda: addresses(dig(lan, HOST, "A")) == both, BOUND, 0.5)
+    finally:
+        story.site.line("b", works=True)
 
 
 def test_everything_returns(story):
-    story.all_return()
+    story.site.line("a", works=True)
+    for node in (1, 2):
+        story.site.restart(node)
+    story.follows(of("ab", (1, 2, 3)), (1, 2, 3))
