@@ -13,7 +13,8 @@ from urllib.parse import quote
 
 from filtering.holding import GTUBE
 from harness.site import Site, start_resolver
-from testsite import PASSWORD, message, ok, wait_for
+from harness.waiting import wait_for
+from testsite import PASSWORD, message, ok
 
 ROLES = ["read-only", "mail-admin", "mail-reader", "user-admin", "owner"]
 

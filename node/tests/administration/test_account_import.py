@@ -5,9 +5,10 @@ import json
 import re
 
 import pytest
+from harness.waiting import wait_for
 from harness.webclient import WebClient
 from outside import NameServer, OutsideSite, Sink
-from testsite import DOMAIN, message, need, run_program, wait_for
+from testsite import DOMAIN, message, need, run_program
 
 from administration.imported_accounts import login, logs_in
 

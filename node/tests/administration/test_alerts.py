@@ -18,8 +18,9 @@ import time
 
 import pytest
 from harness.cluster import Cluster
+from harness.waiting import wait_for
 from outside import Authority, NameServer, Postfix
-from testsite import DOMAIN, fetch_all, message, ok, run_program, wait_for
+from testsite import DOMAIN, fetch_all, message, ok, run_program
 
 SECRET = "t0ken@in-the-path"
 OPERATOR = "anna@postfix.test"

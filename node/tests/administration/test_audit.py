@@ -11,9 +11,10 @@ from pathlib import Path
 
 import pytest
 from harness.parameters import Parameters
+from harness.waiting import wait_for
 from harness.webadmin import Api, add_administrator, console, token
 from harness.webclient import WebClient
-from testsite import DOMAIN, PASSWORD, message, wait_for
+from testsite import DOMAIN, PASSWORD, message
 
 from administration.tenant_site import TenantSite
 

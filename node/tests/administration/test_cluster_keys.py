@@ -16,10 +16,11 @@ from grow import GrowingSite
 from harness.davclient import DavClient
 from harness.jmapclient import Server, User, equal
 from harness.site import running_site
+from harness.waiting import wait_for
 from harness.webadmin import console
 from load import Load
 from replication.support import send, wait_inbox
-from testsite import DOMAIN, ok, wait_for
+from testsite import DOMAIN, ok
 from webmail.apache import SECRET, Apache
 
 KINDS = ("node", "authority", "session", "links")

@@ -16,8 +16,9 @@ import pytest
 from harness.davclient import DavClient, card, event
 from harness.jmapclient import User
 from harness.site import running_site
+from harness.waiting import wait_for
 from harness.webadmin import console
-from testsite import DOMAIN, PASSWORD, fetch_all, message, ok, run_program, wait_for
+from testsite import DOMAIN, PASSWORD, fetch_all, message, ok, run_program
 
 LEE = f"Ann.Lee@{DOMAIN}"
 INFO = f"info@{DOMAIN}"

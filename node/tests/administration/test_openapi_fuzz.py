@@ -17,8 +17,9 @@ from pathlib import Path
 
 import pytest
 from harness.parameters import Parameters
+from harness.waiting import wait_for
 from harness.webadmin import Api
-from testsite import DOMAIN, PASSWORD, need, run_program, wait_for
+from testsite import DOMAIN, PASSWORD, need, run_program
 
 PORT = 7434
 NOBODY = 65534

@@ -10,9 +10,10 @@ from urllib.parse import urlsplit
 
 import pytest
 from harness.site import running_site
+from harness.waiting import wait_for
 from harness.webadmin import ADMIN_PASSWORD, Api, add_administrator, console, token
 from harness.webclient import WebClient
-from testsite import DOMAIN, PASSWORD, fetch_all, find_message, message, wait_for
+from testsite import DOMAIN, PASSWORD, fetch_all, find_message, message
 
 
 def remote(site, secret, *arguments, code=0, trust=None):

@@ -20,11 +20,12 @@ from backup.real_bucket import RealBucket
 from backup.targets import backup, command, fill, refused
 from harness.cluster import WORLD, Cluster
 from harness.seaweed import CREDENTIALS, Seaweed
+from harness.waiting import wait_for
 from load import Load
 from machines import ip
 from outside import Program, Sink
 from storage import tiers
-from testsite import DOMAIN, message, need, ok, run_program, wait_for
+from testsite import DOMAIN, message, need, ok, run_program
 from tls.acme import AUTOCONFIG, MAIL, OTHERS, PEBBLE, AcmeCluster, key_hash, unverified
 from tls.support import later
 from zones.queries import dig, is_secure, start_bind

@@ -8,11 +8,12 @@ from contextlib import closing
 import pytest
 from filtering.holding import GTUBE
 from harness.parameters import Parameters
+from harness.waiting import wait_for
 from harness.webadmin import console
 from harness.webclient import WebClient
 from logins.ldap_servers import BASE, SERVICE, SERVICE_PASSWORD, Slapd, make_certificates
 from logins.ldap_site import person
-from testsite import DOMAIN, PASSWORD, message, wait_for
+from testsite import DOMAIN, PASSWORD, message
 
 from administration.tenant_site import Api, Customer, TenantSite
 

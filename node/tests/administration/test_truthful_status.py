@@ -14,9 +14,10 @@ from pathlib import Path
 import pytest
 from console.pages import administrator, ask
 from harness.parameters import options
+from harness.waiting import wait_for
 from outside import OutsideSite
 from processes import ProcessSite
-from testsite import DOMAIN, message, need, ok, run_program, wait_for
+from testsite import DOMAIN, message, need, ok, run_program
 
 NOTHING = "nothing changed"
 

@@ -8,7 +8,8 @@ import subprocess
 
 from harness.cluster import Cluster
 from harness.site import running_site
-from testsite import message, ok, wait_for
+from harness.waiting import wait_for
+from testsite import message, ok
 
 
 class Client(imaplib.IMAP4):

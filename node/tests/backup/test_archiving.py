@@ -10,8 +10,9 @@ import pytest
 from groupware.invitation_support import meeting
 from groupware.support import bring_back, import_events, leave_alone
 from harness.davclient import DavClient, card, event
-from harness.jmapclient import Server, User, equal, message, until
+from harness.jmapclient import Server, User, equal, message
 from harness.site import running_site
+from harness.waiting import wait_for
 from harness.webadmin import console
 from jmap.jmap_outbox import REMOTE, cancel, identity, inbox, refusal, remote, send, subjects, update
 from outbound.sending import SPAM, account, activate, drain, exported, queued, submit
@@ -62,7 +63,7 @@ def envelope_of(raw):
 
 
 def reports(journal, count):
-    until(lambda: len(inbox(journal)) >= count, "the reports")
+    wait_for("the reports", lambda: len(inbox(journal)) >= count)
     drain(journal.server)
     found = [envelope_of(raw) for raw in inbox(journal)]
     equal(len(found), count, str(found))
@@ -82,7 +83,7 @@ def send_by_every_door(user, to):
     dav.put(dav.calendar + "m.ics", meeting("m", user.address, [to], title="by-invitation")).expect(201)
     equal(update(user, "VacationResponse", "singleton", isEnabled=True, subject="by-vacation", textBody="away"), None)
     user.deliver(message("question", sender=to, to=user.address), to)
-    until(lambda: len(remote(user.server).received(to)) == 5, "the sent mail")
+    wait_for("the sent mail", lambda: len(remote(user.server).received(to)) == 5)
 
 
 def check_doors(titles):
@@ -122,7 +123,7 @@ def test_a_hold_keeps_what_rules_and_forwarding_drop(server):
     server.admin("list", "add", f"all@{server.domain}", user.address, "--owner", other.address)
     user.deliver(message("forward"))
     send(other, f"all@{server.domain}", subject="list")
-    until(lambda: "list" in subjects(other), "the list's mail")
+    wait_for("the list's mail", lambda: "list" in subjects(other))
     drain(server)
     # A redirected message is both received and sent.
     equal(kept(user), sorted([*actions, "redirect", "forward", "list"]))
@@ -229,15 +230,15 @@ def test_a_failing_journal_is_reported_and_loses_nothing(server):
     web.get("/undelete/journals")
     web.submit("/undelete/journals", domain="failing.test", address=f"gone@{REMOTE}").expect(200, f"gone@{REMOTE}")
     submit(ann, [ann.address], message("note", sender=ann.address))
-    until(lambda: "MAIL_JOURNAL_FAILING" in str(server.site.status(1)), "the health check")
+    wait_for("the health check", lambda: "MAIL_JOURNAL_FAILING" in str(server.site.status(1)))
     server.admin("journal", "set", "failing.test", archive)
     server.admin("queue", "retry", "--all")
     commands, report = remote(server).wait(archive)
     assert "MAIL FROM:<>" in commands and "NOTIFY=NEVER" in commands and "MAILER" not in commands, commands
     equal((envelope_of(report)[0], subjects(ann)), ("note", ["note"]))
-    until(lambda: "MAIL_JOURNAL_FAILING" not in str(server.site.status(1)), "the end of the health check")
+    wait_for("the end of the health check", lambda: "MAIL_JOURNAL_FAILING" not in str(server.site.status(1)))
     ann.deliver(message())
-    _, report = until(lambda: remote(server).received(archive)[1:], "another report")[0]
+    _, report = wait_for("another report", lambda: remote(server).received(archive)[1:])[0]
     # The archive forwards the report to the domain, and a stranger imitates one.
     for raw, count in (report, 2), (report.replace(b"<journal.", b"<journal.0"), 3):
         ann.deliver(raw, "")
@@ -270,14 +271,14 @@ def test_deleted_mail_is_capped_unless_it_is_held(server):
     churn(user, 1, count=10, date=time.time() - 86400)
     churn(user, 30)
     churn(other, 30, folder="Gone")
-    until(lambda: max(size(user), size(other)) <= 200_000, "the cap", 30)
+    wait_for("the cap", lambda: max(size(user), size(other)) <= 200_000, 30)
     equal((kept(user).count("old"), len(kept(held))), (10, 30))
     server.admin("legal-hold", "remove", held.address, "--yes")
-    until(lambda: size(held) <= 200_000, "the cap after the hold", 30)
+    wait_for("the cap after the hold", lambda: size(held) <= 200_000, 30)
     for value in "2", "-1", "0G", "much", "5000000":
         equal(server.admin("setting", "set", "--", CAP, value, check=False)[0], 2, value)
     server.admin("setting", "set", CAP, "50kB")
-    until(lambda: 0 < size(user) <= 50_000, "the fixed cap", 30)
+    wait_for("the fixed cap", lambda: 0 < size(user) <= 50_000, 30)
     server.admin("setting", "set", CAP, "200%")
 
 
@@ -338,10 +339,10 @@ def test_a_survivor_keeps_holds_and_journals(server):
     dav.put(dav.calendar + "e.ics", event("e", "edited")).expect(204)
     server.site.kill(3)
     server.site.restart(3)
-    until(lambda: not server.admin("undelete", ann.address, "--list", node=3, check=False)[0], "the survivor", 120)
-    until(lambda: subjects(journal) == ["forward", "sent"], "the reports on the survivor", 120)
+    wait_for("the survivor", lambda: not server.admin("undelete", ann.address, "--list", node=3, check=False)[0], 120)
+    wait_for("the reports on the survivor", lambda: subjects(journal) == ["forward", "sent"], 120)
     bring_back(server.site, 1, 2)
-    until(lambda: not queued(server), "an empty queue")
+    wait_for("an empty queue", lambda: not queued(server))
     equal((kept(ann.on(1)), subjects(ann)), (["forward", "sent", "version"], []))
     reports(journal.on(1), 2)
 
@@ -352,9 +353,11 @@ def test_a_hold_at_another_site_gets_its_copy_from_the_queue(server):
     user = held_user(server)
     server.admin("account", "forward", user.address, "--to", remote(server).address())
     for node in 1, 2:
-        until(lambda node=node: REMOTE in server.admin("account", "forward", user.address, node=node), "the directory")
+        wait_for(
+            "the directory", lambda node=node: REMOTE in server.admin("account", "forward", user.address, node=node)
+        )
         user.on(node).deliver(message("forward"))
-    until(lambda: kept(user) == ["forward"] * 2, "the copies")
+    wait_for("the copies", lambda: kept(user) == ["forward"] * 2)
     equal(subjects(user), [])
 
 

@@ -10,7 +10,8 @@ from pathlib import Path
 
 import pytest
 from harness.parameters import Parameters
-from testsite import DOMAIN, memory, message, need, ok, run_program, wait_for
+from harness.waiting import wait_for
+from testsite import DOMAIN, memory, message, need, ok, run_program
 
 from backup.targets import Bucket, BucketServer, backup, catalog, command, fill, mailboxes, refused
 

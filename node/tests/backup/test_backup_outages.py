@@ -12,7 +12,8 @@ import time
 
 from harness.cluster import read_queue
 from harness.parameters import Parameters
-from testsite import DOMAIN, PASSWORD, message, ok, wait_for
+from harness.waiting import wait_for
+from testsite import DOMAIN, PASSWORD, message, ok
 
 from backup.clusters import append, expunge, ids_of, kill_when, new_cluster, restore, send
 from backup.targets import backup, catalog, fill, mailboxes, refused
@@ -57,11 +58,7 @@ def mail(site, user, node=1):
 
 
 def wait_for_mail(site, user, node, expected):
-    def is_there():
-        with contextlib.suppress(Exception):
-            return mail(site, user, node) == expected
-
-    wait_for(f"{expected} on node {node}", is_there, 120, 0.5)
+    wait_for(f"{expected} on node {node}", lambda: mail(site, user, node) == expected, 120, 0.5, ignore=[Exception])
 
 
 def delete_new_message(site, node, user, ident):

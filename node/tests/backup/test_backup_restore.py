@@ -16,8 +16,9 @@ import time
 from harness.cluster import assert_same, read_queue
 from harness.parameters import Parameters
 from harness.seaweed import CREDENTIALS, Seaweed
+from harness.waiting import wait_for
 from migration.sources import mbsync
-from testsite import DOMAIN, PASSWORD, message, ok, wait_for
+from testsite import DOMAIN, PASSWORD, message, ok
 
 from backup.clusters import append, expunge, ids_of, kill_when, new_cluster, restore, send
 

@@ -7,8 +7,9 @@ import time
 import pytest
 from harness.cluster import Cluster
 from harness.seaweed import CREDENTIALS, HOST, Seaweed
+from harness.waiting import wait_for
 from storage import tiers
-from testsite import DOMAIN, wait_for
+from testsite import DOMAIN
 
 from backup.real_bucket import RealBucket
 from backup.targets import Bucket, BucketServer, backup

@@ -13,7 +13,8 @@ import signal
 import pytest
 from harness.cluster import FIXTURES, assert_same, read_queue
 from harness.parameters import Parameters
-from testsite import check_stored, message, need, ok, run_program, wait_for
+from harness.waiting import wait_for
+from testsite import check_stored, message, need, ok, run_program
 
 from compatibility.fixture_cluster import (
     FIXTURE_TIME,

@@ -20,7 +20,8 @@ import pytest
 from harness.cluster import FIXTURES, Cluster
 from harness.parameters import Parameters
 from harness.site import running_site
-from testsite import DOMAIN, message, run_program, wait_for
+from harness.waiting import wait_for
+from testsite import DOMAIN, message, run_program
 
 from compatibility.released_lists import Lists, admin_request, request
 
@@ -163,7 +164,7 @@ def interface(site):
 
 
 @pytest.mark.story
-def test_two_sites_start(cluster, interface):
+def test_two_sites_start(cluster):
     cluster.start_outside()
     for node in (1, 2, 3, 4):
         if node == 4:

@@ -13,8 +13,9 @@ import pytest
 from harness.cluster import assert_same
 from harness.davclient import card
 from harness.parameters import Parameters
+from harness.waiting import wait_for
 from harness.webadmin import ADMIN_PASSWORD, Api
-from testsite import DOMAIN, PASSWORD, ok, wait_for
+from testsite import DOMAIN, PASSWORD, ok
 
 from compatibility.fixture_cluster import FIXTURE_TIME, assert_no_repairs, known_keys
 from compatibility.released_node import RELEASES, USER1, USER2, USER3, FixtureNode, read_views

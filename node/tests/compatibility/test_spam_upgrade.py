@@ -7,7 +7,8 @@ import pytest
 from filtering.samples import assert_refused, executable, places, spam, stored
 from harness.cluster import Cluster
 from harness.parameters import Parameters
-from testsite import DOMAIN, wait_for
+from harness.waiting import wait_for
+from testsite import DOMAIN
 
 PARAMS = Parameters(released=Path)  # a binary of version 0.4 or older
 pytestmark = [

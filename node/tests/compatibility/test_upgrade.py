@@ -19,9 +19,10 @@ from pathlib import Path
 import pytest
 from harness.cluster import WORLD, Cluster, assert_same, read_queue
 from harness.parameters import Parameters
+from harness.waiting import wait_for
 from load import Load
 from survivor import TOLERANCE
-from testsite import DOMAIN, PASSWORD, message, ok, wait_for
+from testsite import DOMAIN, PASSWORD, message, ok
 
 GAP_MAX = 3.0
 OWN_PASSWORD = "not the usual one"

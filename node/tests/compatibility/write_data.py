@@ -12,8 +12,9 @@ from pathlib import Path
 import pytest
 from harness.cluster import read_queue
 from harness.parameters import Parameters
+from harness.waiting import wait_for
 from imap.wire import Wire, literals
-from testsite import DOMAIN, PASSWORD, ok, wait_for
+from testsite import DOMAIN, PASSWORD, ok
 
 from compatibility.fixture_cluster import FIXTURE_TIME, FixtureCluster
 from compatibility.writing import archive, send, text

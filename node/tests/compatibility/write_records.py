@@ -20,11 +20,12 @@ import pytest
 from harness.davclient import card, event, task
 from harness.jmapclient import message
 from harness.parameters import Parameters
+from harness.waiting import wait_for
 from harness.webadmin import console, token
 from jmap.alarms import alarm, utc
 from jmap.jmap_later import snooze
 from logins.ldap_servers import BASE, SERVICE, SERVICE_PASSWORD, Slapd, ldif, make_certificates
-from testsite import DOMAIN, PASSWORD, need, ok, run_program, wait_for
+from testsite import DOMAIN, PASSWORD, need, ok, run_program
 
 from compatibility.fixture_cluster import FIXTURE_TIME
 from compatibility.released_node import SERVER_PORT, USER1, USER2, USER3, FixtureNode, read_views

@@ -2,7 +2,8 @@
 
 import json
 
-from testsite import fetch_all, wait_for
+from harness.waiting import wait_for
+from testsite import fetch_all
 
 
 def ask(site, *command, node=1):
@@ -15,12 +16,9 @@ def finish(web, state="Done", text=""):
     assert path.startswith("/jobs/show"), path
 
     def has_ended():
-        try:
-            return web.get(path).status == 200 and "\nRunning\n" not in web.page.text
-        except OSError:
-            return False
+        return web.get(path).status == 200 and "\nRunning\n" not in web.page.text
 
-    wait_for("the end of the job", has_ended, 240, 0.3)
+    wait_for("the end of the job", has_ended, 240, 0.3, ignore=[OSError])
     return web.page.expect(200, f"\n{state}\n").expect(200, text)
 
 

@@ -9,9 +9,10 @@ from pathlib import Path
 import pytest
 from filtering.holding import copies, send
 from harness.parameters import Parameters
+from harness.waiting import wait_for
 from harness.webdriver import ENTER
 from outside import NameServer, OutsideSite
-from testsite import fetch_all, message, ok, wait_for
+from testsite import fetch_all, message, ok
 
 from console.browser import Console
 

@@ -2,8 +2,9 @@
 
 import pytest
 from administration.tenant_site import TenantSite
+from harness.waiting import wait_for
 from harness.webadmin import console
-from testsite import alive, message, wait_for
+from testsite import alive, message
 
 from console.jobs import ask, carry_out, mail, start, totals
 

@@ -10,8 +10,9 @@ from email.message import EmailMessage
 import pytest
 from administration.tenant_site import TenantSite
 from filtering.holding import Clamd, all_mail_is_infected, copies, held, send
+from harness.waiting import wait_for
 from harness.webadmin import console
-from testsite import DOMAIN, wait_for
+from testsite import DOMAIN
 
 MARKUP = "<img src=x> Offer"
 REPORT = f"""<feedback><report_metadata><org_name>{html.escape(MARKUP)}</org_name></report_metadata>

@@ -8,8 +8,9 @@ from pathlib import Path
 import pytest
 from administration.tenant_site import TenantSite
 from filtering.holding import send
+from harness.waiting import wait_for
 from harness.webadmin import console
-from testsite import DOMAIN, PASSWORD, message, ok, wait_for
+from testsite import DOMAIN, PASSWORD, message, ok
 
 from console.jobs import ask, carry_out, finish, mail, start, totals
 

@@ -12,8 +12,9 @@ from email.header import Header
 
 import pytest
 from filtering.holding import GTUBE, all_mail_is_infected
+from harness.waiting import wait_for
 from harness.webclient import WebClient
-from testsite import DOMAIN, PASSWORD, find_message, message, ok, wait_for
+from testsite import DOMAIN, PASSWORD, find_message, message, ok
 
 from console.pages import rows
 

@@ -11,9 +11,10 @@ import time
 
 import pytest
 from harness.signers import ALGORITHMS, Signers, split_signatures, txt
+from harness.waiting import wait_for
 from limits import LARGE_EXTRA_MIB_MAX, peaks, reset_peaks
 from outside import NameServer, OutsideSite, Sink
-from testsite import DOMAIN, find_message, wait_for
+from testsite import DOMAIN, find_message
 
 from delivery.letters import PARTNER, letter
 

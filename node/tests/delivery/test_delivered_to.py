@@ -8,7 +8,8 @@ import poplib
 import pytest
 from harness.jmapclient import Server, User
 from harness.site import running_site
-from testsite import DOMAIN, PASSWORD, fetch_all, need, ok, run_program, wait_for
+from harness.waiting import wait_for
+from testsite import DOMAIN, PASSWORD, fetch_all, need, ok, run_program
 
 MESSAGE = (
     b"From: ann@outside.test\r\nTo: undisclosed-recipients:;\r\nSubject: blind\r\nMIME-Version: 1.0\r\n"

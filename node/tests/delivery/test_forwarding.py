@@ -9,8 +9,9 @@ from pathlib import Path
 
 import pytest
 from harness.signers import PYTHON, Signers, split_signatures, txt
+from harness.waiting import wait_for
 from outside import NameServer, OutsideSite, Sink
-from testsite import DOMAIN, PASSWORD, fetch_all, message, ok, run_program, wait_for
+from testsite import DOMAIN, PASSWORD, fetch_all, message, ok, run_program
 
 PEER = Path(__file__).parents[1] / "peers" / "arc_peer.py"
 GTUBE = b"XJS*C4JDBQADN1.NSBN3*2IDNEN*GTUBE-STANDARD-ANTI-UBE-TEST-EMAIL*C.34X\r\n"

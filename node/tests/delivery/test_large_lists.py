@@ -10,10 +10,11 @@ import json
 import pytest
 from harness.jmapclient import Server, User
 from harness.site import running_site
+from harness.waiting import wait_for
 from harness.webadmin import console
 from jmap.jmap_outbox import send
 from outside import NameServer, OutsideSite, Sink
-from testsite import DOMAIN, message, wait_for
+from testsite import DOMAIN, message
 
 LIST = f"all@{DOMAIN}"
 MEMBERS = [f"firstname.lastname.{number}@home.test" for number in range(15_000)]

@@ -9,8 +9,9 @@ from pathlib import Path
 
 import pytest
 from harness.signers import PYTHON, Signers, txt
+from harness.waiting import wait_for
 from outside import NameServer, OutsideSite, Sink
-from testsite import DOMAIN, find_message, message, need, ok, run_program, wait_for
+from testsite import DOMAIN, find_message, message, need, ok, run_program
 
 ANN, LIST, REJECTED = "ann@firm.test", "team@lists.test", "550 5.7.1"
 FOOTER = b"To leave the list, write to its owner."

@@ -8,7 +8,8 @@ import tempfile
 from pathlib import Path
 
 import pytest
-from testsite import PASSWORD, Skipped, find_message, message, need, ok, run_program, wait_for
+from harness.waiting import wait_for
+from testsite import PASSWORD, Skipped, find_message, message, need, ok, run_program
 
 SCRIPT = 'require ["fileinto", "mailbox"];\r\nif header :contains "subject" "offer" { fileinto :create "Offers"; }\r\n'
 

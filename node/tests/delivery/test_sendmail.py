@@ -8,7 +8,8 @@ import tempfile
 from pathlib import Path
 
 import pytest
-from testsite import DOMAIN, Site, Skipped, fetch_all, need, wait_for
+from harness.waiting import wait_for
+from testsite import DOMAIN, Site, Skipped, fetch_all, need
 
 
 class LocalSite(Site):

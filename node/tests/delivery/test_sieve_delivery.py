@@ -8,8 +8,9 @@ import json
 import smtplib
 
 import pytest
+from harness.waiting import wait_for
 from outside import NameServer, OutsideSite, Sink
-from testsite import DOMAIN, ok, wait_for
+from testsite import DOMAIN, ok
 
 WORLD = "127.0.5.1"
 REQUIRE = 'require ["fileinto", "mailbox", "copy", "vacation", "ereject", "duplicate", "include"];\n'

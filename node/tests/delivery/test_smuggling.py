@@ -14,8 +14,9 @@ import time
 from pathlib import Path
 
 import pytest
+from harness.waiting import wait_for
 from outside import OutsideSite, Postfix
-from testsite import DOMAIN, PASSWORD, wait_for
+from testsite import DOMAIN, PASSWORD
 
 CATALOGUE = Path(__file__).resolve().parents[3] / "docs" / "reference" / "bad-inputs.tsv"
 HOPS = {"new.test": "127.0.2.1", "old.test": "127.0.2.2"}

@@ -11,9 +11,10 @@ import threading
 
 import pytest
 from harness.signers import Signers, txt
+from harness.waiting import wait_for
 from harness.webadmin import console
 from outside import NameServer, OutsideSite, Postfix
-from testsite import DOMAIN, PASSWORD, fetch_all, message, need, run_program, wait_for
+from testsite import DOMAIN, PASSWORD, fetch_all, message, need, run_program
 
 OLD, PRIMARY, PICKY, SERVED = "127.0.9.1", "127.0.9.2", "127.0.9.3", "127.0.9.4"
 GTUBE = b"XJS*C4JDBQADN1.NSBN3*2IDNEN*GTUBE-STANDARD-ANTI-UBE-TEST-EMAIL*C.34X\r\n"

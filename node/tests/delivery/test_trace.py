@@ -17,7 +17,8 @@ import urllib.request
 from pathlib import Path
 
 import pytest
-from testsite import DOMAIN, PASSWORD, message, need, run_program, wait_for
+from harness.waiting import wait_for
+from testsite import DOMAIN, PASSWORD, message, need, run_program
 
 LOGS = Path(__file__).resolve().parents[3] / "docs/reference/logs.md"
 LIST = f"all@{DOMAIN}"

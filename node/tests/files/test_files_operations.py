@@ -18,10 +18,11 @@ from groupware.support import admin
 from harness.filesclient import FilesClient
 from harness.jmapclient import equal
 from harness.site import running_site
+from harness.waiting import wait_for
 from harness.webadmin import add_administrator, token
 from harness.webclient import WebClient
 from outside import NameServer, OutsideSite
-from testsite import DOMAIN, PASSWORD, wait_for
+from testsite import DOMAIN, PASSWORD
 
 MIB = 1 << 20
 NUMBERS = itertools.count(10)

@@ -20,8 +20,9 @@ import pytest
 from harness.filesclient import FilesClient
 from harness.jmapclient import equal
 from harness.parameters import Parameters
+from harness.waiting import wait_for
 from outside import OutsideSite
-from testsite import PASSWORD, memory, need, run_program, wait_for
+from testsite import PASSWORD, memory, need, run_program
 
 GROWTH_MB_MAX = 64
 APACHE_MODULES = "mpm_event authn_core authn_file authz_core authz_user auth_basic dav dav_fs ssl"

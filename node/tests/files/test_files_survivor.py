@@ -13,8 +13,8 @@ import pytest
 from groupware.support import bring_back, leave_alone
 from harness.filesclient import FilesClient
 from harness.jmapclient import equal
+from harness.waiting import wait_for
 from outside import OutsideSite
-from testsite import wait_for
 
 
 def digest(content):

@@ -9,8 +9,9 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 from harness.filesclient import FilesClient
 from harness.jmapclient import basic, equal
+from harness.waiting import wait_for
 from outside import OutsideSite
-from testsite import PASSWORD, need, run_program, wait_for
+from testsite import PASSWORD, need, run_program
 
 NAMES = [
     "~$Budget 2031.xlsx",

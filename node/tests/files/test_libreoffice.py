@@ -13,8 +13,9 @@ import uno
 import unohelper
 from harness.filesclient import FilesClient
 from harness.jmapclient import equal
+from harness.waiting import wait_for
 from outside import OutsideSite
-from testsite import PASSWORD, need, wait_for
+from testsite import PASSWORD, need
 
 NAME = "Büro/Plan für 2031.odt"
 

@@ -14,7 +14,8 @@ import signal
 import socket
 import subprocess
 
-from testsite import DOMAIN, need, wait_for
+from harness.waiting import wait_for
+from testsite import DOMAIN, need
 
 EICAR = base64.b64decode("WDVPIVAlQEFQWzRcUFpYNTQoUF4pN0NDKTd9JEVJQ0FSLVNUQU5EQVJELUFOVElWSVJVUy1URVNULUZJTEUhJEgrSCo=")
 VIRUS = "Test.Eicar"

@@ -10,7 +10,8 @@ from email.message import EmailMessage
 from pathlib import Path
 
 import pytest
-from testsite import memory, wait_for
+from harness.waiting import wait_for
+from testsite import memory
 
 PROGRAM = b"MZ".ljust(0x3C, b"\0") + b"\x40\0\0\0PE\0\0"
 MIB = 1 << 20

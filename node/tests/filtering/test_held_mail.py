@@ -10,7 +10,8 @@ import smtplib
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from testsite import DOMAIN, message, wait_for
+from harness.waiting import wait_for
+from testsite import DOMAIN, message
 
 from filtering.holding import all_mail_is_infected, copies, held, mailbox, send
 

@@ -7,8 +7,9 @@ import json
 import smtplib
 
 import pytest
+from harness.waiting import wait_for
 from outside import OutsideSite
-from testsite import DOMAIN, PASSWORD, wait_for
+from testsite import DOMAIN, PASSWORD
 
 from filtering.checks import change, delivered
 

@@ -17,9 +17,10 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from harness.site import running_site
+from harness.waiting import wait_for
 from installation.fresh_machines import Machines
 from outside import NameServer, OutsideSite
-from testsite import DOMAIN, PASSWORD, find_message, message, wait_for
+from testsite import DOMAIN, PASSWORD, find_message, message
 
 from filtering import scanner_daemons as daemons
 

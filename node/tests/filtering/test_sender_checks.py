@@ -6,8 +6,9 @@ import time
 
 import pytest
 from harness.signers import txt
+from harness.waiting import wait_for
 from outside import NameServer, OutsideSite
-from testsite import DOMAIN, PASSWORD, wait_for
+from testsite import DOMAIN, PASSWORD
 
 from filtering.checks import change, delivered, send
 

@@ -7,8 +7,9 @@ import signal
 import urllib.request
 
 import pytest
+from harness.waiting import wait_for
 from outside import NameServer, OutsideSite, Sink
-from testsite import DOMAIN, PASSWORD, check_stored, message, ok, wait_for
+from testsite import DOMAIN, PASSWORD, check_stored, message, ok
 
 from filtering.samples import assert_refused, executable, places, spam, stored
 

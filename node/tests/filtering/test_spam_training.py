@@ -6,7 +6,8 @@ import json
 import random
 import time
 
-from testsite import ok, wait_for
+from harness.waiting import wait_for
+from testsite import ok
 
 OFFERS = "painted garden gnomes ceramic ornaments lawn fountain catalogue statue wholesale frost pottery".split()
 WORK = "budget meeting minutes agenda quarter review colleague draft schedule project figures board contract".split()

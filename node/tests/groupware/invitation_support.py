@@ -5,7 +5,8 @@ import re
 from email.message import EmailMessage
 
 from harness.davclient import DavClient, event
-from harness.jmapclient import User, equal, until
+from harness.jmapclient import User, equal
+from harness.waiting import wait_for
 from testsite import DOMAIN, PASSWORD, fetch_all, ok
 
 START, LATER = "20900102T090000Z", "20900102T140000Z"
@@ -92,11 +93,11 @@ class Person(DavClient):
         return self.find(uid)[1]
 
     def sees(self, uid, piece="UID"):
-        return until(lambda: piece in (text := self.read(uid)) and text, f"{piece} in {uid} of {self}", 180)
+        return wait_for(f"{piece} in {uid} of {self}", lambda: piece in (text := self.read(uid)) and text, 180)
 
     def sees_answers(self, uid, attendee, *values, name="PARTSTAT"):
-        until(
-            lambda: parameters(self.read(uid), attendee, name) == list(values), f"{values} of {attendee} at {self}", 120
+        wait_for(
+            f"{values} of {attendee} at {self}", lambda: parameters(self.read(uid), attendee, name) == list(values), 120
         )
 
     def save(self, text, **headers):
@@ -113,7 +114,7 @@ class Person(DavClient):
             return [parse(raw) for _, raw in fetch_all(client)]
 
     def mail(self, subject):
-        (mail,) = until(lambda: [it for it in self.mails() if it["Subject"] == subject], f"{subject} for {self}")
+        (mail,) = wait_for(f"{subject} for {self}", lambda: [it for it in self.mails() if it["Subject"] == subject])
         return mail
 
 
@@ -126,5 +127,5 @@ def verdict(site, send):
 
     count = len(verdicts())
     send()
-    (found,) = until(lambda: verdicts()[count:], "the verdict")
+    (found,) = wait_for("the verdict", lambda: verdicts()[count:])
     return found

@@ -4,8 +4,9 @@ import json
 import socket
 from pathlib import Path
 
+from harness.waiting import wait_for
 from outside import Program, listens
-from testsite import need, wait_for
+from testsite import need
 
 PORT = 2828
 ACTIONS = Path(__file__).with_name("thunderbird_actions.mjs")

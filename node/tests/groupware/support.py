@@ -3,7 +3,7 @@
 import json
 
 from harness.davclient import event
-from testsite import wait_for
+from harness.waiting import wait_for
 
 from groupware.dav.sharing import browser
 

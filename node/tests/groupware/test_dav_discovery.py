@@ -7,8 +7,9 @@ from urllib.parse import unquote
 import pytest
 from harness.davclient import DavClient
 from harness.jmapclient import equal
+from harness.waiting import wait_for
 from harness.webclient import WebClient
-from testsite import DOMAIN, PASSWORD, wait_for
+from testsite import DOMAIN, PASSWORD
 
 
 def records(site, service):

@@ -4,7 +4,8 @@ import re
 
 import pytest
 from harness.davclient import DavClient, card
-from harness.jmapclient import Server, User, equal, until
+from harness.jmapclient import Server, User, equal
+from harness.waiting import wait_for
 from testsite import PASSWORD
 
 
@@ -60,7 +61,7 @@ def test_it_follows_the_directory_equally_on_every_node(server):
     def follow(*names):
         nonlocal known, token
         for node in 1, 2, 3:
-            until(lambda node=node: values(ann.on(node), "FN") == list(names), f"{names} on node {node}")
+            wait_for(f"{names} on node {node}", lambda node=node: values(ann.on(node), "FN") == list(names))
         changes, token = ann.on(2).sync(book(ann), token)
         if changes is None:
             known, (changes, token) = {}, ann.on(2).sync(book(ann))

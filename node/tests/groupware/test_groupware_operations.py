@@ -8,9 +8,10 @@ from console.pages import rows
 from harness.davclient import DavClient, card, event, task
 from harness.jmapclient import equal
 from harness.site import running_site
+from harness.waiting import wait_for
 from harness.webclient import WebClient
 from outside import NameServer, OutsideSite
-from testsite import PASSWORD, run_program, wait_for
+from testsite import PASSWORD, run_program
 
 from groupware.dav.sharing import grant
 from groupware.dav.support import create, new_user

@@ -6,8 +6,8 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 from harness.davclient import DavClient, card, event
 from harness.jmapclient import equal
+from harness.waiting import wait_for
 from outside import OutsideSite
-from testsite import wait_for
 
 from groupware.dav.sharing import grant
 from groupware.dav.support import create

@@ -2,7 +2,8 @@
 
 import pytest
 from harness.davclient import DavClient
-from harness.jmapclient import equal, until
+from harness.jmapclient import equal
+from harness.waiting import wait_for
 from outside import OutsideSite
 
 from groupware.dav.sharing import grant
@@ -70,11 +71,11 @@ def test_a_survivor_delivers_them_in_order(site, ann, bob, cat, dan):
     ann.sees_answers("b", bob, "1.0", name="SCHEDULE-STATUS")
     first.delete(ann.calendar + "b.ics").expect(204)
     site.kill(1, 2)
-    until(lambda: ann.get(ann.calendar + "a.ics").status == 200, "survivor mode", 120)
+    wait_for("survivor mode", lambda: ann.get(ann.calendar + "a.ics").status == 200, 120)
     cat.sees("b", "STATUS:CANCELLED")
     for node in 4, 5, 6:
         site.restart(node)
-    until(lambda: bob.get(bob.calendar + "none.ics").status == 404, "the attendee's site", 120)
+    wait_for("the attendee's site", lambda: bob.get(bob.calendar + "none.ics").status == 404, 120)
     has(bob.sees("b", "STATUS:CANCELLED"), LATER)
 
 
@@ -82,7 +83,7 @@ def test_a_survivor_applies_the_reply_that_a_dead_node_has_delivered(host):
     def answers():
         return parameters(unfold(host.get(host.calendar + "h.ics").text), OLGA)
 
-    until(lambda: answers() == ["ACCEPTED"], "the outsider's answer", 180)
+    wait_for("the outsider's answer", lambda: answers() == ["ACCEPTED"], 180)
 
 
 def test_nothing_arrives_twice(site, bob, cat):

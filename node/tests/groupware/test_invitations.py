@@ -8,7 +8,8 @@ from functools import partial
 
 import pytest
 from harness.davclient import NS, event, icalendar
-from harness.jmapclient import equal, until
+from harness.jmapclient import equal
+from harness.waiting import wait_for
 from outside import OutsideSite
 from testsite import DOMAIN, PASSWORD
 
@@ -88,7 +89,7 @@ def test_colleagues_invite_answer_move_and_cancel(server):
     ann.remove("a")
     bob.sees("a", "STATUS:CANCELLED")
     has(calendar_of(bob.mail("Canceled: Budget")), "METHOD:CANCEL", "SEQUENCE:3")
-    until(lambda: len(bob.mails()) == 4)
+    wait_for("the fourth mail", lambda: len(bob.mails()) == 4)
 
     ann.save(meeting("a", ann, [bob], title="Again"))
     has(bob.sees("a", "Again"), without=["CANCELLED"])
@@ -111,7 +112,7 @@ def test_single_occurrences(server):
     bob.sees("s", f"EXDATE:{FOURTH}")
     ann.save(ann.read("s").replace("COUNT=6", "COUNT=5"))
     equal(parameters(bob.sees("s", "COUNT=5"), bob), ["ACCEPTED", "DECLINED", "NEEDS-ACTION"])
-    until(lambda: len(cat.mails()) == 1)
+    wait_for("the mail", lambda: len(cat.mails()) == 1)
 
 
 def test_clients_decide_what_is_sent(server):
@@ -129,7 +130,7 @@ def test_clients_decide_what_is_sent(server):
     ann.save(ann.read("c").replace(f":mailto:{bob}", f";SCHEDULE-FORCE-SEND=REQUEST:mailto:{bob}"))
     bob.mail("Updated invitation: Planning")
     has(bob.sees("c") + ann.read("c"), without=["FORCE-SEND"])
-    until(lambda: [len(it.mails()) for it in (bob, dan)] == [2, 1])
+    wait_for("the mails", lambda: [len(it.mails()) for it in (bob, dan)] == [2, 1])
 
 
 def test_an_uploaded_meeting_is_not_sent_again(server):
@@ -170,7 +171,7 @@ def test_a_copy_with_only_old_dates_invites_at_its_first_change(server):
     ann.save(meeting("copy", ann, [bob], *dates))
     ann.save(meeting("copy", ann, [bob], *dates, start=LATER))
     bob.sees("copy", LATER)
-    until(lambda: len(bob.mails()) == 1)
+    wait_for("the mail", lambda: len(bob.mails()) == 1)
 
 
 def test_every_cancellation_can_be_undone(server):
@@ -421,7 +422,7 @@ def test_the_inbox_keeps_the_newest_messages(server):
         for number in range(200):
             request = meeting("i", OLGA, [bob]).replace("PRODID:", f"PRODID:{number}")
             client.sendmail(OLGA, bob.address, imip(OLGA, "REQUEST", request))
-    until(lambda: bob.get(oldest).status == 404)
+    wait_for("the removal", lambda: bob.get(oldest).status == 404)
     equal(len(bob.members(bob.inbox)), 200)
 
 

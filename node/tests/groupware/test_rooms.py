@@ -4,7 +4,8 @@ import json
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from harness.jmapclient import equal, until
+from harness.jmapclient import equal
+from harness.waiting import wait_for
 from harness.webadmin import console
 from outside import OutsideSite
 from testsite import DOMAIN
@@ -23,7 +24,7 @@ def answer(person: Person, uid: str) -> str:
     def given() -> list[str]:
         return [it for it in parameters(person.read(uid), HALL) if it != "NEEDS-ACTION"]
 
-    return str(until(given, f"the answer to {uid}", 120)[0])
+    return str(wait_for(f"the answer to {uid}", given, 120)[0])
 
 
 pytestmark = [pytest.mark.site(kind=OutsideSite, users=1), pytest.mark.story]
@@ -77,7 +78,7 @@ def test_a_double_booking_is_reported_to_both(site: OutsideSite, ann: Person, bo
     site.kill(3)
     with ThreadPoolExecutor() as pool:
         list(pool.map(site.restart, (1, 2)))
-    until(lambda: ann.get(ann.calendar + "long.ics").status == 200, "a leader", 90)
+    wait_for("a leader", lambda: ann.get(ann.calendar + "long.ics").status == 200, 90)
     ask(ann, "by-two", LATER)
     equal(answer(ann, "by-two"), "ACCEPTED")
     bring_back(site, 3)

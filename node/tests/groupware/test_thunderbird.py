@@ -8,7 +8,8 @@ import time
 
 import pytest
 from harness.davclient import card, event
-from harness.jmapclient import equal, until
+from harness.jmapclient import equal
+from harness.waiting import wait_for
 from jmap.jmap_outbox import inbox
 from outside import NameServer, OutsideSite
 from testsite import DOMAIN, PASSWORD, run_program
@@ -96,7 +97,7 @@ def test_mail_is_sent_and_filed(desk):
 def test_contacts_go_both_ways(desk):
     desk.user.put(f"{desk.user.address_book}a.vcf", card("a", "Bakery")).expect(201)
     equal(desk.call("addContact", "Dairy", "milk@dairy.test"), ["Bakery", "Dairy"])
-    until(lambda: "milk@dairy.test" in desk.user.get(desk.user.address_book).text)
+    wait_for("the contact", lambda: "milk@dairy.test" in desk.user.get(desk.user.address_book).text)
 
 
 def test_a_meeting_invites_once_and_moves_without_mail(desk):

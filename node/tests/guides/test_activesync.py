@@ -15,7 +15,8 @@ from xml.etree import ElementTree
 import pytest
 from harness.davclient import event
 from harness.guides import GuideSite, block, fetch
-from harness.jmapclient import basic, equal, until
+from harness.jmapclient import basic, equal
+from harness.waiting import wait_for
 from outside import Program
 from testsite import fetch_all, ok, run_program
 
@@ -79,7 +80,7 @@ pytestmark = [
 @pytest.fixture(scope="module", autouse=True)
 def gateway(site, stack):
     apache = stack.enter_context(start_gateway(site))
-    until(lambda: apache.child.poll() is not None or run_program("ss", "-Hltn", "sport = 443"), "Apache")
+    wait_for("Apache", lambda: apache.child.poll() is not None or run_program("ss", "-Hltn", "sport = 443"))
 
 
 def test_autodiscover_announces_the_gateway(site):
@@ -200,7 +201,7 @@ def test_mail_is_sent_and_filed(site):
     mail["Bcc"] = hidden
     device.send(mail)
     for address, folder in (recipient, "INBOX"), (hidden, "INBOX"), (device.address, "Sent"):
-        (copy,) = until(lambda address=address, folder=folder: stored(site, address, folder))
+        (copy,) = wait_for("the message", lambda address=address, folder=folder: stored(site, address, folder))
         equal((copy["Subject"], copy.get_body().get_content().strip()), (SUBJECT, TEXT))
         assert next(copy.iter_attachments()).get_content() == FILE
     equal(stored(site, recipient)[0]["Bcc"], None)
@@ -214,7 +215,7 @@ def test_mail_is_answered_and_forwarded(site):
     for command, files in ("SmartReply", []), ("SmartForward", [b"figures"]):
         recipient = site.new_user(command.lower())
         device.send(compose(device.address, recipient, text="See below."), command, item)
-        (copy,) = until(lambda recipient=recipient: stored(site, recipient))
+        (copy,) = wait_for("the message", lambda recipient=recipient: stored(site, recipient))
         text = "".join(it.get_content() for it in copy.walk() if it.get_content_type() == "text/plain")
         assert "See below." in text and TEXT in text, text
         equal([it.get_content() for it in copy.walk() if it.get_content_maintype() == "application"], files)

@@ -8,8 +8,9 @@ from urllib.parse import parse_qs, urlsplit
 
 import pytest
 from harness.guides import Browser, GuideSite, block, fetch
-from harness.jmapclient import equal, until
+from harness.jmapclient import equal
 from harness.parameters import Parameters
+from harness.waiting import wait_for
 from logins.credentials import totp, turn_on_totp
 from outside import Program, listens
 from testsite import PASSWORD
@@ -102,7 +103,7 @@ pytestmark = [
 @pytest.fixture(scope="module", autouse=True)
 def synapse(site, stack):
     synapse = stack.enter_context(start_synapse(site, PARAMS.synapse.resolve() / "bin/synapse_homeserver"))
-    until(lambda: synapse.child.poll() is not None or listens("0.0.0.0", 8008), "Synapse", 300)
+    wait_for("Synapse", lambda: synapse.child.poll() is not None or listens("0.0.0.0", 8008), 300)
 
 
 def test_two_users_talk(site):

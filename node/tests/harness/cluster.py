@@ -16,7 +16,9 @@ from pathlib import Path
 from load import fetch_flags
 from outside import NameServer, OutsideSite, Sink
 from processes import ProcessSite
-from testsite import DOMAIN, PASSWORD, fetch_all, free_base, ok, run_program, wait_for
+from testsite import DOMAIN, PASSWORD, fetch_all, free_base, ok, run_program
+
+from .waiting import NotYet, wait_for
 
 FIXTURES = Path(__file__).resolve().parents[2] / "fixtures" / "v1"
 PORTS = {"smtp": 25, "submission": 587, "lmtp": 24, "imap": 143, "pop3": 110, "metrics": 80}
@@ -122,10 +124,9 @@ class Cluster(OutsideSite, ProcessSite):
 
         def met():
             assert not self.is_dead(number), f"node {number} exited with {self.children[number].poll()}"
-            with contextlib.suppress(RuntimeError):
-                return condition(self.status(number))
+            return condition(self.status(number))
 
-        wait_for(f"{what} on node {number}", met, timeout, 0.2)
+        wait_for(f"{what} on node {number}", met, timeout, 0.2, ignore=[RuntimeError])
 
     def wait_for_leaders(self, number):
         def led(status):
@@ -135,16 +136,14 @@ class Cluster(OutsideSite, ProcessSite):
 
     def wait_clean(self, node=1, timeout=60):
         """Waits until `everpost check` exits with 0 and every mailbox group survives the loss of a node."""
-        last = []
 
         def clean():
-            last[:] = self.ask(node, "--json", "check", check=False)
-            return last[0] == 0 and all(group["bears_losses"] for group in json.loads(last[1])["groups"][1:])
+            code, out, error = self.ask(node, "--json", "check", check=False)
+            if code != 0 or not all(group["bears_losses"] for group in json.loads(out)["groups"][1:]):
+                raise NotYet(f"exit {code}\n{out}{error}")
+            return True
 
-        try:
-            wait_for("a clean check", clean, timeout, 0.5)
-        except TimeoutError:
-            raise AssertionError(f"check on node {node}: exit {last[0]}\n{last[1]}{last[2]}") from None
+        wait_for(f"a clean check on node {node}", clean, timeout, 0.5)
 
     def stop(self):
         for number in self.children:

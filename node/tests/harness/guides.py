@@ -16,8 +16,9 @@ from urllib.parse import urlencode, urljoin
 
 from machines import NET, Machines
 from outside import Authority
-from testsite import PASSWORD, run_program, wait_for
+from testsite import PASSWORD, run_program
 
+from .waiting import wait_for
 from .webclient import Page, WebClient
 
 ROOT = Path(__file__).resolve().parents[3]

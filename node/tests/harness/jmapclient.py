@@ -15,7 +15,7 @@ import uuid
 from email.header import Header
 from urllib.parse import quote
 
-from testsite import DOMAIN, PASSWORD, ok, wait_for
+from testsite import DOMAIN, PASSWORD, ok
 
 from .webclient import WebClient
 
@@ -24,10 +24,6 @@ CORE = "urn:ietf:params:jmap:core"
 
 def equal(got, wanted, what=""):
     assert got == wanted, f"{what}\n   got {got!r:.3000}\nwanted {wanted!r:.3000}"
-
-
-def until(condition, what="the condition", timeout=60):
-    return wait_for(what, condition, timeout)
 
 
 def ref(index, name, path):

@@ -14,9 +14,10 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from machines import ip
-from testsite import DOMAIN, PASSWORD, memory, ok, run_program, wait_for
+from testsite import DOMAIN, PASSWORD, memory, ok, run_program
 
 from .cluster import Cluster
+from .waiting import wait_for
 
 SO_RCVBUFFORCE = 33
 

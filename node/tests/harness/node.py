@@ -6,7 +6,7 @@ import re
 
 from . import mail
 from .host import SHARED, Host
-from .waiting import wait_for
+from .waiting import wait_for_network
 
 
 class Node(Host):
@@ -40,7 +40,7 @@ class Node(Host):
         def states():
             return {uplink["name"]: uplink["state"] for uplink in self.json("uplink list")[0]["uplinks"]}
 
-        wait_for(f"the uplinks {expected}", lambda: states() == expected, interval=1)
+        wait_for_network(f"the uplinks {expected}", lambda: states() == expected, pause=1)
 
     def kill(self):
         """Kills the server. Unlike after `power_off`, the machine then refuses its peers' packets."""
@@ -53,7 +53,7 @@ class Node(Host):
         self.kill()
         yield
         self.spawn("everpost run --config /etc/everpost/everpost.toml")
-        wait_for("the server", lambda: "checks" in self.json("status"), 120, interval=1)
+        wait_for_network("the server", lambda: "checks" in self.json("status"), 120, pause=1)
 
     def submit(self, **message):
         """Sends a message through this node as a user in the office, and returns the subject."""
@@ -62,7 +62,7 @@ class Node(Host):
     def wait_for_mail(self, subject, user=mail.USER):
         """Returns the header of a message, once this node shows it in the user's INBOX."""
         with mail.inbox(self, self.address, user, greeting_seconds=30) as client:
-            return wait_for(f"{subject} at {self.name}", lambda: mail.find(client, subject))
+            return wait_for_network(f"{subject} at {self.name}", lambda: mail.find(client, subject))
 
 
 def create_cluster(*nodes, options=None):
@@ -80,7 +80,7 @@ def wait_for_voters(node):
     def have_three_voters():
         return all(len(group["voters"]) >= 3 for group in node.json("status")["groups"])
 
-    wait_for("three voters in every group", have_three_voters, 120, interval=1)
+    wait_for_network("three voters in every group", have_three_voters, 120, pause=1)
 
 
 def add_site(member, site, node, options=""):

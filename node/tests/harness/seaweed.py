@@ -6,7 +6,9 @@ import os
 import socket
 
 from outside import Program, listens
-from testsite import need, run_program, wait_for
+from testsite import need, run_program
+
+from .waiting import wait_for
 
 HOST, BUCKET = "127.0.0.1", "everpost"
 CREDENTIALS = {"AWS_ACCESS_KEY_ID": "tester", "AWS_SECRET_ACCESS_KEY": "not-a-secret"}

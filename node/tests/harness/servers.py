@@ -9,7 +9,7 @@ import ssl
 import threading
 
 from .host import SHARED
-from .waiting import wait_for
+from .waiting import wait_for_network
 
 RESOLVER, NAME_SERVER, MX, SMART_HOST, WEBHOOK = (f"192.0.2.{number}" for number in (53, 54, 25, 26, 80))
 SMART_HOST_PASSWORD = "relay-secret"
@@ -93,7 +93,7 @@ class Bind:
         host.run(f"cp /var/lib/{key}.key {SHARED}/root.key")
         host.write("/etc/bind/named.conf", conf)
         host.spawn("named -g -n 1")
-        wait_for("BIND", lambda: re.search(r" running$", host.log("named"), re.M))
+        wait_for_network("BIND", lambda: re.search(r" running$", host.log("named"), re.M))
 
     def set(self, name, kind, *values):
         """Replaces the records of one name and type."""
@@ -142,7 +142,7 @@ class Postfix:
 
     def last_hop(self, subject):
         """The client address and the server name with which a message arrived. There must be exactly one copy."""
-        (message,) = wait_for(f"{subject} at Postfix", lambda: self.received(subject), interval=0.1)
+        (message,) = wait_for_network(f"{subject} at Postfix", lambda: self.received(subject), pause=0.1)
         return re.search(r"Received: from \S+ \(\S+ \[([\d.]+)\]\).*?\sby (\S+)", message, re.S).groups()
 
     def send(self, message):

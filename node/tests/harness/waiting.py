@@ -1,5 +1,6 @@
 """Polling with a deadline."""
 
+import functools
 import imaplib
 import time
 
@@ -8,15 +9,31 @@ class NotYet(Exception):
     """Lets a condition say what it found, for the message of a timeout."""
 
 
-def wait_for(what, condition, seconds=60, interval=0.25):
-    """Returns the first true result of `condition`. Network and protocol errors count as "not yet"."""
-    deadline = time.monotonic() + seconds
+class WaitTimeout(TimeoutError):
+    """No enclosing `wait_for` ignores it."""
+
+
+def wait_for(what, condition, timeout=60, pause=0.05, ignore=()):
+    """Returns the first true result of `condition`. The exceptions in `ignore` count as "not yet"."""
+    deadline = time.monotonic() + timeout
     while True:
         try:
             if last := condition():
                 return last
-        except (NotYet, OSError, imaplib.IMAP4.error) as error:
+        except WaitTimeout:
+            raise
+        except (NotYet, *ignore) as error:
             last = error
         if time.monotonic() > deadline:
-            raise AssertionError(f"waited {seconds} s for {what}; last result: {last!r}")
-        time.sleep(interval)
+            cause = last if isinstance(last, Exception) else None
+            raise WaitTimeout(f"{what}: not within {timeout} s; last result: {last!r}") from cause
+        time.sleep(pause)
+
+
+def retry(call, errors, timeout, pause=0.5):
+    """Returns the result of the first call that raises none of the errors, even if it is false."""
+    return wait_for("a successful call", lambda: [call()], timeout, pause, errors)[0]
+
+
+# For tests that cut lines and switch machines off.
+wait_for_network = functools.partial(wait_for, pause=0.25, ignore=(OSError, imaplib.IMAP4.error))

@@ -5,9 +5,10 @@ import json
 import os
 
 from outside import Program
-from testsite import is_free, need, wait_for
+from testsite import is_free, need
 
 from . import firefox
+from .waiting import NotYet, wait_for
 
 ELEMENT = "element-6066-11e4-a52e-4f735466cecf"
 ENTER = "\ue007"
@@ -116,21 +117,17 @@ class Browser(Program):
 
     def wait(self, what, look, expected):
         """Waits until `look` returns `expected`. A page that is still loading may make it fail."""
-        seen = None
 
         def is_so():
-            nonlocal seen
-            try:
-                seen = look()
-            except BrowserError as error:
-                seen = error
-            return seen == expected
+            if (seen := look()) != expected:
+                raise NotYet(seen)
+            return True
 
         try:
-            wait_for(what, is_so, 30, 0.2)
-        except TimeoutError:
+            wait_for(what, is_so, 30, 0.2, ignore=[BrowserError])
+        except TimeoutError as error:
             page = self.script("return document.body.innerText")
-            raise AssertionError(f"{what}: {seen!r}, expected {expected!r}. The page shows:\n{page[:2000]}") from None
+            raise AssertionError(f"{error}, expected {expected!r}. The page shows:\n{page[:2000]}") from None
 
     def stop(self):
         try:

@@ -7,7 +7,8 @@ import re
 import signal
 import socket
 
-from testsite import PASSWORD, wait_for
+from harness.waiting import wait_for
+from testsite import PASSWORD
 
 
 class Session:

@@ -6,8 +6,9 @@ import sqlite3
 from email.header import Header
 from pathlib import Path
 
+from harness.waiting import wait_for
 from outside import Program
-from testsite import Skipped, is_free, need, wait_for
+from testsite import Skipped, is_free, need
 
 ROUNDCUBE = Path("/var/lib/roundcube")
 # Above the base of the site's ports, below those of its first node.

@@ -10,7 +10,8 @@ import time
 from urllib.parse import quote
 
 import pytest
-from testsite import PASSWORD, fetch_all, message, ok, wait_for
+from harness.waiting import retry, wait_for
+from testsite import PASSWORD, fetch_all, message, ok
 
 from imap.wire import Wire, literals
 
@@ -22,13 +23,10 @@ def letters(name, count):
 
 def stored(site, node, user, mailbox):
     def read():
-        with contextlib.suppress(imaplib.IMAP4.error, OSError), site.imap(node, user) as client:
-            kind, count = client.select(mailbox)
-            if kind == "OK":
-                return ([text for _, text in fetch_all(client)] if int(count[0]) else [],)
-        return None
+        with site.imap(node, user) as client:
+            return [text for _, text in fetch_all(client)] if int(ok(client.select(mailbox))[0]) else []
 
-    return wait_for(f"{mailbox} on node {node}", read, 90, 0.5)[0]
+    return retry(read, (AssertionError, imaplib.IMAP4.error, OSError), 90)
 
 
 def authorize(wire, site, path, access):

@@ -19,7 +19,8 @@ from pathlib import Path
 
 import pytest
 from harness.parameters import Parameters
-from testsite import PASSWORD, Skipped, is_free, need, wait_for
+from harness.waiting import wait_for
+from testsite import PASSWORD, Skipped, is_free, need
 
 START = datetime.datetime(2024, 1, 1, tzinfo=datetime.timezone.utc)
 WORDS = {

@@ -10,7 +10,8 @@ from email.policy import SMTP
 from pathlib import Path
 
 import pytest
-from testsite import message, ok, wait_for
+from harness.waiting import wait_for
+from testsite import message, ok
 
 FILES = Path(__file__).resolve().parents[3] / "store/extract/tests/files"
 ORDINARY = 30

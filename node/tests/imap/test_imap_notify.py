@@ -7,8 +7,9 @@ import socket
 import time
 
 import pytest
+from harness.waiting import wait_for
 from processes import ProcessSite
-from testsite import PASSWORD, message, wait_for
+from testsite import PASSWORD, message
 
 NOTIFY = (
     "NOTIFY SET STATUS (SELECTED (MessageNew (UID RFC822.SIZE) MessageExpunge FlagChange)) "

@@ -10,8 +10,9 @@ import subprocess
 
 import pytest
 from harness.cluster import Cluster
+from harness.waiting import wait_for
 from outside import Authority
-from testsite import DOMAIN, PASSWORD, message, need, ok, wait_for
+from testsite import DOMAIN, PASSWORD, message, need, ok
 
 SETTING = "login.referrals"
 HERE, BERLIN = 1, 2

@@ -9,9 +9,10 @@ import email.policy
 
 import pytest
 from harness.site import on_failure
+from harness.waiting import wait_for
 from harness.webdriver import ENTER, Browser
 from outside import OutsideSite
-from testsite import PASSWORD, fetch_all, ok, wait_for
+from testsite import PASSWORD, fetch_all, ok
 
 from imap.roundcube import DRIVER_PORT, WEB_PORT, letter, start_roundcube
 

@@ -11,9 +11,9 @@ from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from harness.retry import retry
+from harness.waiting import retry, wait_for
 from mbsync import Mbsync
-from testsite import fetch_all, message, ok, wait_for
+from testsite import fetch_all, message, ok
 
 MOVED = 200
 # Messages that an interrupted MOVE may leave in both mailboxes.

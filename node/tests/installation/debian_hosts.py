@@ -4,8 +4,9 @@ import contextlib
 import subprocess
 from pathlib import Path
 
+from harness.waiting import wait_for
 from machines import ip
-from testsite import run_program, wait_for
+from testsite import run_program
 
 ENVIRONMENT = {"PATH": "/usr/sbin:/usr/bin:/sbin:/bin", "container": "everpost-test"}
 # As systemd's container interface asks: the kernel's settings are read-only, and there are no real devices.

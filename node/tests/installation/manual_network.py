@@ -7,10 +7,11 @@ import time
 import urllib.request
 
 from harness.seaweed import Seaweed
+from harness.waiting import wait_for
 from machines import ip
 from migration.old_office import OldOffice
 from outside import Authority, NameServer, Program, Sink, listens
-from testsite import need, wait_for
+from testsite import need
 from tls.acme import Forwarder
 
 NET = "192.0.2"

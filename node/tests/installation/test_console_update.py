@@ -14,9 +14,10 @@ import pytest
 from console.jobs import carry_out, finish, mail, start
 from harness.cluster import Cluster
 from harness.parameters import Parameters
+from harness.waiting import wait_for
 from harness.webadmin import console
 from replication.installed import NODES, Machines, deliver_until
-from testsite import DOMAIN, run_program, wait_for
+from testsite import DOMAIN, run_program
 
 from installation.other_versions import renumber, version_of
 

@@ -19,8 +19,9 @@ from harness.guides import ROOT, blocks
 from harness.parameters import Parameters
 from harness.seaweed import CREDENTIALS
 from harness.site import on_failure
+from harness.waiting import wait_for
 from migration.old_office import DOVECOT, RIGHTS
-from testsite import PASSWORD, fetch_all, message, ok, run_program, wait_for
+from testsite import PASSWORD, fetch_all, message, ok, run_program
 
 from installation.debian_hosts import ENVIRONMENT, Host
 from installation.manual_network import NET, SERVERS, Network

@@ -16,8 +16,9 @@ from pathlib import Path
 import pytest
 from harness.parameters import Parameters
 from harness.site import on_failure
+from harness.waiting import wait_for
 from machines import ip
-from testsite import fetch_all, message, need, run_program, wait_for
+from testsite import fetch_all, message, need, run_program
 
 from installation.debian_hosts import Host
 from installation.other_versions import renumber, version_of

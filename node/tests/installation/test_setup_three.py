@@ -9,8 +9,9 @@ import signal
 import socket
 
 import pytest
+from harness.waiting import wait_for
 from outside import NameServer
-from testsite import DOMAIN, alive, command_line, need, ok, run_program, wait_for
+from testsite import DOMAIN, alive, command_line, need, ok, run_program
 
 from installation.fresh_machines import Machines
 

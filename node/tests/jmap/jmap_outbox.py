@@ -6,7 +6,8 @@ import threading
 import uuid
 from email import message_from_bytes
 
-from harness.jmapclient import message, until
+from harness.jmapclient import message
+from harness.waiting import wait_for
 from testsite import fetch_all, ok
 
 REMOTE = "remote.example.net"
@@ -54,7 +55,7 @@ class Remote(socketserver.ThreadingTCPServer):
         return [it for it in self.taken if f"RCPT TO:<{address}>" in it[0]]
 
     def wait(self, address):
-        (only,) = until(lambda: self.received(address), f"mail for {address}")
+        (only,) = wait_for(f"mail for {address}", lambda: self.received(address))
         return only
 
 
@@ -116,7 +117,7 @@ def settled(user, submission):
         found = user.get("EmailSubmission", submission)["deliveryStatus"]
         return all(it["delivered"] != "queued" for it in found.values()) and found
 
-    return until(status, "the end of the delivery")
+    return wait_for("the end of the delivery", status)
 
 
 def inbox(user, mailbox="INBOX"):
@@ -132,5 +133,5 @@ def subjects(user):
 
 def received(user, mailbox="INBOX"):
     """Waits for the only message of a mailbox."""
-    (only,) = until(lambda: inbox(user, mailbox), f"mail for {user.address}")
+    (only,) = wait_for(f"mail for {user.address}", lambda: inbox(user, mailbox))
     return only

@@ -3,20 +3,29 @@
 import contextlib
 import json
 
-from harness.jmapclient import MethodError, until
-from harness.retry import retry
+from harness.jmapclient import MethodError
+from harness.waiting import NotYet, retry, wait_for
 
 
 def eventually(call):
     """Repeats a call while the account's group has no leader."""
-    return retry(call, MethodError, 120, is_temporary=lambda error: error.type.startswith("server"))
+
+    def attempt():
+        try:
+            return call()
+        except MethodError as error:
+            if error.type.startswith("server"):
+                raise NotYet(error) from error
+            raise
+
+    return retry(attempt, [NotYet], 120)
 
 
 def leader_of(server, user):
     accounts = json.loads(server.admin("--json", "account", "list"))
     group = next(it["group"] for it in accounts if it["address"] == user.address)
-    return until(
-        lambda: next(it["leader"] for it in server.site.status(1)["groups"] if it["group"] == group), "a leader"
+    return wait_for(
+        "a leader", lambda: next(it["leader"] for it in server.site.status(1)["groups"] if it["group"] == group)
     )
 
 

@@ -13,10 +13,11 @@ from pathlib import Path
 
 import jmapc
 import pytest
+from harness.waiting import wait_for
 from imap.roundcube import letter
 from jmapc import Ref, methods
 from outside import OutsideSite
-from testsite import PASSWORD, fetch_all, need, ok, run_program, wait_for
+from testsite import PASSWORD, fetch_all, need, ok, run_program
 
 SUBJECT, FILE_NAME = "Budget für Mai", "für Mai.csv"
 

@@ -10,7 +10,8 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
-from harness.jmapclient import equal, message, until
+from harness.jmapclient import equal, message
+from harness.waiting import wait_for
 from harness.webclient import WebClient
 
 from jmap.conformance.support import EMPTY, limit
@@ -33,14 +34,14 @@ def test_sessions_and_uploads_outlast_their_node(server):
     equal(second.download(blob).body, b"before")
     equal(third.download(second.upload(b"after")).body, b"after")
     server.site.kill(2)
-    until(lambda: third.download(blob).body == b"before", "survivor mode", 120)
+    wait_for("survivor mode", lambda: third.download(blob).body == b"before", 120)
     alone = third.upload(b"alone")
     both = {"layout": "list", "density": "compact"}
     equal(prefer(third, '{"density": "compact"}'), both)
     server.site.restart(1)
     server.site.restart(2)
-    until(lambda: first.download(alone).body == b"alone", "the merge", 120)
-    until(lambda: first.http("GET", "/mail/api/preferences").json() == both, "the merged preferences", 120)
+    wait_for("the merge", lambda: first.download(alone).body == b"alone", 120)
+    wait_for("the merged preferences", lambda: first.http("GET", "/mail/api/preferences").json() == both, 120)
 
 
 @pytest.mark.own_site(users=1, nodes=1, sites=2)
@@ -68,7 +69,7 @@ def test_a_site_fails_during_a_call(server):
     create = {f"m{number}": {"name": str(number)} for number in range(limit(away, "maxObjectsInSet"))}
     with ThreadPoolExecutor() as pool:
         error = pool.submit(away.error, "Mailbox/set", create=create)
-        done = until(lambda: home.call("Mailbox/changes", sinceState=state)["created"], "the first mailbox")
+        done = wait_for("the first mailbox", lambda: home.call("Mailbox/changes", sinceState=state)["created"])
         server.site.kill(2)
     server.site.restart(2)
     equal(error.result(), "serverPartialFail")
@@ -90,11 +91,11 @@ def test_a_repeated_import_stores_nothing_twice(server):
         before = total()
         with ThreadPoolExecutor() as pool:
             call = pool.submit(away.call, "Email/import", emails={f"e{number}": email for number in range(count)})
-            until(lambda before=before: total() > before + 1, "the first emails")
+            wait_for("the first emails", lambda before=before: total() > before + 1)
             os.kill(pid, signal.SIGSTOP)
         os.kill(pid, signal.SIGCONT)
         result = call.result()
-        until(lambda: away.download(email["blobId"]).status == 200, "the home site")
+        wait_for("the home site", lambda: away.download(email["blobId"]).status == 200)
         confirmed = before + len(result["created"])
         was_stored = total() > confirmed
         away.call("Email/import", emails={"again": email})
@@ -173,11 +174,11 @@ def test_uploads_expire(server):
     server.site.travel(2)
     full.upload(bytes(5000))
     full.download(displaced).expect(404)
-    until(lambda: waiting.download(in_the_way).status == 404, "the sweep of a nearly full account", 120)
+    wait_for("the sweep of a nearly full account", lambda: waiting.download(in_the_way).status == 404, 120)
     recent = user.upload(b"recent")
     user.download(old).expect(200)
     server.site.travel(25)
-    until(lambda: user.download(old).status == 404, "the sweep", 120)
+    wait_for("the sweep", lambda: user.download(old).status == 404, 120)
     user.download(recent).expect(200)
 
 

@@ -7,7 +7,8 @@ import signal
 import time
 
 import pytest
-from harness.jmapclient import User, equal, message, until
+from harness.jmapclient import User, equal, message
+from harness.waiting import wait_for
 from testsite import alive
 
 from jmap import webpush
@@ -48,7 +49,10 @@ def test_private_push_targets_are_refused(server, site):
     user = server.user()
     equal(refusal(user, service, url=service.url.replace(HOST, "127.0.0.1")), "invalidProperties url")
     Device(service, user)
-    until(lambda: any(b"has the private address" in log.read_bytes() for log in server.site.dir.rglob("*.log")))
+    wait_for(
+        "the log entry",
+        lambda: any(b"has the private address" in log.read_bytes() for log in server.site.dir.rglob("*.log")),
+    )
     equal(service.connection_count, 0)
 
 
@@ -111,7 +115,7 @@ def test_failed_pushes_are_repeated_or_given_up(server, service):
     user.append(message())
     device.await_state()
     device.await_state()
-    until(lambda: not user.call(GET)["list"])
+    wait_for("the subscription's end", lambda: not user.call(GET)["list"])
 
 
 def test_push_ends_with_its_credential_or_time(server, service):
@@ -122,11 +126,11 @@ def test_push_ends_with_its_credential_or_time(server, service):
     equal([one["id"] for one in app.call(GET)["list"]], [revoked[0].id])
     equal(app.call(SET, destroy=[kept.id])["notDestroyed"][kept.id]["type"], "notFound")
     sources = [EventSource(client.on(node)) for client in (app, browser) for node in (1, 2, 3)]
-    until(lambda: expiring.update(expires=date(3))["updated"])
+    wait_for("the update", lambda: expiring.update(expires=date(3))["updated"])
     server.admin("app-password", "revoke", user.address, "App", "--yes")
     browser.web.post("/account/logout", {"_csrf": browser.session["csrfToken"]}).expect()
     equal([source.next() for source in sources], [None] * 6)
-    until(lambda: len(user.call(GET)["list"]) == 1)
+    wait_for("the expiry", lambda: len(user.call(GET)["list"]) == 1)
     for _ in range(2):
         user.append(message())
         kept.await_state()
@@ -191,7 +195,7 @@ def test_a_replaced_vapid_key_serves_its_subscriptions_to_their_end(server, serv
     old, state = Device(service, user, expires=expires).verify(), user.request()["sessionState"]
     equal({vapid_key(user.on(node)) for node in (1, 2, 3)}, {old.key})
     server.admin("key", "rotate", "session", "--yes")
-    until(lambda: old.key not in {vapid_key(user.on(node)) for node in (1, 2, 3)})
+    wait_for("the new key", lambda: old.key not in {vapid_key(user.on(node)) for node in (1, 2, 3)})
     assert user.request()["sessionState"] != state
     equal(user.request()["sessionState"], user.on(2).session["state"])
     equal(old.update(expires=None)["updated"], {old.id: {"expires": expires}})
@@ -207,7 +211,7 @@ def test_new_mail_is_pushed_after_a_node_is_killed(server, service):
     for node in (1, 2, 3):
         pid = site.node(node)["pid"]
         os.kill(pid, signal.SIGKILL)
-        until(lambda pid=pid: not alive(pid))
+        wait_for("the node's end", lambda pid=pid: not alive(pid))
         other = user.on(node % 3 + 1)
         # The new leader gets the time to repeat the last push.
         other.append(message(), "Junk")
@@ -234,7 +238,7 @@ def test_push_survives_each_node(server, service):
         pid = site.node(node)["pid"]
         os.kill(pid, signal.SIGTERM)
         equal((events.next(), socket.close_code()), (None, 1001))
-        until(lambda pid=pid: not alive(pid))
+        wait_for("the node's end", lambda pid=pid: not alive(pid))
         device.user.append(message())
         device.await_state()
         changes = device.user.call("Mailbox/changes", sinceState=state)

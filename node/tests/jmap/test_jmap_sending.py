@@ -7,7 +7,8 @@ import json
 import time
 
 import pytest
-from harness.jmapclient import equal, until
+from harness.jmapclient import equal
+from harness.waiting import wait_for
 
 from jmap.jmap_outbox import cancel, creation, remote, send, settled, subjects
 from jmap.outages import eventually, leader_of, without
@@ -24,9 +25,9 @@ def test_a_locked_accounts_mail_is_held_after_a_restart(server):
     server.admin("account", "restrict", user.address, "--no-send")
     server.site.kill(1)
     server.site.restart_all()
-    until(
-        lambda: "may no longer send" in server.admin("--json", "queue", "list", "--sender", user.address),
+    wait_for(
         "a held entry",
+        lambda: "may no longer send" in server.admin("--json", "queue", "list", "--sender", user.address),
     )
 
 
@@ -137,7 +138,7 @@ def test_an_account_at_another_site(server):
     home = next(it["site"] for it in accounts if it["address"] == user.address)
     server.admin("account", "move", user.address, "--site", next(it["site"] for it in accounts if it["site"] != home))
     settled(user, moved)
-    until(lambda: "moved" in subjects(local), "the mail of the moved account")
+    wait_for("the mail of the moved account", lambda: "moved" in subjects(local))
     equal(subjects(local), ["moved", "node 1", "node 2"])
 
 
@@ -149,5 +150,5 @@ def test_a_survivor_at_another_site_sends(server):
     server.site.wait_equal()
     server.site.kill(2, 3)
     eventually(lambda: user.state(KIND))
-    until(lambda: eventually(lambda: away.call(f"{KIND}/set", create={"s": new})["created"]), "the submission", 120)
+    wait_for("the submission", lambda: eventually(lambda: away.call(f"{KIND}/set", create={"s": new})["created"]), 120)
     far.wait(address)

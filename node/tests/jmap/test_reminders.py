@@ -5,7 +5,8 @@ import time
 import pytest
 from groupware.invitation_support import Person, answered, has, meeting
 from harness.davclient import event
-from harness.jmapclient import equal, until
+from harness.jmapclient import equal
+from harness.waiting import wait_for
 
 from jmap import webpush
 from jmap.alarms import alarm, utc
@@ -106,7 +107,7 @@ def test_a_survivor_sends_it_and_the_others_do_not_repeat_it(server):
     site.kill(2, 3)
     equal(ann.pushed(), REMINDER)
     ann.mail("Reminder: Stored")
-    until(lambda: ann.get(ann.calendar + "Stored.ics").status == 200, "survivor mode", 120)
+    wait_for("survivor mode", lambda: ann.get(ann.calendar + "Stored.ics").status == 200, 120)
     ann.remind("Alone", 2)
     equal(ann.pushed(), REMINDER)
     ann.mail("Reminder: Alone")

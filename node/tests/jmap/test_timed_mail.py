@@ -3,7 +3,8 @@
 import time
 
 import pytest
-from harness.jmapclient import equal, message, until
+from harness.jmapclient import equal, message
+from harness.waiting import wait_for
 
 from jmap.jmap_later import keywords, places, schedule, snooze, soon, team_of
 from jmap.jmap_outbox import draft, envelope, identity, inbox, remote, subjects, update
@@ -17,7 +18,7 @@ SETTLING = 6
 
 def comes(what, when, condition):
     """Waits for something that is due at `when`."""
-    until(lambda: eventually(condition), what, when - time.time() + 60)
+    wait_for(what, lambda: eventually(condition), when - time.time() + 60)
     late = time.time() - when
     print(f"        {what}: {late:.1f} s after its time")
     assert 0 <= late <= LATE_MAX, f"{what} came {late:.1f} s after its time"
@@ -73,7 +74,7 @@ def test_two_of_three_are_killed(server):
         equal(update(user, "Email", new, keywords={"$seen": True}), None)
         snooze(user, pending, soon(8))
     other = user.on(2)
-    until(lambda: eventually(lambda: places(other, pending)) == ["Inbox"], "the survivor's snooze")
+    wait_for("the survivor's snooze", lambda: eventually(lambda: places(other, pending)) == ["Inbox"])
     time.sleep(SETTLING)
     equal((subjects(other), places(other, old)), (["new", "pending"], ["Archive"]))
     equal([keywords(other, it) for it in (old, new, pending)], [["$seen"], ["$seen"], ["$new"]])
@@ -88,6 +89,6 @@ def test_all_are_down_at_the_time(server):
     server.site.kill(1, 2, 3)
     time.sleep(max(0, when - time.time()))
     server.site.restart_all()
-    until(lambda: eventually(lambda: [places(user, it) for it in (email, sent)]) == [["Inbox"], ["Sent"]], "both")
+    wait_for("both", lambda: eventually(lambda: [places(user, it) for it in (email, sent)]) == [["Inbox"], ["Sent"]])
     time.sleep(SETTLING)
     equal((subjects(user), len(far.received(address))), (["snoozed"], 1))

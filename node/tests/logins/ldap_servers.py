@@ -12,7 +12,8 @@ import ssl
 import subprocess
 import threading
 
-from testsite import need, run_program, wait_for
+from harness.waiting import wait_for
+from testsite import need, run_program
 
 BASE = "dc=example,dc=test"
 ROOT = f"cn=root,{BASE}"

@@ -5,7 +5,8 @@ import imaplib
 import json
 from contextlib import closing
 
-from testsite import DOMAIN, PASSWORD, Site, find_message, message, wait_for
+from harness.waiting import wait_for
+from testsite import DOMAIN, PASSWORD, Site, find_message, message
 
 from logins.ldap_servers import BASE, SERVICE, SERVICE_PASSWORD, ldif
 

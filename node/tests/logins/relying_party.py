@@ -12,10 +12,11 @@ from urllib.parse import parse_qsl, urlencode, urlsplit
 import requests
 from authlib.integrations.base_client import BaseApp, FrameworkIntegration, OAuth2Mixin, OpenIDMixin
 from authlib.integrations.requests_client import OAuth2Session
+from harness.waiting import wait_for
 from harness.webclient import WebClient
 from social_core.backends.open_id_connect import OpenIdConnectAuth
 from social_core.strategy import BaseStrategy
-from testsite import PASSWORD, wait_for
+from testsite import PASSWORD
 from tls.acme import Forwarder
 
 HOME = "https://app.test/"

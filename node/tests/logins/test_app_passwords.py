@@ -5,8 +5,9 @@ import re
 
 import pytest
 from harness.parameters import Parameters
+from harness.waiting import wait_for
 from harness.webclient import WebClient
-from testsite import PASSWORD, wait_for
+from testsite import PASSWORD
 
 from logins.credentials import PAGE, Session, check, expect_end, self_service, sessions, turn_on_totp
 from logins.gsasl import SCRAM, gsasl, is_offered, set_scram

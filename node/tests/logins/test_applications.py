@@ -20,10 +20,11 @@ from authlib.oidc.discovery import OpenIDProviderMetadata
 from console.browser import Console
 from harness.axe import violations
 from harness.parameters import Parameters
+from harness.waiting import wait_for
 from harness.webadmin import Api, console
 from harness.webclient import WebClient
 from harness.webdriver import ENTER
-from testsite import PASSWORD, wait_for
+from testsite import PASSWORD
 
 from logins.credentials import Session, totp, turn_on_totp
 from logins.relying_party import HOME, Application, Balancer, SocialAuth, destination, query

@@ -10,9 +10,10 @@ from contextlib import closing
 import pytest
 from harness.jmapclient import Server, User
 from harness.parameters import Parameters
+from harness.waiting import wait_for
 from harness.webclient import WebClient
 from jmap.jmap_outbox import send
-from testsite import PASSWORD, wait_for
+from testsite import PASSWORD
 
 from logins.ldap_servers import BASE, SERVICE, SERVICE_PASSWORD, Imitation, Proxy, Slapd, ldif, make_certificates
 from logins.ldap_site import LdapSite, at, changes, dn, person

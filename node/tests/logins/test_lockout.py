@@ -14,7 +14,8 @@ import time
 
 import pytest
 from harness.jmapclient import basic
-from testsite import DOMAIN, PASSWORD, message, ok, wait_for
+from harness.waiting import wait_for
+from testsite import DOMAIN, PASSWORD, message, ok
 
 OFFICE, NEIGHBOUR, SCANNER = "192.0.2.1", "192.0.2.2", "198.51.100.1"
 

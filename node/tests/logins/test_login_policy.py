@@ -12,9 +12,10 @@ from base64 import b64encode
 
 import pytest
 from harness.parameters import Parameters
+from harness.waiting import wait_for
 from harness.webclient import WebClient
 from harness.webdriver import Browser
-from testsite import PASSWORD, need, run_program, wait_for
+from testsite import PASSWORD, need, run_program
 
 from logins.credentials import PAGE, Session, expect_end, self_service, sessions, totp, turn_on_totp
 from logins.gsasl import SCRAM, gsasl, is_offered, set_scram

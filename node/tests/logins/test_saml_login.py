@@ -16,12 +16,13 @@ from urllib.parse import urlencode
 import pytest
 from cryptography.hazmat.primitives.hashes import SHA256
 from harness.parameters import Parameters
+from harness.waiting import wait_for
 from harness.webadmin import console
 from harness.webclient import WebClient
 from harness.webdriver import ENTER, Browser
 from peers.saml_provider import ASSERTION, ISSUER, Provider
 from peers.saml_shapes import BOTH, SHAPES, federation_metadata
-from testsite import DOMAIN, need, wait_for
+from testsite import DOMAIN, need
 
 from logins.credentials import totp, turn_on_totp
 

@@ -9,7 +9,8 @@ from base64 import b64decode, b64encode
 from pathlib import Path
 
 import pytest
-from testsite import DOMAIN, PASSWORD, message, need, ok, run_program, wait_for
+from harness.waiting import wait_for
+from testsite import DOMAIN, PASSWORD, message, need, ok, run_program
 
 from logins.gsasl import PLUS, SCRAM, gsasl, is_offered, set_scram
 

@@ -15,8 +15,9 @@ from urllib.parse import parse_qsl, quote_plus, urlencode, urlsplit
 
 import pytest
 from harness.parameters import Parameters
+from harness.waiting import wait_for
 from harness.webclient import WebClient
-from testsite import DOMAIN, Skipped, is_free, message, need, ok, run_program, wait_for
+from testsite import DOMAIN, Skipped, is_free, message, need, ok, run_program
 
 from logins.credentials import PROTOCOLS, Session, totp, turn_on_totp
 

@@ -9,7 +9,8 @@ from urllib.parse import quote
 import pytest
 from groupware.dav.sharing import grant
 from harness.davclient import DavClient
-from harness.jmapclient import User, equal, message, until
+from harness.jmapclient import User, equal, message
+from harness.waiting import wait_for
 from harness.webadmin import console
 from jmap.devices import Device
 from jmap.jmap_outbox import REMOTE, identity, remote, send
@@ -145,7 +146,7 @@ def test_shares_that_deliveries_inherit_are_summarized(server):
     def counts():
         return [it["count"] for it in entries(user) if it["actor"] == "system:node"]
 
-    until(lambda: sum(counts()) == 20, "all shares", 120)
+    wait_for("all shares", lambda: sum(counts()) == 20, 120)
     assert len(counts()) < 20, counts()
 
 
@@ -167,7 +168,7 @@ def test_everything_is_listed_and_revoked(server, service):
     user.deliver(message())
     for sender in user, other:
         send(sender, BUSY)
-    until(lambda: len(site.queue(BUSY)) == 3)
+    wait_for("the queued mail", lambda: len(site.queue(BUSY)) == 3)
     delayed, link = send(user, THIEF, HOLDFOR="3600"), feed(browser)
     managesieve(user, put("main", f'redirect "{THIEF}";'), 'SETACTIVE "main"')
     vacation(user, True)
@@ -206,7 +207,10 @@ def test_everything_is_listed_and_revoked(server, service):
     equal([(it["name"], it["isActive"]) for it in user.call("SieveScript/get")["list"]], [("main", False)])
     equal(user.get("Identity", identity(user))["bcc"], None)
     recorded = {"account.secure", "account.forward", "sieve.deactivate", "share.set", "feed.remove", "identity.remove"}
-    until(lambda: recorded <= {it["action"] for it in entries(user) if it["node"] == 2 and it["source"] == "socket"})
+    wait_for(
+        "the audit entries",
+        lambda: recorded <= {it["action"] for it in entries(user) if it["node"] == 2 and it["source"] == "socket"},
+    )
 
 
 def test_the_console_revokes_what_is_not_kept(server):
@@ -227,8 +231,8 @@ def test_a_survivor_revokes_what_it_can(server):
     managesieve(user, put("main", f'redirect "{THIEF}";'), 'SETACTIVE "main"')
     server.admin("account", "forward", user.address, "--to", THIEF)
     site.kill(2, 3)
-    until(lambda: all("alone" in it for it in site.status(1)["groups"][1:]), "survivor mode", 180)
-    until(lambda: user.imap().create("Probe")[0] == "OK", "a change", 180)
+    wait_for("survivor mode", lambda: all("alone" in it for it in site.status(1)["groups"][1:]), 180)
+    wait_for("a change", lambda: user.imap().create("Probe")[0] == "OK", 180)
     states = {kind: it["state"] for kind, it in secure(user, "--yes", code=75).items()}
     revoked = dict.fromkeys(["password", "sessions", "scripts", "collection-shares"], "revoked")
     equal(states, revoked | {"forwarding": "failed"})
@@ -236,7 +240,7 @@ def test_a_survivor_revokes_what_it_can(server):
     reader.get(link).expect(404)
     server.admin("account", "passwd", user.address, "--password", NEW_PASSWORD)
     site.restart_all()
-    until(lambda: not any("alone" in it for it in site.status(1)["groups"]), "the merge", 180)
+    wait_for("the merge", lambda: not any("alone" in it for it in site.status(1)["groups"]), 180)
     site.wait_equal(180)
     states = {kind: it["state"] for kind, it in secure(user, "--yes", "--keep", "password,sessions", node=3).items()}
     equal(states, {"password": "kept", "sessions": "kept", "forwarding": "revoked"})

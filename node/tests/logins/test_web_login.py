@@ -6,8 +6,9 @@ import re
 
 import pytest
 from harness.parameters import Parameters
+from harness.waiting import wait_for
 from harness.webdriver import Browser
-from testsite import DOMAIN, PASSWORD, wait_for
+from testsite import DOMAIN, PASSWORD
 
 from logins.web_sessions import (
     LONG,

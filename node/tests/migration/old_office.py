@@ -6,8 +6,9 @@ import http.client
 import socket
 import ssl
 
+from harness.waiting import wait_for
 from outside import Postfix, Program, listens
-from testsite import PASSWORD, need, run_program, wait_for
+from testsite import PASSWORD, need, run_program
 
 DOMAIN = "office.test"
 MASTER_PASSWORD = "the master's password"

@@ -11,7 +11,8 @@ import subprocess
 import tempfile
 from pathlib import Path
 
-from testsite import DOMAIN, PASSWORD, Skipped, need, ok, run_program, wait_for
+from harness.waiting import wait_for
+from testsite import DOMAIN, PASSWORD, Skipped, need, ok, run_program
 
 CONFIG = """\
 base_dir = {here}/run

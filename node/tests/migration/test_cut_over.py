@@ -16,10 +16,11 @@ import threading
 from pathlib import Path
 
 import pytest
+from harness.waiting import wait_for
 from harness.webadmin import console
 from mbsync import Mbsync
 from outside import NameServer, OutsideSite
-from testsite import PASSWORD, message, ok, wait_for
+from testsite import PASSWORD, message, ok
 
 from migration.old_office import DOMAIN, MASTER_PASSWORD, OldOffice
 

@@ -16,7 +16,8 @@ from urllib.request import parse_http_list, parse_keqv_list
 import pytest
 from groupware.invitation_support import Person, has, meeting
 from harness.davclient import NS, card, document, event, task
-from harness.jmapclient import equal, message, until
+from harness.jmapclient import equal, message
+from harness.waiting import wait_for
 from outside import OutsideSite
 from testsite import DOMAIN, PASSWORD, ok
 
@@ -375,7 +376,7 @@ def test_dovecots_scripts_go_on_sorting(office):
         has(said, '"Projects.Roof" as "Projects/Roof"', '"No.Such" goes to INBOX')
         person.user.deliver(message())
         roof = person.user.mailbox("Roof")
-        until(lambda user=person.user, roof=roof: user.get("Mailbox", roof)["totalEmails"] == 1)
+        wait_for("the message", lambda user=person.user, roof=roof: user.get("Mailbox", roof)["totalEmails"] == 1)
         equal(office.run("sieve", *arguments)[0], {"Scripts": {"present": 1}})
     office.old.put_script(ann.address, "keep;")
     equal(office.run("sieve", *by_server)[0], {"Scripts": {"updated": 1}})

@@ -13,7 +13,8 @@ import time
 
 import pytest
 from harness.parameters import Parameters
-from testsite import DOMAIN, PASSWORD, memory, message, ok, wait_for
+from harness.waiting import wait_for
+from testsite import DOMAIN, PASSWORD, memory, message, ok
 
 from migration.sources import (
     assert_kept,

@@ -12,8 +12,9 @@ import time
 import urllib.parse
 
 import pytest
+from harness.waiting import wait_for
 from harness.webadmin import console
-from testsite import PASSWORD, message, need, ok, run_program, wait_for
+from testsite import PASSWORD, message, need, ok, run_program
 
 from migration.folders import change, layout, uses
 from migration.sources import login, names, run_json, total

@@ -13,8 +13,9 @@ import time
 
 import pytest
 from harness.parameters import Parameters
+from harness.waiting import wait_for
 from harness.webadmin import console
-from testsite import PASSWORD, message, ok, wait_for
+from testsite import PASSWORD, message, ok
 
 from migration.folders import change, layout, uses
 from migration.sources import assert_kept, contents, dovecot, login, mbsync, names, run_json, start, total, write

@@ -4,9 +4,10 @@ import imaplib
 import time
 
 import pytest
+from harness.waiting import wait_for
 from mirrors import NODES, Sites
 from replication.restores import Restores
-from testsite import DOMAIN, PASSWORD, ok, wait_for
+from testsite import DOMAIN, PASSWORD, ok
 
 HOME, MIRROR = NODES[1], NODES[2]
 

@@ -11,7 +11,8 @@ import time
 import pytest
 from harness.metered import SO_RCVBUFFORCE, MeteredSite
 from harness.parameters import Parameters
-from testsite import message, ok, wait_for
+from harness.waiting import wait_for
+from testsite import message, ok
 
 BORDER_NODES = 3
 SECONDS = 10

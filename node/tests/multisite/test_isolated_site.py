@@ -12,10 +12,11 @@ from pathlib import Path
 import pytest
 from harness.davclient import DavClient, event
 from harness.jmapclient import Server, User
+from harness.waiting import wait_for
 from harness.webadmin import console
 from harness.webclient import WebClient
 from logins.gsasl import SCRAM, gsasl
-from testsite import PASSWORD, ok, wait_for
+from testsite import PASSWORD, ok
 from webmail.webmail_support import Page
 
 FIRST, SECOND = (1, 2), (3, 4)

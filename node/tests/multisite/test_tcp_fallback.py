@@ -11,9 +11,10 @@ import threading
 from pathlib import Path
 
 import pytest
+from harness.waiting import wait_for
 from isps import PUBLIC, Isp, Isps
 from machines import Machines, ip
-from testsite import message, ok, wait_for
+from testsite import message, ok
 
 UPLINK_PORT, PUBLIC_PORT = 7434, 7500
 # A second address of node 2, which only its uplink uses.

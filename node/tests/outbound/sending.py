@@ -5,7 +5,8 @@ import smtplib
 import tempfile
 from pathlib import Path
 
-from harness.jmapclient import User, equal, message, until
+from harness.jmapclient import User, equal, message
+from harness.waiting import wait_for
 from testsite import PASSWORD
 
 SPAM = "XJS*C4JDBQADN1.NSBN3*2IDNEN*GTUBE-STANDARD-ANTI-UBE-TEST-EMAIL*C.34X"
@@ -40,7 +41,7 @@ def queued(server):
 
 
 def drain(server):
-    until(lambda: all(it["state"] == "held" for it in queued(server)), "an idle queue")
+    wait_for("an idle queue", lambda: all(it["state"] == "held" for it in queued(server)))
 
 
 def exported(user, pattern):

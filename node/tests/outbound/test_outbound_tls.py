@@ -18,8 +18,9 @@ from xml.etree import ElementTree
 import pytest
 from harness.signers import Signers, split_signatures
 from harness.site import on_failure
+from harness.waiting import wait_for
 from outside import OutsideSite, Postfix, Program
-from testsite import DOMAIN, fetch_all, message, need, wait_for
+from testsite import DOMAIN, fetch_all, message, need
 
 TLS, PLAIN, WEB = "127.0.7.1", "127.0.7.2", "127.0.7.3"
 HOST = "mx.postfix.test"

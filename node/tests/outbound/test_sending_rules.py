@@ -14,7 +14,8 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 from groupware.invitation_support import answered, meeting, parse, with_lines
 from harness.davclient import DavClient
-from harness.jmapclient import Server, User, equal, message, until
+from harness.jmapclient import Server, User, equal, message
+from harness.waiting import wait_for
 from jmap.jmap_outbox import REMOTE, envelope, identity, inbox, refusal, remote, send, subjects, update
 from testsite import DOMAIN, PASSWORD
 
@@ -100,7 +101,7 @@ class Row:
             server.admin(*command.format(self.user.address).split())
         if first:
             submit(self.user, [self.to], message(body=first, sender=self.user.address))
-            until(lambda: self.user.address in server.admin("filter", "show"), "the stop")
+            wait_for("the stop", lambda: self.user.address in server.admin("filter", "show"))
         if gets_mail:
             self.user.deliver(message(), "")
         self.try_doors()
@@ -203,7 +204,7 @@ def test_every_rule_holds_at_every_door(server):
         return found
 
     with contextlib.suppress(AssertionError, TimeoutError):
-        until(lambda: not any(it.endswith("closed") for it in faults()), "the allowed mail", 30)
+        wait_for("the allowed mail", lambda: not any(it.endswith("closed") for it in faults()), 30)
     drain(server)
     assert not faults(), "\n".join(["", *faults()])
     held = {it["from"] for it in queued(server)}
@@ -262,7 +263,7 @@ def test_forwarded_dsns_are_counted(server):
     policy(user, "daily-forward-limit", 2)
     for _ in range(3):
         send(user, {"email": colleague.address, "parameters": {"NOTIFY": "SUCCESS"}})
-    until(lambda: len(inbox(colleague)) == 3, "the messages")
+    wait_for("the messages", lambda: len(inbox(colleague)) == 3)
     drain(server)
     equal(([len(far.received(it)) for it in targets], len(inbox(user))), ([1, 1], 2))
 
@@ -362,7 +363,7 @@ def test_forbidden_settings_are_refused_with_a_reason(server):
     forward(user, target, keep_copy=[]).expect()
     policy(user, "external-forwarding", "off")
     user.deliver(message("kept"))
-    until(lambda: subjects(user) == ["kept"], "the kept message")
+    wait_for("the kept message", lambda: subjects(user) == ["kept"])
     forward(user, target).expect(403, "switched off")
     assert "external-forwarding" in server.admin("account", "forward", user.address, "--to", target, check=False)[2]
     source = f'redirect "{target}";'.encode()
@@ -436,7 +437,7 @@ def test_the_daily_limit_holds_across_nodes_restarts_and_an_outage(server):
     site.wait_equal()
     equal(send(2, 2), full)
     site.kill(2, 3)
-    until(lambda: all("alone" in it for it in site.status(1)["groups"] if it["group"]), "survivor mode", 120)
+    wait_for("survivor mode", lambda: all("alone" in it for it in site.status(1)["groups"] if it["group"]), 120)
     equal([send(1, 1), send(1, 1)], ["250", full])
     site.restart(2)
     site.restart(3)

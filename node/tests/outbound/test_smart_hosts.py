@@ -10,10 +10,11 @@ import shutil
 import pytest
 from dsn import reports
 from harness.signers import Signers, split_signatures, txt
+from harness.waiting import wait_for
 from harness.webadmin import console
 from outside import NameServer, OutsideSite, Postfix
 from peers import oauth_relay as cloud
-from testsite import DOMAIN, PASSWORD, message, need, run_program, wait_for
+from testsite import DOMAIN, PASSWORD, message, need, run_program
 
 HOSTS = {"mx": "127.0.8.1", "first": "127.0.8.2", "second": "127.0.8.3"}
 ZONE = [f"far A {HOSTS['mx']}", f"cloud A {cloud.ADDRESS}"]

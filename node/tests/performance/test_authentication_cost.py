@@ -9,8 +9,9 @@ import pytest
 from delivery.letters import PARTNER, letter
 from harness.parameters import Parameters
 from harness.signers import ALGORITHMS, Signers, txt
+from harness.waiting import wait_for
 from outside import NameServer, OutsideSite, Sink
-from testsite import ok, wait_for
+from testsite import ok
 
 from performance.throughput import SINK, USERS, compare, pour
 

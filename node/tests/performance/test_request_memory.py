@@ -12,9 +12,10 @@ from pathlib import Path
 
 import pytest
 from harness.davclient import DavClient, card, event, prop
-from harness.jmapclient import Server, User, equal, message, until
+from harness.jmapclient import Server, User, equal, message
 from harness.parameters import Parameters
 from harness.site import running_site
+from harness.waiting import wait_for
 from jmap.jmap_outbox import identity
 from testsite import memory, ok
 
@@ -178,9 +179,9 @@ def test_rules_reads_end_and_writes_finish_when_a_client_leaves(office):
 
     for calls in [*reads, write("never")], [write("first"), *reads, write("last")]:
         connection = start(user, "/jmap/api", json.dumps(request(user, *calls)).encode())
-        until(lambda: office.metric("reserved_bytes") > MB, "the start of the work")
+        wait_for("the start of the work", lambda: office.metric("reserved_bytes") > MB)
         connection.close()
-        until(lambda: office.metric("reserved_bytes") == 0, "the end of the work", 600)
+        wait_for("the end of the work", lambda: office.metric("reserved_bytes") == 0, 600)
     names = {mailbox["name"] for mailbox in call(user, "Mailbox/get")["list"]}
     equal(names & {"never", "first", "last"}, {"first", "last"})
 
@@ -197,17 +198,17 @@ def test_rules_slow_clients_hold_up_nobody(office):
     assert is_served()
     assert b"The end" in unread.getresponse().read()
     stalled = [start(slow, "/jmap/sanitize", html[:600_000], len(html)) for _ in range(14)]
-    until(lambda: office.metric("waiting") > 5, "a queue")
+    wait_for("a queue", lambda: office.metric("waiting") > 5)
     assert slow.mailbox("inbox") and is_served()
     assert office.metric("waiting") > 0, "the other user has waited for the whole queue"
-    until(lambda: office.metric("refused_total") and office.metric("evicted_total"), "a refusal and an eviction")
+    wait_for("a refusal and an eviction", lambda: office.metric("refused_total") and office.metric("evicted_total"))
     with ThreadPoolExecutor(len(stalled)) as pool:
         response = next(as_completed([pool.submit(it.getresponse) for it in stalled])).result()
         equal((response.status, json.load(response)["type"]), (503, "urn:everpost:error:busy"))
         assert response.headers["Retry-After"]
     for connection in stalled:
         connection.close()
-    until(lambda: office.metric("reserved_bytes") == 0, "the release of all memory")
+    wait_for("the release of all memory", lambda: office.metric("reserved_bytes") == 0)
 
 
 def test_rules_a_draft_that_gets_no_memory_is_refused_or_leaves_with_its_client(office):
@@ -222,16 +223,16 @@ def test_rules_a_draft_that_gets_no_memory_is_refused_or_leaves_with_its_client(
     stalled = [patient.connect() for _ in range(12)]
     for connection in stalled:
         connection.request("GET", f"/jmap/html/{user.account_id}/{page}-0", headers=patient.credentials)
-    until(lambda: office.metric("waiting") >= 10, "a queue")
+    wait_for("a queue", lambda: office.metric("waiting") >= 10)
     abandoned, waiting = start(user, "/jmap/api", save), start(user, "/jmap/api", save)
     time.sleep(2)
     abandoned.close()
-    until(lambda: office.metric("refused_total") == 1, "the end of the abandoned request", 15)
+    wait_for("the end of the abandoned request", lambda: office.metric("refused_total") == 1, 15)
     response = waiting.getresponse()
     equal((response.status, json.load(response).get("type")), (503, "urn:everpost:error:busy"))
     for connection in stalled:
         connection.close()
-    until(lambda: office.metric("reserved_bytes") == 0, "the release of all memory")
+    wait_for("the release of all memory", lambda: office.metric("reserved_bytes") == 0)
     equal(call(user, "Email/query")["ids"], [page])
     assert user.post(save).expect(200).json()["methodResponses"][0][1]["created"]
 

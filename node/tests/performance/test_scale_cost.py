@@ -12,6 +12,7 @@ import pytest
 from harness.metered import MeteredSite, in_parallel
 from harness.parameters import Parameters
 from harness.site import running_site
+from harness.waiting import wait_for
 from testsite import message, ok
 
 REPLICAS = 5
@@ -20,17 +21,17 @@ PARAMS = Parameters(nodes=[3, 6, 9, 12], groups=16, messages=3000)
 
 def wait_placed(site, groups):
     """Waits until votes are spread and surplus replicas are gone. Returns the mailbox replicas of each node."""
-    deadline = time.monotonic() + 120
-    while True:
+
+    def placed():
         held = [site.status(number)["groups"] for number in site.numbers]
         votes = [sum(group["role"] in ("leader", "follower") for group in replicas) for replicas in held]
         # Every node has the directory.
         counts = [len(replicas) - 1 for replicas in held]
         is_spread = sum(votes) == 3 * (groups + 1) and max(votes) - min(votes) <= 1
-        if is_spread and sum(counts) == groups * min(site.count, REPLICAS):
-            return counts
-        assert time.monotonic() < deadline, f"the placement does not settle: votes {votes}, replicas {counts}"
-        time.sleep(1)
+        assert is_spread and sum(counts) == groups * min(site.count, REPLICAS), f"votes {votes}, replicas {counts}"
+        return counts
+
+    return wait_for("a settled placement", placed, 120, 1, ignore=[AssertionError])
 
 
 def measure(site, nodes, args):

@@ -9,8 +9,9 @@ import random
 
 import pytest
 from harness.parameters import Parameters
+from harness.waiting import wait_for
 from outside import OutsideSite
-from testsite import message, wait_for
+from testsite import message
 
 from performance.throughput import USERS, compare, pour
 

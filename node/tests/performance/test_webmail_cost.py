@@ -17,10 +17,11 @@ from pathlib import Path
 import pytest
 from harness.jmapclient import Server, User, equal, message, ref
 from harness.parameters import Parameters
+from harness.waiting import wait_for
 from harness.webdriver import ENTER, Browser
 from imap.roundcube import DRIVER_PORT, WEB_PORT, start_roundcube
 from outside import OutsideSite, Program
-from testsite import PASSWORD, is_free, memory, run_program, wait_for
+from testsite import PASSWORD, is_free, memory, run_program
 
 ROUNDS, PAGE = 9, 50
 DOVECOT_CONFIG = Path(__file__).resolve().parents[3] / "bench/peers/dovecot.conf"

@@ -6,8 +6,9 @@ import signal
 import subprocess
 import time
 
+from harness.waiting import wait_for
 from mirrors import Story
-from testsite import run_program, wait_for
+from testsite import run_program
 
 
 class Restores(Story):

@@ -8,15 +8,8 @@ import signal
 import subprocess
 import time
 
-from testsite import (
-    PASSWORD,
-    alive,
-    fetch_all,
-    message,
-    need,
-    ok,
-    wait_for,
-)
+from harness.waiting import wait_for
+from testsite import PASSWORD, alive, fetch_all, message, need, ok
 
 
 def inbox(site, node, address):

@@ -10,8 +10,9 @@ from pathlib import Path
 
 import pytest
 from filtering.holding import all_mail_is_infected
-from harness.jmapclient import Server, User, equal, message, until
+from harness.jmapclient import Server, User, equal, message
 from harness.site import start_resolver
+from harness.waiting import wait_for
 from jmap.conformance.support import managesieve
 from jmap.devices import Device
 from jmap.jmap_outbox import inbox, remote, send, settled, subjects
@@ -77,7 +78,7 @@ def test_mail_is_visible_at_250_and_only_on_the_store_nodes(server):
         with site.smtp(FRONT, service) as client:
             client.sendmail("sender@outside.test", [user.address], sent)
         assert inbox(user)[-1].endswith(sent)
-    until(lambda: all(len(site.blob_files(node)) >= 2 for node in STORES))
+    wait_for("the copies", lambda: all(len(site.blob_files(node)) >= 2 for node in STORES))
     equal(site.blob_files(FRONT), {})
     with contextlib.closing(poplib.POP3(*site.address(FRONT, "pop3"), timeout=60)) as client:
         client.user(user.address)
@@ -120,7 +121,7 @@ def test_held_mail_is_released(server):
     equal(inbox(user), [])
     (entry,) = json.loads(server.admin("--json", "hold", "list", node=FRONT))["messages"]
     server.admin("hold", "release", "--reason", entry["reason"], "--yes", node=FRONT)
-    until(lambda: inbox(user))
+    wait_for("the message", lambda: inbox(user))
 
 
 def test_submitted_and_scheduled_mail_leaves(server):
@@ -176,7 +177,9 @@ def test_search_uses_the_index_of_a_store_node(server):
     inbox(user)
     site.wait_equal()
     for node in STORES:
-        until(lambda node=node: json.loads(site.ask(node, "--json", "search", "status"))["state"] == "ready")
+        wait_for(
+            "the index", lambda node=node: json.loads(site.ask(node, "--json", "search", "status"))["state"] == "ready"
+        )
     with contextlib.ExitStack() as restore:
 
         def is_unreadable():
@@ -184,7 +187,7 @@ def test_search_uses_the_index_of_a_store_node(server):
                 restore.callback(Path.replace, path.replace(path.with_suffix(".hidden")), path)
             return user.imap().fetch("2", "BODY.PEEK[]")[0] == "NO"
 
-        until(is_unreadable)
+        wait_for("unreadable mail", is_unreadable)
         equal(ok(user.imap().search(None, "BODY", "zeppelin")), [b"1"])
 
 
@@ -196,7 +199,7 @@ def test_sessions_outlive_two_store_nodes_and_mail_all_three(server):
         with expecting(users[0], b"IDLE", b"EXISTS"):
             site.kill(node)
             for user in users:
-                until(lambda user=user: user.imap().select()[0] == "OK")
+                wait_for("the INBOX", lambda user=user: user.imap().select()[0] == "OK")
                 user.deliver(message(str(node)))
                 equal(len(inbox(user)), node)
         submit(users[0], target := other.address())
@@ -206,15 +209,15 @@ def test_sessions_outlive_two_store_nodes_and_mail_all_three(server):
     managesieve(server, users[1], f'PUTSCRIPT "s" {{{len(script)}+}}\r\n{script}')
     managesieve(server, users[1], 'SETACTIVE "s"')
     users[1].deliver(message("filed"))
-    until(lambda: inbox(users[1], "Archive"), "the filed message")
+    wait_for("the filed message", lambda: inbox(users[1], "Archive"))
     site.kill(3)
     users[0].deliver(message("3"))
     equal(site.status(FRONT)["spool"], 1)
     site.restart_all()
-    until(lambda: site.status(FRONT)["spool"] == 0, "an empty spool", 120)
+    wait_for("an empty spool", lambda: site.status(FRONT)["spool"] == 0, 120)
     site.wait_equal(120)
     reader = users[0].on(FRONT)
-    until(lambda: len(inbox(reader)) >= 3, "the spooled message", 180)
+    wait_for("the spooled message", lambda: len(inbox(reader)) >= 3, 180)
     equal(subjects(reader), ["1", "2", "3"])
     for user in users[1:]:
         equal(subjects(user), ["1", "2"])
@@ -225,7 +228,7 @@ def test_a_lone_node_serves_its_groups_and_keeps_mail_for_the_rest(site):
     def votes(node):
         return sum(node in it["voters"] for it in site.status(node)["groups"])
 
-    until(lambda: all(votes(node) in (2, 3) for node in range(1, 7)), "an even placement", 180)
+    wait_for("an even placement", lambda: all(votes(node) in (2, 3) for node in range(1, 7)), 180)
     site.wait_equal(120)
     accounts = json.loads(site.ask(1, "--json", "account", "list"))
     groups = {node: {it["group"]: it["voters"] for it in site.status(node)["groups"]} for node in range(1, 7)}
@@ -240,12 +243,12 @@ def test_a_lone_node_serves_its_groups_and_keeps_mail_for_the_rest(site):
     far.deliver(message("1"))
     equal(subjects(far), ["1"])
     site.kill(*groups.keys() - {lone})
-    until(lambda: near.imap().select()[0] == "OK", "survivor mode", 120)
+    wait_for("survivor mode", lambda: near.imap().select()[0] == "OK", 120)
     for user in near, far:
         user.deliver(message("2"))
     equal(subjects(near), ["2"])
     site.restart_all()
     site.wait_equal(120)
     site.ask(lone, "queue", "retry", "--all")
-    until(lambda: len(inbox(far)) >= 2, "the queued message", 180)
+    wait_for("the queued message", lambda: len(inbox(far)) >= 2, 180)
     equal(subjects(far), ["1", "2"])

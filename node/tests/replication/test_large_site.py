@@ -11,8 +11,8 @@ from pathlib import Path
 import pytest
 from grow import USERS, GrowingSite
 from harness.parameters import Parameters
-from harness.retry import retry
-from testsite import message, ok, wait_for
+from harness.waiting import retry, wait_for
+from testsite import message, ok
 
 REPLICAS = 5
 RACKS = 3

@@ -11,7 +11,8 @@ import signal
 import pytest
 from filtering.holding import copies, held, mailbox, send
 from harness.cluster import Cluster
-from testsite import DOMAIN, message, ok, wait_for
+from harness.waiting import wait_for
+from testsite import DOMAIN, message, ok
 
 FRONT = 2
 USERS = range(1, 9)

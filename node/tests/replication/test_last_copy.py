@@ -11,14 +11,8 @@ import time
 from pathlib import Path
 
 import pytest
-from testsite import (
-    DOMAIN,
-    PASSWORD,
-    alive,
-    need,
-    run_program,
-    wait_for,
-)
+from harness.waiting import wait_for
+from testsite import DOMAIN, PASSWORD, alive, need, run_program
 
 from replication.support import codes, ident, inbox, paused, send, wait_inbox
 

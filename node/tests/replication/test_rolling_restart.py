@@ -9,7 +9,8 @@ import socket
 import threading
 
 import pytest
-from testsite import DOMAIN, fetch_all, wait_for
+from harness.waiting import wait_for
+from testsite import DOMAIN, fetch_all
 
 from replication.installed import NODES, Machines, deliver_until
 

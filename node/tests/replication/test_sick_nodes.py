@@ -18,7 +18,8 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from harness.site import Site, running_site
-from testsite import message, ok, run_program, wait_for
+from harness.waiting import wait_for
+from testsite import message, ok, run_program
 
 from replication.support import injected
 

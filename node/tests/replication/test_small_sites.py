@@ -8,8 +8,9 @@ from pathlib import Path
 
 import pytest
 from harness.jmapclient import Server, User
+from harness.waiting import wait_for
 from jmap.jmap_outbox import creation
-from testsite import DOMAIN, PASSWORD, is_free, message, ok, wait_for
+from testsite import DOMAIN, PASSWORD, is_free, message, ok
 
 from replication.support import codes, injected, send, wait_inbox
 

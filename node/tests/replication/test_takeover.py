@@ -10,8 +10,9 @@ import time
 import pytest
 from grow import GrowingSite
 from harness.site import running_site
+from harness.waiting import wait_for
 from survivor import view
-from testsite import alive, run_program, wait_for
+from testsite import alive, run_program
 
 from replication.support import codes, paused, send, wait_inbox
 

@@ -5,7 +5,7 @@ import time
 
 import pytest
 from harness.cluster import Cluster
-from testsite import wait_for
+from harness.waiting import wait_for
 
 ADDED = 2
 # Nodes look for replicas to delete every three seconds.

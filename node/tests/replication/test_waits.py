@@ -12,10 +12,11 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from harness.jmapclient import Server
+from harness.waiting import wait_for
 from harness.webadmin import ADMIN_PASSWORD, console
 from harness.webclient import WebClient
 from jmap.jmap_outbox import REMOTE, Remote, cancel, remote, send, subjects
-from testsite import PASSWORD, fetch_all, message, wait_for
+from testsite import PASSWORD, fetch_all, message
 
 USERS = range(1, 9)
 

@@ -11,7 +11,8 @@ from harness.cluster import Cluster
 from harness.jmapclient import Server
 from harness.seaweed import BUCKET, CREDENTIALS, HOST, Seaweed
 from harness.site import running_site
-from testsite import DOMAIN, PASSWORD, message, need, ok, run_program, wait_for
+from harness.waiting import wait_for
+from testsite import DOMAIN, PASSWORD, message, need, ok, run_program
 
 from storage.tiers import ALL, COLD, FRESH, OLD, SHARED, apply_until, assert_readable, codes, files, fill, move, refused
 

@@ -17,7 +17,8 @@ from pathlib import Path
 
 import pytest
 from harness.cluster import Cluster, read_account
-from testsite import message, ok, wait_for
+from harness.waiting import wait_for
+from testsite import message, ok
 
 SUBJECT, KEYWORD = "zq7subjectmarker", "zq7keywordmarker"
 MAGIC = b"EVPCRYP1"

@@ -1,6 +1,7 @@
 """Old mail, and its move to a cold tier."""
 
-from testsite import DOMAIN, fetch_all, message, ok, wait_for
+from harness.waiting import wait_for
+from testsite import DOMAIN, fetch_all, message, ok
 
 OLD = '"17-May-2019 08:30:00 +0000"'
 # Only these may move: `fresh` is new, and another domain has `shared` too.

@@ -12,8 +12,9 @@ import ssl
 import threading
 
 from harness.cluster import Cluster
+from harness.waiting import wait_for
 from outside import Authority, NameServer, Program, listens
-from testsite import DOMAIN, need, run_program, wait_for
+from testsite import DOMAIN, need, run_program
 
 MAIL, AUTOCONFIG, EXTRA = (f"{label}.{DOMAIN}" for label in ("mail", "autoconfig", "extra"))
 OTHERS = [f"mta-sts.{DOMAIN}", f"autodiscover.{DOMAIN}"]

@@ -11,8 +11,9 @@ import threading
 import time
 
 import pytest
+from harness.waiting import wait_for
 from outside import Authority, NameServer
-from testsite import DOMAIN, run_program, wait_for
+from testsite import DOMAIN, run_program
 
 from tls.acme import AUTOCONFIG, CA, MAIL, OTHERS, PEBBLE, AcmeCluster, key_hash, unverified
 from tls.support import RSA_ONLY, served

@@ -9,8 +9,9 @@ import ssl
 
 import pytest
 from harness.cluster import Cluster
+from harness.waiting import wait_for
 from outside import Authority, Postfix
-from testsite import DOMAIN, PASSWORD, message, need, run_program, wait_for
+from testsite import DOMAIN, PASSWORD, message, need, run_program
 
 from tls.support import later
 

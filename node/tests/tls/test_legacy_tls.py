@@ -8,8 +8,9 @@ import subprocess
 
 import pytest
 from harness.cluster import Cluster
+from harness.waiting import wait_for
 from outside import Authority, NameServer, Postfix
-from testsite import DOMAIN, find_message, message, run_program, wait_for
+from testsite import DOMAIN, find_message, message, run_program
 
 from tls.support import CBC_ONLY, CBC_SUITE, RSA_ONLY, RSA_SUITE, served
 

@@ -5,8 +5,9 @@ import signal
 import smtplib
 
 import pytest
+from harness.waiting import wait_for
 from outside import Authority
-from testsite import DOMAIN, need, run_program, wait_for
+from testsite import DOMAIN, need, run_program
 
 from tls.acme import AUTOCONFIG, EXTRA, MAIL, NODES, OTHERS, PEBBLE, PUBLIC, AcmeCluster, key_hash, unverified
 

@@ -8,8 +8,9 @@ import subprocess
 import threading
 
 import pytest
+from harness.waiting import wait_for
 from outside import Authority, OutsideSite
-from testsite import DOMAIN, message, wait_for
+from testsite import DOMAIN, message
 
 SOURCES = ("file", "folder", "extra")
 CORRUPT = "".join(f"-----BEGIN CERTIFICATE-----\n{text}\n-----END CERTIFICATE-----\n" for text in ("?!", "AAAA"))

@@ -15,8 +15,9 @@ from xml.sax.saxutils import escape
 
 import pytest
 from harness.cluster import Cluster
+from harness.waiting import wait_for
 from outside import Program, listens
-from testsite import DOMAIN, PASSWORD, find_message, message, need, run_program, wait_for
+from testsite import DOMAIN, PASSWORD, find_message, message, need, run_program
 
 PROXY = "127.0.6.70"
 # HAProxy presents a client from 127.0.6.N as the address beside it.

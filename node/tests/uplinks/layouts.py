@@ -9,7 +9,7 @@ import re
 from harness import mail
 from harness.node import create_cluster
 from harness.servers import RESOLVER, SMART_HOST_PASSWORD
-from harness.waiting import NotYet, wait_for
+from harness.waiting import NotYet, wait_for_network
 
 EDGE = "192.0.2.101"
 MAIL_PORTS = (25, 80, 443, 465, 587, 993)
@@ -46,7 +46,7 @@ class Office:
     def settle(self, address, server):
         """Waits until the cluster is healthy, and each node has sent a message that way."""
         for node in self.nodes:
-            wait_for(f"a clean status at {node.name}", lambda node=node: _require_no_warning(node), 90, interval=1)
+            wait_for_network(f"a clean status at {node.name}", lambda node=node: _require_no_warning(node), 90, pause=1)
             self.send(node, address, server)
 
     def keep_nodes(self, count):
@@ -59,7 +59,7 @@ class Office:
 
     def send(self, node, address, server, **message):
         """A user sends mail through the node. It must reach that server from that address."""
-        subject = wait_for(f"submission at {node.name}", lambda: node.submit(**message))
+        subject = wait_for_network(f"submission at {node.name}", lambda: node.submit(**message))
         hop = self.internet.postfix.last_hop(subject)
         assert hop == (address, server), f"mail from {node.name} took {hop}"
 
@@ -74,8 +74,8 @@ class Office:
             with mail.inbox(outside, address) as client:
                 return mail.find(client, subject)
 
-        subject = wait_for(f"SMTP at {address}", deliver)
-        header = wait_for(f"IMAP at {address}", read)
+        subject = wait_for_network(f"SMTP at {address}", deliver)
+        header = wait_for_network(f"IMAP at {address}", read)
         assert f"[{outside.address}]" in header, f"the sender's address is lost:\n{header}"
 
     def receive_by_mx(self):
@@ -92,18 +92,18 @@ class Office:
                 raise NotYet(found)
             return True
 
-        wait_for(f"{addresses} in DNS", are_published, interval=1)
+        wait_for_network(f"{addresses} in DNS", are_published, pause=1)
 
     def wait_for_check(self, code):
         """Returns the message, once `status` has the code at every running node."""
         for node in self.nodes:
-            messages = wait_for(f"{code} at {node.name}", lambda node=node: node.checks(code), 120, interval=2)
+            messages = wait_for_network(f"{code} at {node.name}", lambda node=node: node.checks(code), 120, pause=2)
         return "\n".join(messages)
 
     def wait_for_alert(self, receiver):
         """Waits until Postfix or the webhook has an alert that names the first line."""
         name = self.first.router.name
-        wait_for("an alert", lambda: any(name in text for text in receiver.received("UPLINK_DOWN")), 130)
+        wait_for_network("an alert", lambda: any(name in text for text in receiver.received("UPLINK_DOWN")), 130)
 
 
 def two_lines(internet, **options):

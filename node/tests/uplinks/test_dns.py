@@ -10,7 +10,7 @@ from harness.host import SHARED
 from harness.node import add_site, create_cluster
 from harness.servers import NAME_SERVER, RESOLVER
 from harness.stopwatch import Stopwatch
-from harness.waiting import wait_for
+from harness.waiting import wait_for_network
 
 FIBRE, DSL, NEW, NEWER = "198.51.100.7", "203.0.113.9", "203.0.113.10", "203.0.113.11"
 LEARN = "setting set dns.address_lookup https://ip.example.net/"
@@ -55,7 +55,7 @@ def connect(node, provider, options="--yes", key=None, check=True):
 
 
 def wait_for_addresses(provider, *addresses):
-    wait_for(
+    wait_for_network(
         f"{addresses} at the provider", lambda: provider.faults or set(provider.values("mail", "A")) == {*addresses}
     )
     assert not provider.faults
@@ -88,9 +88,9 @@ def test_provider_gets_the_records_and_keeps_those_of_others(internet, api):
     assert not provider.writes()
 
     connect(node, provider)
-    wait_for("the MX record", lambda: provider.faults or provider.values("@", "MX") == ["10 mail.example.org."])
+    wait_for_network("the MX record", lambda: provider.faults or provider.values("@", "MX") == ["10 mail.example.org."])
     wait_for_addresses(provider, DSL)
-    wait_for("a clean check", lambda: node.json("domain check example.org")["ok"], interval=2)
+    wait_for_network("a clean check", lambda: node.json("domain check example.org")["ok"], pause=2)
     assert r'"a \"b\" <&>"' in internet.dns.lookup("example.org", "TXT")
     again = json.loads(connect(node, provider, "--dry-run --json").stdout)
     assert (again["delete"], again["add"]) == ([], [])
@@ -98,7 +98,7 @@ def test_provider_gets_the_records_and_keeps_those_of_others(internet, api):
     time.sleep(3)
     before = len(provider.writes())
     node.everpost("domain record remove example.org @ TXT --yes")
-    wait_for("the deletion", lambda: len(internet.dns.lookup("example.org", "TXT")) == 2)
+    wait_for_network("the deletion", lambda: len(internet.dns.lookup("example.org", "TXT")) == 2)
     assert len(provider.writes()) == before + 1
     assert set(FOREIGN) <= {f"{one.name} {one.kind} {one.value}" for one in provider.records.values()}
     assert not provider.faults
@@ -113,7 +113,7 @@ def test_locked_records_are_left_out(internet, api):
     provider.seed("@ MX 10 mx.other.example.")
     provider.locked = {("@", "MX")}
     assert "example.org MX is left out" in connect(node, provider).stderr
-    wait_for("the SPF record", lambda: provider.faults or provider.values("@", "TXT"))
+    wait_for_network("the SPF record", lambda: provider.faults or provider.values("@", "TXT"))
     assert not provider.faults
 
 
@@ -123,9 +123,9 @@ def test_hetzner_keeps_the_comments_of_others(internet):
     provider.seed('@ TXT "site-verification=1"')
     provider.comments = {'"site-verification=1"': "for the shop"}
     connect(node, provider)
-    wait_for("the MX record", lambda: provider.values("@", "MX"))
+    wait_for_network("the MX record", lambda: provider.values("@", "MX"))
     node.everpost("domain record add example.org @ TXT 'v=spf1 mx -all'")
-    wait_for("the new SPF record", lambda: '"v=spf1 mx -all"' in provider.values("@", "TXT"))
+    wait_for_network("the new SPF record", lambda: '"v=spf1 mx -all"' in provider.values("@", "TXT"))
     assert provider.comments['"site-verification=1"'] == "for the shop"
 
 
@@ -141,7 +141,7 @@ def test_long_ttl_fits_desec(internet):
     provider = providers.Desec(internet)
     node.everpost("domain record add example.org old A 192.0.2.1 --ttl 604800")
     connect(node, provider)
-    wait_for("the record", lambda: provider.faults or provider.values("old", "A"))
+    wait_for_network("the record", lambda: provider.faults or provider.values("old", "A"))
     assert not provider.faults
 
 
@@ -151,14 +151,14 @@ def test_pause_of_a_provider_is_obeyed_and_stop_ends_the_updates(internet):
     provider.scripted = [(200, {}, "<html>")]
     assert "not what its API describes" in connect(node, provider, check=False).stderr
     connect(node, provider)
-    wait_for("the MX record", lambda: provider.values("@", "MX"))
+    wait_for_network("the MX record", lambda: provider.values("@", "MX"))
 
     provider.scripted = [(429, {"Retry-After": 15}, "")]
     node.everpost("domain record add example.org a A 192.0.2.1")
-    wait_for("the refusal", lambda: not provider.scripted)
+    wait_for_network("the refusal", lambda: not provider.scripted)
     refused_at = time.monotonic()
     node.everpost("domain record add example.org b A 192.0.2.1")
-    wait_for("the update", lambda: provider.values("b", "A"))
+    wait_for_network("the update", lambda: provider.values("b", "A"))
     assert time.monotonic() - refused_at > 14
 
     node.everpost("domain provider example.org --stop")
@@ -178,11 +178,13 @@ def test_certificate_by_dns_01_at_a_provider(internet):
     authority.write("/var/pebble.json", json.dumps({"pebble": settings}))
     authority.environment["PEBBLE_VA_NOSLEEP"] = "1"
     authority.spawn(f"pebble -config pebble.json -dnsserver {RESOLVER}:53")
-    wait_for("Pebble", lambda: "Listening on" in authority.log("pebble"))
+    wait_for_network("Pebble", lambda: "Listening on" in authority.log("pebble"))
 
     node.everpost("cert enable --directory https://acme.example.net/dir --challenge dns-01")
-    wait_for("the TLSA records of a certificate", lambda: provider.values("_25._tcp.mail", "TLSA"), 150)
-    wait_for("the challenge to end", lambda: provider.values("_acme-challenge.mail", "TXT") == ['"of-another-client"'])
+    wait_for_network("the TLSA records of a certificate", lambda: provider.values("_25._tcp.mail", "TLSA"), 150)
+    wait_for_network(
+        "the challenge to end", lambda: provider.values("_acme-challenge.mail", "TXT") == ['"of-another-client"']
+    )
     assert not provider.faults
 
 
@@ -238,17 +240,17 @@ def test_dyndns2_is_silent_after_a_refusal_even_across_a_restart(internet, code,
 
     service.scripted = [(200, {}, code)]
     line.renumber(NEW)
-    wait_for("the warning", warns, 90, interval=2)
+    wait_for_network("the warning", warns, 90, pause=2)
     time.sleep(3)
     line.renumber(NEWER)
     # This restarts the node.
     node.everpost("uplink add dsl eth0")
-    wait_for("the warning after the restart", warns, interval=2)
+    wait_for_network("the warning after the restart", warns, pause=2)
     assert len(service.requests) == 3
 
     connect(node, service)
     wait_for_addresses(service, NEWER)
-    wait_for("the warning to end", lambda: not warns(), interval=2)
+    wait_for_network("the warning to end", lambda: not warns(), pause=2)
 
 
 def lone_survivor(internet, api):
@@ -263,18 +265,18 @@ def lone_survivor(internet, api):
     time.sleep(5)
     for node in nodes[:2]:
         node.power_off()
-    wait_for("survivor mode", lambda: nodes[2].submit(), interval=1)
+    wait_for_network("survivor mode", lambda: nodes[2].submit(), pause=1)
     return nodes[2], line, provider
 
 
 def test_restarted_survivor_knows_its_own_records(internet):
     node, line, provider = lone_survivor(internet, providers.Cloudflare)
     line.renumber(NEW)
-    wait_for("the node's record", lambda: provider.values("mx3", "A") == [NEW], 90)
+    wait_for_network("the node's record", lambda: provider.values("mx3", "A") == [NEW], 90)
     time.sleep(3)
     with node.stopped():
         line.renumber(NEWER)
-    wait_for("the node's record after the restart", lambda: provider.values("mx3", "A") == [NEWER], 150)
+    wait_for_network("the node's record after the restart", lambda: provider.values("mx3", "A") == [NEWER], 150)
 
 
 def test_restarted_survivor_remembers_a_refusal(internet):
@@ -285,11 +287,11 @@ def test_restarted_survivor_remembers_a_refusal(internet):
 
     service.scripted = [(200, {}, "abuse")]
     line.renumber(NEW)
-    wait_for("the warning", warns, 120, interval=2)
+    wait_for_network("the warning", warns, 120, pause=2)
     requests = len(service.requests)
     with node.stopped():
         pass
-    wait_for("the warning after the restart", lambda: len(service.requests) > requests or warns(), 150, interval=2)
+    wait_for_network("the warning after the restart", lambda: len(service.requests) > requests or warns(), 150, pause=2)
     assert len(service.requests) == requests
 
 
@@ -309,7 +311,7 @@ def test_dynamic_address_is_not_offered_as_a_fixed_record(internet):
     internet.dns.set("office.dyndns-example.net", "A", DSL)
     node, _ = single_node(internet, "--uplink dsl=eth0,advertised=office.dyndns-example.net:7440")
     advice = "setting set hostname office.dyndns-example.net"
-    wait_for("the warning", lambda: advice in node.everpost("domain dns example.org"), interval=1)
+    wait_for_network("the warning", lambda: advice in node.everpost("domain dns example.org"), pause=1)
 
     node.everpost(advice)
     records = [line for line in node.everpost("domain dns example.org").splitlines() if not line.startswith(";")]
@@ -339,14 +341,16 @@ def test_failing_updater_hands_over(internet, record_property):
     provider.refused = {DSL}
     head.everpost("domain record add example.org a A 192.0.2.1")
     with Stopwatch(record_property) as watch:
-        watch.expect("another node updates", 20, wait_for, "the record", lambda: provider.values("a", "A"))
+        watch.expect("another node updates", 20, wait_for_network, "the record", lambda: provider.values("a", "A"))
 
     provider.refused = {DSL, branch.address}
     head.everpost("domain record add example.org b A 192.0.2.1")
-    wait_for("the warning", lambda: head.checks("DNS_UPDATE_FAILED"), interval=2)
+    wait_for_network("the warning", lambda: head.checks("DNS_UPDATE_FAILED"), pause=2)
     provider.refused = {branch.address}
-    wait_for("the record", lambda: provider.values("b", "A"))
-    wait_for("no warning", lambda: not any(node.checks("DNS_UPDATE_FAILED") for node in (head, branch)), interval=2)
+    wait_for_network("the record", lambda: provider.values("b", "A"))
+    wait_for_network(
+        "no warning", lambda: not any(node.checks("DNS_UPDATE_FAILED") for node in (head, branch)), pause=2
+    )
 
 
 def test_site_on_a_hotspot_leaves_dns_and_returns(internet, record_property):
@@ -374,7 +378,10 @@ def test_edge_is_in_the_records_and_in_the_mta_sts_policy(internet):
     connect(node, provider)
 
     wait_for_addresses(provider, edge.address)
-    assert set(wait_for("MX", lambda: provider.values("@", "MX"))) == {"5 edge1.example.org.", "10 mail.example.org."}
+    assert set(wait_for_network("MX", lambda: provider.values("@", "MX"))) == {
+        "5 edge1.example.org.",
+        "10 mail.example.org.",
+    }
     assert provider.values("@", "TXT") == [f'"v=spf1 ip4:{edge.address} mx ~all"']
     policy = internet.postfix.host.run("curl --insecure https://mta-sts.example.org/.well-known/mta-sts.txt").stdout
     assert "mx: edge1.example.org" in policy
@@ -383,7 +390,7 @@ def test_edge_is_in_the_records_and_in_the_mta_sts_policy(internet):
 def test_parent_zone_is_probed_without_uplinks_or_updates(internet):
     node, _ = single_node(internet, options="")
     node.everpost("domain add office-example.org")
-    wait_for("the probe targets", lambda: f"parent zone servers=[{NAME_SERVER}:53]" in node.log())
+    wait_for_network("the probe targets", lambda: f"parent zone servers=[{NAME_SERVER}:53]" in node.log())
 
 
 def test_idle_hotspot_carries_no_lookups_or_updates(internet, record_property):
@@ -402,7 +409,7 @@ def test_idle_hotspot_carries_no_lookups_or_updates(internet, record_property):
     wait_for_addresses(provider, DSL)
     assert carried() == 0
     dsl.fail("silent")
-    wait_for("the lookup of the hotspot's address", carried)
+    wait_for_network("the lookup of the hotspot's address", carried)
     time.sleep(20)
     before = carried()
     record_property("lookups at the failover", f"{before} bytes")

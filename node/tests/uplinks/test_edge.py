@@ -14,7 +14,7 @@ import time
 import pytest
 from harness import mail
 from harness.node import create_cluster
-from harness.waiting import wait_for
+from harness.waiting import wait_for_network
 
 STATE = "/var/lib/everpost-edge"
 
@@ -95,12 +95,12 @@ def test_pairing_and_revocation(internet, line, node):
     assert f"[{internet.postfix.host.address}]" in receive(internet, node, edge)
 
     edge.host.run(f"kill {edge.pid}")
-    wait_for("the report", lambda: node.checks("EDGE_DOWN"), 90)
-    wait_for("the end of the process", lambda: not edge.host.path(f"/proc/{edge.pid}").exists())
+    wait_for_network("the report", lambda: node.checks("EDGE_DOWN"), 90)
+    wait_for_network("the end of the process", lambda: not edge.host.path(f"/proc/{edge.pid}").exists())
     spent = edge.add_command()
     edge.start()
     assert edge.code is None
-    wait_for("the node to reconnect", lambda: greeting(internet, edge) == "220", 25)
+    wait_for_network("the node to reconnect", lambda: greeting(internet, edge) == "220", 25)
 
     with connect(internet.postfix.host, edge, 25) as client:
         assert client.recv(1000).startswith(b"220")
@@ -120,10 +120,12 @@ def test_nodes_that_join_and_leave(internet, line, node, edge):
     others = [internet.node(f"mx{number}", 10 + number, eth0=line) for number in (2, 3)]
     for other in others:
         other.everpost(f"setup --domain example.org --join {node.json(f'node add {other.name}')['token']}")
-    wait_for("all nodes at the edge", lambda: connected(node) == [[1, 2, 3]])
+    wait_for_network("all nodes at the edge", lambda: connected(node) == [[1, 2, 3]])
     node.everpost("node remove mx3 --force --yes")
     stored = edge.host.path(f"{STATE}/edge.json")
-    wait_for("the edge to forget the node", lambda: "3" not in json.loads(stored.read_text())["state"]["members"])
+    wait_for_network(
+        "the edge to forget the node", lambda: "3" not in json.loads(stored.read_text())["state"]["members"]
+    )
     assert connected(node) == [[1, 2]]
 
 
@@ -172,14 +174,14 @@ def test_a_reported_address_is_not_trusted(internet, line):
 def test_disk_and_capture_hold_no_mail_or_secret(internet, node):
     edge = Edge(internet, 1)
     edge.host.spawn("tcpdump -i eth0 -Z root --immediate-mode -U -w /var/capture")
-    wait_for("the capture to start", lambda: "listening" in edge.host.log("tcpdump"))
+    wait_for_network("the capture to start", lambda: "listening" in edge.host.log("tcpdump"))
     node.everpost(edge.add_command())
     outside = internet.postfix.host
     received = mail.deliver(outside, edge.address, inbound(), 15)
     sent = mail.submit(outside, edge.address, mail.compose())
     assert edge.address in internet.postfix.last_hop(sent)
     with mail.inbox(outside, edge.address, greeting_seconds=15) as client:
-        wait_for("the message", lambda: mail.find(client, received))
+        wait_for_network("the message", lambda: mail.find(client, received))
 
     everything = b"".join(file.read_bytes() for file in edge.host.directory.rglob("*") if file.is_file())
     assert b"ehlo mx.other.example" in everything and b"EHLO edge1.example.org" in everything

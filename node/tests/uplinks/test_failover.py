@@ -5,8 +5,7 @@ import time
 import pytest
 from harness import mail
 from harness.stopwatch import Stopwatch
-from harness.waiting import wait_for
-
+from harness.waiting import wait_for_network
 from uplinks.layouts import DIRECT, EDGE, RELAYED, carrier_nat, dynamic_address, two_lines
 
 pytestmark = [
@@ -76,12 +75,12 @@ def test_no_line(internet, how, nodes, record_property):
     office.second.fail(how)
 
     def send_locally(node):
-        node.wait_for_mail(wait_for("local submission", lambda: node.submit(to=mail.USER)))
+        node.wait_for_mail(wait_for_network("local submission", lambda: node.submit(to=mail.USER)))
 
     with Stopwatch(record_property) as watch:
         watch.expect("local mail", 5 if nodes == 3 else 30, send_locally, office.survivor)
         watch.expect("status is not OK", 120, office.wait_for_check, "INTERNET_DOWN")
-        subjects = {node: wait_for("submission", node.submit) for node in office.nodes}
+        subjects = {node: wait_for_network("submission", node.submit) for node in office.nodes}
     assert ": ERROR " in office.everpost("status").splitlines()[0]
     # Long enough for the first attempts to fail, so that the messages wait for their retry time.
     time.sleep(20)

@@ -9,8 +9,7 @@ import pytest
 from harness import mail
 from harness.servers import SMART_HOST_PASSWORD
 from harness.stopwatch import Stopwatch
-from harness.waiting import wait_for
-
+from harness.waiting import wait_for_network
 from uplinks.layouts import DIRECT, EDGE, RELAYED, carrier_nat, dynamic_address, two_lines
 
 IDLE_SAMPLE_SECONDS = int(os.environ.get("IDLE_SECONDS", 60))
@@ -47,7 +46,9 @@ def test_refused_addresses_lead_to_the_next_line_and_then_the_fallback_relay(int
     internet.postfix.blocklist(office.first.address)
     for node in office.nodes:
         office.send(node, office.second.address, DIRECT)
-    warnings = wait_for("a warning", lambda: sum((node.checks("UPLINK_ADDRESS_REFUSED") for node in office.nodes), []))
+    warnings = wait_for_network(
+        "a warning", lambda: sum((node.checks("UPLINK_ADDRESS_REFUSED") for node in office.nodes), [])
+    )
     assert "fibre" in warnings[0]
 
     internet.postfix.blocklist(office.first.address, office.second.address)

@@ -7,7 +7,7 @@ import time
 import pytest
 from harness import mail
 from harness.node import add_site, create_cluster
-from harness.waiting import wait_for
+from harness.waiting import wait_for_network
 
 CONFIG = "/etc/everpost/everpost.toml"
 FIBRE, DSL = "198.51.100.7", "203.0.113.7"
@@ -33,7 +33,7 @@ def greets(client, address, source=None):
 
 
 def wait_for_greetings(internet, *addresses):
-    wait_for(f"SMTP at {addresses}", lambda: all(greets(internet.postfix.host, one) for one in addresses), 30)
+    wait_for_network(f"SMTP at {addresses}", lambda: all(greets(internet.postfix.host, one) for one in addresses), 30)
 
 
 def test_one_command_adds_a_second_line_and_one_removes_it(internet, office):
@@ -82,7 +82,7 @@ def test_the_first_uplink_of_two_sites_must_be_reachable(internet):
     result = one.run("everpost uplink add fibre eth0", check=False)
     assert result.returncode == 77 and "--advertised" in result.stderr
     one.everpost(f"uplink add fibre eth0 --advertised {one.address}:7440")
-    wait_for("the other site", lambda: other.run("everpost site ping site-1", check=False).returncode == 0)
+    wait_for_network("the other site", lambda: other.run("everpost site ping site-1", check=False).returncode == 0)
 
 
 def test_a_device_may_be_missing_and_return_with_another_address(internet, office):
@@ -113,11 +113,11 @@ def test_a_node_without_the_capability_prints_commands_that_work(internet, offic
     assert result.returncode == 78 and "shares port 7434 with listen.admin" in result.stderr
     node.everpost("cluster restart --force --yes")
 
-    (message,) = wait_for("the warning", lambda: node.checks("UPLINK_ROUTING"))
+    (message,) = wait_for_network("the warning", lambda: node.checks("UPLINK_ROUTING"))
     assert not greets(internet.postfix.host, DSL)
     node.run("sh -e", input=message.split("`")[1])
     wait_for_greetings(internet, FIBRE, DSL)
-    wait_for("the end of the warning", lambda: not node.checks("UPLINK_ROUTING"))
+    wait_for_network("the end of the warning", lambda: not node.checks("UPLINK_ROUTING"))
 
 
 def test_two_routers_on_one_lan_share_the_floating_address(internet):
@@ -149,8 +149,8 @@ def test_ipv6_replies_take_the_line_of_their_address(office):
         node.ip(f"route add ::/0 via fe80::1 dev eth{number} metric {100 + number}")
     create_cluster(node, options={node: "--uplink dsl=eth1"})
     assert "dev eth1" in node.run("ip route get 2001:db8:f::2 from 2001:db8:1::11").stdout
-    wait_for("the first line", lambda: greets(fibre.router, "2001:db8::11", "2001:db8:f::1"))
-    wait_for("the second line", lambda: greets(dsl.router, "2001:db8:1::11", "2001:db8:f::2"))
+    wait_for_network("the first line", lambda: greets(fibre.router, "2001:db8::11", "2001:db8:f::1"))
+    wait_for_network("the second line", lambda: greets(dsl.router, "2001:db8:1::11", "2001:db8:f::2"))
     node.everpost("uplink remove dsl --yes")
     assert "table 744" not in node.run("ip route show table all").stdout
 
@@ -170,5 +170,5 @@ def test_a_masquerading_router_is_reported_and_a_printer_is_not(internet, office
 
     node.everpost("setting clear checks.exempt_networks")
     mail.deliver(internet.postfix.host, FIBRE, mail.compose(mail.PARTNER, mail.USER), 30)
-    (message,) = wait_for("the warning", lambda: node.checks("INBOUND_MASQUERADED"))
+    (message,) = wait_for_network("the warning", lambda: node.checks("INBOUND_MASQUERADED"))
     assert f"{fibre.gateway} " in message

@@ -11,7 +11,7 @@ import pytest
 from harness import mail
 from harness.node import add_site, create_cluster
 from harness.stopwatch import Stopwatch
-from harness.waiting import wait_for
+from harness.waiting import wait_for_network
 
 EVA, EDGE = "eva@example.org", "192.0.2.101"
 IDLE_MB_PER_DAY_MAX = 50
@@ -47,7 +47,7 @@ class Company:
         output = self.internet.rented_server("edge1.example.org", EDGE).everpost("edge setup")
         code = re.search(r"--code (\S+)", output)[1]
         self.everpost(f"edge add edge1 {EDGE} --hostname edge1.example.org --code {code}")
-        wait_for("nodes at the edge", lambda: len(self.head[1].json("edge list")[0]["nodes"]) >= 2)
+        wait_for_network("nodes at the edge", lambda: len(self.head[1].json("edge list")[0]["nodes"]) >= 2)
 
     def add_branch(self, is_public=False):
         uplink = "--uplink cable=eth0"
@@ -56,17 +56,19 @@ class Company:
             uplink += f",advertised={self.cable.address}:7440"
         add_site(self.head[1], "berlin", self.branch, uplink)
         if is_public:
-            wait_for("the branch's address", lambda: f"{self.cable.address}:7440" in self.everpost("uplink list"))
+            wait_for_network(
+                "the branch's address", lambda: f"{self.cable.address}:7440" in self.everpost("uplink list")
+            )
         self.everpost(f"account add {EVA} --site berlin", input=mail.PASSWORD)
         self.to_branch(self.head[2])
         self.from_branch(self.head[2])
 
     def to_branch(self, node, **message):
-        self.branch.wait_for_mail(wait_for("submission", lambda: node.submit(to=EVA, **message)), EVA)
+        self.branch.wait_for_mail(wait_for_network("submission", lambda: node.submit(to=EVA, **message)), EVA)
 
     def from_branch(self, node):
-        subject = wait_for("submission", lambda: self.branch.submit(sender=EVA, to=mail.USER))
-        wait_for("the INBOX", lambda: node.wait_for_mail(subject))
+        subject = wait_for_network("submission", lambda: self.branch.submit(sender=EVA, to=mail.USER))
+        wait_for_network("the INBOX", lambda: node.wait_for_mail(subject))
 
     def move_traffic_to_first_line(self):
         """Of two equal lines, a gateway keeps the one that connected first. The failure must hit the one in use."""
@@ -76,7 +78,7 @@ class Company:
             return all("by fibre" in node.everpost("site ping berlin --count 1", check=False) for node in gateways)
 
         self.second.fail("down")
-        wait_for("paths over the first line", all_use_fibre)
+        wait_for_network("paths over the first line", all_use_fibre)
         self.second.restore()
         time.sleep(REDIAL_SECONDS)
         assert all_use_fibre()
@@ -116,7 +118,9 @@ class Company:
 
     @staticmethod
     def _ping(node):
-        wait_for("an answer", lambda: node.run("everpost site ping berlin --count 1", check=False).returncode == 0)
+        wait_for_network(
+            "an answer", lambda: node.run("everpost site ping berlin --count 1", check=False).returncode == 0
+        )
 
 
 @each_failure
@@ -168,7 +172,7 @@ def test_cost_with_an_edge_and_a_mirror(internet, record_property):
     def mirrors():
         return company.branch.json("mirror list")
 
-    wait_for("a current mirror", lambda: {mirror["state"] for mirror in mirrors()} == {"current"}, interval=1)
+    wait_for_network("a current mirror", lambda: {mirror["state"] for mirror in mirrors()} == {"current"}, pause=1)
     company.first.fail("silent")
     company.check_idle_cost(record_property)
 
@@ -180,7 +184,7 @@ def test_cost_with_an_edge_and_a_mirror(internet, record_property):
     assert company.crossings(local_mail) < 0.2
     assert any(mirror["lacking"] for mirror in mirrors())
     company.everpost("setting set mirror.metered on")
-    wait_for("the mirrored message", lambda: not any(mirror["lacking"] for mirror in mirrors()), 90, interval=1)
+    wait_for_network("the mirrored message", lambda: not any(mirror["lacking"] for mirror in mirrors()), 90, pause=1)
 
     def mirrored_mail(**message):
         company.to_branch(company.head[2], **message)

@@ -7,7 +7,7 @@ import pytest
 from harness import mail
 from harness.bucket import Bucket, Proxy
 from harness.node import create_cluster
-from harness.waiting import wait_for
+from harness.waiting import wait_for_network
 
 RELEASED_BACKUP = Path(__file__).parents[2] / "fixtures/0.12/backup.tar.xz"
 TARGET = "s3://mail/{}?endpoint=s3.example.net"
@@ -41,13 +41,15 @@ class Office:
         self.node.everpost(f"setting set backup.target {TARGET.format(prefix)}")
 
     def expect_waiting_backup(self):
-        wait_for("the reason", lambda: "waits for an unmetered" in str(self.node.checks("BACKUP_FAILED")), interval=1)
+        wait_for_network(
+            "the reason", lambda: "waits for an unmetered" in str(self.node.checks("BACKUP_FAILED")), pause=1
+        )
         assert not self.bucket.clients
 
     def wait_for_backup(self, prefix, client):
-        wait_for("the backup", lambda: f"in s3://mail/{prefix}:" in self.node.log(), 90)
+        wait_for_network("the backup", lambda: f"in s3://mail/{prefix}:" in self.node.log(), 90)
         assert self.bucket.clients == {client}
-        wait_for("the end of the warning", lambda: not self.node.checks("BACKUP_FAILED"))
+        wait_for_network("the end of the warning", lambda: not self.node.checks("BACKUP_FAILED"))
 
     def traffic(self, name):
         (uplink,) = [one for one in self.node.json("uplink list")[0]["uplinks"] if one["name"] == name]
@@ -116,7 +118,7 @@ def test_cold_tier_serves_clients_over_a_hotspot_and_nothing_else(internet):
     with mail.inbox(node, node.address) as client:
         client.append("INBOX", None, '"17-May-2019 08:30:00 +0000"', message.as_bytes())
     node.everpost(f"storage set example.org --tier {TARGET.format('cold')} --after 30d")
-    wait_for("a cold message", lambda: node.json("storage apply")["cold"], interval=2)
+    wait_for_network("a cold message", lambda: node.json("storage apply")["cold"], pause=2)
 
     office.leave_only_the_hotspot()
     assert "metered" in node.run("everpost storage apply --verify", check=False).stderr
@@ -129,7 +131,7 @@ def test_cold_tier_serves_clients_over_a_hotspot_and_nothing_else(internet):
 
     office.dsl.restore()
     node.wait_for_uplinks(fibre="down", dsl="works", mobile="idle")
-    wait_for("the recall", lambda: not node.json("storage apply")["cold"], interval=2)
+    wait_for_network("the recall", lambda: not node.json("storage apply")["cold"], pause=2)
 
 
 def test_traffic_of_a_line_is_what_its_cable_carries(internet, record_property):

@@ -3,7 +3,7 @@
 import base64
 import hashlib
 
-from harness.jmapclient import until
+from harness.waiting import wait_for
 from logins.ldap_servers import make_certificates
 from outside import Program, listens
 from testsite import need
@@ -54,7 +54,7 @@ class Apache(Program):
         (here / "conf").write_text("\n".join(modules) + CONFIG.format(port=port))
         # When it stops, it signals its whole process group.
         super().__init__(["setsid", need("apache2"), "-DFOREGROUND", "-d", here, "-f", "conf"], here / "error.log")
-        until(lambda: listens("127.0.0.1", port) or self.child.poll() is not None, "Apache")
+        wait_for("Apache", lambda: listens("127.0.0.1", port) or self.child.poll() is not None)
         assert self.child.poll() is None, self.log.read_text()
 
     def set_password(self, password):

@@ -3,7 +3,7 @@
 import json
 
 from harness.davclient import DavClient
-from harness.jmapclient import until
+from harness.waiting import wait_for
 from harness.webdriver import ENTER
 
 from webmail.webmail_support import CONTROL, Page
@@ -65,13 +65,13 @@ class Contacts(Page):
         self.menu(collection, "import")
         self.type("dialog [type=file]", str(self.server.site.dir / name))
         self.click("dialog button[value=yes]")
-        until(lambda: self.texts(".import-result"), "the import", 240)
+        wait_for("the import", lambda: self.texts(".import-result"), 240)
 
     def export(self, collection, name):
         self.devtools("Browser.setDownloadBehavior", behavior="allow", downloadPath=str(self.server.site.dir))
         self.menu(collection, "export")
         file = self.server.site.dir / name
-        return until(lambda: file.exists() and file.read_text(), "the download")
+        return wait_for("the download", lambda: file.exists() and file.read_text())
 
     def link(self):
         """The path of the dialog's last URL."""

@@ -2,7 +2,7 @@
 
 import json
 
-from harness.jmapclient import until
+from harness.waiting import wait_for
 from jmap import webpush
 
 from webmail.autopush import Autopush, Channel
@@ -77,7 +77,7 @@ class DevicePage(Page):
 
     def relay(self):
         """Passes the server's next push on to the browser."""
-        channel = until(lambda: self.autopush.channel, "a subscription")
+        channel = wait_for("a subscription", lambda: self.autopush.channel)
         headers, body = channel.posts.get(timeout=60)
         webpush.verify_vapid(headers["Authorization"], channel.key, self.service.url)
         if self.name == "firefox":
@@ -104,7 +104,7 @@ class DevicePage(Page):
         self.settings()
         self.click("[name=isOwn]")
         # The first time, the server compresses each of the assets.
-        until(lambda: self.texts("#isOwn-state .good"), "the stored mail", 120)
+        wait_for("the stored mail", lambda: self.texts("#isOwn-state .good"), 120)
         self.shows("#isOwn-state .good", f"{count} message")
 
     def stored(self):

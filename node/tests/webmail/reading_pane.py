@@ -7,7 +7,7 @@ import zlib
 from email.message import EmailMessage
 from email.policy import SMTP
 
-from harness.jmapclient import until
+from harness.waiting import wait_for
 
 from webmail.webmail_support import Page
 
@@ -109,7 +109,7 @@ class ReadingPane(Page):
 
     def downloaded(self, name):
         path = self.downloads / name
-        return until(lambda: path.exists() and path.read_bytes(), name, 30)
+        return wait_for(name, lambda: path.exists() and path.read_bytes(), 30)
 
     def color_at(self, x, y):
         """The screen's colour, since no script can look into the PDF viewer."""

@@ -14,7 +14,8 @@ from typing import ClassVar
 import pytest
 from groupware.dav.support import create, query
 from harness.davclient import DavClient, event, icalendar
-from harness.jmapclient import equal, until
+from harness.jmapclient import equal
+from harness.waiting import wait_for
 from testsite import Site
 
 from webmail.contacts_page import Contacts
@@ -98,7 +99,7 @@ def test_a_client_subscribes_but_not_to_a_private_address(page: Contacts, dav: D
             source = f"<cs:source><d:href>http://{host}/{name}.ics</d:href></cs:source>"
             kind = "<d:resourcetype><d:collection/><cs:subscribed/></d:resourcetype>"
             create(dav, "MKCOL", f"{dav.calendars}{name}/", kind + source).expect(201)
-        until(lambda: dav.members(dav.calendars + "public/"), "the download")
+        wait_for("the download", lambda: dav.members(dav.calendars + "public/"))
         page.open_app("calendar")
         page.shows(".collection .failure", "no public address")
     equal([Feeds.asked.count(path) for path in ("/public.ics", "/private.ics")], [1, 0])

@@ -9,7 +9,8 @@ import re
 from pathlib import Path
 
 import pytest
-from harness.jmapclient import equal, message, until
+from harness.jmapclient import equal, message
+from harness.waiting import wait_for
 from harness.webdriver import ENTER
 from logins.web_sessions import enrol, oathtool
 from testsite import ok
@@ -77,7 +78,7 @@ def test_read_and_reply_with_an_attachment(page, user):
     page.write("See the estimate")
     page.attach("estimate.bin", bytes(range(256)))
     page.send()
-    [answer] = until(lambda: mail_in(friend))
+    [answer] = wait_for("the message", lambda: mail_in(friend))
     assert text_of(answer).startswith("See the estimate")
     equal(files_of(answer), {"estimate.bin": bytes(range(256))})
     page.has(".row-count", "2")
@@ -325,7 +326,7 @@ def test_a_command_outlasts_an_outage_and_an_ended_session_is_shown(page, user):
     finally:
         page.server.site.restart(1)
     page.lists()
-    until(lambda: subjects(user, "Trash") == ["Patient"])
+    wait_for("the move", lambda: subjects(user, "Trash") == ["Patient"])
     page.lacks(".toast.working")
     page.has("#connection", "")
     page.clear_cookies()

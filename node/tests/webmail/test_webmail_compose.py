@@ -9,7 +9,8 @@ from email.message import EmailMessage
 from urllib.parse import quote
 
 import pytest
-from harness.jmapclient import equal, message, until
+from harness.jmapclient import equal, message
+from harness.waiting import wait_for
 from harness.webdriver import ENTER
 from testsite import DOMAIN
 
@@ -40,7 +41,7 @@ window.fetch = async (url, options) => {
 
 
 def received(user):
-    [mail] = until(lambda: mail_in(user), "the message")
+    [mail] = wait_for("the message", lambda: mail_in(user))
     return mail
 
 
@@ -239,7 +240,7 @@ def test_hostile_html_runs_and_fetches_nothing(browser, ann, bob):
             equal(browser.in_editor(LOAD_SCRIPT), "error")
             browser.tool("trash")
             browser.confirm()
-            until(lambda: not mail_in(ann, "Drafts"), "the discarded draft")
+            wait_for("the discarded draft", lambda: not mail_in(ann, "Drafts"))
             assert browser.errors()
         equal((browser.script("return window.ran"), select.select([trap], [], [], 0)[0]), (None, []))
 

@@ -9,7 +9,8 @@ from pathlib import Path
 
 import pytest
 from harness.davclient import DavClient, card, event
-from harness.jmapclient import equal, message, until
+from harness.jmapclient import equal, message
+from harness.waiting import wait_for
 from harness.webdriver import ENTER
 
 from webmail.contacts_page import Contacts, lines
@@ -357,7 +358,7 @@ def test_restoring_a_meeting_reaches_its_attendee(page: Contacts, dav: DavClient
     parties = f"ORGANIZER:mailto:{dav.address}", f"ATTENDEE:mailto:{guest.address}"
 
     def wait_for_guest(*wanted: str) -> None:
-        until(lambda: set(wanted) < set(lines("".join(guest.objects(guest.calendar).values()))), "the guest's copy")
+        wait_for("the guest's copy", lambda: set(wanted) < set(lines("".join(guest.objects(guest.calendar).values()))))
 
     for start in "20400107T090000Z", "20400108T090000Z":
         assert dav.put(dav.calendar + "m.ics", event("m", "Review", *parties, start=start)).status < 300

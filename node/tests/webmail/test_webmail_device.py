@@ -10,7 +10,8 @@ import time
 from email.message import EmailMessage
 
 import pytest
-from harness.jmapclient import equal, message, until
+from harness.jmapclient import equal, message
+from harness.waiting import wait_for
 from harness.webdriver import ENTER
 from jmap.push_service import PushSite
 
@@ -114,15 +115,15 @@ def test_a_subscription_is_renewed_and_replaced(page):
 
     first = saved()
     check_again()
-    until(lambda: saved()["renewedAt"] > first["renewedAt"], "a renewal")
+    wait_for("a renewal", lambda: saved()["renewedAt"] > first["renewedAt"])
     equal(saved()["id"], first["id"])
     # The push service forgets the address, and the server drops its subscription.
     page.autopush.channel.statuses.append(410)
     page.user.append(message())
     page.autopush.channel.posts.get(timeout=60)
-    until(lambda: check_again() or saved().get("id", first["id"]) != first["id"], "a new subscription")
+    wait_for("a new subscription", lambda: check_again() or saved().get("id", first["id"]) != first["id"])
     page.relay()
-    until(lambda: saved().get("isVerified"), "its verification")
+    wait_for("its verification", lambda: saved().get("isVerified"))
 
 
 def test_nothing_is_stored_without_the_mark(page):
@@ -162,7 +163,7 @@ def test_recent_mail_is_read_offline(page):
         policy = frame + "return fetch(frame.src).then(it => it.headers.get('content-security-policy'))"
         assert page.script(policy).startswith("sandbox ") and "default-src 'none'" in page.script(policy)
         page.click(".attachments a.save")
-        until(lambda: [it.read_bytes() for it in page.downloads.glob("plan.bin")] == [b"\0plan"], "the attachment")
+        wait_for("the attachment", lambda: [it.read_bytes() for it in page.downloads.glob("plan.bin")] == [b"\0plan"])
         page.open_message(plain)
         page.shows(".message-body", "The tiles came.")
         page.shows(".message-body", "Thanks for them.")
@@ -199,7 +200,7 @@ def test_changes_made_offline_are_sent_later(page):
         page.open("about:blank")
     equal(keywords(user, archived), set())
     page.go()
-    until(lambda: user.get("Email", archived)["mailboxIds"] == {user.mailbox("archive"): True}, "the move")
+    wait_for("the move", lambda: user.get("Email", archived)["mailboxIds"] == {user.mailbox("archive"): True})
     equal(keywords(user, archived), {"$seen"})
     page.subjects("Kept")
 
@@ -274,7 +275,7 @@ def test_leaving_while_offline_loses_nothing_and_is_final(page):
     page.shows("[name=password]")
     page.holds("Secret", False)
     page.log_in(page.user)
-    until(lambda: keywords(page.user, email_id) == {"$seen"}, "the waiting change")
+    wait_for("the waiting change", lambda: keywords(page.user, email_id) == {"$seen"})
 
 
 def test_stored_mail_follows_the_inbox(page):

@@ -8,7 +8,8 @@ import zlib
 from email.message import EmailMessage
 
 import pytest
-from harness.jmapclient import equal, message, until
+from harness.jmapclient import equal, message
+from harness.waiting import wait_for
 from harness.webdriver import ENTER
 
 from webmail.composing import Writer, files_of, mail_in, text_of
@@ -64,7 +65,7 @@ def html_mail(sender, to, html, **headers):
 def sent(page, recipient):
     count = len(mail_in(recipient))
     page.send()
-    return until(lambda: mail_in(recipient)[count:], "the message")[0]
+    return wait_for("the message", lambda: mail_in(recipient)[count:])[0]
 
 
 def select(page, text, collapse=False):
@@ -304,7 +305,7 @@ def test_a_forgotten_attachment_is_noticed(page, ann, bob):
     page.begin(bob.address, "Plan", "Anbei")
     page.tool("send")
     page.confirm()
-    until(lambda: len(mail_in(bob)) == 3, "the message")
+    wait_for("the message", lambda: len(mail_in(bob)) == 3)
 
 
 def test_templates_and_editing_as_new(page, ann, bob):
@@ -368,7 +369,7 @@ def test_early_keys_a_forwards_template_and_a_left_signature(page, ann, bob):
     page.write("Ann")
     assert page.script("return !dispatchEvent(new Event('beforeunload', {cancelable: true}))")
     page.click("[data-section=general]")
-    until(lambda: ann.call("Identity/get")["list"][0]["textSignature"] == "Ann", "the signature")
+    wait_for("the signature", lambda: ann.call("Identity/get")["list"][0]["textSignature"] == "Ann")
 
 
 def test_the_browsers_preferences_move_to_the_account(page, ann, bob):

@@ -10,7 +10,8 @@ import socket
 from pathlib import Path
 
 import pytest
-from harness.jmapclient import equal, message, until
+from harness.jmapclient import equal, message
+from harness.waiting import wait_for
 from outside import Program, listens
 from testsite import need
 
@@ -75,7 +76,7 @@ def story(site, stack, server):
 
 
 def test_a_draft_is_begun(story):
-    until(lambda: listens("127.0.0.1", story.proxy.port), "HAProxy")
+    wait_for("HAProxy", lambda: listens("127.0.0.1", story.proxy.port))
     story.browser.log_in(story.ann)
     story.browser.script("window.isFirstLoad = true")
     story.browser.begin(story.bob.address, "Minutes", LINES[0])
@@ -102,7 +103,7 @@ def test_push_resumes(story):
 
 def test_the_message_arrives_once(story):
     story.browser.send()
-    until(lambda: mail_in(story.bob), "the message", 120)
+    wait_for("the message", lambda: mail_in(story.bob), 120)
     story.check(story.bob, "INBOX")
     story.check(story.ann, "Sent")
     equal(mail_in(story.ann, "Drafts"), [])

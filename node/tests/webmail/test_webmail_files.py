@@ -9,7 +9,8 @@ from email.message import EmailMessage
 from urllib.parse import urlencode
 
 import pytest
-from harness.jmapclient import equal, message, until
+from harness.jmapclient import equal, message
+from harness.waiting import wait_for
 from harness.webclient import WebClient
 from harness.webdriver import ENTER
 
@@ -84,7 +85,7 @@ class FilesPage(Writer):
         def finished():
             return [it for it in self.downloads.glob("[!.]*") if it.suffix not in (".part", ".crdownload")]
 
-        until(is_there, "the download")
+        wait_for("the download", is_there)
 
     def value(self, selector):
         self.shows(selector)
@@ -160,7 +161,7 @@ def test_dropped_files_and_folders_are_uploaded(page, drive):
         data = {"items": [], "files": [str(folder.parent)], "dragOperationsMask": 1}
         for kind in "dragEnter", "dragOver", "drop":
             page.devtools("Input.dispatchDragEvent", type=kind, x=700, y=500, data=data)
-        until(lambda: "Uploaded: 101." in page.texts(".toast"), "the upload", 300)
+        wait_for("the upload", lambda: "Uploaded: 101." in page.texts(".toast"), 300)
         equal((len(drive.names("Photos/2030")), drive.read("Photos/2030/100")), (101, b"100"))
 
 
@@ -203,7 +204,7 @@ def test_refused_and_cancelled_uploads_leave_nothing(page, drive):
     page.upload("huge", size=(2 << 30) + 1)
     page.shows(".drive-uploads .bad", "huge: A file can have at most 2 GB")
     page.server.admin("account", "quota", page.user.address, 1 << 20)
-    until(lambda: drive.request("overview").json()["limit"], "the quota")
+    wait_for("the quota", lambda: drive.request("overview").json()["limit"])
     page.upload("film", size=2 << 30)
     page.shows(".drive-uploads .bad", "film: The account has no room")
     page.shows(".drive-side .quota", "of 1 MB used")
@@ -238,7 +239,7 @@ def test_a_folder_is_shared_and_its_owner_ends_a_lock(page, drive):
     owner = ann.account_id[1:]
     bob.request("file", b"x", owner=owner, path="Team/new").expect(403)
     page.click(f"[data-grantee='{bob.user.address}'] [value=write]")
-    until(lambda: bob.request("folder", owner=owner, path="Team").json()["mayWrite"], "the right to write")
+    wait_for("the right to write", lambda: bob.request("folder", owner=owner, path="Team").json()["mayWrite"])
     bob.request("file", owner=owner, path="Private/diary").expect(404)
     for route, body in ("links", {}), ("links", None), ("deleted", None), ("shares", None):
         bob.request(route, body, owner=owner, path="Team").expect(403)
@@ -324,7 +325,7 @@ def test_a_link_opens_its_folder_and_nothing_else(page, drive):
     page.audit("link-folder")
     download = page.script("return document.querySelector('td a').href")
     equal(drive.visit(download, Range="bytes=5-9").expect(206).body, DATA[5:10])
-    until(lambda: time.time() > expires, "the expiry")
+    wait_for("the expiry", lambda: time.time() > expires)
     guessed = [link[:-1] + ("1" if link.endswith("0") else "0"), link[:-33], "/s/x", "/s/" + "a-" * 2000]
     outside = [f"{link}?download=1&path={path}" for path in ("../Public2", "2", "/Public2", "%00", "Sub")]
     pages = [page.outsider().get(url).expect(404, "does not work") for url in [revoked, expired, *guessed, *outside]]
@@ -371,7 +372,7 @@ def test_an_attachment_is_saved_and_attached_again(page, drive):
     page.shows("dialog", "Send as a link")
     page.confirm()
     page.send()
-    [mail] = until(lambda: mail_in(bob), "the message")
+    [mail] = wait_for("the message", lambda: mail_in(bob))
     equal(files_of(mail), {ODD: DATA})
     equal([part.get_content_type() for part in mail.iter_attachments()], ["application/zip"])
     assert b"<h1>film</h1>" in drive.visit(re.search(r"https://\S+", text_of(mail))[0]).body
@@ -390,7 +391,7 @@ def test_a_large_attachment_is_sent_as_a_link(page, drive):
         page.audit("drive-large")
         page.confirm()
         page.tool("send")
-        [mail] = until(lambda bob=bob: mail_in(bob), "the message", 240)
+        [mail] = wait_for("the message", lambda bob=bob: mail_in(bob), 240)
         pattern = r"See the attachment\s+film.mp4 \(17 MB\) · Available until .*\n(https://\S+)\n[\s\S]*> Quoted"
         found = re.match(pattern, text_of(mail))
         assert found, text_of(mail)
@@ -407,7 +408,7 @@ def test_a_large_file_is_attached_anyway(page, drive):
     page.click("dialog [value=attach]")
     page.shows(".compose-attachments", "17 MB")
     page.tool("send")
-    [mail] = until(lambda: mail_in(page.user), "the message", 240)
+    [mail] = wait_for("the message", lambda: mail_in(page.user), 240)
     assert files_of(mail) == {"film.mp4": LARGE}
     equal(drive.names(), [])
     page.lacks(".composer")
@@ -415,7 +416,7 @@ def test_a_large_file_is_attached_anyway(page, drive):
 
 def test_a_link_that_failed_stops_the_message(page, drive):
     page.server.admin("account", "quota", page.user.address, 1 << 20)
-    until(lambda: drive.request("overview").json()["limit"], "the quota")
+    wait_for("the quota", lambda: drive.request("overview").json()["limit"])
     page.begin(page.user.address, "Film", "Here")
     page.attach("film.mp4", LARGE)
     page.confirm()
@@ -479,7 +480,7 @@ def test_links_follow_the_switch_of_files_but_not_that_of_the_webmail(page, driv
         page.go("/?app=files")
         equal(page.texts("#apps a"), ["Mail", "Calendar", "Tasks", "Contacts"])
         visitor.get(link).expect(404)
-        until(lambda: drive.request("folder").status == 403, "the refusal")
+        wait_for("the refusal", lambda: drive.request("folder").status == 403)
         page.open("about:blank")
         page.switch("files.enabled", "on")
         page.switch("webmail.enabled", "off")

@@ -9,7 +9,8 @@ from email.headerregistry import Address
 from urllib.parse import quote
 
 import pytest
-from harness.jmapclient import equal, until
+from harness.jmapclient import equal
+from harness.waiting import wait_for
 
 from webmail.reading_pane import PDF, ReadingPane, attach, mail, picture
 
@@ -165,7 +166,9 @@ def test_previewing_and_opening_attachments(page):
         # Firefox's driver would wait for a page, which a download never brings.
         page.script("location.assign(arguments[0])", url)
         # Firefox gives an image the extension of its type.
-        file = until(lambda n=number: [it for it in page.downloads.glob(f"{n}.*") if it.suffix != ".part"])[0]
+        file = wait_for(
+            "the download", lambda n=number: [it for it in page.downloads.glob(f"{n}.*") if it.suffix != ".part"]
+        )[0]
         equal(page.downloaded(file.name).decode(), recorder.aim(content))
     # The last file is a script, and the page's policy allows scripts from our origin.
     load = """const src = arguments[0];
@@ -220,7 +223,7 @@ def test_show_images_fetches_the_images_and_nothing_else(page):
     recorder.assert_quiet(page)
     page.click(".load_directly")
     images = {f"/image-{name}" for name in ("body", "img", "cell", "style")}
-    until(lambda: images <= set(recorder.requests), "the images")
+    wait_for("the images", lambda: images <= set(recorder.requests))
     page.settle()
     equal(set(recorder.requests), images)
     assert recorder.connections
@@ -236,8 +239,8 @@ def test_a_link_opens_in_a_tab_that_knows_nothing_of_ours(page):
     page.frame_shows("Visit")
     recorder.assert_quiet(page)
     page.click(".html-part iframe")
-    equal(until(lambda: recorder.requests.get("/link"), "the visit")["Referer"], None)
-    (tab,) = until(lambda: set(page.call("GET", "/window/handles")) - {ours}, "the tab")
+    equal(wait_for("the visit", lambda: recorder.requests.get("/link"))["Referer"], None)
+    (tab,) = wait_for("the tab", lambda: set(page.call("GET", "/window/handles")) - {ours})
     page.call("POST", "/window", handle=tab)
     equal(page.script("return opener === null"), True)
     page.call("DELETE", "/window")

@@ -23,7 +23,8 @@ from groupware.invitation_support import (
     with_override,
 )
 from harness.davclient import event
-from harness.jmapclient import equal, until
+from harness.jmapclient import equal
+from harness.waiting import wait_for
 from outside import NameServer, OutsideSite, Postfix
 
 from webmail.calendar_support import answers, create_event, delete_event, open_event
@@ -63,8 +64,8 @@ class PostfixSite(OutsideSite):
         super().stop()
 
     def to_olga(self, subject):
-        (mail,) = until(
-            lambda: [it for it in map(parse, self.postfix.mail("olga")) if it["Subject"] == subject], subject
+        (mail,) = wait_for(
+            subject, lambda: [it for it in map(parse, self.postfix.mail("olga")) if it["Subject"] == subject]
         )
         return mail
 
@@ -81,7 +82,7 @@ def log_in(page):
 
 def read(page, subject, shown=".invitation"):
     user = page.user
-    (email_id,) = until(lambda: user.call("Email/query", filter={"subject": subject})["ids"], subject)
+    (email_id,) = wait_for(subject, lambda: user.call("Email/query", filter={"subject": subject})["ids"])
     found = user.get("Email", email_id, properties=["threadId", "mailboxIds"])
     page.go(f"/?mailbox={next(iter(found['mailboxIds']))}&thread={found['threadId']}&email={email_id}")
     page.shows(shown)
@@ -215,7 +216,7 @@ def test_the_senders_limit_delays_outside_invitations(page):
     ann.save(meeting("one", ann, [OLGA], title="One"))
     site.to_olga("Invitation: One")
     ann.save(meeting("two", ann, [OLGA], title="Two"))
-    until(lambda: "exceeded its recipient rate limit" in (site.dir / "node-1.log").read_text())
+    wait_for("the log entry", lambda: "exceeded its recipient rate limit" in (site.dir / "node-1.log").read_text())
     equal(parameters(ann.read("two"), OLGA, "SCHEDULE-STATUS"), ["1.0"])
     site.everpost("setting", "clear", limit)
     site.to_olga("Invitation: Two")

@@ -9,7 +9,8 @@ import time
 import zoneinfo
 
 import pytest
-from harness.jmapclient import equal, message, until
+from harness.jmapclient import equal, message
+from harness.waiting import wait_for
 from jmap.jmap_later import keywords, places, schedule, snooze, soon, team_of, utc
 
 from webmail.composing import files_of, mail_in
@@ -160,7 +161,7 @@ def test_mail_is_scheduled_rescheduled_and_sent(page, user):
     equal([date_of(it).isoformat() for it in mail_in(user, "Scheduled")], [distant.isoformat()])
     page.open_only("scheduled")
     page.click("[data-later=send_now]")
-    [mail] = until(lambda: mail_in(other), "the message")
+    [mail] = wait_for("the message", lambda: mail_in(other))
     assert abs(date_of(mail).timestamp() - time.time()) < 60, mail["Date"]
     equal((mail["Subject"], files_of(mail), pending(user)), ("Grüße", {"plan.bin": content}, []))
     folders = "Drafts", "Scheduled", "Sent"
@@ -196,7 +197,7 @@ def test_cancelling_or_deleting_stops_scheduled_mail(page, user):
     schedule(user, soon(3), other.address, subject="On time")
     page.lists("On time")
     page.lists()
-    equal(until(lambda: subjects(other), "the message"), ["On time"])
+    equal(wait_for("the message", lambda: subjects(other)), ["On time"])
     received = add(user, "Filed", "Scheduled", SEEN, sender=other.address)
     page.respond(user, received, "reply")
     page.sends_as(user.address)
@@ -266,7 +267,9 @@ def test_the_identity_that_received_a_message_answers_it(page, user):
         raw = message(f"Topic{count}", to=LIST, headers={"Delivered-To": LIST, "Reply-To": author.address})
         with server.site.smtp(1) as client:
             client.sendmail("list@example.net", [address, author.address], raw)
-        [received] = until(lambda it=f"Topic{count}": user.call("Email/query", filter={"subject": it})["ids"], "mail")
+        [received] = wait_for(
+            "mail", lambda it=f"Topic{count}": user.call("Email/query", filter={"subject": it})["ids"]
+        )
         page.respond(user, received, "reply")
         page.sends_as(senders[address])
         page.send()

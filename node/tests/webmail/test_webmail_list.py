@@ -4,7 +4,8 @@ Needs a browser and `npm install --prefix target/clients axe-core`.
 """
 
 import pytest
-from harness.jmapclient import equal, message, until
+from harness.jmapclient import equal, message
+from harness.waiting import wait_for
 from harness.webdriver import ENTER
 from testsite import ok
 
@@ -266,7 +267,7 @@ def test_a_swipe_runs_its_command_and_the_toolbar_fits_a_phone(page, user):
     page.click(".reading-pane [data-action=more]")
     page.audit("list-phone-more")
     page.click(".popup [data-action=flag]")
-    until(lambda: "$flagged" in keywords(user, ids[0]))
+    wait_for("the flag", lambda: "$flagged" in keywords(user, ids[0]))
     equal(subjects(user), ["No. 0", "No. 3"])
 
 

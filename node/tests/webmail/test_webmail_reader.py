@@ -10,7 +10,8 @@ import zipfile
 from urllib.parse import urlencode
 
 import pytest
-from harness.jmapclient import equal, message, until
+from harness.jmapclient import equal, message
+from harness.waiting import wait_for
 from testsite import need, run_program
 
 from webmail.reading_pane import ReadingPane, attach, mail, picture
@@ -29,7 +30,7 @@ def receive(page, raw, sender):
     before = set(page.user.call("Email/query")["ids"])
     with page.server.site.smtp(1, "smtp") as client:
         client.sendmail(sender, [page.user.address], raw)
-    (email_id,) = until(lambda: set(page.user.call("Email/query")["ids"]) - before)
+    (email_id,) = wait_for("the message", lambda: set(page.user.call("Email/query")["ids"]) - before)
     page.visit(email_id)
     return email_id
 
@@ -128,9 +129,9 @@ def test_slow_or_unreachable_images_do_not_hold_up_the_page(page):
     html = "".join(f"<img src={web.url}/{at} alt=Photo>" for at in range(30))
     email_id = page.read(mail("Slow", html=html))
     page.click(".show_images")
-    until(lambda: len(web.requests) >= 3)
+    wait_for("the requests", lambda: len(web.requests) >= 3)
     page.choose("star")
-    until(lambda: "$flagged" in page.keywords(email_id), "the star", 10)
+    wait_for("the star", lambda: "$flagged" in page.keywords(email_id), 10)
     equal(len(web.requests), 3)
     released.set()
     page.shows(".load_directly")
@@ -212,7 +213,9 @@ def test_all_attachments_come_as_one_zip_file(page):
     page.shows(".attachments canvas")
     page.audit("download-all")
     page.click(".download-all")
-    path = until(lambda: next((it for it in page.downloads.glob("Plans*.zip") if zipfile.is_zipfile(it)), None))
+    path = wait_for(
+        "the download", lambda: next((it for it in page.downloads.glob("Plans*.zip") if zipfile.is_zipfile(it)), None)
+    )
     with zipfile.ZipFile(path) as archive:
         safe = ["plan.txt", "PLAN (2).txt", "_.._up.txt", "_con.txt", "смета_.bin", "empty", "photo.png"]
         equal(archive.namelist(), safe)

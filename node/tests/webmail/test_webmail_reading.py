@@ -4,8 +4,9 @@ Needs chromium, chromium-driver, poppler-utils and `npm install --prefix target/
 """
 
 import pytest
-from harness.jmapclient import equal, message, until
+from harness.jmapclient import equal, message
 from harness.site import running_site, start_resolver
+from harness.waiting import wait_for
 from testsite import need, run_program
 
 from webmail.reading_pane import PDF, ReadingPane, Resolver, attach, mail, picture
@@ -38,7 +39,7 @@ def test_a_conversation_opens_what_is_unread_and_follows_changes(page):
     ids = [add(number, flags="" if number == 7 else r"\Seen") for number in range(10)]
     page.visit(ids[-1])
     page.lists(".plain-text", ["Answer 7", "Answer 9"])
-    until(lambda: page.keywords(ids[7]) == {"$seen"})
+    wait_for("the read mark", lambda: page.keywords(ids[7]) == {"$seen"})
     page.audit("conversation")
     equal(len(page.texts(".message:not([hidden])")), 4)
     page.click(".hidden-messages")
@@ -47,7 +48,7 @@ def test_a_conversation_opens_what_is_unread_and_follows_changes(page):
     page.user.call("Email/set", update={ids[7]: {"keywords": {}}}, destroy=[ids[9]])
     newest = add(10)
     page.lists(".plain-text", ["Answer 0", "Answer 7", "Answer 10"])
-    until(lambda: page.keywords(newest) == {"$seen"})
+    wait_for("the read mark", lambda: page.keywords(newest) == {"$seen"})
     equal(page.keywords(ids[7]), set(), "what is marked as unread elsewhere stays so")
     add(11, mailbox="Drafts", flags=r"\Draft \Seen")
     page.click(".edit_draft")
@@ -174,7 +175,7 @@ def test_a_receipt_is_sent_only_with_consent(page):
         page.wait("the keywords", lambda it=email_id: page.keywords(it), {"$seen", "$mdnsent"})
         page.visit(email_id)
         equal(page.texts(".receipt"), [])
-    (receipt,) = until(lambda: author.call("Email/query")["ids"])
+    (receipt,) = wait_for("the message", lambda: author.call("Email/query")["ids"])
     assert "send_receipt" in author.get("Email", receipt)["subject"]
 
 

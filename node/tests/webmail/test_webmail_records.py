@@ -6,7 +6,8 @@ import pytest
 from backup.clusters import new_cluster, restore
 from backup.web_cluster import WebSite
 from compatibility.released_node import RELEASES, USER1, FixtureNode
-from harness.jmapclient import Server, User, equal, message, until
+from harness.jmapclient import Server, User, equal, message
+from harness.waiting import wait_for
 from harness.webclient import WebClient
 from jmap.jmap_later import keywords, places, schedule, snooze, soon
 from testsite import DOMAIN
@@ -54,8 +55,11 @@ def test_a_restore_keeps_preferences_and_timed_mail():
         user = first_user(new)
         equal(user.browser().http("GET", PREFERENCES).json(), CHOICES)
         equal([places(user, it) for it in (snoozed, scheduled)], [["Snoozed"], ["Scheduled"]])
-        until(lambda: [places(user, it) for it in (snoozed, scheduled)] == [["Inbox"], ["Sent"]], "their time", 90)
-        equal((keywords(user, snoozed), len(until(new.world.transactions))), (["$new", "work"], 1))
+        wait_for("their time", lambda: [places(user, it) for it in (snoozed, scheduled)] == [["Inbox"], ["Sent"]], 90)
+        equal(
+            (keywords(user, snoozed), len(wait_for("the scheduled message", new.world.transactions))),
+            (["$new", "work"], 1),
+        )
 
 
 def test_the_folders_of_timed_mail_wait_for_the_upgrade(node):
@@ -67,4 +71,4 @@ def test_the_folders_of_timed_mail_wait_for_the_upgrade(node):
     refusals = user.call("Mailbox/set", create=folders)["notCreated"]
     equal(["cluster upgrade" in it["description"] for it in refusals.values()], [True, True], refusals)
     node.everpost("cluster", "upgrade", "--yes")
-    until(lambda: not user.call("Mailbox/set", create=folders)["notCreated"], "the folders")
+    wait_for("the folders", lambda: not user.call("Mailbox/set", create=folders)["notCreated"])

@@ -6,7 +6,8 @@ import time
 import pytest
 from groupware.invitation_support import has, unfold
 from harness.davclient import DavClient, event
-from harness.jmapclient import equal, until
+from harness.jmapclient import equal
+from harness.waiting import wait_for
 from jmap.alarms import alarm, utc
 from jmap.push_service import PushSite
 
@@ -44,7 +45,7 @@ def test_the_mail_view_rings_with_snooze_and_dismiss(page):
     page.click(".reminder option[value='10']")
     page.click(".reminder [data-action=snooze]")
     page.lacks(".reminder")
-    text = until(lambda: "RELTYPE=SNOOZE" in (text := stored(page)) and text, "the snooze")
+    text = wait_for("the snooze", lambda: "RELTYPE=SNOOZE" in (text := stored(page)) and text)
     assert utc(due + 600) <= text.split("TRIGGER;VALUE=DATE-TIME:")[1][:16] <= utc(time.time() + 600), text
 
     remind(page, "b", "Call", 0)
@@ -54,7 +55,7 @@ def test_the_mail_view_rings_with_snooze_and_dismiss(page):
     page.click(".reminder a")
     page.shows(".calendar-event", "Call")
     page.click(".reminder [data-action=dismiss]")
-    until(lambda: stored(page).count("ACKNOWLEDGED") == 2, "the acknowledgement")
+    wait_for("the acknowledgement", lambda: stored(page).count("ACKNOWLEDGED") == 2)
     page.lacks(".reminder")
 
 
@@ -72,10 +73,12 @@ def test_a_push_shows_a_reminder_while_the_webmail_is_closed(page):
     page.open(f"{page.origin}/account/")
     remind(page, "a", "Lunch", 1)
     page.relay()
-    until(lambda: any(title == "Lunch" and "Hall 2" in body for title, body in page.script(SHOWN)), "the notification")
+    wait_for(
+        "the notification", lambda: any(title == "Lunch" and "Hall 2" in body for title, body in page.script(SHOWN))
+    )
     page.go()
     page.click(".reminder [data-action=dismiss]")
-    until(lambda: "Lunch" not in json.dumps(page.script(SHOWN)), "its end")
+    wait_for("its end", lambda: "Lunch" not in json.dumps(page.script(SHOWN)))
 
 
 def test_new_events_and_calendar_clients_get_the_default(page):
@@ -88,7 +91,7 @@ def test_new_events_and_calendar_clients_get_the_default(page):
             found = dav.property(dav.calendars, f"c:default-alarm-vevent-{name}")
             return found is not None and f"TRIGGER:-PT{minutes}M\r\n" in found.text
 
-        until(is_set, "the property")
+        wait_for("the property", is_set)
     page.audit("settings-reminders")
     chosen = f"return [...document.querySelectorAll('{FORM} [name=reminder]')].map(it => it.value)"
     show(page, "agenda", "2090-03-05")

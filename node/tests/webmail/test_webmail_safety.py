@@ -8,7 +8,8 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from harness.davclient import DavClient, event
-from harness.jmapclient import equal, message, until
+from harness.jmapclient import equal, message
+from harness.waiting import wait_for
 
 from webmail.composing import Writer, files_of, mail_in
 from webmail.reading_pane import picture
@@ -144,7 +145,7 @@ def test_discarding_leaves_what_another_client_sent_or_filed(page, ann, bob):
         page.saved_draft()
         page.tool("trash")
         page.confirm()
-        until(lambda: not mail_in(ann, "Drafts"))
+        wait_for("the discarded draft", lambda: not mail_in(ann, "Drafts"))
         equal(subjects(ann, mailbox), ["Offer"])
 
 
@@ -198,7 +199,7 @@ def test_an_answer_stays_unread_in_a_hidden_tab(page, ann, bob):
         page.shows(".message-body", text)
     equal(keywords(ann, answers[0]), set())
     page.script(SET_HIDDEN, False)
-    until(lambda: all(keywords(ann, it) == {"$seen"} for it in answers))
+    wait_for("the read marks", lambda: all(keywords(ann, it) == {"$seen"} for it in answers))
 
 
 def test_drafts_of_a_conversation_are_deleted_singly(page, ann, bob):

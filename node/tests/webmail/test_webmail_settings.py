@@ -5,7 +5,8 @@ import re
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from harness.jmapclient import User, equal, message, until
+from harness.jmapclient import User, equal, message
+from harness.waiting import wait_for
 from harness.webdriver import ENTER
 from logins.credentials import totp
 from testsite import DOMAIN, PASSWORD
@@ -101,7 +102,7 @@ def test_a_first_login_asks_once_for_the_name_and_time_zone(page):
     page.section("general")
     equal([page.value("name"), page.value("timeZone"), page.texts("#welcome")], ["Сараа <b>Lee", "Asia/Tokyo", []])
     page.fill("name", "Sara Lee\n")
-    until(lambda: names(user)[user.address] == "Sara Lee")
+    wait_for("the new name", lambda: names(user)[user.address] == "Sara Lee")
 
     managed = page.server.user()
     page.server.admin("account", "set", managed.address, "--name", "Dr. Ärmel")
@@ -122,7 +123,7 @@ def test_every_section_is_on_one_page(page):
     page.wait("the identity", lambda: page.value("email"), page.user.address)
     page.type(".settings [name=name]", "Unsaved")
     page.click("[data-app=mail]")
-    until(lambda: names(page.user)[page.user.address] == "Unsaved", "leaving saves")
+    wait_for("leaving saves", lambda: names(page.user)[page.user.address] == "Unsaved")
     page.section("app-passwords")
     page.section("clients")
     page.call("POST", "/back")
@@ -250,7 +251,7 @@ def test_a_rule_is_made_from_a_message(page):
 
     def arrives(subject, **fields):
         user.deliver(message(subject, sender=sender, headers=fields.items()))
-        (found,) = until(lambda: user.call("Email/query", filter={"subject": subject})["ids"], subject)
+        (found,) = wait_for(subject, lambda: user.call("Email/query", filter={"subject": subject})["ids"])
         email = user.get("Email", found, properties=["mailboxIds", "keywords"])
         return [*email["mailboxIds"]], sorted(email["keywords"])
 

@@ -13,7 +13,8 @@ from pathlib import Path
 from urllib.parse import urlencode
 
 import pytest
-from harness.jmapclient import equal, message, until
+from harness.jmapclient import equal, message
+from harness.waiting import wait_for
 from harness.webdriver import ENTER
 from logins.ldap_servers import make_certificates
 
@@ -170,7 +171,7 @@ def test_files_are_attached(page, apache):
     page.click(".files [value=film]")
     page.confirm()
     page.send()
-    [mail] = until(lambda: mail_in(recipient))
+    [mail] = wait_for("the message", lambda: mail_in(recipient))
     equal(files_of(mail), files)
     assert "application/pdf" in [part.get_content_type() for part in mail.walk()]
 
@@ -257,7 +258,7 @@ def test_a_removed_applications_passwords_are_deleted(page):
     site.kill(1)
     site.restart(1)
     (log,) = site.dir.rglob("node-1.log")
-    until(lambda: "deleted the WebDAV login" in log.read_text(), "the clean-up after the start", 90)
+    wait_for("the clean-up after the start", lambda: "deleted the WebDAV login" in log.read_text(), 90)
     page.configure("old", "/{user}/")
     page.client = page.user.browser()
     fails(page.request("folder", application="old"), "not_connected")

@@ -3,8 +3,9 @@
 import re
 import subprocess
 
+from harness.waiting import wait_for
 from outside import Program
-from testsite import need, wait_for
+from testsite import need
 
 # Seconds until an address that lets no mail in has left the answers.
 BOUND = 30

@@ -16,9 +16,10 @@ from pathlib import Path
 
 import pytest
 from harness.site import on_failure, running_site
+from harness.waiting import wait_for
 from machines import Machines, ip
 from outside import Authority, Postfix, Program
-from testsite import DOMAIN, fetch_all, message, need, run_program, wait_for
+from testsite import DOMAIN, fetch_all, message, need, run_program
 
 from zones.queries import BOUND, addresses, dig, is_secure, start_bind
 

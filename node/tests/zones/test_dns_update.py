@@ -8,8 +8,9 @@ import json
 import time
 
 import pytest
+from harness.waiting import wait_for
 from machines import NET, Machines
-from testsite import DOMAIN, need, run_program, wait_for
+from testsite import DOMAIN, need, run_program
 
 from zones.queries import BOUND, addresses, dig, start_bind
 
@@ -127,7 +128,7 @@ def test_records_are_sent(story):
     assert dig(SERVER, DOMAIN, "MX", "+short") == f"10 {HOST}.\n"
 
 
-def test_removed_record_is_deleted(site, story):
+def test_removed_record_is_deleted(site):
     site.everpost("domain", "record", "remove", DOMAIN, "note", "TXT", "--dry-run")
     assert len(json.loads(site.everpost("--json", "domain", "record", "list", DOMAIN))) == 1
     site.everpost("domain", "record", "remove", DOMAIN, "note", "TXT", "--yes")

@@ -4,7 +4,8 @@ import base64
 import random
 from email.message import Message
 
-from harness.jmapclient import Response, equal, message, until
+from harness.jmapclient import Response, equal, message
+from harness.waiting import wait_for
 from testsite import ok
 
 from jmap.conformance.support import announce, in_progress, limit, problem
@@ -134,7 +135,7 @@ def test_concurrent_uploads(server):
     url = f"/jmap/upload/{user.account_id}"
     with in_progress(user, url, limit(user, "maxConcurrentUpload")):
         equal(problem(user.http("POST", url, b"x")), "maxConcurrentUpload")
-    until(lambda: user.http("POST", url, b"x").status == 201)
+    wait_for("an accepted upload", lambda: user.http("POST", url, b"x").status == 201)
 
 
 def test_uploads_count_towards_the_quota(server):

@@ -4,7 +4,8 @@ import gzip
 import json
 import re
 
-from harness.jmapclient import CORE, Response, equal, message, ref, until
+from harness.jmapclient import CORE, Response, equal, message, ref
+from harness.waiting import wait_for
 
 from jmap.conformance.support import EMPTY, MAIL, announce, in_progress, limit, problem
 
@@ -105,7 +106,7 @@ def test_concurrent_requests(server):
         equal(problem(user.post(EMPTY)), "maxConcurrentRequests")
         server.user().post(EMPTY).expect(200)
         user.upload(b"counted apart")
-    until(lambda: user.post(EMPTY).status == 200)
+    wait_for("an accepted request", lambda: user.post(EMPTY).status == 200)
 
 
 def test_result_references(server):

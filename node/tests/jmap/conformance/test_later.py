@@ -2,7 +2,8 @@
 
 import time
 
-from harness.jmapclient import CORE, equal, message, until
+from harness.jmapclient import CORE, equal, message
+from harness.waiting import wait_for
 from testsite import ok
 
 from jmap.jmap_later import UNREAD, folder, keywords, places, schedule, snooze, soon, team_of, utc
@@ -23,7 +24,7 @@ def aged(user, days, mailbox="INBOX", **fields):
 
 
 def returns(user, email, *names):
-    until(lambda: places(user, email) == list(names), "the return")
+    wait_for("the return", lambda: places(user, email) == list(names))
 
 
 def snoozed(user, email):
@@ -106,7 +107,7 @@ def test_a_time_in_the_past_returns_many_at_once(server):
     ids = [it["id"] for it in user.call("Email/import", emails=new)["created"].values()]
     patch = {"mailboxIds": {folder(user, "snoozed"): True}, "snoozed": {"until": utc(0)}}
     equal(user.call("Email/set", update=dict.fromkeys(ids, patch))["notUpdated"], None)
-    until(lambda: sorted(listed(user, "inbox")) == sorted(ids), "the return", 15)
+    wait_for("the return", lambda: sorted(listed(user, "inbox")) == sorted(ids), 15)
 
 
 def test_a_bad_snooze_changes_nothing(server):
@@ -139,7 +140,7 @@ def test_scheduled_mail_moves_to_sent_when_it_goes(server):
     equal(cancel(user, submission), None)
     email, submission = schedule(user, when := soon(3), other.address)
     equal(places(user, email), ["Scheduled"])
-    until(lambda: places(user, email) == ["Sent"], "the move")
+    wait_for("the move", lambda: places(user, email) == ["Sent"])
     assert time.time() >= when
     settled(user, submission)
     equal((keywords(user, email), subjects(other)), ([], ["scheduled"]))
@@ -164,7 +165,7 @@ def test_mail_from_a_shared_address_lands_in_its_sent(server):
     for sender, subject in (user.address, "own"), (read_only.address, "no right"), (team.address, "team"):
         settled(user, send(sender, subject))
     settled(user, send(alias, "alias", HOLDFOR="1"))
-    until(lambda: len(listed(team, "sent")) >= 2, "the copies")
+    wait_for("the copies", lambda: len(listed(team, "sent")) >= 2)
     copies = team.call("Email/get", ids=listed(team, "sent"), properties=["subject", "keywords"])["list"]
     equal(sorted((it["subject"], *it["keywords"]) for it in copies), [("alias", "$seen"), ("team", "$seen")])
     equal((inbox(read_only, "Sent"), subjects(other)), ([], ["alias", "no right", "own", "team"]))

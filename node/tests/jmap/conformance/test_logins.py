@@ -3,7 +3,8 @@
 import json
 import re
 
-from harness.jmapclient import basic, equal, message, until
+from harness.jmapclient import basic, equal, message
+from harness.waiting import wait_for
 from logins.credentials import turn_on_totp
 
 from jmap.conformance.support import EMPTY
@@ -34,7 +35,7 @@ def test_basic_authentication(server):
         equal(status(user, refused), 401, refused)
     for charset in "utf-8", "latin-1":
         equal(status(user, basic(user.address.upper(), password, charset).replace("Basic", "basic")), 200)
-    until(lambda: logged(user, "bad_credentials"))
+    wait_for("the log entry", lambda: logged(user, "bad_credentials"))
     equal(logged(user, "ok"), 1)
 
 

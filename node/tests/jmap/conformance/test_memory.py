@@ -4,7 +4,8 @@ import contextlib
 import json
 import socket
 
-from harness.jmapclient import CORE, equal, message, until
+from harness.jmapclient import CORE, equal, message
+from harness.waiting import wait_for
 
 from jmap.conformance.support import EMPTY, fetch, in_progress, limit, problem
 from jmap.conformance.uploads import multipart
@@ -34,7 +35,7 @@ def takes_the_last_request(user):
         with contextlib.ExitStack() as cleanup:
             yield cleanup
             equal(problem(user.post(EMPTY)), "maxConcurrentRequests")
-        until(lambda: user.post(EMPTY).status == 200)
+        wait_for("an accepted request", lambda: user.post(EMPTY).status == 200)
 
 
 def test_created_ids_are_no_longer_than_ids(server):
@@ -89,4 +90,4 @@ def test_concurrent_downloads(server):
     held = [unread(user, f"/jmap/download/{user.account_id}/{large}/name") for _ in range(64)]
     equal(problem(user.download(small)), "maxConcurrentDownload")
     held[0].close()
-    until(lambda: user.download(small).status == 200)
+    wait_for("a download", lambda: user.download(small).status == 200)

@@ -2,7 +2,8 @@
 
 import json
 
-from harness.jmapclient import CORE, equal, message, until
+from harness.jmapclient import CORE, equal, message
+from harness.waiting import wait_for
 from testsite import ok
 
 from jmap.jmap_streams import BINARY, CLOSE, CONTINUATION, PING, PONG, TEXT, EventSource, WebSocket
@@ -21,7 +22,7 @@ def test_event_source_pushes_states(server):
     user = server.user()
     events = EventSource(user)
     user.deliver(message())
-    until(lambda: user.call("Email/query")["ids"])
+    wait_for("the message", lambda: user.call("Email/query")["ids"])
     equal(set(pushed(events, user, "Email Thread Mailbox")), {"Email", "Thread", "Mailbox", "EmailDelivery"})
     ok(user.imap().select())
     ok(user.imap().store("1", "+FLAGS", r"(\Seen)"))
@@ -63,7 +64,7 @@ def test_push_connections_are_limited_and_revoked(server):
     socket, sources = WebSocket(user), [EventSource(user, types="Email") for _ in range(63)]
     equal(WebSocket(user).status, 400)
     sources.pop().close()
-    until(lambda: WebSocket(user).status == 101)
+    wait_for("a WebSocket", lambda: WebSocket(user).status == 101)
     server.admin("account", "passwd", user.address, "--password", "another long password")
     equal((sources[0].next(), socket.close_code()), (None, 1008))
 

@@ -4,7 +4,8 @@ import concurrent.futures
 import datetime
 import json
 
-from harness.jmapclient import equal, until
+from harness.jmapclient import equal
+from harness.waiting import wait_for
 
 from jmap.jmap_outbox import (
     REMOTE,
@@ -52,7 +53,7 @@ def test_submission_send(server):
         traced = json.loads(server.admin("--json", "trace", "--from", user.address))["messages"]
         return {event["event"] for it in traced for event in it["events"]}
 
-    until(lambda: {"accepted", "queued", "signed", "relayed", "delivered"} <= events(), "the trace")
+    wait_for("the trace", lambda: {"accepted", "queued", "signed", "relayed", "delivered"} <= events())
 
 
 def test_submission_default_sender(server):
@@ -147,7 +148,7 @@ def test_submission_delivery_status(server):
     gone, busy = f"gone@{REMOTE}", f"busy@{REMOTE}"
     waiting, finished = send(user, gone, busy, taken), send(user, gone, taken)
     equal({key: it["delivered"] for key, it in settled(user, finished).items()}, {gone: "no", taken: "unknown"})
-    until(lambda: user.get(KIND, waiting)["deliveryStatus"][gone]["delivered"] == "no", "the first attempt")
+    wait_for("the first attempt", lambda: user.get(KIND, waiting)["deliveryStatus"][gone]["delivered"] == "no")
     status = user.get(KIND, waiting)["deliveryStatus"]
     equal(status[gone], {"delivered": "no", "smtpReply": "550 5.1.1 nobody here", "displayed": "unknown"})
     equal(status[busy], {"delivered": "queued", "smtpReply": "450 4.2.0 later", "displayed": "unknown"})

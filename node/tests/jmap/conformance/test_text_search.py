@@ -5,7 +5,8 @@ import io
 import json
 import zipfile
 
-from harness.jmapclient import equal, message, until
+from harness.jmapclient import equal, message
+from harness.waiting import wait_for
 from testsite import ok
 
 
@@ -70,7 +71,7 @@ def test_text_filters_resolve_character_references(server):
     # Text is read in pieces of 32 KiB, and these references lie across the end of the first.
     bodies += ["x" * (32 * 1024 - cut) + "caf&eacute;" for cut in (4, 7, 10)]
     ids = [user.append(message(body=body, headers=html).rstrip()) for body in bodies]
-    until(lambda: json.loads(server.admin("--json", "search", "status"))["pending"] == 0, "the index")
+    wait_for("the index", lambda: json.loads(server.admin("--json", "search", "status"))["pending"] == 0)
     wanted = [(text, [0]) for text in ("Grüße", "Бат", "AT&T", '"two words"', "<tag>", "R&D", "Q&A")]
     for text, numbers in [*wanted, ("café", [1, 2, 3]), ("nbsp", [])]:
         equal(sorted(map(ids.index, user.call("Email/query", filter={"body": text})["ids"])), numbers, text)
