@@ -6,18 +6,17 @@ The scenarios mostly wait, and each has a cluster of its own, so `-n 8` runs the
 import contextlib
 import email
 import email.policy
-import http.server
 import json
 import os
 import re
 import shutil
 import signal
-import ssl
-import threading
 import time
 
 import pytest
+from harness.certificates import server_context
 from harness.cluster import Cluster
+from harness.mocks import HttpHandler, TcpServer
 from harness.waiting import wait_for
 from outside import Authority, NameServer, Postfix
 from testsite import DOMAIN, fetch_all, message, ok, run_program
@@ -29,40 +28,30 @@ PROMISE_SECONDS = 120
 QUIET_SECONDS = 70
 
 
-class Handler(http.server.BaseHTTPRequestHandler):
+class Handler(HttpHandler):
     def do_POST(self):
-        payload = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
+        payload = json.loads(self.read_body())
         self.server.attempts.append(time.monotonic())
         if self.server.status is None:
             self.rfile.read()
             return
         if (self.server.status, self.path, self.headers["Content-Type"]) == (200, f"/{SECRET}", "application/json"):
             self.server.payloads.append(payload)
-        self.send_response(self.server.status)
-        self.end_headers()
+        self.reply(self.server.status)
 
     def do_GET(self):
         self.server.attempts.append(time.monotonic())
-        self.send_response(self.server.status)
-        self.end_headers()
-
-    def log_message(self, *_):
-        pass
+        self.reply(self.server.status)
 
 
-class Receiver(http.server.ThreadingHTTPServer):
+class Receiver(TcpServer):
     """A webhook or a heartbeat monitor. With `status = None` it never answers."""
 
     def __init__(self, site, tls):
-        super().__init__(("127.0.0.1", 0), Handler)
+        super().__init__(Handler, tls=server_context(*site.authority.issue("chat.test")) if tls else None)
         self.status, self.attempts, self.payloads = 200, [], []
-        self.url = f"{'https' if tls else 'http'}://chat.test:{self.server_port}/{SECRET}"
-        if tls:
-            context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-            context.load_cert_chain(*site.authority.issue("chat.test"))
-            self.socket = context.wrap_socket(self.socket, server_side=True)
-        threading.Thread(target=self.serve_forever, daemon=True).start()
-        site.servers.callback(self.shutdown)
+        self.url = f"{'https' if tls else 'http'}://chat.test:{self.port}/{SECRET}"
+        site.servers.callback(self.close)
 
 
 def events(texts):

@@ -18,6 +18,7 @@ from pathlib import Path
 import pytest
 from backup.real_bucket import RealBucket
 from backup.targets import backup, command, fill, refused
+from harness.certificates import unverified_context
 from harness.cluster import WORLD, Cluster
 from harness.seaweed import CREDENTIALS, Seaweed
 from harness.waiting import wait_for
@@ -26,7 +27,7 @@ from machines import ip
 from outside import Program, Sink
 from storage import tiers
 from testsite import DOMAIN, message, need, ok, run_program
-from tls.acme import AUTOCONFIG, MAIL, OTHERS, PEBBLE, AcmeCluster, key_hash, unverified
+from tls.acme import AUTOCONFIG, MAIL, OTHERS, PEBBLE, AcmeCluster, key_hash
 from tls.support import later
 from zones.queries import dig, is_secure, start_bind
 
@@ -275,7 +276,7 @@ def test_leaked_dkim_keys_leave_dns_when_the_new_ones_sign(site):
 
 
 def fetch_json(address, path, host):
-    with contextlib.closing(http.client.HTTPSConnection(*address, context=unverified())) as client:
+    with contextlib.closing(http.client.HTTPSConnection(*address, context=unverified_context())) as client:
         client.request("GET", path, headers={"Host": host})
         return json.load(client.getresponse())
 

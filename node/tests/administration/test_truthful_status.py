@@ -6,13 +6,12 @@ import os
 import shutil
 import signal
 import smtplib
-import socket
-import ssl
-import threading
 from pathlib import Path
 
 import pytest
 from console.pages import administrator, ask
+from harness.certificates import server_context
+from harness.mocks import HttpHandler, TcpServer
 from harness.parameters import options
 from harness.waiting import wait_for
 from outside import OutsideSite
@@ -179,17 +178,8 @@ def test_errors_are_in_plain_words(site):
     pem, password = site.dir / "old.pem", site.dir / "password"
     password.write_text("secret")
     run_program(need("openssl"), "req", "-x509", "-nodes", "-subj", "/CN=old", "-keyout", pem, "-out", pem)
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    context.load_cert_chain(pem)
-    with context.wrap_socket(socket.create_server(("127.0.0.1", 0)), server_side=True) as server:
-
-        def serve():
-            while server.fileno() >= 0:
-                with contextlib.suppress(OSError):
-                    server.accept()
-
-        threading.Thread(target=serve, daemon=True).start()
-        source = ["--server", f"127.0.0.1:{server.getsockname()[1]}", "--password-file", password]
+    with TcpServer(HttpHandler, tls=server_context(pem)) as server:
+        source = ["--server", f"127.0.0.1:{server.port}", "--password-file", password]
         said = site.ask(1, "import", "imap", site.user(2), *source, check=False)
         assert "certificate is self-signed" in str(said), said
 

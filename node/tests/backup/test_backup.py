@@ -9,11 +9,12 @@ import time
 from pathlib import Path
 
 import pytest
+from harness.bucket import MockBucket
 from harness.parameters import Parameters
 from harness.waiting import wait_for
 from testsite import DOMAIN, memory, message, need, ok, run_program
 
-from backup.targets import Bucket, BucketServer, backup, catalog, command, fill, mailboxes, refused
+from backup.targets import backup, catalog, command, fill, mailboxes, refused
 
 S3_ENVIRONMENT = {"AWS_ACCESS_KEY_ID": "id", "AWS_SECRET_ACCESS_KEY": "secret", "NO_PROXY": "127.0.0.1"}
 PARAMS = Parameters(messages=600)  # the size of the case `measured`
@@ -119,9 +120,8 @@ def test_a_bad_or_full_target_is_named_and_holds_no_half_backup(site):
 
 def test_an_s3_backup_goes_on_after_a_kill_and_through_failures(site):
     fill(site, 1, "Bucket", 100)
-    with BucketServer(("127.0.0.1", 0), Bucket) as server:
-        server.objects, target = {}, f"s3://bucket/a/b?endpoint=http://127.0.0.1:{server.server_port}"
-        threading.Thread(target=server.serve_forever, daemon=True).start()
+    with MockBucket() as server:
+        target = f"s3://bucket/a/b?endpoint=http://127.0.0.1:{server.port}"
 
         def stored():
             return sum("/messages/" in name for name in list(server.objects))
@@ -151,7 +151,6 @@ def test_an_s3_backup_goes_on_after_a_kill_and_through_failures(site):
         last = backup(site, "create", "--to", target)
         assert backup(site, "prune", "--from", target, "--keep-last", 1, "--yes")["kept"] == [last["id"]]
         assert backup(site, "verify", "--from", target)["messages"] == stored()
-        server.shutdown()
 
 
 def test_a_message_that_is_being_moved_is_in_each_backup_once(site):

@@ -1,10 +1,10 @@
 """Backups and the cold tier in SeaweedFS with versioning and Object Lock, and in a bucket that throttles."""
 
 import contextlib
-import threading
 import time
 
 import pytest
+from harness.bucket import MockBucket
 from harness.cluster import Cluster
 from harness.seaweed import CREDENTIALS, HOST, Seaweed
 from harness.waiting import wait_for
@@ -12,7 +12,7 @@ from storage import tiers
 from testsite import DOMAIN
 
 from backup.real_bucket import RealBucket
-from backup.targets import Bucket, BucketServer, backup
+from backup.targets import backup
 
 
 def prune(site, bucket, *options):
@@ -114,12 +114,10 @@ def throttling(seconds):
 
 
 def test_throttling_is_waited_out(site):
-    with BucketServer((HOST, 0), Bucket) as server:
-        server.objects, server.fault = {}, throttling(10)
-        threading.Thread(target=server.serve_forever, daemon=True).start()
-        endpoint = f"endpoint=http://{HOST}:{server.server_port}"
+    with MockBucket(host=HOST) as server:
+        server.fault = throttling(10)
+        endpoint = f"endpoint=http://{HOST}:{server.port}"
         assert backup(site, "create", "--to", f"s3://bucket/backup?{endpoint}")["messages"] == len(tiers.ALL)
         with cold(site, f"s3://bucket/cold?{endpoint}"):
             server.fault = throttling(5)
             site.ask(1, "storage", "apply", "--verify")
-        server.shutdown()

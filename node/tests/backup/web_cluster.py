@@ -4,8 +4,8 @@ import base64
 import contextlib
 import http.client
 import json
-import ssl
 
+from harness.certificates import unverified_context
 from testsite import PASSWORD
 
 from backup.clusters import BackupCluster
@@ -21,7 +21,7 @@ class WebSite(BackupCluster):
 
     def web(self, user, method, path, body=None, kind="application/json"):
         login = base64.b64encode(f"{self.user(user)}:{PASSWORD}".encode()).decode()
-        client = http.client.HTTPSConnection(*self.address(1, "https"), context=ssl._create_unverified_context())
+        client = http.client.HTTPSConnection(*self.address(1, "https"), context=unverified_context())
         with contextlib.closing(client):
             client.request(method, path, body, {"Authorization": f"Basic {login}", "Content-Type": kind})
             response = client.getresponse()

@@ -4,21 +4,20 @@ Not a test. Needs the binary of a release, slapd and oathtool.
 """
 
 import contextlib
-import http.server
 import json
 import os
 import re
 import shlex
 import signal
-import ssl
-import threading
 import time
 from pathlib import Path
 from unittest import mock
 
 import pytest
+from harness.certificates import server_context
 from harness.davclient import card, event, task
 from harness.jmapclient import message
+from harness.mocks import HttpHandler, TcpServer
 from harness.parameters import Parameters
 from harness.waiting import wait_for
 from harness.webadmin import console, token
@@ -136,29 +135,22 @@ def test_write_directory(node, expected):
     expected["invitation"] = re.search(r"/account/\S+", node.everpost("account", "invite", f"invited@{DOMAIN}"))[0]
 
 
-class Issuer(http.server.BaseHTTPRequestHandler):
+class Issuer(HttpHandler):
     """An OpenID Connect provider with one document, which is both its metadata and its key set."""
 
     def do_GET(self):
         urls = ("issuer", "authorization_endpoint", "token_endpoint", "jwks_uri")
         body = json.dumps(dict.fromkeys(urls, f"https://{SERVER}") | self.server.keys).encode()
-        self.send_response_only(200)
-        self.send_header("Content-Length", len(body))
-        self.end_headers()
-        self.wfile.write(body)
+        self.reply(200, body)
 
 
 def test_write_oidc(node):
-    tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    tls.load_cert_chain(node.outside / "server.pem", node.outside / "server.key")
-    with http.server.HTTPServer(("127.0.0.1", SERVER_PORT), Issuer) as server:
-        server.socket = tls.wrap_socket(server.socket, server_side=True)
+    tls = server_context(node.outside / "server.pem", node.outside / "server.key")
+    with TcpServer(Issuer, port=SERVER_PORT, tls=tls) as server:
         server.keys = json.loads(node.web().get("/oidc/jwks").expect().html)
-        threading.Thread(target=server.serve_forever, daemon=True).start()
         issuer = ["--issuer", f"https://{SERVER}", "--issuer-ca", node.outside / "ca.pem", "--domain", "acme.test"]
         client = ["--client-id", "everpost", "--client-secret-file", "secret.txt", "--audience", "mail"]
         node.everpost("oidc", "set", "staff", *issuer, *client, "--for", "users,mail")
-        server.shutdown()
 
 
 def test_write_saml(node):

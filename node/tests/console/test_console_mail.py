@@ -3,13 +3,12 @@
 import html
 import json
 import re
-import socketserver
-import threading
 from email.message import EmailMessage
 
 import pytest
 from administration.tenant_site import TenantSite
 from filtering.holding import Clamd, all_mail_is_infected, copies, held, send
+from harness.mocks import TcpServer
 from harness.waiting import wait_for
 from harness.webadmin import console
 from testsite import DOMAIN
@@ -112,11 +111,10 @@ def test_senders(site, web):
 
 def test_scanners(site, web):
     edit = "/filter/scanners/edit"
-    with socketserver.ThreadingTCPServer(("127.0.0.1", 0), Clamd) as clamd:
-        threading.Thread(target=clamd.serve_forever, daemon=True).start()
+    with TcpServer(Clamd) as clamd:
         web.get(f"{edit}?protocol=clamd")
         web.submit(edit, address=str(site.dir / "none.sock")).expect(400, "nothing was saved")
-        web.submit(edit, address=f"127.0.0.1:{clamd.server_address[1]}", force="on").expect()
+        web.submit(edit, address=f"127.0.0.1:{clamd.port}", force="on").expect()
         form = web.follow(f"{edit}?name=")
         web.submit(edit, timeout="7", force="on").expect()
         web.submit("/filter/scanners/test").expect(200, "Node")
@@ -125,7 +123,6 @@ def test_scanners(site, web):
         assert [it["timeout_seconds"] for it in ask(site, "scanner", "list")] == [7]
         web.get("/filter/scanners")
         web.submit("/filter/scanners/remove").expect(200, "No scanners")
-        clamd.shutdown()
 
 
 def test_routes(site, web):

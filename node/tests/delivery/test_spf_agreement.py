@@ -12,10 +12,10 @@ import smtplib
 import socketserver
 import struct
 import subprocess
-import threading
 from pathlib import Path
 
 import pytest
+from harness.mocks import UdpServer
 from harness.parameters import Parameters
 from harness.signers import PYTHON
 from outside import OutsideSite
@@ -148,13 +148,10 @@ def ask_pyspf(zone, cases):
 
 def ask_node(site, zone, cases):
     site.everpost("setting", "set", "filter.builtin", "off")
-    with socketserver.UDPServer(("127.0.0.1", site.dns_port), Dns) as server:
-        server.zone = zone
-        threading.Thread(target=server.serve_forever, daemon=True).start()
+    with UdpServer(Dns, port=site.dns_port, zone=zone):
         for number, (client, sender, hello) in enumerate(cases):
             with smtplib.SMTP(client, 25, hello, 60, (client, 0)) as session:
                 session.sendmail(sender, [site.user(1)], message(f"spf-{number}", 300))
-        server.shutdown()
     with site.imap(1, 1, select="INBOX") as reader:
         return [re.search(rb"\tspf=(\w+)", text)[1].decode() for _, text in fetch_all(reader)]
 

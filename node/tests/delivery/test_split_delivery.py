@@ -7,9 +7,9 @@ import email.policy
 import itertools
 import json
 import socketserver
-import threading
 
 import pytest
+from harness.mocks import TcpServer
 from harness.signers import Signers, txt
 from harness.waiting import wait_for
 from harness.webadmin import console
@@ -129,14 +129,11 @@ class Picky(socketserver.StreamRequestHandler):
 
 
 def test_a_server_that_refuses_the_null_sender_costs_no_mail(world):
-    with socketserver.ThreadingTCPServer((PICKY, world.site.relay_port), Picky) as server:
-        server.daemon_threads = True
-        threading.Thread(target=server.serve_forever, daemon=True).start()
+    with TcpServer(Picky, PICKY, world.site.relay_port):
         world.site.everpost("domain", "add", "picky.test")
         world.site.everpost("route", "set", "picky.test", f"smtp://{PICKY}:{world.site.relay_port}")
         asked = [("olga", ""), ("olga", STRANGER), ("nobody", STRANGER)]
         replies = [world.reply(f"{name}@picky.test", sender) for name, sender in asked]
-        server.shutdown()
     assert replies == [550, 250, 550], replies
 
 

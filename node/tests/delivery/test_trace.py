@@ -12,11 +12,11 @@ import re
 import smtplib
 import socket
 import socketserver
-import threading
 import urllib.request
 from pathlib import Path
 
 import pytest
+from harness.mocks import TcpServer
 from harness.waiting import wait_for
 from testsite import DOMAIN, PASSWORD, message, need, run_program
 
@@ -83,12 +83,9 @@ pytestmark = pytest.mark.site(nodes=1, sites=2)
 
 @pytest.fixture(scope="module", autouse=True)
 def smart_host(site):
-    with socketserver.ThreadingTCPServer(("127.0.0.1", 0), Remote) as remote:
-        remote.daemon_threads = True
-        threading.Thread(target=remote.serve_forever, daemon=True).start()
-        site.ask(1, "route", "set", "*", f"smtp://127.0.0.1:{remote.server_address[1]}")
+    with TcpServer(Remote) as remote:
+        site.ask(1, "route", "set", "*", f"smtp://127.0.0.1:{remote.port}")
         yield
-        remote.shutdown()
 
 
 def test_list_across_sites(site):

@@ -10,7 +10,6 @@ import json
 import os
 import random
 import shutil
-import socket
 import subprocess
 import tempfile
 import time
@@ -19,6 +18,7 @@ from pathlib import Path
 import pytest
 from harness.filesclient import FilesClient
 from harness.jmapclient import equal
+from harness.mocks import free_ports
 from harness.parameters import Parameters
 from harness.waiting import wait_for
 from outside import OutsideSite
@@ -72,8 +72,7 @@ class Remote:
 
 @contextlib.contextmanager
 def apache(site):
-    with socket.create_server(("127.0.0.1", 0)) as probe:
-        port = probe.getsockname()[1]
+    port = free_ports("https")["https"]
     with tempfile.TemporaryDirectory() as name:
         folder = Path(name)
         (folder / "files").mkdir()

@@ -3,8 +3,8 @@
 import contextlib
 import json
 import socketserver
-import threading
 
+from harness.mocks import TcpServer
 from testsite import fetch_all, message, ok
 
 GTUBE = b"XJS*C4JDBQADN1.NSBN3*2IDNEN*GTUBE-STANDARD-ANTI-UBE-TEST-EMAIL*C.34X\r\n"
@@ -25,15 +25,13 @@ class Clamd(socketserver.StreamRequestHandler):
 
 @contextlib.contextmanager
 def all_mail_is_infected(site):
-    with socketserver.ThreadingTCPServer(("127.0.0.1", 0), Clamd) as clamd:
-        threading.Thread(target=clamd.serve_forever, daemon=True).start()
-        site.ask(1, "scanner", "add", "clamd", f"127.0.0.1:{clamd.server_address[1]}", "--force")
+    with TcpServer(Clamd) as clamd:
+        site.ask(1, "scanner", "add", "clamd", f"127.0.0.1:{clamd.port}", "--force")
         try:
             site.ask(1, "scanner", "list")
             yield
         finally:
             site.ask(1, "scanner", "remove", "clamd", "--yes")
-            clamd.shutdown()
 
 
 def send(site, node, sender, user, ident, subject="an offer"):

@@ -7,15 +7,13 @@ import base64
 import contextlib
 import itertools
 import json
-import select
 import signal
 import smtplib
-import socket
-import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
+from harness.mocks import TcpServer, relay
 from harness.site import running_site
 from harness.waiting import wait_for
 from installation.fresh_machines import Machines
@@ -31,29 +29,21 @@ TRIP = b"X-E2E-Trip"
 RETURN = ("--return", daemons.PORTS["amavis"] + 1)
 
 
-class Proxy:
+class Proxy(TcpServer):
     """Forwards connections to a daemon, and signals it when `TRIP` passes: in the middle of a message."""
 
     def __init__(self, daemon):
-        self.daemon, self.signal = daemon, None
-        self.listener = socket.create_server(("127.0.0.1", 0))
-        self.address = f"127.0.0.1:{self.listener.getsockname()[1]}"
-        threading.Thread(target=self.accept, daemon=True).start()
+        super().__init__(None)
+        self.daemon, self.signal, self.address = daemon, None, f"127.0.0.1:{self.port}"
 
-    def accept(self):
-        while True:
-            threading.Thread(target=self.forward, args=(self.listener.accept()[0],), daemon=True).start()
+    def finish_request(self, client, _):
+        with self.daemon.connect() as server:
+            relay(client, server, self.inspect)
 
-    def forward(self, client):
-        with client, contextlib.suppress(OSError), self.daemon.connect() as server:
-            while True:
-                source = select.select([client, server], [], [])[0][0]
-                if not (data := source.recv(65536)):
-                    return
-                if self.signal and TRIP in data:
-                    self.daemon.signal(self.signal)
-                    self.signal = None
-                (server if source is client else client).sendall(data)
+    def inspect(self, _source, data):
+        if self.signal and TRIP in data:
+            self.daemon.signal(self.signal)
+            self.signal = None
 
 
 def attachment(ident, content, name="file.txt"):

@@ -1,101 +1,87 @@
-"""An S3 server on the private Internet, and a proxy that leads to it."""
+"""A mock S3 server, the same on the private Internet, and a proxy that leads to it."""
 
-import http.server
-import select
 import socket
-import socketserver
-import ssl
-import threading
 import urllib.parse
 
-from .host import SHARED
+from .mocks import HttpHandler, TcpServer, relay
+from .servers import public_context
 
 ADDRESS = "192.0.2.133"
 
 
-class Bucket(socketserver.ThreadingTCPServer):
-    """The bucket `mail` at https://s3.example.net. It records its clients' addresses and checks no signature."""
+class _Handler(HttpHandler):
+    def respond(self):
+        url, data, objects = urllib.parse.urlsplit(self.path), self.read_body(), self.server.objects
+        key = url.path.removeprefix(f"/{self.server.name}").lstrip("/")
+        self.server.clients.add(self.client_address[0])
+        status, body = self.server.fault(self.command, key) or 200, b""
+        if status != 200:
+            body = b"<Error><Code>Refused</Code></Error>"
+        elif self.command == "PUT":
+            objects[key] = data
+        elif self.command == "DELETE":
+            objects.pop(key, None)
+        elif key:
+            status, body = (200, objects[key]) if key in objects else (404, b"")
+        else:
+            body = self.server.listing(dict(urllib.parse.parse_qsl(url.query)))
+        self.reply(status, body, {"ETag": '"1"'})
 
-    daemon_threads = True
-    request_queue_size = 64
+    do_GET = do_PUT = do_DELETE = respond
+
+
+class _KeepAlive(_Handler):
+    protocol_version = "HTTP/1.1"
+
+
+class MockBucket(TcpServer):
+    """Records its clients' addresses and checks no signature. `fault(method, key)` can replace a request's status."""
+
+    def __init__(self, name="bucket", page_size=1, handler=_Handler, **listener):
+        self.name, self.page_size, self.objects, self.clients = name, page_size, {}, set()
+        self.fault = lambda _method, _key: None
+        super().__init__(handler, **listener)
+
+    def listing(self, query):
+        objects, after = dict(self.objects), query.get("continuation-token", "")
+        names = sorted(name for name in objects if name.startswith(query.get("prefix", "")) and name > after)
+        page = "".join(
+            f"<Contents><Key>{name}</Key><Size>{len(objects[name])}</Size>"
+            "<LastModified>2030-01-01T00:00:00Z</LastModified></Contents>"
+            for name in names[: self.page_size]
+        )
+        if len(names) > self.page_size:
+            page += f"<NextContinuationToken>{names[self.page_size - 1]}</NextContinuationToken>"
+        return f"<ListBucketResult>{page}</ListBucketResult>"
+
+
+class Bucket(MockBucket):
+    """The bucket `mail` at https://s3.example.net."""
 
     def __init__(self, internet):
-        self.objects, self.clients = {}, set()
         host = internet.public_host("s3", ADDRESS)
         internet.dns.name("s3.example.net", ADDRESS)
         with host.network():
-            super().__init__((ADDRESS, 443), _Handler)
-        context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-        context.load_cert_chain(host.path(f"{SHARED}/server.pem"), host.path(f"{SHARED}/server.key"))
-        self.socket = context.wrap_socket(self.socket, server_side=True, do_handshake_on_connect=False)
-        threading.Thread(target=self.serve_forever, daemon=True).start()
-
-    def __exit__(self, *_):
-        self.shutdown()
-        self.server_close()
+            super().__init__("mail", 1000, _KeepAlive, host=ADDRESS, port=443, tls=public_context(host))
 
 
-class Proxy(socketserver.ThreadingTCPServer):
+class Proxy(TcpServer):
     """Answers CONNECT for the bucket on port 3128, and records its clients' addresses."""
 
     address = "192.0.2.134"
-    daemon_threads = True
-    request_queue_size = 64
 
     def __init__(self, internet):
         self.clients, self.host = set(), internet.public_host("proxy", self.address)
         with self.host.network():
-            super().__init__((self.address, 3128), _Tunnel)
-        threading.Thread(target=self.serve_forever, daemon=True).start()
-
-    def __exit__(self, *_):
-        self.shutdown()
-        self.server_close()
+            super().__init__(_Tunnel, self.address, 3128)
 
 
-class _Tunnel(http.server.BaseHTTPRequestHandler):
+class _Tunnel(HttpHandler):
     def do_CONNECT(self):
         assert self.path == "s3.example.net:443"
         self.server.clients.add(self.client_address[0])
         with self.server.host.network():
             bucket = socket.create_connection((ADDRESS, 443))
         self.wfile.write(b"HTTP/1.1 200 OK\r\n\r\n")
-        other_end = {self.connection: bucket, bucket: self.connection}
         with bucket:
-            while data := (readable := select.select(other_end, [], [])[0][0]).recv(65536):
-                other_end[readable].sendall(data)
-
-
-class _Handler(http.server.BaseHTTPRequestHandler):
-    protocol_version = "HTTP/1.1"
-
-    def respond(self):
-        self.server.clients.add(self.client_address[0])
-        url, objects = urllib.parse.urlsplit(self.path), self.server.objects
-        key = url.path.removeprefix("/mail").lstrip("/")
-        status, body = 200, b""
-        if self.command == "PUT":
-            objects[key] = self.rfile.read(int(self.headers["Content-Length"]))
-        elif self.command == "DELETE":
-            objects.pop(key, None)
-        elif key:
-            status, body = (200, objects[key]) if key in objects else (404, b"")
-        else:
-            prefix = dict(urllib.parse.parse_qsl(url.query)).get("prefix", "")
-            entries = "".join(
-                f"<Contents><Key>{name}</Key><Size>{len(data)}</Size>"
-                "<LastModified>2030-01-01T00:00:00Z</LastModified></Contents>"
-                for name, data in sorted(objects.items())
-                if name.startswith(prefix)
-            )
-            body = f"<ListBucketResult>{entries}</ListBucketResult>".encode()
-        self.send_response(status)
-        self.send_header("ETag", '"1"')
-        self.send_header("Content-Length", str(len(body)))
-        self.end_headers()
-        self.wfile.write(body)
-
-    do_GET = do_PUT = do_DELETE = respond
-
-    def log_message(self, *_):
-        pass
+            relay(self.connection, bucket)

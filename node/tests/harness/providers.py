@@ -1,20 +1,17 @@
 """Mocks of the DNS providers' APIs for the zone example.org. Accepted changes go to BIND, which parses each record."""
 
 import base64
-import http.server
 import itertools
 import json
 import re
-import socketserver
-import ssl
 import threading
 from collections import namedtuple
 from urllib.parse import parse_qsl, urlsplit
 from xml.etree import ElementTree
 from xml.sax.saxutils import escape
 
-from .host import SHARED
-from .servers import NAME_SERVER
+from .mocks import HttpHandler, TcpServer
+from .servers import NAME_SERVER, public_context
 
 ADDRESS, URL, ZONE = "192.0.2.81", "https://api.example.net", "example.org"
 TOKEN = "t0ken-of-the-provider"
@@ -41,31 +38,17 @@ class Provider:
         host, provider = internet.public_host("provider", ADDRESS), self
         internet.dns.name("api.example.net", ADDRESS)
 
-        class Handler(http.server.BaseHTTPRequestHandler):
+        class Handler(HttpHandler):
             def do_GET(self):
-                body = self.rfile.read(int(self.headers.get("Content-Length", 0))).decode()
+                body = self.read_body().decode()
                 with provider._lock:
                     status, headers, content = provider._respond(self, body)
-                content = (content if isinstance(content, str) else json.dumps(content)).encode()
-                self.send_response(status)
-                for name, value in {**headers, "Content-Length": len(content)}.items():
-                    self.send_header(name, str(value))
-                self.end_headers()
-                self.wfile.write(content)
+                self.reply(status, content if isinstance(content, str) else json.dumps(content), headers)
 
             do_POST = do_PUT = do_DELETE = do_GET
 
-            def log_message(self, *_):
-                pass
-
-        context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-        context.load_cert_chain(host.path(f"{SHARED}/server.pem"), host.path(f"{SHARED}/server.key"))
         with host.network():
-            server = internet.enter_context(socketserver.ThreadingTCPServer((ADDRESS, 443), Handler))
-        server.daemon_threads = True
-        server.socket = context.wrap_socket(server.socket, server_side=True, do_handshake_on_connect=False)
-        threading.Thread(target=server.serve_forever, daemon=True).start()
-        internet.callback(server.shutdown)
+            internet.enter_context(TcpServer(Handler, ADDRESS, 443, public_context(host)))
 
     def seed(self, *lines):
         """Adds someone else's records, each as `NAME TYPE VALUE`."""

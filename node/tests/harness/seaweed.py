@@ -1,13 +1,12 @@
 """SeaweedFS as a real S3 server on loopback."""
 
-import contextlib
 import json
 import os
-import socket
 
 from outside import Program, listens
 from testsite import need, run_program
 
+from .mocks import free_ports
 from .waiting import wait_for
 
 HOST, BUCKET = "127.0.0.1", "everpost"
@@ -25,8 +24,7 @@ class Seaweed(Program):
         identity = {"name": "tester", "credentials": [key], "actions": ["Admin", "Read", "Write", "List"]}
         (directory / "s3.json").write_text(json.dumps({"identities": [identity]}))
         names = [f"{part}.port{kind}" for part in ("master", "volume", "filer", "s3") for kind in ("", ".grpc")]
-        with contextlib.ExitStack() as stack:
-            ports = {name: stack.enter_context(socket.create_server((HOST, 0))).getsockname()[1] for name in names}
+        ports = free_ports(*names)
         self.port, self.bucket = ports["s3.port"], bucket
         command = [*weed, "server", f"-dir={directory}", f"-ip={HOST}", f"-ip.bind={HOST}", "-master.telemetry=false"]
         command += ["-s3", f"-s3.config={directory}/s3.json", "-s3.port.iceberg=0", "-master.volumeSizeLimitMB=256"]

@@ -1,14 +1,12 @@
 """The public servers of the test Internet: BIND, Postfix and a webhook receiver."""
 
-import http.server
 import ipaddress
 import re
 import smtplib
-import socketserver
-import ssl
-import threading
 
+from .certificates import server_context
 from .host import SHARED
+from .mocks import HttpHandler, TcpServer
 from .waiting import wait_for_network
 
 RESOLVER, NAME_SERVER, MX, SMART_HOST, WEBHOOK = (f"192.0.2.{number}" for number in (53, 54, 25, 26, 80))
@@ -159,46 +157,33 @@ class Postfix:
         self.host.run("postfix start")
 
 
-class Webhook:
+class Webhook(TcpServer):
     """Records the bodies that are posted to `URL`. As ip.example.net, it tells clients their address."""
 
     URL = "https://chat.example.net/hooks/SECRET"
 
+    class Handler(HttpHandler):
+        def do_POST(self):
+            self.server.bodies.append(self.read_body().decode())
+            self.reply(204)
+
+        def do_GET(self):
+            self.reply(200, self.client_address[0])
+
     def __init__(self, host, dns):
         dns.name("chat.example.net", WEBHOOK)
         dns.set("ip.example.net", "A", WEBHOOK)
-        bodies = self.bodies = []
-
-        class Handler(http.server.BaseHTTPRequestHandler):
-            def do_POST(self):
-                bodies.append(self.rfile.read(int(self.headers["Content-Length"])).decode())
-                self.send_response(204)
-                self.end_headers()
-
-            def do_GET(self):
-                address = self.client_address[0].encode()
-                self.send_response(200)
-                self.send_header("Content-Length", str(len(address)))
-                self.end_headers()
-                self.wfile.write(address)
-
-            def log_message(self, *_):
-                pass
-
-        context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-        context.load_cert_chain(host.path(f"{SHARED}/server.pem"), host.path(f"{SHARED}/server.key"))
+        self.bodies = []
         with host.network():
-            server = self._server = socketserver.ThreadingTCPServer((WEBHOOK, 443), Handler)
-        server.daemon_threads = True
-        server.socket = context.wrap_socket(server.socket, server_side=True, do_handshake_on_connect=False)
-        threading.Thread(target=server.serve_forever, daemon=True).start()
+            super().__init__(self.Handler, WEBHOOK, 443, public_context(host))
 
     def received(self, text):
         return [body for body in self.bodies if text in body]
 
-    def close(self):
-        self._server.shutdown()
-        self._server.server_close()
+
+def public_context(host):
+    """The TLS context of a public server."""
+    return server_context(host.path(f"{SHARED}/server.pem"), host.path(f"{SHARED}/server.key"))
 
 
 def issue_certificates(host):

@@ -1,9 +1,10 @@
 """A client for the console and self-service that keeps cookies and sends forms as a browser does, without scripts."""
 
 import http.client
-import ssl
 from html.parser import HTMLParser
 from urllib.parse import urlencode
+
+from .certificates import unverified_context
 
 
 class Page(HTMLParser):
@@ -59,8 +60,7 @@ class WebClient:
 
     def __init__(self, port, cookies=(), host="localhost"):
         self.port, self.cookies, self.host, self.page = port, dict(cookies), host, None
-        self.tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-        self.tls.check_hostname, self.tls.verify_mode = False, ssl.CERT_NONE
+        self.tls = unverified_context()
 
     def request(self, method, path, body=None, headers=()):
         """Follows redirects within the site."""

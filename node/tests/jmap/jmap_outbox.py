@@ -2,11 +2,11 @@
 
 import functools
 import socketserver
-import threading
 import uuid
 from email import message_from_bytes
 
 from harness.jmapclient import message
+from harness.mocks import TcpServer
 from harness.waiting import wait_for
 from testsite import fetch_all, ok
 
@@ -39,13 +39,9 @@ class Handler(socketserver.StreamRequestHandler):
             self.wfile.write(reply + b"\r\n")
 
 
-class Remote(socketserver.ThreadingTCPServer):
-    daemon_threads = True
-
+class Remote(TcpServer):
     def __init__(self):
-        super().__init__(("127.0.0.1", 0), Handler)
-        self.taken = []
-        threading.Thread(target=self.serve_forever, daemon=True).start()
+        super().__init__(Handler, taken=[])
 
     def address(self):
         return f"{uuid.uuid4().hex[:12]}@{REMOTE}"
@@ -62,7 +58,7 @@ class Remote(socketserver.ThreadingTCPServer):
 @functools.cache
 def remote(server):
     started = Remote()
-    server.admin("route", "set", REMOTE, f"smtp://127.0.0.1:{started.server_address[1]}")
+    server.admin("route", "set", REMOTE, f"smtp://127.0.0.1:{started.port}")
     return started
 
 

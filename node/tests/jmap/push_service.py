@@ -1,11 +1,10 @@
 """A push service (RFC 8030) on loopback, and a site whose nodes can find it."""
 
-import http.server
 import socketserver
-import ssl
 import struct
-import threading
 
+from harness.certificates import server_context
+from harness.mocks import HttpHandler, TcpServer
 from harness.site import start_resolver
 from outside import OutsideSite
 
@@ -24,34 +23,26 @@ class Resolver(socketserver.BaseRequestHandler):
         channel.sendto(header + question + answer, self.client_address)
 
 
-class Handler(http.server.BaseHTTPRequestHandler):
+class Handler(HttpHandler):
     def do_POST(self):
-        body, device = self.rfile.read(int(self.headers["Content-Length"])), self.server.devices[self.path]
+        body, device = self.read_body(), self.server.devices[self.path]
         status = device.statuses.popleft() if device.statuses else 201
         device.posts.put((self.headers, body))
-        self.send_response_only(status() if callable(status) else status)
-        self.send_header("Content-Length", "0")
-        self.end_headers()
+        self.reply(status() if callable(status) else status)
 
 
-class PushService(socketserver.ThreadingTCPServer):
-    daemon_threads = True
-
+class PushService(TcpServer):
     def __init__(self, authority):
-        super().__init__(("127.0.0.1", 0), Handler)
         self.devices, self.connection_count = {}, 0
-        self.url = f"https://{HOST}:{self.server_address[1]}"
-        self.tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-        self.tls.load_cert_chain(*authority.issue(HOST))
+        super().__init__(Handler, tls=server_context(*authority.issue(HOST)))
+        self.url = f"https://{HOST}:{self.port}"
 
     def get_request(self):
         self.connection_count += 1
-        connection, peer = super().get_request()
-        return self.tls.wrap_socket(connection, server_side=True), peer
+        return super().get_request()
 
 
 class PushSite(OutsideSite):
     def __init__(self, binary, **options):
         super().__init__(binary, start_resolver(Resolver), **options)
         self.push_service = PushService(self.authority)
-        threading.Thread(target=self.push_service.serve_forever, daemon=True).start()

@@ -1,17 +1,15 @@
 """LDAP servers on loopback: Debian's slapd and Samba, a proxy that interrupts slapd, and an imitation of others."""
 
 import base64
-import contextlib
 import io
 import os
 import select
 import signal
 import socket
-import socketserver
-import ssl
 import subprocess
-import threading
 
+from harness.certificates import server_context
+from harness.mocks import TcpServer
 from harness.waiting import wait_for
 from testsite import need, run_program
 
@@ -160,21 +158,10 @@ class Samba(Editable):
         run_program(*command, "-w", SERVICE_PASSWORD, input=text.encode(), env=environment, timeout=900)
 
 
-class Server(socketserver.ThreadingTCPServer):
-    daemon_threads = True
-
+class Server(TcpServer):
     def __init__(self):
-        super().__init__(("127.0.0.1", 0), None)
-        self.url = f"ldaps://127.0.0.1:{self.server_address[1]}"
-        threading.Thread(target=self.serve_forever, daemon=True).start()
-
-    def finish_request(self, request, _):
-        with contextlib.suppress(OSError):
-            self.serve(request)
-
-    def close(self):
-        self.shutdown()
-        self.server_close()
+        super().__init__(None)
+        self.url = f"ldaps://127.0.0.1:{self.port}"
 
 
 class Proxy(Server):
@@ -184,7 +171,7 @@ class Proxy(Server):
         self.slapd, self.kill_after, self.largest = slapd, None, 0
         super().__init__()
 
-    def serve(self, client):
+    def finish_request(self, client, _):
         with socket.create_connection(("127.0.0.1", self.slapd.port + 1)) as server:
             sent = 0
             while data := (ready := select.select([client, server], [], [])[0][0]).recv(4096):
@@ -222,8 +209,7 @@ class Imitation(Server):
     def __init__(self, directory, users, groups):
         self.users, self.groups, self.contacts, self.drops_ranges = users, groups, {}, False
         self.referred = socket.create_server(("127.0.0.1", 0))
-        self.tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-        self.tls.load_cert_chain(directory / "server.pem", directory / "server.key")
+        self.tls = server_context(directory / "server.pem", directory / "server.key")
         super().__init__()
 
     def was_referral_followed(self):
@@ -233,7 +219,7 @@ class Imitation(Server):
         self.referred.close()
         super().close()
 
-    def serve(self, client):
+    def finish_request(self, client, _):
         with self.tls.wrap_socket(client, server_side=True) as connection:
             for _, message in elements(connection.makefile("rb")):
                 (_, number), (tag, request), *_ = children(message)

@@ -34,13 +34,10 @@ def destination(page):
 class Balancer(Forwarder):
     """Gives each connection to the next node."""
 
-    request_queue_size = 64
-
     def __init__(self, site):
         self.site, self.names = site, itertools.count()
         self.use(*range(1, site.count + 1))
         super().__init__(("127.0.0.1", 0), lambda: site.address(next(self.turns), "https"))
-        self.port = self.server_address[1]
         self.issuer = f"https://localhost:{self.port}"
         os.environ.update(REQUESTS_CA_BUNDLE=site.ca, no_proxy="localhost")
 

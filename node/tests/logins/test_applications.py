@@ -5,11 +5,9 @@ Needs Authlib and social-auth-core on PYTHONPATH, chromium, chromium-driver, axe
 
 import base64
 import contextlib
-import http.server
 import json
 import re
 import tempfile
-import threading
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from urllib.parse import urlencode
@@ -19,6 +17,7 @@ import requests
 from authlib.oidc.discovery import OpenIDProviderMetadata
 from console.browser import Console
 from harness.axe import violations
+from harness.mocks import HttpHandler, TcpServer
 from harness.parameters import Parameters
 from harness.waiting import wait_for
 from harness.webadmin import Api, console
@@ -69,12 +68,10 @@ def shared(app):
 def test_chromium_with_a_second_factor(cluster, screenshots=PARAMS.screenshots):
     with contextlib.ExitStack() as stack:
         # For the browser, 127.0.0.1 and localhost are different sites.
-        server = stack.enter_context(http.server.ThreadingHTTPServer(("127.0.0.1", 0), BlankPage))
-        threading.Thread(target=server.serve_forever, daemon=True).start()
-        stack.callback(server.shutdown)
+        server = stack.enter_context(TcpServer(BlankPage))
         browser = Console(cluster.site, screenshots)
         stack.callback(browser.stop)
-        visit_in_chromium(cluster, Application(cluster, "browser", f"http://127.0.0.1:{server.server_port}/"), browser)
+        visit_in_chromium(cluster, Application(cluster, "browser", f"http://127.0.0.1:{server.port}/"), browser)
 
 
 def test_authlib_logs_in(cluster):
@@ -324,14 +321,9 @@ def test_settings_are_checked(cluster):
     )
 
 
-class BlankPage(http.server.BaseHTTPRequestHandler):
+class BlankPage(HttpHandler):
     def do_GET(self):
-        self.send_response(200)
-        self.send_header("Content-Type", "text/html")
-        self.end_headers()
-
-    def log_message(self, *_):
-        pass
+        self.reply(200, headers={"Content-Type": "text/html"})
 
 
 def test_a_tenants_owner_uses_the_console(cluster, app):

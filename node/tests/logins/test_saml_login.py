@@ -332,8 +332,7 @@ def test_only_configured_certificates_count_and_they_roll_over(site, provider):
     provider.published = ["first"]
     wait_for("the new certificate", lambda: accepts("first"), 60, 1)
     assert not accepts("second")
-    provider.shutdown()
-    provider.server_close()
+    provider.close()
     assert "cannot fetch" in site.ask(2, "saml", "test", "staff", check=False)[2]
     provider.register(own)
     login = Login(site)

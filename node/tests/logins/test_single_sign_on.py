@@ -14,6 +14,7 @@ from pathlib import Path
 from urllib.parse import parse_qsl, quote_plus, urlencode, urlsplit
 
 import pytest
+from harness.certificates import write_self_signed
 from harness.parameters import Parameters
 from harness.waiting import wait_for
 from harness.webclient import WebClient
@@ -48,9 +49,7 @@ class Provider:
             f"https://localhost:{site.address(1, service)[1]}{base}/login/oidc/callback?provider=staff"
             for service, base in REALMS.items()
         ]
-        command = "openssl req -x509 -newkey rsa:2048 -nodes -keyout key.pem -out cert.pem -subj /CN=provider"
-        command += " -addext subjectAltName=IP:127.0.0.1 -addext basicConstraints=critical,CA:FALSE"
-        run_program(*command.split(), cwd=site.dir)
+        write_self_signed(site.dir / "cert.pem", site.dir / "key.pem", "provider")
         (site.dir / "secret").write_text(SECRET + "\n")
 
     def start(self):

@@ -3,9 +3,9 @@
 import base64
 import contextlib
 import http.client
-import socket
 import ssl
 
+from harness.mocks import free_ports
 from harness.waiting import wait_for
 from outside import Postfix, Program, listens
 from testsite import PASSWORD, need, run_program
@@ -108,10 +108,7 @@ class OldOffice:
 
     def __init__(self, site, users, domain=DOMAIN):
         self.site, self.users, self.domain, self.here = site, users, domain, site.outside / "old"
-        self.servers, self.ports = contextlib.ExitStack(), {}
-        with contextlib.ExitStack() as stack:
-            for service in "imap", "imaps", "sieve", "lmtp", "dav":
-                self.ports[service] = stack.enter_context(socket.create_server(("127.0.0.1", 0))).getsockname()[1]
+        self.servers, self.ports = contextlib.ExitStack(), free_ports("imap", "imaps", "sieve", "lmtp", "dav")
         self.imap, self.smtp = ("127.0.0.1", self.ports["imap"]), (SMTP_ADDRESS, site.relay_port)
         (self.here / "homes").mkdir(parents=True)
         run_program("chown", "nobody:nogroup", self.here / "homes")

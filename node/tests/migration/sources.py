@@ -11,6 +11,7 @@ import subprocess
 import tempfile
 from pathlib import Path
 
+from harness.mocks import free_ports
 from harness.waiting import wait_for
 from testsite import DOMAIN, PASSWORD, Skipped, need, ok, run_program
 
@@ -75,10 +76,7 @@ class Dovecot:
     """Serves the users of `locations` from `mail`."""
 
     def __init__(self, here, locations=LOCATIONS, settings=""):
-        self.here, self.mail, self.ports = here, here / "mail", {}
-        with contextlib.ExitStack() as stack:
-            for service in "imap", "imaps", "pop3":
-                self.ports[service] = stack.enter_context(socket.create_server(("127.0.0.1", 0))).getsockname()[1]
+        self.here, self.mail, self.ports = here, here / "mail", free_ports("imap", "imaps", "pop3")
         here.chmod(0o755)
         self.mail.mkdir()
         self.give()

@@ -3,20 +3,19 @@
 import base64
 import contextlib
 import hashlib
-import http.server
 import imaplib
 import io
 import json
-import ssl
-import threading
 import zipfile
 from urllib.parse import parse_qs, urlencode
 from urllib.request import parse_http_list, parse_keqv_list
 
 import pytest
 from groupware.invitation_support import Person, has, meeting
+from harness.certificates import server_context
 from harness.davclient import NS, card, document, event, task
 from harness.jmapclient import equal, message
+from harness.mocks import HttpHandler, TcpServer
 from harness.waiting import wait_for
 from outside import OutsideSite
 from testsite import DOMAIN, PASSWORD, ok
@@ -186,21 +185,13 @@ def test_a_master_user_imports_a_domain(office):
     has(office.run("dav", ann, "--server", office.url, "--password-file", office.password, code=1)[1], "--ca-file")
 
 
-class Flaky(http.server.BaseHTTPRequestHandler):
+class Flaky(HttpHandler):
     """A calendar without reports, whose listing may be cut short. An object that is None cannot be read."""
 
     objects, end = {}, ""
 
-    def reply(self, status, text="", challenge=None):
-        self.send_response(status)
-        if challenge:
-            self.send_header("WWW-Authenticate", challenge)
-        self.send_header("Content-Length", str(len(text)))
-        self.end_headers()
-        self.wfile.write(text.encode())
-
     def do_PROPFIND(self):
-        self.rfile.read(int(self.headers["Content-Length"]))
+        self.read_body()
         found = {"/c/": "<resourcetype><collection/><calendar/></resourcetype>", **dict.fromkeys(self.objects, "")}
         rows = (
             f"<response><href>{href}</href><propstat><prop>{it}</prop></propstat></response>"
@@ -209,23 +200,19 @@ class Flaky(http.server.BaseHTTPRequestHandler):
         self.reply(207, f"<multistatus xmlns='DAV:'>{''.join(rows)}{self.end}</multistatus>")
 
     def do_REPORT(self):
-        self.rfile.read(int(self.headers["Content-Length"]))
+        self.read_body()
         self.reply(500)
 
     def do_GET(self):
         self.reply(*((200, self.objects[self.path]) if self.objects[self.path] else (403,)))
-
-    def log_message(self, *_):
-        pass
 
 
 def test_a_broken_object_or_a_cut_listing_is_reported(office):
     ann = office.people.pop()
     Flaky.objects = {"/c/a": event("a", "a"), "/c/b": named("x\r\nMETHOD:PUBLISH", event("b", "b"))}
     Flaky.objects |= {"/c/bad": event("bad", start="soon"), "/c/locked": None}
-    with http.server.HTTPServer(("127.0.0.1", 0), Flaky) as source:
-        threading.Thread(target=source.serve_forever, daemon=True).start()
-        url = f"http://127.0.0.1:{source.server_port}/c/"
+    with TcpServer(Flaky) as source:
+        url = f"http://127.0.0.1:{source.port}/c/"
         counts, said = office.sync(ann, url=url, code=1)
         equal(counts, {"c": {"created": 2}})
         has(said, "c: bad: ", "c: locked: GET /c/locked got 403")
@@ -235,7 +222,6 @@ def test_a_broken_object_or_a_cut_listing_is_reported(office):
         equal(titles(ann, calendars(ann)["c"]), ["a", "b"])
         Flaky.end = ""
         equal(office.sync(ann, url=url)[0], {"c": {"present": 1, "deleted": 1}})
-        source.shutdown()
 
 
 class Guarded(Flaky):
@@ -265,32 +251,27 @@ class Guarded(Flaky):
         scheme, _, credentials = self.headers.get("Authorization", "").partition(" ")
         self.seen.add(scheme)
         if self.path.startswith("/.well-known/"):
-            self.rfile.read(int(self.headers["Content-Length"]))
+            self.read_body()
             self.reply(self.well_known)
             return False
         if self.is_allowed(scheme, credentials):
             Guarded.uses += 1
             return True
-        self.rfile.read(int(self.headers.get("Content-Length", 0)))
-        self.reply(401, challenge=f'{self.scheme} realm="Baikal, DAV",qop="auth",nonce="{Guarded.uses // 2}"')
+        self.read_body()
+        challenge = f'{self.scheme} realm="Baikal, DAV",qop="auth",nonce="{Guarded.uses // 2}"'
+        self.reply(401, headers={"WWW-Authenticate": challenge})
         return False
 
     def do_POST(self):
-        self.grants.append(parse_qs(self.rfile.read(int(self.headers["Content-Length"])).decode()))
+        self.grants.append(parse_qs(self.read_body().decode()))
         self.reply(200, json.dumps({"access_token": str(Guarded.uses // 2)}))
 
 
 @contextlib.contextmanager
 def guarded(office, scheme, has_tls):
     Guarded.scheme, Guarded.seen = scheme, set()
-    with http.server.HTTPServer(("127.0.0.1", 0), Guarded) as source:
-        if has_tls:
-            context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-            context.load_cert_chain(*office.issued)
-            source.socket = context.wrap_socket(source.socket, server_side=True)
-        threading.Thread(target=source.serve_forever, daemon=True).start()
-        yield f"{'https' if has_tls else 'http'}://localhost:{source.server_port}"
-        source.shutdown()
+    with TcpServer(Guarded, tls=server_context(*office.issued) if has_tls else None) as source:
+        yield f"{'https' if has_tls else 'http'}://localhost:{source.port}"
 
 
 def test_a_server_that_wants_digest_gets_it(office):

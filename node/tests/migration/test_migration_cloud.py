@@ -2,19 +2,18 @@
 
 import base64
 import contextlib
-import http.server
 import itertools
 import json
 import socketserver
-import ssl
-import threading
 import time
 import urllib.parse
 
 import pytest
+from harness.certificates import server_context, write_self_signed
+from harness.mocks import HttpHandler, TcpServer
 from harness.waiting import wait_for
 from harness.webadmin import console
-from testsite import PASSWORD, message, need, ok, run_program
+from testsite import PASSWORD, message, ok, run_program
 
 from migration.folders import change, layout, uses
 from migration.sources import login, names, run_json, total
@@ -37,16 +36,8 @@ class Provider:
         self.after_append, self.logins = lambda: None, []
 
     def __enter__(self):
-        context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-        context.load_cert_chain(self.site.dir / "cert.pem", self.site.dir / "key.pem")
-        ports = []
-        for handler in Imap, Tokens:
-            server = self.stack.enter_context(socketserver.ThreadingTCPServer(("127.0.0.1", 0), handler))
-            server.socket, server.provider = context.wrap_socket(server.socket, server_side=True), self
-            server.daemon_threads = True
-            threading.Thread(target=server.serve_forever, args=(0.02,), daemon=True).start()
-            self.stack.callback(server.shutdown)
-            ports.append(server.server_address[1])
+        tls = server_context(self.site.dir / "cert.pem", self.site.dir / "key.pem")
+        ports = [self.stack.enter_context(TcpServer(it, tls=tls, provider=self)).port for it in (Imap, Tokens)]
         self.server, self.url = f"127.0.0.1:{ports[0]}", f"https://127.0.0.1:{ports[1]}/tenant/oauth2/v2.0/token"
         return self
 
@@ -71,23 +62,17 @@ class Provider:
         return "--token-url", self.url, "--client-id", "app", "--password-file", self.site.dir / "secret"
 
 
-class Tokens(http.server.BaseHTTPRequestHandler):
+class Tokens(HttpHandler):
     def do_POST(self):
         provider = self.server.provider
-        form = dict(urllib.parse.parse_qsl(self.rfile.read(int(self.headers["Content-Length"])).decode()))
+        form = dict(urllib.parse.parse_qsl(self.read_body().decode()))
         provider.forms.append(form)
         number = len(provider.forms)
         status, body = 200, {"access_token": f"access{number}", "expires_in": 3599, "refresh_token": f"next{number}"}
         if form.get("client_secret") == "wrong":
             status, body = 401, {"error": "invalid_client"}
         provider.tokens.add(body.get("access_token"))
-        self.send_response(status)
-        self.send_header("Content-Length", str(len(json.dumps(body))))
-        self.end_headers()
-        self.wfile.write(json.dumps(body).encode())
-
-    def log_message(self, *_):
-        pass
+        self.reply(status, json.dumps(body))
 
 
 class Imap(socketserver.StreamRequestHandler):
@@ -182,9 +167,7 @@ pytestmark = pytest.mark.site(nodes=1, users=11)
 
 @pytest.fixture(scope="module", autouse=True)
 def certificate(site):
-    request = "req -x509 -newkey rsa:2048 -nodes -keyout key.pem -out cert.pem -subj /CN=provider"
-    request += " -addext subjectAltName=IP:127.0.0.1 -addext basicConstraints=critical,CA:FALSE"
-    run_program(need("openssl"), *request.split(), cwd=site.dir)
+    write_self_signed(site.dir / "cert.pem", site.dir / "key.pem", "provider")
 
 
 @pytest.fixture(autouse=True)

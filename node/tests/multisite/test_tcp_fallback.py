@@ -11,6 +11,7 @@ import threading
 from pathlib import Path
 
 import pytest
+from harness.mocks import TcpServer
 from harness.waiting import wait_for
 from isps import PUBLIC, Isp, Isps
 from machines import Machines, ip
@@ -23,21 +24,16 @@ PREFACE = b"everpost-tcp/1\n"
 HANDSHAKES_PER_ADDRESS = 16
 
 
-class Proxy:
+class Proxy(TcpServer):
     """A forwarded TCP port."""
 
     def __init__(self, public: tuple[str, int], private: tuple[str, int]) -> None:
-        self.listener, self.private = socket.create_server(public), private
+        self.private = private
         self.clients: dict[socket.socket, str] = {}
-        threading.Thread(target=self.accept, daemon=True).start()
+        super().__init__(None, *public)
 
-    def accept(self) -> None:
-        while True:
-            client, (source, _) = self.listener.accept()
-            threading.Thread(target=self.forward, args=(client, source), daemon=True).start()
-
-    def forward(self, client: socket.socket, source: str) -> None:
-        self.clients[client] = source
+    def finish_request(self, client: socket.socket, source: tuple[str, int]) -> None:
+        self.clients[client] = source[0]
         with contextlib.suppress(OSError), client, socket.create_connection(self.private) as server:
             replies = threading.Thread(target=self.copy, args=(server, client), daemon=True)
             replies.start()

@@ -7,15 +7,14 @@ import contextlib
 import email
 import gzip
 import hashlib
-import http.server
 import json
 import re
-import ssl
 import subprocess
-import threading
 from xml.etree import ElementTree
 
 import pytest
+from harness.certificates import server_context
+from harness.mocks import HttpHandler, TcpServer
 from harness.signers import Signers, split_signatures
 from harness.site import on_failure
 from harness.waiting import wait_for
@@ -146,39 +145,25 @@ def record_limit():
     return "max-records-per-type 0;" if [int(part) for part in version.split(b".")] >= [9, 18, 28] else ""
 
 
-class PolicyHandler(http.server.BaseHTTPRequestHandler):
+class PolicyHandler(HttpHandler):
     def do_GET(self):
         mode, mx = POLICIES[self.headers["Host"].split(".")[1]]
         body = f"version: STSv1\r\nmode: {mode}\r\nmx: {mx}\r\nmax_age: 86400\r\n".encode()
-        self.send_response(200 if self.path == "/.well-known/mta-sts.txt" else 404)
-        self.send_header("Content-Type", "text/plain")
-        self.send_header("Content-Length", str(len(body)))
-        self.end_headers()
-        self.wfile.write(body)
+        self.reply(200 if self.path == "/.well-known/mta-sts.txt" else 404, body, {"Content-Type": "text/plain"})
 
     def do_POST(self):
         """Fails the first request."""
-        body = self.rfile.read(int(self.headers["Content-Length"]))
+        body = self.read_body()
         self.server.posts.append((self.path, self.headers["Content-Type"], body))
-        self.send_response(201 if len(self.server.posts) > 1 else 503)
-        self.send_header("Content-Length", "0")
-        self.end_headers()
-
-    def log_message(self, *_):
-        pass
+        self.reply(201 if len(self.server.posts) > 1 else 503)
 
 
 def policy_host(site):
-    contexts = {f"mta-sts.{name}.test": ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER) for name in POLICIES}
-    for name, context in contexts.items():
-        context.load_cert_chain(*site.authority.issue(name))
-    first = next(iter(contexts.values()))
+    names = [f"mta-sts.{name}.test" for name in POLICIES]
+    contexts = {name: server_context(*site.authority.issue(name)) for name in names}
+    first = contexts[names[0]]
     first.sni_callback = lambda connection, name, _: setattr(connection, "context", contexts[name])
-    server = http.server.ThreadingHTTPServer((WEB, site.web_port), PolicyHandler)
-    server.posts = []
-    server.socket = first.wrap_socket(server.socket, server_side=True)
-    threading.Thread(target=server.serve_forever, daemon=True).start()
-    return server
+    return TcpServer(PolicyHandler, WEB, site.web_port, first, posts=[])
 
 
 def start(site, stack):
@@ -311,8 +296,7 @@ def test_clear_text_is_traced_or_forbidden(site, postfix):
 
 
 def test_a_policy_survives_a_restart(site, postfix):
-    site.web.shutdown()
-    site.web.server_close()
+    site.web.close()
     site.everpost("quickstart", "stop")
     site.restart_all()
     defers(site, postfix, "forged", "certificate-host-mismatch", "victim")
@@ -364,14 +348,10 @@ def test_a_tls_report_is_posted_and_retried(site, postfix):
             site.ask(node, "report", "send")
 
     delivers(site, postfix, "posted")
-    web = policy_host(site)
-    try:
+    with policy_host(site) as web:
         for count in (1, 2, 2):
             send_reports()
             assert len(web.posts) == count, web.posts
-    finally:
-        web.shutdown()
-        web.server_close()
     path, media_type, body = web.posts[1]
     assert (path, media_type) == ("/tlsrpt?key=1", "application/tlsrpt+gzip")
     (policy,) = json.loads(gzip.decompress(body))["policies"]

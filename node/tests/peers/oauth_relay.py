@@ -1,38 +1,29 @@
 """A token endpoint and a smart host that takes only XOAUTH2, after the documentation of Microsoft and Google."""
 
 import base64
-import http.server
 import json
 import secrets
 import socketserver
-import ssl
-import threading
 from urllib.parse import parse_qsl
+
+from harness.certificates import server_context
+from harness.mocks import HttpHandler, TcpServer
 
 HOST, ADDRESS = "cloud.test", "127.0.8.9"
 USER, CLIENT_ID, CLIENT_SECRET = "app@example.test", "app-1", "hunter2~:&+%@"
 MICROSOFT, GOOGLE = "/tenant/oauth2/v2.0/token", "/token"
 
 
-class Server(socketserver.ThreadingTCPServer):
-    allow_reuse_address = daemon_threads = True
-
+class Server(TcpServer):
     def handle_error(self, *_):
         """Clients hang up."""
 
 
-class Endpoint(http.server.BaseHTTPRequestHandler):
+class Endpoint(HttpHandler):
     def do_POST(self):
-        form = dict(parse_qsl(self.rfile.read(int(self.headers["Content-Length"])).decode()))
+        form = dict(parse_qsl(self.read_body().decode()))
         status, answer = self.server.provider.answer(self.path, form)
-        body = answer if isinstance(answer, bytes) else json.dumps(answer).encode()
-        self.send_response(status)
-        self.send_header("Content-Length", str(len(body)))
-        self.end_headers()
-        self.wfile.write(body)
-
-    def log_message(self, *_):
-        pass
+        self.reply(status, answer if isinstance(answer, bytes) else json.dumps(answer))
 
 
 class Smtp(socketserver.StreamRequestHandler):
@@ -65,15 +56,8 @@ class Provider:
     def __init__(self, authority, stack):
         self.tokens, self.requests, self.mail = [], [], []
         self.refresh_token, self.lifetime, self.outage = "1//hunter2-first", 3599, None
-        tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-        tls.load_cert_chain(*authority.issue(HOST))
-        ports = []
-        for handler in Endpoint, Smtp:
-            server = stack.enter_context(Server((ADDRESS, 0), handler))
-            server.socket, server.provider = tls.wrap_socket(server.socket, server_side=True), self
-            threading.Thread(target=server.serve_forever, daemon=True).start()
-            stack.callback(server.shutdown)
-            ports.append(server.server_address[1])
+        tls = server_context(*authority.issue(HOST))
+        ports = [stack.enter_context(Server(it, ADDRESS, tls=tls, provider=self)).port for it in (Endpoint, Smtp)]
         self.url, self.host = f"https://{HOST}:{ports[0]}", f"{HOST}:{ports[1]}"
 
     def answer(self, path, form):

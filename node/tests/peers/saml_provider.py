@@ -1,11 +1,10 @@
 """A SAML identity provider made of pysaml2, which logs in whoever types a name."""
 
-import http.server
 import re
-import ssl
-import threading
 from urllib.parse import parse_qsl, urlsplit
 
+from harness.certificates import server_context, write_self_signed
+from harness.mocks import HttpHandler, TcpServer
 from saml2 import BINDING_HTTP_POST, BINDING_HTTP_REDIRECT, saml, xmldsig
 from saml2.config import IdPConfig
 from saml2.metadata import entity_descriptor
@@ -27,38 +26,28 @@ def validate(document, kind):
     getattr(schema, f"schema_saml_{kind}", schema).validate(document)
 
 
-class Pages(http.server.BaseHTTPRequestHandler):
+class Pages(HttpHandler):
     def do_GET(self):
         is_metadata = self.path == "/metadata"
-        self.reply(self.server.metadata() if is_metadata else '<form method="post"><input name="user"></form>')
+        self.show(self.server.metadata() if is_metadata else '<form method="post"><input name="user"></form>')
 
     def do_POST(self):
-        user = dict(parse_qsl(self.rfile.read(int(self.headers["Content-Length"])).decode()))["user"]
+        user = dict(parse_qsl(self.read_body().decode()))["user"]
         response, target = self.server.respond(self.path, user), self.server.parse(self.path)["destination"]
-        self.reply(self.server.idp.apply_binding(BINDING_HTTP_POST, response, target, response=True)["data"])
+        self.show(self.server.idp.apply_binding(BINDING_HTTP_POST, response, target, response=True)["data"])
 
-    def reply(self, text):
-        self.send_response_only(200)
-        self.send_header("Content-Type", "text/html")
-        self.send_header("Content-Length", len(text.encode()))
-        self.end_headers()
-        self.wfile.write(text.encode())
+    def show(self, html):
+        self.reply(200, html, {"Content-Type": "text/html"})
 
 
-class Provider(http.server.ThreadingHTTPServer):
+class Provider(TcpServer):
     """Has the keys `first`, `second` and `tls`. `published` names those in its metadata."""
 
     def __init__(self, directory, port):
-        super().__init__(("127.0.0.1", port), Pages)
-        self.dir, self.port, self.published, self.idp = directory, port, ["first"], None
+        self.dir, self.published, self.idp = directory, ["first"], None
         for key in "first", "second", "tls":
-            command = f"openssl req -x509 -newkey rsa:2048 -nodes -keyout {key}.key -out {key}.pem -subj /CN={key}"
-            command += " -addext subjectAltName=IP:127.0.0.1 -addext basicConstraints=critical,CA:FALSE"
-            run_program(*command.split(), cwd=directory)
-        tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-        tls.load_cert_chain(directory / "tls.pem", directory / "tls.key")
-        self.socket = tls.wrap_socket(self.socket, server_side=True, do_handshake_on_connect=False)
-        threading.Thread(target=self.serve_forever, daemon=True).start()
+            write_self_signed(directory / f"{key}.pem", directory / f"{key}.key", key)
+        super().__init__(Pages, port=port, tls=server_context(directory / "tls.pem", directory / "tls.key"))
 
     def configuration(self, key, *others, **more):
         endpoints = {"single_sign_on_service": [(f"https://idp.test:{self.port}/sso?a=1&b=2", BINDING_HTTP_REDIRECT)]}

@@ -5,7 +5,6 @@ import json
 import poplib
 import re
 import smtplib
-import threading
 from pathlib import Path
 
 import pytest
@@ -140,7 +139,6 @@ def test_submitted_and_scheduled_mail_leaves(server):
 
 def test_idle_notify_and_push_report_new_mail(server):
     user, service = server.user(), PushService(server.site.authority)
-    threading.Thread(target=service.serve_forever, daemon=True).start()
     server.admin("setting", "set", "jmap.push_allow_private", "on")
     device = Device(service, user).verify()
     with expecting(user, b"IDLE", b"1 EXISTS"):

@@ -186,9 +186,8 @@ def test_the_lease_of_a_dead_node_ends(site):
 @pytest.mark.own_site(users=len(USERS), nodes=1)
 def test_a_returning_server_gets_its_mail(site):
     far = Remote()
-    far.shutdown()
-    far.server_close()
-    site.ask(1, "route", "set", REMOTE, f"smtp://127.0.0.1:{far.server_address[1]}")
+    far.close()
+    site.ask(1, "route", "set", REMOTE, f"smtp://127.0.0.1:{far.port}")
     submit(site, far.address())
     wait_for("the deferral", lambda: queued(site)[0]["state"] == "deferred", 20, 0.5)
     time.sleep(10)

@@ -4,14 +4,13 @@ import contextlib
 import hashlib
 import http.client
 import json
-import select
 import signal
 import socket
-import socketserver
 import ssl
 import threading
 
 from harness.cluster import Cluster
+from harness.mocks import TcpServer, relay
 from harness.waiting import wait_for
 from outside import Authority, NameServer, Program, listens
 from testsite import DOMAIN, need, run_program
@@ -23,41 +22,27 @@ PUBLIC, CA, PEBBLE = "127.0.6.50", "127.0.6.60", "127.0.6.61"
 NODES = (1, 2, 3)
 
 
-class Forwarder(socketserver.ThreadingTCPServer):
+class Forwarder(TcpServer):
     """Passes each connection on to `target()`. It can leave one unanswered."""
 
-    allow_reuse_address = daemon_threads = True
-    block_on_close = False
-
     def __init__(self, address, target):
-        super().__init__(address, None)
         self.target, self.countdown, self.stalled = target, None, threading.Event()
-        threading.Thread(target=self.serve_forever, daemon=True).start()
+        super().__init__(None, *address)
 
     def stall_after(self, connections):
         self.stalled.clear()
         self.countdown = connections
 
     def finish_request(self, client, _):
-        with contextlib.suppress(OSError):
-            if self.countdown == 0:
-                self.countdown = None
-                self.stalled.set()
-                while client.recv(4096):
-                    pass
-                return
-            self.countdown = self.countdown and self.countdown - 1
-            with socket.create_connection(self.target(), 10) as server:
-                while True:
-                    source = select.select([client, server], [], [])[0][0]
-                    data = source.recv(65536)
-                    if not data:
-                        return
-                    (server if source is client else client).sendall(data)
-
-    def __exit__(self, *_):
-        self.shutdown()
-        self.server_close()
+        if self.countdown == 0:
+            self.countdown = None
+            self.stalled.set()
+            while client.recv(4096):
+                pass
+            return
+        self.countdown = self.countdown and self.countdown - 1
+        with socket.create_connection(self.target(), 10) as server:
+            relay(client, server)
 
 
 class AcmeCluster(Cluster):
@@ -177,9 +162,3 @@ class AcmeCluster(Cluster):
 def key_hash(certificate):
     public = run_program("openssl", "x509", "-inform", "DER", "-noout", "-pubkey", input=certificate)
     return hashlib.sha256(run_program("openssl", "pkey", "-pubin", "-outform", "DER", input=public)).hexdigest()
-
-
-def unverified():
-    context = ssl.create_default_context()
-    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
-    return context

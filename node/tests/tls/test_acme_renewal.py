@@ -7,50 +7,47 @@ import http.client
 import http.server
 import json
 import ssl
-import threading
 import time
 
 import pytest
+from harness.certificates import server_context, unverified_context
+from harness.mocks import HttpHandler, TcpServer
 from harness.waiting import wait_for
 from outside import Authority, NameServer
 from testsite import DOMAIN, run_program
 
-from tls.acme import AUTOCONFIG, CA, MAIL, OTHERS, PEBBLE, AcmeCluster, key_hash, unverified
+from tls.acme import AUTOCONFIG, CA, MAIL, OTHERS, PEBBLE, AcmeCluster, key_hash
 from tls.support import RSA_ONLY, served
 
 DAY = 24 * 3600
 EXPLANATION = "https://ca.test/incident"
+OWN_FIELDS = ("Content-Length", "Transfer-Encoding", "Date")
 
 
-class Handler(http.server.BaseHTTPRequestHandler):
+class Handler(HttpHandler):
     def answer(self):
-        proxy, body = self.server, self.rfile.read(int(self.headers.get("Content-Length", 0)))
+        proxy, body = self.server, self.read_body()
         if self.path.startswith("/renewal-info/"):
             name = self.path.rpartition("/")[2]
             proxy.checks.append(name)
             start = time.time() + (-2 if name in proxy.revoked else 40) * DAY
             start, end = (datetime.datetime.fromtimestamp(at, datetime.UTC).isoformat() for at in (start, start + DAY))
             info = {"suggestedWindow": {"start": start, "end": end}, "explanationURL": EXPLANATION}
-            return self.reply(500 if proxy.is_broken else 200, [("Retry-After", "60")], json.dumps(info).encode())
+            return self.reply(500 if proxy.is_broken else 200, json.dumps(info).encode(), [("Retry-After", "60")])
         added = {"renewalInfo": f"https://{self.headers['Host']}/renewal-info"} if self.path == "/dir" else {}
         if self.path == "/order-plz":
             added["replaces"] = json.loads(base64.urlsafe_b64decode(json.loads(body)["payload"] + "==")).get("replaces")
             proxy.orders.append(added["replaces"])
             if added["replaces"] and proxy.is_broken:
-                return self.reply(409, [], b'{"type": "urn:ietf:params:acme:error:alreadyReplaced", "status": 409}')
-        with contextlib.closing(http.client.HTTPSConnection(PEBBLE, proxy.server_port, context=unverified())) as client:
+                return self.reply(409, b'{"type": "urn:ietf:params:acme:error:alreadyReplaced", "status": 409}')
+        with contextlib.closing(
+            http.client.HTTPSConnection(PEBBLE, proxy.port, context=unverified_context())
+        ) as client:
             client.request(self.command, self.path, body, dict(self.headers))
             response = client.getresponse()
             body = json.dumps(json.load(response) | added).encode() if added else response.read()
-        fields = [field for field in response.getheaders() if field[0] not in ("Content-Length", "Transfer-Encoding")]
-        return self.reply(response.status, fields, body)
-
-    def reply(self, status, fields, body):
-        self.send_response_only(status)
-        for field in (*fields, ("Content-Length", len(body))):
-            self.send_header(*field)
-        self.end_headers()
-        self.wfile.write(body)
+        fields = [field for field in response.getheaders() if field[0] not in OWN_FIELDS]
+        return self.reply(response.status, body, fields)
 
     do_GET = do_HEAD = do_POST = answer
 
@@ -61,13 +58,9 @@ pytestmark = [pytest.mark.site(kind=AcmeCluster), pytest.mark.story]
 def test_start(cluster):
     cluster.authority = Authority(cluster.outside / "ca")
     cluster.servers.enter_context(NameServer(cluster, [f"ca A {CA}", f"{MAIL}. A {cluster.host(1)}"]))
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    context.load_cert_chain(*cluster.authority.issue("ca.test"))
-    proxy = cluster.proxy = http.server.ThreadingHTTPServer((CA, cluster.base + 55), Handler)
-    proxy.socket = context.wrap_socket(proxy.socket, server_side=True)
+    tls = server_context(*cluster.authority.issue("ca.test"))
+    proxy = cluster.proxy = cluster.servers.enter_context(TcpServer(Handler, CA, cluster.base + 55, tls))
     proxy.checks, proxy.orders, proxy.revoked, proxy.is_broken = [], [], set(), False
-    threading.Thread(target=proxy.serve_forever, daemon=True).start()
-    cluster.servers.callback(proxy.shutdown)
     cluster.start_pebble(lifetime=90 * DAY)
     cluster.add_node()
     cluster.everpost("domain", "add", DOMAIN)

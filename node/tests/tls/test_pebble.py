@@ -5,11 +5,12 @@ import signal
 import smtplib
 
 import pytest
+from harness.certificates import unverified_context
 from harness.waiting import wait_for
 from outside import Authority
 from testsite import DOMAIN, need, run_program
 
-from tls.acme import AUTOCONFIG, EXTRA, MAIL, NODES, OTHERS, PEBBLE, PUBLIC, AcmeCluster, key_hash, unverified
+from tls.acme import AUTOCONFIG, EXTRA, MAIL, NODES, OTHERS, PEBBLE, PUBLIC, AcmeCluster, key_hash
 
 
 class ServingCluster(AcmeCluster):
@@ -79,10 +80,10 @@ def test_a_forgotten_account_is_registered_again(cluster):
     cluster.everpost("cert", "renew")
     certificate = cluster.wait_served(MAIL)
     # These clients connect to an address, so they send no server name.
-    with imaplib.IMAP4_SSL(*cluster.address(2, "imaps"), ssl_context=unverified()) as client:
+    with imaplib.IMAP4_SSL(*cluster.address(2, "imaps"), ssl_context=unverified_context()) as client:
         assert client.sock.getpeercert(binary_form=True) == certificate
     with smtplib.SMTP(*cluster.address(3, "submission")) as client:
-        client.starttls(context=unverified())
+        client.starttls(context=unverified_context())
         assert client.sock.getpeercert(binary_form=True) == certificate
 
 

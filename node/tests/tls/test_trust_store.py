@@ -5,9 +5,10 @@ import os
 import socketserver
 import ssl
 import subprocess
-import threading
 
 import pytest
+from harness.certificates import server_context
+from harness.mocks import TcpServer
 from harness.waiting import wait_for
 from outside import Authority, OutsideSite
 from testsite import DOMAIN, message
@@ -69,16 +70,10 @@ class Handshake(socketserver.BaseRequestHandler):
 
 
 def accepts(site, client, source):
-    with socketserver.TCPServer(("127.0.0.1", 0), Handshake) as server:
-        server.results, server.contexts = [], [ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER) for _ in range(2)]
-        for context, name in zip(server.contexts, (source, "folder"), strict=True):
-            context.load_cert_chain(*site.issued[name])
-        threading.Thread(target=server.serve_forever, args=(0.02,), daemon=True).start()
-        try:
-            said = client(site, f"localhost:{server.server_address[1]}")
-            return wait_for(f"a handshake after {said}", lambda: server.results, 20)[0]
-        finally:
-            server.shutdown()
+    contexts = [server_context(*site.issued[name]) for name in (source, "folder")]
+    with TcpServer(Handshake, contexts=contexts, results=[]) as server:
+        said = client(site, f"localhost:{server.port}")
+        return wait_for(f"a handshake after {said}", lambda: server.results, 20)[0]
 
 
 def smart_host(site, host):

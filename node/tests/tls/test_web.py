@@ -14,6 +14,7 @@ from xml.etree import ElementTree
 from xml.sax.saxutils import escape
 
 import pytest
+from harness.certificates import unverified_context
 from harness.cluster import Cluster
 from harness.waiting import wait_for
 from outside import Program, listens
@@ -131,9 +132,7 @@ class Proxied(Cluster):
 
     def imaps_login(self, client, user, password):
         """The response to LOGIN."""
-        context = ssl.create_default_context()
-        context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
-        with context.wrap_socket(self.connect(client, "imaps")) as stream, stream.makefile("rb") as lines:
+        with unverified_context().wrap_socket(self.connect(client, "imaps")) as stream, stream.makefile("rb") as lines:
             stream.sendall(f"a LOGIN {user} {password}\r\n".encode())
             return next((line for line in lines if line.startswith(b"a ")), b"")
 

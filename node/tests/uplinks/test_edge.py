@@ -8,11 +8,11 @@ import re
 import resource
 import smtplib
 import socket
-import ssl
 import time
 
 import pytest
 from harness import mail
+from harness.certificates import unverified_context
 from harness.node import create_cluster
 from harness.waiting import wait_for_network
 
@@ -147,7 +147,7 @@ def test_a_reported_address_is_not_trusted(internet, line):
             return b"PLAIN" in client.ehlo()[1]
 
     def shows_pages(address):
-        client = http.client.HTTPSConnection(address, timeout=20, context=ssl._create_unverified_context())
+        client = http.client.HTTPSConnection(address, timeout=20, context=unverified_context())
         with outside.network(), contextlib.closing(client):
             client.request("GET", "/.well-known/jmap")
             return client.getresponse().status != 403

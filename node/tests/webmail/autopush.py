@@ -4,13 +4,12 @@ import base64
 import collections
 import contextlib
 import hashlib
-import http.server
 import json
 import queue
-import socketserver
 import struct
-import threading
 import uuid
+
+from harness.mocks import HttpHandler, TcpServer
 
 TEXT, CLOSE = 1, 8
 # RFC 6455 1.3.
@@ -27,7 +26,7 @@ class Channel:
         self.url = service.url + path
 
 
-class Connection(http.server.BaseHTTPRequestHandler):
+class Connection(HttpHandler):
     protocol_version = "HTTP/1.1"
 
     def do_GET(self):
@@ -68,20 +67,17 @@ class Connection(http.server.BaseHTTPRequestHandler):
             self.send(messageType=kind, status=200, channelID=channel_id)
 
 
-class Autopush(socketserver.ThreadingTCPServer):
+class Autopush(TcpServer):
     """It takes subscriptions while `is_open`. `channel` is the last one."""
 
-    daemon_threads = True
-
     def __init__(self, service):
-        super().__init__(("127.0.0.1", 0), Connection)
+        super().__init__(Connection)
         self.service, self.is_open, self.channel, self.connection = service, False, None, None
         self.firefox_preferences = {
-            "dom.push.serverURL": f"ws://localhost:{self.server_address[1]}/",
+            "dom.push.serverURL": f"ws://localhost:{self.port}/",
             "dom.push.testing.allowInsecureServerURL": True,
             "dom.push.connection.enabled": True,
         }
-        threading.Thread(target=self.serve_forever, daemon=True).start()
 
     def forward(self, channel, body):
         data, headers = base64.urlsafe_b64encode(body).decode().rstrip("="), {"encoding": "aes128gcm"}

@@ -5,13 +5,13 @@ The public address is one for documentation, on the loopback interface of the pr
 
 import base64
 import hashlib
-import http.server
 import socket
 import socketserver
-import ssl
 import struct
 import threading
 
+from harness.certificates import server_context
+from harness.mocks import HttpHandler, TcpServer
 from outside import OutsideSite
 from testsite import need, run_program
 
@@ -63,12 +63,12 @@ class SenderSite(OutsideSite):
         return field + base64.b64encode(signature) + b"\r\n" + raw
 
 
-class WebServer(http.server.ThreadingHTTPServer):
+class WebServer(TcpServer):
     """Records its requests. A path has an image unless `answers` has its status, fields and body, or a function."""
 
-    class Handler(http.server.BaseHTTPRequestHandler):
+    class Handler(HttpHandler):
         def answer(self):
-            body = self.rfile.read(int(self.headers["Content-Length"] or 0))
+            body = self.read_body()
             self.server.requests.append((self.command, self.path, self.headers, body))
             answer = self.server.answers.get(self.path) or (200, {"Set-Cookie": "id=1"}, picture(40, 30))
             status, fields, content = answer() if callable(answer) else answer
@@ -84,22 +84,13 @@ class WebServer(http.server.ThreadingHTTPServer):
         do_GET = do_POST = answer
 
     def __init__(self, address=PUBLIC, authority=None):
-        super().__init__((address, 0), self.Handler)
-        self.requests, self.answers, self.port = [], {}, self.server_address[1]
-        self.connection_count = 0
+        self.requests, self.answers, self.connection_count = [], {}, 0
+        super().__init__(self.Handler, address, tls=authority and server_context(*authority.issue(HOST)))
         self.url = f"{'https' if authority else 'http'}://{HOST if address == PUBLIC else 'localhost'}:{self.port}"
-        if authority:
-            tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-            tls.load_cert_chain(*authority.issue(HOST))
-            self.socket = tls.wrap_socket(self.socket, server_side=True)
-        threading.Thread(target=self.serve_forever, daemon=True).start()
 
     def get_request(self):
         self.connection_count += 1
         return super().get_request()
-
-    def handle_error(self, request, client_address):
-        """The proxy hangs up on what it does not want."""
 
     def paths(self):
         return sorted(path for _, path, _, _ in self.requests)

@@ -5,9 +5,7 @@ needs.
 """
 
 import contextlib
-import http.server
 import struct
-import threading
 from collections.abc import Iterator
 from typing import ClassVar
 
@@ -15,6 +13,7 @@ import pytest
 from groupware.dav.support import create, query
 from harness.davclient import DavClient, event, icalendar
 from harness.jmapclient import equal
+from harness.mocks import HttpHandler, TcpServer
 from harness.waiting import wait_for
 from testsite import Site
 
@@ -24,30 +23,20 @@ from webmail.contacts_page import Contacts
 PUBLIC = "192.0.2.80"
 
 
-class Feeds(http.server.BaseHTTPRequestHandler):
+class Feeds(HttpHandler):
     pages: ClassVar[dict[str, str]] = {}
     asked: ClassVar[list[str]] = []
 
     def do_GET(self) -> None:
         self.asked.append(self.path)
         body = self.pages.get(self.path, "").encode()
-        self.send_response(200 if body else 404)
-        self.send_header("Content-Length", str(len(body)))
-        self.end_headers()
-        self.wfile.write(body)
-
-    def log_message(self, *_: object) -> None:
-        pass
+        self.reply(200 if body else 404, body)
 
 
 @contextlib.contextmanager
 def serving(address: str) -> Iterator[int]:
-    with http.server.ThreadingHTTPServer((address, 0), Feeds) as server:
-        threading.Thread(target=server.serve_forever, daemon=True).start()
-        try:
-            yield server.server_port
-        finally:
-            server.shutdown()
+    with TcpServer(Feeds, address) as server:
+        yield server.port
 
 
 def newer_zones(site: Site) -> str:

@@ -3,13 +3,12 @@
 Every URL in them leads to a recording server on loopback.
 """
 
-import http.server
-import threading
 from email.headerregistry import Address
 from urllib.parse import quote
 
 import pytest
 from harness.jmapclient import equal
+from harness.mocks import HttpHandler, TcpServer
 from harness.waiting import wait_for
 
 from webmail.reading_pane import PDF, ReadingPane, attach, mail, picture
@@ -68,30 +67,23 @@ ACTIVE = """return [...inner.body.querySelectorAll('*')].filter(it =>
     || it.getAttributeNames().some(name => name.startsWith('on'))).map(it => it.outerHTML)"""
 
 
-class Recorder(http.server.ThreadingHTTPServer):
+class Recorder(TcpServer):
     """Counts connections too, since a preconnect sends no request."""
 
-    class Handler(http.server.BaseHTTPRequestHandler):
+    class Handler(HttpHandler):
         def do_GET(self):
             self.server.requests[self.path] = self.headers
-            self.send_response(200)
-            self.end_headers()
-            self.wfile.write(picture(8, 8))
-
-        def log_message(self, *_):
-            pass
+            self.reply(200, picture(8, 8))
 
     def __init__(self):
-        super().__init__(("127.0.0.1", 0), self.Handler)
-        self.connections, self.requests = 0, {}
-        threading.Thread(target=self.serve_forever, daemon=True).start()
+        super().__init__(self.Handler, connections=0, requests={})
 
     def verify_request(self, *_):
         self.connections += 1
         return True
 
     def aim(self, text):
-        return text.replace("RUN", SCRIPT).replace("URL", f"http://127.0.0.1:{self.server_port}")
+        return text.replace("RUN", SCRIPT).replace("URL", f"http://127.0.0.1:{self.port}")
 
     def assert_quiet(self, page):
         page.settle()

@@ -1,0 +1,24 @@
+"""TLS contexts and self-signed certificates. `site.authority` issues certificates that the nodes trust."""
+
+import ssl
+
+from testsite import need, run_program
+
+
+def server_context(certificate, key=None):
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(certificate, key)
+    return context
+
+
+def unverified_context():
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    return context
+
+
+def write_self_signed(certificate, key, name):
+    """An RSA certificate for the address 127.0.0.1."""
+    request = f"req -x509 -newkey rsa:2048 -nodes -subj /CN={name} -addext subjectAltName=IP:127.0.0.1"
+    request += " -addext basicConstraints=critical,CA:FALSE"
+    run_program(need("openssl"), *request.split(), "-keyout", key, "-out", certificate)
