@@ -6,27 +6,22 @@ import imaplib
 import json
 import smtplib
 import socket
-import socketserver
 import ssl
 from email.message import EmailMessage
 from urllib.parse import quote
 
 from filtering.holding import GTUBE
-from harness.site import Site, start_resolver
+from harness.mocks import NXDOMAIN, SERVFAIL
+from harness.site import Site
 from harness.waiting import wait_for
 from testsite import PASSWORD, message, ok
 
 ROLES = ["read-only", "mail-admin", "mail-reader", "user-admin", "owner"]
 
 
-class Resolver(socketserver.BaseRequestHandler):
+def resolve(name, _kind):
     """No name exists, and those under `remote` fail, so that mail to them stays queued."""
-
-    def handle(self):
-        query, channel = self.request
-        question = query[12 : query.index(b"\0", 12) + 5]
-        code = 0x82 if b"remote" in question.lower() else 0x83
-        channel.sendto(query[:2] + bytes([0x81, code, 0, 1]) + bytes(6) + question, self.client_address)
+    return SERVFAIL if "remote" in name else NXDOMAIN
 
 
 class Api:
@@ -66,8 +61,8 @@ class Api:
 
 
 class TenantSite(Site):
-    def __init__(self, binary, variables=(), **options):
-        super().__init__(binary, start_resolver(Resolver) | dict(variables), **options)
+    def __init__(self, binary, **options):
+        super().__init__(binary, resolve=resolve, **options)
         self.tls = ssl.create_default_context(cafile=self.ca)
         self.root = Api(self)
 

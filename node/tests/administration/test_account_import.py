@@ -7,7 +7,7 @@ import re
 import pytest
 from harness.waiting import wait_for
 from harness.webclient import WebClient
-from outside import NameServer, OutsideSite, Sink
+from outside import NameServer, Sink
 from testsite import DOMAIN, message, need, run_program
 
 from administration.imported_accounts import login, logs_in
@@ -31,7 +31,7 @@ def replaced(site):
     return sum(path.read_text().count("hash replaced by argon2id") for path in site.dir.rglob("*.log"))
 
 
-pytestmark = pytest.mark.site(kind=OutsideSite, users=1)
+pytestmark = pytest.mark.site(users=1, outside=True)
 
 
 def test_hashes_work_and_are_replaced_without_ending_the_session(site):

@@ -18,7 +18,7 @@ from harness.certificates import server_context
 from harness.cluster import Cluster
 from harness.mocks import HttpHandler, TcpServer
 from harness.waiting import wait_for
-from outside import Authority, NameServer, Postfix
+from outside import NameServer, Postfix
 from testsite import DOMAIN, fetch_all, message, ok, run_program
 
 SECRET = "t0ken@in-the-path"
@@ -64,8 +64,8 @@ def parse(raw):
 
 class AlertingSite(Cluster):
     def prepare(self, nodes, small_disks=False):
-        self.authority, self.expected = Authority(self.outside / "ca"), []
-        self.node_environment = {"EVERPOST_RELAY__CA": str(self.authority.certificate)}
+        self.expected = []
+        self.variables = {"EVERPOST_RELAY__CA": str(self.authority.certificate)}
         zone = ["postfix MX 10 mx.postfix", "mx.postfix A 127.0.2.1", "chat A 127.0.0.1"]
         self.servers.enter_context(NameServer(self, zone))
         for number in range(1, nodes + 1):

@@ -12,10 +12,9 @@ from pathlib import Path
 
 import pytest
 from blake3 import blake3_hex
-from grow import GrowingSite
 from harness.davclient import DavClient
 from harness.jmapclient import Server, User, equal
-from harness.site import running_site
+from harness.site import GrowingSite, running_site
 from harness.waiting import wait_for
 from harness.webadmin import console
 from load import Load

@@ -21,6 +21,7 @@ from backup.targets import backup, command, fill, refused
 from harness.certificates import unverified_context
 from harness.cluster import WORLD, Cluster
 from harness.seaweed import CREDENTIALS, Seaweed
+from harness.site import shifted_clock
 from harness.waiting import wait_for
 from load import Load
 from machines import ip
@@ -28,7 +29,6 @@ from outside import Program, Sink
 from storage import tiers
 from testsite import DOMAIN, message, need, ok, run_program
 from tls.acme import AUTOCONFIG, MAIL, OTHERS, PEBBLE, AcmeCluster, key_hash
-from tls.support import later
 from zones.queries import dig, is_secure, start_bind
 
 NODES, PARENT, RESOLVER = (1, 2, 3), "127.0.0.1", "127.0.0.53"
@@ -99,8 +99,8 @@ class DelegatedCluster(Cluster):
         ip("address", "add", f"{public(number)}/32", "dev", "lo")
         self.node(number)["https"] = https = f"{self.host(number)}:443"
         listen = f'[listen]\ndns = "{public(number)}:53"\npublic = "{public(number)}"\nhttps = "{https}"\n'
-        text = self.config(number).read_text().replace("[listen]\n", listen)
-        self.config(number).write_text(text.replace(f"127.0.0.1:{self.dns_port}", RESOLVER))
+        self.edit_config(number, "[listen]\n", listen)
+        self.edit_config(number, f"127.0.0.1:{self.dns_port}", RESOLVER)
         return number
 
     def set_clock(self, seconds):
@@ -124,7 +124,7 @@ class DelegatedCluster(Cluster):
     def start_unbound(self, extra=""):
         config = self.outside / "unbound.conf"
         config.write_text(UNBOUND_CONF.format(here=self.outside, resolver=RESOLVER, parent=PARENT) + extra)
-        environment = [f"{name}={value}" for name, value in self.node_environment.items()] + ["FAKETIME_NO_CACHE=1"]
+        environment = [f"{name}={value}" for name, value in self.variables.items()] + ["FAKETIME_NO_CACHE=1"]
         program = Program(["env", *environment, need("unbound"), "-d", "-c", config], self.dir / "unbound.log")
         self.unbound = self.servers.enter_context(program)
         wait_for("Unbound", lambda: is_secure(dig(RESOLVER, "test", "SOA")), 30, 0.2)
@@ -161,9 +161,9 @@ def orderly_stop(site):
 
 def test_the_zone_is_delegated(site):
     site.set_clock(0)
-    site.node_environment = later(0)
-    del site.node_environment["FAKETIME"]
-    site.node_environment |= {"FAKETIME_TIMESTAMP_FILE": str(site.dir / "clock"), "FAKETIME_CACHE_DURATION": "1"}
+    site.variables = shifted_clock("+0")
+    del site.variables["FAKETIME"]
+    site.variables |= {"FAKETIME_TIMESTAMP_FILE": str(site.dir / "clock"), "FAKETIME_CACHE_DURATION": "1"}
     for _ in NODES:
         site.add_node()
     site.wait_clean(timeout=180)
@@ -426,26 +426,21 @@ def test_acme_keys_are_replaced_and_the_old_certificate_is_revoked(site):
     wait_for("the old TLSA records to go", lambda: not site.wanted("TLSA") & leaked, 60, 1)
 
 
-class EncryptedCluster(Cluster):
-    def configure(self, extra=""):
-        number = super().configure(extra)
-        self.config(number).write_text(f'encryption_key_file = "{self.key}"\n{self.config(number).read_text()}')
-        return number
-
-    def new_key(self, name):
-        self.key = self.dir / name
-        return json.loads(run_program(self.binary, "--json", "key", "generate", self.key))["key_id"]
+def use_new_key(site, name):
+    """For the nodes that are added from now on. Returns its id."""
+    site.top_level_keys = f'encryption_key_file = "{site.dir / name}"\n'
+    return json.loads(run_program(site.binary, "--json", "key", "generate", site.dir / name))["key_id"]
 
 
-@pytest.mark.own_site(kind=EncryptedCluster)
+@pytest.mark.own_site(kind=Cluster)
 def test_the_cold_tier_keeps_nothing_under_a_replaced_key(site):
-    old_id, tier, count = site.new_key("old.key"), site.dir / "tier", len(tiers.ALL) - 1
+    old_id, tier, count = use_new_key(site, "old.key"), site.dir / "tier", len(tiers.ALL) - 1
     tier.mkdir()
     site.add_node()
     tiers.fill(site)
     site.everpost("storage", "set", DOMAIN, "--tier", tier, "--after", "30d")
     tiers.move(site, [1], count)
-    originals, new_id = files(tier), site.new_key("new.key")
+    originals, new_id = files(tier), use_new_key(site, "new.key")
     site.add_node()
     tiers.move(site, [2], count)
     tiers.refused(site, 2, "hexadecimal", "apply", "--erase-key", "old.key", node=2)

@@ -2,7 +2,6 @@
 
 import contextlib
 import json
-import os
 import shutil
 import signal
 import smtplib
@@ -14,28 +13,13 @@ from harness.certificates import server_context
 from harness.mocks import HttpHandler, TcpServer
 from harness.parameters import options
 from harness.waiting import wait_for
-from outside import OutsideSite
-from processes import ProcessSite
 from testsite import DOMAIN, message, need, ok, run_program
 
 NOTHING = "nothing changed"
 
 
-class Cluster(OutsideSite, ProcessSite):
-    def start(self, number, points=None):
-        os.environ.update(self.environment())
-        super().start(number, points)
-
-    def codes(self, number):
-        return {check["code"] for check in self.status(number)["checks"]}
-
-    def report(self):
-        return ask(self, "daily-report", "show", "--today")
-
-    def configure(self, number, old, new):
-        path = self.dir / f"node-{number}.toml"
-        path.write_text(path.read_text().replace(old, new, 1))
-        return path
+def report(site):
+    return ask(site, "daily-report", "show", "--today")
 
 
 def says(site, number, *parts):
@@ -52,8 +36,8 @@ def says(site, number, *parts):
     return seen[-1]
 
 
-two_sites = pytest.mark.site(kind=OutsideSite, nodes=2, sites=2, users=4)
-pytestmark = pytest.mark.site(kind=Cluster, nodes=3)
+two_sites = pytest.mark.site(nodes=2, sites=2, users=4, outside=True)
+pytestmark = pytest.mark.site(nodes=3, outside=True)
 
 
 @pytest.fixture(scope="module")
@@ -62,7 +46,7 @@ def web(site):
 
 
 def test_a_missing_backup_is_not_all_well(site, web):
-    assert "there is no backup" in site.report()["subject"], site.report()
+    assert "there is no backup" in report(site)["subject"], report(site)
     assert "no check has found" not in web.get("/").expect(200, "There is no backup").text
 
 
@@ -82,7 +66,7 @@ def test_the_trace_names_each_folder_once(site):
         lines = site.ask(1, "trace", "--message-id", f"{ident}@outside.test").splitlines()
         found = [line.split("to the mailbox of ")[1].strip() for line in lines if " delivered " in line]
         assert found == [f"{site.user(user)}, in {folder}" for user, folder in expected], "\n".join(lines)
-    assert site.report()["counts"]["junk"] == 1
+    assert report(site)["counts"]["junk"] == 1
 
 
 def test_a_full_mailbox_is_reported_until_it_has_room(site, web):
@@ -91,7 +75,7 @@ def test_a_full_mailbox_is_reported_until_it_has_room(site, web):
     with contextlib.suppress(smtplib.SMTPRecipientsRefused):
         site.deliver(1, [3], message("more", 4000))
     says(site, 1, f"MAILBOX_FULL: mail for {site.user(3)}")
-    assert "MAILBOX_FULL" in site.report()["text"]
+    assert "MAILBOX_FULL" in report(site)["text"]
     web.get("/").expect(200, "A mailbox is full")
     site.ask(1, "account", "quota", site.user(3), "20000")
     assert "MAILBOX_FULL" not in site.codes(1)
@@ -195,7 +179,7 @@ def test_a_dead_node_is_one_entry_and_counts_its_files_when_it_returns(site, web
     assert causes["BLOBS_UNDER_REPLICATED"] == "NODE_UNREACHABLE:node/3", causes
     page = web.get("/").expect(200, "A node is unreachable").text
     assert "fewer than three copies" not in page and "Start it" not in page, page
-    assert "1 problem needs" in site.report()["subject"], site.report()
+    assert "1 problem needs" in report(site)["subject"], report(site)
     site.start(3)
     site.wait_serving(3)
     site.wait_equal()
@@ -216,7 +200,8 @@ def test_a_lost_address_is_reported(site):
     # With the others down, no node dials the address.
     for number in 1, 2, 3:
         site.end(number, signal.SIGKILL)
-    path = site.configure(1, "[listen]", '[listen]\ncluster_advertised = "192.0.2.77:7433"')
+    path = site.config(1)
+    site.edit_config(1, "[listen]", '[listen]\ncluster_advertised = "192.0.2.77:7433"')
     said = site.everpost("config", "check", "--config", path, check=False)
     assert said[0] == 0 and "192.0.2.77 is not an address of this machine" in said[2], said
     site.start(1)
@@ -249,7 +234,7 @@ def test_a_survivor_counts_writes_and_no_reads(site):
     assert changes() == 3
 
 
-@pytest.mark.own_site(kind=Cluster, nodes=1)
+@pytest.mark.own_site(nodes=1, outside=True)
 @pytest.mark.skipif(options.engine != "sled", reason="needs --engine sled")
 def test_the_advice_for_an_outgrown_index_works(site):
     site.deliver(1, [1], message("first", 0))
@@ -262,7 +247,7 @@ def test_the_advice_for_an_outgrown_index_works(site):
             count += min(count, 4096)
     says(site, 1, "INDEX_ENGINE_OUTGROWN", 'index_engine = "redb"')
     site.end(1, signal.SIGTERM)
-    site.configure(1, "", 'index_engine = "redb"\n')
+    site.edit_config(1, "", 'index_engine = "redb"\n')
     site.start(1)
     site.wait_serving(1, 600)
     assert "INDEX_ENGINE_OUTGROWN" not in site.codes(1)

@@ -1,33 +1,24 @@
 """New clusters to back up and to restore into."""
 
 import contextlib
-import imaplib
 import json
 import re
 import subprocess
 
-from harness.cluster import Cluster
+from harness.cluster import Cluster, read_account
 from harness.site import running_site
 from harness.waiting import wait_for
-from testsite import message, ok
+from testsite import PASSWORD, message, ok
 
 
-class Client(imaplib.IMAP4):
-    def list(self):
-        """Only the mailboxes that can be selected."""
-        return "OK", [line for line in ok(super().list()) if not re.search(rb"(?i)\\(Noselect|NonExistent)", line)]
-
-
-class BackupCluster(Cluster):
-    def login(self, node, address, password):
-        client = Client(*self.address(node, "imap"), timeout=120)
-        client.login(address, password)
-        return client
+def read_mail(site, node, address, password=PASSWORD):
+    with site.login(node, address, password, timeout=120) as client:
+        return read_account(client, only_selectable=True)
 
 
 @contextlib.contextmanager
-def new_cluster(nodes=1, kind=BackupCluster):
-    with running_site(kind) as site:
+def new_cluster(nodes=1, **options):
+    with running_site(Cluster, **options) as site:
         site.start_outside()
         for _ in range(nodes):
             site.add_node()

@@ -13,11 +13,11 @@ import time
 from harness.cluster import read_queue
 from harness.parameters import Parameters
 from harness.waiting import wait_for
-from testsite import DOMAIN, PASSWORD, message, ok
+from testsite import DOMAIN, message, ok
 
-from backup.clusters import append, expunge, ids_of, kill_when, new_cluster, restore, send
+from backup.clusters import append, expunge, ids_of, kill_when, new_cluster, read_mail, restore, send
 from backup.targets import backup, catalog, fill, mailboxes, refused
-from backup.web_cluster import WebSite
+from backup.web_requests import contact, jmap
 
 NOBODY = 65534
 PARAMS = Parameters(messages=1000)  # the size of the case `all nodes lost`
@@ -26,7 +26,7 @@ PARAMS = Parameters(messages=1000)  # the size of the case `all nodes lost`
 @contextlib.contextmanager
 def cluster(nodes=1, users=(), far_users=None):
     """With `far_users`, the last node forms a second site."""
-    with new_cluster(nodes, WebSite) as site:
+    with new_cluster(nodes, listeners={"https": 443}) as site:
         if nodes == 2:
             site.wait_equal()
         if far_users is not None:
@@ -46,15 +46,15 @@ def own_message(site, user, ident):
 def send_later(site, user, ident, seconds):
     with site.imap(1, user) as client:
         ok(client.append("Drafts", None, None, own_message(site, user, ident)))
-    [email] = site.jmap(user, "Email/query", filter={"subject": ident})["ids"]
+    [email] = jmap(site, user, "Email/query", filter={"subject": ident})["ids"]
     sender = {"email": site.user(user), "parameters": {"HOLDFOR": str(seconds)}}
-    submission = {"identityId": site.jmap(user, "Identity/get")["list"][0]["id"], "emailId": email}
+    submission = {"identityId": jmap(site, user, "Identity/get")["list"][0]["id"], "emailId": email}
     submission["envelope"] = {"mailFrom": sender, "rcptTo": [{"email": f"{ident}@world.test"}]}
-    assert site.jmap(user, "EmailSubmission/set", create={"s": submission})["created"]
+    assert jmap(site, user, "EmailSubmission/set", create={"s": submission})["created"]
 
 
 def mail(site, user, node=1):
-    return ids_of(site.read_mail(node, site.user(user), PASSWORD))
+    return ids_of(read_mail(site, node, site.user(user)))
 
 
 def wait_for_mail(site, user, node, expected):
@@ -86,8 +86,8 @@ def create(site, node, target, *options, code=0):
 def the_last_node(work, last):
     with cluster(last, [1, 2, 3, 4]) as site:
         delete_new_message(site, 1, 2, "deleted")
-        site.contact(2, "PUT")
-        site.contact(2, "DELETE")
+        contact(site, 2, "PUT")
+        contact(site, 2, "DELETE")
         site.everpost("account", "quota", site.user(2), "1000")
         with site.imap(1, 1) as client:
             ok(client.create("Folder"))
@@ -120,7 +120,7 @@ def the_last_node(work, last):
         wait_for("the saved result", lambda: str(work / "manual") in known_targets(site), 60, 1)
     with cluster() as new:
         restore(new, work / "manual", "--yes")
-        new.login(1, new.user(3), "set on the survivor").logout()
+        new.login(1, new.user(3), "set on the survivor", timeout=120).logout()
         with contextlib.suppress(imaplib.IMAP4.error):
             new.imap(1, 4)
             raise AssertionError("the lockout was not restored")
@@ -213,8 +213,8 @@ def test_legal_holds_and_the_audit_log(work):
         for user in 1, 2, 3:
             old.deliver(1, [user], message(f"live-{user}"))
             delete_new_message(old, 1, user, f"deleted-{user}")
-            old.contact(user, "PUT")
-        old.contact(1, "DELETE")
+            contact(old, user, "PUT")
+        contact(old, 1, "DELETE")
         fill(old, 1, "Old/Folder", 520)
         fill(old, 1, "Old", 1, 3_000_000)
         with old.imap(1, 1) as client:
@@ -225,7 +225,7 @@ def test_legal_holds_and_the_audit_log(work):
         [former] = [it["id"] for it in old.json("account", "list") if it["address"] == old.user(2)]
         old.everpost("account", "remove", old.user(2), "--yes")
         old.add_users([2])
-        folders, holds = old.read_mail(1, old.user(1), PASSWORD).keys(), old.json("legal-hold", "list")
+        folders, holds = read_mail(old, 1, old.user(1)).keys(), old.json("legal-hold", "list")
         log, times = old.json("audit", "--action", "legal-hold"), deletion_times(old)
         for _ in range(2):
             create(old, 1, work / "backup")
@@ -239,12 +239,12 @@ def test_legal_holds_and_the_audit_log(work):
         assert len(times) > 520, times
         assert deletion_times(new) == times
         assert new.json("audit", "--action", "legal-hold") == log and len(log) == 2
-        assert new.read_mail(1, new.user(1), PASSWORD).keys() == folders and mail(new, 1) == ["live-1"]
+        assert read_mail(new, 1, new.user(1)).keys() == folders and mail(new, 1) == ["live-1"]
         assert deleted(new, 1, "--mailbox", "Old/Folder") == 520
         assert (deleted(new, 1), deleted(new, 3), mail(new, 2)) == (3, 0, [])
         new.everpost("account", "remove", new.user(2), "--yes")
         assert deleted(new, 2, "--account-id", former) == 1 and mail(new, 2) == ["live-2"]
-        assert deleted(new, 2) == 1 and b"FN:Card" in new.contact(2, "GET")
+        assert deleted(new, 2) == 1 and b"FN:Card" in contact(new, 2, "GET")
     with cluster() as new:
         restore(new, work / "backup", "--account", new.user(1), "--yes")
         assert new.json("legal-hold", "list") == holds[:1] and deleted(new, 1, "--mailbox", "INBOX") == 1
@@ -261,7 +261,7 @@ def test_delayed_mail(work):
         restore(new, work / "backup", "--yes")
         [entry] = wait_for("the overdue message", lambda: read_queue(new), 20, 0.5).values()
         assert entry["held"] and entry["recipients"] == ["overdue@world.test"] and not new.world.transactions()
-        assert sorted(it["undoStatus"] for it in new.jmap(1, "EmailSubmission/get")["list"]) == ["final", "pending"]
+        assert sorted(it["undoStatus"] for it in jmap(new, 1, "EmailSubmission/get")["list"]) == ["final", "pending"]
         [sent] = wait_for("the future message", new.world.transactions, 70, 1)
         assert b"X-E2E-Id: future" in sent[1]
 

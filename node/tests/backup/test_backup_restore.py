@@ -20,7 +20,7 @@ from harness.waiting import wait_for
 from migration.sources import mbsync
 from testsite import DOMAIN, PASSWORD, message, ok
 
-from backup.clusters import append, expunge, ids_of, kill_when, new_cluster, restore, send
+from backup.clusters import append, expunge, ids_of, kill_when, new_cluster, read_mail, restore, send
 
 ANN, BOB, BUSY = (f"{name}@{DOMAIN}" for name in ("ann", "bob", "busy"))
 EVE, IMPORTED = "eve@other.test", "imported@other.test"
@@ -41,7 +41,7 @@ def populate(site, messages):
         site.everpost("domain", "add", domain)
     for address, password in PASSWORDS.items():
         site.everpost("account", "add", address, "--password", password)
-    with site.login(1, ANN, PASSWORD) as client:
+    with site.login(1, ANN, PASSWORD, timeout=120) as client:
         for name in "Work/2031", "v1.2", "Gone/Kept", "Empty", "Gr&APw-n":
             ok(client.create(name))
         ok(client.delete("Gone"))
@@ -55,7 +55,7 @@ def populate(site, messages):
         expunge(client, "INBOX", "2,6")
         ok(client.copy("1", "Gone/Kept"))
         ok(client.xatom("SETMETADATA", "Work", '(/private/comment "mine")'))
-    with site.login(1, BOB, PASSWORDS[BOB]) as client:
+    with site.login(1, BOB, PASSWORDS[BOB], timeout=120) as client:
         for start in range(0, messages, 100):
             texts = [message(f"bob-{number}", 600) for number in range(start, min(messages, start + 100))]
             ok(client.xatom("APPEND", b"INBOX" + b"".join(b" {%d+}\r\n%s" % (len(text), text) for text in texts)))
@@ -101,7 +101,7 @@ def unset(site, name):
 
 def read_system(site):
     """What clients and the administrator see, without the account that is under load."""
-    seen = {address: site.read_mail(1, address, PASSWORDS[address]) for address in (ANN, BOB, EVE)}
+    seen = {address: read_mail(site, 1, address, PASSWORDS[address]) for address in (ANN, BOB, EVE)}
     for command in "domain list", "alias list", "list list", "setting list", "route list", "dkim list", "sender list":
         seen[command] = site.json(*command.split(), *(["--account", BOB] if command == "sender list" else []))
     accounts = site.json("account", "list")
@@ -115,7 +115,7 @@ def read_system(site):
 
 
 def read_comment(site):
-    with site.login(1, ANN, PASSWORD) as client:
+    with site.login(1, ANN, PASSWORD, timeout=120) as client:
         ok(client.xatom("GETMETADATA", "Work", "/private/comment"))
         return repr(client.response("METADATA")[1])
 
@@ -131,7 +131,7 @@ def under_load(site):
 
     def work():
         try:
-            with site.login(site.count, BUSY, PASSWORD) as client:
+            with site.login(site.count, BUSY, PASSWORD, timeout=120) as client:
                 while not stop.wait(0.1):
                     ident = f"load-{len(acknowledged)}"
                     send(site, BUSY, message(ident))
@@ -165,7 +165,7 @@ def whole_system(work, target, has_begun, nodes):
             old.everpost("backup", "create", "--to", target, timeout=1800)
         assert "of this cluster" in restore(old, target, "--yes", code=77)
         send(old, ANN, message("lost"))
-        lost_uid = max(map(int, old.read_mail(1, ANN, PASSWORD)["INBOX"]["messages"]))
+        lost_uid = max(map(int, read_mail(old, 1, ANN)["INBOX"]["messages"]))
     with new_cluster(nodes) as new:
         new.everpost("domain", "add", DOMAIN)
         new.everpost("account", "add", ANN, "--password", "from the setup")
@@ -175,7 +175,7 @@ def whole_system(work, target, has_begun, nodes):
 
         kill_when(new, is_half_way, "backup", "restore", "--from", target, "--yes")
         with contextlib.suppress(imaplib.IMAP4.error):
-            new.login(1, BOB, PASSWORDS[BOB])
+            new.login(1, BOB, PASSWORDS[BOB], timeout=120)
             raise AssertionError("a client saw half an account")
         with contextlib.closing(new.smtp(1)) as client:
             client.mail("sender@outside.test")
@@ -187,7 +187,7 @@ def whole_system(work, target, has_begun, nodes):
         assert all(new_next[key] > old_next[key] + LONGEST_RECOVERY_JUMP for key in old_next)
         assert len(after["queue"]) == len(after["held"]) == 1
         assert all(entry["held"] for entry in read_queue(new).values())
-        loaded = ids_of(new.read_mail(nodes, BUSY, PASSWORD))
+        loaded = ids_of(read_mail(new, nodes, BUSY))
         assert len(loaded) == len(set(loaded)) and required <= set(loaded), (required, loaded)
         assert mbsync(work / "mbsync", new.address(nodes, "imap"), ANN) == files
         assert restore(new, target, "--yes")["messages"] == 0
@@ -195,10 +195,10 @@ def whole_system(work, target, has_begun, nodes):
 
 
 def it_works_again(site, lost_uid):
-    site.login(1, IMPORTED, "from Dovecot").logout()
+    site.login(1, IMPORTED, "from Dovecot", timeout=120).logout()
     send(site, ANN, message("new"))
     send(site, ANN, message("by-script", subject="sorted"))
-    mail = site.read_mail(1, ANN, PASSWORD)
+    mail = read_mail(site, 1, ANN)
     assert max(map(int, mail["INBOX"]["messages"])) > lost_uid
     assert ids_of({"": mail["v1.2"]}) == ["by-script", "large"]
     site.stop_deferring()
@@ -230,7 +230,7 @@ def test_two_sites_and_many_pages(work):
     def read(site):
         accounts = [[it["address"], it["site"], it["quota_bytes"]] for it in site.json("account", "list")]
         script = site.everpost("sieve", "show", "main", "--account", ANN)
-        return [accounts, script, ids_of(site.read_mail(2, ANN, PASSWORD)), sorted(read_queue(site))]
+        return [accounts, script, ids_of(read_mail(site, 2, ANN)), sorted(read_queue(site))]
 
     with new_cluster() as old:
         add_site(old)
@@ -240,7 +240,7 @@ def test_two_sites_and_many_pages(work):
         old.everpost("account", "quota", ANN, "1GiB")
         (work / "script").write_text(SCRIPT)
         old.everpost("sieve", "put", "main", work / "script", "--account", ANN)
-        with old.login(2, ANN, PASSWORD) as client:
+        with old.login(2, ANN, PASSWORD, timeout=120) as client:
             append(client, "INBOX", "far")
         old.everpost("setting", "set", "submission.recipients_per_5min", 1000)
         # One entry for each domain, all in one group. The name server fails for these.
@@ -261,9 +261,9 @@ def test_parts(work):
         populate(site, 3)
         site.everpost("backup", "create", "--to", target)
         first = time.strftime("%Y-%m-%d %H:%M:%S", time.gmtime())
-        before, comment = site.read_mail(1, ANN, PASSWORD), read_comment(site)
-        shared = site.read_mail(1, BOB, PASSWORDS[BOB])
-        with site.login(1, ANN, PASSWORD) as client:
+        before, comment = read_mail(site, 1, ANN), read_comment(site)
+        shared = read_mail(site, 1, BOB, PASSWORDS[BOB])
+        with site.login(1, ANN, PASSWORD, timeout=120) as client:
             ok(client.delete("Work/2031"))
             expunge(client, "INBOX", "1,3")
             ok(client.uid("MOVE", "4", "Trash"))
@@ -277,7 +277,7 @@ def test_parts(work):
         assert restore(site, *ann, "--mailbox", "Work", "--into", "Back", "--yes")["messages"] == 6
         assert restore(site, *ann, "--yes")["messages"] == 2
         assert restore(site, *ann, "--yes")["messages"] == 0
-        after = site.read_mail(1, ANN, PASSWORD)
+        after = read_mail(site, 1, ANN)
         assert ids_of(after) == ids_of(before)
         assert list(after["Back/2031"]["messages"].values()) == list(before["Work/2031"]["messages"].values())
         assert sorted(after["INBOX"]["messages"]) == ["5", "7", "8"]
@@ -285,8 +285,8 @@ def test_parts(work):
         site.everpost("account", "remove", ANN, "--yes")
         site.everpost("alias", "remove", f"info@{DOMAIN}", "--yes")
         restore(site, target, "--domain", DOMAIN, "--at", first, "--yes")
-        assert ids_of(site.read_mail(1, ANN, PASSWORD)) == ids_of(before)
-        assert ids_of(site.read_mail(1, BOB, PASSWORDS[BOB])) == ids_of(shared) and "top" in ids_of(shared)
+        assert ids_of(read_mail(site, 1, ANN)) == ids_of(before)
+        assert ids_of(read_mail(site, 1, BOB, PASSWORDS[BOB])) == ids_of(shared) and "top" in ids_of(shared)
         assert read_comment(site) == comment and "mine" in comment
         assert f"info@{DOMAIN}" in site.everpost("alias", "list")
 
@@ -321,14 +321,14 @@ def test_bad_backups(work):
 
         site.everpost("domain", "add", DOMAIN)
         site.everpost("account", "add", BOB, "--password", "mine")
-        with site.login(1, BOB, "mine") as client:
+        with site.login(1, BOB, "mine", timeout=120) as client:
             append(client, "INBOX", "precious")
         assert "holds mail" in restore(site, good, "--yes", code=73)
-        assert ids_of(site.read_mail(1, BOB, "mine")) == ["precious"]
+        assert ids_of(read_mail(site, 1, BOB, "mine")) == ["precious"]
         site.everpost("account", "remove", BOB, "--yes")
 
         refused("messages/*/*", lambda data: data[: len(data) // 2], "--skip-corrupt")
-        found = ids_of(site.read_mail(1, ANN, PASSWORD))
+        found = ids_of(read_mail(site, 1, ANN))
         assert "top" in found and "large" not in found
 
 
@@ -338,13 +338,13 @@ def test_a_second_restore_and_a_lone_account(work):
         for target in "first", "second":
             site.everpost("backup", "create", "--to", work / target)
         site.everpost("backup", "create", "--to", work / "ann", "--account", ANN)
-        before = ids_of(site.read_mail(1, ANN, PASSWORD))
+        before = ids_of(read_mail(site, 1, ANN))
     with new_cluster() as site:
         restore(site, work / "first", "--yes")
         site.everpost("account", "remove", ANN, "--yes")
         notes = restore(site, work / "ann", "--account", ANN, "--yes")["notes"]
-        assert ids_of(site.read_mail(1, ANN, PASSWORD)) == before
-        assert "top" in ids_of(site.read_mail(1, BOB, PASSWORDS[BOB]))
+        assert ids_of(read_mail(site, 1, ANN)) == before
+        assert "top" in ids_of(read_mail(site, 1, BOB, PASSWORDS[BOB]))
         assert f"The account {ANN} is created, with its old password." in notes
         assert LIMIT in site.everpost("setting", "list")
         for address in PASSWORDS:

@@ -6,7 +6,7 @@ import time
 from pathlib import Path
 
 from harness.cluster import Cluster
-from testsite import Skipped
+from harness.site import shifted_clock
 
 # The time at which the fixture begins, in seconds since 1970.
 FIXTURE_TIME = 1_750_000_000
@@ -30,30 +30,22 @@ class FixtureCluster(Cluster):
     fixed_port = CLUSTER_PORT
     redb_nodes = ()
 
-    def __init__(self, binary):
+    def __init__(self, binary, **options):
         self.port_lock = open(Path(tempfile.gettempdir()) / f"everpost-e2e-{self.fixed_port}.lock", "w")
         fcntl.flock(self.port_lock, fcntl.LOCK_EX)
-        super().__init__(binary)
+        super().__init__(binary, **options)
         self.cluster_port = self.fixed_port
 
     def configure(self, extra=""):
         """A node keeps the index engine of its data directory."""
         number = super().configure(extra)
         if number in self.redb_nodes or self.files(number, "index/index.redb"):
-            self.config(number).write_text('index_engine = "redb"\n' + self.config(number).read_text())
+            self.edit_config(number, "", 'index_engine = "redb"\n')
         return number
 
     def set_clock(self, seconds):
         """Nodes that start from now on have a wall clock that shows this time now."""
-        libraries = sorted(Path("/usr/lib").glob("*/faketime/libfaketimeMT.so.1"))
-        if not libraries:
-            raise Skipped("libfaketime is not installed")
-        self.node_environment = {
-            "LD_PRELOAD": str(libraries[0]),
-            "FAKETIME": f"{seconds - int(time.time()):+d}",
-            "FAKETIME_DONT_FAKE_MONOTONIC": "1",
-            "NO_FAKE_STAT": "1",
-        }
+        self.variables = shifted_clock(f"{seconds - int(time.time()):+d}") | {"NO_FAKE_STAT": "1"}
 
     def read_directory(self):
         return {

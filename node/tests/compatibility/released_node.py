@@ -78,24 +78,13 @@ class FixtureNode(FixtureCluster):
     ca = None
 
     def __init__(self, binary):
-        super().__init__(binary)
+        super().__init__(binary, hosts="127.0.0.1", listeners=MORE_PORTS)
         self.tls = WebClient(0).tls
-
-    def host(self, _number):
-        return "127.0.0.1"
-
-    def configure(self, extra=""):
-        number = super().configure(extra)
-        listeners = {name: f"127.0.0.1:{self.base + 1000 + port}" for name, port in MORE_PORTS.items()}
-        self.node(number).update(listeners)
-        lines = "".join(f'{name} = "{address}"\n' for name, address in listeners.items())
-        self.config(number).write_text(self.config(number).read_text().replace("[listen]\n", f"[listen]\n{lines}"))
-        return number
 
     def ask(self, number, *arguments, timeout=240, check=True):
         """Runs a command in the test's directory."""
         command = [self.binary, "--dir", self.node(number)["dir"], *map(str, arguments)]
-        options = {"cwd": self.dir, "env": {**os.environ, **self.node_environment}, "timeout": timeout}
+        options = {"cwd": self.dir, "env": {**os.environ, **self.variables}, "timeout": timeout}
         done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, **options)
         if check and done.returncode != 0:
             raise RuntimeError(f"{arguments}: exit {done.returncode}\n{done.stdout[-4000:]}{done.stderr[-4000:]}")

@@ -125,7 +125,7 @@ def test_write_directory(node, expected):
     node.add_node(mailbox_groups=1)
     expected["level"] = node.json("cluster", "upgrade", "--dry-run")["level"]
     node.write_files(FILES)
-    with mock.patch.dict(os.environ, node.node_environment):
+    with mock.patch.dict(os.environ, node.variables):
         make_certificates(node.outside)
     for line in COMMANDS.strip().splitlines():
         node.everpost(*shlex.split(line))
@@ -278,7 +278,7 @@ def test_write_totp(node, expected):
     web.log_in(USER3, PASSWORD, "/account").expect()
     web.get("/account/security")
     secret = re.search(r"[A-Z2-7]{32}", web.follow(action).text)[0]
-    now = int(time.time()) + int(node.node_environment["FAKETIME"])
+    now = int(time.time()) + int(node.variables["FAKETIME"])
     code = run_program(need("oathtool"), "--totp", "--base32", "--now", f"@{now}", secret).decode().strip()
     page = web.submit(action, code=code, current=PASSWORD).expect()
     expected["recovery_code"] = re.search(r"(?m)^\w{4,}(-\w{4,})+$", page.text)[0]

@@ -6,18 +6,12 @@ from pathlib import Path
 
 import pytest
 from administration.imported_accounts import logs_in
-from outside import OutsideSite
 from testsite import DOMAIN
 
 from console.pages import administrator, ask, upload
 
 # Written by openpyxl: a sheet of notes, then one with a title, Russian headings and a number for a password.
 WORKBOOK = Path(__file__).with_name("accounts.xlsx")
-
-
-class DnsSite(OutsideSite):
-    def environment(self):
-        return {**super().environment(), "EVERPOST_LISTEN__DNS": f"127.0.0.1:{self.base + 1053}"}
 
 
 def listed(site, kind, name):
@@ -34,7 +28,9 @@ def workbook_with(rows):
     return output.getvalue()
 
 
-pytestmark = pytest.mark.site(kind=DnsSite, nodes=1, users=2)
+pytestmark = pytest.mark.site(
+    nodes=1, users=2, outside=True, variables={"EVERPOST_LISTEN__DNS": lambda site: f"127.0.0.1:{site.base + 1053}"}
+)
 
 
 @pytest.fixture(scope="module")

@@ -11,7 +11,7 @@ from filtering.holding import copies, send
 from harness.parameters import Parameters
 from harness.waiting import wait_for
 from harness.webdriver import ENTER
-from outside import NameServer, OutsideSite
+from outside import NameServer
 from testsite import fetch_all, message, ok
 
 from console.browser import Console
@@ -19,7 +19,7 @@ from console.browser import Console
 PASSWORD = "correct horse battery"
 TAB = "\ue004"
 PARAMS = Parameters(screenshots=Path)  # a folder for pictures of the pages
-pytestmark = [pytest.mark.site(kind=OutsideSite, users=2), pytest.mark.story]
+pytestmark = [pytest.mark.site(users=2, outside=True), pytest.mark.story]
 
 
 @pytest.fixture(scope="module")

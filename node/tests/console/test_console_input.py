@@ -6,12 +6,11 @@ from contextlib import ExitStack, closing
 import pytest
 from administration.imported_accounts import logs_in
 from harness.webclient import WebClient
-from outside import OutsideSite
 from testsite import DOMAIN, PASSWORD
 
 from console.pages import administrator, ask, upload
 
-pytestmark = pytest.mark.site(kind=OutsideSite, nodes=1, users=1)
+pytestmark = pytest.mark.site(nodes=1, users=1, outside=True)
 
 
 @pytest.fixture(scope="module", autouse=True)

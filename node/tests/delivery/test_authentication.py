@@ -13,7 +13,7 @@ import pytest
 from harness.signers import ALGORITHMS, Signers, split_signatures, txt
 from harness.waiting import wait_for
 from limits import LARGE_EXTRA_MIB_MAX, peaks, reset_peaks
-from outside import NameServer, OutsideSite, Sink
+from outside import NameServer, Sink
 from testsite import DOMAIN, find_message
 
 from delivery.letters import PARTNER, letter
@@ -89,7 +89,7 @@ class World:
             assert not verifies(field + rest + b"more\r\n", keys), verifies.__name__
 
 
-pytestmark = pytest.mark.site(kind=OutsideSite, users=3)
+pytestmark = pytest.mark.site(users=3, outside=True)
 
 
 @pytest.fixture(scope="module")

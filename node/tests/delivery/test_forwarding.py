@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 from harness.signers import PYTHON, Signers, split_signatures, txt
 from harness.waiting import wait_for
-from outside import NameServer, OutsideSite, Sink
+from outside import NameServer, Sink
 from testsite import DOMAIN, PASSWORD, fetch_all, message, ok, run_program
 
 PEER = Path(__file__).parents[1] / "peers" / "arc_peer.py"
@@ -124,7 +124,7 @@ class World:
         return domains
 
 
-pytestmark = pytest.mark.site(kind=OutsideSite, nodes=1, users=len(USERS))
+pytestmark = pytest.mark.site(nodes=1, users=len(USERS), outside=True)
 
 
 @pytest.fixture(scope="module")

@@ -13,7 +13,7 @@ from harness.site import running_site
 from harness.waiting import wait_for
 from harness.webadmin import console
 from jmap.jmap_outbox import send
-from outside import NameServer, OutsideSite, Sink
+from outside import NameServer, Sink
 from testsite import DOMAIN, message
 
 LIST = f"all@{DOMAIN}"
@@ -24,7 +24,7 @@ def members(site):
     return sorted(json.loads(site.ask(1, "--json", "list", "members", LIST)))
 
 
-pytestmark = pytest.mark.site(kind=OutsideSite, users=1)
+pytestmark = pytest.mark.site(users=1, outside=True)
 
 
 def test_the_console_adds_and_changes_it(site):
@@ -61,6 +61,6 @@ def test_one_transaction_cannot_expand_it_without_bound(site):
 
 def test_a_backup_restores_it(site):
     site.ask(1, "backup", "create", "--to", site.dir / "backup")
-    with running_site(OutsideSite, nodes=1, users=1) as new:
+    with running_site(nodes=1, users=1, outside=True) as new:
         new.ask(1, "backup", "restore", "--from", site.dir / "backup", "--yes")
         assert members(new) == sorted(MEMBERS)

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 from harness.signers import PYTHON, Signers, txt
 from harness.waiting import wait_for
-from outside import NameServer, OutsideSite, Sink
+from outside import NameServer, Sink
 from testsite import DOMAIN, find_message, message, need, ok, run_program
 
 ANN, LIST, REJECTED = "ann@firm.test", "team@lists.test", "550 5.7.1"
@@ -115,7 +115,7 @@ def equal(found, expected):
     assert found == expected, f"{found!r} instead of {expected!r}"
 
 
-pytestmark = pytest.mark.site(kind=OutsideSite, nodes=1, users=2)
+pytestmark = pytest.mark.site(nodes=1, users=2, outside=True)
 
 
 @pytest.fixture(scope="module")

@@ -9,7 +9,7 @@ import smtplib
 
 import pytest
 from harness.waiting import wait_for
-from outside import NameServer, OutsideSite, Sink
+from outside import NameServer, Sink
 from testsite import DOMAIN, ok
 
 WORLD = "127.0.5.1"
@@ -54,7 +54,7 @@ def drain(site, node):
     wait_for("an empty queue", is_empty, 60, 0.3)
 
 
-pytestmark = pytest.mark.site(kind=OutsideSite)
+pytestmark = pytest.mark.site(outside=True)
 
 
 @pytest.fixture(scope="module")

@@ -15,7 +15,7 @@ from pathlib import Path
 
 import pytest
 from harness.waiting import wait_for
-from outside import OutsideSite, Postfix
+from outside import Postfix
 from testsite import DOMAIN, PASSWORD
 
 CATALOGUE = Path(__file__).resolve().parents[3] / "docs" / "reference" / "bad-inputs.tsv"
@@ -117,7 +117,7 @@ def start(site, stack):
 
 
 each_service = pytest.mark.parametrize("service", ["smtp", "submission"])
-pytestmark = pytest.mark.site(kind=OutsideSite, nodes=1, users=1)
+pytestmark = pytest.mark.site(nodes=1, users=1, outside=True)
 
 
 @pytest.fixture(scope="module")

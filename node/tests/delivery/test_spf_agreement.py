@@ -18,7 +18,6 @@ import pytest
 from harness.mocks import UdpServer
 from harness.parameters import Parameters
 from harness.signers import PYTHON
-from outside import OutsideSite
 from testsite import Skipped, fetch_all, message, run_program
 
 TYPES = {1: "A", 12: "PTR", 15: "MX", 16: "TXT", 28: "AAAA"}
@@ -157,7 +156,7 @@ def ask_node(site, zone, cases):
 
 
 pytestmark = [
-    pytest.mark.site(kind=OutsideSite, nodes=1, users=1, settings={"EVERPOST_LISTEN__SMTP": "25"}),
+    pytest.mark.site(nodes=1, users=1, outside=True, variables={"EVERPOST_LISTEN__SMTP": "25"}),
     pytest.mark.own_network(*CLIENTS),
 ]
 

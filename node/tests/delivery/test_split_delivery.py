@@ -13,7 +13,7 @@ from harness.mocks import TcpServer
 from harness.signers import Signers, txt
 from harness.waiting import wait_for
 from harness.webadmin import console
-from outside import NameServer, OutsideSite, Postfix
+from outside import NameServer, Postfix
 from testsite import DOMAIN, PASSWORD, fetch_all, message, need, run_program
 
 OLD, PRIMARY, PICKY, SERVED = "127.0.9.1", "127.0.9.2", "127.0.9.3", "127.0.9.4"
@@ -71,7 +71,7 @@ def arrived(messages, text):
 
 
 pytestmark = pytest.mark.site(
-    kind=OutsideSite, nodes=1, users=2, settings={"EVERPOST_LISTEN__DNS": f"{SERVED}:{SERVED_PORT}"}
+    nodes=1, users=2, outside=True, variables={"EVERPOST_LISTEN__DNS": f"{SERVED}:{SERVED_PORT}"}
 )
 
 

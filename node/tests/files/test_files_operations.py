@@ -21,7 +21,7 @@ from harness.site import running_site
 from harness.waiting import wait_for
 from harness.webadmin import add_administrator, token
 from harness.webclient import WebClient
-from outside import NameServer, OutsideSite
+from outside import NameServer
 from testsite import DOMAIN, PASSWORD
 
 MIB = 1 << 20
@@ -83,7 +83,7 @@ def on_disk(root):
     return dict((name + "/", None) if path.is_dir() else (name, path.read_bytes()) for name, path in paths.items())
 
 
-pytestmark = [pytest.mark.site(kind=OutsideSite, nodes=1, sites=3, users=3), pytest.mark.usefixtures("empty_dns")]
+pytestmark = [pytest.mark.site(nodes=1, sites=3, users=3, outside=True), pytest.mark.usefixtures("empty_dns")]
 
 
 def test_a_new_cluster_gets_files_and_legal_holds(site):
@@ -100,7 +100,7 @@ def test_a_new_cluster_gets_files_and_legal_holds(site):
     key.write_text(os.urandom(32).hex())
     admin(site, "backup", "rotate-key", "--from", target, "--new-key-file", key, "--yes")
     restore = "backup", "restore", "--from", target, "--key-file", key, "--yes"
-    with running_site(OutsideSite, nodes=1, users=1) as new, NameServer(new, []):
+    with running_site(nodes=1, users=1, outside=True) as new, NameServer(new, []):
         early, restored = User(new, 1), User(new, user.user)
         early.create({"a": b"a"})
         equal(new.ask(1, *restore, check=False)[0], 73)

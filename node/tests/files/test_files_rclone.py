@@ -21,7 +21,6 @@ from harness.jmapclient import equal
 from harness.mocks import free_ports
 from harness.parameters import Parameters
 from harness.waiting import wait_for
-from outside import OutsideSite
 from testsite import PASSWORD, memory, need, run_program
 
 GROWTH_MB_MAX = 64
@@ -132,7 +131,7 @@ def both_ways(site, peer, before, count, size):
     print(f"        peak memory above the start: {growth} MB")
 
 
-pytestmark = [pytest.mark.site(kind=OutsideSite), pytest.mark.usefixtures("empty_dns")]
+pytestmark = [pytest.mark.site(outside=True), pytest.mark.usefixtures("empty_dns")]
 
 
 @pytest.fixture(scope="module", autouse=True)

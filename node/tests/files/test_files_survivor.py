@@ -14,7 +14,6 @@ from groupware.support import bring_back, leave_alone
 from harness.filesclient import FilesClient
 from harness.jmapclient import equal
 from harness.waiting import wait_for
-from outside import OutsideSite
 
 
 def digest(content):
@@ -73,7 +72,7 @@ class Uploads:
         equal(found.items() - self.sent.items(), set())
 
 
-pytestmark = [pytest.mark.site(kind=OutsideSite), pytest.mark.usefixtures("empty_dns")]
+pytestmark = [pytest.mark.site(outside=True), pytest.mark.usefixtures("empty_dns")]
 
 
 def test_acknowledged_files_are_whole_and_no_partial_one_shows(site):

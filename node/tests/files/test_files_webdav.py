@@ -10,7 +10,6 @@ import pytest
 from harness.filesclient import FilesClient
 from harness.jmapclient import basic, equal
 from harness.waiting import wait_for
-from outside import OutsideSite
 from testsite import PASSWORD, need, run_program
 
 NAMES = [
@@ -28,7 +27,7 @@ NAMES = [
     "a~conflict-0000000000000001-1",
     "я" * 255,
 ]
-pytestmark = [pytest.mark.site(kind=OutsideSite), pytest.mark.usefixtures("empty_dns")]
+pytestmark = [pytest.mark.site(outside=True), pytest.mark.usefixtures("empty_dns")]
 
 
 def test_litmus_passes(site):

@@ -14,7 +14,6 @@ import unohelper
 from harness.filesclient import FilesClient
 from harness.jmapclient import equal
 from harness.waiting import wait_for
-from outside import OutsideSite
 from testsite import PASSWORD, need
 
 NAME = "Büro/Plan für 2031.odt"
@@ -64,7 +63,7 @@ def libreoffice(site, name):
             os.killpg(process.pid, signal.SIGKILL)
 
 
-pytestmark = [pytest.mark.site(kind=OutsideSite), pytest.mark.usefixtures("empty_dns")]
+pytestmark = [pytest.mark.site(outside=True), pytest.mark.usefixtures("empty_dns")]
 
 
 def test_opens_locks_and_saves(site):

@@ -8,7 +8,6 @@ import smtplib
 
 import pytest
 from harness.waiting import wait_for
-from outside import OutsideSite
 from testsite import DOMAIN, PASSWORD
 
 from filtering.checks import change, delivered
@@ -16,7 +15,7 @@ from filtering.checks import change, delivered
 # Addresses of the test's own loopback interface that do not count as private.
 PUBLIC, OFFICE = "192.0.2.7", "192.0.2.8"
 pytestmark = [
-    pytest.mark.site(kind=OutsideSite, users=2),
+    pytest.mark.site(users=2, outside=True),
     pytest.mark.own_network(PUBLIC, OFFICE),
     pytest.mark.usefixtures("empty_dns"),
 ]

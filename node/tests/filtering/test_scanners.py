@@ -17,7 +17,7 @@ from harness.mocks import TcpServer, relay
 from harness.site import running_site
 from harness.waiting import wait_for
 from installation.fresh_machines import Machines
-from outside import NameServer, OutsideSite
+from outside import NameServer
 from testsite import DOMAIN, PASSWORD, find_message, message
 
 from filtering import scanner_daemons as daemons
@@ -156,7 +156,7 @@ def survives(site, protocol, daemon, number, *options):
 
 
 each_outage = pytest.mark.parametrize("number", [signal.SIGKILL, signal.SIGSTOP], ids=["is_killed", "hangs"])
-pytestmark = [pytest.mark.site(kind=OutsideSite, users=2), pytest.mark.own_network]
+pytestmark = [pytest.mark.site(users=2, outside=True), pytest.mark.own_network]
 
 
 @pytest.fixture(scope="module")

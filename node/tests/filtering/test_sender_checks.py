@@ -7,7 +7,7 @@ import time
 import pytest
 from harness.signers import txt
 from harness.waiting import wait_for
-from outside import NameServer, OutsideSite
+from outside import NameServer
 from testsite import DOMAIN, PASSWORD
 
 from filtering.checks import change, delivered, send
@@ -44,7 +44,7 @@ def list_problems(site):
     return [check["message"] for check in site.status(1)["checks"] if check["code"] == "DNS_LIST_FAILING"]
 
 
-pytestmark = pytest.mark.site(kind=OutsideSite, users=4)
+pytestmark = pytest.mark.site(users=4, outside=True)
 
 
 @pytest.fixture(scope="module", autouse=True)

@@ -8,7 +8,7 @@ import urllib.request
 
 import pytest
 from harness.waiting import wait_for
-from outside import NameServer, OutsideSite, Sink
+from outside import NameServer, Sink
 from testsite import DOMAIN, PASSWORD, check_stored, message, ok
 
 from filtering.samples import assert_refused, executable, places, spam, stored
@@ -66,7 +66,7 @@ def policy(site, key, value, *scope):
         site.wait_equal()
 
 
-pytestmark = pytest.mark.site(kind=OutsideSite)
+pytestmark = pytest.mark.site(outside=True)
 
 
 @pytest.fixture(scope="module")
@@ -210,7 +210,7 @@ def test_survivor_mode(site):
         wait_for("the held message", lambda: [it["recipients"] for it in held(site)] == [[site.user(2)]], 90, 0.5)
 
 
-@pytest.mark.own_site(kind=OutsideSite, nodes=1, sites=2)
+@pytest.mark.own_site(nodes=1, sites=2, outside=True)
 def test_a_cut_off_site(site):
     """Users with odd numbers live at the first site."""
     away = site.node(1)["pid"]

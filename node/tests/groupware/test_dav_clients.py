@@ -14,14 +14,13 @@ from pathlib import Path
 import pytest
 from harness.davclient import DavClient, card, event, task
 from harness.jmapclient import equal
-from outside import OutsideSite
 from testsite import PASSWORD, Skipped, need, run_program
 
 from groupware.vdirsyncer import Device
 
 FRONT = 4
 CONFORMANCE = Path(__file__).parents[3] / "docs/reference/conformance.md"
-pytestmark = [pytest.mark.site(kind=OutsideSite, nodes=3, front_nodes=1), pytest.mark.usefixtures("empty_dns")]
+pytestmark = [pytest.mark.site(nodes=3, front_nodes=1, outside=True), pytest.mark.usefixtures("empty_dns")]
 
 
 def test_vdirsyncer_syncs_two_devices(site):

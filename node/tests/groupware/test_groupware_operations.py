@@ -10,7 +10,7 @@ from harness.jmapclient import equal
 from harness.site import running_site
 from harness.waiting import wait_for
 from harness.webclient import WebClient
-from outside import NameServer, OutsideSite
+from outside import NameServer
 from testsite import PASSWORD, run_program
 
 from groupware.dav.sharing import grant
@@ -56,7 +56,7 @@ def used(user):
     return int(user.property(user.calendar, "d:quota-used-bytes").text)
 
 
-pytestmark = [pytest.mark.site(kind=OutsideSite, nodes=1, sites=2, users=2), pytest.mark.usefixtures("empty_dns")]
+pytestmark = [pytest.mark.site(nodes=1, sites=2, users=2, outside=True), pytest.mark.usefixtures("empty_dns")]
 
 
 def test_undelete_brings_back_objects_and_collections(site):
@@ -237,7 +237,7 @@ def test_a_new_cluster_gets_everything(site):
     user.put(user.calendar + "lost.ics", event("lost")).expect(201)
     _, token = user.sync(user.calendar)
     user.delete(user.calendar + "lost.ics").expect(204)
-    with running_site(OutsideSite, nodes=1, users=1) as new, NameServer(new, []):
+    with running_site(nodes=1, users=1, outside=True) as new, NameServer(new, []):
         early = DavClient(new, new.user(1))
         early.put(early.calendar + "a.ics", event("a")).expect(201)
         equal(new.ask(1, "backup", "restore", "--from", target, "--yes", check=False)[0], 73)

@@ -7,7 +7,6 @@ import pytest
 from harness.davclient import DavClient, card, event
 from harness.jmapclient import equal
 from harness.waiting import wait_for
-from outside import OutsideSite
 
 from groupware.dav.sharing import grant
 from groupware.dav.support import create
@@ -38,7 +37,7 @@ def converge(laptop, phone):
     return titles(laptop.files().values())
 
 
-pytestmark = [pytest.mark.site(kind=OutsideSite), pytest.mark.usefixtures("empty_dns")]
+pytestmark = [pytest.mark.site(outside=True), pytest.mark.usefixtures("empty_dns")]
 
 
 def test_one_of_racing_writers_wins(site):

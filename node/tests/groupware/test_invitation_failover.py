@@ -4,13 +4,12 @@ import pytest
 from harness.davclient import DavClient
 from harness.jmapclient import equal
 from harness.waiting import wait_for
-from outside import OutsideSite
 
 from groupware.dav.sharing import grant
 from groupware.invitation_support import LATER, Person, answered, has, imip, meeting, parameters, unfold
 
 OLGA = "olga@outside.test"
-pytestmark = [pytest.mark.site(kind=OutsideSite, sites=2, nodes=3, users=1), pytest.mark.story]
+pytestmark = [pytest.mark.site(sites=2, nodes=3, users=1, outside=True), pytest.mark.story]
 
 
 @pytest.fixture(scope="module", autouse=True)

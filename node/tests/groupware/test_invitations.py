@@ -10,7 +10,6 @@ import pytest
 from harness.davclient import NS, event, icalendar
 from harness.jmapclient import equal
 from harness.waiting import wait_for
-from outside import OutsideSite
 from testsite import DOMAIN, PASSWORD
 
 from groupware.invitation_support import (
@@ -51,7 +50,7 @@ def card(person, action, mail, **form):
     return person.user.browser().http("POST", f"/mail/api/invitation/{action}", json.dumps(form)).expect(200).json()
 
 
-pytestmark = pytest.mark.site(kind=OutsideSite, nodes=1, users=1)
+pytestmark = pytest.mark.site(nodes=1, users=1, outside=True)
 
 
 @pytest.fixture(scope="module", autouse=True)

@@ -5,9 +5,9 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from harness.jmapclient import equal
+from harness.site import Site
 from harness.waiting import wait_for
 from harness.webadmin import console
-from outside import OutsideSite
 from testsite import DOMAIN
 
 from groupware.invitation_support import LATER, START, Person, has, meeting, parameters
@@ -27,7 +27,7 @@ def answer(person: Person, uid: str) -> str:
     return str(wait_for(f"the answer to {uid}", given, 120)[0])
 
 
-pytestmark = [pytest.mark.site(kind=OutsideSite, users=1), pytest.mark.story]
+pytestmark = [pytest.mark.site(users=1, outside=True), pytest.mark.story]
 
 
 @pytest.fixture(scope="module")
@@ -40,7 +40,7 @@ def bob(ann, server):
     return Person(server, node=3)
 
 
-def test_an_administrator_sets_it_up(site: OutsideSite, ann: Person) -> None:
+def test_an_administrator_sets_it_up(site: Site, ann: Person) -> None:
     def rules() -> object:
         return json.loads(site.ask(1, "--json", "account", "show", HALL))["resource"]
 
@@ -71,7 +71,7 @@ def test_of_two_bookings_on_two_nodes_one_is_accepted(ann: Person, bob: Person) 
         equal(sorted(map(answer, people, uids)), ["ACCEPTED", "DECLINED"])
 
 
-def test_a_double_booking_is_reported_to_both(site: OutsideSite, ann: Person, bob: Person) -> None:
+def test_a_double_booking_is_reported_to_both(site: Site, ann: Person, bob: Person) -> None:
     leave_alone(site)
     ask(bob, "alone", LATER)
     equal(answer(bob, "alone"), "ACCEPTED")

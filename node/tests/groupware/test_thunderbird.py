@@ -11,7 +11,7 @@ from harness.davclient import card, event
 from harness.jmapclient import equal
 from harness.waiting import wait_for
 from jmap.jmap_outbox import inbox
-from outside import NameServer, OutsideSite
+from outside import NameServer
 from testsite import DOMAIN, PASSWORD, run_program
 
 from groupware.dav.sharing import grant
@@ -26,19 +26,17 @@ for service in "caldavs", "carddavs":
     RECORDS += [f"_{service}._tcp.example {data}" for data in ("SRV 0 1 443 mail.example", "TXT path=/dav/")]
 
 
-class DiscoverableSite(OutsideSite):
-    dns_port = 53
-
-    def announce(self):
-        """Serves the domain's host names on the standard port, and makes the test's DNS server the system's."""
-        (self.outside / "resolv.conf").write_text("nameserver 127.0.0.1\n")
-        run_program("mount", "--bind", self.outside / "resolv.conf", "/etc/resolv.conf")
-        self.everpost("quickstart", "stop")
-        files = [*self.authority.issue("localhost", f"*.{DOMAIN}"), self.authority.certificate]
-        for file, name in zip(files, ("mail.pem", "mail.key", "ca.pem"), strict=True):
-            shutil.copyfile(file, self.dir / "tls" / name)
-        self.settings["EVERPOST_LISTEN__HTTPS"] = f'["{self.node(1)["https"]}", "127.0.0.1:443"]'
-        self.restart_all()
+def announce(site):
+    """Serves the domain's host names on the standard port, and makes the test's DNS server the system's."""
+    (site.outside / "resolv.conf").write_text("nameserver 127.0.0.1\n")
+    run_program("mount", "--bind", site.outside / "resolv.conf", "/etc/resolv.conf")
+    site.everpost("quickstart", "stop")
+    files = [*site.authority.issue("localhost", f"*.{DOMAIN}"), site.authority.certificate]
+    for file, name in zip(files, ("mail.pem", "mail.key", "ca.pem"), strict=True):
+        shutil.copyfile(file, site.dir / "tls" / name)
+    site.dns_port = 53
+    site.variables["EVERPOST_LISTEN__HTTPS"] = f'["{site.node(1)["https"]}", "127.0.0.1:443"]'
+    site.restart_all()
 
 
 class Desk:
@@ -69,7 +67,7 @@ def address_and_password_set_everything_up(desk):
 
 
 pytestmark = [
-    pytest.mark.site(kind=DiscoverableSite, nodes=1, users=1),
+    pytest.mark.site(nodes=1, users=1, outside=True),
     pytest.mark.own_network,
     pytest.mark.own_mounts,
 ]
@@ -77,7 +75,7 @@ pytestmark = [
 
 @pytest.fixture(scope="module")
 def desk(site, stack, server):
-    site.announce()
+    announce(site)
     stack.enter_context(NameServer(site, RECORDS))
     thunderbird = stack.enter_context(Thunderbird(site.outside / "profile"))
     site.everpost("domain", "add", OTHER)

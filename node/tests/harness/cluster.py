@@ -9,15 +9,14 @@ import json
 import os
 import re
 import signal
-import subprocess
 import tempfile
 from pathlib import Path
 
 from load import fetch_flags
-from outside import NameServer, OutsideSite, Sink
-from processes import ProcessSite
+from outside import NameServer, Sink
 from testsite import DOMAIN, PASSWORD, fetch_all, free_base, ok, run_program
 
+from .site import Site
 from .waiting import NotYet, wait_for
 
 FIXTURES = Path(__file__).resolve().parents[2] / "fixtures" / "v1"
@@ -26,11 +25,15 @@ PORTS = {"smtp": 25, "submission": 587, "lmtp": 24, "imap": 143, "pop3": 110, "m
 WORLD, BUSY = "127.0.6.101", "127.0.6.102"
 
 
-class Cluster(OutsideSite, ProcessSite):
-    """Nodes that are child processes, with a DNS server and two mail servers. It starts without nodes."""
+class Cluster(Site):
+    """Nodes that are child processes, with a DNS server and two mail servers. It starts without nodes.
 
-    def __init__(self, binary):
-        self.binary, self.sites = binary, 1
+    A node gets the `variables` of the moment at which it starts, and the `top_level_keys` of when it is added.
+    """
+
+    def __init__(self, binary, hosts="127.0.6.{}", listeners=()):
+        """`hosts` is the pattern of the nodes' addresses. `listeners` adds to `PORTS`."""
+        self.binary, self.sites, self.hosts, self.listeners = binary, 1, hosts, PORTS | dict(listeners)
         self.dir = Path(tempfile.mkdtemp(prefix="everpost-e2e-"))
         self.outside = self.dir / "outside"
         self.outside.mkdir()
@@ -39,7 +42,7 @@ class Cluster(OutsideSite, ProcessSite):
         self.lock, self.base = free_base(1)
         self.cluster_port = self.base + 1433
         self.pids, self.children, self.info = set(), {}, {"nodes": []}
-        self.node_environment = {}
+        self.variables, self.top_level_keys = {}, ""
         self.servers = contextlib.ExitStack()
 
     def start_outside(self):
@@ -53,23 +56,17 @@ class Cluster(OutsideSite, ProcessSite):
         self.busy.stop()
         self.busy = self.servers.enter_context(Sink(self, BUSY))
 
-    def environment(self):
-        return {}
-
     def host(self, number):
-        return f"127.0.6.{number}"
-
-    def config(self, number):
-        return self.dir / f"node-{number}.toml"
+        return self.hosts.format(number)
 
     def configure(self, extra=""):
         """Writes the configuration file of one more node, with `extra` at its end, and returns the node's number."""
         number = self.count + 1
         data_dir = self.dir / f"node-{number}"
-        services = {name: f"{self.host(number)}:{self.base + 1000 + port}" for name, port in PORTS.items()}
+        services = {name: f"{self.host(number)}:{self.base + 1000 + port}" for name, port in self.listeners.items()}
         listen = "".join(f'{name} = "{address}"\n' for name, address in services.items())
         self.config(number).write_text(
-            f'data_dir = "{data_dir}"\nhostname = "mx{number}.{DOMAIN}"\n'
+            f'{self.top_level_keys}data_dir = "{data_dir}"\nhostname = "mx{number}.{DOMAIN}"\n'
             f'[listen]\ncluster = "{self.host(number)}:{self.cluster_port}"\n{listen}'
             f'[relay]\ndns = ["127.0.0.1:{self.dns_port}"]\nport = {self.relay_port}\nallow_private = true\n'
             f"[password]\nmemory_kib = 64\npasses = 1\n{extra}"
@@ -84,7 +81,7 @@ class Cluster(OutsideSite, ProcessSite):
             command = ["cluster", "init", "--name", "mx1", "--site", site, "--mailbox-groups", mailbox_groups]
         else:
             command = ["node", "join", "--token", self.json("site", "token", site, f"mx{number}")["token"]]
-        run_program(self.binary, *command, "--config", self.config(number), env={**os.environ, **self.node_environment})
+        run_program(self.binary, *command, "--config", self.config(number), env={**os.environ, **self.environment()})
         self.start(number)
         self.wait_for_leaders(number)
         if number == 1:
@@ -94,15 +91,6 @@ class Cluster(OutsideSite, ProcessSite):
     def add_users(self, users, *options):
         for user in users:
             self.everpost("account", "add", self.user(user), "--password", PASSWORD, *options)
-
-    def start(self, number, binary=None, **environment):
-        command = [binary or self.binary, "run", "--config", self.config(number)]
-        environment = {**os.environ, **self.node_environment, **environment}
-        with open(self.dir / f"node-{number}.log", "ab") as log:
-            child = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=environment)
-        self.children[number] = child
-        self.node(number)["pid"] = child.pid
-        self.pids.add(child.pid)
 
     def everpost(self, *arguments, timeout=60, check=True, node=1):
         return self.ask(node, *arguments, timeout=timeout, check=check)
@@ -151,11 +139,13 @@ class Cluster(OutsideSite, ProcessSite):
         self.servers.close()
 
 
-def read_account(client):
+def read_account(client, only_selectable=False):
     """Everything that an IMAP client sees of an account, as JSON values."""
     subscribed = {line.decode().split(' "/" ')[1] for line in ok(client.lsub()) if line}
     mailboxes = {}
     for line in ok(client.list()):
+        if only_selectable and re.search(rb"(?i)\\(Noselect|NonExistent)", line):
+            continue
         name = line.decode().split(' "/" ')[1]
         count = int(ok(client.select(name, readonly=True))[0])
         mailbox = {key.lower(): int(client.response(key)[1][0]) for key in ("UIDVALIDITY", "UIDNEXT")}

@@ -14,10 +14,11 @@ import urllib.request
 from pathlib import Path
 from urllib.parse import urlencode, urljoin
 
-from machines import NET, Machines
+from machines import NET
 from outside import Authority
 from testsite import PASSWORD, run_program
 
+from .site import Machines
 from .waiting import wait_for
 from .webclient import Page, WebClient
 

@@ -1,27 +1,88 @@
 """Sites of real nodes on the loopback interface, and the logs that a failed test shows."""
 
 import contextlib
-import socketserver
-import threading
+import functools
+import os
+import subprocess
+import tempfile
 from pathlib import Path
 
-import testsite
+import grow
+import machines
+from outside import Authority, OutsideSite
+from processes import ProcessSite
+from testsite import FrontSite, Skipped, fetch_all
 
+from .mocks import DnsHandler, UdpServer
 from .parameters import options
 
 # Functions that print the logs of what is running now.
 log_printers = []
 
 
-class Site(testsite.Site):
-    """The nodes of `everpost quickstart`, with more environment variables. A value may be a function of the site."""
+class Site(OutsideSite, ProcessSite):
+    """The nodes of `everpost quickstart`. `servers` is an `ExitStack` that closes after the nodes have stopped."""
 
-    def __init__(self, binary, variables=(), **layout):
-        self.variables = dict(variables)
-        super().__init__(binary, **layout)
+    uses_outside = via_front = False
+    resolver = None
+
+    def __init__(self, binary, variables=(), outside=False, resolve=None, via_front=False, **layout):
+        """`layout` has `nodes`, `sites`, `front_nodes` and `users`.
+
+        `variables` are environment variables of the nodes. A value may be a function of the site.
+        With `outside`, the nodes use `dns_port`, send mail to `relay_port` and trust `authority`.
+        With `resolve`, they ask a DNS server that calls this function, as `DnsHandler` describes.
+        With `via_front`, all clients connect to one more node, which is front-only.
+        """
+        self.variables, self.uses_outside, self.via_front = dict(variables), outside, via_front
+        self.servers = contextlib.ExitStack()
+        if resolve:
+            self.resolver = self.servers.enter_context(UdpServer(DnsHandler, resolve=resolve))
+        super().__init__(binary, **layout, **({"front_nodes": 1} if via_front else {}))
 
     def environment(self):
-        return {name: value(self) if callable(value) else value for name, value in self.variables.items()}
+        variables = super().environment() if self.uses_outside else {}
+        if self.resolver:
+            variables["EVERPOST_RELAY__DNS"] = f'["127.0.0.1:{self.resolver.port}"]'
+        return variables | {name: str(it(self) if callable(it) else it) for name, it in self.variables.items()}
+
+    @functools.cached_property
+    def authority(self):
+        return Authority(self.outside / "ca")
+
+    @functools.cached_property
+    def dns_port(self):
+        return super().dns_port
+
+    def address(self, number, service):
+        return super().address(self.count if self.via_front else number, service)
+
+    def config(self, number):
+        return self.dir / f"node-{number}.toml"
+
+    def edit_config(self, number, old, new):
+        """Replaces the first occurrence. An empty `old` stands for the start of the file."""
+        self.config(number).write_text(self.config(number).read_text().replace(old, new, 1))
+
+    def log_path(self, number):
+        return self.dir / f"node-{number}.log"
+
+    def log(self, number):
+        return self.log_path(number).read_text()
+
+    def start(self, number, binary=None, **environment):
+        command = [binary or self.binary, "run", "--config", self.config(number)]
+        environment = {**os.environ, **self.environment(), **environment}
+        with open(self.log_path(number), "ab") as log:
+            child = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=environment)
+        self.children[number] = child
+        self.node(number)["pid"] = child.pid
+        self.pids.add(child.pid)
+
+    def messages(self, number, user, mailbox="INBOX"):
+        """The messages of a user's mailbox, in the order of their UIDs."""
+        with self.imap(number, user, select=mailbox) as client:
+            return [text for _, text in fetch_all(client)]
 
     def restart_with(self, **variables):
         self.everpost("quickstart", "stop")
@@ -30,10 +91,32 @@ class Site(testsite.Site):
 
     def travel(self, hours):
         """Sets the clock to so many hours after the real time."""
-        library = next(Path("/usr/lib").glob("*/faketime/libfaketimeMT.so.1"), None)
-        if not library:
-            raise testsite.Skipped("libfaketime is not installed")
-        self.restart_with(LD_PRELOAD=str(library), FAKETIME=f"+{hours}h", FAKETIME_DONT_FAKE_MONOTONIC="1")
+        self.restart_with(**shifted_clock(f"+{hours}h"))
+
+    make_store_only = FrontSite.make_store_only
+
+    def stop(self):
+        super().stop()
+        self.servers.close()
+
+
+class GrowingSite(grow.GrowingSite, Site):
+    """A site to which `add` joins further nodes."""
+
+
+class Machines(machines.Machines, Site):
+    """Each node has a network namespace of its own, and the standard ports."""
+
+    mailbox_groups = None
+
+    def __init__(self, binary, **layout):
+        self.outside = Path(tempfile.mkdtemp(prefix="everpost-outside-"))
+        # Postfix does not run as root.
+        self.outside.chmod(0o755)
+        super().__init__(binary, **layout)
+
+    def found(self, config):
+        super().found(config, *(["--mailbox-groups", self.mailbox_groups] if self.mailbox_groups else []))
 
 
 @contextlib.contextmanager
@@ -61,8 +144,9 @@ def on_failure(print_logs):
         log_printers.remove(print_logs)
 
 
-def start_resolver(handler):
-    """Answers DNS queries with a `socketserver` handler. Returns the variable that makes nodes ask it."""
-    resolver = socketserver.UDPServer(("127.0.0.1", 0), handler)
-    threading.Thread(target=resolver.serve_forever, daemon=True).start()
-    return {"EVERPOST_RELAY__DNS": f'["127.0.0.1:{resolver.server_address[1]}"]'}
+def shifted_clock(offset):
+    """The environment variables that move a program's wall clock, for example by `+3600` or `+2h`."""
+    library = next(Path("/usr/lib").glob("*/faketime/libfaketimeMT.so.1"), None)
+    if not library:
+        raise Skipped("libfaketime is not installed")
+    return {"LD_PRELOAD": str(library), "FAKETIME": offset, "FAKETIME_DONT_FAKE_MONOTONIC": "1"}

@@ -8,7 +8,6 @@ import time
 
 import pytest
 from harness.waiting import wait_for
-from processes import ProcessSite
 from testsite import PASSWORD, message
 
 NOTIFY = (
@@ -107,7 +106,7 @@ def only(site, *nodes):
     wait_for(f"a write at node {nodes[0]}", writes, 120, 0.5)
 
 
-pytestmark = pytest.mark.site(kind=ProcessSite, users=1)
+pytestmark = pytest.mark.site(users=1)
 
 
 def test_every_event_through_another_node(site):

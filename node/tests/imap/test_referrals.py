@@ -11,7 +11,6 @@ import subprocess
 import pytest
 from harness.cluster import Cluster
 from harness.waiting import wait_for
-from outside import Authority
 from testsite import DOMAIN, PASSWORD, message, need, ok
 
 SETTING = "login.referrals"
@@ -58,7 +57,7 @@ pytestmark = [pytest.mark.site(kind=Cluster), pytest.mark.story]
 def test_start(site):
     site.add_node()
     site.everpost("site", "add", "berlin", "--mailbox-groups", 1)
-    certificate, key = Authority(site.outside / "ca").issue(site.host(BERLIN))
+    certificate, key = site.authority.issue(site.host(BERLIN))
     site.add_node("berlin", extra=f'[tls]\ncertificate = "{certificate}"\nkey = "{key}"\n')
     site.wait_status(BERLIN, "its group", lambda status: sum(bool(it["leader"]) for it in status["groups"]) > 1)
     site.everpost("domain", "add", DOMAIN)

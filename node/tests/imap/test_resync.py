@@ -1,11 +1,10 @@
 """QRESYNC clients that reconnect to any node, across a partition and its merge, have exactly the mailbox."""
 
 import pytest
-from processes import ProcessSite
 
 from imap.qresync import Story
 
-pytestmark = pytest.mark.site(kind=ProcessSite, users=1)
+pytestmark = pytest.mark.site(users=1)
 
 
 @pytest.fixture(scope="module")

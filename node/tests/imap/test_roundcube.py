@@ -11,7 +11,6 @@ import pytest
 from harness.site import on_failure
 from harness.waiting import wait_for
 from harness.webdriver import ENTER, Browser
-from outside import OutsideSite
 from testsite import PASSWORD, fetch_all, ok
 
 from imap.roundcube import DRIVER_PORT, WEB_PORT, letter, start_roundcube
@@ -73,7 +72,7 @@ class Webmail:
         return path.read_text(errors="replace") if path.exists() else ""
 
 
-pytestmark = pytest.mark.site(kind=OutsideSite, users=2)
+pytestmark = pytest.mark.site(users=2, outside=True)
 
 
 @pytest.fixture(scope="module")

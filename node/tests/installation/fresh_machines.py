@@ -11,8 +11,8 @@ from testsite import DOMAIN, need
 class Machines(Cluster):
     """Each machine is a loopback address and a directory."""
 
-    def host(self, number):
-        return f"127.0.28.{number}"
+    def __init__(self, binary):
+        super().__init__(binary, hosts="127.0.28.{}")
 
     def setup(self, number, *arguments, expect=0, stdin="", typed=None):
         """Runs `everpost setup`, with the options that keep the machines apart. `typed` is input at a terminal."""

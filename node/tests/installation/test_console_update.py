@@ -29,8 +29,7 @@ class Office(Machines):
     def configure(self, extra=""):
         number = super().configure(extra)
         address = self.node(number)["admin"] = f"127.0.0.1:{self.base + 1500 + number}"
-        config = self.config(number)
-        config.write_text(config.read_text().replace("[listen]\n", f'[listen]\nadmin = "{address}"\n'))
+        self.edit_config(number, "[listen]\n", f'[listen]\nadmin = "{address}"\n')
         return number
 
     def install_everywhere(self, source):

@@ -12,7 +12,8 @@ from pathlib import Path
 
 import pytest
 from harness.parameters import Parameters
-from testsite import Site, Skipped, find_message, message, need, run_program
+from harness.site import Site
+from testsite import Skipped, find_message, message, need, run_program
 
 SOURCE = Path(__file__).resolve().parents[3]
 

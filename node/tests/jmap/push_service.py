@@ -1,26 +1,15 @@
 """A push service (RFC 8030) on loopback, and a site whose nodes can find it."""
 
-import socketserver
-import struct
+import functools
 
 from harness.certificates import server_context
-from harness.mocks import HttpHandler, TcpServer
-from harness.site import start_resolver
-from outside import OutsideSite
+from harness.mocks import A, HttpHandler, TcpServer
 
 HOST = "push.example.net"
 
 
-class Resolver(socketserver.BaseRequestHandler):
-    """Knows only the push service."""
-
-    def handle(self):
-        query, channel = self.request
-        question = query[12 : query.index(b"\0", 12) + 5]
-        is_known = question.lower() == b"\4push\7example\3net\0\0\1\0\1"
-        answer = struct.pack(">HHHIH4B", 0xC00C, 1, 1, 60, 4, 127, 0, 0, 1) if is_known else b""
-        header = query[:2] + struct.pack(">HHH4x", 0x8180, 1, is_known)
-        channel.sendto(header + question + answer, self.client_address)
+def resolve_push_host(name, kind):
+    return ["127.0.0.1"] if (name, kind) == (HOST, A) else []
 
 
 class Handler(HttpHandler):
@@ -42,7 +31,6 @@ class PushService(TcpServer):
         return super().get_request()
 
 
-class PushSite(OutsideSite):
-    def __init__(self, binary, **options):
-        super().__init__(binary, start_resolver(Resolver), **options)
-        self.push_service = PushService(self.authority)
+@functools.cache
+def push_service_of(site):
+    return site.servers.enter_context(PushService(site.authority))

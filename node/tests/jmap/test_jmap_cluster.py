@@ -5,8 +5,8 @@ import json
 
 import pytest
 from harness.jmapclient import MethodError, Server, User, equal, message
+
 from imap import qresync
-from processes import ProcessSite
 
 PROPERTIES = {"Email": ["threadId", "mailboxIds", "keywords"], "Thread": ["emailIds"]}
 
@@ -98,7 +98,7 @@ class Story(qresync.Story):
 
 
 two_sites = pytest.mark.site(nodes=1, sites=2, users=1)
-pytestmark = pytest.mark.site(kind=ProcessSite, users=1)
+pytestmark = pytest.mark.site(users=1)
 
 
 @pytest.fixture(scope="module")

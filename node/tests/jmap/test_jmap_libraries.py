@@ -16,7 +16,6 @@ import pytest
 from harness.waiting import wait_for
 from imap.roundcube import letter
 from jmapc import Ref, methods
-from outside import OutsideSite
 from testsite import PASSWORD, fetch_all, need, ok, run_program
 
 SUBJECT, FILE_NAME = "Budget für Mai", "für Mai.csv"
@@ -54,7 +53,7 @@ def check_reply(site, sender, recipient):
         assert ok(imap.search(None, "FLAGGED")) == [b"1"]
 
 
-pytestmark = pytest.mark.site(kind=OutsideSite, users=6)
+pytestmark = pytest.mark.site(users=6, outside=True)
 
 
 @pytest.fixture(scope="module", autouse=True)

@@ -14,7 +14,7 @@ from testsite import alive
 from jmap import webpush
 from jmap.devices import GET, NEW_MAIL, SET, Device, vapid_key
 from jmap.jmap_streams import EventSource, WebSocket
-from jmap.push_service import HOST, PushSite
+from jmap.push_service import HOST, push_service_of, resolve_push_host
 
 
 def news(device):
@@ -34,18 +34,21 @@ def refusal(user, service, **properties):
     return " ".join([error["type"], *error.get("properties", [])])
 
 
-pytestmark = [pytest.mark.site(kind=PushSite, users=1), pytest.mark.usefixtures("closed_connections")]
+pytestmark = [
+    pytest.mark.site(users=1, outside=True, resolve=resolve_push_host),
+    pytest.mark.usefixtures("closed_connections"),
+]
 
 
 @pytest.fixture(scope="module")
 def service(site, server):
     """The push service, which nodes may reach from now on."""
     server.admin("setting", "set", "jmap.push_allow_private", "on")
-    return site.push_service
+    return push_service_of(site)
 
 
 def test_private_push_targets_are_refused(server, site):
-    service = site.push_service
+    service = push_service_of(site)
     user = server.user()
     equal(refusal(user, service, url=service.url.replace(HOST, "127.0.0.1")), "invalidProperties url")
     Device(service, user)

@@ -12,7 +12,7 @@ from jmap import webpush
 from jmap.alarms import alarm, utc
 from jmap.devices import NEW_MAIL, Device
 from jmap.outages import leader_of
-from jmap.push_service import PushSite
+from jmap.push_service import push_service_of, resolve_push_host
 
 REMINDER = "everpost:Reminder"
 # The other nodes act 3 s after the leader.
@@ -24,7 +24,7 @@ class Reminded(Person):
 
     def __init__(self, server, types=(REMINDER,)):
         super().__init__(server)
-        self.device = Device(server.site.push_service, self.user, keys=webpush.KEYS, types=list(types)).confirm()
+        self.device = Device(push_service_of(server.site), self.user, keys=webpush.KEYS, types=list(types)).confirm()
 
     def remind(self, title, seconds, *alarms, node=1):
         """Returns when it is due."""
@@ -46,7 +46,10 @@ class Reminded(Person):
         equal(self.device.posts.qsize(), 0)
 
 
-pytestmark = [pytest.mark.site(kind=PushSite, users=1), pytest.mark.usefixtures("closed_connections")]
+pytestmark = [
+    pytest.mark.site(users=1, outside=True, resolve=resolve_push_host),
+    pytest.mark.usefixtures("closed_connections"),
+]
 
 
 @pytest.fixture(scope="module", autouse=True)

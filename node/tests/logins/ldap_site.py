@@ -5,8 +5,9 @@ import imaplib
 import json
 from contextlib import closing
 
+from harness.site import Site
 from harness.waiting import wait_for
-from testsite import DOMAIN, PASSWORD, Site, find_message, message
+from testsite import DOMAIN, PASSWORD, find_message, message
 
 from logins.ldap_servers import BASE, SERVICE, SERVICE_PASSWORD, ldif
 

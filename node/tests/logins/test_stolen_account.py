@@ -14,7 +14,7 @@ from harness.waiting import wait_for
 from harness.webadmin import console
 from jmap.devices import Device
 from jmap.jmap_outbox import REMOTE, identity, remote, send
-from jmap.push_service import HOST, PushSite
+from jmap.push_service import HOST, push_service_of, resolve_push_host
 from testsite import PASSWORD, ok
 
 from logins.credentials import turn_on_totp
@@ -67,14 +67,17 @@ def secure(user, *options, code=0, node=1):
     return {it["kind"]: it for it in json.loads(result[1])["exposures"] if it["state"] != "absent"}
 
 
-pytestmark = [pytest.mark.site(kind=PushSite, users=1), pytest.mark.usefixtures("closed_connections")]
+pytestmark = [
+    pytest.mark.site(users=1, outside=True, resolve=resolve_push_host),
+    pytest.mark.usefixtures("closed_connections"),
+]
 
 
 @pytest.fixture(scope="module", autouse=True)
 def service(site, server):
     server.admin("setting", "set", "jmap.push_allow_private", "on")
     remote(server)
-    return site.push_service
+    return push_service_of(site)
 
 
 def test_each_change_has_one_entry(server):

@@ -19,7 +19,7 @@ import pytest
 from harness.waiting import wait_for
 from harness.webadmin import console
 from mbsync import Mbsync
-from outside import NameServer, OutsideSite
+from outside import NameServer
 from testsite import PASSWORD, message, ok
 
 from migration.old_office import DOMAIN, MASTER_PASSWORD, OldOffice
@@ -199,7 +199,7 @@ class Office:
 
 
 PLAN, COPY, DNS, CUT_OVER, FINISH = commands("The five steps")
-pytestmark = [pytest.mark.site(kind=OutsideSite, users=1), pytest.mark.story]
+pytestmark = [pytest.mark.site(users=1, outside=True), pytest.mark.story]
 
 
 @pytest.fixture(scope="module")

@@ -17,7 +17,6 @@ from harness.davclient import NS, card, document, event, task
 from harness.jmapclient import equal, message
 from harness.mocks import HttpHandler, TcpServer
 from harness.waiting import wait_for
-from outside import OutsideSite
 from testsite import DOMAIN, PASSWORD, ok
 
 from migration.old_office import ADDRESS_BOOK, RIGHTS, OldOffice
@@ -91,7 +90,7 @@ def zipped(files):
     return file.getvalue()
 
 
-pytestmark = pytest.mark.site(kind=OutsideSite, nodes=1, users=1)
+pytestmark = pytest.mark.site(nodes=1, users=1, outside=True)
 
 
 @pytest.fixture(scope="module")

@@ -12,9 +12,10 @@ from pathlib import Path
 
 import pytest
 from harness.mocks import TcpServer
+from harness.site import Machines
 from harness.waiting import wait_for
 from isps import PUBLIC, Isp, Isps
-from machines import Machines, ip
+from machines import ip
 from testsite import message, ok
 
 UPLINK_PORT, PUBLIC_PORT = 7434, 7500
@@ -54,6 +55,8 @@ class Proxy(TcpServer):
 class Sites(Machines):
     """Node N and user N are at site N."""
 
+    mailbox_groups = 1
+
     def __init__(self, binary: Path) -> None:
         ip("link", "set", "lo", "up")
         ip("route", "add", "local", PUBLIC, "dev", "lo")
@@ -84,9 +87,6 @@ class Sites(Machines):
             return f'{uplink}listen = "{self.host(1)}:{UPLINK_PORT}"\nadvertised = "{self.public}"\n'
         # Another service of the node has the TCP port of `listen.cluster`.
         return f'metrics = "0.0.0.0:7433"\n{uplink}listen = "{UPLINK_SOURCE}:{UPLINK_PORT}"\n'
-
-    def found(self, config: Path) -> None:
-        super().found(config, "--mailbox-groups", 1)
 
     def token(self, _number: int) -> str:
         wait_for("the uplink's address", lambda: self.public in self.everpost("uplink", "list"), 30, 0.5)

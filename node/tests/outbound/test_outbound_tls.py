@@ -5,6 +5,7 @@ The root uses NSEC, and `test` uses NSEC3 with opt-out, as the real ones do. Eac
 
 import contextlib
 import email
+import functools
 import gzip
 import hashlib
 import json
@@ -18,7 +19,7 @@ from harness.mocks import HttpHandler, TcpServer
 from harness.signers import Signers, split_signatures
 from harness.site import on_failure
 from harness.waiting import wait_for
-from outside import OutsideSite, Postfix, Program
+from outside import Postfix, Program
 from testsite import DOMAIN, fetch_all, message, need
 
 TLS, PLAIN, WEB = "127.0.7.1", "127.0.7.2", "127.0.7.3"
@@ -62,17 +63,13 @@ def new_key(directory, zone):
     return directory / output("ldns-keygen", "-k", "-a", "ECDSAP256SHA256", zone, cwd=directory).decode().strip()
 
 
-class SecureSite(OutsideSite):
-    root_key = None
+@functools.cache
+def root_key(site):
+    return new_key(site.outside, ".")
 
-    @property
-    def web_port(self):
-        return self.base + 43
 
-    def environment(self):
-        self.root_key = self.root_key or new_key(self.outside, ".")
-        anchor = {"EVERPOST_RELAY__TRUST_ANCHOR": f"{self.root_key}.key"}
-        return {**super().environment(), **anchor, "EVERPOST_RELAY__MTA_STS_PORT": str(self.web_port)}
+def web_port(site):
+    return site.base + 43
 
 
 def leaf_zones(site):
@@ -92,7 +89,7 @@ def leaf_zones(site):
         zones[name] += ['_mta-sts TXT "v=STSv1; id=1"', f"mta-sts A {WEB}"]
     for name in ("testing", "wrong"):
         zones[name].append(f'_smtp._tls TXT "v=TLSRPTv1; rua=mailto:reports@{name}.test"')
-    url = f"https://mta-sts.testing.test:{site.web_port}/tlsrpt?key=1"
+    url = f"https://mta-sts.testing.test:{web_port(site)}/tlsrpt?key=1"
     zones["posted"].append(f'_smtp._tls TXT "v=TLSRPTv1; rua={url}"')
     zones["dmarc"].append('_dmarc TXT "v=DMARC1; p=none; rua=mailto:reports@dmarc.test,mailto:victim@plain.test"')
     return zones
@@ -120,7 +117,7 @@ def name_server(site):
         records = [record.replace("PORT", str(site.relay_port)) for record in (WITH_TLSA | WITHOUT_TLSA)[shape]]
         cuts += add(f"{name}.test.", records, new_key(here, f"{name}.test."), *DENIALS[denial])
     glue = "ns.test. A 127.0.0.1"
-    add(".", [glue, *add("test.", [glue, *cuts], new_key(here, "test."), *DENIALS["optout"])], site.root_key)
+    add(".", [glue, *add("test.", [glue, *cuts], new_key(here, "test."), *DENIALS["optout"])], root_key(site))
     # The signature is now for another record.
     files["bogus.test."].write_text(files["bogus.test."].read_text().replace("3 1 1 ", "3 0 1 "))
     (here / "named.conf").write_text(
@@ -163,7 +160,7 @@ def policy_host(site):
     contexts = {name: server_context(*site.authority.issue(name)) for name in names}
     first = contexts[names[0]]
     first.sni_callback = lambda connection, name, _: setattr(connection, "context", contexts[name])
-    return TcpServer(PolicyHandler, WEB, site.web_port, first, posts=[])
+    return TcpServer(PolicyHandler, WEB, web_port(site), first, posts=[])
 
 
 def start(site, stack):
@@ -204,7 +201,11 @@ def held(site, name, node):
     return "".join(f"{it['message']} {it['advice']}" for it in checks if f" for {name}.test: " in it["message"])
 
 
-pytestmark = pytest.mark.site(kind=SecureSite)
+VARIABLES = {
+    "EVERPOST_RELAY__TRUST_ANCHOR": lambda site: f"{root_key(site)}.key",
+    "EVERPOST_RELAY__MTA_STS_PORT": web_port,
+}
+pytestmark = pytest.mark.site(outside=True, variables=VARIABLES)
 
 
 @pytest.fixture(scope="module")

@@ -12,7 +12,7 @@ from dsn import reports
 from harness.signers import Signers, split_signatures, txt
 from harness.waiting import wait_for
 from harness.webadmin import console
-from outside import NameServer, OutsideSite, Postfix
+from outside import NameServer, Postfix
 from peers import oauth_relay as cloud
 from testsite import DOMAIN, PASSWORD, message, need, run_program
 
@@ -115,7 +115,7 @@ def host_of(text):
     return re.search(rb"by (\w+)\.far\.test", text)[1].decode()
 
 
-pytestmark = pytest.mark.site(kind=OutsideSite, users=1)
+pytestmark = pytest.mark.site(users=1, outside=True)
 
 
 @pytest.fixture(scope="module")

@@ -10,7 +10,7 @@ from delivery.letters import PARTNER, letter
 from harness.parameters import Parameters
 from harness.signers import ALGORITHMS, Signers, txt
 from harness.waiting import wait_for
-from outside import NameServer, OutsideSite, Sink
+from outside import NameServer, Sink
 from testsite import ok
 
 from performance.throughput import SINK, USERS, compare, pour
@@ -62,7 +62,7 @@ def start_outside(site, stack):
     return signers, stack.enter_context(Sink(site, SINK, backlog=1000))
 
 
-pytestmark = pytest.mark.site(kind=OutsideSite, users=USERS)
+pytestmark = pytest.mark.site(users=USERS, outside=True)
 
 
 @pytest.fixture(scope="module")

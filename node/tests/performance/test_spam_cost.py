@@ -10,7 +10,6 @@ import random
 import pytest
 from harness.parameters import Parameters
 from harness.waiting import wait_for
-from outside import OutsideSite
 from testsite import message
 
 from performance.throughput import USERS, compare, pour
@@ -27,7 +26,7 @@ def prose(size):
     return text
 
 
-pytestmark = pytest.mark.site(kind=OutsideSite, users=USERS)
+pytestmark = pytest.mark.site(users=USERS, outside=True)
 
 
 def test_filtering(site):

@@ -49,7 +49,7 @@ def test_the_cost_of_each_unit(site):
 
     # The default cost of password hashes, and the engine for large stores.
     settings = {"PASSWORD__MEMORY_KIB": "19456", "PASSWORD__PASSES": "2", "INDEX_ENGINE": "redb"}
-    site.node_environment = {f"EVERPOST_{key}": value for key, value in settings.items()}
+    site.variables = {f"EVERPOST_{key}": value for key, value in settings.items()}
     site.grow(3, 16)
     site.add_accounts(READERS)
     time.sleep(15)

@@ -20,7 +20,7 @@ from harness.parameters import Parameters
 from harness.waiting import wait_for
 from harness.webdriver import ENTER, Browser
 from imap.roundcube import DRIVER_PORT, WEB_PORT, start_roundcube
-from outside import OutsideSite, Program
+from outside import Program
 from testsite import PASSWORD, is_free, memory, run_program
 
 ROUNDS, PAGE = 9, 50
@@ -186,7 +186,7 @@ def measure_screens(site, stack, dovecot, node):
     measure_scrolling(browser, ours)
 
 
-pytestmark = pytest.mark.site(kind=OutsideSite, users=1)
+pytestmark = pytest.mark.site(users=1, outside=True)
 
 
 def test_the_first_page(site, count=PARAMS.messages):

@@ -10,21 +10,15 @@ from pathlib import Path
 import pytest
 from filtering.holding import all_mail_is_infected
 from harness.jmapclient import Server, User, equal, message
-from harness.site import start_resolver
 from harness.waiting import wait_for
 from jmap.conformance.support import managesieve
 from jmap.devices import Device
 from jmap.jmap_outbox import inbox, remote, send, settled, subjects
-from jmap.push_service import PushService, Resolver
-from outside import OutsideSite
-from testsite import DOMAIN, PASSWORD, FrontSite, ok
+from jmap.push_service import push_service_of, resolve_push_host
+from testsite import DOMAIN, PASSWORD, ok
 from testsite import message as sized_message
 
 STORES, FRONT = (1, 2, 3), 4
-
-
-class LayeredSite(FrontSite, OutsideSite):
-    """Its DNS server and certificate authority are the test's."""
 
 
 def submit(user, recipient):
@@ -45,8 +39,7 @@ def expecting(user, command, wanted):
     client.shutdown()
 
 
-RESOLVER = start_resolver(Resolver)
-pytestmark = pytest.mark.site(kind=LayeredSite, settings=RESOLVER)
+pytestmark = pytest.mark.site(outside=True, via_front=True, resolve=resolve_push_host)
 
 
 @pytest.fixture(scope="module")
@@ -138,7 +131,7 @@ def test_submitted_and_scheduled_mail_leaves(server):
 
 
 def test_idle_notify_and_push_report_new_mail(server):
-    user, service = server.user(), PushService(server.site.authority)
+    user, service = server.user(), push_service_of(server.site)
     server.admin("setting", "set", "jmap.push_allow_private", "on")
     device = Device(service, user).verify()
     with expecting(user, b"IDLE", b"1 EXISTS"):
@@ -221,7 +214,7 @@ def test_sessions_outlive_two_store_nodes_and_mail_all_three(server):
         equal(subjects(user), ["1", "2"])
 
 
-@pytest.mark.own_site(kind=OutsideSite, nodes=6, settings=RESOLVER)
+@pytest.mark.own_site(nodes=6, outside=True, resolve=resolve_push_host)
 def test_a_lone_node_serves_its_groups_and_keeps_mail_for_the_rest(site):
     def votes(node):
         return sum(node in it["voters"] for it in site.status(node)["groups"])

@@ -9,8 +9,9 @@ import time
 from pathlib import Path
 
 import pytest
-from grow import USERS, GrowingSite
+from grow import USERS
 from harness.parameters import Parameters
+from harness.site import GrowingSite
 from harness.waiting import retry, wait_for
 from testsite import message, ok
 
@@ -43,7 +44,7 @@ class LargeSite(GrowingSite):
         self.configure(number)
         self.restart(number)
 
-    def send(self, node, user):
+    def send_next(self, node, user):
         body = message(f"large-{user}-{len(self.sent[user])}")
         self.deliver(node, [user], body)
         self.sent[user].append(body)
@@ -114,14 +115,14 @@ def test_each_group_has_five_replicas_and_votes_in_three_racks(site, nodes=PARAM
     for node in sorted(site.members):
         site.reconfigure(node)
     for user in list(site.sent) * 4:
-        site.send(1, user)
+        site.send_next(1, user)
     sessions = [(user, site.imap(node, user, select="INBOX")) for node in site.members for user in site.sent]
     while len(site.members) < nodes:
         number = site.add()
         eventually(site.status, number)
     eventually(check_placement, site)
     for user in site.sent:
-        site.send(nodes, user)
+        site.send_next(nodes, user)
 
     def sees_all(user, client):
         ok(client.noop())
@@ -150,7 +151,7 @@ def test_a_node_without_the_group_outlasts_the_death_of_its_leader(site):
     outsider = min(site.members - replicas(group))
     site.kill(group["leader"])
     start = time.monotonic()
-    site.send(outsider, 1)
+    site.send_next(outsider, 1)
     eventually(check_inbox, site, outsider, 1)
     print(f"        delivered and read {time.monotonic() - start:.1f} s after the kill", flush=True)
     site.restart(group["leader"])

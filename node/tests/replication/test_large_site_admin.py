@@ -19,9 +19,9 @@ USERS = range(1, 9)
 
 
 def add_node(cluster, site="site-1", **settings):
-    cluster.node_environment = {f"EVERPOST_{name.upper()}": value for name, value in settings.items()}
+    cluster.variables = {f"EVERPOST_{name.upper()}": value for name, value in settings.items()}
     cluster.add_node(site)
-    cluster.node_environment = {}
+    cluster.variables = {}
 
 
 def ask(cluster, *arguments):

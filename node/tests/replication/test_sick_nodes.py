@@ -17,7 +17,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from harness.site import Site, running_site
+from harness.site import running_site
 from harness.waiting import wait_for
 from testsite import message, ok, run_program
 
@@ -28,30 +28,24 @@ USERS = (1, 2, 3, 4)
 IDS = itertools.count(1000)
 
 
-class SmallDisks(Site):
-    def __init__(self, binary, **options):
-        super().__init__(binary, **options)
-        self.everpost("quickstart", "stop")
-        for node in NODES:
-            saved = self.disk(node).rename(self.dir / f"saved-{node}")
-            self.disk(node).mkdir()
-            run_program("mount", "-t", "tmpfs", "-o", "size=900m", "tmpfs", self.disk(node))
-            run_program("cp", "-a", f"{saved}/.", self.disk(node))
-        self.restart_all()
+def disk(site, node):
+    return site.dir / f"node-{node}"
 
-    def disk(self, node):
-        return self.dir / f"node-{node}"
 
-    def close(self, keep):
-        for node in NODES:
-            if self.disk(node).is_mount():
-                run_program("umount", "--lazy", self.disk(node))
-        super().close(keep)
+def move_to_small_disks(site):
+    site.everpost("quickstart", "stop")
+    for node in NODES:
+        saved = disk(site, node).rename(site.dir / f"saved-{node}")
+        disk(site, node).mkdir()
+        run_program("mount", "-t", "tmpfs", "-o", "size=900m", "tmpfs", disk(site, node))
+        site.servers.callback(run_program, "umount", "--lazy", disk(site, node))
+        run_program("cp", "-a", f"{saved}/.", disk(site, node))
+    site.restart_all()
 
 
 @contextlib.contextmanager
 def full(site, node, free_mib=150):
-    ballast = site.disk(node) / "ballast"
+    ballast = disk(site, node) / "ballast"
     with ballast.open("wb") as file:
         os.posix_fallocate(file.fileno(), 0, shutil.disk_usage(ballast).free - (max(free_mib, 1) << 20))
     with contextlib.suppress(OSError), ballast.open("ab", buffering=0) as file:
@@ -88,7 +82,7 @@ def read_only(site, node):
 @contextlib.contextmanager
 def immutable(site, node):
     """Files that are open stay writable, so the node keeps running."""
-    paths = [site.disk(node), site.disk(node) / "disk-probe", site.blob_dir(node)]
+    paths = [disk(site, node), disk(site, node) / "disk-probe", site.blob_dir(node)]
     run_program("chattr", "+i", *paths)
     yield
     run_program("chattr", "-i", *paths)
@@ -197,7 +191,10 @@ pytestmark = pytest.mark.own_mounts
 @pytest.fixture
 def site(request):
     """Each test has a new site, with small disks unless its parameter says otherwise."""
-    with running_site(**getattr(request, "param", {"kind": SmallDisks})) as site:
+    options = getattr(request, "param", {"small_disks": True})
+    with running_site(variables=options.get("variables", ())) as site:
+        if options.get("small_disks"):
+            move_to_small_disks(site)
         wait_spread(site)
         yield site
 
@@ -350,7 +347,7 @@ def purge_without_space(site, prepare):
             time.sleep(2)
             assert large_files() == 1
             # The rewrite of the log needs more space than these files had.
-            os.truncate(site.disk(1) / "ballast", 0)
+            os.truncate(disk(site, 1) / "ballast", 0)
             assert "5 messages purged" in purge.result()
     mail.verify()
 
@@ -364,7 +361,7 @@ def test_purge_without_space_with_open_replicas(site):
 
 
 @pytest.mark.parametrize(
-    "site", [{"kind": SmallDisks, "variables": {"EVERPOST_CACHE_MIB": "16"}}], indirect=True, ids=["small_caches"]
+    "site", [{"small_disks": True, "variables": {"EVERPOST_CACHE_MIB": "16"}}], indirect=True, ids=["small_caches"]
 )
 def test_purge_without_space_with_closed_replicas(site):
     purge_without_space(site, closed_replicas)
@@ -384,6 +381,6 @@ def test_purge_on_a_survivor(site, then):
         with then(site, 2):
             time.sleep(5)
             assert "5 messages purged" in site.ask(3, "purge", site.user(1), "--yes")
-            assert all(shutil.disk_usage(site.disk(node)).free > 108 << 20 for node in NODES)
+            assert all(shutil.disk_usage(disk(site, node)).free > 108 << 20 for node in NODES)
             mail.measure(1)
     mail.verify()

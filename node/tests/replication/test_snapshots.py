@@ -2,8 +2,8 @@
 
 import pytest
 from harness.parameters import Parameters
+from harness.site import Machines
 from harness.waiting import wait_for_network
-from machines import Machines
 
 from replication.restores import Restores
 

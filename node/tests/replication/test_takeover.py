@@ -8,8 +8,7 @@ import signal
 import time
 
 import pytest
-from grow import GrowingSite
-from harness.site import running_site
+from harness.site import GrowingSite, running_site
 from harness.waiting import wait_for
 from survivor import view
 from testsite import alive, run_program

@@ -236,15 +236,9 @@ def test_by_last_access():
 
 def test_s3_with_encryption():
     with running_site(Cluster) as site, Seaweed(site.dir / "s3") as server:
-        key, configure = site.dir / "data.key", site.configure
+        key = site.dir / "data.key"
         run_program(site.binary, "key", "generate", key)
-
-        def with_key(extra):
-            number = configure(extra)
-            site.config(number).write_text(f'encryption_key_file = "{key}"\n' + site.config(number).read_text())
-            return number
-
-        site.configure, site.node_environment = with_key, CREDENTIALS
+        site.top_level_keys, site.variables = f'encryption_key_file = "{key}"\n', CREDENTIALS
         site.add_node()
         fill(site)
         site.everpost("storage", "set", DOMAIN, "--tier", server.url("cold"), "--after", "30d")

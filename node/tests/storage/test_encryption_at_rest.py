@@ -55,15 +55,8 @@ def assert_has_all(site, node):
         assert any(body.endswith(sent) for body in stored), f"node {node} lacks {sent[:200]!r}"
 
 
-def add_node(site, lines):
-    """`lines` has top-level keys, which go before the first section."""
-
-    def with_lines(extra):
-        number = Cluster.configure(site, extra)
-        site.config(number).write_text(lines + site.config(number).read_text())
-        return number
-
-    site.configure = with_lines
+def add_node(site, top_level_keys):
+    site.top_level_keys = top_level_keys
     site.add_node()
 
 

@@ -12,7 +12,7 @@ import threading
 from harness.cluster import Cluster
 from harness.mocks import TcpServer, relay
 from harness.waiting import wait_for
-from outside import Authority, NameServer, Program, listens
+from outside import NameServer, Program, listens
 from testsite import DOMAIN, need, run_program
 
 MAIL, AUTOCONFIG, EXTRA = (f"{label}.{DOMAIN}" for label in ("mail", "autoconfig", "extra"))
@@ -47,22 +47,19 @@ class Forwarder(TcpServer):
 
 class AcmeCluster(Cluster):
     ca_name = "ca.test"
-    listeners = (("imaps", 993), ("https", 444), ("http", 81))
 
-    def resolver(self):
+    def __init__(self, binary, listeners=None):
+        super().__init__(binary, listeners=listeners or {"imaps": 993, "https": 444, "http": 81})
+
+    def dns_server(self):
         return f"127.0.0.1:{self.dns_port}"
 
     def configure(self, extra=""):
         number = super().configure(extra)
-        services = {name: f"{self.host(number)}:{self.base + 1000 + port}" for name, port in self.listeners}
-        listen = "".join(f'{name} = "{address}"\n' for name, address in services.items())
-        text = self.config(number).read_text().replace("[listen]\n", f"[listen]\n{listen}")
-        self.config(number).write_text(text.replace("[relay]\n", f'[relay]\nca = "{self.authority.certificate}"\n'))
-        self.node(number).update(services)
+        self.edit_config(number, "[relay]\n", f'[relay]\nca = "{self.authority.certificate}"\n')
         return number
 
     def start_all(self):
-        self.authority = Authority(self.outside / "ca")
         zone = [f"ca A {CA}", *(f"{name}. A {PUBLIC}" for name in (MAIL, *OTHERS))]
         self.dns = self.servers.enter_context(NameServer(self, zone))
         self.gate = self.servers.enter_context(Forwarder((CA, self.base + 55), lambda: (PEBBLE, self.base + 55)))
@@ -90,7 +87,7 @@ class AcmeCluster(Cluster):
         config = self.outside / "pebble.json"
         config.write_text(json.dumps({"pebble": settings}))
         environment = ["env", "PEBBLE_VA_NOSLEEP=1", "PEBBLE_AUTHZREUSE=0"]
-        command = [*environment, need("pebble"), "-config", config, "-dnsserver", self.resolver()]
+        command = [*environment, need("pebble"), "-config", config, "-dnsserver", self.dns_server()]
         self.pebble = self.servers.enter_context(Program(command, self.dir / "pebble.log"))
         wait_for("Pebble", lambda: all(listens(PEBBLE, self.base + port) for port in (55, 56)), 30)
         context = ssl.create_default_context(cafile=self.authority.certificate)

@@ -3,9 +3,8 @@
 import re
 import ssl
 import subprocess
-from pathlib import Path
 
-from testsite import Skipped, need
+from testsite import need
 
 RSA_SUITE, CBC_SUITE = "ECDHE-RSA-AES128-GCM-SHA256", "ECDHE-RSA-AES128-SHA"
 RSA_ONLY, CBC_ONLY = f"-tls1_2 -cipher {RSA_SUITE}", f"-tls1_2 -cipher {CBC_SUITE}"
@@ -21,10 +20,3 @@ def served(site, options, service="smtp", name="client.test"):
     done = subprocess.run(command, input="", capture_output=True, text=True, errors="replace", timeout=60)
     found = re.search("-----BEGIN CERTIFICATE.*?END CERTIFICATE-----", done.stdout, re.S)
     return ssl.PEM_cert_to_DER_cert(found[0]) if found and done.returncode == 0 else None
-
-
-def later(years):
-    libraries = sorted(Path("/usr/lib").glob("*/faketime/libfaketimeMT.so.1"))
-    if not libraries:
-        raise Skipped("libfaketime is not installed")
-    return {"LD_PRELOAD": str(libraries[0]), "FAKETIME": f"+{years * YEAR}", "FAKETIME_DONT_FAKE_MONOTONIC": "1"}

@@ -13,7 +13,7 @@ import pytest
 from harness.certificates import server_context, unverified_context
 from harness.mocks import HttpHandler, TcpServer
 from harness.waiting import wait_for
-from outside import Authority, NameServer
+from outside import NameServer
 from testsite import DOMAIN, run_program
 
 from tls.acme import AUTOCONFIG, CA, MAIL, OTHERS, PEBBLE, AcmeCluster, key_hash
@@ -56,7 +56,6 @@ pytestmark = [pytest.mark.site(kind=AcmeCluster), pytest.mark.story]
 
 
 def test_start(cluster):
-    cluster.authority = Authority(cluster.outside / "ca")
     cluster.servers.enter_context(NameServer(cluster, [f"ca A {CA}", f"{MAIL}. A {cluster.host(1)}"]))
     tls = server_context(*cluster.authority.issue("ca.test"))
     proxy = cluster.proxy = cluster.servers.enter_context(TcpServer(Handler, CA, cluster.base + 55, tls))

@@ -9,11 +9,12 @@ import ssl
 
 import pytest
 from harness.cluster import Cluster
+from harness.site import shifted_clock
 from harness.waiting import wait_for
-from outside import Authority, Postfix
+from outside import Postfix
 from testsite import DOMAIN, PASSWORD, message, need, run_program
 
-from tls.support import later
+from tls.support import YEAR
 
 HOSTS = {"TLSv1.3": "127.0.2.1", "TLSv1.2": "127.0.2.2"}
 WITHOUT_TLS = "127.0.2.3"
@@ -99,7 +100,6 @@ def served(cluster):
 
 
 def test_a_pinned_smart_host(cluster):
-    cluster.authority = Authority(cluster.outside / "ca")
     files = {"smtpd_tls_chain_files": f"{cluster.outside}/rsa.key, {cluster.outside}/v1.pem"}
     listeners = [(address, {**files, "smtpd_tls_protocols": version}) for version, address in HOSTS.items()]
     listeners.append((WITHOUT_TLS, {"smtpd_tls_security_level": "none"}))
@@ -175,7 +175,7 @@ def renewals(cluster):
 
 def test_a_wrong_clock_does_no_harm(cluster):
     """Node 3 renews by a clock that is 12 years ahead, and the others accept the result once it is set right."""
-    restart(cluster, 3, **later(12))
+    restart(cluster, 3, **shifted_clock(f"+{12 * YEAR}"))
     wait_for("a renewal", lambda: renewals(cluster)[2], 60, 0.2)
     restart(cluster, 3)
     cluster.wait_status(3, "all connections", connected)
@@ -186,7 +186,7 @@ def test_nodes_that_were_off_past_the_end(cluster):
     for number in (1, 2, 3):
         cluster.end(number, signal.SIGTERM)
     before = renewals(cluster)
-    cluster.node_environment = later(40)
+    cluster.variables = shifted_clock(f"+{40 * YEAR}")
     for number in (1, 2, 3):
         cluster.start(number)
     cluster.wait_clean(timeout=180)

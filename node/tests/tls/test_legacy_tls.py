@@ -9,7 +9,7 @@ import subprocess
 import pytest
 from harness.cluster import Cluster
 from harness.waiting import wait_for
-from outside import Authority, NameServer, Postfix
+from outside import NameServer, Postfix
 from testsite import DOMAIN, find_message, message, run_program
 
 from tls.support import CBC_ONLY, CBC_SUITE, RSA_ONLY, RSA_SUITE, served
@@ -48,7 +48,6 @@ pytestmark = pytest.mark.site(kind=Cluster)
 
 @pytest.fixture(scope="module", autouse=True)
 def first_node(site):
-    site.authority = Authority(site.outside / "ca")
     site.servers.enter_context(NameServer(site, ["outside A 127.0.0.1"]))
     site.add_node()
     site.everpost("domain", "add", DOMAIN)

@@ -7,7 +7,6 @@ import smtplib
 import pytest
 from harness.certificates import unverified_context
 from harness.waiting import wait_for
-from outside import Authority
 from testsite import DOMAIN, need, run_program
 
 from tls.acme import AUTOCONFIG, EXTRA, MAIL, NODES, OTHERS, PEBBLE, PUBLIC, AcmeCluster, key_hash
@@ -17,14 +16,12 @@ class ServingCluster(AcmeCluster):
     """It has no web listeners, and serves its zone. Pebble and the nodes resolve through the last node."""
 
     ca_name = f"ca.{DOMAIN}"
-    listeners = (("imaps", 993), ("dns", 53))
 
-    def resolver(self):
+    def dns_server(self):
         return f"{self.host(NODES[-1])}:{self.base + 1053}"
 
     def start_serving(self):
-        self.authority = Authority(self.outside / "ca")
-        self.node_environment = {"EVERPOST_RELAY__DNS": self.resolver()}
+        self.variables = {"EVERPOST_RELAY__DNS": self.dns_server()}
         self.start_pebble(lifetime=90 * 24 * 3600)
         for _ in NODES:
             self.add_node()
@@ -49,7 +46,7 @@ def kill_the_ordering_node(cluster, expires):
     return entry
 
 
-served_zone = pytest.mark.site(kind=ServingCluster)
+served_zone = pytest.mark.site(kind=ServingCluster, listeners={"imaps": 993, "dns": 53})
 pytestmark = [pytest.mark.site(kind=AcmeCluster), pytest.mark.story]
 
 

@@ -9,6 +9,7 @@ import subprocess
 import pytest
 from harness.certificates import server_context
 from harness.mocks import TcpServer
+from harness.site import Site
 from harness.waiting import wait_for
 from outside import Authority, OutsideSite
 from testsite import DOMAIN, message
@@ -17,7 +18,7 @@ SOURCES = ("file", "folder", "extra")
 CORRUPT = "".join(f"-----BEGIN CERTIFICATE-----\n{text}\n-----END CERTIFICATE-----\n" for text in ("?!", "AAAA"))
 
 
-class TrustingSite(OutsideSite):
+class TrustingSite(Site):
     """Each source of roots has an authority of its own."""
 
     authorities = None
@@ -38,17 +39,12 @@ class TrustingSite(OutsideSite):
             "AWS_SECRET_ACCESS_KEY": "secret",
             "NO_PROXY": "localhost",
         }
-        inherited = super().environment()
+        inherited = OutsideSite.environment(self)
         del inherited["EVERPOST_RELAY__CA"]
-        return inherited | own | self.settings
+        return inherited | own | super().environment()
 
     def command(self, *arguments):
         return self.everpost("--config", self.dir / "node-1.toml", *arguments, check=False)
-
-    def restart_with(self, **settings):
-        self.everpost("quickstart", "stop")
-        self.settings = {key: str(value) for key, value in settings.items()}
-        self.restart_all()
 
 
 class Handshake(socketserver.BaseRequestHandler):

@@ -102,10 +102,8 @@ class Proxied(Cluster):
     def start_all(self):
         self.start_outside()
         ports = {"imaps": self.base + 1993, "https": self.base + 1444, "http": self.base + 1081}
-        self.node_environment = {
-            f"EVERPOST_LISTEN__{name.upper()}": f"{self.host(1)}:{port}" for name, port in ports.items()
-        }
-        self.node_environment["EVERPOST_LISTEN__PROXIES"] = PROXY
+        self.variables = {f"EVERPOST_LISTEN__{name.upper()}": f"{self.host(1)}:{port}" for name, port in ports.items()}
+        self.variables["EVERPOST_LISTEN__PROXIES"] = PROXY
         self.add_node()
         self.everpost("domain", "add", DOMAIN)
         self.add_users([1])

@@ -4,6 +4,7 @@ import json
 
 from harness.waiting import wait_for
 from jmap import webpush
+from jmap.push_service import push_service_of
 
 from webmail.autopush import Autopush, Channel
 from webmail.webmail_support import Page
@@ -35,7 +36,7 @@ CLICK_IN_WORKER = """registration.getNotifications().then(([notification]) =>
 
 class DevicePage(Page):
     def __init__(self, server, screenshots):
-        self.service = server.site.push_service
+        self.service = push_service_of(server.site)
         self.autopush = Autopush(self.service)
         self.firefox_preferences = {
             **self.autopush.firefox_preferences,

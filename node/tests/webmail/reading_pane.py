@@ -1,12 +1,12 @@
 """What the tests of the reading pane share: its controls, sample messages, and DNS records for senders."""
 
 import email.utils
-import socketserver
 import struct
 import zlib
 from email.message import EmailMessage
 from email.policy import SMTP
 
+from harness.mocks import TXT
 from harness.waiting import wait_for
 
 from webmail.webmail_support import Page
@@ -49,17 +49,13 @@ def picture(width, height):
     return b"\x89PNG\r\n\x1a\n" + b"".join((len(it) - 4).to_bytes(4) + it + zlib.crc32(it).to_bytes(4) for it in chunks)
 
 
-class Resolver(socketserver.BaseRequestHandler):
+def resolve_policies(name, kind):
     """Every domain has SPF and DMARC records. Only those with the label `good` allow any sender."""
-
-    def handle(self):
-        query, channel = self.request
-        question = query[12 : query.index(b"\0", 12) + 5]
-        spf = b"v=spf1 +all" if b"\4good" in question.lower() else b"v=spf1 -all"
-        text = b"v=DMARC1; p=none" if b"_dmarc" in question.lower() else spf
-        is_txt = question[-3] == 16
-        answer = struct.pack(">HHHIHB", 0xC00C, 16, 1, 60, len(text) + 1, len(text)) + text if is_txt else b""
-        channel.sendto(query[:2] + struct.pack(">HHH4x", 0x8180, 1, is_txt) + question + answer, self.client_address)
+    if kind != TXT:
+        return []
+    if "_dmarc" in name:
+        return ["v=DMARC1; p=none"]
+    return ["v=spf1 +all" if "good" in name.split(".") else "v=spf1 -all"]
 
 
 class ReadingPane(Page):

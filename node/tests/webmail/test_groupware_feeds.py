@@ -14,8 +14,8 @@ from groupware.dav.support import create, query
 from harness.davclient import DavClient, event, icalendar
 from harness.jmapclient import equal
 from harness.mocks import HttpHandler, TcpServer
+from harness.site import Site
 from harness.waiting import wait_for
-from testsite import Site
 
 from webmail.contacts_page import Contacts
 

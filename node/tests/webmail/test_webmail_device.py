@@ -13,7 +13,7 @@ import pytest
 from harness.jmapclient import equal, message
 from harness.waiting import wait_for
 from harness.webdriver import ENTER
-from jmap.push_service import PushSite
+from jmap.push_service import resolve_push_host
 
 from webmail.device_page import IMPORT, DevicePage
 
@@ -48,7 +48,7 @@ def keywords(user, email_id):
 
 
 PAGE_CLASS = DevicePage
-pytestmark = pytest.mark.site(kind=PushSite, nodes=1, users=1)
+pytestmark = pytest.mark.site(nodes=1, users=1, outside=True, resolve=resolve_push_host)
 
 
 def test_an_open_tab_notifies_without_a_push_service(page):

@@ -3,7 +3,6 @@
 Besides a browser it needs root, postfix and bind9.
 """
 
-import contextlib
 import re
 from email.message import EmailMessage
 from email.policy import SMTP
@@ -25,7 +24,7 @@ from groupware.invitation_support import (
 from harness.davclient import event
 from harness.jmapclient import equal
 from harness.waiting import wait_for
-from outside import NameServer, OutsideSite, Postfix
+from outside import NameServer, Postfix
 
 from webmail.calendar_support import answers, create_event, delete_event, open_event
 from webmail.webmail_support import Page
@@ -40,38 +39,14 @@ RECORDS = [
 STATUS = ".invitation [role=status]"
 
 
-class PostfixSite(OutsideSite):
-    """Only Postfix's address passes SPF for its domain."""
+def to_olga(postfix, subject):
+    (mail,) = wait_for(subject, lambda: [it for it in map(parse, postfix.mail("olga")) if it["Subject"] == subject])
+    return mail
 
-    def __init__(self, binary, **options):
-        super().__init__(binary, **options)
-        self.servers = contextlib.ExitStack()
-        relaying = [
-            ("127.0.2.2", {"mynetworks": "127.0.0.0/8", "smtpd_relay_restrictions": "permit_mynetworks, reject"})
-        ]
-        try:
-            self.servers.enter_context(NameServer(self, RECORDS))
-            more = {"submission": "127.0.2.2", "settings": {"smtp_bind_address": "127.0.2.1"}}
-            postfix = Postfix(self, "mx.postfix.test", ["postfix.test"], "127.0.2.1", ["olga"], relaying, **more)
-            self.postfix = self.servers.enter_context(postfix)
-            self.everpost("setting", "clear", "checks.exempt_networks")
-        except Exception:
-            self.stop()
-            raise
 
-    def stop(self):
-        self.servers.close()
-        super().stop()
-
-    def to_olga(self, subject):
-        (mail,) = wait_for(
-            subject, lambda: [it for it in map(parse, self.postfix.mail("olga")) if it["Subject"] == subject]
-        )
-        return mail
-
-    def from_olga(self, person, method, calendar, subject):
-        mail = imip(OLGA, method, calendar, To=person, Subject=subject)
-        return verdict(self, lambda: self.postfix.submit(OLGA, [person.address], mail))
+def from_olga(postfix, person, method, calendar, subject):
+    mail = imip(OLGA, method, calendar, To=person, Subject=subject)
+    return verdict(person.site, lambda: postfix.submit(OLGA, [person.address], mail))
 
 
 def log_in(page):
@@ -94,7 +69,18 @@ def press(page, key, status):
 
 
 PAGE_CLASS = Page
-pytestmark = pytest.mark.site(kind=PostfixSite, nodes=1, users=1)
+pytestmark = pytest.mark.site(nodes=1, users=1, outside=True)
+
+
+@pytest.fixture(scope="module", autouse=True)
+def postfix(site, stack):
+    """Only Postfix's address passes SPF for its domain."""
+    stack.enter_context(NameServer(site, RECORDS))
+    site.everpost("setting", "clear", "checks.exempt_networks")
+    relaying = [("127.0.2.2", {"mynetworks": "127.0.0.0/8", "smtpd_relay_restrictions": "permit_mynetworks, reject"})]
+    more = {"submission": "127.0.2.2", "settings": {"smtp_bind_address": "127.0.2.1"}}
+    with Postfix(site, "mx.postfix.test", ["postfix.test"], "127.0.2.1", ["olga"], relaying, **more) as postfix:
+        yield postfix
 
 
 def test_between_two_accounts(page):
@@ -168,32 +154,32 @@ def test_another_time_is_proposed_declined_and_accepted(page):
     page.shows(STATUS, "has changed since")
 
 
-def test_to_an_outside_address(page):
-    site, ann = page.server.site, log_in(page)
+def test_to_an_outside_address(page, postfix):
+    ann = log_in(page)
     create_event(page, "Visit", f"{DAY}T10:00", f"{DAY}T11:00", [OLGA])
-    mail = site.to_olga("Invitation: Visit")
+    mail = to_olga(postfix, "Invitation: Visit")
     has(mail["DKIM-Signature"], f"d={page.server.domain}")
     has(calendar_of(mail), "METHOD:REQUEST", f"mailto:{ann}", without=["SCHEDULE-", "X-EVERPOST"])
     reply = meeting(
         re.search(r"\nUID:(.*)\r", calendar_of(mail))[1], ann, [("PARTSTAT=ACCEPTED", OLGA)], "COMMENT:Gladly"
     )
-    equal(site.from_olga(ann, "REPLY", reply, "Accepted"), "applied")
+    equal(from_olga(postfix, ann, "REPLY", reply, "Accepted"), "applied")
     read(page, "Accepted")
     has(page.texts(".invitation")[0], "Visit", "Gladly", "accepted")
     open_event(page, "Visit", DAY)
     equal(answers(page)[OLGA], "ACCEPTED")
     delete_event(page)
-    has(calendar_of(site.to_olga("Canceled: Visit")), "METHOD:CANCEL")
+    has(calendar_of(to_olga(postfix, "Canceled: Visit")), "METHOD:CANCEL")
 
 
-def test_from_an_outside_address(page):
+def test_from_an_outside_address(page, postfix):
     site, bob = page.server.site, log_in(page)
-    equal(site.from_olga(bob, "REQUEST", meeting("o", OLGA, [bob], "LOCATION:Room 4"), "First"), "unknown")
+    equal(from_olga(postfix, bob, "REQUEST", meeting("o", OLGA, [bob], "LOCATION:Room 4"), "First"), "unknown")
     read(page, "First")
     has(page.texts(".invitation")[0], "Room 4", "not in your calendar", without=["not certain"])
     page.audit("invitation-outside")
     press(page, "accepted", "You have accepted")
-    equal(parameters(calendar_of(site.to_olga("Accepted: Planning")), bob), ["ACCEPTED"])
+    equal(parameters(calendar_of(to_olga(postfix, "Accepted: Planning")), bob), ["ACCEPTED"])
 
     update = meeting("o", OLGA, [bob], "SEQUENCE:1", start=LATER)
     forged = imip(OLGA, "REQUEST", update, To=bob, Subject="Forged", Authentication_Results="mx; dmarc=pass")
@@ -203,23 +189,23 @@ def test_from_an_outside_address(page):
     page.audit("invitation-forged")
     has(bob.read("o"), START)
 
-    equal(site.from_olga(bob, "REQUEST", update, "Moved"), "applied")
+    equal(from_olga(postfix, bob, "REQUEST", update, "Moved"), "applied")
     read(page, "Moved")
     press(page, "declined", "You have declined")
-    has(calendar_of(site.to_olga("Declined: Planning")), "SEQUENCE:1", LATER)
+    has(calendar_of(to_olga(postfix, "Declined: Planning")), "SEQUENCE:1", LATER)
 
 
-def test_the_senders_limit_delays_outside_invitations(page):
+def test_the_senders_limit_delays_outside_invitations(page, postfix):
     site, ann = page.server.site, Person(page.server)
     limit = f"submission.recipients_per_5min.{ann}"
     site.everpost("setting", "set", limit, 1)
     ann.save(meeting("one", ann, [OLGA], title="One"))
-    site.to_olga("Invitation: One")
+    to_olga(postfix, "Invitation: One")
     ann.save(meeting("two", ann, [OLGA], title="Two"))
     wait_for("the log entry", lambda: "exceeded its recipient rate limit" in (site.dir / "node-1.log").read_text())
     equal(parameters(ann.read("two"), OLGA, "SCHEDULE-STATUS"), ["1.0"])
     site.everpost("setting", "clear", limit)
-    site.to_olga("Invitation: Two")
+    to_olga(postfix, "Invitation: Two")
 
 
 def test_the_user_decides_about_unverified_mail(page):

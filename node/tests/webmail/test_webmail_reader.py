@@ -15,7 +15,7 @@ from harness.waiting import wait_for
 from testsite import need, run_program
 
 from webmail.reading_pane import ReadingPane, attach, mail, picture
-from webmail.senders import HOST, PUBLIC, SenderSite, WebServer
+from webmail.senders import HOST, PUBLIC, WebServer, resolve, with_signature
 from webmail.webmail_support import CONTROL
 
 HTML = {"Content-Type": "text/html; charset=utf-8"}
@@ -42,7 +42,15 @@ def multipart(subject, kind, *parts):
 
 
 PAGE_CLASS = ReadingPane
-pytestmark = [pytest.mark.site(kind=SenderSite, nodes=1, users=1), pytest.mark.own_network(f"{PUBLIC}/32")]
+pytestmark = [
+    pytest.mark.site(nodes=1, users=1, outside=True, resolve=resolve),
+    pytest.mark.own_network(f"{PUBLIC}/32"),
+]
+
+
+@pytest.fixture(scope="module", autouse=True)
+def sender_checks(site):
+    site.ask(1, "setting", "set", "checks.exempt_networks", "192.0.2.1")
 
 
 def test_the_proxy_fetches_only_images_from_public_addresses(page):
@@ -165,7 +173,7 @@ def test_a_list_is_left_with_one_click_only_under_a_signature(page):
             "List-Id": "Garden news <g.example.net>",
         }
         raw = message("Autumn", sender=sender, headers=fields | {"List-Unsubscribe-Post": "List-Unsubscribe=One-Click"})
-        return site.signed(raw, signed)
+        return with_signature(site, raw, signed)
 
     def status(raw):
         email_id = receive(page, raw, sender)

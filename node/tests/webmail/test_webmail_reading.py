@@ -5,11 +5,11 @@ Needs chromium, chromium-driver, poppler-utils and `npm install --prefix target/
 
 import pytest
 from harness.jmapclient import equal, message
-from harness.site import running_site, start_resolver
+from harness.site import running_site
 from harness.waiting import wait_for
 from testsite import need, run_program
 
-from webmail.reading_pane import PDF, ReadingPane, Resolver, attach, mail, picture
+from webmail.reading_pane import PDF, ReadingPane, attach, mail, picture, resolve_policies
 
 NEWSLETTER = """<style>html, body { height: 100% } td { padding: 16px; font-family: Georgia }
     @media (max-width: 480px) { table, img { width: 100% !important } .column { display: block } }</style>
@@ -26,7 +26,7 @@ PAGE_CLASS = ReadingPane
 
 @pytest.fixture(scope="module")
 def site():
-    with running_site(nodes=1, users=1, variables=start_resolver(Resolver)) as site:
+    with running_site(nodes=1, users=1, resolve=resolve_policies) as site:
         site.ask(1, "setting", "set", "checks.exempt_networks", "192.0.2.1")
         yield site
 

@@ -4,7 +4,6 @@ import json
 
 import pytest
 from backup.clusters import new_cluster, restore
-from backup.web_cluster import WebSite
 from compatibility.released_node import RELEASES, USER1, FixtureNode
 from harness.jmapclient import Server, User, equal, message
 from harness.waiting import wait_for
@@ -14,13 +13,7 @@ from testsite import DOMAIN
 
 PREFERENCES = "/mail/api/preferences"
 CHOICES = {"timeZone": "Asia/Tokyo", "density": "compact"}
-
-
-class LocalSite(WebSite):
-    ca = None
-
-    def host(self, _number):
-        return "127.0.0.1"
+LOCAL = {"hosts": "127.0.0.1", "listeners": {"https": 443}}
 
 
 def first_user(site):
@@ -42,7 +35,7 @@ def node(site):
 
 
 def test_a_restore_keeps_preferences_and_timed_mail():
-    with new_cluster(1, LocalSite) as old, new_cluster(1, LocalSite) as new:
+    with new_cluster(**LOCAL) as old, new_cluster(**LOCAL) as new:
         old.everpost("domain", "add", DOMAIN)
         old.add_users([1])
         user, when = first_user(old), soon(30)

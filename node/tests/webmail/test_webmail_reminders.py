@@ -9,7 +9,7 @@ from harness.davclient import DavClient, event
 from harness.jmapclient import equal
 from harness.waiting import wait_for
 from jmap.alarms import alarm, utc
-from jmap.push_service import PushSite
+from jmap.push_service import resolve_push_host
 
 from webmail.calendar_support import FORM, save, show
 from webmail.device_page import SHOWN, DevicePage
@@ -33,7 +33,7 @@ def stored(page):
 
 
 PAGE_CLASS = DevicePage
-pytestmark = pytest.mark.site(kind=PushSite, nodes=1, users=1)
+pytestmark = pytest.mark.site(nodes=1, users=1, outside=True, resolve=resolve_push_host)
 
 
 def test_the_mail_view_rings_with_snooze_and_dismiss(page):

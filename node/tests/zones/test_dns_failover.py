@@ -7,7 +7,6 @@ is the Internet: a root name server (BIND) that delegates the domain, Unbound, a
 import contextlib
 import json
 import re
-import shutil
 import socket
 import struct
 import tempfile
@@ -15,10 +14,10 @@ import time
 from pathlib import Path
 
 import pytest
-from harness.site import on_failure, running_site
+from harness.site import Machines, on_failure, running_site
 from harness.waiting import wait_for
-from machines import Machines, ip
-from outside import Authority, Postfix, Program
+from machines import ip
+from outside import Postfix, Program
 from testsite import DOMAIN, fetch_all, message, need, run_program
 
 from zones.queries import BOUND, addresses, dig, is_secure, start_bind
@@ -44,12 +43,9 @@ server:
 
 
 class Office(Machines):
-    relay_port = 25
+    relay_port, mailbox_groups = 25, 1
 
     def __init__(self, binary):
-        self.outside = Path(tempfile.mkdtemp(prefix="everpost-outside-"))
-        self.outside.chmod(0o755)
-        self.authority = Authority(self.outside / "ca")
         ip("link", "set", "lo", "up")
         ip("address", "add", f"{ROOT}/32", "dev", "lo")
         for isp, net in ISPS.items():
@@ -79,20 +75,12 @@ class Office(Machines):
         uplinks = "".join(f'[[uplink]]\nname = "{isp}"\nlisten = "{net}.{number}:7434"\n' for isp, net in ISPS.items())
         return f'dns = 53\n[relay]\ndns = "{ROOT}"\n{uplinks}'
 
-    def found(self, config):
-        super().found(config, "--mailbox-groups", 1)
-
     def line(self, isp, works):
         """A cut ISP drops what it should deliver. The nodes' interfaces stay up."""
         if works:
             run_program("tc", "qdisc", "delete", "dev", f"isp-{isp}", "root")
         else:
             run_program("tc", "qdisc", "add", "dev", f"isp-{isp}", "root", "pfifo", "limit", "0")
-
-    def close(self, keep):
-        super().close(keep)
-        if not keep:
-            shutil.rmtree(self.outside, ignore_errors=True)
 
 
 def of(isps, nodes):

@@ -8,8 +8,9 @@ import json
 import time
 
 import pytest
+from harness.site import Machines
 from harness.waiting import wait_for
-from machines import NET, Machines
+from machines import NET
 from testsite import DOMAIN, need, run_program
 
 from zones.queries import BOUND, addresses, dig, start_bind
@@ -20,12 +21,11 @@ HEAD = "$TTL 1\n@ SOA ns.dynamic.test. admin.test. 1 3600 600 86400 1\n@ NS ns.d
 
 
 class Office(Machines):
+    mailbox_groups = 1
+
     def settings(self, number):
         public = "office.dynamic.test" if number == 3 else f"198.18.0.{number}"
         return f'https = "0.0.0.0:443"\npublic = "{public}"\n[relay]\ndns = "{SERVER}"\n'
-
-    def found(self, config):
-        super().found(config, "--mailbox-groups", 1)
 
 
 class Story:

@@ -2,13 +2,12 @@
 
 import pytest
 from harness.parameters import Parameters
-from harness.site import Site, running_site
-from testsite import FrontSite
+from harness.site import running_site
 
 PARAMS = Parameters(front=False)
 
 
 @pytest.fixture(scope="package")
 def site():
-    with running_site(FrontSite if PARAMS.front else Site, nodes=1, users=1) as site:
+    with running_site(nodes=1, users=1, via_front=PARAMS.front) as site:
         yield site

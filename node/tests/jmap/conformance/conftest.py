@@ -5,15 +5,14 @@ import functools
 import pytest
 from harness.jmapclient import Server
 from harness.parameters import Parameters
-from harness.site import Site, running_site
-from testsite import FrontSite
+from harness.site import running_site
 
 PARAMS = Parameters(front=False)
 
 
 @pytest.fixture(scope="package")
 def shared_server():
-    with running_site(FrontSite if PARAMS.front else Site, nodes=1, users=1) as site:
+    with running_site(nodes=1, users=1, via_front=PARAMS.front) as site:
         server = Server(site)
         if PARAMS.front:
             site.make_store_only()
