@@ -5,14 +5,12 @@ import http.client
 import imaplib
 import json
 import smtplib
-import socket
-import ssl
 from email.message import EmailMessage
 from urllib.parse import quote
 
 from filtering.holding import GTUBE
 from harness.mocks import NXDOMAIN, SERVFAIL
-from harness.site import Site
+from harness.site import Site, http_request
 from harness.waiting import wait_for
 from testsite import PASSWORD, message, ok
 
@@ -35,19 +33,14 @@ class Api:
             return http.client.HTTPSConnection(
                 *self.site.address(self.node, "admin"), context=self.site.tls, timeout=90
             )
-        connection = http.client.HTTPConnection("localhost")
-        connection.sock = socket.socket(socket.AF_UNIX)
-        connection.sock.connect(f"{self.site.node(self.node)['dir']}/admin.sock")
-        return connection
+        return self.site.admin_connection(self.node)
 
     def request(self, method, path, body=None):
         headers = {"Authorization": f"Bearer {self.token}", "Content-Type": "application/json"}
         if isinstance(body, dict):
             body = json.dumps(body).encode()
-        with contextlib.closing(self.connect()) as connection:
-            connection.request(method, path, body, headers)
-            response = connection.getresponse()
-            return response.status, response.read().decode(errors="replace")
+        status, answer = http_request(self.connect(), method, path, body, headers)
+        return status, answer.decode(errors="replace")
 
     def attempt(self, name, parameter=None, body=None):
         method, path, _ = self.site.operations[name]
@@ -63,7 +56,7 @@ class Api:
 class TenantSite(Site):
     def __init__(self, binary, **options):
         super().__init__(binary, resolve=resolve, **options)
-        self.tls = ssl.create_default_context(cafile=self.ca)
+        self.tls = self.tls_context()
         self.root = Api(self)
 
     def prepare(self):
@@ -80,12 +73,6 @@ class TenantSite(Site):
     def administrator(self, name, role, tenant):
         self.root("add_administrator", name=name, role=role, tenant=tenant)
         return Api(self, self.root("add_token", name=name, administrator=name)["secret"])
-
-    def send(self, sender, recipients, content, login=False):
-        with contextlib.closing(self.smtp(1, "submission" if login else "smtp")) as client:
-            if login:
-                client.login(sender, PASSWORD)
-            assert not client.sendmail(sender, recipients, content)
 
 
 class Customer:

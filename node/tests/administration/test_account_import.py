@@ -6,7 +6,6 @@ import re
 
 import pytest
 from harness.waiting import wait_for
-from harness.webclient import WebClient
 from outside import NameServer, Sink
 from testsite import DOMAIN, message, need, run_program
 
@@ -92,20 +91,16 @@ def test_postfix_aliases_deliver_as_before(site):
         for recipient in [f"{name}@{DOMAIN}" for name in ("nobody", "abuse", "bugs", "lea2")] + ["any@second.test"]:
             client.sendmail("sender@outside.test", [recipient], message(recipient.split("@")[0]))
     wait_for("the mail arrives", lambda: [count(site, name) for name in ("ida", "jan", "lea")] == [3, 2, 1], 60)
-    assert json.loads(site.ask(1, "--json", "account", "show", f"nobody@{DOMAIN}"))["messages"] == 0
+    assert site.json("account", "show", f"nobody@{DOMAIN}")["messages"] == 0
     again = json.loads(import_file(site, users.encode(), *options))
     assert again["added"] == again["aliases"] == [], again
 
 
-def browser(site, node=2):
-    return WebClient(site.address(node, "https")[1])
-
-
 def choose_password(site, path):
-    web = browser(site)
+    web = site.web_client("https", 2)
     web.get(path).expect(200, "Choose a password")
     web.submit("/account/login/link", password=CHOSEN, repeat=CHOSEN).expect()
-    browser(site, 3).get(path).expect(410)
+    site.web_client("https", 3).get(path).expect(410)
 
 
 def test_users_of_a_cloud_choose_their_passwords(site):
@@ -115,7 +110,7 @@ def test_users_of_a_cloud_choose_their_passwords(site):
     text += f"Oda,Orr,oda@{DOMAIN},only for today,/,Active,True\r\n"
     report = json.loads(import_file(site, text.encode(), "--invite", "--json"))
     assert report["ignored_columns"] == ["Org Unit Path [Required]"]
-    shown = json.loads(site.ask(1, "--json", "account", "show", f"ned@{DOMAIN}"))
+    shown = site.json("account", "show", f"ned@{DOMAIN}")
     assert (shown["state"], shown["profile"]["name"]) == ("disabled", "Ned Nash")
     assert not logs_in(site, 2, "mia", "****")
     (invitation,) = report["invitations"]
@@ -123,7 +118,7 @@ def test_users_of_a_cloud_choose_their_passwords(site):
     assert logs_in(site, 3, "mia", CHOSEN)
 
     assert not logs_in(site, 2, "oda", "only for today")
-    web = browser(site)
+    web = site.web_client("https", 2)
     web.log_in(f"oda@{DOMAIN}", "only for today", "/account").expect(200, "is temporary")
     web.get("/account/vacation").expect(200, "is temporary")
     for new, status in ("only for today", 400), (CHOSEN, 200):
@@ -175,8 +170,8 @@ def test_docker_mailserver_brings_its_quotas_and_domain_aliases(site):
 
 
 def test_the_console_maps_columns_and_invites(site):
-    web = WebClient(site.address(1, "admin")[1])
-    link = json.loads(site.ask(1, "--json", "admin", "add", "owner", "--role", "owner"))
+    web = site.web_client("admin")
+    link = site.json("admin", "add", "owner", "--role", "owner")
     web.use_link(link["path"], "correct horse battery").expect()
 
     def upload(content, **fields):

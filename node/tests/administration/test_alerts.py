@@ -4,8 +4,6 @@ The scenarios mostly wait, and each has a cluster of its own, so `-n 8` runs the
 """
 
 import contextlib
-import email
-import email.policy
 import json
 import os
 import re
@@ -16,10 +14,11 @@ import time
 import pytest
 from harness.certificates import server_context
 from harness.cluster import Cluster
+from harness.messages import parse
 from harness.mocks import HttpHandler, TcpServer
 from harness.waiting import wait_for
 from outside import NameServer, Postfix
-from testsite import DOMAIN, fetch_all, message, ok, run_program
+from testsite import DOMAIN, message, ok, run_program
 
 SECRET = "t0ken@in-the-path"
 OPERATOR = "anna@postfix.test"
@@ -58,10 +57,6 @@ def events(texts):
     return sorted(re.findall(r"(?:WARNING|ERROR|REMINDER|RESOLVED) [A-Z_]+(?: \(node \d+\))?", "\n".join(texts)))
 
 
-def parse(raw):
-    return email.message_from_bytes(raw, policy=email.policy.default)
-
-
 class AlertingSite(Cluster):
     def prepare(self, nodes, small_disks=False):
         self.expected = []
@@ -94,8 +89,7 @@ class AlertingSite(Cluster):
         return self.everpost("setting", "set", name, value, check=check)
 
     def inbox(self, user, node=1):
-        with self.imap(node, user, select="INBOX") as client:
-            return [parse(raw) for _, raw in fetch_all(client)]
+        return [parse(raw) for raw in self.messages(node, user)]
 
     def mailed(self):
         return events(parse(raw).get_content() for raw in self.postfix.mail("anna"))

@@ -23,7 +23,7 @@ PARAMS = Parameters(entries=int)  # the size of the log to measure
 
 
 def entries(site, *options, node=1):
-    return json.loads(site.ask(node, "--json", "audit", *options))
+    return site.json("audit", *options, node=node)
 
 
 def version(api, kind, name):
@@ -201,7 +201,7 @@ def test_acts_without_a_quorum_arrive_later(site):
 
 def test_a_changed_file_is_found_from_another_node(site):
     wait_for("all nodes", lambda: site.ask(3, "audit", "--verify", check=False)[0] != 75, 60, 1)
-    result = json.loads(site.ask(3, "--json", "audit", "--verify"))
+    result = site.json("audit", "--verify", node=3)
     assert result["entries"] > 0 == result["unchained"] and len(result["nodes"]) == 3, result
     browser = console(site, "gina", node=2)
     browser.get("/audit")

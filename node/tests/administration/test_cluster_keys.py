@@ -27,7 +27,7 @@ WEB_USER = 7
 
 
 def keys(site, node=1):
-    listed = json.loads(site.ask(node, "--json", "key", "list"))
+    listed = site.json("key", "list", node=node)
     return {key["name"] or key["kind"]: key for key in listed if key["kind"] in KINDS}
 
 
@@ -48,12 +48,12 @@ def settle(site):
 
 
 def join(site, node, token):
-    return site.everpost("node", "join", "--token", token, "--config", site.dir / f"node-{node}.toml", check=False)
+    return site.everpost("node", "join", "--token", token, "--config", site.config(node), check=False)
 
 
 def join_late(site, token):
     config = f"data_dir = '{site.dir / 'late'}'\n[listen]\ncluster = '127.0.0.1:{site.base + 1997}'\n"
-    (site.dir / "node-late.toml").write_text(config)
+    site.config("late").write_text(config)
     return join(site, "late", token)
 
 
@@ -77,7 +77,7 @@ def assert_shut_out(site, node, disk):
     aside = home.rename(site.dir / "aside")
     shutil.copytree(disk, home)
     try:
-        code, _, log = site.everpost("run", "--config", site.dir / f"node-{node}.toml", check=False, timeout=120)
+        code, _, log = site.everpost("run", "--config", site.config(node), check=False, timeout=120)
         assert code == 77 and "no longer a member" in log, (code, log[-3000:])
         assert has_text(site.node(1)["dir"], current) and not has_text(home, current)
     finally:
@@ -143,7 +143,7 @@ def test_mistakes_and_dry_runs_change_nothing(site):
     before = keys(site)
     for arguments in "--yes", "nonsense --yes", "node", "node --all --yes", f"node --domain {DOMAIN} --yes":
         equal(site.ask(1, "key", "rotate", *arguments.split(), check=False)[0], 2)
-    assert "sessions end" in json.loads(site.ask(1, "--json", "key", "rotate", "--all", "--dry-run"))["plan"]
+    assert "sessions end" in site.json("key", "rotate", "--all", "--dry-run")["plan"]
     equal(keys(site), before)
 
 

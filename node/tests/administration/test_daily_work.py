@@ -24,34 +24,15 @@ LEE = f"Ann.Lee@{DOMAIN}"
 INFO = f"info@{DOMAIN}"
 
 
-def ask(site, *command, node=1):
-    return json.loads(site.ask(node, "--json", *command))
-
-
-def log_in(site, address, node=1):
-    client = imaplib.IMAP4(*site.address(node, "imap"), timeout=60)
-    client.login(address, PASSWORD)
-    return client
-
-
-def can_log_in(site, address):
-    try:
-        log_in(site, address).logout()
-    except imaplib.IMAP4.error:
-        return False
-    return True
-
-
 def inbox(site, address, node=1, name="INBOX"):
     """UIDVALIDITY, and the messages with their UIDs."""
-    with log_in(site, address, node) as client:
+    with site.login(node, address) as client:
         ok(client.select(name, readonly=True))
         return client.response("UIDVALIDITY")[1], fetch_all(client)
 
 
 def send(site, address, ident):
-    with contextlib.closing(site.smtp(1)) as client:
-        client.sendmail("sender@outside.test", [address], message(ident))
+    site.send("sender@outside.test", [address], message(ident))
 
 
 def has_ended(client):
@@ -80,16 +61,16 @@ def test_a_rename_keeps_mail_uids_shares_and_clients(site, server):
     dav.put(dav.calendar + "a.ics", event("a")).expect(201)
     identity = user.call("Identity/get")["list"][0]["id"]
     user.call("Identity/set", update={identity: {"name": "Ann", "textSignature": "Regards"}})
-    before, session = inbox(site, old), log_in(site, old, 2)
+    before, session = inbox(site, old), site.login(2, old)
 
     site.ask(1, "account", "rename", old, LEE)
     wait_for("the end of the old session", lambda: has_ended(session), 30)
     assert inbox(site, LEE, 3) == inbox(site, old, 2) == before
     assert inbox(site, colleague, name=f"Shared/{LEE}/INBOX")[1] == before[1]
-    with log_in(site, colleague) as client:
+    with site.login(1, colleague) as client:
         subscribed = b" ".join(ok(client.lsub())).decode()
     assert f"{LEE}/INBOX" in subscribed and old not in subscribed, subscribed
-    assert [hold["address"] for hold in ask(site, "legal-hold", "list")] == [LEE.lower()]
+    assert [hold["address"] for hold in site.json("legal-hold", "list")] == [LEE.lower()]
     for client in dav, DavClient(site, LEE):
         listed = client.request("PROPFIND", client.calendar, depth=1).resources()
         assert client.calendar + "a.ics" in listed, listed
@@ -111,9 +92,9 @@ def test_an_older_backup_is_restored_into_the_renamed_account(site):
     site.ask(1, "backup", "create", "--to", target)
     site.ask(1, "account", "rename", old, new)
     site.ask(1, "alias", "remove", old, "--yes")
-    assert not can_log_in(site, old)
+    assert not site.can_log_in(1, old)
     site.ask(1, "account", "add", old, "--password", PASSWORD)
-    with log_in(site, new) as client:
+    with site.login(1, new) as client:
         ok(client.select("INBOX"))
         ok(client.store("1:*", "+FLAGS", "\\Deleted"))
         ok(client.expunge())
@@ -178,7 +159,7 @@ def test_a_restore_names_the_account_that_a_rename_displaced(site):
         (["--account", gone], True),
         (["--account", site.user(2)], False),
     ):
-        notes = ask(site, "backup", "restore", "--from", target, *part, "--dry-run")["notes"]
+        notes = site.json("backup", "restore", "--from", target, *part, "--dry-run")["notes"]
         assert (f"{gone} is left out" in str(notes)) == is_named, (part, notes)
 
 
@@ -198,25 +179,25 @@ def test_colleagues_see_names_and_phone_numbers(site, server, web):
 
 def test_every_node_learns_the_last_login(site):
     def last_login(node):
-        return ask(site, "account", "show", site.user(6), node=node)["last_login"]
+        return site.json("account", "show", site.user(6), node=node)["last_login"]
 
     assert last_login(1) is None
     with contextlib.suppress(imaplib.IMAP4.error), imaplib.IMAP4(*site.address(1, "imap")) as client:
         client.login(site.user(6), "wrong password")
     assert last_login(1) is None
-    log_in(site, site.user(6), 1).logout()
+    site.login(1, site.user(6)).logout()
     assert wait_for("the login on another node", lambda: last_login(3), 120, 0.5) == last_login(1)
 
 
 def test_a_shared_mailbox_has_users_but_no_password(site, web):
     site.ask(1, "account", "add", INFO, "--shared")
-    assert not can_log_in(site, INFO)
+    assert not site.can_log_in(1, INFO)
     send(site, INFO, "question")
     web.get("/shares").expect()
     web.submit("/shares/add", owner=INFO, users=site.user(3), rights="lr").expect(200, site.user(3))
     assert len(inbox(site, site.user(3), name=f"Shared/{INFO}/INBOX")[1]) == 1
     web.submit("/shares/remove", owner=INFO).expect()
-    assert ask(site, "share", "list", INFO) == []
+    assert site.json("share", "list", INFO) == []
     web.submit("/shares/mailbox", address=f"desk@{DOMAIN}").expect()
     web.get(f"/accounts/person?address=desk@{DOMAIN}").expect()
     web.submit("/accounts/rename", to="reception").expect(200, f"reception@{DOMAIN}")
@@ -225,7 +206,7 @@ def test_a_shared_mailbox_has_users_but_no_password(site, web):
 def test_a_successor_gets_old_and_new_mail(site, web):
     leaver, successor = site.user(4), site.user(3)
     send(site, leaver, "old")
-    before, session = inbox(site, leaver)[1], log_in(site, leaver, 2)
+    before, session = inbox(site, leaver)[1], site.login(2, leaver)
     own, heir = DavClient(site, leaver), DavClient(site, successor)
     own.put(own.calendar + "e.ics", event("e", "Audit")).expect(201)
     own.put(own.calendar + "p.ics", event("p", "Dentist", "CLASS:PRIVATE")).expect(201)
@@ -242,7 +223,7 @@ def test_a_successor_gets_old_and_new_mail(site, web):
     site.ask(1, "account", "hand-over", leaver, successor, "--access", "write")
     heir.put(book + "d.vcf", card("d")).expect(201)
     wait_for("the end of the leaver's session", lambda: has_ended(session), 30)
-    assert not can_log_in(site, leaver)
+    assert not site.can_log_in(1, leaver)
     send(site, leaver, "new")
     assert inbox(site, successor, 2, f"Shared/{leaver}/INBOX")[1] == before
     assert len(inbox(site, successor)[1]) == 1
@@ -266,7 +247,7 @@ def test_a_typed_password_is_not_shown(site):
     shown = os.read(terminal, 4096).decode()
     assert child.returncode == 0 and address in shown and PASSWORD not in shown, shown
     assert termios.tcgetattr(its_end)[3] & termios.ECHO
-    assert can_log_in(site, address)
+    assert site.can_log_in(1, address)
 
 
 def test_a_renamed_account_is_restored_and_recovered(site):
@@ -276,7 +257,7 @@ def test_a_renamed_account_is_restored_and_recovered(site):
     site.ask(1, "legal-hold", "add", old, "--reason", "case")
     for ident in "deleted", "kept":
         send(site, old, ident)
-    with log_in(site, old) as client:
+    with site.login(1, old) as client:
         ok(client.select("INBOX"))
         ok(client.store("1", "+FLAGS", "\\Deleted"))
         ok(client.expunge())
@@ -287,7 +268,7 @@ def test_a_renamed_account_is_restored_and_recovered(site):
     with running_site(nodes=1, users=1) as other:
         other.ask(1, "backup", "restore", "--from", target, "--yes")
         assert inbox(other, old) == inbox(other, new) == inbox(site, new)
-        holds = [hold["address"] for hold in ask(other, "legal-hold", "list")]
+        holds = [hold["address"] for hold in other.json("legal-hold", "list")]
         assert new in holds and old not in holds, holds
         other.ask(1, "undelete", new, "--yes")
         assert len(inbox(other, new)[1]) == 3

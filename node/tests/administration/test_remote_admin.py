@@ -35,7 +35,7 @@ pytestmark = pytest.mark.site(nodes=1, users=2)
 
 def test_an_older_quickstart_gets_its_console(site):
     site.everpost("quickstart", "stop")
-    path = site.dir / "node-1.toml"
+    path = site.config(1)
     older = re.sub(r"(?m)^(admin|https) = .*\n", "", path.read_text())
     path.write_text(older)
     printed = site.everpost("quickstart", "--detach")

@@ -1,7 +1,6 @@
 """Tenant quotas, usage reports, branding, domains that change hands, and the paged account listing."""
 
 import csv
-import json
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 
@@ -274,7 +273,7 @@ def test_users_keep_to_their_account_and_its_restrictions(site):
         ({"no_delete": True}, "release", held[0], 200),
     ):
         owner("change_access", "a@users.test", restrictions=restrictions)
-        browser = WebClient(site.address(1, "https")[1])
+        browser = site.web_client("https")
         browser.log_in("a@users.test", PASSWORD, "/account")
         browser.get(f"/account/held/show?id={held[1]}").expect(404)
         browser.get(f"/account/held/show?id={held[0]}").expect()
@@ -317,7 +316,7 @@ def test_the_console_manages_tenants(site):
     for content, code in (b"<html>", 2), (b"\x89PNG" + bytes(45 * 1024), 2), (b"\x89PNG" + bytes(45 * 1024 - 4), 0):
         logo.write_bytes(content)
         assert site.ask(1, "tenant", "brand", "--logo", logo, check=False)[0] == code
-    assert json.loads(site.ask(1, "--json", "tenant", "brand", "web-shop"))["color"] == "#aa00cc"
+    assert site.json("tenant", "brand", "web-shop")["color"] == "#aa00cc"
     public = site.address(1, "https")[1]
     assert (
         "data:image/png"

@@ -8,18 +8,18 @@ import smtplib
 from pathlib import Path
 
 import pytest
-from console.pages import administrator, ask
 from harness.certificates import server_context
 from harness.mocks import HttpHandler, TcpServer
 from harness.parameters import options
 from harness.waiting import wait_for
+from harness.webadmin import console
 from testsite import DOMAIN, message, need, ok, run_program
 
 NOTHING = "nothing changed"
 
 
 def report(site):
-    return ask(site, "daily-report", "show", "--today")
+    return site.json("daily-report", "show", "--today")
 
 
 def says(site, number, *parts):
@@ -42,7 +42,7 @@ pytestmark = pytest.mark.site(nodes=3, outside=True)
 
 @pytest.fixture(scope="module")
 def web(site):
-    return administrator(site, "owner", "--role", "owner")
+    return console(site, "owner")
 
 
 def test_a_missing_backup_is_not_all_well(site, web):
@@ -128,7 +128,7 @@ def test_a_command_that_did_nothing_says_so(site, web):
             wrong.append((command, said))
     assert not wrong, wrong
     for command in f"account enable {other}", f"account move {other} --site site-1", "site fail-back site-1":
-        assert ask(site, *command.split()) == {"done": True, "unchanged": True}, command
+        assert site.json(*command.split()) == {"done": True, "unchanged": True}, command
     assert NOTHING not in site.ask(1, "account", "kick", other)
     assert web.get("/accounts").text.count("Disabled") == 1
 

@@ -32,8 +32,7 @@ def append(client, mailbox, ident, flags="", size=600):
 
 
 def send(site, recipient, text):
-    with contextlib.closing(site.smtp(1)) as client:
-        client.sendmail("sender@outside.test", [recipient], text)
+    site.send("sender@outside.test", [recipient], text)
 
 
 def expunge(client, mailbox, uids):

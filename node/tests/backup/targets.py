@@ -10,7 +10,7 @@ def command(site, *arguments):
 
 
 def backup(site, *arguments):
-    return json.loads(site.ask(1, "--json", "backup", *arguments))
+    return site.json("backup", *arguments)
 
 
 def refused(site, code, text, *arguments):

@@ -2,7 +2,6 @@
 
 import contextlib
 import email.policy
-import json
 import smtplib
 import time
 
@@ -15,14 +14,10 @@ from harness.site import running_site
 from harness.waiting import wait_for
 from harness.webadmin import console
 from jmap.jmap_outbox import REMOTE, cancel, identity, inbox, refusal, remote, send, subjects, update
-from outbound.sending import SPAM, account, activate, drain, exported, queued, submit
+from outbound.sending import SPAM, activate, drain, exported, queued, submit
 from testsite import ok
 
 CAP = "retention.deleted_mail_cap"
-
-
-def ask(server, *arguments, **options):
-    return json.loads(server.admin("--json", *arguments, **options))
 
 
 def held_user(server):
@@ -32,7 +27,7 @@ def held_user(server):
 
 
 def deleted(user, *options):
-    return ask(user.server, "undelete", user.address, "--list", *options, node=user.node)["messages"]
+    return user.server.json("undelete", user.address, "--list", *options, node=user.node)["messages"]
 
 
 def kept(user):
@@ -40,7 +35,7 @@ def kept(user):
 
 
 def used(user):
-    return next(it["used_bytes"] for it in ask(user.server, "account", "list") if it["address"] == user.address)
+    return next(it["used_bytes"] for it in user.server.json("account", "list") if it["address"] == user.address)
 
 
 def journaled(server, domain, *names):
@@ -48,7 +43,7 @@ def journaled(server, domain, *names):
     server.admin("tenant", "add", domain)
     server.admin("domain", "add", domain)
     server.admin("tenant", "assign", domain, domain)
-    users = [account(server, f"{name}@{domain}") for name in ("journal", *names)]
+    users = [server.user(address=f"{name}@{domain}") for name in ("journal", *names)]
     server.admin("journal", "set", domain, users[0].address)
     return users
 
@@ -127,12 +122,12 @@ def test_a_hold_keeps_what_rules_and_forwarding_drop(server):
     drain(server)
     # A redirected message is both received and sent.
     equal(kept(user), sorted([*actions, "redirect", "forward", "list"]))
-    equal(ask(server, "undelete", user.address, "--yes")["messages"], 0)
+    equal(server.json("undelete", user.address, "--yes")["messages"], 0)
     equal((subjects(user), used(user)), before)
     user.browser().web.get("/account/undelete").expect(200, "No deleted messages")
     server.admin("legal-hold", "remove", user.address, "--yes")
     user.deliver(message("afterwards"))
-    equal(ask(server, "purge", user.address, "--yes", "--wait", 0)["messages"], 8)
+    equal(server.json("purge", user.address, "--yes", "--wait", 0)["messages"], 8)
 
 
 def test_a_hold_keeps_sent_mail_with_its_envelope(server):
@@ -195,7 +190,7 @@ def test_a_journal_gets_each_message_once(server):
     server.admin("domain", "add", "twice.test")
     server.admin("tenant", "assign", "twice.test", "once.test")
     server.admin("journal", "set", "twice.test", journal.address)
-    cat = account(server, "cat@twice.test")
+    cat = server.user(address="cat@twice.test")
     activate(cat, f'redirect "{to}";')
     submit(bob, [cat.address, bob.address, f"gone@{REMOTE}"], message("internal", sender=bob.address))
     assert {"Sender: <>", f"Recipient: {bob.address}"} in reports(journal, 8).values()
@@ -376,4 +371,4 @@ def test_the_largest_message_is_archived(server):
         restored = Server(new)
         equal(len(reports(User(restored, journal.address), 1)["large"]), 91)
         equal(kept(User(restored, ann.address)), ["large"])
-        equal(ask(restored, "journal", "list"), [{"domain": "large.test", "address": journal.address}])
+        equal(restored.json("journal", "list"), [{"domain": "large.test", "address": journal.address}])

@@ -3,19 +3,18 @@
 import base64
 import contextlib
 import hashlib
-import http.client
 import imaplib
 import json
 import os
 import re
 import shutil
-import socket
 import threading
 import time
 
 from harness.cluster import assert_same, read_queue
 from harness.parameters import Parameters
 from harness.seaweed import CREDENTIALS, Seaweed
+from harness.site import http_request
 from harness.waiting import wait_for
 from migration.sources import mbsync
 from testsite import DOMAIN, PASSWORD, message, ok
@@ -41,7 +40,7 @@ def populate(site, messages):
         site.everpost("domain", "add", domain)
     for address, password in PASSWORDS.items():
         site.everpost("account", "add", address, "--password", password)
-    with site.login(1, ANN, PASSWORD, timeout=120) as client:
+    with site.login(1, ANN, timeout=120) as client:
         for name in "Work/2031", "v1.2", "Gone/Kept", "Empty", "Gr&APw-n":
             ok(client.create(name))
         ok(client.delete("Gone"))
@@ -91,12 +90,9 @@ def populate(site, messages):
 
 def unset(site, name):
     """As in a cluster that is older than the setting. `setting clear` refuses that."""
-    connection = http.client.HTTPConnection("localhost")
-    with socket.socket(socket.AF_UNIX) as connection.sock:
-        connection.sock.connect(f"{site.node(1)['dir']}/admin.sock")
-        connection.request("POST", "/v1/system/restore", json.dumps({"setting": [name, None]}))
-        response = connection.getresponse()
-        assert response.status == 200, response.read()
+    body = json.dumps({"setting": [name, None]})
+    status, answer = http_request(site.admin_connection(1), "POST", "/v1/system/restore", body)
+    assert status == 200, answer
 
 
 def read_system(site):
@@ -115,7 +111,7 @@ def read_system(site):
 
 
 def read_comment(site):
-    with site.login(1, ANN, PASSWORD, timeout=120) as client:
+    with site.login(1, ANN, timeout=120) as client:
         ok(client.xatom("GETMETADATA", "Work", "/private/comment"))
         return repr(client.response("METADATA")[1])
 
@@ -131,7 +127,7 @@ def under_load(site):
 
     def work():
         try:
-            with site.login(site.count, BUSY, PASSWORD, timeout=120) as client:
+            with site.login(site.count, BUSY, timeout=120) as client:
                 while not stop.wait(0.1):
                     ident = f"load-{len(acknowledged)}"
                     send(site, BUSY, message(ident))
@@ -240,7 +236,7 @@ def test_two_sites_and_many_pages(work):
         old.everpost("account", "quota", ANN, "1GiB")
         (work / "script").write_text(SCRIPT)
         old.everpost("sieve", "put", "main", work / "script", "--account", ANN)
-        with old.login(2, ANN, PASSWORD, timeout=120) as client:
+        with old.login(2, ANN, timeout=120) as client:
             append(client, "INBOX", "far")
         old.everpost("setting", "set", "submission.recipients_per_5min", 1000)
         # One entry for each domain, all in one group. The name server fails for these.
@@ -263,7 +259,7 @@ def test_parts(work):
         first = time.strftime("%Y-%m-%d %H:%M:%S", time.gmtime())
         before, comment = read_mail(site, 1, ANN), read_comment(site)
         shared = read_mail(site, 1, BOB, PASSWORDS[BOB])
-        with site.login(1, ANN, PASSWORD, timeout=120) as client:
+        with site.login(1, ANN, timeout=120) as client:
             ok(client.delete("Work/2031"))
             expunge(client, "INBOX", "1,3")
             ok(client.uid("MOVE", "4", "Trash"))

@@ -79,7 +79,7 @@ def test_the_tier_erases_versions(site, server):
         held = bucket.versions(".eml")[0]
         bucket.hold(*held, "ON")
     wait_for("only the locked version", lambda: bucket.versions(".eml") == [held], 30, 0.5)
-    wait_for("the warning", lambda: "is not erased" in (site.dir / "node-1.log").read_text(), 10)
+    wait_for("the warning", lambda: "is not erased" in site.log(1), 10)
     tiers.assert_readable(site, 1)
 
 
@@ -98,7 +98,7 @@ def test_old_versions_stay_by_default(site, server):
         before = messages()
     wait_for("the deletions", lambda: len(messages("DeleteMarker")) >= len(before), 30, 0.5)
     assert before and messages() == before
-    assert (site.dir / "node-1.log").read_text().count("add the option versions=erase") == 1
+    assert site.log(1).count("add the option versions=erase") == 1
 
 
 def throttling(seconds):

@@ -2,7 +2,6 @@
 
 import contextlib
 import imaplib
-import json
 import secrets
 import shutil
 import subprocess
@@ -16,10 +15,6 @@ from testsite import DOMAIN, PASSWORD, message, need, ok
 
 GTUBE = b"XJS*C4JDBQADN1.NSBN3*2IDNEN*GTUBE-STANDARD-ANTI-UBE-TEST-EMAIL*C.34X\r\n"
 DATE = '"17-May-2021 08:30:00 +0000"'
-
-
-def ask(site, node, *arguments):
-    return json.loads(site.ask(node, "--json", *arguments))
 
 
 def exit_code(site, *arguments):
@@ -44,7 +39,7 @@ def contents(site, node, user):
 
 
 def deleted(site, user, *options):
-    found = ask(site, 1, "purge", site.user(user), "--list", *options)["messages"]
+    found = site.json("purge", site.user(user), "--list", *options)["messages"]
     return sorted(entry["subject"].removeprefix("about ") for entry in found)
 
 
@@ -88,16 +83,16 @@ def test_messages_and_folders_come_back(site):
     for options, code in ([], 2), (["--since", "7", "--yes"], 2), (["--mailbox", "Nowhere", "--yes"], 67):
         assert exit_code(site, "undelete", user, *options) == code, options
     assert exit_code(site, "undelete", f"nobody@{DOMAIN}", "--yes") == 67
-    assert ask(site, 3, "undelete", user, "--mailbox", "Projects", "--yes")["messages"] == 2
-    assert ask(site, 2, "undelete", user, "--yes")["messages"] == 2
+    assert site.json("undelete", user, "--mailbox", "Projects", "--yes", node=3)["messages"] == 2
+    assert site.json("undelete", user, "--yes", node=2)["messages"] == 2
     assert contents(site, 3, 1) == before
     with site.imap(1, 1, select="INBOX") as client:
         assert ok(client.uid("SEARCH", "ALL")) == [b"1 4 5"]
         ok(client.copy("1", "INBOX"))
         expunge(client, "INBOX", "4")
     assert "nothing to undelete" in site.ask(1, "undelete", user, "--yes")
-    assert ask(site, 1, "undelete", user, "--yes") == {"messages": 0, "account_restored": False}
-    report = ask(site, 1, "purge", user, "--before", "1h", "--yes")
+    assert site.json("undelete", user, "--yes") == {"messages": 0, "account_restored": False}
+    report = site.json("purge", user, "--before", "1h", "--yes")
     assert report["messages"] == 0 and report["done"]
 
 
@@ -119,7 +114,7 @@ def test_a_removed_account_comes_back(site):
     site.ask(1, "sieve", "put", "main", script, "--account", user, "--activate")
     site.ask(1, "account", "quota", user, "1GB")
     site.ask(1, "account", "restrict", user, "--no-send")
-    before, shown = contents(site, 1, 2), ask(site, 1, "account", "show", user)
+    before, shown = contents(site, 1, 2), site.json("account", "show", user)
     site.ask(1, "account", "remove", user, "--yes")
     with contextlib.suppress(imaplib.IMAP4.error):
         site.imap(1, 2)
@@ -127,9 +122,9 @@ def test_a_removed_account_comes_back(site):
     site.ask(1, "alias", "set", user, site.user(1))
     assert exit_code(site, "undelete", user, "--yes") == 73
     site.ask(1, "alias", "remove", user, "--yes")
-    assert ask(site, 2, "undelete", user, "--yes") == {"messages": 2, "account_restored": True}
+    assert site.json("undelete", user, "--yes", node=2) == {"messages": 2, "account_restored": True}
     assert contents(site, 2, 2) == before
-    assert ask(site, 2, "account", "show", user) == shown
+    assert site.json("account", "show", user, node=2) == shown
     site.deliver(2, [2], message("filed"))
     with site.imap(2, 2) as client:
         folders = read_account(client)
@@ -141,7 +136,7 @@ def test_a_removed_account_comes_back(site):
 def test_only_a_legal_hold_stops_expiry(site):
     settings = "retention.deleted_mail", "trash_and_junk.expire_after", "hold.expire_after"
     site.ask(1, "legal-hold", "add", site.user(3).upper(), "--reason", "case 7")
-    assert [hold["reason"] for hold in ask(site, 1, "legal-hold", "list")] == ["case 7"]
+    assert [hold["reason"] for hold in site.json("legal-hold", "list")] == ["case 7"]
     site.ask(1, "filter", "set", "hold", "100")
     for user in 3, 4:
         site.deliver(1, [user], message(f"spam-{user}", 0) + GTUBE)
@@ -156,7 +151,7 @@ def test_only_a_legal_hold_stops_expiry(site):
     assert exit_code(site, "purge", site.user(3), "--yes") == 77
 
     def left(user):
-        held = ask(site, 1, "hold", "list", "--recipient", site.user(user))["total"]
+        held = site.json("hold", "list", "--recipient", site.user(user))["total"]
         return held, len(contents(site, 1, user)["Trash"]), len(deleted(site, user))
 
     assert left(3) == left(4) == (1, 1, 2)
@@ -176,7 +171,7 @@ def test_purge_erases_also_on_a_node_that_was_down(site):
     site.deliver(1, [5], secret)
     site.deliver(1, [5, 6], shared)
     for node in 1, 2, 3:
-        wait_for("the index", lambda node=node: ask(site, node, "search", "status")["state"] == "ready", 60, 0.5)
+        wait_for("the index", lambda node=node: site.json("search", "status", node=node)["state"] == "ready", 60, 0.5)
         wait_for("the files", lambda node=node: {"blobs", "log"} <= files_with(site, node, marker), 30, 1)
     (blob,) = [name.split(".")[0] for name, path in site.blob_files(1).items() if marker.encode() in decoded(path)]
     search_key = bytes.fromhex(blob)[:16]
@@ -186,13 +181,13 @@ def test_purge_erases_also_on_a_node_that_was_down(site):
     with site.imap(1, 5) as client:
         expunge(client, "INBOX")
     site.kill(3)
-    report = ask(site, 1, "purge", site.user(5), "--yes", "--wait", "0")
+    report = site.json("purge", site.user(5), "--yes", "--wait", "0")
     assert report["messages"] == 2 and not report["done"]
     assert deleted(site, 5) == []
     assert "not erased yet" in site.ask(1, "purge", "--status")
     site.restart(3)
-    wait_for("the erasure", lambda: ask(site, 1, "purge", "--status")["done"], 200, 2)
-    assert [node["shared"] for node in ask(site, 1, "purge", "--status")["nodes"]] == [1, 1, 1]
+    wait_for("the erasure", lambda: site.json("purge", "--status")["done"], 200, 2)
+    assert [node["shared"] for node in site.json("purge", "--status")["nodes"]] == [1, 1, 1]
     for node in 1, 2, 3:
         assert files_with(site, node, marker) <= {"index"}, files_with(site, node, marker)
         assert "manifest" not in files_with(site, node, blob)
@@ -213,7 +208,7 @@ def decoded(path):
 
 
 def user_at(site, name):
-    address = next(row["address"] for row in ask(site, 1, "account", "list") if row["site"] == name)
+    address = next(row["address"] for row in site.json("account", "list") if row["site"] == name)
     return int(address.removeprefix("user").split("@")[0])
 
 
@@ -233,7 +228,7 @@ def test_erasure_waits_for_an_account_that_moves_in(site):
     site.ask(1, "purge", site.user(user), "--live", "--mailbox", "INBOX", "--yes", "--wait", "0")
 
     def state():
-        return ask(site, 1, "purge", "--status")["nodes"][0]
+        return site.json("purge", "--status")["nodes"][0]
 
     def segments():
         return sorted(Path(site.node(1)["dir"]).glob("log/*.seg"))
@@ -256,18 +251,18 @@ def test_another_site_undeletes_and_its_mirror_is_purged(site):
     with site.imap(1, user) as client:
         append(client, "INBOX", "letter")
         expunge(client, "INBOX")
-    assert ask(site, 2, "undelete", home, "--yes")["messages"] == 1
+    assert site.json("undelete", home, "--yes", node=2)["messages"] == 1
     site.ask(1, "mirror", "set", "--account", home, "--at", "site-2")
     site.deliver(1, [user], secret)
     wait_for("the mirror's copy", lambda: "blobs" in files_with(site, 2, marker), 90, 1)
     assert site.ask(2, "purge", home, "--live", "--yes", check=False)[0] == 2
     begin = time.monotonic()
-    report = ask(site, 2, "purge", home, "--live", "--message-id", "secret@outside.test", "--yes")
+    report = site.json("purge", home, "--live", "--message-id", "secret@outside.test", "--yes", node=2)
     print(f"        erased after {time.monotonic() - begin:.0f} s")
     assert report["messages"] == 1 and report["done"]
     for node in 1, 2:
         assert files_with(site, node, marker) <= {"index"}, files_with(site, node, marker)
     assert len(contents(site, 1, user)["INBOX"]) == 1
     site.ask(1, "account", "remove", home, "--yes")
-    assert ask(site, 2, "purge", home, "--yes", "--wait", "0")["messages"] == 1
+    assert site.json("purge", home, "--yes", "--wait", "0", node=2)["messages"] == 1
     assert exit_code(site, "undelete", home, "--yes") == 67

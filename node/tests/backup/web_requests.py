@@ -1,21 +1,19 @@
 """JMAP and CardDAV requests to node 1 of a cluster that has the listener `https`."""
 
-import contextlib
 import http.client
 import json
 
-from harness.certificates import unverified_context
 from harness.jmapclient import basic
+from harness.site import http_request
 from testsite import PASSWORD
 
 
 def web(site, user, method, path, body=None, kind="application/json"):
-    client = http.client.HTTPSConnection(*site.address(1, "https"), context=unverified_context())
-    with contextlib.closing(client):
-        client.request(method, path, body, {"Authorization": basic(site.user(user), PASSWORD), "Content-Type": kind})
-        response = client.getresponse()
-        assert response.status < 300, (method, path, response.status)
-        return response.read()
+    connection = http.client.HTTPSConnection(*site.address(1, "https"), context=site.tls_context())
+    headers = {"Authorization": basic(site.user(user), PASSWORD), "Content-Type": kind}
+    status, answer = http_request(connection, method, path, body, headers)
+    assert status < 300, (method, path, status)
+    return answer
 
 
 def jmap(site, user, method, **arguments):

@@ -1,11 +1,11 @@
 """Lists of what a release shows, one fact a line: additions pass, removals and renames fail. Not a test."""
 
 import collections
-import http.client
 import json
 import shlex
-import socket
 import string
+
+from harness.site import http_request
 
 
 class Lists:
@@ -61,19 +61,6 @@ def key_paths(value, path=""):
             yield from key_paths(element, f"{path}[]")
 
 
-def request(connection, method, path, body=None):
-    try:
-        connection.request(method, path, body)
-        response = connection.getresponse()
-        return response.status, response.read()
-    finally:
-        connection.close()
-
-
 def admin_request(cluster, method, path, body=None):
     """The status and the body with which the admin socket of node 1 answers."""
-    connection = http.client.HTTPConnection("localhost")
-    connection.sock = socket.socket(socket.AF_UNIX)
-    connection.sock.settimeout(60)
-    connection.sock.connect(f"{cluster.node(1)['dir']}/admin.sock")
-    return request(connection, method, path, None if body is None else json.dumps(body))
+    return http_request(cluster.admin_connection(1, 60), method, path, None if body is None else json.dumps(body))

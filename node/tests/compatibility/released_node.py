@@ -9,7 +9,6 @@ from harness.cluster import FIXTURES
 from harness.davclient import DavClient
 from harness.filesclient import FilesClient
 from harness.jmapclient import Server, User
-from harness.webclient import WebClient
 from testsite import DOMAIN, PASSWORD, need, ok, run_program
 
 from compatibility.fixture_cluster import CLUSTER_PORT, FIXTURE_TIME, FixtureCluster
@@ -75,11 +74,9 @@ class FixtureNode(FixtureCluster):
     """One node with web and DNS listeners. The node and its commands run at the fixture's time, so nothing expires."""
 
     fixed_port = CLUSTER_PORT + 1
-    ca = None
 
     def __init__(self, binary):
         super().__init__(binary, hosts="127.0.0.1", listeners=MORE_PORTS)
-        self.tls = WebClient(0).tls
 
     def ask(self, number, *arguments, timeout=240, check=True):
         """Runs a command in the test's directory."""
@@ -117,22 +114,8 @@ class FixtureNode(FixtureCluster):
         assert status == 200, (method, path, body, status, answer)
         return json.loads(answer)
 
-    def web(self, listener="https"):
-        return WebClient(self.address(1, listener)[1])
-
-    def dav(self, address):
-        client = DavClient(self, address)
-        client.tls = self.tls
-        return client
-
-    def drive(self, user):
-        client = FilesClient(self, user)
-        client.dav.tls = self.tls
-        return client
-
     def jmap(self, address):
         server = Server(self)
-        server.tls = self.tls
         self.servers.enter_context(server.connections)
         return User(server, address)
 
@@ -149,20 +132,20 @@ def read_views(node, level, left_out=()):
     with node.login(1, USER2, PASSWORD) as client:
         views["IMAP shared mailboxes"] = sorted(line.decode() for line in ok(client.list()))
     for address in (USER1, USER2):
-        views[f"DAV {address}"] = read_collections(node.dav(address))
+        views[f"DAV {address}"] = read_collections(DavClient(node, address))
     with node.login(1, USER1, PASSWORD) as client:
         ok(client.xatom("GETMETADATA", "Work", "/private/comment"))
         views["IMAP metadata"] = client.response("METADATA")[1][0].decode()
     user = node.jmap(USER1)
     for kind in ("Mailbox", "Identity", "VacationResponse", "SieveScript", "EmailSubmission", "PushSubscription"):
         views[f"JMAP {kind}"] = {item["id"]: item for item in user.call(f"{kind}/get")["list"]}
-    views["OIDC keys"] = json.loads(node.web().get("/oidc/jwks").expect().html)
+    views["OIDC keys"] = json.loads(node.web_client("https").get("/oidc/jwks").expect().html)
     return views | (read_level_7(node) if level >= 7 else {})
 
 
 def read_level_7(node):
     views = {line: node.json(*line.split()) for line in LISTINGS_OF_LEVEL_7.strip().splitlines()}
-    views["files"] = [[path, (it or b"").decode()] for path, it in sorted(node.drive(1).tree().items())]
+    views["files"] = [[path, (it or b"").decode()] for path, it in sorted(FilesClient(node, 1).tree().items())]
     user = node.jmap(USER1)
     emails = user.call("Email/get", ids=user.call("Email/query")["ids"], properties=["subject", "threadId", "snoozed"])
     views["JMAP threads and snoozes"] = {email["id"]: email for email in emails["list"]}

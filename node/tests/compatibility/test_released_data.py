@@ -133,8 +133,7 @@ def test_the_queue_is_there_and_is_sent(cluster, expected):
 
 def test_an_alias_takes_new_mail(cluster, expected):
     alias = expected["directory"]["alias"][0]
-    with cluster.smtp(2) as client:
-        client.sendmail("sender@outside.test", [alias["address"]], message("new"))
+    cluster.send("sender@outside.test", [alias["address"]], message("new"), node=2)
     for address in alias["targets"]:
         with cluster.login(3, address, expected["accounts"][address]["password"]) as client:
             ok(client.select("INBOX"))

@@ -6,7 +6,6 @@ the newest lists; routes.txt, health.txt and everpost.toml come from the sources
 rest.
 """
 
-import http.client
 import json
 import os
 import re
@@ -23,7 +22,7 @@ from harness.site import running_site
 from harness.waiting import wait_for
 from testsite import DOMAIN, message, run_program
 
-from compatibility.released_lists import Lists, admin_request, request
+from compatibility.released_lists import Lists, admin_request
 
 RELEASES = [FIXTURES, FIXTURES.with_name("0.11"), FIXTURES.with_name("0.12")]
 # Each is run with `--json` on a healthy cluster, in this order. The words before `|` name the command in the lists.
@@ -135,7 +134,7 @@ def options_in(text):
 class Interface(Lists):
     def scrape(self, node):
         """Notes the metrics of a node: the type of each, and each of its labels."""
-        status, body = request(http.client.HTTPConnection(*self.cluster.address(node, "metrics")), "GET", "/metrics")
+        status, body = self.cluster.monitoring(node, "/metrics")
         assert status == 200, body
         text = body.decode()
         found = {f"{name} {kind}" for name, kind in re.findall(r"(?m)^# TYPE (\S+) (\S+)", text)}
@@ -191,7 +190,7 @@ def test_commands_run_on_a_healthy_cluster(cluster, interface):
         interface.run(line, entry=entry)
     interface.run("status | --no-such-flag")
     for path in ("/livez", "/readyz"):
-        assert request(http.client.HTTPConnection(*cluster.address(1, "metrics")), "GET", path)[0] == 200, path
+        assert cluster.monitoring(1, path)[0] == 200, path
     wait_for(
         "a mirror's lag",
         lambda: "everpost_mirror_lag_seconds{group}" in interface.scrape(1) | interface.scrape(4),
@@ -243,7 +242,7 @@ def test_commands_run_on_a_degraded_cluster(cluster, interface):
     interface.run("cluster recover | --dry-run", node=3, state="survivor: ")
     interface.run("group recover | --all --dry-run", node=3, state="survivor: ")
     interface.scrape(3)
-    codes = {check["code"] for check in cluster.status(3)["checks"]}
+    codes = cluster.codes(3)
     assert {"GROUP_ALONE", "NODE_UNREACHABLE"} <= codes, codes
     cluster.start(1)
     cluster.start(2)

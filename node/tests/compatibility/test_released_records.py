@@ -11,7 +11,8 @@ import signal
 
 import pytest
 from harness.cluster import assert_same
-from harness.davclient import card
+from harness.davclient import DavClient, card
+from harness.filesclient import FilesClient
 from harness.parameters import Parameters
 from harness.waiting import wait_for
 from harness.webadmin import ADMIN_PASSWORD, Api
@@ -73,7 +74,7 @@ def test_passwords_tokens_and_links_work(node, expected):
 
 
 def test_a_sync_token_and_an_upload_are_still_valid(node, expected):
-    client = node.dav(USER1)
+    client = DavClient(node, USER1)
     path = client.address_book + "new.vcf"
     client.put(path, card("new")).expect(201)
     changes, _ = client.sync(client.address_book, expected["sync_token"])
@@ -87,21 +88,21 @@ def credentials_work(node, expected):
     # The LDAP server is down, so this takes the cached password.
     node.login(1, f"synced@{DOMAIN}", PASSWORD).logout()
     assert Api(node.address(1, "admin")[1], expected["token"]).call("GET", "/v1/domains")
-    console = node.web("admin")
+    console = node.web_client("admin")
     console.log_in("owner", ADMIN_PASSWORD).expect()
     console.get("/tenants").expect(200, "acme")
-    web = node.web()
+    web = node.web_client("https")
     assert web.log_in(USER3, PASSWORD, "/account").path.startswith("/account/login/verify"), web.page.path
     web.submit("/account/login/verify", code=expected["recovery_code"]).expect()
     web.get("/account/forwarding").expect(200, USER2)
-    node.web().get(expected["feed"]).expect(200, "UID:weekly")
+    node.web_client("https").get(expected["feed"]).expect(200, "UID:weekly")
     with node.login(1, USER2, PASSWORD) as client:
         ok(client.xatom("URLFETCH", expected["imap_url"]))
         assert b"This is Work." in client.response("URLFETCH")[1][0][1]
     if expected["level"] >= 7:
-        assert node.web().get(f"/s/{expected['file_link']}?download=1").expect().html == "second"
-        assert node.dav(USER2).get(node.drive(1).root + "Work/plan.txt").expect(200).body == b"second"
-        node.web().get(expected["invitation"]).expect(200, f"invited@{DOMAIN}")
+        assert node.web_client("https").get(f"/s/{expected['file_link']}?download=1").expect().html == "second"
+        assert DavClient(node, USER2).get(FilesClient(node, 1).root + "Work/plan.txt").expect(200).body == b"second"
+        node.web_client("https").get(expected["invitation"]).expect(200, f"invited@{DOMAIN}")
         node.login(1, f"former@{DOMAIN}", PASSWORD).logout()
 
 

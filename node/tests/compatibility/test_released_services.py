@@ -59,7 +59,7 @@ def schema_facts(schema, definitions, path="", parents=()):
 class Services(Lists):
     def api(self):
         """A line of api.txt has a body, a key path, and facts about it. Each of the facts must still hold."""
-        document = json.loads(self.cluster.web("admin").get("/openapi.json").expect().html)
+        document = json.loads(self.cluster.web_client("admin").get("/openapi.json").expect().html)
         bodies = {"error response": document["components"]["responses"]["Failure"]}
         for path, operations in document["paths"].items():
             for method, operation in operations.items():

@@ -15,7 +15,8 @@ from unittest import mock
 
 import pytest
 from harness.certificates import server_context
-from harness.davclient import card, event, task
+from harness.davclient import DavClient, card, event, task
+from harness.filesclient import FilesClient
 from harness.jmapclient import message
 from harness.mocks import HttpHandler, TcpServer
 from harness.parameters import Parameters
@@ -147,7 +148,7 @@ class Issuer(HttpHandler):
 def test_write_oidc(node):
     tls = server_context(node.outside / "server.pem", node.outside / "server.key")
     with TcpServer(Issuer, port=SERVER_PORT, tls=tls) as server:
-        server.keys = json.loads(node.web().get("/oidc/jwks").expect().html)
+        server.keys = json.loads(node.web_client("https").get("/oidc/jwks").expect().html)
         issuer = ["--issuer", f"https://{SERVER}", "--issuer-ca", node.outside / "ca.pem", "--domain", "acme.test"]
         client = ["--client-id", "everpost", "--client-secret-file", "secret.txt", "--audience", "mail"]
         node.everpost("oidc", "set", "staff", *issuer, *client, "--for", "users,mail")
@@ -215,7 +216,7 @@ def test_write_jmap(node, expected):
 
 
 def test_write_groupware(node, expected):
-    owner, guest = node.dav(USER1), node.dav(USER2)
+    owner, guest = DavClient(node, USER1), DavClient(node, USER2)
     team, deleted = owner.calendars + "team/", owner.calendars + "deleted/"
     for path in (team, deleted):
         owner.request("MKCALENDAR", path).expect(201)
@@ -245,7 +246,7 @@ def test_write_groupware(node, expected):
 
 
 def test_write_drive(node, expected):
-    drive, browser = node.drive(1), node.jmap(USER1).browser()
+    drive, browser = FilesClient(node, 1), node.jmap(USER1).browser()
     drive.create({"Work/": None, "Work/plan.txt": b"first", "Entwürfe/": None, "empty": b""})
     drive.create({"Work/plan.txt": b"second", "Deleted/": None, "Deleted/file.txt": b"deleted"})
     drive.request("DELETE", "Deleted/").expect(204)
@@ -267,14 +268,14 @@ def test_write_thread(node):
 
 def test_write_timed(node):
     """Both fall due a minute before test_released_records.py starts the node on the next day."""
-    user, client, due = node.jmap(USER1), node.dav(USER1), FIXTURE_TIME + 86400 + 3540
+    user, client, due = node.jmap(USER1), DavClient(node, USER1), FIXTURE_TIME + 86400 + 3540
     snooze(user, user.append(message("Snoozed")), due)
     lunch = event("lunch", "Lunch", *alarm("EMAIL"), start=utc(due + 600))
     client.put(client.calendar + "lunch.ics", lunch).expect(201)
 
 
 def test_write_totp(node, expected):
-    web, action = node.web(), "/account/security/totp"
+    web, action = node.web_client("https"), "/account/security/totp"
     web.log_in(USER3, PASSWORD, "/account").expect()
     web.get("/account/security")
     secret = re.search(r"[A-Z2-7]{32}", web.follow(action).text)[0]

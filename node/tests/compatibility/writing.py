@@ -10,8 +10,7 @@ def text(ident, size=500):
 
 
 def send(cluster, node, recipients, ident, size=500):
-    with cluster.smtp(node) as client:
-        assert not client.sendmail("sender@outside.test", recipients, text(ident, size))
+    cluster.send("sender@outside.test", recipients, text(ident, size), node=node)
 
 
 def archive(cluster, file, *folders):

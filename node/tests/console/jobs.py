@@ -1,13 +1,6 @@
 """Starts and follows jobs in the console."""
 
-import json
-
 from harness.waiting import wait_for
-from testsite import fetch_all
-
-
-def ask(site, *command, node=1):
-    return json.loads(site.ask(node, "--json", *command))
 
 
 def finish(web, state="Done", text=""):
@@ -33,11 +26,6 @@ def carry_out(web, **fields):
     return finish(web)
 
 
-def mail(site, user, node=1):
-    with site.imap(node, user, select="INBOX") as client:
-        return sorted(body for _, body in fetch_all(client))
-
-
 def totals(site, node=1):
-    history = ask(site, "stats", "mail", node=node)
+    history = site.json("stats", "mail", node=node)
     return [sum(point[name] for point in history[span]) for span in ("hours", "days") for name in ("received", "held")]

@@ -24,7 +24,7 @@ PARAMS = Parameters(screenshots=Path)  # a folder for pictures of the pages
 def find_pages(site, customer):
     """The paths for each client."""
     owner = console(site, "anna")
-    user = WebClient(site.address(1, "https")[1])
+    user = site.web_client("https")
     user.log_in(customer.ann, PASSWORD, "/account").expect()
     # These are reached by a form.
     starts = ["/", f"/trace?to={customer.ann}", f"/jobs/show?id={customer.job}"]

@@ -6,16 +6,17 @@ from pathlib import Path
 
 import pytest
 from administration.imported_accounts import logs_in
+from harness.webadmin import console
 from testsite import DOMAIN
 
-from console.pages import administrator, ask, upload
+from console.pages import upload
 
 # Written by openpyxl: a sheet of notes, then one with a title, Russian headings and a number for a password.
 WORKBOOK = Path(__file__).with_name("accounts.xlsx")
 
 
 def listed(site, kind, name):
-    return next((row for row in ask(site, kind, "list") if row["address"] == f"{name}@{DOMAIN}"), None)
+    return next((row for row in site.json(kind, "list") if row["address"] == f"{name}@{DOMAIN}"), None)
 
 
 def workbook_with(rows):
@@ -35,7 +36,7 @@ pytestmark = pytest.mark.site(
 
 @pytest.fixture(scope="module")
 def web(site):
-    return administrator(site, "owner", "--role", "owner")
+    return console(site, "owner")
 
 
 def test_domains(site, web):
@@ -45,14 +46,14 @@ def test_domains(site, web):
     web.follow("/domains/dkim")
     web.submit("/domains/dkim").expect(200, "Waiting for DNS")
     web.follow("/domains/delegation")
-    web.submit("/domains/delegation").expect(200, ask(site, "domain", "ds", "почта.test")["ds"])
+    web.submit("/domains/delegation").expect(200, site.json("domain", "ds", "почта.test")["ds"])
     web.submit("/domains/records/add", name="www", type="A", value="192.0.2.7").expect(200, "192.0.2.7")
     assert "192.0.2.7" not in web.submit("/domains/records/remove").expect().text
     web.follow("/domains/settings")
     web.submit("/domains/settings", catch_all=site.user(1)).expect(200, "Saved")
     assert site.user(1) in site.ask(1, "domain", "list")
     web.submit("/domains/remove").expect(200, "Removed")
-    assert [row["domain"] for row in ask(site, "domain", "list")] == [DOMAIN]
+    assert [row["domain"] for row in site.json("domain", "list")] == [DOMAIN]
 
 
 def test_accounts(site, web):
@@ -66,7 +67,7 @@ def test_accounts(site, web):
     web.submit("/accounts/quota").expect(200, "Saved")
     assert listed(site, "account", "anna")["quota_bytes"] == 1234567891
     web.submit("/accounts/test").expect(200, "was delivered")
-    assert ask(site, "test-message", f"anna@{DOMAIN}")["delivered"]
+    assert site.json("test-message", f"anna@{DOMAIN}")["delivered"]
     assert listed(site, "account", "anna")["messages"] == 2
     web.submit("/accounts/forwarding", to=f"User One <{site.user(1)}>").expect()
     assert listed(site, "account", "anna")["forwarding"] == {"to": [site.user(1)], "keep_copy": True}
@@ -99,7 +100,7 @@ def test_aliases_and_lists(site, web):
 
 
 def test_spreadsheets(site, web):
-    added = ask(site, "account", "import", WORKBOOK, "--domain", DOMAIN, "--dry-run")["added"]
+    added = site.json("account", "import", WORKBOOK, "--domain", DOMAIN, "--dry-run")["added"]
     assert [row["quota_bytes"] for row in added] == [1_500_000_000, None]
     upload(web, WORKBOOK.read_bytes()).expect(200, f"olga@{DOMAIN}")
     assert not listed(site, "account", "olga")
@@ -127,9 +128,9 @@ def test_bad_spreadsheets(web):
 
 def test_roles(site, web):
     site.ask(1, "tenant", "add", "acme")
-    page = administrator(site, "customer", "--role", "owner", "--tenant", "acme").get("/").expect(200, "Get started")
+    page = console(site, "customer", tenant="acme").get("/").expect(200, "Get started")
     assert DOMAIN not in page.text and "/nodes" not in page.links
     assert "/nodes" in web.get("/").links
-    page = administrator(site, "reader", "--role", "read-only").get(f"/accounts/show?address={site.user(1)}").expect()
+    page = console(site, "reader", "read-only").get(f"/accounts/show?address={site.user(1)}").expect()
     assert 'type="submit"' not in page.html
     assert 'type="submit"' in web.get(page.path).html

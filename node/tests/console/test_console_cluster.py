@@ -6,7 +6,7 @@ from harness.waiting import wait_for
 from harness.webadmin import console
 from testsite import alive, message
 
-from console.jobs import ask, carry_out, mail, start, totals
+from console.jobs import carry_out, start, totals
 
 
 def shows(web, path, text):
@@ -27,15 +27,15 @@ def test_statistics_and_jobs_span_the_cluster(site, web):
         site.deliver(node, [1], message(f"m{node}"))
     assert totals(site, 2) == [3, 0] * 2
     site.ask(2, "target", "set", "disk", "backup", site.dir / "backups")
-    wait_for("the target", lambda: ask(site, "target", "list"), 30)
+    wait_for("the target", lambda: site.json("target", "list"), 30)
     assert "id=2-" in start(web, "/backups", text="messages: 3", job="backup").path
     web.get("/backups/contents?target=disk").expect(200, "Complete")
-    assert [job["started_by"] for job in ask(site, "job", "list", node=3)["jobs"]] == ["anna"]
+    assert [job["started_by"] for job in site.json("job", "list", node=3)["jobs"]] == ["anna"]
 
 
 def test_all_restart_one_by_one(site, web):
     def starts():
-        return [node["resources"] and node["resources"]["started"] for node in ask(site, "stats", "nodes")]
+        return [node["resources"] and node["resources"]["started"] for node in site.json("stats", "nodes")]
 
     before = starts()
     start(web, "/nodes/maintenance", text="restart in this order")
@@ -71,12 +71,12 @@ def test_one_joins_with_the_token(site, web):
     token = web.submit("/nodes/add", name="spare").expect().text.split("--join ")[1].split()[0]
     old = site.node(3)
     config = site.dir / "spare.toml"
-    config.write_text((site.dir / "node-3.toml").read_text().replace(f'"{old["dir"]}"', f'"{site.dir}/spare"'))
+    config.write_text(site.config(3).read_text().replace(f'"{old["dir"]}"', f'"{site.dir}/spare"'))
     wait_for("the end of the removed node", lambda: not alive(old["pid"]), 60)
     site.everpost("node", "join", "--config", config, "--token", token)
     shows(web, "/nodes", "spare")
     web.page.expect(200, "Unreachable")
-    assert ask(site, "stats", "mail")["missing_nodes"] == ["spare"]
+    assert site.json("stats", "mail")["missing_nodes"] == ["spare"]
     web.get("/jobs").expect(200, "did not answer")
 
 
@@ -85,16 +85,16 @@ def test_one_is_added_and_removed(site, web):
     web.get("/sites")
     web.submit("/sites/add", name="branch", groups="2").expect(200, "Add its first node")
     start(web, "/sites", text="will be removed", scope="branch")
-    assert len(ask(site, "site", "list", node=2)) == 3
+    assert len(site.json("site", "list", node=2)) == 3
     carry_out(web, name="branch")
-    assert len(ask(site, "site", "list", node=2)) == 2
+    assert len(site.json("site", "list", node=2)) == 2
 
 
 @two_sites
 def test_the_last_uplink_is_drained_only_by_force(site, web):
     site.kill(2)
     address = f"127.0.0.1:{site.base + 2995}"
-    with open(site.dir / "node-2.toml", "a") as config:
+    with open(site.config(2), "a") as config:
         config.write(f'\n[[uplink]]\nname = "fibre"\nlisten = "{address}"\nadvertised = "{address}"\n')
     site.restart(2)
     shows(web, "/sites/uplinks", "Up")
@@ -108,7 +108,7 @@ def test_the_last_uplink_is_drained_only_by_force(site, web):
 @two_sites
 def test_a_mirror_takes_over_and_hands_back(site, web):
     def is_mirror(**wanted):
-        return [{name: it[name] for name in wanted} for it in ask(site, "mirror", "list", node=2)] == [wanted]
+        return [{name: it[name] for name in wanted} for it in site.json("mirror", "list", node=2)] == [wanted]
 
     home, away = (node["site"] for node in site.status(2)["nodes"])
     site.deliver(1, [1], message("mirrored"))
@@ -124,7 +124,7 @@ def test_a_mirror_takes_over_and_hands_back(site, web):
     shows(web, "/mirrors", "Cut off")
     start(web, "/mirrors", text="continue from their mirrors", scope=home)
     carry_out(web, name=home)
-    assert is_mirror(site=away) and len(mail(site, 1, node=2)) == 1
+    assert is_mirror(site=away) and len(site.messages(2, 1)) == 1
     site.restart(1, 120)
     shows(web, "/mirrors", "Current")
     web.submit("/mirrors/fail-back").expect(200, "moving back")

@@ -5,17 +5,17 @@ from contextlib import ExitStack, closing
 
 import pytest
 from administration.imported_accounts import logs_in
-from harness.webclient import WebClient
+from harness.webadmin import console
 from testsite import DOMAIN, PASSWORD
 
-from console.pages import administrator, ask, upload
+from console.pages import upload
 
 pytestmark = pytest.mark.site(nodes=1, users=1, outside=True)
 
 
 @pytest.fixture(scope="module", autouse=True)
 def web(site):
-    return administrator(site, "owner", "--role", "owner")
+    return console(site, "owner")
 
 
 def test_a_size_needs_a_unit(site, web):
@@ -40,12 +40,12 @@ def test_a_duration_needs_a_unit(web):
 def test_a_stale_form_does_not_move_a_domain(site, web):
     site.ask(1, "tenant", "add", "buyer")
     site.ask(1, "domain", "add", "sold.test")
-    colleague = administrator(site, "colleague", "--role", "owner")
+    colleague = console(site, "colleague")
     for client in web, colleague:
         client.get("/domains/settings?domain=sold.test")
     colleague.submit("/tenants/assign", tenant="buyer").expect(200, "Saved")
     web.submit("/tenants/assign").expect(409, "Someone else")
-    assert {row["domain"]: row.get("tenant") for row in ask(site, "domain", "list")}["sold.test"] == "buyer"
+    assert {row["domain"]: row.get("tenant") for row in site.json("domain", "list")}["sold.test"] == "buyer"
 
 
 def test_russian_headings_give_passwords_and_locks(site, web):
@@ -58,11 +58,11 @@ def test_russian_headings_give_passwords_and_locks(site, web):
 def test_a_vacation_keeps_its_hours(site):
     command = "account", "vacation", site.user(1)
     site.ask(1, *command, "--text", "Away", "--from", "2099-05-10 16:00", "--until", "2099-05-17 08:30")
-    before, user = ask(site, *command), WebClient(site.address(1, "https")[1])
+    before, user = site.json(*command), site.web_client("https")
     user.log_in(site.user(1), PASSWORD, "/account").expect()
     user.get("/account/vacation")
     user.submit("/account/vacation", subject="Back soon").expect(200, "Saved")
-    after = ask(site, *command)
+    after = site.json(*command)
     assert (after["subject"], after["from"], after["until"]) == ("Back soon", before["from"], before["until"])
 
 
@@ -95,7 +95,7 @@ def test_a_stale_tenant_page_takes_no_domain(site, web):
     web.submit("/tenants/assign", domain="wanted.test").expect(200, "Saved")
     web.page = stale
     web.submit("/tenants/assign", domain="wanted.test").expect(409, "Someone else")
-    assert {row["domain"]: row.get("tenant") for row in ask(site, "domain", "list")}["wanted.test"] == "early"
+    assert {row["domain"]: row.get("tenant") for row in site.json("domain", "list")}["wanted.test"] == "early"
 
 
 def test_a_stale_button_removes_nothing(site, web):
@@ -146,12 +146,12 @@ def test_a_stale_page_removes_no_share(site, web):
         web.page = stale
         web.submit("/shares/remove").expect(409, "Someone else")
         web.submit("/shares/remove", mailbox=mailbox).expect(200, "Removed")
-        assert ask(site, "share", "list", share["owner"]) == []
+        assert site.json("share", "list", share["owner"]) == []
 
 
 def test_the_filter_form_saves_all_or_nothing(site, web):
     def scores():
-        values = {it["key"]: it["values"] for it in ask(site, "filter", "show")["values"]}
+        values = {it["key"]: it["values"] for it in site.json("filter", "show")["values"]}
         return values["junk"] + values["refuse"]
 
     before = scores()
@@ -163,28 +163,28 @@ def test_the_filter_form_saves_all_or_nothing(site, web):
 
 
 def test_a_form_of_settings_saves_all_or_nothing(site, web):
-    before = ask(site, "setting", "list")
+    before = site.json("setting", "list")
     web.get("/backups/schedule")
     web.submit("/backups/schedule", **{"backup.time": "noon", "backup.keep": "90d"}).expect(400)
-    assert ask(site, "setting", "list") == before
+    assert site.json("setting", "list") == before
     site.ask(1, "setting", "set", "backup.time", "03:00")
-    before = ask(site, "setting", "list")
+    before = site.json("setting", "list")
     web.submit("/backups/schedule", **{"backup.time": "04:00"}).expect(409, "Someone else")
     # The form now shows the colleague's values.
     web.submit("/backups/schedule").expect(200, "Saved")
-    assert ask(site, "setting", "list") == before
+    assert site.json("setting", "list") == before
     web.get("/backups/schedule")
     values = {"backup.time": "05:00", "backup.keep": "7776000"}
     web.submit("/backups/schedule", **{**values, "backup.keep": "90d"}).expect(200, "Saved")
     for name, value in values.items():
-        assert {"name": name, "value": value} in ask(site, "setting", "list")
+        assert {"name": name, "value": value} in site.json("setting", "list")
         assert value in site.ask(1, "--json", "audit", name)
 
 
 def test_removing_the_domain_that_names_the_cluster_warns(site, web):
     def warns(domain):
         advice = f"setting set hostname mail.{domain}"
-        is_in_plan = advice in ask(site, "domain", "remove", domain, "--dry-run")["plan"]
+        is_in_plan = advice in site.json("domain", "remove", domain, "--dry-run")["plan"]
         assert is_in_plan == (advice in web.get(f"/domains/settings?domain={domain}").expect().text)
         return is_in_plan
 

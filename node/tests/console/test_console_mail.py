@@ -1,7 +1,6 @@
 """The console's pages for mail, the filter and settings, on one node and without a browser."""
 
 import html
-import json
 import re
 from email.message import EmailMessage
 
@@ -19,10 +18,6 @@ REPORT = f"""<feedback><report_metadata><org_name>{html.escape(MARKUP)}</org_nam
 <policy_evaluated><dkim>fail</dkim><spf>fail</spf></policy_evaluated></row></record></feedback>"""
 
 
-def ask(site, *command):
-    return json.loads(site.ask(1, "--json", *command))
-
-
 def rows(page):
     return [html.unescape(value) for value in re.findall(r'name="id"[^>]* value="([^"]+)"', page.html)]
 
@@ -38,7 +33,7 @@ def web(site):
 def test_policy_and_stale_form(site, web):
     def values(*scope):
         return {
-            it["key"]: it["values"] for it in ask(site, "filter", "show", *scope)["values"] if it["source"] != "default"
+            it["key"]: it["values"] for it in site.json("filter", "show", *scope)["values"] if it["source"] != "default"
         }
 
     web.get("/filter")
@@ -58,7 +53,7 @@ def test_held_mail_and_trace(site, web):
     assert MARKUP not in web.get("/hold").expect(200, MARKUP).html
     assert MARKUP not in web.follow("/hold/show").expect(200, "GTUBE").html
     web.submit("/hold/selected", act="delete").expect(200, "Deleted")
-    assert [it["object"] for it in ask(site, "audit", "--action", "hold.")] == [site.user(1)] * 2
+    assert [it["object"] for it in site.json("audit", "--action", "hold.")] == [site.user(1)] * 2
     web.submit("/hold/selected", act="release").expect(400)
     web.submit("/hold/selected", act="release", id=rows(web.page)[-2:]).expect(200, "Released")
     wait_for("delivery", lambda: copies(site, 1, 1, "m0") == copies(site, 1, 1, "m1") == 1, 30, 0.3)
@@ -88,7 +83,7 @@ def test_senders(site, web):
     web.submit("/filter/senders/remove", id=["enemy.test", "192.0.2.0/24"]).expect()
     web.submit("/filter/senders/checks", greylist="off").expect()
     expected = {"entries": [{"sender": "a@enemy.test", "action": "block"}], "greylist": False, "dns_lists": None}
-    assert ask(site, "sender", "list", "--domain", DOMAIN) == expected
+    assert site.json("sender", "list", "--domain", DOMAIN) == expected
     lists = "/filter/senders/lists"
     web.get(lists).expect(200, "KEY.zen.dq.spamhaus.net")
     web.submit(lists, **{"filter.dns_lists": "missing.test"}).expect()
@@ -103,10 +98,10 @@ def test_senders(site, web):
     form = dict(web.get(large).forms)[large]
     assert "line 2" in web.upload(large, form, "file", b"pool.test\nnonsense\n").text
     web.upload(large, form, "file", b"# pools\r\n192.0.2\r\n/<b>/\r\n").expect()
-    assert ask(site, "sender", "large", "list") == ["/<b>/", "192.0.2.0/24"]
+    assert site.json("sender", "large", "list") == ["/<b>/", "192.0.2.0/24"]
     assert "/<b>/" in web.get(large).expect(200, "192.0.2.0/24").text
     web.submit(f"{large}/clear").expect()
-    assert ask(site, "sender", "large", "list") == []
+    assert site.json("sender", "large", "list") == []
 
 
 def test_scanners(site, web):
@@ -120,7 +115,7 @@ def test_scanners(site, web):
         web.submit("/filter/scanners/test").expect(200, "Node")
         web.page = form
         web.submit(edit, timeout="8", force="on").expect(409)
-        assert [it["timeout_seconds"] for it in ask(site, "scanner", "list")] == [7]
+        assert [it["timeout_seconds"] for it in site.json("scanner", "list")] == [7]
         web.get("/filter/scanners")
         web.submit("/filter/scanners/remove").expect(200, "No scanners")
 
@@ -133,7 +128,7 @@ def test_routes(site, web):
     web.submit("/queue/routes/test", to="x@nowhere.test").expect(400, "nowhere.test")
     assert 'value="me@a.test"' in web.follow("/queue/routes/edit").html
     web.submit("/queue/routes", scheme="mx").expect()
-    assert [it["route"] for it in ask(site, "route", "list")] == ["mx:"]
+    assert [it["route"] for it in site.json("route", "list")] == ["mx:"]
     web.submit("/queue/routes/remove").expect(200, "No routes")
 
 
@@ -150,14 +145,14 @@ def test_reports(site, web):
 
 
 def test_settings(site, web):
-    before = ask(site, "setting", "list")
+    before = site.json("setting", "list")
     tabs = ["/settings"] + [link for link in web.get("/settings").links if link.startswith("/settings?section")]
     links = {link for tab in tabs for link in web.get(tab).links if link.startswith("/settings/edit")}
     assert len(links) > 50, links
     for link in links:
         web.get(link).expect()
         web.submit("/settings/edit").expect(200, "Saved")
-    assert ask(site, "setting", "list") == before
+    assert site.json("setting", "list") == before
     web.get("/settings/edit?name=pace.*&for=Slow.test")
     web.submit("/settings/edit", value="fast").expect(400, "pace.slow.test")
     web.submit("/settings/edit", value="5").expect(200, "pace.slow.test")

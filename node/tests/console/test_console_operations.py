@@ -12,7 +12,7 @@ from harness.waiting import wait_for
 from harness.webadmin import console
 from testsite import DOMAIN, PASSWORD, message, ok
 
-from console.jobs import ask, carry_out, finish, mail, start, totals
+from console.jobs import carry_out, finish, start, totals
 
 MARKUP = "<img src=x> Offer"
 
@@ -43,8 +43,8 @@ def test_statistics_count_mail_and_measure_the_machine(site, web):
         site.deliver(1, [1], message(f"m{number}", subject=MARKUP))
     send(site, 1, "seller@outside.test", 2, "spam")
     assert totals(site) == [4, 1] * 2, totals(site)
-    wait_for("the size", lambda: ask(site, "stats", "mail")["hours"][-1]["stored_bytes"] > 0, 30, 0.3)
-    load = ask(site, "stats", "nodes")[0]["resources"]
+    wait_for("the size", lambda: site.json("stats", "mail")["hours"][-1]["stored_bytes"] > 0, 30, 0.3)
+    load = site.json("stats", "nodes")[0]["resources"]
     assert load["disk_total_bytes"] == shutil.disk_usage(site.dir).total
     assert 0 < load["process_bytes"] < load["memory_total_bytes"] and load["cpu_count"] > 0
     web.get("/nodes").expect(200, "%")
@@ -60,10 +60,10 @@ def test_a_backup_is_scheduled_made_and_verified(site, web):
     site.ask(1, "setting", "set", "backup.keep", "9d")
     assert 'value="9d"' in web.submit("/backups/schedule", **{"backup.keep": "14d"}).expect(409).html
     web.submit("/backups/schedule", **{"backup.target": folder, "backup.keep": "14d"}).expect(200, "Saved")
-    assert {"name": "backup.keep", "value": str(14 * 86400)} in ask(site, "setting", "list")
+    assert {"name": "backup.keep", "value": str(14 * 86400)} in site.json("setting", "list")
     wait_for("the scheduled backup", lambda: site.status(1)["backup"]["verified"], 60, 0.5)
     start(web, "/backups", text="messages: 3", job="backup")
-    assert len(ask(site, "backup", "list")) == len(ask(site, "target", "backups")) == 2
+    assert len(site.json("backup", "list")) == len(site.json("target", "backups")) == 2
     victim = next(path for path in (folder / "messages").rglob("*") if path.is_file())
     victim.write_bytes(b"corrupt")
     start(web, "/backups", "Failed", victim.name, job="verify")
@@ -76,16 +76,16 @@ def test_a_backup_is_scheduled_made_and_verified(site, web):
 
 
 def test_a_restore_shows_its_plan_first_and_is_audited(site, web):
-    before = mail(site, 1)
+    before = sorted(site.messages(1, 1))
     expunge(site, 1)
     start(web, restore_form(web, ""), "Failed", "the backup is of this cluster")
     assert "/jobs/confirm" not in web.page.html
     start(web, restore_form(web, ""), text="would restore 3 messages", scope=f" {site.user(1).upper()} ")
-    assert not mail(site, 1)
+    assert not site.messages(1, 1)
     carry_out(web)
-    assert mail(site, 1) == before
+    assert sorted(site.messages(1, 1)) == before
     for action in "job.start", "mail.load":
-        events = ask(site, "audit", "--action", action)
+        events = site.json("audit", "--action", action)
         assert events and all('"anna"' in json.dumps(event) for event in events), events
 
 
@@ -97,7 +97,7 @@ def test_everything_is_restored_into_a_new_cluster(site):
         web.submit("/targets/set", name="old", address=site.dir / "backups").expect()
         start(web, restore_form(web, "old"), text="their old UIDs")
         carry_out(web)
-        assert mail(new, 1) == mail(site, 1)
+        assert sorted(new.messages(1, 1)) == sorted(site.messages(1, 1))
     finally:
         new.stop()
         new.close(False)
@@ -108,17 +108,17 @@ def test_mail_is_imported_and_exported(site, web):
     imap |= {"scope": site.user(2), "password": "wrong-password"}
     start(web, "/migration", "Failed", "TLS failed", **imap)
     start(web, "/migration", "Failed", ca_file=site.ca, **imap)
-    kept = (Path(site.node(1)["dir"]) / "jobs").read_text() + json.dumps(ask(site, "audit"))
+    kept = (Path(site.node(1)["dir"]) / "jobs").read_text() + json.dumps(site.json("audit"))
     assert "wrong-password" not in kept
     imap |= {"ca_file": site.ca, "password": PASSWORD}
     start(web, "/migration", text="Messages to copy: 3", dry_run="on", **imap)
-    assert not mail(site, 2)
+    assert not site.messages(1, 2)
     start(web, "/migration", text="Messages copied: 3", **imap)
-    assert mail(site, 2) == mail(site, 1)
+    assert sorted(site.messages(1, 2)) == sorted(site.messages(1, 1))
     for user, kind in (3, "maildir"), (4, "mbox"):
         start(web, "/migration/export", kind=kind, address=site.dir / kind, scope=site.user(1))
         start(web, "/migration", kind=kind, address=site.dir / kind / site.user(1), scope=site.user(user))
-        assert mail(site, user) == mail(site, 1)
+        assert sorted(site.messages(1, user)) == sorted(site.messages(1, 1))
 
 
 def test_a_tenant_uses_only_its_targets_and_accounts(site, web):
@@ -153,7 +153,9 @@ def test_a_tenant_uses_only_its_targets_and_accounts(site, web):
     own.follow("/backups/contents")
     start(own, own.follow("/backups/restore").path, text="would restore 3 messages")
     carry_out(own)
-    assert len(mail(site, 2)) == 3 and not mail(site, 3) and site.user(4) not in site.ask(1, "account", "list")
+    assert (
+        len(site.messages(1, 2)) == 3 and not site.messages(1, 3) and site.user(4) not in site.ask(1, "account", "list")
+    )
     assert "would restore 6" in site.ask(1, "job", "start", "restore", DOMAIN, "--dry-run")
     web.get("/migration/targets")
     web.submit("/targets/remove").expect(200, "Removed")
@@ -170,17 +172,17 @@ def test_mail_and_an_account_are_undeleted(site, web):
     web.submit("/undelete/selected").expect(400)
     first = site.root("search_deleted", address=site.user(3))["messages"][0]["id"]
     web.submit("/undelete/selected", id=first).expect(200, "Restored")
-    assert len(mail(site, 3)) == 1
+    assert len(site.messages(1, 3)) == 1
     web.submit("/undelete/all").expect(200, "No deleted messages")
-    assert len(mail(site, 3)) == 3
+    assert len(site.messages(1, 3)) == 3
     web.get(f"/undelete?account={site.user(4)}&since=2999-01-01&mailbox=Sent").expect(200, "was removed")
     web.submit("/undelete/all").expect(200, "Restored")
-    assert len(mail(site, 4)) == 3
+    assert len(site.messages(1, 4)) == 3
     web.get("/undelete/holds")
     assert MARKUP not in web.submit("/undelete/holds", account=site.user(1), reason=MARKUP).expect(200, MARKUP).html
-    assert [hold["address"] for hold in ask(site, "legal-hold", "list")] == [site.user(1)]
+    assert [hold["address"] for hold in site.json("legal-hold", "list")] == [site.user(1)]
     web.submit("/undelete/holds/remove").expect()
-    assert not ask(site, "legal-hold", "list")
+    assert not site.json("legal-hold", "list")
 
 
 def test_the_scheduled_target_gets_a_key(site, web):
@@ -190,7 +192,7 @@ def test_the_scheduled_target_gets_a_key(site, web):
     start(web, "/backups/key", text="backups to encrypt again", new_key_file=key)
     carry_out(web).expect(200, "the key is replaced")
     assert not any((site.dir / "backups").rglob("*.zst"))
-    assert {"name": "backup.key_file", "value": str(key)} in ask(site, "setting", "list")
+    assert {"name": "backup.key_file", "value": str(key)} in site.json("setting", "list")
 
 
 def test_acme_is_switched_on_and_off(site, web):
@@ -203,7 +205,7 @@ def test_acme_is_switched_on_and_off(site, web):
         wait_for("the name", lambda: "extra.example.test" in web.get("/certificates").text, 60, 0.5)
         web.submit("/certificates/renew", name="extra.example.test").expect(200, "will be ordered")
         web.submit("/certificates/switch", directory=[]).expect(200, "Order certificates")
-        assert ask(site, "cert", "list")["directory"] is None
+        assert site.json("cert", "list")["directory"] is None
 
 
 def test_a_read_only_administrator_gets_no_forms(site):
@@ -229,7 +231,7 @@ def test_jobs_are_cancelled_and_remembered_over_a_restart(site, web):
             web.submit("/jobs/cancel")
             finish(web, "Cancelled")
             assert connection.recv(1) == b""
-        started = ask(site, "stats", "nodes")[0]["resources"]["started"]
+        started = site.json("stats", "nodes")[0]["resources"]["started"]
         start(web, "/nodes/maintenance", text="mail will be interrupted")
         web.submit("/jobs/confirm")
         finish(web, "Failed", "fewer than three voters")
@@ -237,6 +239,6 @@ def test_jobs_are_cancelled_and_remembered_over_a_restart(site, web):
         job = begin().expect(200, "Running").path
         web.get(plan)
         carry_out(web).expect(200, "node 1: serving")
-    assert ask(site, "stats", "nodes")[0]["resources"]["started"] > started
+    assert site.json("stats", "nodes")[0]["resources"]["started"] > started
     web.get(job).expect(200, "Interrupted")
     assert totals(site) == before

@@ -2,18 +2,14 @@
 
 import imaplib
 import itertools
-import json
 import plistlib
 import re
 import smtplib
-import ssl
-from contextlib import closing
 from email.header import Header
 
 import pytest
 from filtering.holding import GTUBE, all_mail_is_infected
 from harness.waiting import wait_for
-from harness.webclient import WebClient
 from testsite import DOMAIN, PASSWORD, find_message, message, ok
 
 from console.pages import rows
@@ -33,7 +29,7 @@ if not spamtest "10" {
 
 
 def visit(site, user, page):
-    web = WebClient(site.address(1, "https")[1])
+    web = site.web_client("https")
     web.log_in(site.user(user), PASSWORD, "/account").expect(200, site.user(user))
     web.follow(f"/account/{page}").expect()
     return web
@@ -67,7 +63,7 @@ def test_the_quota_and_a_client_that_is_set_up_from_the_page(site, user):
     assert port == site.address(1, "imaps")[1] and "QR code" in web.page.html
     profile = plistlib.loads(web.follow("/mail/apple.mobileconfig").expect().html.encode())["PayloadContent"][0]
     assert (profile["IncomingMailServerHostName"], profile["IncomingMailServerPortNumber"]) == ("localhost", port)
-    with imaplib.IMAP4_SSL("localhost", port, ssl_context=ssl.create_default_context(cafile=site.ca)) as client:
+    with imaplib.IMAP4_SSL("localhost", port, ssl_context=site.tls_context()) as client:
         client.login(profile["IncomingMailServerUsername"], PASSWORD)
     web.get("/account/").expect(200, "nearly full")
 
@@ -87,11 +83,8 @@ def test_forwarding(site, user):
 def test_out_of_office(site, user):
     def write():
         sender, recipient = site.user(COLLEAGUE), site.user(user)
-        with closing(site.smtp(1, "submission")) as client:
-            client.login(sender, PASSWORD)
-            client.sendmail(
-                sender, [recipient], f"From: {sender}\r\nTo: {recipient}\r\nSubject: Lunch\r\n\r\nToday?\r\n"
-            )
+        text = f"From: {sender}\r\nTo: {recipient}\r\nSubject: Lunch\r\n\r\nToday?\r\n"
+        site.send(sender, [recipient], text, login=True)
 
     path, web = "/account/vacation", visit(site, user, "vacation")
     web.submit(path, text="too-early", until="soon").expect(400, "Enter a date")
@@ -103,7 +96,7 @@ def test_out_of_office(site, user):
     arrives(site, COLLEAGUE, "gone-fishing")
     assert not has(site, COLLEAGUE, "too-early")
     web.submit(f"{path}/off").expect(200, "Turn on")
-    assert json.loads(site.ask(1, "--json", "account", "vacation", site.user(user))) is None
+    assert site.json("account", "vacation", site.user(user)) is None
 
 
 def test_rules(site, user):

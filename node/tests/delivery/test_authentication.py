@@ -54,8 +54,7 @@ class World:
         self.dns = NameServer(self.site, [*ZONE, *self.signers.records(), *ours])
 
     def send(self, sender, recipient, text, node=1):
-        with contextlib.closing(self.site.smtp(node)) as client:
-            client.sendmail(sender, [recipient], text, ["BODY=8BITMIME"])
+        self.site.send(sender, [recipient], text, ["BODY=8BITMIME"], node=node)
 
     def receive(self, ident, text, sender=f"ann@{PARTNER}", mailbox="INBOX"):
         """Delivers a message to the first user, and returns our Authentication-Results."""
@@ -179,7 +178,7 @@ def test_a_dead_resolver_delays_only_the_first_messages(world):
         return time.monotonic() - begin
 
     def is_logged(text):
-        return text in (world.site.dir / "node-1.log").read_text()
+        return text in world.site.log(1)
 
     world.dns.child.send_signal(signal.SIGSTOP)
     try:

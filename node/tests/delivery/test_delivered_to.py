@@ -1,7 +1,6 @@
 """Each recipient of one stored message sees its own Delivered-To, by every protocol, and keeps it."""
 
 import contextlib
-import json
 import os
 import poplib
 
@@ -9,7 +8,7 @@ import pytest
 from harness.jmapclient import Server, User
 from harness.site import running_site
 from harness.waiting import wait_for
-from testsite import DOMAIN, PASSWORD, fetch_all, need, ok, run_program
+from testsite import DOMAIN, PASSWORD, need, ok, run_program
 
 MESSAGE = (
     b"From: ann@outside.test\r\nTo: undisclosed-recipients:;\r\nSubject: blind\r\nMIME-Version: 1.0\r\n"
@@ -24,17 +23,11 @@ def field(address):
 
 
 def send(site, recipients, node=1):
-    with contextlib.closing(site.smtp(node)) as client:
-        assert not client.sendmail("ann@outside.test", recipients, MESSAGE)
-
-
-def texts(site, user, mailbox="INBOX", node=1):
-    with site.imap(node, user, select=mailbox) as client:
-        return [text for _, text in fetch_all(client)]
+    site.send("ann@outside.test", recipients, MESSAGE, node=node)
 
 
 def first(site, user):
-    text = wait_for("the message", lambda: texts(site, user), 60, 0.3)[0]
+    text = wait_for("the message", lambda: site.messages(1, user), 60, 0.3)[0]
     assert text.splitlines(True)[1] == field(ALIASES[user]), text
     return text
 
@@ -75,7 +68,7 @@ def test_one_blob_names_nobody(site):
 @pytest.mark.usefixtures("delivered")
 def test_imap_fetches_and_searches(site):
     def is_indexed():
-        return all(json.loads(site.ask(node, "--json", "search", "status"))["indexed"] for node in (1, 2))
+        return all(site.json("search", "status", node=node)["indexed"] for node in (1, 2))
 
     wait_for("the index", is_indexed, 60, 0.3)
     for node in 1, 2:
@@ -141,13 +134,13 @@ def test_copies_and_moves_keep_the_bytes(site):
         ok(client.copy("1", "Archive"))
     expunge(site, 1)
     site.ask(1, "undelete", user, "--yes")
-    sites = {it["address"]: it["site"] for it in json.loads(site.ask(1, "--json", "account", "list"))}
+    sites = {it["address"]: it["site"] for it in site.json("account", "list")}
     site.ask(1, "account", "move", user, "--site", *set(sites.values()) - {sites[user]})
     for node in 1, 2:
         site.kill(node)
         site.restart(node)
     site.wait_equal()
-    assert texts(site, 1) == texts(site, 1, "Archive", 2) == texts(site, 2, "Archive") == [text]
+    assert site.messages(1, 1) == site.messages(2, 1, "Archive") == site.messages(1, 2, "Archive") == [text]
 
 
 @pytest.mark.usefixtures("delivered")
@@ -178,13 +171,13 @@ def test_scripts_and_a_full_shared_mailbox(site):
     for node in 1, 2:
         send(site, [site.user(6), site.user(7)], node)
     for owner, user in (5, 6), (7, 7):
-        wait_for("the copies", lambda owner=owner: len(texts(site, owner, "Archive")) == 2, 60, 0.3)
-        assert [text.count(field(site.user(user))) for text in texts(site, owner, "Archive")] == [1, 1]
+        wait_for("the copies", lambda owner=owner: len(site.messages(1, owner, "Archive")) == 2, 60, 0.3)
+        assert [text.count(field(site.user(user))) for text in site.messages(1, owner, "Archive")] == [1, 1]
     site.ask(1, "account", "quota", site.user(5), "100")
     for node in 1, 2:
         send(site, [site.user(6)], node)
-    wait_for("two messages and a notice", lambda: len(texts(site, 6)) == 3, 60, 0.3)
-    (notice,) = [text for text in texts(site, 6) if not text.endswith(MESSAGE)]
+    wait_for("two messages and a notice", lambda: len(site.messages(1, 6)) == 3, 60, 0.3)
+    (notice,) = [text for text in site.messages(1, 6) if not text.endswith(MESSAGE)]
     assert b"account is full" in notice and f"Shared/{site.user(5)}/Archive".encode() in notice, notice
 
 
@@ -199,9 +192,9 @@ def test_a_survivor_and_the_merge(site):
 
     wait_for("the survivor", lambda: is_served(1) and is_served(2), 90, 1)
     send(site, [site.user(1), site.user(2)], 3)
-    alone = wait_for("the message", lambda: texts(site, 2, node=3), 60, 0.3)
+    alone = wait_for("the message", lambda: site.messages(3, 2), 60, 0.3)
     assert field(site.user(2)) in alone[0]
     site.restart(1)
     site.restart(2)
     site.wait_equal(120)
-    assert texts(site, 2) == alone
+    assert site.messages(1, 2) == alone

@@ -46,7 +46,7 @@ class World:
         self.sink = stack.enter_context(Sink(site, "127.0.7.1"))
         stack.enter_context(Sink(site, "127.0.7.2", "-f", "RCPT"))
         stack.enter_context(NameServer(site, [*ZONE, *self.signers.records()]))
-        keys = wait_for("the keys", lambda: json.loads(site.everpost("--json", "dkim", "list", DOMAIN)), 60)
+        keys = wait_for("the keys", lambda: site.json("dkim", "list", DOMAIN), 60)
         self.keys = {key["name"]: key["value"] for key in keys} | self.signers.keys
         self.clients = {user: stack.enter_context(site.imap(1, user)) for user in USERS}
         for client in self.clients.values():
@@ -79,8 +79,7 @@ class World:
         self.site.everpost("sieve", "activate", "main", *account)
 
     def send(self, sender, recipient, text, *options):
-        with contextlib.closing(self.site.smtp(1)) as client:
-            client.sendmail(sender, [recipient], text, ["BODY=8BITMIME"], options)
+        self.site.send(sender, [recipient], text, ["BODY=8BITMIME"], options)
         return self.collect()
 
     def collect(self):
@@ -101,7 +100,7 @@ class World:
         return places
 
     def settle_held(self, verb):
-        (entry,) = json.loads(self.site.everpost("--json", "hold", "list"))["messages"]
+        (entry,) = self.site.json("hold", "list")["messages"]
         self.site.everpost("hold", verb, entry["id"], "--yes")
 
     def verified(self):

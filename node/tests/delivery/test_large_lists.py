@@ -5,7 +5,6 @@ See also test_ldap_sync.py.
 
 import collections
 import contextlib
-import json
 
 import pytest
 from harness.jmapclient import Server, User
@@ -21,7 +20,7 @@ MEMBERS = [f"firstname.lastname.{number}@home.test" for number in range(15_000)]
 
 
 def members(site):
-    return sorted(json.loads(site.ask(1, "--json", "list", "members", LIST)))
+    return sorted(site.json("list", "members", LIST))
 
 
 pytestmark = pytest.mark.site(users=1, outside=True)

@@ -32,7 +32,7 @@ class World:
     def __init__(self, site, stack):
         self.site, self.numbers, self.ident = site, itertools.count(1000), None
         self.signers = Signers(site.outside, "firm.test")
-        self.keys = {key["name"]: key["value"] for key in json.loads(site.everpost("--json", "dkim", "list", DOMAIN))}
+        self.keys = {key["name"]: key["value"] for key in site.json("dkim", "list", DOMAIN)}
         for domain in ("firm.test", "relay.test", "other.test"):
             self.keys[f"rsa._domainkey.{domain}"] = self.signers.keys["rsa._domainkey.firm.test"]
         stack.enter_context(NameServer(site, [*ZONE, *itertools.starmap(txt, self.keys.items())]))

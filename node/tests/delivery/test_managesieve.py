@@ -106,12 +106,12 @@ def test_a_wrong_password_is_logged_for_fail2ban(site):
     code, output = sieve_connect(site, 2, "--list", password="wrong")
     assert code != 0 and "Wrong name or password" in output, output
     line = 'login failed protocol="managesieve" client=127.0.0.1 outcome="bad_credentials"'
-    wait_for("the log line", lambda: line in (site.dir / "node-2.log").read_text(), 10)
+    wait_for("the log line", lambda: line in site.log(2), 10)
 
 
 def test_an_older_quickstart_gets_the_listener(site):
     site.kill(1)
-    config, summary = site.dir / "node-1.toml", site.dir / "quickstart.json"
+    config, summary = site.config(1), site.dir / "quickstart.json"
     text = re.sub(r"(?m)^managesieve = .*\n", "", config.read_text())
     config.write_text(text)
     older = json.loads(summary.read_text())

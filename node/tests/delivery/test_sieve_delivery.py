@@ -4,7 +4,6 @@ Redirects and replies go to a sink for the domain world.test.
 """
 
 import contextlib
-import json
 import smtplib
 
 import pytest
@@ -30,8 +29,7 @@ def activate(site, node, user, script):
 
 def send(site, node, user, ident, sender="ann@world.test"):
     header = f"From: {sender}\r\nTo: {site.user(user)}\r\nSubject: {ident}\r\nMessage-ID: <{ident}@world.test>\r\n"
-    with contextlib.closing(site.smtp(node)) as client:
-        client.sendmail(sender, [site.user(user)], f"{header}X-E2E-Id: {ident}\r\n\r\nHello.\r\n")
+    site.send(sender, [site.user(user)], f"{header}X-E2E-Id: {ident}\r\n\r\nHello.\r\n", node=node)
 
 
 def copies(site, node, user, mailbox, ident):
@@ -49,7 +47,7 @@ def taken(sink, recipient, ident):
 
 def drain(site, node):
     def is_empty():
-        return json.loads(site.ask(node, "--json", "queue", "list", "--limit", 1))["total"] == 0
+        return site.json("queue", "list", "--limit", 1, node=node)["total"] == 0
 
     wait_for("an empty queue", is_empty, 60, 0.3)
 
@@ -136,7 +134,7 @@ def test_ereject_refuses_in_the_session(site, sink):
 def test_the_administrators_script_drops_duplicates(site, sink):
     put(site, 1, "once", "if duplicate { discard; }", "--domain", DOMAIN, "--before")
     try:
-        listed = json.loads(site.ask(2, "--json", "sieve", "list", "--domain", DOMAIN))
+        listed = site.json("sieve", "list", "--domain", DOMAIN, node=2)
         assert [(script["name"], script["state"]) for script in listed] == [("once", "before")], listed
         for node in 1, 2, 3:
             send(site, node, 4, "thrice")
@@ -155,7 +153,7 @@ def test_the_vacation_setting_sends_one_signed_reply(site, sink):
     (reply,) = taken(sink, "ann@world.test", "holiday")
     assert all(part in reply for part in (b"X-Mail-Args: <>", b"DKIM-Signature:", b"Back soon.")), reply
     assert copies(site, 2, 4, "INBOX", "holiday") == 3
-    assert json.loads(site.ask(3, "--json", "account", "vacation", site.user(4), "--off")) is None
+    assert site.json("account", "vacation", site.user(4), "--off", node=3) is None
 
 
 def test_an_account_that_may_not_send_keeps_its_mail(site, sink):
@@ -176,7 +174,7 @@ def test_an_account_that_may_not_send_keeps_its_mail(site, sink):
     site.wait_equal()
     with contextlib.suppress(smtplib.SMTPDataError):
         site.submit(1, ["friend@world.test"], f"From: {user}\r\nSubject: offer\r\n\r\n{GTUBE}\r\n".encode(), 1)
-    wait_for("the stop", lambda: json.loads(site.ask(2, "--json", "filter", "show"))["stopped"], 30, 0.3)
+    wait_for("the stop", lambda: site.json("filter", "show", node=2)["stopped"], 30, 0.3)
     check_kept("stopped")
     site.ask(1, "filter", "resume", user)
     site.wait_equal()

@@ -18,7 +18,7 @@ import pytest
 from harness.mocks import UdpServer
 from harness.parameters import Parameters
 from harness.signers import PYTHON
-from testsite import Skipped, fetch_all, message, run_program
+from testsite import Skipped, message, run_program
 
 TYPES = {1: "A", 12: "PTR", 15: "MX", 16: "TXT", 28: "AAAA"}
 NEAR = {"A": ["192.0.2.1"], "AAAA": ["2001:db8::1"]}
@@ -151,8 +151,7 @@ def ask_node(site, zone, cases):
         for number, (client, sender, hello) in enumerate(cases):
             with smtplib.SMTP(client, 25, hello, 60, (client, 0)) as session:
                 session.sendmail(sender, [site.user(1)], message(f"spf-{number}", 300))
-    with site.imap(1, 1, select="INBOX") as reader:
-        return [re.search(rb"\tspf=(\w+)", text)[1].decode() for _, text in fetch_all(reader)]
+    return [re.search(rb"\tspf=(\w+)", text)[1].decode() for text in site.messages(1, 1)]
 
 
 pytestmark = [

@@ -5,7 +5,6 @@ import email
 import email.message
 import email.policy
 import itertools
-import json
 import socketserver
 
 import pytest
@@ -14,7 +13,7 @@ from harness.signers import Signers, txt
 from harness.waiting import wait_for
 from harness.webadmin import console
 from outside import NameServer, Postfix
-from testsite import DOMAIN, PASSWORD, fetch_all, message, need, run_program
+from testsite import DOMAIN, PASSWORD, message, need, run_program
 
 OLD, PRIMARY, PICKY, SERVED = "127.0.9.1", "127.0.9.2", "127.0.9.3", "127.0.9.4"
 GTUBE = b"XJS*C4JDBQADN1.NSBN3*2IDNEN*GTUBE-STANDARD-ANTI-UBE-TEST-EMAIL*C.34X\r\n"
@@ -45,15 +44,14 @@ class World:
         site.everpost("setting", "set", "checks.exempt_networks", "127.0.0.0/8")
 
     def ask(self, *arguments):
-        return json.loads(self.site.everpost("--json", *arguments))
+        return self.site.json(*arguments)
 
     def letter(self):
         return message(next(self.idents))
 
     def receive(self, recipient, ending=b""):
         text = self.letter() + ending
-        with contextlib.closing(self.site.smtp(1)) as client:
-            client.sendmail(STRANGER, [recipient], text, ["BODY=8BITMIME"])
+        self.site.send(STRANGER, [recipient], text, ["BODY=8BITMIME"])
         return text
 
     def reply(self, recipient, sender=STRANGER):
@@ -62,8 +60,7 @@ class World:
             return client.rcpt(recipient)[0]
 
     def inbox(self, user, name="INBOX"):
-        with self.site.imap(1, user, select=name) as client:
-            return [text for _, text in fetch_all(client)]
+        return self.site.messages(1, user, name)
 
 
 def arrived(messages, text):

@@ -6,7 +6,6 @@ this module.
 
 import contextlib
 import imaplib
-import json
 import poplib
 import re
 import smtplib
@@ -45,7 +44,7 @@ class Remote(socketserver.StreamRequestHandler):
 
 
 def trace(site, node, *options):
-    return json.loads(site.ask(node, "--json", "trace", *options))
+    return site.json("trace", *options, node=node)
 
 
 def steps(traced):
@@ -72,10 +71,6 @@ def submit(site, recipients, ident, node=1):
         client.starttls()
         client.login(site.user(1), PASSWORD)
         client.sendmail(site.user(1), recipients, message(ident), BODY)
-
-
-def log(site, node):
-    return site.dir / f"node-{node}.log"
 
 
 pytestmark = pytest.mark.site(nodes=1, sites=2)
@@ -106,7 +101,7 @@ def test_list_across_sites(site):
         ["--queue-id", whole["events"][0]["id"][:8]],
     ):
         assert trace(site, 1, *key) == {"messages": [whole], "truncated": False, "incomplete": []}, key
-    lines = [line for line in log(site, 1).read_text().splitlines() if "message taken" in line]
+    lines = [line for line in site.log_path(1).read_text().splitlines() if "message taken" in line]
     assert 'sender="Bounce-7@customer.test"' in lines[0] and 'message_id="<list@outside.test>"' in lines[0], lines
 
 
@@ -184,14 +179,14 @@ def test_fail2ban_bans_the_real_client_only(site):
             client.auth("PLAIN", lambda: f"\0{forged}\0wrong")
     with contextlib.closing(site.smtp(1)) as client:
         client.docmd("MAIL", f"FROM:<{forged}>")
-    text = log(site, 1).read_text()
+    text = site.log_path(1).read_text()
     assert text.count("192.0.2.66") == 3, text
     rule = site.dir / "everpost.conf"
     rule.write_text(re.search(r"```ini\n(\[Definition\].*?)```", LOGS.read_text(), re.DOTALL)[1])
     # As syslog stores the lines, and as fail2ban formats those of the journal.
     syslog = site.dir / "syslog"
     syslog.write_text("".join(f"May 17 08:30:02 mx1 everpost[7]: {line}\n" for line in text.splitlines()))
-    for path in (log(site, 1), syslog):
+    for path in (site.log_path(1), syslog):
         found = run_program(need("fail2ban-regex"), "--out", "ip", path, rule).decode().split()
         assert found == ["127.0.0.1"] * 3, found
 
@@ -224,4 +219,4 @@ def test_node_down_and_back(site):
     wait_for("the trace of node 2", lambda: trace(site, 1, *key) == before, 60, 0.5)
     site.deliver(2, [2], message("unlogged"))
     followed(site, 1, ["--message-id", "unlogged@outside.test"], ("accepted", site.user(2)))
-    assert "unlogged" not in log(site, 2).read_text()
+    assert "unlogged" not in site.log_path(2).read_text()

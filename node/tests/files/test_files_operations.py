@@ -14,7 +14,6 @@ import pytest
 from console.pages import rows
 from filtering.scanner_daemons import EICAR, VIRUS, clamd
 from groupware.dav.sharing import browser
-from groupware.support import admin
 from harness.filesclient import FilesClient
 from harness.jmapclient import equal
 from harness.site import running_site
@@ -69,7 +68,7 @@ class User(FilesClient):
         self.request("DELETE", path).expect(204)
 
     def deleted(self, *options):
-        found = admin(self.site, "undelete", self.address, "--list", *options)["messages"]
+        found = self.site.json("undelete", self.address, "--list", *options)["messages"]
         return sorted(it["message_id"] for it in found)
 
 
@@ -96,16 +95,16 @@ def test_a_new_cluster_gets_files_and_legal_holds(site):
     user.create({PLAN: b"edited"})
     user.dav.proppatch(user.root + "Work/", "<x:note>dead</x:note>").expect(207)
     check_hold(site, user, removed)
-    admin(site, "backup", "create", "--to", target)
+    site.json("backup", "create", "--to", target)
     key.write_text(os.urandom(32).hex())
-    admin(site, "backup", "rotate-key", "--from", target, "--new-key-file", key, "--yes")
+    site.json("backup", "rotate-key", "--from", target, "--new-key-file", key, "--yes")
     restore = "backup", "restore", "--from", target, "--key-file", key, "--yes"
     with running_site(nodes=1, users=1, outside=True) as new, NameServer(new, []):
         early, restored = User(new, 1), User(new, user.user)
         early.create({"a": b"a"})
         equal(new.ask(1, *restore, check=False)[0], 73)
         early.delete("a")
-        admin(new, *restore)
+        new.json(*restore)
         same(restored.tree(), user.tree())
         for field in "ETag", "Last-Modified":
             equal(*(it.request("HEAD", PLAN).headers[field] for it in (restored, user)))
@@ -120,7 +119,7 @@ def test_a_new_cluster_gets_files_and_legal_holds(site):
     site.ask(1, "legal-hold", "remove", user.address, "--yes")
     for each in user, colleague:
         site.ask(1, "account", "remove", each.address, "--yes")
-    admin(site, *restore, "--domain", DOMAIN)
+    site.json(*restore, "--domain", DOMAIN)
     equal((colleague.owners(), colleague.plan_of(user).body), ([user.address], b"edited"))
     equal(user.deleted(), ["/" + FILM, "/" + PLAN])
     for each in user, removed:
@@ -163,7 +162,7 @@ def test_undelete_brings_back_files_folders_and_accounts(site):
     equal(user.deleted("--mailbox", "INBOX") + user.deleted("--before", "1h"), [])
     site.ask(1, "undelete", user.address, "--message-id", PLAN, "--yes")
     same(user.tree(), {"Work/": None, "Work/Ажил/": None, PLAN: b"second"})
-    equal(admin(site, "undelete", user.address, "--yes", node=2)["messages"], 3)
+    equal(site.json("undelete", user.address, "--yes", node=2)["messages"], 3)
     same(user.tree(), user.files)
 
     link = user.share(colleague)
@@ -201,7 +200,7 @@ def test_a_purge_erases_the_blobs(site):
     assert refused[0] and "with the folder /Work" in refused[2], refused
     site.ask(1, "account", "remove", removed.address, "--yes")
     site.ask(1, "purge", removed.address, "--yes", "--wait", 0)
-    equal(admin(site, "purge", user.address, "--yes", "--wait", 0, node=2)["messages"], 2)
+    equal(site.json("purge", user.address, "--yes", "--wait", 0, node=2)["messages"], 2)
     equal(user.deleted(), [])
     wait_for("the erasure", lambda: not blobs & set(site.blob_files(1)), 240, 1)
 
@@ -210,7 +209,7 @@ def test_shares_and_links_are_audited_and_locked_down(site):
     user, colleague, seen = User(site).fill(), User(site), []
 
     def recorded():
-        entries = admin(site, "audit", "--object", user.address)
+        entries = site.json("audit", "--object", user.address)
         new = [it for it in entries if it not in seen and it["action"].startswith(("share.", "link."))]
         seen.extend(new)
         assert all("/Work" in json.dumps([it["old"], it["new"]]) for it in new), new
@@ -228,7 +227,7 @@ def test_shares_and_links_are_audited_and_locked_down(site):
     link = user.share(colleague)
     recorded()
     for option, state, status in ("--dry-run", "found", 200), ("--yes", "revoked", 404):
-        exposures = admin(site, "account", "secure", user.address, option)["exposures"]
+        exposures = site.json("account", "secure", user.address, option)["exposures"]
         (found,) = (it for it in exposures if it["kind"] == "file-shares")
         equal((found["state"], found["items"]), (state, [f"/Work → {colleague.address}", f"/{PLAN} → https://***"]))
         equal((colleague.visit(link).status, colleague.plan_of(user).status), (status, status))
@@ -240,7 +239,7 @@ def test_an_export_takes_any_name(site):
     user, target, long = User(site).fill(), site.dir / "export", "ж" * 250
     odd = {"..\\up": b"1", "Icon\r": b"2", "x" * 255: b"3"}
     user.create(odd | {f"{long}/": None, f"{long}/{long}a.txt": b"a", f"{long}/{long}b.txt": b"b"})
-    report = admin(site, "export", "maildir", "--account", user.address, "--to", target, node=2)["accounts"][0]
+    report = site.json("export", "maildir", "--account", user.address, "--to", target, node=2)["accounts"][0]
     equal((report["files"], len(report["warnings"])), (8, 3))
     found = on_disk(target / "files" / user.address)
     same({path: content for path, content in found.items() if path[0] != "ж"}, user.files | odd)
@@ -255,23 +254,23 @@ def test_a_restore_adds_what_an_account_lacks(site):
     user.delete("gone")
     create = "backup", "create", "--to", target, "--account", user.address
     restore = "backup", "restore", "--from", target, "--account", user.address
-    equal(admin(site, *create, node=2)["new_bytes"] // MIB, 11)
+    equal(site.json(*create, node=2)["new_bytes"] // MIB, 11)
     user.files[FILM] += b"more"
     user.create({FILM: user.files[FILM]})
-    equal(admin(site, *create)["new_bytes"] // MIB, 1)
-    admin(site, "backup", "prune", "--from", target, "--keep-last", 1, "--yes")
+    equal(site.json(*create)["new_bytes"] // MIB, 1)
+    site.json("backup", "prune", "--from", target, "--keep-last", 1, "--yes")
     equal(len(list(target.glob("files/*/*"))), 3)
-    admin(site, "backup", "verify", "--from", target)
+    site.json("backup", "verify", "--from", target)
 
     user.create({PLAN: b"edited"})
     for path in FILM, "Empty/":
         user.delete(path)
     options = ["--dry-run"], ["--mailbox", "INBOX", "--yes"], ["--yes"], ["--yes"]
-    equal([admin(site, *restore, *it, node=2)["files"] for it in options], [1, 0, 1, 0])
+    equal([site.json(*restore, *it, node=2)["files"] for it in options], [1, 0, 1, 0])
     same(user.tree(), user.files | {PLAN: b"edited"})
 
     site.ask(1, "account", "remove", user.address, "--yes")
-    admin(site, *restore, "--yes")
+    site.json(*restore, "--yes")
     same(user.tree(), user.files)
     equal((colleague.owners(), colleague.plan_of(user).status, user.visit(link).status), ([user.address], 200, 404))
     user.create({"nothing": b""})
@@ -290,7 +289,7 @@ def test_a_restore_adds_what_an_account_lacks(site):
 def test_an_interrupted_restore_shows_no_partial_file(site):
     user, target, content = User(site), site.dir / "interrupted", os.urandom(45 * MIB)
     user.create({"large": content})
-    admin(site, "backup", "create", "--to", target, "--account", user.address)
+    site.json("backup", "create", "--to", target, "--account", user.address)
     site.ask(1, "account", "remove", user.address, "--yes")
     site.ask(1, "account", "add", user.address, "--password", PASSWORD, "--site", "site-3")
     restore, before = ["backup", "restore", "--from", target, "--account", user.address, "--yes"], site.blob_files(3)
@@ -298,7 +297,7 @@ def test_an_interrupted_restore_shows_no_partial_file(site):
         wait_for("the first blob", lambda: site.blob_files(3).keys() - before.keys(), 120, 0.005)
         child.kill()
     assert user.tree() in ({}, {"large": content})
-    admin(site, *restore)
+    site.json(*restore)
     same(user.tree(), {"large": content})
 
 
@@ -308,14 +307,14 @@ def test_many_files_are_saved_in_pages(site):
     for n in range(1, 10):
         user.request("COPY", "Many/0/", destination=f"{user.url}Many/{n}/").expect(201)
     create = "backup", "create", "--to", target, "--account", user.address
-    first = admin(site, *create)["new_bytes"]
+    first = site.json(*create)["new_bytes"]
     user.create({"Many/5/5": b"5"})
-    assert admin(site, *create)["new_bytes"] < first / 2
+    assert site.json(*create)["new_bytes"] < first / 2
     site.ask(1, "account", "remove", user.address, "--yes")
-    equal(admin(site, "backup", "restore", "--from", target, "--account", user.address, "--yes")["files"], 3000)
+    equal(site.json("backup", "restore", "--from", target, "--account", user.address, "--yes")["files"], 3000)
     site.ask(1, "legal-hold", "add", user.address)
     user.delete("Many/")
-    admin(site, "export", "legal-hold", "--account", user.address, "--to", site.dir / "many-held")
+    site.json("export", "legal-hold", "--account", user.address, "--to", site.dir / "many-held")
     paths = list(site.dir.glob(f"many-held/legal-hold/{user.address}/deleted-files/*/Many/*/*"))
     equal((len(paths), [path for path in paths if path.read_text() != path.name]), (3000, []))
     site.ask(1, "legal-hold", "remove", user.address, "--yes")
@@ -323,7 +322,7 @@ def test_many_files_are_saved_in_pages(site):
 
 def check_hold(site, user, removed):
     target = site.dir / "held"
-    admin(site, "export", "legal-hold", "--domain", DOMAIN, "--to", target)
+    site.json("export", "legal-hold", "--domain", DOMAIN, "--to", target)
     for path in FILM, PLAN:
         (kept,) = target.glob(f"legal-hold/{user.address}/deleted-files/*/{path}")
         assert kept.read_bytes() == user.files[path]
@@ -382,7 +381,7 @@ def test_moved_and_mirrored_files_outlive_their_site(site):
     blobs = set(site.blob_files(2)) - before
 
     def is_current():
-        return blobs <= set(site.blob_files(1)) and {it["state"] for it in admin(site, "mirror", "list")} == {"current"}
+        return blobs <= set(site.blob_files(1)) and {it["state"] for it in site.json("mirror", "list")} == {"current"}
 
     wait_for("the mirror", is_current, 120, 1)
     site.kill(2)

@@ -1,11 +1,10 @@
 """Spam, a fake clamd, and the list of held mail."""
 
 import contextlib
-import json
 import socketserver
 
 from harness.mocks import TcpServer
-from testsite import fetch_all, message, ok
+from testsite import message
 
 GTUBE = b"XJS*C4JDBQADN1.NSBN3*2IDNEN*GTUBE-STANDARD-ANTI-UBE-TEST-EMAIL*C.34X\r\n"
 
@@ -35,19 +34,12 @@ def all_mail_is_infected(site):
 
 
 def send(site, node, sender, user, ident, subject="an offer"):
-    with contextlib.closing(site.smtp(node)) as client:
-        client.sendmail(sender, [site.user(user)], message(ident, 0, subject) + GTUBE)
+    site.send(sender, [site.user(user)], message(ident, 0, subject) + GTUBE, node=node)
 
 
 def held(site, node, *options):
-    return json.loads(site.ask(node, "--json", "hold", "list", *options))
-
-
-def mailbox(site, node, user):
-    with site.imap(node, user) as client:
-        count = int(ok(client.select("INBOX"))[0])
-        return [body for _, body in fetch_all(client)] if count else []
+    return site.json("hold", "list", *options, node=node)
 
 
 def copies(site, node, user, ident):
-    return sum(f"X-E2E-Id: {ident}\r\n".encode() in body for body in mailbox(site, node, user))
+    return sum(f"X-E2E-Id: {ident}\r\n".encode() in body for body in site.messages(node, user))

@@ -5,7 +5,6 @@ Users 1 and 3 live at the first site (nodes 1 to 3), users 2 and 4 at the second
 
 import contextlib
 import imaplib
-import json
 import smtplib
 from concurrent.futures import ThreadPoolExecutor
 
@@ -13,11 +12,11 @@ import pytest
 from harness.waiting import wait_for
 from testsite import DOMAIN, message
 
-from filtering.holding import all_mail_is_infected, copies, held, mailbox, send
+from filtering.holding import all_mail_is_infected, copies, held, send
 
 
 def events(site, ident):
-    found = json.loads(site.ask(1, "--json", "trace", "--message-id", f"{ident}@outside.test"))["messages"]
+    found = site.json("trace", "--message-id", f"{ident}@outside.test")["messages"]
     assert not any(traced["derived"] and traced["derived"][0]["sender"] == "" for traced in found), "a bounce"
     return [event for traced in found for event in traced["events"]]
 
@@ -64,7 +63,7 @@ def test_bulk_deletion_asks_first_and_bounces_nothing(site):
     assert "5 messages deleted" in site.ask(2, "hold", "delete", "--sender", "bob@bulk.test", "--yes")
     assert "1 message deleted" in site.ask(2, "hold", "delete", "--all", "--yes")
     traced(site, "bulk0", "dropped")
-    assert mailbox(site, 1, 3) == []
+    assert site.messages(1, 3) == []
 
 
 def test_only_an_explicit_release_delivers_a_virus(site):
@@ -75,7 +74,7 @@ def test_only_an_explicit_release_delivers_a_virus(site):
     (virus,) = held(site, 1, "--reason", "virus")["messages"]
     code, _, error = site.ask(1, "queue", "hold", virus["id"], check=False)
     assert code == 2 and "malware" in error, (code, error)
-    outcome = json.loads(site.ask(2, "--json", "hold", "release", "--sender", "mixed.test", "--yes"))
+    outcome = site.json("hold", "release", "--sender", "mixed.test", "--yes", node=2)
     assert (outcome["done"], outcome["skipped_viruses"]) == (1, 1), outcome
     site.ask(2, "queue", "release", "--all")
     assert "skipping 1 message" in site.ask(2, "hold", "release", "--all", "--yes", check=False)[2]
@@ -130,13 +129,13 @@ def test_expiry_spares_what_an_administrator_holds(site):
     site.ask(1, "setting", "set", "hold.expire_after", "10s")
     wait_for("the expiry", lambda: held(site, 1)["total"] == 0, 90, 1)
     assert "hold.expire_after" in traced(site, "expiring", "dropped")[0]["reason"]
-    assert json.loads(site.ask(1, "--json", "queue", "list", "--state", "held"))["total"] == 1
-    assert mailbox(site, 1, 3) == []
+    assert site.json("queue", "list", "--state", "held")["total"] == 1
+    assert site.messages(1, 3) == []
     site.ask(1, "setting", "clear", "hold.expire_after")
 
 
 def report(site, node):
-    return json.loads(site.ask(node, "--json", "daily-report", "show", "--today"))
+    return site.json("daily-report", "show", "--today", node=node)
 
 
 def test_the_daily_report_counts_all_nodes(site):
@@ -160,5 +159,5 @@ def test_the_daily_report_counts_all_nodes(site):
 
     site.ask(1, "alias", "set", f"techadmin@{DOMAIN}", site.user(4))
     assert f"techadmin@{DOMAIN}" in site.ask(1, "daily-report", "send", "--today")
-    (mail,) = wait_for("the report", lambda: mailbox(site, 4, 4), 60, 0.5)
+    (mail,) = wait_for("the report", lambda: site.messages(4, 4), 60, 0.5)
     assert b"Subject: Mail report for" in mail and b"No such recipient: 1" in mail, mail

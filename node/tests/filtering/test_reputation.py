@@ -3,7 +3,6 @@
 It needs root, for a network namespace that has only loopback.
 """
 
-import json
 import smtplib
 
 import pytest
@@ -28,7 +27,7 @@ def checks(site):
 
 def test_a_reputation_is_shown_and_reset_on_every_node(site):
     def shown(node, *arguments):
-        return json.loads(site.ask(node, "--json", "sender", "reputation", *arguments))
+        return site.json("sender", "reputation", *arguments, node=node)
 
     for number in range(6):
         delivered("Junk", site, PUBLIC, "a@toner.test", node=1 + number % 2, header=b"Subject: ADV: toner\r\n")

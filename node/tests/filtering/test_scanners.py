@@ -88,10 +88,6 @@ def wait_traced(site, ident, *texts):
     wait_for(f"{texts} in the trace of {ident}", traced, 20, 0.5)
 
 
-def failing(site, node=1):
-    return [check["message"] for check in site.status(node)["checks"] if check["code"] == "SCANNER_FAILING"]
-
-
 @contextlib.contextmanager
 def scanner(site, protocol, address, *options):
     """Adds the scanner `it`, which must pass the test on all nodes. Gives what the test says."""
@@ -147,12 +143,12 @@ def survives(site, protocol, daemon, number, *options):
                 else:
                     assert b"X-Everpost-Unscanned: it" in delivered(site, direction, TRIP + b": 1\r\n")
                 assert proxy.signal is None and time.monotonic() - began < 30
-                assert "scanner it at" in failing(site)[0]
+                assert "scanner it at" in site.checks(1, "SCANNER_FAILING")[0]
             finally:
                 daemon.kill()
                 daemon.start()
             assert b"Unscanned" not in delivered(site, direction)
-            assert not failing(site)
+            assert not site.checks(1, "SCANNER_FAILING")
 
 
 each_outage = pytest.mark.parametrize("number", [signal.SIGKILL, signal.SIGSTOP], ids=["is_killed", "hangs"])
@@ -230,19 +226,29 @@ def test_too_large_for_clamd_is_refused(site, clamd):
             assert reply.startswith("550") and "too large" in reply, reply
         wait_traced(site, ident, '"refuse"', "too large")
         delivered(site, "outbound")
-        assert not failing(site)
+        assert not site.checks(1, "SCANNER_FAILING")
 
 
 def test_health_needs_no_mail(site, clamd):
     with scanner(site, "clamd", clamd.address):
         clamd.kill()
         try:
-            wait_for("the health check on all nodes", lambda: all(failing(site, node) for node in (1, 2, 3)), 40, 1)
+            wait_for(
+                "the health check on all nodes",
+                lambda: all(site.checks(node, "SCANNER_FAILING") for node in (1, 2, 3)),
+                40,
+                1,
+            )
             code, out, _ = site.everpost("scanner", "test", check=False)
             assert code == 1 and out.count("cannot connect") == 3, out
         finally:
             clamd.start()
-        wait_for("the end of the health check", lambda: not any(failing(site, node) for node in (1, 2, 3)), 40, 1)
+        wait_for(
+            "the end of the health check",
+            lambda: not any(site.checks(node, "SCANNER_FAILING") for node in (1, 2, 3)),
+            40,
+            1,
+        )
 
 
 @each_outage

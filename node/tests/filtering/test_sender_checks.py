@@ -40,10 +40,6 @@ def setting(site, name, value):
         change(site, "setting", "clear", name)
 
 
-def list_problems(site):
-    return [check["message"] for check in site.status(1)["checks"] if check["code"] == "DNS_LIST_FAILING"]
-
-
 pytestmark = pytest.mark.site(users=4, outside=True)
 
 
@@ -121,7 +117,7 @@ def test_dns_lists_refuse_or_add_to_the_score(site):
         refused("554 5.7.1 Your address 127.0.20.1 is listed by bl.test", site, "127.0.20.1", "ann@other.test")
         assert b"DNSBL_BL_TEST" in delivered("Junk", site, "127.0.20.2", "ann@other.test")
         delivered("INBOX", site, "127.0.20.3", "ann@other.test")
-        assert list_problems(site) == []
+        assert site.checks(1, "DNS_LIST_FAILING") == []
 
 
 def test_an_allow_entry_overrules_dns_lists_unless_the_sender_is_forged(site):
@@ -158,11 +154,11 @@ def test_a_listed_link_goes_to_junk(site):
 def test_failing_lists_refuse_nothing_and_are_reported(site):
     with setting(site, "filter.dns_lists", "refusing.test*10, bl.silent.test*10"):
         delivered("INBOX", site, "127.0.22.1", "ann@other.test")
-        wait_for("both health checks", lambda: len(list_problems(site)) == 2, 30, 0.5)
-        assert "public resolvers" in " ".join(list_problems(site))
+        wait_for("both health checks", lambda: len(site.checks(1, "DNS_LIST_FAILING")) == 2, 30, 0.5)
+        assert "public resolvers" in " ".join(site.checks(1, "DNS_LIST_FAILING"))
         code, table, _ = site.ask(1, "sender", "test-lists", check=False)
         assert code == 1 and "public resolvers" in table and "does not answer" in table, table
-    wait_for("the end of the health checks", lambda: not list_problems(site), 30, 0.5)
+    wait_for("the end of the health checks", lambda: not site.checks(1, "DNS_LIST_FAILING"), 30, 0.5)
 
 
 def test_a_greylisted_sender_that_retries_at_another_node_is_accepted(site):

@@ -51,10 +51,6 @@ def held(site):
     return json.loads(site.everpost("--json", "hold", "list"))["messages"]
 
 
-def codes(site, node):
-    return [check["code"] for check in site.status(node)["checks"]]
-
-
 @contextlib.contextmanager
 def policy(site, key, value, *scope):
     site.everpost("filter", "set", key, value, *scope)
@@ -171,7 +167,7 @@ def test_a_spamming_account_is_stopped(site):
     for number in range(10):
         assert_refused("as spam", submit, site, 2, [FAR], spam(f"out-{number}"))
     for node in (1, 2, 3):
-        wait_for("the health check", lambda node=node: "ACCOUNT_STOPPED" in codes(site, node), 30, 0.3)
+        wait_for("the health check", lambda node=node: "ACCOUNT_STOPPED" in site.codes(node), 30, 0.3)
         assert_refused("was stopped", submit, site, 2, [FAR], message("stopped"), node)
 
     def reports():
@@ -184,7 +180,7 @@ def test_a_spamming_account_is_stopped(site):
     site.everpost("filter", "resume", site.user(2))
     site.wait_equal()
     submit(site, 2, [FAR], message("resumed"))
-    assert "ACCOUNT_STOPPED" not in codes(site, 1)
+    assert "ACCOUNT_STOPPED" not in site.codes(1)
 
 
 def test_a_newsletter_has_no_rate_limit(site):
@@ -205,7 +201,7 @@ def test_survivor_mode(site):
         finally:
             for node in (2, 3):
                 site.restart(node)
-        wait_for("the stop on node 2", lambda: "ACCOUNT_STOPPED" in codes(site, 2), 90, 0.5)
+        wait_for("the stop on node 2", lambda: "ACCOUNT_STOPPED" in site.codes(2), 90, 0.5)
         wait_for("the merge", lambda: places(site, 1, "alone-spam", 2) == ["Junk"], 90, 0.5)
         wait_for("the held message", lambda: [it["recipients"] for it in held(site)] == [[site.user(2)]], 90, 0.5)
 

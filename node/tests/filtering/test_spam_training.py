@@ -2,7 +2,6 @@
 
 import contextlib
 import imaplib
-import json
 import random
 import time
 
@@ -31,7 +30,7 @@ def fill(client, mailbox, words, flags):
 
 
 def model(site, node, *address):
-    return json.loads(site.ask(node, "--json", "classifier", "show", *address))
+    return site.json("classifier", "show", *address, node=node)
 
 
 def filed_in(site, node, user, words):
@@ -101,7 +100,7 @@ def test_the_administrator_trains_from_folders(site):
         fill(client, "INBOX", WORK, r"(\Seen)")
         fill(client, "Junk", OFFERS, None)
     for expected in (COUNT, 0):
-        assert json.loads(site.ask(2, "--json", "classifier", "train", site.user(3)))["spam"] == expected
+        assert site.json("classifier", "train", site.user(3), node=2)["spam"] == expected
     wait_filed(site, 1, 3, OFFERS, "Junk")
     site.ask(2, "classifier", "train", site.user(3), "--shared")
     assert model(site, 3)["trusted"] is True

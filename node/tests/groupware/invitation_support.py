@@ -6,6 +6,7 @@ from email.message import EmailMessage
 
 from harness.davclient import DavClient, event
 from harness.jmapclient import User, equal
+from harness.messages import parse
 from harness.waiting import wait_for
 from testsite import DOMAIN, PASSWORD, fetch_all, ok
 
@@ -33,10 +34,6 @@ def imip(sender, method, calendar, **fields):
     calendar = calendar.replace("VERSION:2.0", f"VERSION:2.0\r\nMETHOD:{method}")
     mail.add_alternative(calendar, subtype="calendar", params={"method": method})
     return bytes(mail)
-
-
-def parse(raw):
-    return email.message_from_bytes(raw, policy=email.policy.default)
 
 
 def unfold(text):
@@ -122,7 +119,7 @@ def verdict(site, send):
     """What the first node's log says about the calendar mail that `send` has delivered there."""
 
     def verdicts():
-        log = (site.dir / "node-1.log").read_text()
+        log = site.log(1)
         return [it for it in re.findall(r'calendar mail processed.* result="?([^"\n]+)', log) if it != "skipped"]
 
     count = len(verdicts())

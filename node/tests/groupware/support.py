@@ -1,15 +1,9 @@
-"""Admin commands and node outages for the tests of calendars and files."""
-
-import json
+"""Imports and node outages for the tests of calendars and files."""
 
 from harness.davclient import event
 from harness.waiting import wait_for
 
 from groupware.dav.sharing import browser
-
-
-def admin(site, *arguments, node=1):
-    return json.loads(site.ask(node, "--json", *arguments))
 
 
 def post(user, path, body, kind="application/json"):

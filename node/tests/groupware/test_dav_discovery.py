@@ -1,6 +1,5 @@
 """How clients find CalDAV and CardDAV: DNS (RFC 6764), autoconfig, the Apple profile and the self-service page."""
 
-import json
 import plistlib
 from urllib.parse import unquote
 
@@ -13,7 +12,7 @@ from testsite import DOMAIN, PASSWORD
 
 
 def records(site, service):
-    listed = json.loads(site.everpost("--json", "domain", "dns", DOMAIN))["records"]
+    listed = site.json("domain", "dns", DOMAIN)["records"]
     return {it["type"]: it["value"] for it in listed if it["name"] == f"_{service}._tcp.{DOMAIN}"}
 
 

@@ -15,7 +15,7 @@ from testsite import PASSWORD, run_program
 
 from groupware.dav.sharing import grant
 from groupware.dav.support import create, new_user
-from groupware.support import admin, import_events, post
+from groupware.support import import_events, post
 
 # More than one op, and than one page of deleted objects.
 MANY = 600
@@ -49,7 +49,7 @@ def contents(user):
 
 
 def deleted(user, *options):
-    return [it["subject"] for it in admin(user.site, "undelete", user.address, "--list", *options)["messages"]]
+    return [it["subject"] for it in user.site.json("undelete", user.address, "--list", *options)["messages"]]
 
 
 def used(user):
@@ -72,7 +72,7 @@ def test_undelete_brings_back_objects_and_collections(site):
     equal(deleted(user, "--mailbox", "INBOX") + deleted(user, "--before", "1h"), [])
     site.ask(1, "undelete", user.address, "--mailbox", "Calendars/Ажил", "--message-id", "e1", "--yes")
     equal((user.members(user.work), user.property(user.work, "x:note").text), ([user.work + "e1.ics"], "dead"))
-    equal(admin(site, "undelete", user.address, "--yes", node=2)["messages"], MANY + 1)
+    equal(site.json("undelete", user.address, "--yes", node=2)["messages"], MANY + 1)
     assert contents(user) == before
     equal((deleted(user), list(user.sync(user.address_book, token)[0])), ([], [user.address_book + "p.vcf"]))
 
@@ -112,13 +112,13 @@ def test_deleting_makes_room_in_the_quota(site):
     user.put(book + "c", portrait("c", 40_000)).expect(201)
     equal(deleted(user), ["Portrait b", "Portrait a"])
     # A purge takes the earlier versions too.
-    equal(admin(site, "purge", user.address, "--mailbox", "Contacts", "--yes", "--wait", 0)["messages"], 4)
+    equal(site.json("purge", user.address, "--mailbox", "Contacts", "--yes", "--wait", 0)["messages"], 4)
 
 
 def test_an_export_has_a_file_for_each_collection(site):
     user, other, target = filled_user(site, MANY), new_user(site), site.dir / "export"
     user.proppatch(user.calendar, "<d:displayname>../up</d:displayname>").expect(207)
-    report = admin(site, "export", "maildir", "--account", user.address, "--to", target, node=2)
+    report = site.json("export", "maildir", "--account", user.address, "--to", target, node=2)
     equal(report["accounts"][0]["objects"], MANY + 2)
     root = target / "groupware" / user.address
     files = {str(path.relative_to(root)): path.read_bytes() for path in root.glob("*/*")}
@@ -134,7 +134,7 @@ def test_a_moved_account_keeps_its_tokens_and_shares(site):
     grant(user, user.work, colleague, "d:write").expect(200)
     user.delete(user.work + "e0.ics").expect(204)
     before, (_, token) = contents(user), user.sync(user.work)
-    sites = {it["address"]: it["site"] for it in admin(site, "account", "list")}
+    sites = {it["address"]: it["site"] for it in site.json("account", "list")}
     (other,) = set(sites.values()) - {sites[user.address]}
     site.ask(1, "account", "move", user.address, "--site", other)
     assert contents(user) == before == contents(user.on(2))
@@ -171,12 +171,12 @@ def test_a_restore_adds_what_an_account_lacks(site):
     def size():
         return sum(path.stat().st_size for path in target.glob("*/*/*.json"))
 
-    admin(site, *create_backup, node=2)
+    site.json(*create_backup, node=2)
     first = size()
     user.put(user.calendar + "later.ics", event("later")).expect(201)
-    admin(site, *create_backup)
+    site.json(*create_backup)
     assert size() - first < first / 10
-    admin(site, "backup", "prune", "--from", target, "--keep-last", 1, "--yes")
+    site.json("backup", "prune", "--from", target, "--keep-last", 1, "--yes")
     saved = contents(user), contents(colleague)
 
     user.put(user.calendar + "later.ics", event("later", "Edited")).expect(204)
@@ -184,14 +184,14 @@ def test_a_restore_adds_what_an_account_lacks(site):
     for path in user.work, user.address_book + "p.vcf":
         user.delete(path).expect(204)
     options = ["--dry-run"], ["--mailbox", "INBOX", "--yes"], ["--yes"], ["--yes"]
-    equal([admin(site, *restore, *it)["objects"] for it in options], [MANY + 1, 0, MANY + 1, 0])
+    equal([site.json(*restore, *it)["objects"] for it in options], [MANY + 1, 0, MANY + 1, 0])
     assert contents(user) == edited
 
     site.ask(1, "account", "remove", user.address, "--yes")
-    admin(site, *restore, "--yes")
+    site.json(*restore, "--yes")
     assert (contents(user), contents(colleague)) == saved
 
-    admin(site, "backup", "verify", "--from", target)
+    site.json("backup", "verify", "--from", target)
     max(target.glob("groupware/*/*"), key=lambda path: path.stat().st_size).write_text("[]")
     assert site.ask(1, "backup", "verify", "--from", target, check=False)[0]
     user.delete(user.calendar + "t.ics").expect(204)
@@ -205,13 +205,13 @@ def test_a_restore_tells_a_move_from_a_lost_copy(site):
     for path in user.calendar, user.work:
         user.put(path + "copied.ics", event("copied")).expect(201)
     user.put(user.calendar + "moved.ics", event("moved")).expect(201)
-    admin(site, "backup", "create", "--to", target, "--account", user.address)
+    site.json("backup", "create", "--to", target, "--account", user.address)
     user.delete(user.calendar + "moved.ics").expect(204)
     user.put(user.work + "renamed.ics", event("moved")).expect(201)
     expected = contents(user)
     user.delete(user.work + "copied.ics").expect(204)
     for option in "--dry-run", "--yes":
-        equal(admin(site, "backup", "restore", "--from", target, "--account", user.address, option)["objects"], 1)
+        equal(site.json("backup", "restore", "--from", target, "--account", user.address, option)["objects"], 1)
     assert contents(user) == expected
 
 
@@ -219,10 +219,10 @@ def test_a_prune_keeps_the_pages_in_use(site):
     user, target = filled_user(site), site.dir / "pruned"
     for title in "Outdated", "Current":
         user.put(user.calendar + "t.ics", task("t", title)).expect(204)
-        admin(site, "backup", "create", "--to", target, "--account", user.address)
+        site.json("backup", "create", "--to", target, "--account", user.address)
     for _ in range(2):
         run_program(site.binary, "backup", "prune", "--from", target, "--keep-last", "1", "--yes")
-        equal(admin(site, "backup", "verify", "--from", target)["backups"], 1)
+        equal(site.json("backup", "verify", "--from", target)["backups"], 1)
     pages = b"".join(path.read_bytes() for path in target.glob("groupware/*/*"))
     assert b"Current" in pages and b"Outdated" not in pages
 
@@ -233,7 +233,7 @@ def test_a_new_cluster_gets_everything(site):
     post(user, "share", json.dumps({**form, "grantee": "@example.test", "rights": "read"})).expect(200)
     feed = post(user, "feed", json.dumps({**form, "enabled": True})).json()["feed"]
     colleague.proppatch(f"{colleague.calendars}{user.address}~work/", "<d:displayname>Ours</d:displayname>").expect(207)
-    admin(site, "backup", "create", "--to", target)
+    site.json("backup", "create", "--to", target)
     user.put(user.calendar + "lost.ics", event("lost")).expect(201)
     _, token = user.sync(user.calendar)
     user.delete(user.calendar + "lost.ics").expect(204)
@@ -242,7 +242,7 @@ def test_a_new_cluster_gets_everything(site):
         early.put(early.calendar + "a.ics", event("a")).expect(201)
         equal(new.ask(1, "backup", "restore", "--from", target, "--yes", check=False)[0], 73)
         early.delete(early.calendar + "a.ics").expect(204)
-        admin(new, "backup", "restore", "--from", target, "--yes")
+        new.json("backup", "restore", "--from", target, "--yes")
         for old in colleague, user:
             restored = DavClient(new, old.address)
             assert contents(restored) == contents(old)
@@ -258,7 +258,7 @@ def test_purge_and_expiry_spare_a_legal_hold(site):
         each.delete(each.address_book + "p.vcf").expect(204)
         each.delete(each.work).expect(204)
     equal(site.ask(1, "purge", held.address, "--yes", check=False)[0], 77)
-    equal(admin(site, "purge", user.address, "--mailbox", "Contacts", "--yes", "--wait", 0)["messages"], 1)
+    equal(site.json("purge", user.address, "--mailbox", "Contacts", "--yes", "--wait", 0)["messages"], 1)
     assert len(deleted(user)) == 4 and used(user) < 10_000
     site.ask(1, "setting", "set", "retention.deleted_mail", "10s")
     wait_for("the expiry", lambda: not deleted(user), 90, 1)

@@ -61,8 +61,7 @@ def test_a_meeting_in_the_other_sites_calendar(dan, host):
 def test_a_survivor_delivers_them_in_order(site, ann, bob, cat, dan):
     site.kill(4, 5, 6)
     # The meeting is out of reach until this node is dead.
-    with site.smtp(1) as client:
-        client.sendmail(OLGA, dan.address, imip(OLGA, "REPLY", meeting("h", dan, [("PARTSTAT=ACCEPTED", OLGA)])))
+    site.send(OLGA, dan.address, imip(OLGA, "REPLY", meeting("h", dan, [("PARTSTAT=ACCEPTED", OLGA)])))
     first = ann.on(1)
     first.put(ann.calendar + "b.ics", meeting("b", ann, [bob, cat])).expect(201)
     first.put(ann.calendar + "b.ics", meeting("b", ann, [bob, cat], start=LATER)).expect(204)

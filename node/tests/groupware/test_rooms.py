@@ -1,6 +1,5 @@
 """A room on three nodes: how it is set up, simultaneous bookings, and a double booking after a partition."""
 
-import json
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -42,7 +41,7 @@ def bob(ann, server):
 
 def test_an_administrator_sets_it_up(site: Site, ann: Person) -> None:
     def rules() -> object:
-        return json.loads(site.ask(1, "--json", "account", "show", HALL))["resource"]
+        return site.json("account", "show", HALL)["resource"]
 
     site.ask(1, "account", "add", HALL, "--shared")
     for wrong in ("castle",), ("room", "--max-length", "30s"):

@@ -16,9 +16,10 @@ import pytest
 from harness.davclient import event
 from harness.guides import GuideSite, block, fetch
 from harness.jmapclient import basic, equal
+from harness.messages import parse
 from harness.waiting import wait_for
 from outside import Program
-from testsite import fetch_all, ok, run_program
+from testsite import ok, run_program
 
 from guides.activesync_device import URL, Device, tags
 
@@ -66,8 +67,7 @@ def receive(site, device, **parts):
 
 
 def stored(site, address, folder="INBOX"):
-    with site.imap(1, address, select=folder) as client:
-        return [email.message_from_bytes(text, policy=email.policy.default) for _, text in fetch_all(client)]
+    return [parse(text) for text in site.messages(1, address, folder)]
 
 
 pytestmark = [

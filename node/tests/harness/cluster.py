@@ -4,7 +4,6 @@ Every node has a loopback address of its own, so any number of nodes fits into o
 """
 
 import contextlib
-import imaplib
 import json
 import os
 import re
@@ -16,6 +15,7 @@ from load import fetch_flags
 from outside import NameServer, Sink
 from testsite import DOMAIN, PASSWORD, fetch_all, free_base, ok, run_program
 
+from .certificates import unverified_context
 from .site import Site
 from .waiting import NotYet, wait_for
 
@@ -95,13 +95,9 @@ class Cluster(Site):
     def everpost(self, *arguments, timeout=60, check=True, node=1):
         return self.ask(node, *arguments, timeout=timeout, check=check)
 
-    def json(self, *arguments, node=1):
-        return json.loads(self.ask(node, "--json", *arguments))
-
-    def login(self, node, address, password):
-        client = imaplib.IMAP4(*self.address(node, "imap"), timeout=60)
-        client.login(address, password)
-        return client
+    def tls_context(self):
+        """The nodes' certificates are self-signed."""
+        return unverified_context()
 
     def read_mail(self, node, address, password):
         with self.login(node, address, password) as client:

@@ -2,7 +2,6 @@
 
 import contextlib
 import http.client
-import ssl
 from urllib.parse import unquote
 from xml.etree import ElementTree
 from xml.sax.saxutils import escape
@@ -90,7 +89,7 @@ class DavClient:
 
     def __init__(self, site, address, node=1, password=PASSWORD):
         self.site, self.address, self.password = site, address, password
-        self.port, self.tls = site.address(node, "https")[1], ssl.create_default_context(cafile=site.ca)
+        self.port, self.tls = site.address(node, "https")[1], site.tls_context()
         self.origin, self.principal = f"https://localhost:{self.port}", f"/dav/principals/{address}/"
         self.calendars, self.address_books = f"/dav/calendars/{address}/", f"/dav/addressbooks/{address}/"
         self.calendar, self.address_book = self.calendars + "default/", self.address_books + "default/"

@@ -10,7 +10,6 @@ import json
 import re
 import select
 import socket
-import ssl
 import uuid
 from email.header import Header
 from urllib.parse import quote
@@ -71,11 +70,11 @@ class Response:
 
 
 class Server:
-    """The nodes of a `testsite.Site`."""
+    """The nodes of a `Site`."""
 
     def __init__(self, site):
         self.site, self.domain = site, DOMAIN
-        self.tls = ssl.create_default_context(cafile=site.ca)
+        self.tls = site.tls_context()
         self.numbers = itertools.count(1)
         self.connections = contextlib.ExitStack()
 
@@ -85,8 +84,12 @@ class Server:
     def admin(self, *arguments, node=1, **options):
         return self.site.ask(node, *arguments, **options)
 
-    def user(self, node=1):
-        address = f"jmap{next(self.numbers)}@{DOMAIN}"
+    def json(self, *arguments, **options):
+        return json.loads(self.admin("--json", *arguments, **options))
+
+    def user(self, node=1, address=None):
+        """Adds an account."""
+        address = address or f"jmap{next(self.numbers)}@{DOMAIN}"
         self.admin("account", "add", address, "--password", PASSWORD, node=node)
         return User(self, address, node=node)
 
@@ -212,8 +215,7 @@ class User:
             return re.search(r"EMAILID \((\w+)\)", str(fetched))[1]
 
     def deliver(self, raw, sender="sender@example.net"):
-        with self.server.site.smtp(self.node) as client:
-            client.sendmail(sender, [self.address], raw)
+        self.server.site.send(sender, [self.address], raw, node=self.node)
 
     def share(self, mailbox, other, rights):
         ok(self.imap().setacl(quoted(mailbox), other.address, quoted(rights)))

@@ -5,7 +5,6 @@ It runs in a network namespace of its own, so that only its packets are counted.
 
 import collections
 import contextlib
-import http.client
 import json
 import resource
 import socket
@@ -83,9 +82,7 @@ class MeteredSite(Cluster):
         """Adds accounts through the admin socket, many at a time."""
 
         def add(share):
-            with contextlib.closing(http.client.HTTPConnection("localhost")) as connection:
-                connection.sock = socket.socket(socket.AF_UNIX)
-                connection.sock.connect(f"{self.node(1)['dir']}/admin.sock")
+            with contextlib.closing(self.admin_connection(1)) as connection:
                 for user in share:
                     body = json.dumps({"address": self.user(user), "password": password}).encode()
                     connection.request("POST", "/v1/account-import", body, {"Content-Type": "application/json"})

@@ -2,7 +2,11 @@
 
 import contextlib
 import functools
+import http.client
+import json
 import os
+import socket
+import ssl
 import subprocess
 import tempfile
 from pathlib import Path
@@ -11,10 +15,11 @@ import grow
 import machines
 from outside import Authority, OutsideSite
 from processes import ProcessSite
-from testsite import FrontSite, Skipped, fetch_all
+from testsite import PASSWORD, FrontSite, Skipped, fetch_all, imaplib
 
 from .mocks import DnsHandler, UdpServer
 from .parameters import options
+from .webclient import WebClient
 
 # Functions that print the logs of what is running now.
 log_printers = []
@@ -79,11 +84,6 @@ class Site(OutsideSite, ProcessSite):
         self.node(number)["pid"] = child.pid
         self.pids.add(child.pid)
 
-    def messages(self, number, user, mailbox="INBOX"):
-        """The messages of a user's mailbox, in the order of their UIDs."""
-        with self.imap(number, user, select=mailbox) as client:
-            return [text for _, text in fetch_all(client)]
-
     def restart_with(self, **variables):
         self.everpost("quickstart", "stop")
         self.variables = variables
@@ -98,6 +98,63 @@ class Site(OutsideSite, ProcessSite):
     def stop(self):
         super().stop()
         self.servers.close()
+
+    # Administration.
+
+    def json(self, *arguments, node=1, **options):
+        return json.loads(self.ask(node, "--json", *arguments, **options))
+
+    def codes(self, number):
+        """The health codes in a node's status."""
+        return {check["code"] for check in self.status(number)["checks"]}
+
+    def checks(self, number, code):
+        """The messages with this health code."""
+        return [check["message"] for check in self.status(number)["checks"] if check["code"] == code]
+
+    def monitoring(self, number, path, timeout=60):
+        """The HTTP status and the body of `/metrics`, `/livez` or `/readyz`."""
+        return http_request(http.client.HTTPConnection(*self.address(number, "metrics"), timeout=timeout), "GET", path)
+
+    def admin_connection(self, number, timeout=None):
+        """An HTTP connection to a node's admin socket."""
+        connection = http.client.HTTPConnection("localhost")
+        connection.sock = socket.socket(socket.AF_UNIX)
+        connection.sock.settimeout(timeout)
+        connection.sock.connect(f"{self.node(number)['dir']}/admin.sock")
+        return connection
+
+    # Clients.
+
+    def tls_context(self):
+        return ssl.create_default_context(cafile=self.ca)
+
+    def web_client(self, service, node=1, cookies=()):
+        return WebClient(self.address(node, service)[1], cookies)
+
+    def login(self, number, address, password=PASSWORD, timeout=60):
+        client = imaplib.IMAP4(*self.address(number, "imap"), timeout=timeout)
+        client.login(address, password)
+        return client
+
+    def can_log_in(self, number, address, password=PASSWORD):
+        try:
+            self.login(number, address, password).logout()
+        except imaplib.IMAP4.error:
+            return False
+        return True
+
+    def messages(self, number, user, mailbox="INBOX"):
+        """The messages of a user's mailbox, in the order of their UIDs."""
+        with self.imap(number, user, select=mailbox) as client:
+            return [text for _, text in fetch_all(client)]
+
+    def send(self, sender, recipients, text, *options, node=1, login=False):
+        """Sends to port 25, or with `login` submits as the sender. `options` are those of MAIL and of RCPT."""
+        with contextlib.closing(self.smtp(node, "submission" if login else "smtp")) as client:
+            if login:
+                client.login(sender, PASSWORD)
+            assert not client.sendmail(sender, recipients, text, *options)
 
 
 class GrowingSite(grow.GrowingSite, Site):
@@ -150,3 +207,11 @@ def shifted_clock(offset):
     if not library:
         raise Skipped("libfaketime is not installed")
     return {"LD_PRELOAD": str(library), "FAKETIME": offset, "FAKETIME_DONT_FAKE_MONOTONIC": "1"}
+
+
+def http_request(connection, method, path, body=None, headers=()):
+    """Returns the status and the body of the response, and closes the connection."""
+    with contextlib.closing(connection):
+        connection.request(method, path, body, dict(headers))
+        response = connection.getresponse()
+        return response.status, response.read()

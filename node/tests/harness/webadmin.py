@@ -34,7 +34,7 @@ def add_administrator(site, name, role="owner", tenant=None):
 
 def console(site, name, role="owner", tenant=None, node=1):
     """A `WebClient` in which a new administrator is logged in."""
-    client = WebClient(site.address(node, "admin")[1])
+    client = site.web_client("admin", node)
     client.use_link(add_administrator(site, name, role, tenant), ADMIN_PASSWORD).expect()
     return client
 

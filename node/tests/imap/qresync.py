@@ -127,7 +127,7 @@ class Story:
         self.only(1, 2, 3)
 
         def merged():
-            return all(check["code"] != "GROUP_ALONE" for check in self.site.status(3)["checks"])
+            return "GROUP_ALONE" not in self.site.codes(3)
 
         wait_for("the merge", merged, 120, 0.5)
         self.site.wait_equal()

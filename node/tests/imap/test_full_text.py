@@ -3,7 +3,6 @@
 Users 1 and 3 live at the first site (nodes 1 to 3), so node 4 searches their mail without an index.
 """
 
-import json
 import shutil
 from email.message import EmailMessage
 from email.policy import SMTP
@@ -55,7 +54,7 @@ def answers_are_right(site, node):
 
 
 def status(site, node):
-    return json.loads(site.ask(node, "--json", "search", "status"))
+    return site.json("search", "status", node=node)
 
 
 def indexed(site, node, count=COUNT):

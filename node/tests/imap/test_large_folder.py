@@ -3,7 +3,6 @@
 Prints the time of each command, the other account's longest wait and the nodes' memory.
 """
 
-import json
 import time
 from concurrent.futures import ThreadPoolExecutor, wait
 
@@ -25,7 +24,7 @@ class Folders:
     def __init__(self, site, size):
         self.site, self.size = site, size
         users, groups = {site.user(user): user for user in range(1, USERS + 1)}, {}
-        for account in json.loads(site.everpost("--json", "account", "list")):
+        for account in site.json("account", "list"):
             if account["address"] in users:
                 groups.setdefault(account["group"], []).append(users[account["address"]])
         owner, neighbour = max(groups.values(), key=len)[:2]

@@ -113,7 +113,7 @@ def test_alpine_follows_the_referral(site):
     site.deliver(BERLIN, [4], message("home", subject="FromBerlin"))
     run_alpine(site.outside, server(site, HERE), site.user(4), b"FromBerlin")
     for node, count in (HERE, 0), (BERLIN, 1):
-        lines = [line for line in (site.dir / f"node-{node}.log").read_text().splitlines() if site.user(4) in line]
+        lines = [line for line in site.log(node).splitlines() if site.user(4) in line]
         assert sum('protocol="imap"' in line and 'outcome="ok"' in line for line in lines) == count, (node, lines)
 
 

@@ -4,7 +4,6 @@ Users 1 and 3 live at the first site (nodes 1 to 3), users 2 and 4 at the second
 """
 
 import imaplib
-import json
 import re
 import shutil
 from collections import Counter
@@ -80,7 +79,7 @@ def test_the_administrator_shares_an_account_and_mbsync_syncs_it(site):
     root = f"Shared/{site.user(3)}"
     assert site.ask(1, "share", "add", site.user(3), "nobody@example.test", check=False)[0] == 67
     assert "write" in site.ask(4, "share", "add", site.user(3), site.user(4), "--access", "write")
-    (share,) = json.loads(site.ask(2, "--json", "share", "list", site.user(3)))
+    (share,) = site.json("share", "list", site.user(3), node=2)
     assert (share["user"], share["mailbox"], share["rights"]) == (site.user(4), None, "lrswipkxte"), share
     with site.imap(4, 4) as guest:
         assert any(f"{root}/INBOX".encode() in line for line in ok(guest.lsub()))

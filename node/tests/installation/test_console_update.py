@@ -11,7 +11,7 @@ import threading
 from pathlib import Path
 
 import pytest
-from console.jobs import carry_out, finish, mail, start
+from console.jobs import carry_out, finish, start
 from harness.cluster import Cluster
 from harness.parameters import Parameters
 from harness.waiting import wait_for
@@ -124,7 +124,7 @@ def test_an_update_passes_through_the_node_of_the_console_while_mail_flows(site)
     assert site.shown() == [(site.new, site.new)] * 3
 
     def stored():
-        texts = mail(site, 1, node=2)
+        texts = sorted(site.messages(2, 1))
         return all(any(text.endswith(sent) for text in texts) for sent in load.result())
 
     assert len(load.result()) >= 3

@@ -1,7 +1,6 @@
 """JMAP calls while nodes are down."""
 
 import contextlib
-import json
 
 from harness.jmapclient import MethodError
 from harness.waiting import NotYet, retry, wait_for
@@ -22,7 +21,7 @@ def eventually(call):
 
 
 def leader_of(server, user):
-    accounts = json.loads(server.admin("--json", "account", "list"))
+    accounts = server.json("account", "list")
     group = next(it["group"] for it in accounts if it["address"] == user.address)
     return wait_for(
         "a leader", lambda: next(it["leader"] for it in server.site.status(1)["groups"] if it["group"] == group)

@@ -5,7 +5,6 @@ jmapc is found by PYTHONPATH, jmap-jam by NODE_PATH.
 
 import email
 import email.policy
-import json
 import os
 import queue
 import threading
@@ -26,7 +25,7 @@ def host(site, node):
 
 
 def token(site, user):
-    return json.loads(site.ask(1, "--json", "app-password", "add", site.user(user), "Library"))["token"]
+    return site.json("app-password", "add", site.user(user), "Library")["token"]
 
 
 def connect(site, node, user, **options):

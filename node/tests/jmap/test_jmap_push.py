@@ -1,6 +1,5 @@
 """Push on three nodes: subscriptions (RFC 8620 7.2) with a push service on loopback, failover and shutdown."""
 
-import json
 import os
 import queue
 import signal
@@ -123,7 +122,7 @@ def test_failed_pushes_are_repeated_or_given_up(server, service):
 
 def test_push_ends_with_its_credential_or_time(server, service):
     user = server.user()
-    token = json.loads(server.admin("--json", "app-password", "add", user.address, "App"))["token"]
+    token = server.json("app-password", "add", user.address, "App")["token"]
     app, browser = User(server, user.address, credentials={"Authorization": f"Bearer {token}"}), user.browser()
     kept, expiring, *revoked = (Device(service, client).verify() for client in (user, user, app, browser))
     equal([one["id"] for one in app.call(GET)["list"]], [revoked[0].id])

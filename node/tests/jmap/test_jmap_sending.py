@@ -3,7 +3,6 @@
 import concurrent.futures
 import contextlib
 import http.client
-import json
 import time
 
 import pytest
@@ -134,7 +133,7 @@ def test_an_account_at_another_site(server):
         settled(user.on(node), send(user.on(node), local.address, address, subject=f"node {node}", HOLDFOR="1"))
         equal(len(far.received(address)), 1)
     moved = send(user, local.address, subject="moved", HOLDFOR="5")
-    accounts = json.loads(server.admin("--json", "account", "list"))
+    accounts = server.json("account", "list")
     home = next(it["site"] for it in accounts if it["address"] == user.address)
     server.admin("account", "move", user.address, "--site", next(it["site"] for it in accounts if it["site"] != home))
     settled(user, moved)

@@ -5,7 +5,6 @@ import re
 import socket
 from base64 import b64encode
 
-from harness.webclient import WebClient
 from testsite import PASSWORD, need, run_program
 
 PAGE = "/account/app-passwords"
@@ -66,7 +65,7 @@ def expect_end(opened, reason):
 
 
 def self_service(site, user):
-    web = WebClient(site.address(1, "https")[1])
+    web = site.web_client("https")
     web.log_in(user, PASSWORD, "/account").expect()
     return web
 

@@ -1,7 +1,6 @@
 """SCRAM logins with gsasl."""
 
 import imaplib
-import json
 import subprocess
 
 from testsite import need
@@ -11,7 +10,7 @@ SCRAM, PLUS = "SCRAM-SHA-256", "SCRAM-SHA-256-PLUS"
 
 def set_scram(site, value):
     """The accounts without a verifier."""
-    return json.loads(site.ask(1, "--json", "setting", "set", "login.scram", value))["without_verifier"]
+    return site.json("setting", "set", "login.scram", value)["without_verifier"]
 
 
 def is_offered(site, node):

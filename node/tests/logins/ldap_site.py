@@ -3,11 +3,10 @@
 import base64
 import imaplib
 import json
-from contextlib import closing
 
 from harness.site import Site
 from harness.waiting import wait_for
-from testsite import DOMAIN, PASSWORD, find_message, message
+from testsite import DOMAIN, find_message, message
 
 from logins.ldap_servers import BASE, SERVICE, SERVICE_PASSWORD, ldif
 
@@ -26,7 +25,7 @@ def person(name, entry=None, **more):
 
 
 class LdapSite(Site):
-    def json(self, *arguments, code=0):
+    def command(self, *arguments, code=0):
         """Asks the last node, which usually does not lead."""
         status, out, err = self.ask(self.count, "--json", *arguments, check=False, timeout=1200)
         assert status == code, f"{arguments}: exit {status}\n{out[-2000:]}{err}"
@@ -35,34 +34,21 @@ class LdapSite(Site):
     def add(
         self, *arguments, name="office", preset="openldap", domain=DOMAIN, password=SERVICE_PASSWORD, ca=None, code=0
     ):
-        options = [
-            "--preset",
-            preset,
-            "--domain",
-            domain,
-            "--base-dn",
-            BASE,
-            "--bind-dn",
-            SERVICE,
-            "--password",
-            password,
-        ]
+        options = ["--preset", preset, "--domain", domain, "--base-dn", BASE]
+        options += ["--bind-dn", SERVICE, "--password", password]
         options += ["--server-ca", ca or self.slapd.dir / "ca.pem", "--interval", "1h"]
-        return self.json("ldap", "add", name, *arguments, *options, code=code)
+        return self.command("ldap", "add", name, *arguments, *options, code=code)
 
     def sync(self, *options, name="office", code=0):
-        return self.json("ldap", "sync", name, *options, code=code)
+        return self.command("ldap", "sync", name, *options, code=code)
 
     def listing(self, noun, field):
-        return {row["address"]: row[field] for row in self.json(noun, "list")}
+        return {row["address"]: row[field] for row in self.command(noun, "list")}
 
     def objects(self):
         return self.listing("account", "state"), self.listing("alias", "targets"), self.listing("list", "members")
 
-    def codes(self):
-        return {check["code"] for check in self.status(self.count)["checks"]}
-
-    def login(self, name, password=None, node=1):
+    def try_login(self, name, password=None, node=1):
         """`OK`, or the response code of the refusal."""
         password = f"pw-{name}" if password is None else password
         with imaplib.IMAP4(*self.address(node, "imap"), timeout=60) as client:
@@ -72,14 +58,11 @@ class LdapSite(Site):
                 assert line, "the connection was closed"
         return line.split()[2].strip("[]") if line.startswith("a NO") else line.split()[1]
 
-    def send(self, to, ident):
-        with closing(self.smtp(1, "submission")) as client:
-            client.login(self.user(2), PASSWORD)
-            client.sendmail(self.user(2), [at(to)], message(ident))
+    def submit_to(self, to, ident):
+        self.send(self.user(2), [at(to)], message(ident), login=True)
 
     def expect_mail(self, name, ident, password=None):
-        with imaplib.IMAP4(*self.address(1, "imap"), timeout=60) as client:
-            client.login(at(name), password or f"pw-{name}")
+        with self.login(1, at(name), password or f"pw-{name}") as client:
             wait_for(ident, lambda: client.select() and client.search(None, "HEADER", "X-E2E-Id", ident)[1][0], 60, 0.2)
             find_message(client, ident)
 

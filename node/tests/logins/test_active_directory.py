@@ -11,7 +11,6 @@ from contextlib import closing
 
 import pytest
 from harness.davclient import DavClient
-from harness.webclient import WebClient
 from testsite import DOMAIN
 
 from logins.credentials import check
@@ -57,7 +56,7 @@ def populate(samba):
 def add(site, *arguments, code=0):
     options = ["--preset", "active-directory", "--domain", DOMAIN, "--base-dn", Samba.BASE, "--interval", "1h"]
     options += ["--bind-dn", upn("everpost"), "--password", SERVICE_PASSWORD]
-    return site.json("ldap", "add", "office", *arguments, *options, code=code)
+    return site.command("ldap", "add", "office", *arguments, *options, code=code)
 
 
 def fingerprint(samba):
@@ -92,7 +91,7 @@ def test_the_default_certificate_is_pinned(site, samba):
     pins = ["--fingerprint", NEVER_PINNED, "--fingerprint", fingerprint(samba)]
     assert add(site, "ldap://127.0.0.1", *pins, "--dry-run")["users"] == 4
     assert add(site, LDAPS, "--certificate", samba.certificate)["users"] == 4
-    assert site.login("ann", SECRET) == "OK" and site.sync()["change_count"] == 0
+    assert site.try_login("ann", SECRET) == "OK" and site.sync()["change_count"] == 0
 
 
 def test_lists_are_complete(site):
@@ -104,7 +103,7 @@ def test_lists_are_complete(site):
         at("partners"): [at("ann"), "lawyer@outside.test"],
         at("law"): ["lawyer@outside.test"],
     }, lists
-    site.send("everybody", "to-everybody")
+    site.submit_to("everybody", "to-everybody")
     site.expect_mail("cat", "to-everybody", SECRET)
     report = site.sync()
     expect_skipped(report, "Plumber", f"left out of {at('partners')}: it has no address")
@@ -121,35 +120,45 @@ def test_a_upn_logs_in_everywhere(site, samba):
     set_scram(site, "on")
     assert gsasl(site, 1, "imap", SCRAM, upn("ann"), phone) and gsasl(site, 1, "imap", SCRAM, at("ann"), phone)
     site.ask(1, "setting", "set", "login.scram", "off")
-    assert site.login(upn("ann"), "wrong") == site.login(upn("everpost"), SERVICE_PASSWORD) == "AUTHENTICATIONFAILED"
-    WebClient(site.address(1, "https")[1]).log_in(upn("ann"), SECRET, "/account").expect(200, at("ann"))
+    assert (
+        site.try_login(upn("ann"), "wrong")
+        == site.try_login(upn("everpost"), SERVICE_PASSWORD)
+        == "AUTHENTICATIONFAILED"
+    )
+    site.web_client("https").log_in(upn("ann"), SECRET, "/account").expect(200, at("ann"))
     client = DavClient(site, upn("ann"), password=SECRET)
     assert at("ann") in client.get("/jmap/session").text
     assert "/ann" in client.property("/dav/", "d:current-user-principal")[0].text
 
     samba.replace(dn("ann"), "userPrincipalName", upn("a.aermel"))
     assert changes(site.sync()) == {("remove_login_name", "ann"), ("set_login_name", "a.aermel")}
-    assert (site.login(upn("a.aermel"), SECRET), site.login(upn("ann"), SECRET)) == ("OK", "AUTHENTICATIONFAILED")
+    assert (site.try_login(upn("a.aermel"), SECRET), site.try_login(upn("ann"), SECRET)) == (
+        "OK",
+        "AUTHENTICATIONFAILED",
+    )
 
 
 def test_a_upn_takes_nobodys_name(site, samba):
     samba.replace(dn("bob"), "userPrincipalName", site.user(1))
     samba.replace(dn("cat"), "userPrincipalName", "cat@later.test")
     expect_skipped(site.sync(), "bob", f"no login by userPrincipalName: {site.user(1)} is another account")
-    assert (site.login(site.user(1), SECRET), site.login("cat@later.test", SECRET)) == ("AUTHENTICATIONFAILED", "OK")
+    assert (site.try_login(site.user(1), SECRET), site.try_login("cat@later.test", SECRET)) == (
+        "AUTHENTICATIONFAILED",
+        "OK",
+    )
     site.ask(1, "domain", "add", "later.test")
-    assert site.login("cat@later.test", SECRET) == "AUTHENTICATIONFAILED"
+    assert site.try_login("cat@later.test", SECRET) == "AUTHENTICATIONFAILED"
     expect_skipped(site.sync(), "cat", "a local domain that the source does not supply")
 
 
 def test_expired_means_disabled(site, samba):
     phone = site.ask(1, "app-password", "add", at("bob"), "Phone").strip()
     samba.tool("user", "setexpiry", "bob", "--days=1")
-    assert site.sync()["change_count"] == 0 and site.login("bob", phone) == "OK"
+    assert site.sync()["change_count"] == 0 and site.try_login("bob", phone) == "OK"
     samba.tool("user", "setexpiry", "bob", "--days=0")
-    assert changes(site.sync()) == {("disable_account", "bob")} and site.login("bob", phone) != "OK"
+    assert changes(site.sync()) == {("disable_account", "bob")} and site.try_login("bob", phone) != "OK"
     samba.tool("user", "setexpiry", "bob", "--noexpiry")
-    assert changes(site.sync()) == {("enable_account", "bob")} and site.login("bob", phone) == "OK"
+    assert changes(site.sync()) == {("enable_account", "bob")} and site.try_login("bob", phone) == "OK"
 
 
 def test_the_address_book_has_names_and_numbers(site, samba):
@@ -169,7 +178,7 @@ def test_the_address_book_has_names_and_numbers(site, samba):
 
 
 def test_a_renamed_user_keeps_the_account(site, samba):
-    site.send("dan", "before-the-rename")
+    site.submit_to("dan", "before-the-rename")
     site.expect_mail("dan", "before-the-rename", SECRET)
     names = ["--force-new-cn=Dan Berg", "--samaccountname=berg", f"--upn={upn('berg')}", f"--mail-address={at('berg')}"]
     samba.tool("user", "rename", "dan", *names)
@@ -177,7 +186,7 @@ def test_a_renamed_user_keeps_the_account(site, samba):
     expected |= {("remove_login_name", "dan"), ("set_login_name", "berg")}
     assert changes(site.sync("--dry-run")) == expected and at("dan") in site.listing("account", "state")
     assert changes(site.sync()) == expected and site.sync()["change_count"] == 0
-    site.send("dan", "after-the-rename")
+    site.submit_to("dan", "after-the-rename")
     for name in "berg", upn("berg"), "dan":
         site.expect_mail(name, "before-the-rename", SECRET)
         site.expect_mail(name, "after-the-rename", SECRET)
@@ -200,14 +209,14 @@ def test_a_renamed_user_keeps_the_account(site, samba):
 
 
 def test_the_console_keeps_the_pins(site, samba):
-    web = WebClient(site.address(1, "admin")[1])
-    web.use_link(site.json("admin", "add", "olga", "--role", "owner")["path"], "correct horse").expect()
+    web = site.web_client("admin")
+    web.use_link(site.command("admin", "add", "olga", "--role", "owner")["path"], "correct horse").expect()
     web.get("/ldap/show?name=office").expect(200, "left out of")
     web.get("/ldap/edit?name=office").expect(200, fingerprint(samba))
     web.submit("/ldap/edit", fingerprints="AB:CD").expect(400, "invalid fingerprints")
     printed = f"{NEVER_PINNED}\r\nsha256 Fingerprint={fingerprint(samba)}\r\n"
     web.submit("/ldap/edit", fingerprints=printed).expect()
-    assert site.json("ldap", "list")[0]["source"]["fingerprints"] == [":".join(["AB"] * 32), fingerprint(samba)]
+    assert site.command("ldap", "list")[0]["source"]["fingerprints"] == [":".join(["AB"] * 32), fingerprint(samba)]
 
 
 def test_large_groups_are_read_whole(site, samba):
@@ -225,9 +234,9 @@ def test_a_tenant_has_no_foreign_upn(site, samba):
     samba.replace(dn("cat"), "userPrincipalName", "cat@foreign.test")
     samba.replace(dn("bob"), "userPrincipalName", f"bob@corp.{DOMAIN}")
     site.sync()
-    assert site.login("cat@foreign.test", SECRET) == "OK"
+    assert site.try_login("cat@foreign.test", SECRET) == "OK"
     site.ask(1, "tenant", "add", "acme")
     site.ask(1, "tenant", "assign", DOMAIN, "acme")
-    assert site.login("cat@foreign.test", SECRET) == "AUTHENTICATIONFAILED"
+    assert site.try_login("cat@foreign.test", SECRET) == "AUTHENTICATIONFAILED"
     expect_skipped(site.sync(), "cat", "which a tenant's login names must be")
-    assert site.login(f"bob@corp.{DOMAIN}", SECRET) == "OK"
+    assert site.try_login(f"bob@corp.{DOMAIN}", SECRET) == "OK"

@@ -1,12 +1,10 @@
 """App passwords, and what a second factor means for IMAP, POP3, submission and ManageSieve."""
 
-import json
 import re
 
 import pytest
 from harness.parameters import Parameters
 from harness.waiting import wait_for
-from harness.webclient import WebClient
 from testsite import PASSWORD
 
 from logins.credentials import PAGE, Session, check, expect_end, self_service, sessions, turn_on_totp
@@ -29,8 +27,8 @@ def test_it_works_however_it_is_typed_but_not_on_the_web(site):
         check(site, user, typed, True)
     check(site, user, password[::-1], False)
     check(site, site.user(2), password, False)
-    assert WebClient(site.address(1, "https")[1]).log_in(user, password, "/account").status == 403
-    (listed,) = json.loads(site.ask(1, "--json", "app-password", "list", user))
+    assert site.web_client("https").log_in(user, password, "/account").status == 403
+    (listed,) = site.json("app-password", "list", user)
     assert listed.keys() == {"name", "created"} and listed["name"] == "Телефон", listed
     for name, code in ("Телефон", 73), (" ", 2), ("x" * 65, 2), ("a\nb", 2):
         assert site.ask(1, "app-password", "add", user, name, check=False)[0] == code, name
@@ -52,8 +50,8 @@ def test_the_page_shows_it_once_and_revoking_ends_only_its_sessions(site):
         web.submit(f"{PAGE}/revoke", name=name).expect()
         expect_end(opened, "app password was revoked")
         assert kept.say("b CREATE Kept").startswith("b OK")
-        console = WebClient(site.address(1, "admin")[1])
-        console.use_link(json.loads(site.ask(1, "--json", "admin", "add", "anna"))["path"], "a long password")
+        console = site.web_client("admin")
+        console.use_link(site.json("admin", "add", "anna")["path"], "a long password")
         console.get(f"/accounts/show?address={user}").expect(text="Tablet")
         console.submit("/accounts/app-passwords/revoke").expect()
         expect_end([kept], "app password was revoked")

@@ -11,7 +11,6 @@ import pytest
 from harness.jmapclient import Server, User
 from harness.parameters import Parameters
 from harness.waiting import wait_for
-from harness.webclient import WebClient
 from jmap.jmap_outbox import send
 from testsite import PASSWORD
 
@@ -82,7 +81,7 @@ def test_mistakes_are_explained(site):
         error = site.add(*arguments, **options, code=2)["error"]["message"]
         assert text in error, error
     assert ("add_account", "ann") in changes(site.add(starttls, "--dry-run"))
-    assert site.json("ldap", "list") == [] and at("ann") not in site.listing("account", "state")
+    assert site.command("ldap", "list") == [] and at("ann") not in site.listing("account", "state")
 
 
 def test_first_sync(site, count=PARAMS.users):
@@ -96,20 +95,20 @@ def test_first_sync(site, count=PARAMS.users):
     assert site.listing("account", "quota_bytes")[at("ann")] == 2000000
     assert site.sync()["change_count"] == 0
     for address, reader in ("a2", "ann"), ("staff", "p1"):
-        site.send(address, f"to-{address}")
+        site.submit_to(address, f"to-{address}")
         site.expect_mail(reader, f"to-{address}")
     site.add(site.proxy.url, name="second", code=73)
 
 
 def test_passwords(site):
-    assert site.login("odd", "нууц *)(") == site.login("user1", PASSWORD) == "OK"
-    assert site.login("p2", "wrong") == site.login("user1") == "AUTHENTICATIONFAILED"
+    assert site.try_login("odd", "нууц *)(") == site.try_login("user1", PASSWORD) == "OK"
+    assert site.try_login("p2", "wrong") == site.try_login("user1") == "AUTHENTICATIONFAILED"
     # This slapd accepts a bind with an empty password.
-    assert site.login("p2", "") != "OK"
-    site.json("account", "passwd", at("p2"), "--password", "local", code=77)
+    assert site.try_login("p2", "") != "OK"
+    site.command("account", "passwd", at("p2"), "--password", "local", code=77)
     site.slapd.modify(f"dn: {dn('p3')}\nchangetype: modrdn\nnewrdn: cn=moved\ndeleteoldrdn: 1\n")
-    assert site.login("p3") == "OK"
-    site.send("user1", "before-adoption")
+    assert site.try_login("p3") == "OK"
+    site.submit_to("user1", "before-adoption")
     assert changes(site.add(site.proxy.url, "--replace", "--adopt")) == {
         ("adopt_account", "user1"),
         ("update_account", "p3"),
@@ -137,11 +136,11 @@ def test_changes_follow(site):
 
     site.slapd.modify(person("p1", userPassword="namesake"))
     assert any("earlier entry" in line for line in site.sync()["skipped"])
-    assert site.login("p1", "namesake") != "OK"
+    assert site.try_login("p1", "namesake") != "OK"
     assert ("enable_account", "p1") in changes(site.sync("--relink", "--yes"))
     site.expect_mail("p1", "to-staff", "namesake")
-    assert site.login("p1", phones["p1"], site.count) == "AUTHENTICATIONFAILED"
-    assert site.login("ann", phones["ann"]) == "OK"
+    assert site.try_login("p1", phones["p1"], site.count) == "AUTHENTICATIONFAILED"
+    assert site.try_login("ann", phones["ann"]) == "OK"
 
 
 def test_shadowexpire_and_gidnumber(site):
@@ -162,7 +161,7 @@ def test_a_group_of_all_staff_becomes_a_list(site, count=PARAMS.users):
     assert changes(site.sync()) == {("change_list", "everyone")}
     assert sorted(site.listing("list", "members")[at("everyone")]) == sorted(map(at, names))
     begin = time.monotonic()
-    site.send("everyone", "to-everyone")
+    site.submit_to("everyone", "to-everyone")
     print(f"        mail to {len(names)} members is accepted after {time.monotonic() - begin:.1f} s", flush=True)
     server = Server(site)
     with server.connections:
@@ -183,10 +182,10 @@ def test_a_domain_is_removed_only_without_its_source(site):
     site.ask(1, "domain", "add", "empty.test")
     site.add(site.proxy.url, name="empty", domain="empty.test")
     try:
-        assert "LDAP source" in site.json("domain", "remove", "empty.test", "--yes", code=77)["error"]["message"]
+        assert "LDAP source" in site.command("domain", "remove", "empty.test", "--yes", code=77)["error"]["message"]
     finally:
-        site.json("ldap", "remove", "empty", "--yes")
-    site.json("domain", "remove", "empty.test", "--yes")
+        site.command("ldap", "remove", "empty", "--yes")
+    site.command("domain", "remove", "empty.test", "--yes")
 
 
 def test_slapd_is_killed_in_a_paged_search(site):
@@ -195,11 +194,11 @@ def test_slapd_is_killed_in_a_paged_search(site):
     try:
         report = site.sync("--force", "--yes", code=1)
         assert "did not finish" in report["error"] and site.slapd.process.poll() is not None, report
-        assert site.objects() == before and "LDAP_SYNC_FAILED" in site.codes()
-        site.json("ldap", "test", code=1)
+        assert site.objects() == before and "LDAP_SYNC_FAILED" in site.codes(site.count)
+        site.command("ldap", "test", code=1)
     finally:
         site.slapd.restart()
-    assert site.sync()["change_count"] == 0 and "LDAP_SYNC_FAILED" not in site.codes()
+    assert site.sync()["change_count"] == 0 and "LDAP_SYNC_FAILED" not in site.codes(site.count)
 
 
 def test_short_answers_remove_nothing(site, count=PARAMS.users):
@@ -216,10 +215,10 @@ def test_short_answers_remove_nothing(site, count=PARAMS.users):
         site.slapd.restart(access=f"access to {hidden} by * auth")
         report = site.sync(code=1)
         assert f"{missing} are missing" in report["withheld"] and report["change_count"] == 0, report
-    assert site.objects() == before and "LDAP_REMOVALS_WITHHELD" in site.codes()
+    assert site.objects() == before and "LDAP_REMOVALS_WITHHELD" in site.codes(site.count)
     site.sync("--force", code=2)
     assert changes(site.sync("--force", "--yes")) == {("remove_list", "staff"), ("remove_list", "unix")}
-    assert site.listing("list", "members") == {} and "LDAP_REMOVALS_WITHHELD" not in site.codes()
+    assert site.listing("list", "members") == {} and "LDAP_REMOVALS_WITHHELD" not in site.codes(site.count)
     site.slapd.restart()
     site.sync()
 
@@ -233,31 +232,31 @@ def restart_last_node(site):
 
 def test_logins_while_slapd_hangs_or_is_down(site):
     node = site.count
-    assert site.login("p6") == site.login("p7") == site.login("p8") == "OK"
+    assert site.try_login("p6") == site.try_login("p7") == site.try_login("p8") == "OK"
     restart_last_node(site)
     site.slapd.replace(dn("p8"), "userPassword", "changed")
-    assert site.login("p8", node=node) == "AUTHENTICATIONFAILED"
+    assert site.try_login("p8", node=node) == "AUTHENTICATIONFAILED"
     try:
         site.slapd.process.send_signal(signal.SIGSTOP)
-        assert site.login("p6", node=node) == "OK"
-        assert "LDAP_UNREACHABLE" in site.codes()
+        assert site.try_login("p6", node=node) == "OK"
+        assert "LDAP_UNREACHABLE" in site.codes(site.count)
         site.slapd.close()
         assert (
-            site.login("p7", "wrong", node)
-            == site.login("p8", node=node)
-            == site.login("p9", node=node)
+            site.try_login("p7", "wrong", node)
+            == site.try_login("p8", node=node)
+            == site.try_login("p9", node=node)
             == "UNAVAILABLE"
         )
         # The bind that hung has taken longer than this.
-        site.json("login-policy", "set", "--ldap-cache", "2s")
-        assert site.login("p7", node=node) == "UNAVAILABLE"
-        site.json("login-policy", "set", "--ldap-cache", "none")
-        assert site.login("p7", node=node) == "OK"
-        site.send("a1", "in-outage")
+        site.command("login-policy", "set", "--ldap-cache", "2s")
+        assert site.try_login("p7", node=node) == "UNAVAILABLE"
+        site.command("login-policy", "set", "--ldap-cache", "none")
+        assert site.try_login("p7", node=node) == "OK"
+        site.submit_to("a1", "in-outage")
         site.expect_mail("ann", "in-outage")
     finally:
         site.slapd.restart()
-    assert site.login("p9", node=node) == "OK" and "LDAP_UNREACHABLE" not in site.codes()
+    assert site.try_login("p9", node=node) == "OK" and "LDAP_UNREACHABLE" not in site.codes(site.count)
 
 
 def test_active_directory(site):
@@ -274,11 +273,11 @@ def test_active_directory(site):
         assert accounts["w1@ad.test"] == "disabled" and len(lists["all@ad.test"]) == 5
         assert aliases["old@ad.test"] == ["w0@ad.test"] and "phone@ad.test" not in aliases
         assert site.listing("account", "quota_bytes")["w0@ad.test"] == 1024 * 1024
-        assert site.login("w0@ad.test", "pw", site.count) == "OK"
+        assert site.try_login("w0@ad.test", "pw", site.count) == "OK"
         users[dn("w0")].update(password="new", pwdLastSet="2")
         users[dn("w1")].update(userAccountControl="512")
         assert changes(site.sync(name="ad")) == {("update_account", "w0"), ("enable_account", "w1")}
-        assert site.login("w0@ad.test", "pw", site.count) == "AUTHENTICATIONFAILED"
+        assert site.try_login("w0@ad.test", "pw", site.count) == "AUTHENTICATIONFAILED"
         # Samba's schema lacks Exchange's targetAddress.
         server.contacts[dn("c")] = {"mail": "lawyer@ad.test", "targetAddress": "SMTP:lawyer@outside.test"}
         server.groups[dn("all")]["member"].append(dn("c"))
@@ -289,12 +288,12 @@ def test_active_directory(site):
         assert not server.was_referral_followed()
         site.ask(1, "ldap", "remove", "ad", "--yes")
     site.ask(1, "account", "passwd", "w1@ad.test", "--password", "local")
-    assert site.login("w1@ad.test", "local") == "OK"
+    assert site.try_login("w1@ad.test", "local") == "OK"
 
 
 def test_freeipa_from_the_console_on_schedule_and_with_a_spare_server(site):
-    web = WebClient(site.address(1, "admin")[1])
-    web.use_link(site.json("admin", "add", "olga", "--role", "owner")["path"], "correct horse").expect()
+    web = site.web_client("admin")
+    web.use_link(site.command("admin", "add", "olga", "--role", "owner")["path"], "correct horse").expect()
     web.get("/ldap/show?name=office").expect(200, "<b>not an address</b>")
     site.ask(1, "domain", "add", "ipa.test")
     users = {dn("i"): {"mail": "i@ipa.test", "ipaUniqueID": "1", "password": "pw", "krbPrincipalName": "i@REALM.TEST"}}
@@ -317,14 +316,14 @@ def test_freeipa_from_the_console_on_schedule_and_with_a_spare_server(site):
         web.submit("/ldap/test").expect(200, "Every server answered")
         web.submit("/ldap/preview").expect(200, "No changes")
         server.serve = lambda client: client.sendall(b"not LDAP\r\n")
-        assert site.login("i@ipa.test", "pw") == site.login("i@REALM.TEST", "pw") == "OK"
+        assert site.try_login("i@ipa.test", "pw") == site.try_login("i@REALM.TEST", "pw") == "OK"
         users[dn("i")]["nsAccountLock"] = "TRUE"
         wait_for("a scheduled sync", lambda: "Disable account: i@" in web.get("/ldap/show?name=ipa").text, 60, 0.5)
         assert site.listing("account", "state")["i@ipa.test"] == "disabled"
         assert "ipa.test" not in web.submit("/ldap/remove").expect().text
     audit = site.ask(1, "--json", "audit", "ldap")
     assert "system:ldap" in audit and "ldap.add" in audit
-    assert SERVICE_PASSWORD not in audit + site.ask(1, "--json", "ldap", "list") + (site.dir / "node-1.log").read_text()
+    assert SERVICE_PASSWORD not in audit + site.ask(1, "--json", "ldap", "list") + site.log(1)
 
 
 @pytest.mark.skipif(PARAMS.nodes != 3, reason="needs three nodes")
@@ -333,6 +332,6 @@ def test_a_sync_without_one_node_and_logins_without_two(site):
     site.slapd.modify(person("late"))
     wait_for("a sync without node 1", lambda: site.ask(3, "ldap", "sync", check=False)[0] == 0, 120, 1)
     site.kill(2)
-    assert site.login("late", node=3) == "OK"
+    assert site.try_login("late", node=3) == "OK"
     site.slapd.close()
-    assert site.login("odd", "нууц *)(", 3) == "OK"
+    assert site.try_login("odd", "нууц *)(", 3) == "OK"

@@ -6,10 +6,8 @@ Loopback is never banned, so the program runs in a network namespace of its own,
 import concurrent.futures
 import contextlib
 import http.client
-import json
 import smtplib
 import socket
-import ssl
 import time
 
 import pytest
@@ -80,7 +78,7 @@ def test_disabling(site):
     ends_sessions(site, 3, "disable")
     assert submit(site, 3, user, user) == 535
     site.deliver(1, [3], message("while-disabled"))
-    shown = json.loads(site.ask(3, "--json", "account", "show", user))
+    shown = site.json("account", "show", user, node=3)
     assert shown["state"] == "disabled" and shown["access"]["disabled"], shown
     site.ask(1, "account", "enable", user)
     assert ok(site.imap(3, 3).select("INBOX")) == [b"1"]
@@ -120,7 +118,7 @@ def test_trusted_networks(site):
 
 def log_in(site, node, source, user, password=PASSWORD):
     """The first line of the answer to an IMAP login."""
-    context = ssl.create_default_context(cafile=site.ca)
+    context = site.tls_context()
     context.check_hostname = False
     plain = socket.create_connection(site.address(node, "imaps"), timeout=120, source_address=(source, 0))
     with context.wrap_socket(plain) as client, client.makefile("rb") as lines:
@@ -130,7 +128,7 @@ def log_in(site, node, source, user, password=PASSWORD):
 
 
 def jmap_status(site, source, user):
-    options = {"context": ssl.create_default_context(cafile=site.ca), "source_address": (source, 0), "timeout": 120}
+    options = {"context": site.tls_context(), "source_address": (source, 0), "timeout": 120}
     options["context"].check_hostname = False
     with contextlib.closing(http.client.HTTPSConnection(*site.address(1, "https"), **options)) as client:
         client.request("GET", "/jmap/session", headers={"Authorization": basic(site.user(user), PASSWORD)})
@@ -139,7 +137,7 @@ def jmap_status(site, source, user):
 
 def test_bans(site):
     def banned():
-        return [(ban["network"], ban["node"]) for ban in json.loads(site.ask(3, "--json", "ban", "list"))["bans"]]
+        return [(ban["network"], ban["node"]) for ban in site.json("ban", "list", node=3)["bans"]]
 
     assert log_in(site, 1, OFFICE, 6).startswith("a OK")
     saved, network = site.blob_dir(2).parent / "logins", socket.inet_aton(OFFICE)[:3]

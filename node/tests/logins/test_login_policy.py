@@ -57,7 +57,7 @@ def policy(site, name, options):
 
 
 def effective(site, name):
-    rows = json.loads(site.ask(site.count, "--json", "login-policy", "show", "--tenant", name))
+    rows = site.json("login-policy", "show", "--tenant", name, node=site.count)
     return {row["role"]: row["effective"] for row in rows}
 
 
@@ -180,7 +180,7 @@ def test_an_owner_who_loses_the_factor_gets_back_in(site):
     owner.submit("/login-policy/save", second_factor="required").expect(text=ENROL)
     assert helper.get("/accounts").path == "/accounts"
     enrol(owner, LONG)
-    owner.use_link(json.loads(site.ask(1, "--json", "admin", "reset", "chief"))["path"], LONG).expect(text=ENROL)
+    owner.use_link(site.json("admin", "reset", "chief")["path"], LONG).expect(text=ENROL)
     enrol(owner, LONG)
     assert owner.get("/accounts").expect().path == "/accounts"
 

@@ -6,10 +6,8 @@ Loopback has no limits, so the program runs in a network namespace of its own.
 import asyncio
 import base64
 import collections
-import json
 import resource
 import socket
-import ssl
 import threading
 
 import pytest
@@ -35,7 +33,7 @@ def exchange(service, user, password):
 
 def log_in_at_once(site, service, logins):
     """Counts the first two words of the replies. All connections stay open until the last one has its reply."""
-    context, writers = ssl.create_default_context(cafile=site.ca), []
+    context, writers = site.tls_context(), []
 
     async def log_in(number, password):
         try:
@@ -61,7 +59,7 @@ def log_in_at_once(site, service, logins):
 
 
 def bans(site):
-    return [ban["network"] for ban in json.loads(site.ask(1, "--json", "ban", "list"))["bans"]]
+    return [ban["network"] for ban in site.json("ban", "list")["bans"]]
 
 
 SUCCESSES = {"imaps": "a OK", "submissions": "235 2.7.0", "pop3s": "+OK", "https": "HTTP/1.1 200"}

@@ -4,7 +4,6 @@ Needs the Debian packages python3-pysaml2 and xmlsec1, and so runs with /usr/bin
 """
 
 import http.client
-import json
 import re
 import time
 from base64 import b64decode, encodebytes
@@ -37,7 +36,7 @@ class Login:
 
     def __init__(self, site, service="https", query=""):
         self.site, self.service, self.base = site, service, REALMS[service]
-        self.web = WebClient(site.address(1, service)[1])
+        self.web = site.web_client(service)
         self.web.get(f"{self.base}/login?{query}")
         self.url = self.web.follow(f"{self.base}/login/saml").expect(303).headers["Location"]
         self.cookies = dict(self.web.cookies)
@@ -66,7 +65,7 @@ def log_in(site, provider, user, service="https", **options):
 
 
 def listed(site, node=1):
-    return json.loads(site.ask(node, "--json", "saml", "list"))
+    return site.json("saml", "list", node=node)
 
 
 def configure(site, *options):
@@ -119,10 +118,10 @@ def test_metadata_are_exchanged(site, provider, xmlsec):
     refused(changed(metadata, "https://idp", "http://idp"), "https://HOST")
     path.write_text(metadata, encoding="utf-16")
     configure(site, *options)
-    WebClient(site.address(1, "admin")[1]).get("/login/saml?provider=staff").expect(403, "this host")
+    site.web_client("admin").get("/login/saml?provider=staff").expect(403, "this host")
     assert "/login/saml" not in WebClient(site.address(1, "https")[1], host="other.test").get("/account/login").html
     own = configure(site, "--console-host", host(site, "admin"))
-    assert WebClient(site.address(2, "https")[1]).get("/account/login/saml/metadata/staff").html == own.strip()
+    assert site.web_client("https", 2).get("/account/login/saml/metadata/staff").html == own.strip()
     provider.register(own)
     site.ask(1, "admin", "add", f"anna@{DOMAIN}")
     return True

@@ -3,7 +3,6 @@
 import hashlib
 import hmac
 import imaplib
-import ssl
 import tempfile
 from base64 import b64decode, b64encode
 from pathlib import Path
@@ -60,7 +59,7 @@ def test_a_login_is_bound_to_the_certificate(site):
         return last + b",p=" + b64encode(bytes(a ^ b for a, b in zip(key, signature, strict=True)))
 
     with imaplib.IMAP4(*site.address(2, "imap"), timeout=30) as client:
-        context = ssl.create_default_context(cafile=site.ca)
+        context = site.tls_context()
         context.check_hostname = False
         client.starttls(context)
         ok(client.authenticate(PLUS, respond))

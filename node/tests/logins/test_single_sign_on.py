@@ -127,7 +127,7 @@ def is_offered(site):
 
 def begin(site, service="https"):
     """A browser, and the provider's URL to which the login page sends it."""
-    web, base = WebClient(site.address(1, service)[1]), REALMS[service]
+    web, base = site.web_client(service), REALMS[service]
     web.get(f"{base}/login")
     return web, web.follow(f"{base}/login/oidc").expect(303).headers["Location"]
 
@@ -165,7 +165,7 @@ def test_a_provider_is_tested_before_it_is_stored(site, provider):
         assert code == 2 and reason in error, (code, error)
     configure(site, *options, *authority, "--issuer", provider.issuer + "/.well-known/openid-configuration")
     assert not is_offered(site)
-    WebClient(site.address(1, "admin")[1]).get("/login/oidc?provider=staff").expect(403)
+    site.web_client("admin").get("/login/oidc?provider=staff").expect(403)
     configure(site, "--for", "users,administrators,mail")
     assert is_offered(site)
     assert SECRET not in site.ask(1, "--json", "oidc", "list")
@@ -181,7 +181,7 @@ def test_a_login_begins_on_one_node_and_ends_on_another(site, provider):
 
 def test_a_login_returns_to_the_page_that_asked_for_it(site, provider):
     for wanted, reached in ("/account/rules", "/account/rules"), ("//example.org", "/account"):
-        web = WebClient(site.address(1, "https")[1])
+        web = site.web_client("https")
         web.get(f"/account/login?next={wanted}")
         url = web.follow("/account/login/oidc").headers["Location"]
         assert web.get(provider.authorize(url, site.user(1))).expect().path == reached, web.page.path
@@ -192,7 +192,7 @@ def test_an_applications_demand_for_a_new_login_reaches_the_provider(site, provi
     site.ask(1, "application", "set", "app", "--link", home, "--redirect-uri", home)
     request = {"client_id": encode(b"app"), "redirect_uri": home, "response_type": "code", "scope": "openid"}
     for demand, prompt in ({}, None), ({"prompt": "login"}, "login"), ({"max_age": 60}, "login"):
-        web = WebClient(site.address(1, "https")[1])
+        web = site.web_client("https")
         web.get(f"/oidc/authorize?{urlencode(request | demand)}").expect()
         url = web.follow("/account/login/oidc").headers["Location"]
         assert dict(parse_qsl(urlsplit(url).query)).get("prompt") == prompt, url
@@ -344,7 +344,7 @@ def test_every_protocol_takes_long_tokens_and_refuses_with_a_challenge(site, pro
 
 
 def test_jmap_takes_the_same_tokens(site, provider):
-    web, user = WebClient(site.address(1, "https")[1]), site.user(1)
+    web, user = site.web_client("https"), site.user(1)
     for token, status in (provider.sign(), 200), (provider.token(user), 200), (provider.sign(aud="account"), 401):
         page = web.request("GET", "/.well-known/jmap", headers={"Authorization": f"Bearer {token}"}).expect(status)
         assert (user in page.html) == (status == 200), page.html

@@ -57,7 +57,7 @@ def message_link(user):
 
 
 def entries(user):
-    found = json.loads(user.server.admin("--json", "audit", "--object", user.address))
+    found = user.server.json("audit", "--object", user.address)
     return [it for it in found if it["action"] != "login"]
 
 
@@ -159,7 +159,7 @@ def test_an_account_shows_its_redirects(server):
     assert THIEF not in server.admin("account", "show", user.address)
     managesieve(user, 'SETACTIVE "main"')
     assert re.search(f"Forwarding: .*{THIEF}", server.admin("account", "show", user.address, node=2))
-    equal(json.loads(server.admin("--json", "account", "show", user.address))["redirects"], [f"mailto:{BUSY}", THIEF])
+    equal(server.json("account", "show", user.address)["redirects"], [f"mailto:{BUSY}", THIEF])
 
 
 def test_everything_is_listed_and_revoked(server, service):
@@ -202,7 +202,7 @@ def test_everything_is_listed_and_revoked(server, service):
     assert "/login" in browser.web.get("/account/security").path
     for path in link, f"{to.address_books}{user.address}~default/":
         to.get(path).expect(404)
-    equal([it["user"] for it in json.loads(server.admin("--json", "share", "list", user.address))], [site.user(1)])
+    equal([it["user"] for it in server.json("share", "list", user.address)], [site.user(1)])
     equal([it["from"] for it in site.queue(BUSY) if not it["held"]], [other.address])
     server.admin("account", "passwd", user.address, "--password", NEW_PASSWORD)
     user = User(server, user.address, NEW_PASSWORD)

@@ -1,7 +1,6 @@
 """Web logins: administrators, TOTP against oathtool, WebAuthn in Chromium, other nodes, and survivor mode."""
 
 import imaplib
-import json
 import re
 
 import pytest
@@ -142,7 +141,7 @@ def test_users(site):
         raise AssertionError("IMAP took the main password")
     except imaplib.IMAP4.error:
         pass
-    assert json.loads(site.ask(1, "--json", "second-factor", "show", name))["totp"]
+    assert site.json("second-factor", "show", name)["totp"]
     site.ask(1, "second-factor", "reset", name, "--yes")
     assert not is_logged_in(web, base)
     site.imap(1, 1).logout()
@@ -223,7 +222,7 @@ def test_survivor(site):
     old = administrator(site, "saran")
     secret, _, codes = enrol(old, LONG)
     site.kill(2, 3)
-    wait_for("survivor mode", lambda: any(check["code"] == "GROUP_ALONE" for check in site.status(1)["checks"]), 90, 1)
+    wait_for("survivor mode", lambda: "GROUP_ALONE" in site.codes(1), 90, 1)
     old.get("/administrators").expect(200, "saran")
     for code in (oathtool(secret, 30), codes[0]):
         web = client(site)

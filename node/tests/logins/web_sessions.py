@@ -1,10 +1,8 @@
 """Invitations, second factors and sessions of the web pages."""
 
-import json
 import re
 import time
 
-from harness.webclient import WebClient
 from testsite import need, run_program
 
 LONG = "correct horse"
@@ -12,11 +10,11 @@ RECOVERY = re.compile(r"^\w{4}(?:-\w{4}){3}$", re.MULTILINE)
 
 
 def client(site, node=1, cookies=(), service="admin"):
-    return WebClient(site.address(node, service)[1], cookies)
+    return site.web_client(service, node, cookies)
 
 
 def invite(site, name, *options):
-    return json.loads(site.ask(1, "--json", "admin", "add", name, *options))
+    return site.json("admin", "add", name, *options)
 
 
 def administrator(site, name, *options):

@@ -366,5 +366,5 @@ def test_the_console_has_the_options_of_the_command(site):
         provider.greeting = "* BYE down"
         wait_for("the failure", lambda: "Cut over anyway" in web.get(path).text, 60)
         web.submit("/migration/domains/step", step="cut-over", force="on", id=move.address).expect()
-        assert json.loads(site.ask(1, "--json", "migration", "status", move.domain))["accounts"][0]["side"] == "here"
+        assert site.json("migration", "status", move.domain)["accounts"][0]["side"] == "here"
         move.run("remove", "--yes")

@@ -1,14 +1,13 @@
 """The admin endpoints that load and read mail, as IMAP and POP3 clients see their results."""
 
-import http.client
 import imaplib
 import json
 import poplib
-import socket
 import struct
-import time
 
 import pytest
+from harness.site import http_request
+from harness.waiting import NotYet, retry
 from testsite import PASSWORD, fetch_all, message, ok
 
 SOURCE = {"uid_validity": 1234, "uid_next": 100_000, "highest_modseq": 50}
@@ -16,19 +15,16 @@ SOURCE = {"uid_validity": 1234, "uid_next": 100_000, "highest_modseq": 50}
 
 def request(site, node, user, verb, body):
     """The body of the response. Like the commands, it repeats a request while a group has no leader."""
-    deadline = time.monotonic() + 90
-    while True:
-        connection = http.client.HTTPConnection("localhost")
-        with socket.socket(socket.AF_UNIX) as connection.sock:
-            connection.sock.settimeout(90)
-            connection.sock.connect(f"{site.node(node)['dir']}/admin.sock")
-            connection.request("POST", f"/v1/accounts/{site.user(user)}/mail/{verb}", body)
-            response = connection.getresponse()
-            data = response.read()
-        if response.status == 200:
-            return data
-        assert b"try_again" in data and time.monotonic() < deadline, data
-        time.sleep(0.5)
+    path = f"/v1/accounts/{site.user(user)}/mail/{verb}"
+
+    def attempt():
+        status, data = http_request(site.admin_connection(node, 90), "POST", path, body)
+        if status != 200:
+            assert b"try_again" in data, data
+            raise NotYet(data)
+        return data
+
+    return retry(attempt, [NotYet], 90)
 
 
 def call(site, node, user, verb, **fields):

@@ -14,7 +14,6 @@ from harness.davclient import DavClient, event
 from harness.jmapclient import Server, User
 from harness.waiting import wait_for
 from harness.webadmin import console
-from harness.webclient import WebClient
 from logins.gsasl import SCRAM, gsasl
 from testsite import PASSWORD, ok
 from webmail.webmail_support import Page
@@ -119,7 +118,7 @@ def test_shares(site):
 def test_lockouts(site):
     site.ask(1, "setting", "set", "login.scram", "on")
     phones = {user: app_password(site, 1, user, "phone") for user in (2, 4, 6)}
-    browser, web = console(site, "anna", node=3), WebClient(site.address(4, "https")[1])
+    browser, web = console(site, "anna", node=3), site.web_client("https", 4)
     site.wait_equal()
     session = site.imap(4, 2, select="INBOX")
     web.log_in(site.user(4), PASSWORD, "/account").expect()
@@ -141,7 +140,7 @@ def test_lockouts(site):
     browser.submit("/accounts/access", disabled="on").expect(text="reachable from here")
     browser.get(f"/accounts/show?address={site.user(3)}").expect()
     browser.submit("/accounts/password", password="from the console").expect(text="reachable from here")
-    user, chosen = WebClient(site.address(4, "https")[1]), "chosen in the outage"
+    user, chosen = site.web_client("https", 4), "chosen in the outage"
     user.log_in(site.user(8), PASSWORD, "/account")
     user.get("/account/security").expect()
     user.submit("/account/security/password", current=PASSWORD, password=chosen, repeat=chosen).expect()
@@ -162,7 +161,7 @@ def test_lockouts(site):
     wait_quorum(site, 1)
     assert not account(site, 1, "disable", 2) and not account(site, 1, "enable", 2)
     account(site, 1, "restrict", 6, "--no-send")
-    thief, stolen = WebClient(site.address(1, "https")[1]), "chosen with the old one"
+    thief, stolen = site.web_client("https"), "chosen with the old one"
     thief.log_in(site.user(4), PASSWORD, "/account")
     thief.get("/account/security")
     thief.submit("/account/security/password", current=PASSWORD, password=stolen, repeat=stolen).expect()

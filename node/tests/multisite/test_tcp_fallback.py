@@ -177,7 +177,7 @@ def test_a_node_starts_while_its_tcp_port_is_taken_and_listens_later(site: Sites
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as other:
         assert other.stdout.readline()
         site.restart(1)
-        assert "cannot listen for the TCP fallback" in (site.dir / "node-1.log").read_text()
+        assert "cannot listen for the TCP fallback" in site.log(1)
     site.wait_for_link(tcp=True)
 
 

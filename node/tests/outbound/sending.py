@@ -1,11 +1,10 @@
 """Accounts that send, and what they leave in the queue."""
 
-import json
 import smtplib
 import tempfile
 from pathlib import Path
 
-from harness.jmapclient import User, equal, message
+from harness.jmapclient import equal, message
 from harness.waiting import wait_for
 from testsite import PASSWORD
 
@@ -24,11 +23,6 @@ def submit(user, to, raw=None, node=1, sender=None):
     return "250"
 
 
-def account(server, address):
-    server.admin("account", "add", address, "--password", PASSWORD)
-    return User(server, address)
-
-
 def activate(user, script):
     new = {"name": "main", "blobId": user.upload(script.encode())}
     response = user.call("SieveScript/set", create={"new": new}, onSuccessActivateScript="#new")
@@ -37,7 +31,7 @@ def activate(user, script):
 
 
 def queued(server):
-    return json.loads(server.admin("--json", "queue", "list", "--limit", 1000))["entries"]
+    return server.json("queue", "list", "--limit", 1000)["entries"]
 
 
 def drain(server):

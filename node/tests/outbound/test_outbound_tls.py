@@ -3,7 +3,6 @@
 The root uses NSEC, and `test` uses NSEC3 with opt-out, as the real ones do. Each recipient domain is a zone of its own.
 """
 
-import contextlib
 import email
 import functools
 import gzip
@@ -20,7 +19,7 @@ from harness.signers import Signers, split_signatures
 from harness.site import on_failure
 from harness.waiting import wait_for
 from outside import Postfix, Program
-from testsite import DOMAIN, fetch_all, message, need
+from testsite import DOMAIN, message, need
 
 TLS, PLAIN, WEB = "127.0.7.1", "127.0.7.2", "127.0.7.3"
 HOST = "mx.postfix.test"
@@ -327,8 +326,7 @@ def read_back(site, text, domain):
     site.deliver(1, [2], text)
     (listed,) = json.loads(site.everpost("--json", "report", "list", "--domain", domain))["reports"]
     assert listed["id"] in site.everpost("report", "list") and domain in site.everpost("report", "show", listed["id"])
-    with site.imap(2, 2, select="INBOX") as client:
-        assert any(stored.endswith(text[-200:]) for _, stored in fetch_all(client))
+    assert any(stored.endswith(text[-200:]) for stored in site.messages(2, 2))
     return json.loads(site.everpost("--json", "report", "show", listed["id"]))
 
 
@@ -372,8 +370,7 @@ def test_without_enforcement_failures_are_recorded(site, postfix):
 
 def test_dmarc_results_are_reported(site, postfix):
     site.everpost("setting", "clear", "checks.exempt_networks")
-    with contextlib.closing(site.smtp(1)) as client:
-        client.sendmail("anna@dmarc.test", [site.user(3)], message("dmarc").replace(b"outside.test", b"dmarc.test"))
+    site.send("anna@dmarc.test", [site.user(3)], message("dmarc").replace(b"outside.test", b"dmarc.test"))
     text, content = sent_report(site, postfix, b"Report Domain: dmarc.test")
     report = ElementTree.fromstring(content)
     assert report.findtext("policy_published/domain") == "dmarc.test", content

@@ -3,7 +3,6 @@
 import base64
 import contextlib
 import io
-import json
 import smtplib
 import socket
 import subprocess
@@ -12,14 +11,15 @@ import zipfile
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from groupware.invitation_support import answered, meeting, parse, with_lines
+from groupware.invitation_support import answered, meeting, with_lines
 from harness.davclient import DavClient
 from harness.jmapclient import Server, User, equal, message
+from harness.messages import parse
 from harness.waiting import wait_for
 from jmap.jmap_outbox import REMOTE, envelope, identity, inbox, refusal, remote, send, subjects, update
 from testsite import DOMAIN, PASSWORD
 
-from outbound.sending import SPAM, account, activate, drain, exported, queued, submit
+from outbound.sending import SPAM, activate, drain, exported, queued, submit
 
 PROGRAM = 'text/plain; name="setup.exe"'
 DELAY = 10
@@ -89,11 +89,11 @@ class Row:
         self, server, colleague, command, text="", first="", is_local=False, has_file=False, gets_mail=False, domain=""
     ):
         self.server, self.text, self.has_file = server, text, has_file
-        self.user = account(server, f"ann@{domain}") if domain else server.user()
+        self.user = server.user(address=f"ann@{domain}") if domain else server.user()
         self.peer = server.user() if is_local else None
         self.to = self.peer.address if is_local else remote(server).address()
         self.dav = DavClient(server.site, self.user.address)
-        self.colleague = DavClient(server.site, account(server, f"bob@{domain}").address) if domain else colleague
+        self.colleague = DavClient(server.site, server.user(address=f"bob@{domain}").address) if domain else colleague
         self.prepare()
         self.by_jmap("delayed", HOLDFOR=str(DELAY))
         self.released = time.monotonic() + DELAY
@@ -250,8 +250,7 @@ def test_a_full_account_keeps_the_list_mail_that_it_may_not_forward(server):
     policy(user, "daily-forward-limit", 1)
     server.admin("account", "quota", user.address, "1K")
     server.admin("list", "add", club, user.address, "--owner", owner.address, "--post", "anyone")
-    with server.site.smtp(1) as client:
-        client.sendmail("sender@example.net", [club], message("post"))
+    server.site.send("sender@example.net", [club], message("post"))
     drain(server)
     equal((subjects(user), subjects(owner)), (["old", "post"], []))
 
@@ -404,7 +403,7 @@ def test_from_is_checked_below_local_domains_and_optionally_elsewhere(server):
 
 def test_the_defaults_can_be_switched_off(server):
     def limits():
-        values = {it["key"]: it["values"][0] for it in json.loads(server.admin("--json", "filter", "show"))["values"]}
+        values = {it["key"]: it["values"][0] for it in server.json("filter", "show")["values"]}
         return [values[key] for key in ("daily-limit", "daily-forward-limit", "list-weight", "forward-targets")]
 
     equal(limits(), ["1000", "5000", "10", "10"])

@@ -89,8 +89,7 @@ class World:
         return self.arrived(text)
 
     def receive(self, sender, recipient, text):
-        with contextlib.closing(self.site.smtp(1)) as client:
-            client.sendmail(sender, [recipient], text, ["BODY=8BITMIME"])
+        self.site.send(sender, [recipient], text, ["BODY=8BITMIME"])
         return self.arrived(text)
 
     def submit_with_null_sender(self):

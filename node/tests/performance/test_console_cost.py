@@ -9,7 +9,6 @@ from administration.tenant_site import Customer, TenantSite
 from console.crawl import crawl
 from harness.parameters import Parameters
 from harness.webadmin import console
-from harness.webclient import WebClient
 from testsite import PASSWORD
 
 GIB = 2**30
@@ -41,7 +40,7 @@ def test_benchmark(site, count=PARAMS.accounts):
     site.prepare()
     customer = Customer(site, "acme", "acme")
     add_accounts(site, customer, range(FEW))
-    user = WebClient(site.address(1, "https")[1])
+    user = site.web_client("https")
     user.log_in(customer.ann, PASSWORD, "/account").expect()
     clients = {"owner": console(site, "anna"), "tenant": console(site, "boris", tenant="acme"), "user": user}
     searches = ["/accounts?query=99%40", "/aliases?query=90%40", "/audit?text=nothing", f"/trace?to={customer.ann}"]

@@ -57,7 +57,7 @@ class Office:
         return results
 
     def shrink_budget(self):
-        config = self.site.dir / "node-1.toml"
+        config = self.site.config(1)
         config.write_text("request_memory_mib = 1\n" + config.read_text())
         self.site.kill(1)
         self.site.restart(1)

@@ -7,7 +7,6 @@ The module needs root and an optimised binary.
 
 import contextlib
 import signal
-import ssl
 import threading
 
 import pytest
@@ -84,10 +83,7 @@ def test_an_offices_load(site):
     site.grow(PARAMS.nodes, PARAMS.groups)
     restart_small(site, PARAMS.megabytes)
     users = range(PARAMS.users)
-    site.ca = None
     server = Server(site)
-    # The node's certificate is self-signed.
-    server.tls.check_hostname, server.tls.verify_mode = False, ssl.CERT_NONE
     with phase(site, "accounts and logins"):
         site.add_accounts([*users, "large"])
         sessions = site.idle_sessions(1, 3 * list(users))

@@ -4,7 +4,6 @@ smtp-source sends a message of words and links, with filter.builtin on and off i
 0.75; the program only reports it. Use an optimised binary.
 """
 
-import json
 import random
 
 import pytest
@@ -37,7 +36,7 @@ def test_filtering(site):
 
         def check():
             def traced():
-                return json.loads(site.everpost("--json", "trace", "--from", sender, "--limit", 1))["messages"]
+                return site.json("trace", "--from", sender, "--limit", 1)["messages"]
 
             events = wait_for("the trace", traced, 30, 0.3)[0]["events"]
             actions = {event["action"] for event in events if event["event"] == "filtered"}

@@ -6,7 +6,6 @@ docs/development/benchmarks.md has the method.
 import base64
 import contextlib
 import hashlib
-import json
 import ssl
 import statistics
 import sys
@@ -89,7 +88,7 @@ def fill(site, address, count):
 
 
 def is_indexed(site, node):
-    status = json.loads(site.ask(node, "--json", "search", "status"))
+    status = site.json("search", "status", node=node)
     return status["state"] == "ready" and status["pending"] == 0
 
 

@@ -1,4 +1,4 @@
-"""Pauses nodes, injects faults, sends mail and reads health codes."""
+"""Pauses nodes, injects faults, and sends and reads mail."""
 
 import contextlib
 import imaplib
@@ -9,14 +9,13 @@ import subprocess
 import time
 
 from harness.waiting import wait_for
-from testsite import PASSWORD, alive, fetch_all, message, need, ok
+from testsite import alive, fetch_all, message, need, ok
 
 
 def inbox(site, node, address):
     """The messages of an INBOX, or None while the node cannot show it."""
     try:
-        with contextlib.closing(imaplib.IMAP4(*site.address(node, "imap"), timeout=60)) as client:
-            client.login(address, PASSWORD)
+        with contextlib.closing(site.login(node, address)) as client:
             ok(client.select("INBOX"))
             return [text for _, text in fetch_all(client)]
     except (imaplib.IMAP4.error, AssertionError):
@@ -35,12 +34,7 @@ def wait_inbox(site, node, address, idents):
 
 
 def send(site, node, address, name):
-    with contextlib.closing(site.smtp(node)) as client:
-        assert not client.sendmail("sender@outside.test", [address], message(name))
-
-
-def codes(site, node):
-    return [check["code"] for check in site.status(node)["checks"]]
+    site.send("sender@outside.test", [address], message(name), node=node)
 
 
 @contextlib.contextmanager

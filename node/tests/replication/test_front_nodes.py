@@ -1,7 +1,6 @@
 """Users of a front-only node (4), whose mail is on three store-only nodes, and users of a site of six nodes."""
 
 import contextlib
-import json
 import poplib
 import re
 import smtplib
@@ -22,9 +21,7 @@ STORES, FRONT = (1, 2, 3), 4
 
 
 def submit(user, recipient):
-    with user.server.site.smtp(FRONT, "submission") as client:
-        client.login(user.address, PASSWORD)
-        client.sendmail(user.address, [recipient], message(sender=user.address))
+    user.server.site.send(user.address, [recipient], message(sender=user.address), node=FRONT, login=True)
 
 
 @contextlib.contextmanager
@@ -111,7 +108,7 @@ def test_held_mail_is_released(server):
         server.admin("scanner", "list", node=FRONT)
         user.deliver(message())
     equal(inbox(user), [])
-    (entry,) = json.loads(server.admin("--json", "hold", "list", node=FRONT))["messages"]
+    (entry,) = server.json("hold", "list", node=FRONT)["messages"]
     server.admin("hold", "release", "--reason", entry["reason"], "--yes", node=FRONT)
     wait_for("the message", lambda: inbox(user))
 
@@ -168,9 +165,7 @@ def test_search_uses_the_index_of_a_store_node(server):
     inbox(user)
     site.wait_equal()
     for node in STORES:
-        wait_for(
-            "the index", lambda node=node: json.loads(site.ask(node, "--json", "search", "status"))["state"] == "ready"
-        )
+        wait_for("the index", lambda node=node: site.json("search", "status", node=node)["state"] == "ready")
     with contextlib.ExitStack() as restore:
 
         def is_unreadable():
@@ -221,7 +216,7 @@ def test_a_lone_node_serves_its_groups_and_keeps_mail_for_the_rest(site):
 
     wait_for("an even placement", lambda: all(votes(node) in (2, 3) for node in range(1, 7)), 180)
     site.wait_equal(120)
-    accounts = json.loads(site.ask(1, "--json", "account", "list"))
+    accounts = site.json("account", "list")
     groups = {node: {it["group"]: it["voters"] for it in site.status(node)["groups"]} for node in range(1, 7)}
     lone, near, far = next(
         (node, near, far)

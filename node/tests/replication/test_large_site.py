@@ -4,7 +4,6 @@ Then a node is killed, one is drained while it is down with the only copy of a m
 The binary needs the feature `failpoints`, which shortens the grace time of garbage collection.
 """
 
-import json
 import time
 from pathlib import Path
 
@@ -30,7 +29,7 @@ class LargeSite(GrowingSite):
         super().__init__(binary, room, **options)
 
     def configure(self, number):
-        path = self.dir / f"node-{number}.toml"
+        path = self.config(number)
         lines = [line for line in path.read_text().splitlines() if not line.startswith(("roles", "failure_domain"))]
         roles = ["front"] if number in self.front_only else ["store", "front"]
         path.write_text("\n".join([f"roles = {roles}", f"failure_domain = 'rack-{number % RACKS}'", *lines, ""]))
@@ -54,7 +53,7 @@ class LargeSite(GrowingSite):
 
     def homes(self):
         """The group of each user."""
-        accounts = json.loads(self.ask(self.any(), "--json", "account", "list"))
+        accounts = self.json("account", "list", node=self.any())
         groups = {account["address"]: account["group"] for account in accounts}
         return {user: groups[self.user(user)] for user in self.sent}
 

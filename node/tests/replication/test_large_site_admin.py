@@ -3,13 +3,11 @@
 Node 2 is front-only. The first cluster has three store nodes. The second has one, a mirror, and the first one's backup.
 """
 
-import contextlib
-import http.client
 import json
 import signal
 
 import pytest
-from filtering.holding import copies, held, mailbox, send
+from filtering.holding import copies, held, send
 from harness.cluster import Cluster
 from harness.waiting import wait_for
 from testsite import DOMAIN, message, ok
@@ -39,12 +37,6 @@ def queue(cluster, *options):
 
 def homes(cluster):
     return {account["address"]: account["group"] for account in ask(cluster, "account", "list")}
-
-
-def readiness(cluster):
-    with contextlib.closing(http.client.HTTPConnection(*cluster.address(FRONT, "metrics"), timeout=60)) as client:
-        client.request("GET", "/readyz")
-        return client.getresponse().status
 
 
 def start(cluster):
@@ -85,7 +77,7 @@ def test_the_status_covers_the_site(cluster):
     status = cluster.status(FRONT)
     assert [[group["group"] for group in status[key]] for key in ("groups", "remote_groups")] == [[0], [1, 2]], status
     assert "mailboxes are available" in cluster.ask(FRONT, "status")
-    assert readiness(cluster) == 200
+    assert cluster.monitoring(FRONT, "/readyz")[0] == 200
     profiles = [(node["roles"], node["failure_domain"]) for node in ask(cluster, "node", "list")]
     assert profiles[:2] == [(["store", "front"], "rack-1"), (["front"], None)], profiles
 
@@ -110,7 +102,7 @@ def test_a_backup_is_made_and_held_mail_released(cluster, work):
     wait_for("the released message", lambda: copies(cluster, 1, 1, "spam") == 1, 60, 0.5)
     ask(cluster, "setting", "set", "daily_report.to", cluster.user(2))
     ask(cluster, "daily-report", "send")
-    wait_for("the daily report", lambda: len(mailbox(cluster, 1, 2)) == 2, 60, 0.5)
+    wait_for("the daily report", lambda: len(cluster.messages(1, 2)) == 2, 60, 0.5)
 
 
 def test_a_new_group_takes_nothing_until_it_has_three_voters(cluster):
@@ -131,7 +123,7 @@ def test_a_new_group_takes_nothing_until_it_has_three_voters(cluster):
 
 
 def test_a_rebalance_is_resumed_and_keeps_the_mail(cluster):
-    before, mail = homes(cluster), [mailbox(cluster, 1, user) for user in USERS]
+    before, mail = homes(cluster), [cluster.messages(1, user) for user in USERS]
     plan = ask(cluster, "group", "rebalance", "--dry-run")
     assert len(plan["moves"]) == 4 and sum(group["before"]["recent_messages"] for group in plan["groups"]) == 10, plan
     fails(cluster, 2, "--yes", "group", "rebalance")
@@ -140,7 +132,7 @@ def test_a_rebalance_is_resumed_and_keeps_the_mail(cluster):
     ask(cluster, "account", "move", plan["moves"][0]["address"], "--group", plan["moves"][0]["to"], "--no-wait")
     ask(cluster, "group", "rebalance", "--yes")
     assert sorted(homes(cluster).values()) == [1, 1, 2, 2, 3, 3, 4, 4]
-    assert [mailbox(cluster, 1, user) for user in USERS] == mail
+    assert [cluster.messages(1, user) for user in USERS] == mail
     assert ask(cluster, "group", "rebalance", "--yes")["moves"] == []
 
 
@@ -154,7 +146,7 @@ def test_a_survivor_is_named(cluster):
 
 def test_unreachable_groups_are_named(cluster, work):
     cluster.kill(1)
-    wait_for("the node to be unready", lambda: readiness(cluster) == 503, 60, 0.5)
+    wait_for("the node to be unready", lambda: cluster.monitoring(FRONT, "/readyz")[0] == 503, 60, 0.5)
     assert "group 4 is not served" in json.dumps(cluster.status(FRONT)["checks"])
     assert queue(cluster)["unconfirmed_groups"] == held(cluster, FRONT)["unconfirmed_groups"] == [1, 2, 3, 4]
     fails(cluster, 69, "groups 1 2 3 4", "queue", "retry", "--all")

@@ -3,7 +3,6 @@
 Each story has a cluster of its own.
 """
 
-import json
 import os
 import shutil
 import signal
@@ -14,7 +13,7 @@ import pytest
 from harness.waiting import wait_for
 from testsite import DOMAIN, PASSWORD, alive, need, run_program
 
-from replication.support import codes, ident, inbox, paused, send, wait_inbox
+from replication.support import ident, inbox, paused, send, wait_inbox
 
 THEIRS = f"theirs@{DOMAIN}"
 pytestmark = pytest.mark.own_site(users=2)
@@ -48,7 +47,7 @@ def test_corrupt_log(site):
 
     wait_inbox(site, 3, user, ["before", "indexed"])
     wait_inbox(site, 3, THEIRS, ["for-them"])
-    wait_for("the health check", lambda: "MAIL_SALVAGED" in codes(site, 1), 90, 1)
+    wait_for("the health check", lambda: "MAIL_SALVAGED" in site.codes(1), 90, 1)
     files = {ident(path.read_bytes()): path for path in (directory / "salvaged").iterdir()}
     assert sorted(files) == ["by-hand", "by-node-2"], files
 
@@ -59,7 +58,7 @@ def test_corrupt_log(site):
     files["by-hand"].unlink()
 
     site.restart(2, timeout=120)
-    wait_for("the end of the warning", lambda: not {"MAIL_SALVAGED", "NOT_HANDED_IN"} & set(codes(site, 1)), 90, 1)
+    wait_for("the end of the warning", lambda: not {"MAIL_SALVAGED", "NOT_HANDED_IN"} & site.codes(1), 90, 1)
     assert not files["by-node-2"].exists()
     wait_inbox(site, 3, user, ["before", "indexed", "by-hand", "by-hand", "by-node-2"])
 
@@ -95,7 +94,7 @@ def test_last_body(site):
     site.ask(1, "node", "drain", 3, "--force", "--yes", "--no-wait")
 
     def has_no_vote():
-        return all(sorted(group["voters"]) == [1, 2] for group in json.loads(site.ask(1, "--json", "group", "list")))
+        return all(sorted(group["voters"]) == [1, 2] for group in site.json("group", "list"))
 
     wait_for("two voters", has_no_vote, 90, 0.5)
     # The voters verify their blobs once after the change.
@@ -111,7 +110,7 @@ def test_last_body(site):
 @pytest.mark.own_site(users=2, sites=3, nodes=1)
 def test_forced_removal(site):
     """`account remove --force` just after the account's site went silent, without a mirror and with one."""
-    accounts = {account["site"]: account["address"] for account in json.loads(site.ask(1, "--json", "account", "list"))}
+    accounts = {account["site"]: account["address"] for account in site.json("account", "list")}
     address = accounts["site-2"]
     send(site, 2, address, "mirrored")
 
@@ -126,7 +125,7 @@ def test_forced_removal(site):
     site.ask(1, "mirror", "set", "--site", "site-2", "--at", "site-1")
 
     def is_current():
-        return all(mirror["state"] == "current" for mirror in json.loads(site.ask(1, "--json", "mirror", "list")))
+        return all(mirror["state"] == "current" for mirror in site.json("mirror", "list"))
 
     wait_for("the mirror", is_current, 90, 1)
     site.kill(2)

@@ -1,16 +1,14 @@
 """`everpost cluster restart`: nodes take up a new binary one at a time while mail flows, and tell a service manager."""
 
 import concurrent.futures
-import contextlib
-import http.client
 import json
 import signal
-import socket
 import threading
 
 import pytest
+from harness.site import http_request
 from harness.waiting import wait_for
-from testsite import DOMAIN, fetch_all
+from testsite import DOMAIN
 
 from replication.installed import NODES, Machines, deliver_until
 
@@ -71,8 +69,7 @@ def test_nodes_take_up_a_new_binary_one_at_a_time_under_load(site):
     assert all(site.runs_installed(number) for number in NODES)
 
     def stored():
-        with site.imap(2, 1, select="INBOX") as client:
-            texts = [text for _, text in fetch_all(client)]
+        texts = site.messages(2, 1)
         return all(any(text.endswith(sent) for text in texts) for sent in load.result())
 
     assert len(load.result()) >= 3
@@ -83,13 +80,9 @@ def test_nodes_take_up_a_new_binary_one_at_a_time_under_load(site):
 
 def request(site, number, method, path, body=None):
     """Calls the admin API of a node. Returns the status and the decoded answer."""
-    connection = http.client.HTTPConnection("localhost")
-    connection.sock = socket.socket(socket.AF_UNIX)
-    connection.sock.connect(str(site.dir / f"node-{number}" / "admin.sock"))
-    with contextlib.closing(connection):
-        connection.request(method, path, body and json.dumps(body), {"content-type": "application/json"})
-        response = connection.getresponse()
-        return response.status, json.load(response)
+    headers = {"content-type": "application/json"}
+    status, answer = http_request(site.admin_connection(number), method, path, body and json.dumps(body), headers)
+    return status, json.loads(answer)
 
 
 def test_two_nodes_never_restart_together(site):

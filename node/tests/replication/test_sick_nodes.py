@@ -4,7 +4,6 @@ Each data directory is a tmpfs, and strace injects the delays and errors of the 
 """
 
 import contextlib
-import http.client
 import imaplib
 import itertools
 import os
@@ -123,12 +122,6 @@ def reported(site, node, about):
     return {check["code"] for check in site.status(node)["checks"] if check.get("subject") == f"node/{about}"}
 
 
-def readiness(site, node):
-    with contextlib.closing(http.client.HTTPConnection(*site.address(node, "metrics"), timeout=30)) as client:
-        client.request("GET", "/readyz")
-        return client.getresponse().status
-
-
 def wait_spread(site):
     wait_for("leaders on every node", lambda: leaders(site, 1) == set(NODES), 150, 1)
 
@@ -226,7 +219,7 @@ def test_one_sick(site, fault, code):
         for node in (2, 3):
             wait_for(f"{code} on node {node}", lambda node=node: code in reported(site, node, 1), 20, 1)
         if fault is not read_only:
-            assert [readiness(site, node) for node in NODES] == [503, 200, 200]
+            assert [site.monitoring(node, "/readyz", timeout=30)[0] for node in NODES] == [503, 200, 200]
             own = Mail(site, 1)
             print(f"        a delivery through the sick node takes {max(own.measure(2)):.1f} s", flush=True)
             ok(own.clients[1].append("INBOX", None, None, message("appended")))
@@ -260,7 +253,7 @@ def test_one_healthy(site, first, second):
 
 def assert_never_sick(site):
     for node in NODES:
-        assert "node is sick" not in (site.dir / f"node-{node}.log").read_text()
+        assert "node is sick" not in site.log(node)
 
 
 @pytest.mark.parametrize("site", [{}], indirect=True, ids=["large_disks"])
@@ -310,7 +303,7 @@ def test_all_full(site):
 
 
 def has_closed(site):
-    return "replica closed" in (site.dir / "node-1.log").read_text()
+    return "replica closed" in site.log(1)
 
 
 def open_replicas(site, _client):

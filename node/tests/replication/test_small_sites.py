@@ -1,7 +1,6 @@
 """What docs/start/small-sites.md promises: two nodes, two and a store-only third, and strict durability."""
 
 import contextlib
-import json
 import re
 import smtplib
 from pathlib import Path
@@ -12,7 +11,7 @@ from harness.waiting import wait_for
 from jmap.jmap_outbox import creation
 from testsite import DOMAIN, PASSWORD, is_free, message, ok
 
-from replication.support import codes, injected, send, wait_inbox
+from replication.support import injected, send, wait_inbox
 
 OTHER = "ann@other.test"
 
@@ -49,7 +48,7 @@ def test_two_nodes(site):
     user, names = site.user(1), ["both"]
     code, _, error = set_durability(site, "strict")
     assert code != 0 and "would refuse all mail" in error, error
-    assert "FEW_COPIES" in codes(site, 1)
+    assert "FEW_COPIES" in site.codes(1)
     send(site, 1, user, "both")
     for dead, survivor in ((1, 2), (2, 1)):
         wait_healthy(site)
@@ -62,7 +61,7 @@ def test_two_nodes(site):
         wait_inbox(site, dead, user, names)
     wait_healthy(site)
     site.kill(1)
-    wait_for("survivor mode", lambda: "GROUP_ALONE" in codes(site, 2), 120, 1)
+    wait_for("survivor mode", lambda: "GROUP_ALONE" in site.codes(2), 120, 1)
     wait_for("the recovery", lambda: site.ask(2, "cluster", "recover", "--yes", check=False)[0] == 0, 120, 1)
     assert add_domain(site, 2, "recovered.test")
     wait_inbox(site, 2, user, names)
@@ -70,7 +69,7 @@ def test_two_nodes(site):
 
 def test_store_only_third(site):
     site.kill(3)
-    path = site.dir / "node-3.toml"
+    path = site.config(3)
     config = path.read_text().replace('["store", "front"]', '["store"]')
     path.write_text(re.sub(r"(?m)^(smtp|submissions?|lmtp|imaps?|pop3s?|managesieve|https) = .*\n", "", config))
     site.restart(3)
@@ -123,7 +122,7 @@ def test_strict_durability(site):
     assert add_domain(site, 1, "other.test")
     site.ask(1, "account", "add", OTHER, "--password", PASSWORD)
     assert set_durability(site, "strict")[0] == 0
-    domains = json.loads(site.ask(1, "--json", "storage", "show"))["domains"]
+    domains = site.json("storage", "show")["domains"]
     assert {row["domain"]: row["policy"]["durability"] for row in domains} == {DOMAIN: "strict", "other.test": "normal"}
     lists = {"team@other.test": user, f"team@{DOMAIN}": OTHER}
     for address, member in lists.items():

@@ -1,7 +1,6 @@
 """Survivor mode with real processes: early takeover, a full disk, a replica that is ahead, and an outdated peer."""
 
 import contextlib
-import json
 import os
 import shutil
 import signal
@@ -13,17 +12,13 @@ from harness.waiting import wait_for
 from survivor import view
 from testsite import alive, run_program
 
-from replication.support import codes, paused, send, wait_inbox
+from replication.support import paused, send, wait_inbox
 
 
 def wait_healthy(site):
     wait_for("a clean check", lambda: site.ask(1, "check", check=False)[0] == 0, 180, 1)
     # A replica counts as current after its next check of the quorum.
     time.sleep(3)
-
-
-def logged(site, node, words):
-    return (site.dir / f"node-{node}.log").read_text().count(words)
 
 
 def end(site, nodes, how):
@@ -34,7 +29,7 @@ def end(site, nodes, how):
 
 
 def users_group(site):
-    number = json.loads(site.ask(1, "--json", "account", "list"))[0]["group"]
+    number = site.json("account", "list")[0]["group"]
     return next(group for group in site.groups() if group["group"] == number)
 
 
@@ -52,14 +47,14 @@ def test_stopped_peers(site):
     user, others, names = site.user(1), range(2, site.count + 1), []
     for how in (signal.SIGKILL, signal.SIGTERM):
         wait_healthy(site)
-        before = logged(site, 1, "early takeover")
+        before = site.log(1).count("early takeover")
         end(site, others, how)
         begin = time.monotonic()
         names.append(how.name)
         send(site, 1, user, how.name)
         print(f"        {how.name}: mail is accepted after {time.monotonic() - begin:.1f} s", flush=True)
         wait_inbox(site, 1, user, names)
-        assert logged(site, 1, "early takeover") > before
+        assert site.log(1).count("early takeover") > before
         shown = view(site, 1)
         for node in others:
             site.restart(node)
@@ -108,7 +103,7 @@ def test_learner_ahead(site):
         send(site, learner, user, "missed")
         wait_inbox(site, learner, user, ["missed"])
         site.kill(*others)
-    wait_for("the switch", lambda: logged(site, learner, "ahead of the survivor"), 90, 1)
+    wait_for("the switch", lambda: site.log(learner).count("ahead of the survivor"), 90, 1)
     send(site, learner, user, "forwarded")
     wait_inbox(site, learner, user, ["forwarded"])
     for node in others:
@@ -127,6 +122,6 @@ def test_outdated_peer(site):
     time.sleep(3)
     site.kill(1, 2)
     site.restart(3)
-    wait_for("survivor mode", lambda: "GROUP_ALONE" in codes(site, 4), 120, 1)
+    wait_for("survivor mode", lambda: "GROUP_ALONE" in site.codes(4), 120, 1)
     send(site, 4, site.user(1), "alone")
     wait_inbox(site, 4, site.user(1), ["alone"])

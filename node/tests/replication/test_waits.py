@@ -2,7 +2,6 @@
 
 import contextlib
 import imaplib
-import json
 import re
 import socket
 import threading
@@ -14,9 +13,8 @@ import pytest
 from harness.jmapclient import Server
 from harness.waiting import wait_for
 from harness.webadmin import ADMIN_PASSWORD, console
-from harness.webclient import WebClient
 from jmap.jmap_outbox import REMOTE, Remote, cancel, remote, send, subjects
-from testsite import PASSWORD, fetch_all, message
+from testsite import message
 
 USERS = range(1, 9)
 
@@ -28,8 +26,7 @@ def succeeds(action):
 
 
 def has(site, user, ident, node=1):
-    with site.imap(node, user, select="INBOX") as client:
-        return sum(ident.encode() in data for _, data in fetch_all(client)) == 1
+    return sum(ident.encode() in text for text in site.messages(node, user)) == 1
 
 
 def until_mail_works(site, begin, bound):
@@ -48,13 +45,11 @@ def until_mail_works(site, begin, bound):
 
 
 def submit(site, address):
-    with site.smtp(1, "submission") as client:
-        client.login(site.user(1), PASSWORD)
-        client.sendmail(site.user(1), [address], f"From: {site.user(1)}\r\nSubject: out\r\n\r\nHello.\r\n")
+    site.send(site.user(1), [address], f"From: {site.user(1)}\r\nSubject: out\r\n\r\nHello.\r\n", login=True)
 
 
 def queued(site, node=1):
-    return json.loads(site.ask(node, "--json", "queue", "list"))["entries"]
+    return site.json("queue", "list", node=node)["entries"]
 
 
 def status_text(site):
@@ -118,7 +113,7 @@ def test_the_console_ends_the_countdown(site):
     site.restart(1)
     pattern = r"without them in \d+ s.*everpost cluster stop-waiting"
     wait_for("the countdown", lambda: re.search(pattern, status_text(site)), 15, 0.5)
-    web = WebClient(site.address(1, "admin")[1])
+    web = site.web_client("admin")
     web.log_in("anna", ADMIN_PASSWORD)
     web.get("/").expect(200, "serves mail without them in")
     web.submit("/queue/stop-waiting").expect()

@@ -14,7 +14,7 @@ from harness.site import running_site
 from harness.waiting import wait_for
 from testsite import DOMAIN, PASSWORD, message, need, ok, run_program
 
-from storage.tiers import ALL, COLD, FRESH, OLD, SHARED, apply_until, assert_readable, codes, files, fill, move, refused
+from storage.tiers import ALL, COLD, FRESH, OLD, SHARED, apply_until, assert_readable, files, fill, move, refused
 
 OTHER = "user@other.test"
 NODES = (1, 2, 3)
@@ -105,7 +105,7 @@ def test_an_unmounted_tier_loses_nothing(site):
     # Another domain, or another age, must not turn the mount point into a tier.
     refused(site, 1, "mount the tier", "set", "other.test", "--tier", site.tier, node=2)
     assert not any(site.tier.iterdir())
-    assert codes(site, 2) & {"STORAGE_POLICY_FAILING", "TIER_MESSAGES_LOST"} == {"STORAGE_POLICY_FAILING"}
+    assert site.codes(2) & {"STORAGE_POLICY_FAILING", "TIER_MESSAGES_LOST"} == {"STORAGE_POLICY_FAILING"}
     with site.imap(2, 1, select="INBOX") as client:
         kind, text = client.fetch("2", "(BODY.PEEK[])")
         assert kind == "NO" and b"UNAVAILABLE" in text[0], (kind, text)
@@ -113,7 +113,7 @@ def test_an_unmounted_tier_loses_nothing(site):
     site.tier.rmdir()
     (site.dir / "unmounted").rename(site.tier)
     site.ask(2, "storage", "apply")
-    assert "STORAGE_POLICY_FAILING" not in codes(site, 2)
+    assert "STORAGE_POLICY_FAILING" not in site.codes(2)
     assert_readable(site, 2)
 
 
@@ -122,14 +122,14 @@ def test_a_corrupt_object_is_reported(site):
     good = path.read_bytes()
     path.write_bytes(good[:40] + bytes([good[40] ^ 1]) + good[41:])
     refused(site, 1, path.name, "apply", "--verify")
-    assert "TIER_MESSAGES_LOST" in codes(site, 1)
+    assert "TIER_MESSAGES_LOST" in site.codes(1)
     site.end(1, signal.SIGKILL)
     site.start(1)
     site.wait_serving(1)
-    wait_for("the report after a restart", lambda: "TIER_MESSAGES_LOST" in codes(site, 1), 20, 1)
+    wait_for("the report after a restart", lambda: "TIER_MESSAGES_LOST" in site.codes(1), 20, 1)
     path.write_bytes(good)
     site.everpost("storage", "apply")
-    assert "TIER_MESSAGES_LOST" not in codes(site, 1)
+    assert "TIER_MESSAGES_LOST" not in site.codes(1)
 
 
 def test_a_lost_object_comes_back_from_a_backup(site):
@@ -143,7 +143,7 @@ def test_a_lost_object_comes_back_from_a_backup(site):
     site.everpost("backup", "restore", "--from", target, "--account", site.user(1), "--yes", timeout=170)
     apply_until(site, NODES, "the new upload", lambda _: len(objects(site)) == len(COLD))
     move(site, NODES, len(COLD))
-    assert "TIER_MESSAGES_LOST" not in codes(site, 1)
+    assert "TIER_MESSAGES_LOST" not in site.codes(1)
     assert_readable(site, 3, RESTORED)
 
 

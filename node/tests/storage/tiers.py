@@ -1,7 +1,7 @@
 """Old mail, and its move to a cold tier."""
 
 from harness.waiting import wait_for
-from testsite import DOMAIN, fetch_all, message, ok
+from testsite import DOMAIN, message, ok
 
 OLD = '"17-May-2019 08:30:00 +0000"'
 # Only these may move: `fresh` is new, and another domain has `shared` too.
@@ -14,13 +14,8 @@ def files(site, node, suffix):
     return sorted(site.blob_dir(node).glob(f"??/??/*.{suffix}"))
 
 
-def codes(site, node):
-    return {check["code"] for check in site.status(node)["checks"]}
-
-
 def assert_readable(site, node, expected=ALL):
-    with site.imap(node, 1, select="INBOX") as client:
-        assert [body for _, body in fetch_all(client)] == expected, f"node {node} serves other bytes"
+    assert site.messages(node, 1) == expected, f"node {node} serves other bytes"
 
 
 def refused(site, exit_code, text, *arguments, node=1):

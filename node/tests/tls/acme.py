@@ -152,9 +152,6 @@ class AcmeCluster(Cluster):
 
         return wait_for(f"all nodes to serve {name}", same, 30, 0.5)
 
-    def warnings(self, number):
-        return [check["message"] for check in self.status(number)["checks"] if check["code"] == "ACME_FAILING"]
-
 
 def key_hash(certificate):
     public = run_program("openssl", "x509", "-inform", "DER", "-noout", "-pubkey", input=certificate)

@@ -121,4 +121,4 @@ def test_failures_of_the_extension_prevent_no_renewal(cluster):
     assert set(proxy.orders) == {None, *map(identifier, old)}
     wait_for("the log line", lambda: "HTTP status 500" in cluster.log_since(1, 0), 30)
     wait_for_renewal_in(cluster, 60)
-    assert not cluster.warnings(1)
+    assert not cluster.checks(1, "ACME_FAILING")

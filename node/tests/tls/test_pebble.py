@@ -93,12 +93,12 @@ def test_a_name_without_dns_holds_up_no_other(cluster):
     for name in OTHERS:
         cluster.wait_served(name)
     for number in NODES:
-        [warning] = wait_for("the warning", lambda number=number: cluster.warnings(number), 20, 0.5)
+        [warning] = wait_for("the warning", lambda number=number: cluster.checks(number, "ACME_FAILING"), 20, 0.5)
         assert error.rstrip(".") in warning, warning
     cluster.publish(f"{AUTOCONFIG}. A {PUBLIC}")
     cluster.everpost("cert", "renew", AUTOCONFIG)
     cluster.wait_served(AUTOCONFIG)
-    wait_for("no warning", lambda: not any(cluster.warnings(number) for number in NODES), 20, 0.5)
+    wait_for("no warning", lambda: not any(cluster.checks(number, "ACME_FAILING") for number in NODES), 20, 0.5)
 
 
 def test_a_key_changes_only_behind_its_tlsa_record(cluster):

@@ -44,7 +44,7 @@ class TrustingSite(Site):
         return inherited | own | super().environment()
 
     def command(self, *arguments):
-        return self.everpost("--config", self.dir / "node-1.toml", *arguments, check=False)
+        return self.everpost("--config", self.config(1), *arguments, check=False)
 
 
 class Handshake(socketserver.BaseRequestHandler):
@@ -127,7 +127,7 @@ def test_damaged_stores_are_reported_and_skipped(site):
         assert accepts(site, smart_host, "folder") and not accepts(site, smart_host, "extra")
         code, _, said = site.command("config", "check")
         assert code and "warning: SSL_CERT_FILE" in said and "error: relay.extra_ca" in said, said
-        assert f"certificate from '{site.outside / file}'" in (site.dir / "node-1.log").read_text()
+        assert f"certificate from '{site.outside / file}'" in site.log(1)
 
 
 def test_relay_ca_restricts_only_smart_hosts(site):

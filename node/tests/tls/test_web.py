@@ -7,7 +7,6 @@ import plistlib
 import re
 import smtplib
 import socket
-import ssl
 import urllib.parse
 from concurrent.futures import ThreadPoolExecutor
 from xml.etree import ElementTree
@@ -46,7 +45,7 @@ def test_thunderbird_logs_in_as_told(site):
     services = ("imaps", "imap", "pop3s", "pop3", "submissions", "submission")
     assert [int(server.findtext("port")) for server in servers] == [site.address(1, name)[1] for name in services]
     imap, smtp = ((server.findtext("hostname"), int(server.findtext("port"))) for server in (servers[0], servers[5]))
-    context = ssl.create_default_context(cafile=site.ca)
+    context = site.tls_context()
     with imaplib.IMAP4_SSL(*imap, ssl_context=context) as client:
         client.login(site.user(1), PASSWORD)
     with smtplib.SMTP(*smtp) as client:
@@ -78,7 +77,7 @@ def test_the_policy_follows_the_setting(site):
 
 def test_an_older_quickstart_gets_https(site):
     site.everpost("quickstart", "stop")
-    config, summary = site.dir / "node-1.toml", site.dir / "quickstart.json"
+    config, summary = site.config(1), site.dir / "quickstart.json"
     text = re.sub(r"(?m)^https = .*\n", "", config.read_text())
     config.write_text(text)
     older = json.loads(summary.read_text())

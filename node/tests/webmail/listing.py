@@ -2,9 +2,8 @@
 
 import itertools
 
-from harness.jmapclient import User, message
+from harness.jmapclient import message
 from harness.webdriver import ELEMENT, ENTER
-from testsite import PASSWORD
 
 from webmail.composing import Writer, mail_in
 from webmail.webmail_support import CONTROL
@@ -81,8 +80,3 @@ def subjects(user, mailbox="INBOX"):
 
 def keywords(user, email_id):
     return set(user.get("Email", email_id, properties=["keywords"])["keywords"])
-
-
-def named_user(server, address):
-    server.admin("account", "add", address, "--password", PASSWORD)
-    return User(server, address)

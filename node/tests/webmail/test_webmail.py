@@ -17,7 +17,7 @@ from testsite import ok
 
 from webmail import webmail_sample
 from webmail.composing import files_of, mail_in, text_of
-from webmail.listing import DATES, DRAG, Mail, add, folder, keywords, named_user, row, subjects
+from webmail.listing import DATES, DRAG, Mail, add, folder, keywords, row, subjects
 from webmail.webmail_support import DOWN, ESCAPE
 
 SOURCE = Path(__file__).resolve().parents[3] / "web/webmail"
@@ -343,7 +343,7 @@ def test_a_tenants_webmail_is_branded_and_installable(page):
     page.server.admin("domain", "add", "shop.example.org")
     page.server.admin("tenant", "assign", "shop.example.org", "shop")
     page.server.admin("tenant", "brand", "shop", "--name", name, "--color", "#800040", "--header-color", "#ffdd00")
-    page.log_in(named_user(page.server, "ann@shop.example.org"))
+    page.log_in(page.server.user(address="ann@shop.example.org"))
     page.has("title", f"Inbox · {name}")
     color = "return getComputedStyle(document.querySelector(arguments[0])).backgroundColor"
     equal([page.script(color, it) for it in ("#compose", ".top")], ["rgb(128, 0, 64)", "rgb(255, 221, 0)"])
@@ -387,7 +387,7 @@ def test_every_text_that_scripts_use_exists(page):
 
 
 def test_every_view_passes_axe_in_each_look(page):
-    user, colleague = (named_user(page.server, f"{name}@{page.server.domain}") for name in ("office", "support"))
+    user, colleague = (page.server.user(address=f"{name}@{page.server.domain}") for name in ("office", "support"))
     webmail_sample.fill(user, colleague)
     page.log_in(user)
     for look in (1280, "light", "en"), (390, "light", "en"), (1280, "dark", "ru"), (320, "dark", "mn"):

@@ -17,12 +17,12 @@ from groupware.invitation_support import (
     imip,
     meeting,
     parameters,
-    parse,
     verdict,
     with_override,
 )
 from harness.davclient import event
 from harness.jmapclient import equal
+from harness.messages import parse
 from harness.waiting import wait_for
 from outside import NameServer, Postfix
 
@@ -202,7 +202,7 @@ def test_the_senders_limit_delays_outside_invitations(page, postfix):
     ann.save(meeting("one", ann, [OLGA], title="One"))
     to_olga(postfix, "Invitation: One")
     ann.save(meeting("two", ann, [OLGA], title="Two"))
-    wait_for("the log entry", lambda: "exceeded its recipient rate limit" in (site.dir / "node-1.log").read_text())
+    wait_for("the log entry", lambda: "exceeded its recipient rate limit" in site.log(1))
     equal(parameters(ann.read("two"), OLGA, "SCHEDULE-STATUS"), ["1.0"])
     site.everpost("setting", "clear", limit)
     to_olga(postfix, "Invitation: Two")

@@ -265,8 +265,7 @@ def test_the_identity_that_received_a_message_answers_it(page, user):
     senders = {alias: alias, plus: plus, stray: stray, twin: twin, colleague: user.address}
     for count, address in enumerate(senders, 1):
         raw = message(f"Topic{count}", to=LIST, headers={"Delivered-To": LIST, "Reply-To": author.address})
-        with server.site.smtp(1) as client:
-            client.sendmail("list@example.net", [address, author.address], raw)
+        server.site.send("list@example.net", [address, author.address], raw)
         [received] = wait_for(
             "mail", lambda it=f"Topic{count}": user.call("Email/query", filter={"subject": it})["ids"]
         )

@@ -10,7 +10,7 @@ from harness.webdriver import ENTER
 from testsite import ok
 
 from webmail import webmail_sample
-from webmail.listing import DRAG, Mail, add, keywords, named_user, row, subjects
+from webmail.listing import DRAG, Mail, add, keywords, row, subjects
 from webmail.webmail_support import ESCAPE
 
 DELETE, RIGHT = "\ue017", "\ue014"
@@ -338,7 +338,7 @@ def test_starred_mail_has_a_list_that_spares_replies_and_trash(page, user):
 
 
 def test_each_layout_passes_axe(page):
-    user, colleague = (named_user(page.server, f"{name}@{page.server.domain}") for name in ("ann", "team"))
+    user, colleague = (page.server.user(address=f"{name}@{page.server.domain}") for name in ("ann", "team"))
     webmail_sample.fill(user, colleague)
     page.log_in(user)
     for width, theme, layout, density in [

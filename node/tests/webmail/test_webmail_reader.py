@@ -28,8 +28,7 @@ VISIBLE = "return inner.body.innerText.replace(/\\s+/g, ' ').trim()"
 def receive(page, raw, sender):
     """Delivers by SMTP, so that the sender is checked, and opens the message."""
     before = set(page.user.call("Email/query")["ids"])
-    with page.server.site.smtp(1, "smtp") as client:
-        client.sendmail(sender, [page.user.address], raw)
+    page.server.site.send(sender, [page.user.address], raw)
     (email_id,) = wait_for("the message", lambda: set(page.user.call("Email/query")["ids"]) - before)
     page.visit(email_id)
     return email_id

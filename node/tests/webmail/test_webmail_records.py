@@ -7,19 +7,12 @@ from backup.clusters import new_cluster, restore
 from compatibility.released_node import RELEASES, USER1, FixtureNode
 from harness.jmapclient import Server, User, equal, message
 from harness.waiting import wait_for
-from harness.webclient import WebClient
 from jmap.jmap_later import keywords, places, schedule, snooze, soon
 from testsite import DOMAIN
 
 PREFERENCES = "/mail/api/preferences"
 CHOICES = {"timeZone": "Asia/Tokyo", "density": "compact"}
 LOCAL = {"hosts": "127.0.0.1", "listeners": {"https": 443}}
-
-
-def first_user(site):
-    server = Server(site)
-    server.tls = WebClient(0).tls
-    return User(server, site.user(1))
 
 
 def choose(user):
@@ -38,14 +31,14 @@ def test_a_restore_keeps_preferences_and_timed_mail():
     with new_cluster(**LOCAL) as old, new_cluster(**LOCAL) as new:
         old.everpost("domain", "add", DOMAIN)
         old.add_users([1])
-        user, when = first_user(old), soon(30)
+        user, when = User(Server(old), old.user(1)), soon(30)
         choose(user)
         snoozed = user.append(message(), flags="\\Seen work")
         snooze(user, snoozed, when)
         scheduled, _ = schedule(user, when, "far@world.test")
         old.everpost("backup", "create", "--to", old.dir / "backup")
         restore(new, old.dir / "backup", "--yes")
-        user = first_user(new)
+        user = User(Server(new), new.user(1))
         equal(user.browser().http("GET", PREFERENCES).json(), CHOICES)
         equal([places(user, it) for it in (snoozed, scheduled)], [["Snoozed"], ["Scheduled"]])
         wait_for("their time", lambda: [places(user, it) for it in (snoozed, scheduled)] == [["Inbox"], ["Sent"]], 90)

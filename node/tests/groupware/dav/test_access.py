@@ -42,7 +42,7 @@ def test_passwords_and_tokens_log_in_but_no_cookie(site):
     challenge = user.get(user.calendar, authorization=None, **session.credentials).expect(401)
     assert challenge.headers["WWW-Authenticate"].startswith("Basic ")
     user.get("/dav", authorization=None).expect(301)
-    created = json.loads(site.ask(1, "--json", "app-password", "add", user.address, "Phone"))
+    created = site.json("app-password", "add", user.address, "Phone")
     turn_on_totp(session.web)
     user.get(user.calendar).expect(401)
     for authorization in basic(user.address, created["password"]), f"Bearer {created['token']}":

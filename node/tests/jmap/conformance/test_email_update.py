@@ -1,6 +1,5 @@
 """Email/set: updating and destroying (RFC 8621 4.6)."""
 
-import json
 from concurrent.futures import ThreadPoolExecutor
 
 from harness.jmapclient import equal, message
@@ -137,7 +136,7 @@ def test_email_update_trains_the_spam_filter(server):
     user = server.user()
     moved, tagged = (user.append(message(name, f"{name} casino bonus pills for you")) for name in ("one", "two"))
     user.call("Email/set", update={moved: within(user.mailbox("junk")), tagged: {"keywords/$junk": True}})
-    wait_for("training", lambda: json.loads(server.admin("--json", "classifier", "show", user.address))["spam"] == 2)
+    wait_for("training", lambda: server.json("classifier", "show", user.address)["spam"] == 2)
 
 
 def test_concurrent_updates_never_remove_the_last_copy(server):

@@ -1,6 +1,5 @@
 """Passwords, tokens, the session cookie, CORS, and what the administrator can forbid."""
 
-import json
 import re
 
 from harness.jmapclient import basic, equal, message
@@ -41,7 +40,7 @@ def test_basic_authentication(server):
 
 def test_app_passwords_and_tokens(server):
     user = server.user()
-    created = json.loads(server.admin("--json", "app-password", "add", user.address, "Script"))
+    created = server.json("app-password", "add", user.address, "Script")
     web = user.browser().web
     web.get("/account/app-passwords")
     shown = re.search(r"epapp_\S+", web.submit("/account/app-passwords", name="Phone", current=user.password).text)[0]
@@ -53,7 +52,7 @@ def test_app_passwords_and_tokens(server):
 
 def test_a_second_factor_locks_out_the_password(server):
     user = server.user()
-    token = json.loads(server.admin("--json", "app-password", "add", user.address, "Script"))["token"]
+    token = server.json("app-password", "add", user.address, "Script")["token"]
     web = user.browser().web
     turn_on_totp(web)
     equal([status(user, user.authorization), status(user, f"Bearer {token}")], [401, 200])

@@ -2,7 +2,6 @@
 
 import concurrent.futures
 import datetime
-import json
 
 from harness.jmapclient import equal
 from harness.waiting import wait_for
@@ -50,7 +49,7 @@ def test_submission_send(server):
     equal(cancel(user, found["id"]), "cannotUnsend")
 
     def events():
-        traced = json.loads(server.admin("--json", "trace", "--from", user.address))["messages"]
+        traced = server.json("trace", "--from", user.address)["messages"]
         return {event["event"] for it in traced for event in it["events"]}
 
     wait_for("the trace", lambda: {"accepted", "queued", "signed", "relayed", "delivered"} <= events())

@@ -2,7 +2,6 @@
 
 import base64
 import io
-import json
 import zipfile
 
 from harness.jmapclient import equal, message
@@ -71,7 +70,7 @@ def test_text_filters_resolve_character_references(server):
     # Text is read in pieces of 32 KiB, and these references lie across the end of the first.
     bodies += ["x" * (32 * 1024 - cut) + "caf&eacute;" for cut in (4, 7, 10)]
     ids = [user.append(message(body=body, headers=html).rstrip()) for body in bodies]
-    wait_for("the index", lambda: json.loads(server.admin("--json", "search", "status"))["pending"] == 0)
+    wait_for("the index", lambda: server.json("search", "status")["pending"] == 0)
     wanted = [(text, [0]) for text in ("Grüße", "Бат", "AT&T", '"two words"', "<tag>", "R&D", "Q&A")]
     for text, numbers in [*wanted, ("café", [1, 2, 3]), ("nbsp", [])]:
         equal(sorted(map(ids.index, user.call("Email/query", filter={"body": text})["ids"])), numbers, text)

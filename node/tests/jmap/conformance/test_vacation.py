@@ -2,7 +2,6 @@
 
 import email
 import email.policy
-import json
 
 from harness.jmapclient import equal
 
@@ -13,7 +12,7 @@ OFF = {"id": ID, "isEnabled": False, **dict.fromkeys(["fromDate", "toDate", "sub
 
 
 def setting(server, user):
-    return json.loads(server.admin("--json", "account", "vacation", user.address))
+    return server.json("account", "vacation", user.address)
 
 
 def test_vacation_is_the_setting_of_the_command_line(server):
