@@ -8,7 +8,7 @@ import smtplib
 from email.message import EmailMessage
 from urllib.parse import quote
 
-from filtering.holding import GTUBE
+from harness.messages import GTUBE
 from harness.mocks import NXDOMAIN, SERVFAIL
 from harness.site import Site, http_request
 from harness.waiting import wait_for

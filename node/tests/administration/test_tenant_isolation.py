@@ -8,7 +8,7 @@ import json
 import struct
 
 import pytest
-from filtering.holding import GTUBE
+from harness.messages import GTUBE
 from testsite import PASSWORD, message
 
 from administration.tenant_site import ROLES, Customer, TenantSite

@@ -5,7 +5,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 
 import pytest
-from filtering.holding import GTUBE
+from harness.messages import GTUBE
 from harness.parameters import Parameters
 from harness.waiting import wait_for
 from harness.webadmin import console

@@ -1,7 +1,6 @@
 """Legal holds, journals, the cap of deleted mail and `--no-delete` at every door. With `-m cluster`, on a survivor."""
 
 import contextlib
-import email.policy
 import smtplib
 import time
 
@@ -10,11 +9,12 @@ from groupware.invitation_support import meeting
 from groupware.support import bring_back, import_events, leave_alone
 from harness.davclient import DavClient, card, event
 from harness.jmapclient import Server, User, equal, message
+from harness.messages import GTUBE_TEXT, parse
 from harness.site import running_site
 from harness.waiting import wait_for
 from harness.webadmin import console
 from jmap.jmap_outbox import REMOTE, cancel, identity, inbox, refusal, remote, send, subjects, update
-from outbound.sending import SPAM, activate, drain, exported, queued, submit
+from outbound.sending import activate, drain, exported, queued, submit
 from testsite import ok
 
 CAP = "retention.deleted_mail_cap"
@@ -49,7 +49,7 @@ def journaled(server, domain, *names):
 
 
 def envelope_of(raw):
-    report = email.message_from_bytes(raw, policy=email.policy.default)
+    report = parse(raw)
     text, original = report.iter_parts()
     assert "X-MS-Journal-Report" in report and original.get_content_type() == "message/rfc822"
     sender, subject, ident, *recipients = text.get_content().splitlines()
@@ -195,7 +195,7 @@ def test_a_journal_gets_each_message_once(server):
     submit(bob, [cat.address, bob.address, f"gone@{REMOTE}"], message("internal", sender=bob.address))
     assert {"Sender: <>", f"Recipient: {bob.address}"} in reports(journal, 8).values()
     server.admin("filter", "set", "hold", "100", "--account", bob.address)
-    bob.deliver(message("=?utf-8?q?spam=0ATo:_x@y.test?=", SPAM))
+    bob.deliver(message("=?utf-8?q?spam=0ATo:_x@y.test?=", GTUBE_TEXT))
     equal(len(reports(journal, 9)["spam To: x@y.test"]), 2)
     server.admin("journal", "remove", "once.test")
     bob.deliver(message())

@@ -11,6 +11,7 @@ import subprocess
 import time
 
 from harness.cluster import read_queue
+from harness.messages import message_from
 from harness.parameters import Parameters
 from harness.waiting import wait_for
 from testsite import DOMAIN, message, ok
@@ -40,7 +41,7 @@ def cluster(nodes=1, users=(), far_users=None):
 
 
 def own_message(site, user, ident):
-    return message(ident, subject=ident).replace(b"sender@outside.test", site.user(user).encode())
+    return message_from(site.user(user), ident, subject=ident)
 
 
 def send_later(site, user, ident, seconds):

@@ -12,6 +12,7 @@ import threading
 import time
 
 from harness.cluster import assert_same, read_queue
+from harness.messages import GTUBE, message_from
 from harness.parameters import Parameters
 from harness.seaweed import CREDENTIALS, Seaweed
 from harness.site import http_request
@@ -28,7 +29,6 @@ PASSWORDS = {ANN: PASSWORD, BOB: "another one", EVE: "a third", BUSY: PASSWORD}
 SCRIPT = 'require "fileinto";\nif header :is "subject" "sorted" { fileinto "v1.2"; }\n' + "# padding\n" * 7000
 LIMIT = f"submission.recipients_per_5min.{ANN}"
 LONGEST_RECOVERY_JUMP = 32 << 22
-GTUBE = b"XJS*C4JDBQADN1.NSBN3*2IDNEN*GTUBE-STANDARD-ANTI-UBE-TEST-EMAIL*C.34X\r\n"
 PARAMS = Parameters(
     messages=600,  # the messages of the largest account
     nodes=3,  # the nodes of the clusters that use a folder
@@ -80,7 +80,7 @@ def populate(site, messages):
     with contextlib.closing(site.smtp(1, "submission")) as client:
         client.starttls()
         client.login(ANN, PASSWORD)
-        text = message("queued", 2_500_000).replace(b"sender@outside.test", ANN.encode())
+        text = message_from(ANN, "queued", 2_500_000)
         client.sendmail(ANN, ["far@busy.test"], text)
     site.everpost("setting", "clear", "checks.exempt_networks")
     send(site, BOB, message("held") + GTUBE)
@@ -241,7 +241,7 @@ def test_two_sites_and_many_pages(work):
         old.everpost("setting", "set", "submission.recipients_per_5min", 1000)
         # One entry for each domain, all in one group. The name server fails for these.
         recipients = [f"x@d{number}.broken.test" for number in range(210)]
-        old.submit(1, recipients, message("wide").replace(b"sender@outside.test", old.user(1).encode()))
+        old.submit(1, recipients, message_from(old.user(1), "wide"))
         before = read(old)
         assert len(before[3]) == 210
         old.everpost("backup", "create", "--to", work / "backup", timeout=600)

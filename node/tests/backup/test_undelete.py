@@ -10,10 +10,10 @@ from pathlib import Path
 
 import pytest
 from harness.cluster import read_account
+from harness.messages import GTUBE
 from harness.waiting import wait_for
 from testsite import DOMAIN, PASSWORD, message, need, ok
 
-GTUBE = b"XJS*C4JDBQADN1.NSBN3*2IDNEN*GTUBE-STANDARD-ANTI-UBE-TEST-EMAIL*C.34X\r\n"
 DATE = '"17-May-2021 08:30:00 +0000"'
 
 

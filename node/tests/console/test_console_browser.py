@@ -10,14 +10,13 @@ import pytest
 from filtering.holding import copies, send
 from harness.parameters import Parameters
 from harness.waiting import wait_for
-from harness.webdriver import ENTER
+from harness.webdriver import ENTER, TAB
 from outside import NameServer
 from testsite import fetch_all, message, ok
 
 from console.browser import Console
 
 PASSWORD = "correct horse battery"
-TAB = "\ue004"
 PARAMS = Parameters(screenshots=Path)  # a folder for pictures of the pages
 pytestmark = [pytest.mark.site(users=2, outside=True), pytest.mark.story]
 
@@ -45,7 +44,7 @@ def test_the_wizard_ends_with_a_delivered_message(site, browser):
     browser.shows("#toast", "Copied")
     browser.click("main a.primary")
     browser.wait("the focus", lambda: browser.script("return document.activeElement.name"), "address")
-    browser.press(f"anna{TAB}{PASSWORD}{TAB}5 GB{ENTER}")
+    browser.keys(f"anna{TAB}{PASSWORD}{TAB}5 GB{ENTER}")
     browser.shows("main li", "anna@office.test")
     browser.capture("wizard")
     browser.click("main a.primary")
@@ -76,7 +75,7 @@ def test_a_spreadsheet_is_imported_and_a_removal_asks_first(site, browser):
     browser.shows(":popover-open", "with all its mail")
     browser.capture("account")
     assert "olga@" in site.ask(1, "account", "list")
-    browser.press(TAB + ENTER)
+    browser.keys(TAB + ENTER)
     browser.shows(".notice", "Removed")
     assert "olga@" not in site.ask(1, "account", "list")
 

@@ -8,7 +8,8 @@ import smtplib
 from email.header import Header
 
 import pytest
-from filtering.holding import GTUBE, all_mail_is_infected
+from filtering.holding import all_mail_is_infected
+from harness.messages import GTUBE
 from harness.waiting import wait_for
 from testsite import DOMAIN, PASSWORD, find_message, message, ok
 

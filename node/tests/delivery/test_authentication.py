@@ -10,13 +10,12 @@ import smtplib
 import time
 
 import pytest
-from harness.signers import ALGORITHMS, Signers, split_signatures, txt
+from harness.messages import message_from
+from harness.signers import ALGORITHMS, PARTNER, Signers, split_signatures, txt
 from harness.waiting import wait_for
 from limits import LARGE_EXTRA_MIB_MAX, peaks, reset_peaks
 from outside import NameServer, Sink
 from testsite import DOMAIN, find_message
-
-from delivery.letters import PARTNER, letter
 
 SINKS = {"modern": ("127.0.7.1",), "old": ("127.0.7.2", "-8")}
 ZONE = [
@@ -75,7 +74,7 @@ class World:
 
     def submit(self, sink):
         ident = next(self.idents)
-        self.site.submit(1, [f"bob@{sink}.test"], letter(ident, self.site.user(1)), node=2)
+        self.site.submit(1, [f"bob@{sink}.test"], message_from(self.site.user(1), ident), node=2)
         return self.arrived(sink, ident)
 
     def assert_signed(self, text):
@@ -116,7 +115,7 @@ def test_a_bounce_is_signed(world):
     ident = next(world.idents)
     world.site.everpost("alias", "set", f"lost@{DOMAIN}", "nobody@nowhere.test")
     world.site.wait_equal()
-    world.send("ann@modern.test", f"lost@{DOMAIN}", letter(ident, "ann@modern.test"))
+    world.send("ann@modern.test", f"lost@{DOMAIN}", message_from("ann@modern.test", ident))
     world.assert_signed(world.arrived("modern", ident))
 
 
@@ -139,7 +138,7 @@ def test_we_verify_what_they_sign(world):
             # In its test mode, OpenDKIM 2.11 makes a signature of this kind that neither it nor dkimpy verifies.
             form = "relaxed/simple"
         ident = next(world.idents)
-        text = sign(letter(ident, f"ann@{PARTNER}"), algorithm, form)
+        text = sign(message_from(f"ann@{PARTNER}", ident), algorithm, form)
         results = world.receive(ident, text)
         expected = f"dkim=pass header.d={PARTNER} header.s={algorithm}"
         assert expected in results and "dmarc=pass" in results, (sign.__name__, form, results)
@@ -156,8 +155,8 @@ def assert_rejected(world, text):
 
 
 def test_policies_are_applied_and_traced(world):
-    assert_rejected(world, letter("forged", f"ann@{PARTNER}"))
-    results = world.receive("junk", letter("junk", "ann@shop.test"), "ann@modern.test", "Junk")
+    assert_rejected(world, message_from(f"ann@{PARTNER}", "forged"))
+    results = world.receive("junk", message_from("ann@shop.test", "junk"), "ann@modern.test", "Junk")
     assert "spf=pass smtp.mailfrom=modern.test" in results and "dmarc=fail" in results, results
     expected, command = "DMARC fail, policy applied: quarantine", ("trace", "--message-id", "junk@outside.test")
     wait_for("the trace", lambda: expected in world.site.everpost(*command), 30, 0.5)
@@ -165,7 +164,7 @@ def test_policies_are_applied_and_traced(world):
 
 def test_silent_dns_does_not_stop_mail(world):
     begin = time.monotonic()
-    results = world.receive("silent", letter("silent", "ann@silent.test"), "ann@silent.test")
+    results = world.receive("silent", message_from("ann@silent.test", "silent"), "ann@silent.test")
     assert "spf=temperror" in results and "dmarc=temperror" in results, results
     assert time.monotonic() - begin < 20
 
@@ -173,7 +172,7 @@ def test_silent_dns_does_not_stop_mail(world):
 def test_a_dead_resolver_delays_only_the_first_messages(world):
     def seconds():
         ident, begin = next(world.idents), time.monotonic()
-        results = world.receive(ident, letter(ident, f"ann@{ident}.test"), f"ann@{ident}.test")
+        results = world.receive(ident, message_from(f"ann@{ident}.test", ident), f"ann@{ident}.test")
         assert "spf=temperror" in results, results
         return time.monotonic() - begin
 
@@ -189,16 +188,16 @@ def test_a_dead_resolver_delays_only_the_first_messages(world):
     finally:
         world.dns.child.send_signal(signal.SIGCONT)
     wait_for("the end of the outage", lambda: is_logged("DNS responds again"), 30, 0.5)
-    assert_rejected(world, letter("forged", f"ann@{PARTNER}"))
+    assert_rejected(world, message_from(f"ann@{PARTNER}", "forged"))
 
 
 def test_forwarded_mail_is_rewritten_and_not_signed(world):
-    world.send("ann@modern.test", f"away@{DOMAIN}", letter("forwarded", "ann@modern.test"))
+    world.send("ann@modern.test", f"away@{DOMAIN}", message_from("ann@modern.test", "forwarded"))
     text = world.arrived("old", "forwarded")
     assert b"DKIM-Signature" not in text
     sender = re.search(rb"X-Mail-Args: <([^>]*)>", text)[1].decode()
     assert re.fullmatch(rf"SRS0=\w+=\w\w=modern\.test=ann@{DOMAIN}", sender), sender
-    world.send("", sender, letter("returned", "MAILER-DAEMON@old.test"), node=3)
+    world.send("", sender, message_from("MAILER-DAEMON@old.test", "returned"), node=3)
     assert b"X-Rcpt-Args: <ann@modern.test>" in world.arrived("modern", "returned")
     with contextlib.closing(world.site.smtp(1)) as client:
         client.mail("")
@@ -210,7 +209,7 @@ def test_forwarded_mail_is_rewritten_and_not_signed(world):
 
 def test_a_large_message_needs_little_memory(world):
     """The second one is changed at its very end, so that it is stored twice."""
-    text = world.signers.opendkim_sign(letter("large", "ann@partner.test", 45_000_000), "rsa", "relaxed/relaxed")
+    text = world.signers.opendkim_sign(message_from("ann@partner.test", "large", 45_000_000), "rsa", "relaxed/relaxed")
     world.site.everpost("setting", "set", "dmarc.enforce", "off")
     for user, sent, expected in ((2, text, b"dkim=pass"), (3, text + b"more\r\n", b"dkim=fail")):
         before = reset_peaks(world.site)

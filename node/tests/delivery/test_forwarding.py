@@ -8,13 +8,13 @@ import re
 from pathlib import Path
 
 import pytest
+from harness.messages import GTUBE, message_from, parse
 from harness.signers import PYTHON, Signers, split_signatures, txt
 from harness.waiting import wait_for
 from outside import NameServer, Sink
-from testsite import DOMAIN, PASSWORD, fetch_all, message, ok, run_program
+from testsite import DOMAIN, PASSWORD, fetch_all, ok, run_program
 
 PEER = Path(__file__).parents[1] / "peers" / "arc_peer.py"
-GTUBE = b"XJS*C4JDBQADN1.NSBN3*2IDNEN*GTUBE-STANDARD-ANTI-UBE-TEST-EMAIL*C.34X\r\n"
 # Ann and Bob pass SPF, and Bob's domain has p=reject. The victim fails SPF, and the stranger has no record.
 ANN, BOB, VICTIM, STRANGER = "ann@good.test", "bob@strict.test", "victim@victim.test", "sam@shop.test"
 FAR, CLOSED = "home@far.test", "home@closed.test"
@@ -33,7 +33,7 @@ ALIAS, CATCH_ALL, LIST, TO_USER, LIST_TO_USER = (
 
 
 def letter(author=ANN, fields=""):
-    return fields.encode() + message("post", 0).replace(b"sender@outside.test", author.encode(), 1)
+    return fields.encode() + message_from(author, "post", 0)
 
 
 def equal(found, expected):
@@ -108,7 +108,7 @@ class World:
         (text,) = self.left
         chain = run_program(PYTHON, PEER, "verify", json.dumps(self.keys), input=text.replace(b"\n", b"\r\n"))
         equal(chain.decode().split(), ["pass", DOMAIN])
-        return email.message_from_bytes(text, policy=email.policy.default), self.signed_by(text)
+        return parse(text), self.signed_by(text)
 
     def signed_by(self, text):
         domains = set()

@@ -8,10 +8,11 @@ import smtplib
 from pathlib import Path
 
 import pytest
+from harness.messages import message_from
 from harness.signers import PYTHON, Signers, txt
 from harness.waiting import wait_for
 from outside import NameServer, Sink
-from testsite import DOMAIN, find_message, message, need, ok, run_program
+from testsite import DOMAIN, find_message, need, ok, run_program
 
 ANN, LIST, REJECTED = "ann@firm.test", "team@lists.test", "550 5.7.1"
 FOOTER = b"To leave the list, write to its owner."
@@ -44,7 +45,7 @@ class World:
     def letter(self, author=ANN, size=0):
         """A new message, which the other methods then look for."""
         self.ident = f"post-{next(self.numbers)}"
-        text = message(self.ident, size).replace(b"sender@outside.test", author.encode(), 1)
+        text = message_from(author, self.ident, size)
         return text.replace(f"somebody@{DOMAIN}".encode(), LIST.encode(), 1)
 
     def signed(self, size=0):

@@ -7,13 +7,13 @@ import contextlib
 import smtplib
 
 import pytest
+from harness.messages import GTUBE_TEXT
 from harness.waiting import wait_for
 from outside import NameServer, Sink
 from testsite import DOMAIN, ok
 
 WORLD = "127.0.5.1"
 REQUIRE = 'require ["fileinto", "mailbox", "copy", "vacation", "ereject", "duplicate", "include"];\n'
-GTUBE = "XJS*C4JDBQADN1.NSBN3*2IDNEN*GTUBE-STANDARD-ANTI-UBE-TEST-EMAIL*C.34X"
 FORWARD = 'redirect :copy "friend@world.test"; vacation "Away."; fileinto :create "Kept";'
 
 
@@ -173,7 +173,7 @@ def test_an_account_that_may_not_send_keeps_its_mail(site, sink):
     site.ask(1, "filter", "set", "stop-after", 1, "--account", user)
     site.wait_equal()
     with contextlib.suppress(smtplib.SMTPDataError):
-        site.submit(1, ["friend@world.test"], f"From: {user}\r\nSubject: offer\r\n\r\n{GTUBE}\r\n".encode(), 1)
+        site.submit(1, ["friend@world.test"], f"From: {user}\r\nSubject: offer\r\n\r\n{GTUBE_TEXT}\r\n".encode(), 1)
     wait_for("the stop", lambda: site.json("filter", "show", node=2)["stopped"], 30, 0.3)
     check_kept("stopped")
     site.ask(1, "filter", "resume", user)

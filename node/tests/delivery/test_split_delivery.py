@@ -8,6 +8,7 @@ import itertools
 import socketserver
 
 import pytest
+from harness.messages import GTUBE, parse
 from harness.mocks import TcpServer
 from harness.signers import Signers, txt
 from harness.waiting import wait_for
@@ -16,7 +17,6 @@ from outside import NameServer, Postfix
 from testsite import DOMAIN, PASSWORD, message, need, run_program
 
 OLD, PRIMARY, PICKY, SERVED = "127.0.9.1", "127.0.9.2", "127.0.9.3", "127.0.9.4"
-GTUBE = b"XJS*C4JDBQADN1.NSBN3*2IDNEN*GTUBE-STANDARD-ANTI-UBE-TEST-EMAIL*C.34X\r\n"
 SERVED_PORT = 5354
 STRANGER = "sender@outside.test"
 ZONE = [
@@ -175,9 +175,7 @@ def test_an_alias_domain_signs_its_mail_with_the_footer(world):
         client.send_message(letter, sender, ["anna@far.test"])
     stored = wait_for("the message", lambda: [it for it in world.far.mail("anna") if b"Subject: footer" in it], 60)[0]
     assert b"d=alias.test" in stored and Signers(site.outside, "partner.test").dkimpy_verifies(stored, keys), stored
-    leaves = [
-        it for it in email.message_from_bytes(stored, policy=email.policy.default).walk() if not it.is_multipart()
-    ]
+    leaves = [it for it in parse(stored).walk() if not it.is_multipart()]
     text, html, attachment = (it.get_content() for it in leaves)
     assert text.split() == ["Grüße", "Müller", "&", "Co"] and attachment == b"\0file", text
     assert "M&#252;ller &#38; Co</div>\r\n</body>" in html, html

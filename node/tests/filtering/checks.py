@@ -4,7 +4,8 @@ import contextlib
 import itertools
 import smtplib
 
-from testsite import find_message, message
+from harness.messages import message_from
+from testsite import find_message
 
 IDENTS = (f"sender-{number}" for number in itertools.count())
 
@@ -12,7 +13,7 @@ IDENTS = (f"sender-{number}" for number in itertools.count())
 def send(site, source, sender, user=1, node=1, link=None, to=None, header=b""):
     """Sends from an address of loopback. Returns the last reply, and the message's id."""
     ident = next(IDENTS)
-    text = header + message(ident, 0).replace(b"sender@outside.test", sender.encode(), 1)
+    text = header + message_from(sender, ident, 0)
     if link:
         text += f"See {link}\r\n".encode()
     options = {"local_hostname": "mx.sender.test", "timeout": 60, "source_address": (source, 0)}

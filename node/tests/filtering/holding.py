@@ -3,10 +3,9 @@
 import contextlib
 import socketserver
 
+from harness.messages import GTUBE
 from harness.mocks import TcpServer
 from testsite import message
-
-GTUBE = b"XJS*C4JDBQADN1.NSBN3*2IDNEN*GTUBE-STANDARD-ANTI-UBE-TEST-EMAIL*C.34X\r\n"
 
 
 class Clamd(socketserver.StreamRequestHandler):

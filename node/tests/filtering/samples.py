@@ -3,9 +3,8 @@
 import base64
 import smtplib
 
+from harness.messages import GTUBE
 from testsite import find_message, message, ok
-
-GTUBE = b"XJS*C4JDBQADN1.NSBN3*2IDNEN*GTUBE-STANDARD-ANTI-UBE-TEST-EMAIL*C.34X\r\n"
 
 
 def spam(ident):

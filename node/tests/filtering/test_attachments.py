@@ -2,7 +2,6 @@
 
 import contextlib
 import email.policy
-import io
 import random
 import smtplib
 import zipfile
@@ -10,6 +9,7 @@ from email.message import EmailMessage
 from pathlib import Path
 
 import pytest
+from harness.messages import zipped
 from harness.waiting import wait_for
 from testsite import memory
 
@@ -17,17 +17,9 @@ PROGRAM = b"MZ".ljust(0x3C, b"\0") + b"\x40\0\0\0PE\0\0"
 MIB = 1 << 20
 
 
-def archive(files, method=zipfile.ZIP_DEFLATED):
-    buffer = io.BytesIO()
-    with zipfile.ZipFile(buffer, "w", method) as made:
-        for name, content in files.items():
-            made.writestr(name, content)
-    return buffer.getvalue()
-
-
 def encrypted(name):
     """zipfile cannot encrypt, so this sets the flag on random bytes."""
-    data = bytearray(archive({name: random.Random(1).randbytes(100)}, zipfile.ZIP_STORED))
+    data = bytearray(zipped({name: random.Random(1).randbytes(100)}, zipfile.ZIP_STORED))
     data[6] |= 1
     data[data.rindex(b"PK\x01\x02") + 8] |= 1
     return bytes(data)
@@ -64,18 +56,18 @@ pytestmark = pytest.mark.site(nodes=1)
 
 
 def test_documents_pass(site):
-    document = archive({"[Content_Types].xml": "<Types/>", "word/document.xml": "<a/>" * 9999})
+    document = zipped({"[Content_Types].xml": "<Types/>", "word/document.xml": "<a/>" * 9999})
     expect(site, None, "offer.docx", document)
-    expect(site, None, "offers.zip", archive({f"2031/{number}.docx": document for number in range(50)}))
+    expect(site, None, "offers.zip", zipped({f"2031/{number}.docx": document for number in range(50)}))
     expect(site, None, "payslip.zip", encrypted("payslip.pdf"))
-    expect(site, None, "other.zip", archive({"a.txt": "text"}, zipfile.ZIP_BZIP2))
+    expect(site, None, "other.zip", zipped({"a.txt": "text"}, zipfile.ZIP_BZIP2))
 
 
 def test_programs_are_refused(site):
     expect(site, "name:*.exe", "Rechnung f\u00fcr " + "M\u00e4rz " * 30 + ".pdf.EXE. ", b"text")
     expect(site, "content:executable", "holiday.jpg", PROGRAM)
-    expect(site, "name:*.vbs", "a.zip", archive({"b.zip": archive({"folder/run.vbs": "text"})}))
-    expect(site, "content:executable", "forward.eml", letter("a.dat", archive({"cat.png": PROGRAM})))
+    expect(site, "name:*.vbs", "a.zip", zipped({"b.zip": zipped({"folder/run.vbs": "text"})}))
+    expect(site, "content:executable", "forward.eml", letter("a.dat", zipped({"cat.png": PROGRAM})))
     expect(site, "name:*.js", "secret.zip", encrypted("invoice.js"))
     wait_for("the trace", lambda: "run.vbs" in site.ask(1, "--json", "trace", "--to", site.user(1)), 30, 0.5)
 
@@ -99,7 +91,7 @@ def test_rules_are_set_for_an_account(site):
     rules = ["archive:encrypted", "archive:unreadable", ".PDF"]
     site.ask(1, "filter", "set", "attachments", *rules, "--account", site.user(2))
     expect(site, "archive:encrypted", "payslip.zip", encrypted("payslip.txt"), 2)
-    expect(site, "archive:unreadable", "other.zip", archive({"a.txt": "text"}, zipfile.ZIP_BZIP2), 2)
+    expect(site, "archive:unreadable", "other.zip", zipped({"a.txt": "text"}, zipfile.ZIP_BZIP2), 2)
     expect(site, "name:*.pdf", "a.pdf", b"%PDF-1.7", 2)
     expect(site, None, "setup.exe", PROGRAM, 2)
     assert site.ask(1, "filter", "set", "attachments", "content:nonsense", check=False)[0] == 2
@@ -108,15 +100,15 @@ def test_rules_are_set_for_an_account(site):
 def test_bombs_and_large_archives_take_little_memory(site):
     pid = site.node(1)["pid"]
     before = memory(pid, "VmHWM")
-    expect(site, None, "zeros.zip", archive({"zeros": bytes(200 * MIB)}))
-    layer = archive({"zeros": bytes(MIB)})
+    expect(site, None, "zeros.zip", zipped({"zeros": bytes(200 * MIB)}))
+    layer = zipped({"zeros": bytes(MIB)})
     for _ in range(6):
-        layer = archive({f"{number}.zip": layer for number in range(8)})
+        layer = zipped({f"{number}.zip": layer for number in range(8)})
     expect(site, "archive:over-limit", "layers.zip", layer)
-    expect(site, "archive:over-limit", "inner.zip", archive({"huge.zip": bytes(60 * MIB)}))
-    expect(site, "archive:over-limit", "sum.zip", archive({f"{number}.zip": bytes(45 * MIB) for number in range(5)}))
-    expect(site, "archive:over-limit", "many.zip", archive({f"{number}.txt": "" for number in range(70_000)}))
-    large = archive({"noise": random.Random(2).randbytes(30 * MIB), "last.png": PROGRAM}, zipfile.ZIP_STORED)
+    expect(site, "archive:over-limit", "inner.zip", zipped({"huge.zip": bytes(60 * MIB)}))
+    expect(site, "archive:over-limit", "sum.zip", zipped({f"{number}.zip": bytes(45 * MIB) for number in range(5)}))
+    expect(site, "archive:over-limit", "many.zip", zipped({f"{number}.txt": "" for number in range(70_000)}))
+    large = zipped({"noise": random.Random(2).randbytes(30 * MIB), "last.png": PROGRAM}, zipfile.ZIP_STORED)
     expect(site, "content:executable", "large.zip", large)
     assert memory(pid, "VmHWM") - before < 100, (before, memory(pid, "VmHWM"))
     temporary = Path(site.node(1)["dir"]) / "tmp/blobs"

@@ -177,6 +177,9 @@ class User:
         assert response["list"], response
         return response["list"][0]
 
+    def keywords(self, email_id):
+        return set(self.get("Email", email_id, properties=["keywords"])["keywords"])
+
     def state(self, kind, /, **arguments):
         return self.call(f"{kind}/get", ids=[], **arguments)["state"]
 

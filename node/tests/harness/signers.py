@@ -8,6 +8,7 @@ import subprocess
 from testsite import Skipped, need, run_program
 
 ALGORITHMS = ("rsa", "ed25519")
+PARTNER = "partner.test"
 # Debian installs dkimpy for its own Python only.
 PYTHON = "/usr/bin/python3"
 DKIMPY_VERIFY = """

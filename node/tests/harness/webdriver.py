@@ -1,5 +1,6 @@
 """Headless Chromium or Firefox, driven through the W3C WebDriver protocol."""
 
+import base64
 import http.client
 import json
 import os
@@ -11,7 +12,8 @@ from . import firefox
 from .waiting import NotYet, wait_for
 
 ELEMENT = "element-6066-11e4-a52e-4f735466cecf"
-ENTER = "\ue007"
+BACKSPACE, TAB, ENTER, SHIFT, CONTROL, ESCAPE = "\ue003", "\ue004", "\ue007", "\ue008", "\ue009", "\ue00c"
+END, HOME, RIGHT, DOWN, DELETE = "\ue010", "\ue011", "\ue014", "\ue015", "\ue017"
 OPTIONS = (
     "--headless=new",
     "--window-size=1600,1000",
@@ -46,6 +48,7 @@ class Browser(Program):
     """Elements are named by CSS selectors. An action waits until its element can be used."""
 
     name, chromium_options, firefox_preferences = "chromium", (), ()
+    screenshots, screenshot_prefix = None, "page"
 
     def __init__(self, directory, port, hosts=(), proxy_port=None):
         """`hosts` are patterns of names that lead to 127.0.0.1, with any certificate. Firefox needs a SOCKS proxy."""
@@ -101,6 +104,45 @@ class Browser(Program):
 
     def type(self, selector, text):
         self.act(selector, lambda element: self.call("POST", f"/element/{element}/value", text=text))
+
+    def shows(self, selector, text=""):
+        self.wait(f"{text!r} in {selector}", lambda: any(text in found for found in self.texts(selector)), True)
+
+    def has(self, selector, *texts):
+        """Waits until the selected elements have exactly these texts."""
+        self.wait(selector, lambda: self.texts(selector), list(texts))
+
+    def lacks(self, selector):
+        self.has(selector)
+
+    def keys(self, text, holding=None):
+        """Types wherever the focus is."""
+        steps = [(kind, key) for key in text.replace("\n", ENTER) for kind in ("keyDown", "keyUp")]
+        steps = [("keyDown", holding), *steps, ("keyUp", holding)] if holding else steps
+        actions = [{"type": kind, "value": key} for kind, key in steps]
+        self.call("POST", "/actions", actions=[{"type": "key", "id": "keyboard", "actions": actions}])
+
+    def devtools(self, command, **parameters):
+        return self.call("POST", "/goog/cdp/execute", cmd=command, params=parameters)
+
+    def replace(self, selector, text):
+        """Types over the content of a field."""
+        self.click(selector)
+        self.keys("a", CONTROL)
+        self.keys(text)
+
+    def resize(self, width, height=800):
+        if self.name == "firefox":
+            self.firefox_script(firefox.RESIZE, width, height)
+            self.wait("the size", lambda: self.script("return [innerWidth, innerHeight]"), [width, height])
+        else:
+            metrics = {"width": width, "height": height, "deviceScaleFactor": 1, "mobile": False}
+            self.devtools("Emulation.setDeviceMetricsOverride", **metrics)
+
+    def capture(self, name):
+        if self.screenshots:
+            image = base64.b64decode(self.call("GET", "/screenshot"))
+            (self.screenshots / f"{self.screenshot_prefix}-{name}.png").write_bytes(image)
 
     def enter_frame(self, selector):
         self.act(selector, lambda element: self.call("POST", "/frame", id={ELEMENT: element}))

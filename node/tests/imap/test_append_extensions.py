@@ -10,6 +10,7 @@ import time
 from urllib.parse import quote
 
 import pytest
+from harness.messages import message_from
 from harness.waiting import retry, wait_for
 from testsite import PASSWORD, fetch_all, message, ok
 
@@ -59,7 +60,7 @@ def test_many_messages_are_appended_at_either_site(site):
 
 
 def test_a_draft_is_replaced_and_sent_without_a_download(site):
-    draft = message("draft", 300_000).replace(b"sender@outside.test", site.user(1).encode(), 1)
+    draft = message_from(site.user(1), "draft", 300_000)
     with Wire(site, 1, 1) as wire:
         wire.ok(b"APPEND Drafts" + literals([draft]))
     with Wire(site, 5, 1) as wire:

@@ -4,10 +4,8 @@ It uses IMAP at node 1 and ManageSieve at node 2, and mail arrives at node 3. Ro
 where a server lacks an extension, so the cases also read its protocol log.
 """
 
-import email
-import email.policy
-
 import pytest
+from harness.messages import parse
 from harness.site import on_failure
 from harness.waiting import wait_for
 from harness.webdriver import ENTER, Browser
@@ -169,7 +167,7 @@ def test_out_of_office_replies_once(site, webmail):
             return ok(client.search(None, "ALL"))[0] and fetch_all(client)
 
     ((_, stored),) = wait_for("the reply", replies, 60, 0.5)
-    reply = email.message_from_bytes(stored, policy=email.policy.default)
+    reply = parse(stored)
     assert (reply["Subject"], reply["Auto-Submitted"].split()[0].rstrip(";")) == ("Außer Haus", "auto-replied"), stored
     assert reply.get_body().get_content().split() == ["Zurück", "am", "Montag.", "Grüße"], stored
 

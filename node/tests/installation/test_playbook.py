@@ -14,11 +14,12 @@ import threading
 from pathlib import Path
 
 import pytest
+from harness.messages import message_from
 from harness.parameters import Parameters
 from harness.site import on_failure
 from harness.waiting import wait_for
 from machines import ip
-from testsite import fetch_all, message, need, run_program
+from testsite import fetch_all, need, run_program
 
 from installation.debian_hosts import Host
 from installation.other_versions import renumber, version_of
@@ -124,7 +125,7 @@ def test_a_further_run_changes_nothing(office):
 def submit_until(office, done):
     sent = []
     while not done.wait(3):
-        text, errors = message(f"update-{len(sent)}").replace(b"sender@outside.test", ADMIN.encode()), []
+        text, errors = message_from(ADMIN, f"update-{len(sent)}"), []
         for host in office.hosts:
             try:
                 with smtplib.SMTP_SSL(host.address, local_hostname="client.test", timeout=120) as client:

@@ -50,7 +50,7 @@ def places(user, email):
 
 
 def keywords(user, email):
-    return sorted(user.get("Email", email, properties=["keywords"])["keywords"])
+    return sorted(user.keywords(email))
 
 
 def team_of(member, access="write", send_as=True):

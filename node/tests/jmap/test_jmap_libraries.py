@@ -3,8 +3,6 @@
 jmapc is found by PYTHONPATH, jmap-jam by NODE_PATH.
 """
 
-import email
-import email.policy
 import os
 import queue
 import threading
@@ -12,6 +10,7 @@ from pathlib import Path
 
 import jmapc
 import pytest
+from harness.messages import parse
 from harness.waiting import wait_for
 from imap.roundcube import letter
 from jmapc import Ref, methods
@@ -44,7 +43,7 @@ def deliver(site, user):
 def check_reply(site, sender, recipient):
     with site.imap(2, recipient, select="INBOX") as imap:
         ((_, data),) = wait_for("the reply", lambda: ok(imap.noop()) and fetch_all(imap), 30)
-    reply = email.message_from_bytes(data, policy=email.policy.default)
+    reply = parse(data)
     assert (reply["Subject"], reply.get_body().get_content().strip()) == (f"Re: {SUBJECT}", "Grüße")
     assert [(part.get_filename(), part.get_content()) for part in reply.iter_attachments()] == [(FILE_NAME, "a;b")]
     with site.imap(3, sender) as imap:

@@ -8,8 +8,9 @@ from base64 import b64decode, b64encode
 from pathlib import Path
 
 import pytest
+from harness.messages import message_from
 from harness.waiting import wait_for
-from testsite import DOMAIN, PASSWORD, message, need, ok, run_program
+from testsite import DOMAIN, PASSWORD, need, ok, run_program
 
 from logins.gsasl import PLUS, SCRAM, gsasl, is_offered, set_scram
 
@@ -72,7 +73,7 @@ def test_msmtp_sends_and_mpop_fetches(site):
         tls = ["--tls=on", f"--tls-trust-file={site.ca}", "--tls-host-override=localhost"]
         return [f"--host={host}", f"--port={port}", *login, *tls]
 
-    mail = message("scram").replace(b"sender@outside.test", site.user(1).encode())
+    mail = message_from(site.user(1), "scram")
     run_program(need("msmtp"), *options(2, "submission"), f"--from={site.user(1)}", site.user(1), input=mail)
     with tempfile.TemporaryDirectory() as directory:
         mbox = Path(directory) / "mbox"

@@ -15,6 +15,7 @@ from urllib.parse import parse_qsl, quote_plus, urlencode, urlsplit
 
 import pytest
 from harness.certificates import write_self_signed
+from harness.messages import message_from
 from harness.parameters import Parameters
 from harness.waiting import wait_for
 from harness.webclient import WebClient
@@ -293,7 +294,7 @@ def test_a_domain_changes_hands_only_without_its_provider(site):
 
 def test_real_clients_log_in_with_both_kinds_of_token(site, provider):
     user, mail = site.user(2), site.dir / "message"
-    mail.write_bytes(message("oauth").replace(b"sender@outside.test", user.encode()))
+    mail.write_bytes(message_from(user, "oauth"))
     site.deliver(1, [2], message("first"))
 
     def curl(token, mechanism, scheme, service, path, *options):

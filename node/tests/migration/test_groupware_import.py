@@ -4,9 +4,7 @@ import base64
 import contextlib
 import hashlib
 import imaplib
-import io
 import json
-import zipfile
 from urllib.parse import parse_qs, urlencode
 from urllib.request import parse_http_list, parse_keqv_list
 
@@ -15,6 +13,7 @@ from groupware.invitation_support import Person, has, meeting
 from harness.certificates import server_context
 from harness.davclient import NS, card, document, event, task
 from harness.jmapclient import equal, message
+from harness.messages import zipped
 from harness.mocks import HttpHandler, TcpServer
 from harness.waiting import wait_for
 from testsite import DOMAIN, PASSWORD, ok
@@ -80,14 +79,6 @@ def titles(person, path):
 
 def named(name, text):
     return text.replace("VERSION:2.0", f"VERSION:2.0\r\nX-WR-CALNAME:{name}", 1)
-
-
-def zipped(files):
-    file = io.BytesIO()
-    with zipfile.ZipFile(file, "w", zipfile.ZIP_DEFLATED) as archive:
-        for name, text in files.items():
-            archive.writestr(name, text)
-    return file.getvalue()
 
 
 pytestmark = pytest.mark.site(nodes=1, users=1, outside=True)

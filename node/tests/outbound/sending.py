@@ -8,8 +8,6 @@ from harness.jmapclient import equal, message
 from harness.waiting import wait_for
 from testsite import PASSWORD
 
-SPAM = "XJS*C4JDBQADN1.NSBN3*2IDNEN*GTUBE-STANDARD-ANTI-UBE-TEST-EMAIL*C.34X"
-
 
 def submit(user, to, raw=None, node=1, sender=None):
     """The reply that refuses a submission, or "250"."""

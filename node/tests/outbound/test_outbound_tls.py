@@ -14,6 +14,7 @@ from xml.etree import ElementTree
 
 import pytest
 from harness.certificates import server_context
+from harness.messages import message_from
 from harness.mocks import HttpHandler, TcpServer
 from harness.signers import Signers, split_signatures
 from harness.site import on_failure
@@ -175,7 +176,7 @@ def start(site, stack):
 
 
 def send(site, name, user="anna", mail=()):
-    text = message(f"{user}-{name}").replace(b"sender@outside.test", site.user(1).encode())
+    text = message_from(site.user(1), f"{user}-{name}")
     site.submit(1, [f"{user}@{name}.test"], text, mail=mail)
 
 

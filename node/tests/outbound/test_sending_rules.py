@@ -2,7 +2,6 @@
 
 import base64
 import contextlib
-import io
 import smtplib
 import socket
 import subprocess
@@ -14,12 +13,12 @@ import pytest
 from groupware.invitation_support import answered, meeting, with_lines
 from harness.davclient import DavClient
 from harness.jmapclient import Server, User, equal, message
-from harness.messages import parse
+from harness.messages import GTUBE_TEXT, parse, zipped
 from harness.waiting import wait_for
 from jmap.jmap_outbox import REMOTE, envelope, identity, inbox, refusal, remote, send, subjects, update
 from testsite import DOMAIN, PASSWORD
 
-from outbound.sending import SPAM, activate, drain, exported, queued, submit
+from outbound.sending import activate, drain, exported, queued, submit
 
 PROGRAM = 'text/plain; name="setup.exe"'
 DELAY = 10
@@ -38,7 +37,7 @@ TABLE = [
     ("no-send", DOORS, "account restrict {} --no-send", {}),
     ("no-send, to a colleague", DOORS, "account restrict {} --no-send", {"is_local": True}),
     ("disabled", DOORS - VACATIONS - {"reject"}, "account disable {}", {}),
-    ("stopped", DOORS, "filter set stop-after 1 --account {}", {"first": SPAM}),
+    ("stopped", DOORS, "filter set stop-after 1 --account {}", {"first": GTUBE_TEXT}),
     ("control", set(), "", {}),
     ("control, to a colleague", set(), "", {"is_local": True}),
     ("five-minute limit", COUNTED, "setting set submission.recipients_per_5min.{} 1", {}),
@@ -46,7 +45,7 @@ TABLE = [
     ("forwarding limit", PASSED_ON | VACATIONS, "filter set daily-forward-limit 1 --account {}", {"gets_mail": True}),
     ("no external forwarding", PASSED_ON | {"notify"}, "filter set external-forwarding off --account {}", {}),
     ("internal forwarding", set(), "filter set external-forwarding off --account {}", {"is_local": True}),
-    ("spam", DOORS, "filter set stop-after never --account {}", {"text": SPAM}),
+    ("spam", DOORS, "filter set stop-after never --account {}", {"text": GTUBE_TEXT}),
     ("sender's attachment rules", WITH_FILES, "", {"has_file": True}),
     (
         "recipient's attachment rules",
@@ -75,11 +74,9 @@ def marked_doors(mails):
     return {door for door in DOORS if f"door-{door}".encode() in texts}
 
 
-def zipped(name):
+def archive_with(name):
     """An archive with a text file of this name, in base64."""
-    with zipfile.ZipFile(data := io.BytesIO(), "w") as archive:
-        archive.writestr(name, "hello")
-    return base64.b64encode(data.getvalue()).decode()
+    return base64.b64encode(zipped({name: "hello"}, zipfile.ZIP_STORED)).decode()
 
 
 class Row:
@@ -149,7 +146,7 @@ class Row:
     def save_event(self, door, organizer, attendee):
         text = meeting(f"{door}-{self.user.address}", organizer, [attendee], title=self.mark(door))
         if self.has_file and door in WITH_FILES:
-            file = ";X-FILENAME=setup.exe:aGVsbG8=" if door == "calendar" else f":{zipped('setup.exe')}"
+            file = ";X-FILENAME=setup.exe:aGVsbG8=" if door == "calendar" else f":{archive_with('setup.exe')}"
             text = with_lines(text, f"ATTACH;ENCODING=BASE64;VALUE=BINARY{file}")
         if door == "answer":
             text = answered(text, attendee, "ACCEPTED")

@@ -9,12 +9,13 @@ import shutil
 
 import pytest
 from dsn import reports
+from harness.messages import message_from
 from harness.signers import Signers, split_signatures, txt
 from harness.waiting import wait_for
 from harness.webadmin import console
 from outside import NameServer, Postfix
 from peers import oauth_relay as cloud
-from testsite import DOMAIN, PASSWORD, message, need, run_program
+from testsite import DOMAIN, PASSWORD, need, run_program
 
 HOSTS = {"mx": "127.0.8.1", "first": "127.0.8.2", "second": "127.0.8.3"}
 ZONE = [f"far A {HOSTS['mx']}", f"cloud A {cloud.ADDRESS}"]
@@ -73,7 +74,7 @@ class World:
 
     def letter(self, author=None, size=2000):
         author = author or self.site.user(1)
-        return message(next(self.idents), size).replace(b"sender@outside.test", author.encode(), 1)
+        return message_from(author, next(self.idents), size)
 
     def arrived(self, text):
         mark = re.search(rb"X-E2E-Id: \S+\r\n", text)[0]

@@ -6,9 +6,9 @@ program only reports it. Use an optimised binary.
 """
 
 import pytest
-from delivery.letters import PARTNER, letter
+from harness.messages import message_from
 from harness.parameters import Parameters
-from harness.signers import ALGORITHMS, Signers, txt
+from harness.signers import ALGORITHMS, PARTNER, Signers, txt
 from harness.waiting import wait_for
 from outside import NameServer, Sink
 from testsite import ok
@@ -19,7 +19,7 @@ PARAMS = Parameters(messages=3000, size=10_000, sessions=48, rounds=3)
 
 
 def verifying(site, args, signers):
-    text = letter("in", f"ann@{PARTNER}", args.size)
+    text = message_from(f"ann@{PARTNER}", "in", args.size)
     for algorithm in ALGORITHMS:
         text = signers.dkimpy_sign(text, algorithm, "relaxed/relaxed")
 
@@ -37,7 +37,7 @@ def verifying(site, args, signers):
 
 
 def signing(site, args, sink):
-    text = letter("out", site.user(1), args.size)
+    text = message_from(site.user(1), "out", args.size)
     site.everpost("setting", "set", "relay.trusted_networks", "127.0.0.0/8")
 
     def work(is_on):

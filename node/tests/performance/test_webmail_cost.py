@@ -143,10 +143,6 @@ def trusting(address):
     return [f"--ignore-certificate-errors-spki-list={base64.b64encode(hashlib.sha256(der).digest()).decode()}"]
 
 
-def devtools(browser, command, **parameters):
-    browser.call("POST", "/goog/cdp/execute", cmd=command, params=parameters)
-
-
 def measure_scrolling(browser, url):
     browser.open(url)
     wait_for("the total", lambda: browser.texts(".row[data-id]:not([aria-setsize='-1'])"), 60)
@@ -161,8 +157,8 @@ def measure_screens(site, stack, dovecot, node):
     start_roundcube(stack, site.outside / "roundcube", port, imap_host=dovecot)
     Browser.chromium_options = trusting(site.address(node, "https"))
     browser = stack.enter_context(Browser(site.outside, site.base + DRIVER_PORT, hosts=["localhost"]))
-    devtools(browser, "Network.enable")
-    devtools(browser, "Page.addScriptToEvaluateOnNewDocument", source=STOPWATCH)
+    browser.devtools("Network.enable")
+    browser.devtools("Page.addScriptToEvaluateOnNewDocument", source=STOPWATCH)
     ours = f"https://localhost:{site.address(node, 'https')[1]}/"
     # Each logs in at a page that does not list mail.
     pages = {
@@ -178,7 +174,7 @@ def measure_screens(site, stack, dovecot, node):
     browser.click("#welcome [type=button]")
     browser.wait("the end of the first login's question", lambda: browser.texts("#welcome"), [])
     for cache in "empty", "filled":
-        devtools(browser, "Network.setCacheDisabled", cacheDisabled=cache == "empty")
+        browser.devtools("Network.setCacheDisabled", cacheDisabled=cache == "empty")
         rounds = [[screen_time(browser, url) for url, _ in pages.values()] for _ in range(ROUNDS + 1)]
         for title, times in zip(pages, zip(*rounds, strict=True), strict=True):
             report(f"Cache {cache}: {title}", times)

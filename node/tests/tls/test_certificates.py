@@ -9,10 +9,11 @@ import ssl
 
 import pytest
 from harness.cluster import Cluster
+from harness.messages import message_from
 from harness.site import shifted_clock
 from harness.waiting import wait_for
 from outside import Postfix
-from testsite import DOMAIN, PASSWORD, message, need, run_program
+from testsite import DOMAIN, PASSWORD, need, run_program
 
 from tls.support import YEAR
 
@@ -120,7 +121,7 @@ def test_a_pinned_smart_host(cluster):
         assert code == 1 and "does not offer TLS" in error, error
         code, _, error = test(HOSTS["TLSv1.3"], "--certificate", cluster.outside / "rsa.pem")
         assert code == 1 and fingerprint in error, error
-        text = message("pinned").replace(b"sender@outside.test", cluster.user(1).encode())
+        text = message_from(cluster.user(1), "pinned")
         cluster.submit(1, ["anna@far.test"], text)
         wait_for("a deferral", lambda: fingerprint in str(cluster.queue()), 30, 0.2)
         assert not postfix.mail("anna")

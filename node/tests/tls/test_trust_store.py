@@ -8,11 +8,12 @@ import subprocess
 
 import pytest
 from harness.certificates import server_context
+from harness.messages import message_from
 from harness.mocks import TcpServer
 from harness.site import Site
 from harness.waiting import wait_for
 from outside import Authority, OutsideSite
-from testsite import DOMAIN, message
+from testsite import DOMAIN
 
 SOURCES = ("file", "folder", "extra")
 CORRUPT = "".join(f"-----BEGIN CERTIFICATE-----\n{text}\n-----END CERTIFICATE-----\n" for text in ("?!", "AAAA"))
@@ -75,7 +76,7 @@ def accepts(site, client, source):
 def smart_host(site, host):
     domain = f"{host.replace(':', '-')}.test"
     site.everpost("route", "set", domain, f"smtps://{host}")
-    site.submit(1, [f"anna@{domain}"], message(domain).replace(b"sender@outside.test", site.user(1).encode()))
+    site.submit(1, [f"anna@{domain}"], message_from(site.user(1), domain))
 
 
 def webhook(site, host):

@@ -1,11 +1,12 @@
 """Drives the webmail's composer, and reads the resulting mail by IMAP."""
 
 import base64
-import email.policy
 
+from harness.messages import parse
+from harness.webdriver import CONTROL
 from testsite import fetch_all, ok
 
-from webmail.webmail_support import CONTROL, Page
+from webmail.webmail_support import Page
 
 TRANSFER = """
 const [type, selector, strings, files] = arguments, data = new DataTransfer();
@@ -107,7 +108,7 @@ class Writer(Page):
 def mail_in(user, mailbox="INBOX"):
     with user.connect_imap() as client:
         found = fetch_all(client) if int(ok(client.select(mailbox, readonly=True))[0]) else []
-    return [email.message_from_bytes(raw, policy=email.policy.default) for _, raw in found]
+    return [parse(raw) for _, raw in found]
 
 
 def text_of(mail, subtype="plain"):

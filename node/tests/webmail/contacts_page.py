@@ -6,7 +6,7 @@ from harness.davclient import DavClient
 from harness.waiting import wait_for
 from harness.webdriver import ENTER
 
-from webmail.webmail_support import CONTROL, Page
+from webmail.webmail_support import Page
 
 
 class Contacts(Page):
@@ -23,16 +23,8 @@ class Contacts(Page):
     def stored(self, name):
         return lines(self.dav.get(f"{self.dav.address_book}{name}.vcf").expect(200).text)
 
-    def has(self, selector, *texts):
-        self.wait(selector, lambda: self.texts(selector), list(texts))
-
     def lists(self, *names):
         self.has(".contact-name", *names)
-
-    def replace(self, selector, text):
-        self.click(selector)
-        self.keys("a", CONTROL)
-        self.keys(text)
 
     def choose(self, name):
         self.replace("#search", name + ENTER)

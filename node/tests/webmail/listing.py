@@ -6,7 +6,6 @@ from harness.jmapclient import message
 from harness.webdriver import ELEMENT, ENTER
 
 from webmail.composing import Writer, mail_in
-from webmail.webmail_support import CONTROL
 
 DATES = itertools.count(1_700_000_000, 60)
 SUBJECT_AT = """const box = document.getElementById("list").getBoundingClientRect();
@@ -25,16 +24,11 @@ class Mail(Writer):
         self.shows("#list[aria-busy=false]")
         self.has(".row-subject", *subjects)
 
-    def has(self, selector, *texts):
-        self.wait(selector, lambda: self.texts(selector), list(texts))
-
     def edge_is(self, subject, bottom=False):
         self.wait("the row at the edge", lambda: self.script(SUBJECT_AT, bottom), subject)
 
     def fill_in(self, selector, text):
-        self.click(selector)
-        self.keys("a", CONTROL)
-        self.keys(text + ENTER)
+        self.replace(selector, text + ENTER)
 
     def folder_menu(self, mailbox_id, action):
         self.click(f"{folder(mailbox_id)} [data-tool=more]")
@@ -76,7 +70,3 @@ def add(user, subject, mailbox="INBOX", flags="", **fields):
 
 def subjects(user, mailbox="INBOX"):
     return sorted(str(mail["Subject"]) for mail in mail_in(user, mailbox))
-
-
-def keywords(user, email_id):
-    return set(user.get("Email", email_id, properties=["keywords"])["keywords"])

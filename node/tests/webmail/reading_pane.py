@@ -71,12 +71,6 @@ class ReadingPane(Page):
         self.go(f"/?account={owner.account_id}&mailbox={owner.mailbox('inbox')}&thread={thread}&email={email_id}")
         self.shows(".message-body")
 
-    def keywords(self, email_id):
-        return set(self.user.get("Email", email_id, properties=["keywords"])["keywords"])
-
-    def lists(self, selector, texts):
-        self.wait(selector, lambda: self.texts(selector), texts)
-
     def choose(self, action):
         self.click(".message [data-tool=more]")
         self.click(f".popup [data-action={action}]")

@@ -11,17 +11,15 @@ from pathlib import Path
 import pytest
 from harness.jmapclient import equal, message
 from harness.waiting import wait_for
-from harness.webdriver import ENTER
+from harness.webdriver import DOWN, END, ENTER, ESCAPE, HOME, SHIFT
 from logins.web_sessions import enrol, oathtool
 from testsite import ok
 
 from webmail import webmail_sample
 from webmail.composing import files_of, mail_in, text_of
-from webmail.listing import DATES, DRAG, Mail, add, folder, keywords, row, subjects
-from webmail.webmail_support import DOWN, ESCAPE
+from webmail.listing import DATES, DRAG, Mail, add, folder, row, subjects
 
 SOURCE = Path(__file__).resolve().parents[3] / "web/webmail"
-SHIFT, END, HOME = "\ue008", "\ue010", "\ue011"
 # The scripts that were asked for before the list's request had its answer.
 FIRST_SCRIPTS = """const all = performance.getEntriesByType("resource");
     const {responseEnd} = all.find(it => it.name.endsWith("/jmap/api"));
@@ -131,10 +129,10 @@ def test_moving_a_conversation_leaves_sent_mail_and_can_be_undone(page, user):
         page.lists("Other")
         page.shows(".toast", "Moved")
         equal((subjects(user, mailbox), subjects(user, "Sent")), (["Re: Roof"] * 2, ["Re: Roof"]))
-        equal("$junk" in keywords(user, last), action == "junk")
+        equal("$junk" in user.keywords(last), action == "junk")
         page.undo(f"Moved to {mailbox}")
         page.lists("Other", "Re: Roof")
-        equal((subjects(user, mailbox), keywords(user, last)), ([], set()))
+        equal((subjects(user, mailbox), user.keywords(last)), ([], set()))
     assert page.script(DRAG, row(last), "[data-role=trash]")
     page.lists("Other")
     page.shows(".toast", "Moved")
@@ -216,7 +214,7 @@ def test_shortcuts_work_on_any_layout_and_can_be_turned_off(page, user):
     page.keys("z")
     page.lacks(".row.unread")
     page.shows(".toast", "Undone")
-    equal([keywords(user, second), keywords(user, third)], [{"$seen"}, {"$seen", "$flagged"}])
+    equal([user.keywords(second), user.keywords(third)], [{"$seen"}, {"$seen", "$flagged"}])
     page.keys(ESCAPE + ENTER)
     page.has(".conversation h2", "Two")
     page.script("dispatchEvent(new KeyboardEvent('keydown', {key: 'о', code: 'KeyJ'}))")

@@ -10,7 +10,7 @@ import time
 import pytest
 from harness.davclient import DavClient, icalendar, task
 from harness.jmapclient import equal
-from harness.webdriver import ENTER
+from harness.webdriver import ENTER, ESCAPE
 
 from webmail.calendar_support import (
     FORM,
@@ -25,7 +25,7 @@ from webmail.calendar_support import (
     save,
     show,
 )
-from webmail.webmail_support import ESCAPE, Page
+from webmail.webmail_support import Page
 
 BERLIN, NEW_YORK = ";TZID=Europe/Berlin:", ";TZID=America/New_York:"
 YEAR = 'start="20300101T000000Z" end="20310101T000000Z"'
@@ -77,7 +77,7 @@ class Calendar(Page):
         text = "".join(self.dav.objects(f"{self.dav.calendars}{calendar}/").values())
         return re.sub(r"\r?\n ", "", text).splitlines()
 
-    def has(self, *lines, calendar="default"):
+    def stores(self, *lines, calendar="default"):
         self.wait("missing lines", lambda: [it for it in lines if it not in self.stored(calendar)], [])
 
     def occurrences(self):
@@ -156,12 +156,12 @@ def test_an_event_is_created_dragged_moved_and_deleted(page):
     fill(page, location="Өрөө 4", description="one\nEND:VEVENT", reminder=15)
     save(page)
     page.shows(".calendar-event", "<b>Plan</b>; A, B")
-    page.has(r"SUMMARY:<b>Plan</b>\; A\, B", r"DESCRIPTION:one\nEND:VEVENT", "LOCATION:Өрөө 4", "TRIGGER:-PT15M")
-    page.has(f"DTSTART{BERLIN}20300305T103000", f"DTEND{BERLIN}20300305T113000", "TZID:Europe/Berlin")
+    page.stores(r"SUMMARY:<b>Plan</b>\; A\, B", r"DESCRIPTION:one\nEND:VEVENT", "LOCATION:Өрөө 4", "TRIGGER:-PT15M")
+    page.stores(f"DTSTART{BERLIN}20300305T103000", f"DTEND{BERLIN}20300305T113000", "TZID:Europe/Berlin")
     page.pull(TUESDAY, 10.85, THURSDAY, 13.85)
-    page.has(f"DTSTART{BERLIN}20300307T133000", f"DTEND{BERLIN}20300307T143000")
+    page.stores(f"DTSTART{BERLIN}20300307T133000", f"DTEND{BERLIN}20300307T143000")
     page.change("<b>", "2030-03-07", calendar=f"{page.user.address}/work", title="Work")
-    page.has("SUMMARY:Work", "TRIGGER:-PT15M", calendar="work")
+    page.stores("SUMMARY:Work", "TRIGGER:-PT15M", calendar="work")
     equal(page.stored(), [])
     page.travel("Pacific/Auckland")
     open_event(page, "Work", "2030-03-08")
@@ -179,36 +179,36 @@ def test_the_mouse_selects_resizes_and_undoes(page):
     save(page)
     page.shows(".timed", "Plan")
     page.pull(TUESDAY, 11.65, TUESDAY, 12.9)
-    page.has(f"DTSTART{BERLIN}20300305T091500", f"DTEND{BERLIN}20300305T130000")
+    page.stores(f"DTSTART{BERLIN}20300305T091500", f"DTEND{BERLIN}20300305T130000")
     page.shows(".timed", "1:00")
     page.pull(TUESDAY, 9.3, TUESDAY, 10.1)
-    page.has(f"DTSTART{BERLIN}20300305T100000", f"DTEND{BERLIN}20300305T130000")
+    page.stores(f"DTSTART{BERLIN}20300305T100000", f"DTEND{BERLIN}20300305T130000")
     page.shows(".timed", "10:00")
     page.click(".toast .undo")
     page.shows(".timed", "9:15")
-    page.has(f"DTSTART{BERLIN}20300305T091500")
+    page.stores(f"DTSTART{BERLIN}20300305T091500")
 
     show(page, "month", TUESDAY)
     page.press(page.point("2030-03-12", 20), page.point("2030-03-13", 20), page.point("2030-03-14", 20))
     page.shows(FORM)
     page.keys("Fair")
     save(page)
-    page.has("DTSTART;VALUE=DATE:20300312", "DTEND;VALUE=DATE:20300315")
+    page.stores("DTSTART;VALUE=DATE:20300312", "DTEND;VALUE=DATE:20300315")
     page.shows("[aria-busy=false] .long", "Fair")
     # Across the change of the clocks.
     cell, target = (page.script(DAY_BOX, day) for day in (TUESDAY, "2030-04-02"))
     page.drag("[title^=Plan]", 0, round(target["y"] - cell["y"]))
-    page.has(f"DTSTART{BERLIN}20300402T091500", f"DTEND{BERLIN}20300402T130000")
+    page.stores(f"DTSTART{BERLIN}20300402T091500", f"DTEND{BERLIN}20300402T130000")
     page.shows("[aria-busy=false] [title*='April 2']")
     page.drag("[data-edge=end]", round(cell["width"]), 0)
-    page.has("DTSTART;VALUE=DATE:20300312", "DTEND;VALUE=DATE:20300316")
+    page.stores("DTSTART;VALUE=DATE:20300312", "DTEND;VALUE=DATE:20300316")
     show(page, "week", "2030-03-12")
     width = round(page.script(DAY_BOX, "2030-03-12")["width"])
     page.drag("[data-edge=start]", width, 0)
-    page.has("DTSTART;VALUE=DATE:20300313", "DTEND;VALUE=DATE:20300316")
+    page.stores("DTSTART;VALUE=DATE:20300313", "DTEND;VALUE=DATE:20300316")
     page.shows("[aria-busy=false] [title*='13']")
     page.drag("[data-edge=end]", -4 * width, 0, "touch")
-    page.has("DTSTART;VALUE=DATE:20300313", "DTEND;VALUE=DATE:20300314")
+    page.stores("DTSTART;VALUE=DATE:20300313", "DTEND;VALUE=DATE:20300314")
 
 
 def test_a_finger_scrolls_taps_selects_moves_and_resizes(page):
@@ -224,10 +224,10 @@ def test_a_finger_scrolls_taps_selects_moves_and_resizes(page):
     equal((page.stored(), page.texts("dialog")), (before[0], []))
     show(page, "day", TUESDAY)
     page.pull(TUESDAY, 10.6, TUESDAY, 12.6, "touch")
-    page.has(f"DTSTART{BERLIN}20300305T120000", f"DTEND{BERLIN}20300305T140000")
+    page.stores(f"DTSTART{BERLIN}20300305T120000", f"DTEND{BERLIN}20300305T140000")
     page.shows(".timed", "12:00")
     page.pull(TUESDAY, 13.9, TUESDAY, 14.9, "touch")
-    page.has(f"DTSTART{BERLIN}20300305T120000", f"DTEND{BERLIN}20300305T150000")
+    page.stores(f"DTSTART{BERLIN}20300305T120000", f"DTEND{BERLIN}20300305T150000")
     page.pull(TUESDAY, 9.1, TUESDAY, 10.9, "touch")
     page.shows(FORM)
     equal([page.value("startTime"), page.value("endTime")], ["09:00", "11:00"])
@@ -262,7 +262,7 @@ def test_attendees_are_mailed_only_after_a_question(page):
     page.pull(TUESDAY, 13.9, TUESDAY, 14.9)
     page.shows("dialog p", "3:00")
     confirm(page)
-    page.has(f"DTSTART{BERLIN}20300305T130000", f"DTEND{BERLIN}20300305T150000")
+    page.stores(f"DTSTART{BERLIN}20300305T130000", f"DTEND{BERLIN}20300305T150000")
     page.wait("the update", mails, 2)
     equal(page.texts(".toast .undo"), [])
 
@@ -284,7 +284,7 @@ def test_the_form_chooses_a_zone_and_the_view_follows_the_preference(page):
     fill(page, timeZone="America/New_York", frequency="weekly", ending="count", count=2)
     page.shows(".calendar-at-home", "3:00")
     save(page)
-    page.has(f"DTSTART{NEW_YORK}20300305T090000", "TZID:America/New_York")
+    page.stores(f"DTSTART{NEW_YORK}20300305T090000", "TZID:America/New_York")
     page.change("Call", "2030-03-12", "this", title="Own")
     equal(page.occurrences(), ["0305T1400 Call", "0312T1300 Own"])
     # There it is Tuesday, while it is still Monday in Berlin.
@@ -296,7 +296,7 @@ def test_the_form_chooses_a_zone_and_the_view_follows_the_preference(page):
     save(page)
     equal(page.occurrences(), ["0304T2200 Call", "0306T2200 Call"])
     page.change("Call", "2030-03-04", "all", timeZone="Europe/Berlin")
-    page.has(f"DTSTART{BERLIN}20300305T070000")
+    page.stores(f"DTSTART{BERLIN}20300305T070000")
     changes = {"period": {"start": "2030-03-05T09:00", "end": "2030-03-05T10:00"}, "zone": ["Nowhere/Land"]}
     blank = {"calendar": f"{page.user.address}/default", "name": "n.ics"}
     equal(page.request("post", "event", target=blank, changes=changes), "invalid")
@@ -310,7 +310,7 @@ def test_the_form_chooses_a_zone_and_the_view_follows_the_preference(page):
     page.shows(".timed", "2:30")
     page.script("document.querySelector('.ec-main').scrollTop = 0")
     page.pull("2030-03-31", 2.9, "2030-03-31", 2.4)
-    page.has("DTSTART;TZID=Asia/Ulaanbaatar:20300331T020000")
+    page.stores("DTSTART;TZID=Asia/Ulaanbaatar:20300331T020000")
     for zone, hours in ("UTC", 0), ("Pacific/Honolulu", -10):
         page.prefer(timeZone=zone)
         show(page, "day", "")
@@ -335,7 +335,7 @@ def test_changes_of_others_appear_without_a_reload(page):
     owner.delete(owner.calendar + "a.ics").expect(204)
     time.sleep(2)
     page.act_with("mouse", UP)
-    page.has(f"DTSTART{BERLIN}20300305T110000")
+    page.stores(f"DTSTART{BERLIN}20300305T110000")
     page.lacks("[title^=Theirs]")
 
     def is_idle():
@@ -373,7 +373,7 @@ def test_the_form_finds_a_free_time_and_a_room(page):
     page.click("[data-action=find-time]")
     page.wait("later times", lambda: offered()[:1], ["2030-03-06T08:00"])
     save(page)
-    page.has("DTSTART;TZID=Europe/London:20300305T160000")
+    page.stores("DTSTART;TZID=Europe/London:20300305T160000")
     parts = "CUTYPE=ROOM", "PARTSTAT=ACCEPTED", room.address
     page.wait("the room's answer", lambda: any(all(it in line for it in parts) for line in page.stored()), True)
 
@@ -392,7 +392,7 @@ def test_a_meeting_in_a_shared_calendar_belongs_to_its_organizer(page):
     page.shows(".toast", "Saved")
     page.change("Hosted", TUESDAY, title="Renamed")
     page.log_in(host)
-    page.has("SUMMARY:Renamed", f"DTSTART{BERLIN}20300305T110000")
+    page.stores("SUMMARY:Renamed", f"DTSTART{BERLIN}20300305T110000")
     open_event(page, "Renamed", TUESDAY)
     page.shows("[data-action=ACCEPTED]")
 
@@ -446,7 +446,7 @@ def test_all_day_events_keep_their_days_in_every_zone(page):
     begin_event(page, "Fair", "2030-03-30T09:00", "2030-04-01T10:00")
     page.click("[name=allDay]")
     save(page)
-    page.has("DTSTART;VALUE=DATE:20300330", "DTEND;VALUE=DATE:20300402")
+    page.stores("DTSTART;VALUE=DATE:20300330", "DTEND;VALUE=DATE:20300402")
     for zone in "Europe/Berlin", "Pacific/Honolulu", "Asia/Ulaanbaatar":
         page.travel(zone)
         show(page, "agenda", "2030-03-25")
@@ -454,7 +454,7 @@ def test_all_day_events_keep_their_days_in_every_zone(page):
     show(page, "month", "2030-03-01")
     equal(page.texts(".calendar-event"), ["Fair", "Fair"])
     page.change("Fair", "2030-03-31", frequency="weekly", ending="until", until="2030-04-13")
-    page.has("RRULE:FREQ=WEEKLY;UNTIL=20300413")
+    page.stores("RRULE:FREQ=WEEKLY;UNTIL=20300413")
     page.change("Fair", "2030-04-06", "following", startDate="2030-04-07")
     equal(page.occurrences(), ["0330 Fair", "0407 Fair", "0414 Fair"])
 
@@ -535,7 +535,7 @@ def test_an_edit_keeps_the_zone_and_what_the_form_does_not_know(page):
     open_event(page, "Call", "2030-03-12")
     page.shows(".calendar-details", "(America/New York)")
     page.change("Call", "2030-03-12", "all", startTime="10:00", description="new", reminder=60)
-    page.has(*kept, f"DTSTART{NEW_YORK}20300305T100000", "DESCRIPTION:new", "TRIGGER:-PT60M")
+    page.stores(*kept, f"DTSTART{NEW_YORK}20300305T100000", "DESCRIPTION:new", "TRIGGER:-PT60M")
     assert "X-ALT-DESC:<p>old" not in page.stored()
 
 
@@ -547,13 +547,13 @@ def test_a_concurrent_change_is_kept_and_so_is_typed_text(page):
     page.click("[data-action=save]")
     page.shows(f"{FORM} .notice", "Title: Theirs")
     page.audit("calendar-conflict")
-    page.has("SUMMARY:Theirs")
+    page.stores("SUMMARY:Theirs")
     page.keys(ESCAPE)
     page.shows("dialog h2", "Discard")
     page.keys(ESCAPE)
     equal([page.value(it) for it in ("title", "location", "description")], ["Mine", "Roof", "Long notes"])
     save(page)
-    page.has("SUMMARY:Mine", "LOCATION:Roof", "DESCRIPTION:Long notes")
+    page.stores("SUMMARY:Mine", "LOCATION:Roof", "DESCRIPTION:Long notes")
 
     open_event(page, "Mine", "2030-03-05")
     page.put(item("Newer", "0305T0900"))
@@ -599,7 +599,7 @@ def test_attendees_are_completed_checked_and_answer(page):
     save(page)
 
     page.log_in(guest)
-    page.has("SUMMARY:Review")
+    page.stores("SUMMARY:Review")
     for date, answer, scope in ("2030-03-05", "ACCEPTED", "all"), ("2030-03-12", "DECLINED", "this"):
         open_event(page, "Review", date)
         page.audit("calendar-invited")
@@ -607,7 +607,7 @@ def test_attendees_are_completed_checked_and_answer(page):
         confirm(page, scope)
         page.shows(".toast", answer.title())
     page.change("Review", "2030-03-05", "all", reminder=30)
-    page.has("TRIGGER:-PT30M")
+    page.stores("TRIGGER:-PT30M")
 
     page.log_in(host)
     page.wait("the replies", lambda: "DECLINED" in "".join(page.stored()), True)
@@ -660,13 +660,13 @@ def test_a_task_is_added_edited_completed_and_deleted(page):
     page.click("[data-group=undated] .task-open")
     fill(page, dueDate="2020-03-05", priority=1)
     save(page)
-    page.has("BEGIN:VTODO", "SUMMARY:Pay rent", "DUE;VALUE=DATE:20200305", "PRIORITY:1")
+    page.stores("BEGIN:VTODO", "SUMMARY:Pay rent", "DUE;VALUE=DATE:20200305", "PRIORITY:1")
     page.click("[data-group=overdue] input")
-    page.has("STATUS:COMPLETED", "PERCENT-COMPLETE:100")
+    page.stores("STATUS:COMPLETED", "PERCENT-COMPLETE:100")
     page.lacks(".task")
     page.click("[data-action=show-done]")
     page.click("[data-group=done] input")
-    page.has("STATUS:NEEDS-ACTION")
+    page.stores("STATUS:NEEDS-ACTION")
     page.click("[data-group=overdue] [data-tool=trash]")
     confirm(page)
     page.lacks(".task")
@@ -680,19 +680,19 @@ def test_a_recurring_task_goes_on_after_it_is_completed(page):
     page.click(".task-open")
     fill(page, title="Plants")
     save(page)
-    page.has(*dates, "SUMMARY:Plants", "RRULE:FREQ=WEEKLY;COUNT=2", "PRIORITY:3")
+    page.stores(*dates, "SUMMARY:Plants", "RRULE:FREQ=WEEKLY;COUNT=2", "PRIORITY:3")
     page.click(".task [aria-label='Done: Plants']")
     page.shows(".task time", "Apr 2")
-    page.has(f"DUE{BERLIN}20300402T090000", "RRULE:FREQ=WEEKLY;COUNT=1", "STATUS:NEEDS-ACTION")
+    page.stores(f"DUE{BERLIN}20300402T090000", "RRULE:FREQ=WEEKLY;COUNT=1", "STATUS:NEEDS-ACTION")
     page.click(".task input")
-    page.has("STATUS:COMPLETED")
+    page.stores("STATUS:COMPLETED")
 
     first = ["END:VTODO", "BEGIN:VTODO", "UID:t", f"RECURRENCE-ID{BERLIN}20300326T080000", *dates, "STATUS:COMPLETED"]
     page.dav.put(path, task("t", "Water", *dates, "RRULE:FREQ=WEEKLY", *first)).expect(204)
     page.reload()
     page.click(".task input")
     page.shows(".task time", "Apr 9")
-    page.has(*first, f"RECURRENCE-ID{BERLIN}20300402T080000", "RRULE:FREQ=WEEKLY")
+    page.stores(*first, f"RECURRENCE-ID{BERLIN}20300402T080000", "RRULE:FREQ=WEEKLY")
 
 
 def add_samples(page):

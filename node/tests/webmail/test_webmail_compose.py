@@ -11,13 +11,11 @@ from urllib.parse import quote
 import pytest
 from harness.jmapclient import equal, message
 from harness.waiting import wait_for
-from harness.webdriver import ENTER
+from harness.webdriver import CONTROL, DOWN, END, ENTER, ESCAPE, HOME, SHIFT
 from testsite import DOMAIN
 
 from webmail.composing import Writer, files_of, mail_in, text_of
-from webmail.webmail_support import CONTROL, DOWN, ESCAPE
 
-SHIFT, END, HOME = "\ue008", "\ue010", "\ue011"
 PNG = base64.b64decode(
     "iVBORw0KGgoAAAANSUhEUgAAAAEAAAABCAYAAAAfFcSJAAAADUlEQVR42mNk+M9QDwADhgGAWjR9awAAAABJRU5ErkJggg=="
 )

@@ -11,12 +11,10 @@ import pytest
 from harness.davclient import DavClient, card, event
 from harness.jmapclient import equal, message
 from harness.waiting import wait_for
-from harness.webdriver import ENTER
+from harness.webdriver import END, ENTER, ESCAPE
 
 from webmail.contacts_page import Contacts, lines
-from webmail.webmail_support import ESCAPE
 
-END = "\ue010"
 PICTURE = Path(__file__).resolve().parents[3] / "web/webmail/assets/icon.png"
 # The node dies before it answers the first write, and is back when `isDown` is cleared.
 FAIL_AFTER_ONE_WRITE = """const real = fetch;

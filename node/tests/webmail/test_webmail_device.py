@@ -43,10 +43,6 @@ def letter(subject):
     return mail.as_bytes().replace(b"\n", b"\r\n")
 
 
-def keywords(user, email_id):
-    return set(user.get("Email", email_id, properties=["keywords"])["keywords"])
-
-
 PAGE_CLASS = DevicePage
 pytestmark = pytest.mark.site(nodes=1, users=1, outside=True, resolve=resolve_push_host)
 
@@ -198,10 +194,10 @@ def test_changes_made_offline_are_sent_later(page):
         page.subjects("Kept")
         page.shows("#offline", "will be sent")
         page.open("about:blank")
-    equal(keywords(user, archived), set())
+    equal(user.keywords(archived), set())
     page.go()
     wait_for("the move", lambda: user.get("Email", archived)["mailboxIds"] == {user.mailbox("archive"): True})
-    equal(keywords(user, archived), {"$seen"})
+    equal(user.keywords(archived), {"$seen"})
     page.subjects("Kept")
 
 
@@ -275,7 +271,7 @@ def test_leaving_while_offline_loses_nothing_and_is_final(page):
     page.shows("[name=password]")
     page.holds("Secret", False)
     page.log_in(page.user)
-    wait_for("the waiting change", lambda: keywords(page.user, email_id) == {"$seen"})
+    wait_for("the waiting change", lambda: page.user.keywords(email_id) == {"$seen"})
 
 
 def test_stored_mail_follows_the_inbox(page):

@@ -10,12 +10,10 @@ from email.message import EmailMessage
 import pytest
 from harness.jmapclient import equal, message
 from harness.waiting import wait_for
-from harness.webdriver import ENTER
+from harness.webdriver import BACKSPACE, CONTROL, ENTER, ESCAPE, TAB
 
 from webmail.composing import Writer, files_of, mail_in, text_of
-from webmail.webmail_support import CONTROL, ESCAPE
 
-BACKSPACE, TAB = "\ue003", "\ue004"
 EXCEL = """<html xmlns:x="urn:schemas-microsoft-com:office:excel"><head><style>
 <!--table {mso-displayed-decimal-separator:"\\.";} @page {margin:.75in;}
 td {padding:1px; font-size:11.0pt; font-weight:400; border:none; mso-pattern:auto; white-space:nowrap;}

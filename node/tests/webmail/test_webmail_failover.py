@@ -12,11 +12,11 @@ from pathlib import Path
 import pytest
 from harness.jmapclient import equal, message
 from harness.waiting import wait_for
+from harness.webdriver import CONTROL
 from outside import Program, listens
 from testsite import need
 
 from webmail.composing import Writer, files_of, mail_in, text_of
-from webmail.webmail_support import CONTROL
 
 GUIDE = Path(__file__).resolve().parents[3] / "docs/guides/webmail.md"
 PROXY_SOURCE = "127.0.6.71"

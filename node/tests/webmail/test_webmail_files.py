@@ -12,17 +12,15 @@ import pytest
 from harness.jmapclient import equal, message
 from harness.waiting import wait_for
 from harness.webclient import WebClient
-from harness.webdriver import ENTER
+from harness.webdriver import DOWN, ENTER, ESCAPE, TAB
 
 from webmail.composing import Writer, files_of, mail_in, text_of
-from webmail.webmail_support import CONTROL, DOWN, ESCAPE
 
 DATA = random.Random(1).randbytes(300_000)
 LARGE = random.Random(2).randbytes(18_000_001)
 ODD = "План & <b> #1 100% a+b.zip"
 SECRET = " pässword+1 "
 TOP = "dialog:last-of-type"
-TAB = "\ue004"
 LOCK = '<lockinfo xmlns="DAV:"><lockscope><exclusive/></lockscope><locktype><write/></locktype></lockinfo>'
 
 
@@ -67,9 +65,7 @@ class FilesPage(Writer):
         self.click(f".popup [data-action={action}]")
 
     def enter(self, name, text):
-        self.click(f"{TOP} [name={name}]")
-        self.keys("a", CONTROL)
-        self.keys(text + ENTER)
+        self.replace(f"{TOP} [name={name}]", text + ENTER)
 
     def upload(self, name, content=b"", size=None):
         path = self.server.site.dir / name

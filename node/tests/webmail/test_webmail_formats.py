@@ -28,7 +28,7 @@ def test_winmail_dat_is_opened(page):
         page.read(HEAD + entity)
         page.frame_shows(TEXT)
         page.frame_has(WIDTHS, [60])
-        page.lists(".attachments .file-name", ["Смета на ремонт.txt", "Older plans.eml"])
+        page.has(".attachments .file-name", "Смета на ремонт.txt", "Older plans.eml")
         assert not any(TEXT in text for text in page.texts(".message-body")), "the plain text is shown too"
     page.audit("winmail")
     page.click(".attachments .save")

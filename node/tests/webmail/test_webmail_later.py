@@ -11,11 +11,11 @@ import zoneinfo
 import pytest
 from harness.jmapclient import equal, message
 from harness.waiting import wait_for
+from harness.webdriver import ESCAPE
 from jmap.jmap_later import keywords, places, schedule, snooze, soon, team_of, utc
 
 from webmail.composing import files_of, mail_in
 from webmail.listing import Mail, add, folder, row, subjects
-from webmail.webmail_support import ESCAPE
 
 ZONE = "Asia/Kathmandu"
 SEEN = r"\Seen"

@@ -6,14 +6,12 @@ Needs a browser and `npm install --prefix target/clients axe-core`.
 import pytest
 from harness.jmapclient import equal, message
 from harness.waiting import wait_for
-from harness.webdriver import ENTER
+from harness.webdriver import DELETE, ENTER, ESCAPE, RIGHT
 from testsite import ok
 
 from webmail import webmail_sample
-from webmail.listing import DRAG, Mail, add, keywords, row, subjects
-from webmail.webmail_support import ESCAPE
+from webmail.listing import DRAG, Mail, add, row, subjects
 
-DELETE, RIGHT = "\ue017", "\ue014"
 SEEN = r"\Seen"
 # Keeps each Email/set from the server until `answer` is called, with a SetError's type or with nothing.
 HOLD_WRITES = """const real = fetch;
@@ -127,7 +125,7 @@ def test_a_change_shows_before_it_is_saved_and_is_rolled_back_if_refused(page, u
     equal(page.texts(".flagged .row-subject"), ["No. 0"])
     page.script("answer('tooManyKeywords')")
     page.lacks(".flagged")
-    equal((subjects(user, "Trash"), keywords(user, first)), ([], set()))
+    equal((subjects(user, "Trash"), user.keywords(first)), ([], set()))
 
 
 def test_a_reply_that_arrives_during_a_command_stays(page, user):
@@ -267,7 +265,7 @@ def test_a_swipe_runs_its_command_and_the_toolbar_fits_a_phone(page, user):
     page.click(".reading-pane [data-action=more]")
     page.audit("list-phone-more")
     page.click(".popup [data-action=flag]")
-    wait_for("the flag", lambda: "$flagged" in keywords(user, ids[0]))
+    wait_for("the flag", lambda: "$flagged" in user.keywords(ids[0]))
     equal(subjects(user), ["No. 0", "No. 3"])
 
 
@@ -316,10 +314,10 @@ def test_labels_are_keywords_that_other_clients_share(page, user):
     page.confirm()
     page.has(".label-settings .label", "Office")
     page.shows(".toast", "deleted")
-    equal(keywords(user, bill), {"$seen", "$label2"})
+    equal(user.keywords(bill), {"$seen", "$label2"})
     page.undo("deleted")
     page.has(".label-settings .label", "Office", name)
-    assert keyword in keywords(user, bill)
+    assert keyword in user.keywords(bill)
 
 
 def test_starred_mail_has_a_list_that_spares_replies_and_trash(page, user):

@@ -12,11 +12,11 @@ from urllib.parse import urlencode
 import pytest
 from harness.jmapclient import equal, message
 from harness.waiting import wait_for
+from harness.webdriver import CONTROL
 from testsite import need, run_program
 
 from webmail.reading_pane import ReadingPane, attach, mail, picture
 from webmail.senders import HOST, PUBLIC, WebServer, resolve, with_signature
-from webmail.webmail_support import CONTROL
 
 HTML = {"Content-Type": "text/html; charset=utf-8"}
 SVG = b"""<svg xmlns="http://www.w3.org/2000/svg" width="50" height="20" onload="localStorage.ran=1">
@@ -138,7 +138,7 @@ def test_slow_or_unreachable_images_do_not_hold_up_the_page(page):
     page.click(".show_images")
     wait_for("the requests", lambda: len(web.requests) >= 3)
     page.choose("star")
-    wait_for("the star", lambda: "$flagged" in page.keywords(email_id), 10)
+    wait_for("the star", lambda: "$flagged" in page.user.keywords(email_id), 10)
     equal(len(web.requests), 3)
     released.set()
     page.shows(".load_directly")
@@ -189,7 +189,7 @@ def test_a_list_is_left_with_one_click_only_under_a_signature(page):
     page.shows(".is-unsubscribed")
     ((method, path, fields, body),) = web.requests
     equal((method, path, body, fields["Cookie"]), ("POST", "/leave?id=7", b"List-Unsubscribe=One-Click", None))
-    assert "$unsubscribed" in page.keywords(email_id)
+    assert "$unsubscribed" in page.user.keywords(email_id)
 
     equal(status(letter().replace(b"id=7", b"id=8")), 400)
     equal(status(f"List-Unsubscribe: <{web.url}/other>\r\n".encode() + letter()), 400)
@@ -244,8 +244,8 @@ Diagnostic-Code: smtp; 550 <b>No</b>\n such user\n
 Final-Recipient: rfc822; bob@example.net\nAction: delayed\nStatus: 4.2.2"""
     returned = "text/rfc822-headers", "Subject: Roof"
     bounce = page.read(multipart("Returned", "report", ("message/delivery-status", status), returned))
-    page.lists(".report-title", ["Not delivered: anne@example.net", "Not delivered yet: bob@example.net"])
-    page.lists(".report.bad dd", ["5.1.1", "550 <b>No</b> such user"])
+    page.has(".report-title", "Not delivered: anne@example.net", "Not delivered yet: bob@example.net")
+    page.has(".report.bad dd", "5.1.1", "550 <b>No</b> such user")
     page.shows(".report.bad", "does not exist")
     page.shows(".report.warning", "mailbox is full")
     equal(page.texts(".file-name"), ["message header.txt"])
@@ -353,7 +353,7 @@ def test_history_is_folded_but_no_answer_or_forward(page):
 def test_recipients_and_bare_addresses_are_shown_for_what_they_are(page):
     html = "<p>See https://docs.example/plan, <a href=https://a.example/>https://b.example/</a> or ann@example.net."
     page.read(mail("Plan", html=html, To='"Baker, Ann" <ann@example.net>, bob@example.net', Cc="Cy <cy@example.net>"))
-    page.lists(".message-details summary", ['To: "Baker, Ann", bob@example.net · Cc: Cy'])
+    page.has(".message-details summary", 'To: "Baker, Ann", bob@example.net · Cc: Cy')
     links = "return [...inner.links].map(it => `${it.href} ${it.target}`)"
     page.frame_has(
         links, [f"{it} _blank" for it in ("https://docs.example/plan", "https://a.example/", "mailto:ann@example.net")]

@@ -38,8 +38,8 @@ def test_a_conversation_opens_what_is_unread_and_follows_changes(page):
 
     ids = [add(number, flags="" if number == 7 else r"\Seen") for number in range(10)]
     page.visit(ids[-1])
-    page.lists(".plain-text", ["Answer 7", "Answer 9"])
-    wait_for("the read mark", lambda: page.keywords(ids[7]) == {"$seen"})
+    page.has(".plain-text", "Answer 7", "Answer 9")
+    wait_for("the read mark", lambda: page.user.keywords(ids[7]) == {"$seen"})
     page.audit("conversation")
     equal(len(page.texts(".message:not([hidden])")), 4)
     page.click(".hidden-messages")
@@ -47,9 +47,9 @@ def test_a_conversation_opens_what_is_unread_and_follows_changes(page):
     page.click(".message-toggle")
     page.user.call("Email/set", update={ids[7]: {"keywords": {}}}, destroy=[ids[9]])
     newest = add(10)
-    page.lists(".plain-text", ["Answer 0", "Answer 7", "Answer 10"])
-    wait_for("the read mark", lambda: page.keywords(newest) == {"$seen"})
-    equal(page.keywords(ids[7]), set(), "what is marked as unread elsewhere stays so")
+    page.has(".plain-text", "Answer 0", "Answer 7", "Answer 10")
+    wait_for("the read mark", lambda: page.user.keywords(newest) == {"$seen"})
+    equal(page.user.keywords(ids[7]), set(), "what is marked as unread elsewhere stays so")
     add(11, mailbox="Drafts", flags=r"\Draft \Seen")
     page.click(".edit_draft")
     page.composes("Re: Roof")
@@ -122,7 +122,7 @@ def test_attachments_are_previewed_and_downloaded(page):
     page.wait("the image", lambda: page.script("return document.querySelector('.viewer img').naturalWidth"), 640)
     page.click(".viewer .close")
     page.click(".attachments li:nth-child(2) button")
-    page.lists(".viewer pre", ["Смета"])
+    page.has(".viewer pre", "Смета")
     page.click(".viewer [download]")
     equal(page.downloaded("смета #1.txt").decode("koi8-r").strip(), "Смета")
     page.click(".viewer .close")
@@ -143,7 +143,7 @@ def test_the_source_is_shown_and_saved(page):
     page.choose("download_message")
     equal(page.downloaded("Plan A_B.eml"), raw)
     page.choose("source")
-    page.lists(".viewer pre", [raw.decode().strip()])
+    page.has(".viewer pre", raw.decode().strip())
 
 
 def test_only_our_own_results_decide_the_sender_warning(page):
@@ -171,8 +171,8 @@ def test_a_receipt_is_sent_only_with_consent(page):
         page.shows(".receipt", author.address)
         page.audit("receipt")
         page.click(f".{answer}")
-        page.lists(".receipt", [])
-        page.wait("the keywords", lambda it=email_id: page.keywords(it), {"$seen", "$mdnsent"})
+        page.lacks(".receipt")
+        page.wait("the keywords", lambda it=email_id: page.user.keywords(it), {"$seen", "$mdnsent"})
         page.visit(email_id)
         equal(page.texts(".receipt"), [])
     (receipt,) = wait_for("the message", lambda: author.call("Email/query")["ids"])

@@ -10,10 +10,11 @@ import pytest
 from harness.davclient import DavClient, event
 from harness.jmapclient import equal, message
 from harness.waiting import wait_for
+from harness.webdriver import CONTROL
 
 from webmail.composing import Writer, files_of, mail_in
+from webmail.listing import subjects
 from webmail.reading_pane import picture
-from webmail.webmail_support import CONTROL
 
 THREAD = {"References": "<roof@example.net>"}
 HOLD_RESPONSES = """const [text] = arguments, real = fetch, released = new Promise(it => (window.release = it));
@@ -41,14 +42,6 @@ window.fetch = async (url, options) => {
 }"""
 SET_HIDDEN = """Object.defineProperty(document, "hidden", {value: arguments[0], configurable: true});
     document.dispatchEvent(new Event("visibilitychange"))"""
-
-
-def subjects(user, mailbox):
-    return sorted(mail["Subject"] for mail in mail_in(user, mailbox))
-
-
-def keywords(user, email_id):
-    return set(user.get("Email", email_id, properties=["keywords"])["keywords"])
 
 
 def check(page, email_id):
@@ -197,9 +190,9 @@ def test_an_answer_stays_unread_in_a_hidden_tab(page, ann, bob):
     for text in "First answer", "Second answer":
         answers.append(ann.append(message("Re: Roof", text, headers=THREAD)))
         page.shows(".message-body", text)
-    equal(keywords(ann, answers[0]), set())
+    equal(ann.keywords(answers[0]), set())
     page.script(SET_HIDDEN, False)
-    wait_for("the read marks", lambda: all(keywords(ann, it) == {"$seen"} for it in answers))
+    wait_for("the read marks", lambda: all(ann.keywords(it) == {"$seen"} for it in answers))
 
 
 def test_drafts_of_a_conversation_are_deleted_singly(page, ann, bob):

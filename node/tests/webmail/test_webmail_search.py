@@ -4,18 +4,16 @@ import time
 
 import pytest
 from harness.jmapclient import equal, message
-from harness.webdriver import ENTER
+from harness.webdriver import ENTER, ESCAPE
 from jmap.mail_with_files import winmail, with_file
 from testsite import ok
 
-from webmail.webmail_support import CONTROL, ESCAPE, Page
+from webmail.webmail_support import Page
 
 
 class Search(Page):
     def search(self, query):
-        self.click("#search")
-        self.keys("a", CONTROL)
-        self.keys(query + ENTER)
+        self.replace("#search", query + ENTER)
 
     def lists(self, *subjects):
         self.shows("#list[aria-busy=false]")

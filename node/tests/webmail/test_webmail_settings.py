@@ -11,7 +11,7 @@ from harness.webdriver import ENTER
 from logins.credentials import totp
 from testsite import DOMAIN, PASSWORD
 
-from webmail.webmail_support import CONTROL, Page
+from webmail.webmail_support import Page
 
 SECTIONS = {
     "general": "General",
@@ -49,9 +49,7 @@ class Settings(Page):
         return self.script("return document.querySelector(arguments[0])?.value", f"[name={name}]:not([type=hidden])")
 
     def fill(self, name, text):
-        self.click(f"[name={name}]:not([type=hidden])")
-        self.keys("a", CONTROL)
-        self.keys(text)
+        self.replace(f"[name={name}]:not([type=hidden])", text)
 
     def send(self, action, **fields):
         for name, text in fields.items():

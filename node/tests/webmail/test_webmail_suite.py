@@ -15,12 +15,11 @@ from urllib.parse import urlencode
 import pytest
 from harness.jmapclient import equal, message
 from harness.waiting import wait_for
-from harness.webdriver import ENTER
+from harness.webdriver import ENTER, ESCAPE
 from logins.ldap_servers import make_certificates
 
 from webmail.apache import SECRET, Apache
 from webmail.composing import Writer, files_of, mail_in
-from webmail.webmail_support import CONTROL, ESCAPE
 
 DATA = random.Random(1).randbytes(300_000)
 ODD = "План & <b> #1 100% a+b?.pdf"
@@ -42,9 +41,7 @@ class Office(Writer):
         return self.request("connect", json.dumps({"user": user, "password": SECRET}), **options)
 
     def enter(self, name, text):
-        self.click(f"{TOP} [name={name}]")
-        self.keys("a", CONTROL)
-        self.keys(text)
+        self.replace(f"{TOP} [name={name}]", text)
 
     def open_attachment(self, name):
         mail = EmailMessage(email.policy.SMTP)

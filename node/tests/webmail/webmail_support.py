@@ -15,11 +15,11 @@ from harness.webdriver import ELEMENT, ENTER, Browser
 
 from webmail.socks import Socks
 
-CONTROL, ESCAPE, DOWN = "\ue009", "\ue00c", "\ue015"
-
 
 class Page(Browser):
     """The webmail in a browser. `user` is the JMAP client of whoever is logged in."""
+
+    screenshot_prefix = "webmail"
 
     def __init__(self, server, screenshots=None, port=None):
         self.network = Socks()
@@ -77,14 +77,6 @@ class Page(Browser):
         else:
             self.devtools("Browser.grantPermissions", permissions=[permission], origin=self.origin)
 
-    def resize(self, width, height=800):
-        if self.name == "firefox":
-            self.firefox_script(firefox.RESIZE, width, height)
-            self.wait("the size", lambda: self.script("return [innerWidth, innerHeight]"), [width, height])
-        else:
-            metrics = {"width": width, "height": height, "deviceScaleFactor": 1, "mobile": False}
-            self.devtools("Emulation.setDeviceMetricsOverride", **metrics)
-
     @contextlib.contextmanager
     def latency(self, milliseconds):
         """Adds this much to each round trip."""
@@ -126,26 +118,6 @@ class Page(Browser):
         for name, value in ("language", language), ("theme", theme):
             self.call("POST", "/cookie", cookie={"name": name, "value": value, "secure": True})
         self.reload()
-
-    def shows(self, selector, text=""):
-        self.wait(f"{text!r} in {selector}", lambda: any(text in found for found in self.texts(selector)), True)
-
-    def lacks(self, selector):
-        self.wait(selector, lambda: self.texts(selector), [])
-
-    def keys(self, text, holding=None):
-        """Types wherever the focus is."""
-        steps = [(kind, key) for key in text.replace("\n", ENTER) for kind in ("keyDown", "keyUp")]
-        steps = [("keyDown", holding), *steps, ("keyUp", holding)] if holding else steps
-        actions = [{"type": kind, "value": key} for kind, key in steps]
-        self.call("POST", "/actions", actions=[{"type": "key", "id": "keyboard", "actions": actions}])
-
-    def devtools(self, command, **parameters):
-        return self.call("POST", "/goog/cdp/execute", cmd=command, params=parameters)
-
-    def capture(self, name):
-        if self.screenshots:
-            (self.screenshots / f"webmail-{name}.png").write_bytes(base64.b64decode(self.call("GET", "/screenshot")))
 
     def audit(self, name):
         self.capture(name)

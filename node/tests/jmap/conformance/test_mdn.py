@@ -1,9 +1,7 @@
 """MDN/send and MDN/parse (RFC 9007)."""
 
-import email
-import email.policy
-
 from harness.jmapclient import equal, message
+from harness.messages import parse
 
 from jmap.jmap_outbox import draft, identity, inbox, received, remote, send, settled
 
@@ -57,7 +55,7 @@ def test_mdn_round_trip(server):
     }
     equal((first[1]["sent"], first[1]["notSent"], second[0]), ({"r": derived}, None, "Email/set"))
     equal(reader.get("Email", ident)["keywords"], {"$mdnsent": True})
-    receipt = email.message_from_bytes(received(author), policy=email.policy.default)
+    receipt = parse(received(author))
     equal((receipt["Return-Path"], receipt["Subject"], receipt.defects), ("<>", given["subject"], []))
     kinds = [part.get_content_type() for part in receipt.iter_parts()]
     equal(kinds, ["text/plain", "message/disposition-notification", "message/rfc822"])

@@ -3,11 +3,11 @@
 import contextlib
 
 from harness.jmapclient import equal, message
+from harness.messages import GTUBE_TEXT
 
 from jmap.jmap_outbox import creation, draft, envelope, identity, received, refusal, remote, send, settled, subjects
 
 KIND = "EmailSubmission"
-GTUBE = "XJS*C4JDBQADN1.NSBN3*2IDNEN*GTUBE-STANDARD-ANTI-UBE-TEST-EMAIL*C.34X"
 
 
 def refusal_of(user, email):
@@ -42,7 +42,7 @@ def test_submission_forbidden(server):
     equal(
         refusal(user, KIND, **{**new, "envelope": envelope(other.address, user.address)})["type"], "forbiddenMailFrom"
     )
-    equal(refusal_of(user, draft(user, other.address, body=GTUBE))["type"], "forbiddenToSend")
+    equal(refusal_of(user, draft(user, other.address, body=GTUBE_TEXT))["type"], "forbiddenToSend")
     equal(refusal_of(user, draft(user, other.address, sender=other.address))["type"], "forbiddenFrom")
     server.admin("account", "restrict", user.address, "--no-send")
     equal(refusal(user, KIND, **new), {"type": "forbiddenToSend", "description": "This account may not send mail"})

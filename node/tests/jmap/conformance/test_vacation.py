@@ -1,9 +1,7 @@
 """VacationResponse (RFC 8621 8)."""
 
-import email
-import email.policy
-
 from harness.jmapclient import equal
+from harness.messages import parse
 
 from jmap.jmap_outbox import draft, identity, received, refusal, update
 
@@ -39,7 +37,7 @@ def test_vacation_replies_in_html(server):
     equal(update(user, KIND, ID, **response), None)
     equal(user.get(KIND, ID), {**OFF, **response})
     sender.create("EmailSubmission", identityId=identity(sender), emailId=draft(sender, user.address))
-    reply = email.message_from_bytes(received(sender), policy=email.policy.default)
+    reply = parse(received(sender))
     equal((reply["Subject"], [it.get_content() for it in reply.iter_parts()]), ("Away", [text, response["htmlBody"]]))
     server.admin("account", "vacation", user.address, "--text", "Plain")
     equal(user.get(KIND, ID), {**OFF, "isEnabled": True, "textBody": "Plain"})
