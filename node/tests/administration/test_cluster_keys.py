@@ -12,6 +12,7 @@ from pathlib import Path
 
 import pytest
 from blake3 import blake3_hex
+from harness.apache import SECRET, Apache
 from harness.davclient import DavClient
 from harness.jmapclient import Server, User, equal
 from harness.site import GrowingSite, running_site
@@ -20,7 +21,6 @@ from harness.webadmin import console
 from load import Load
 from replication.support import send, wait_inbox
 from testsite import DOMAIN, ok
-from webmail.apache import SECRET, Apache
 
 KINDS = ("node", "authority", "session", "links")
 WEB_USER = 7

@@ -9,13 +9,12 @@ import os
 import re
 import shutil
 import signal
-import socket
 import subprocess
 import tempfile
-import threading
 from pathlib import Path
 
 import pytest
+from harness.mocks import NXDOMAIN, DnsHandler, UdpServer
 from harness.parameters import Parameters
 from harness.waiting import wait_for
 from harness.webadmin import Api
@@ -41,12 +40,6 @@ PARAMS = Parameters(
     paths=".",  # a regular expression that selects endpoints
     seed=1,
 )
-
-
-def deny_all_names(server):
-    while True:
-        query, client = server.recvfrom(4096)
-        server.sendto(query[:2] + b"\x81\x83" + query[4:], client)
 
 
 @contextlib.contextmanager
@@ -118,9 +111,8 @@ pytestmark = pytest.mark.own_network
 @pytest.fixture(scope="module", autouse=True)
 def resolver(surroundings):
     assert len(run_program("ip", "-oneline", "link", "show", "up").splitlines()) == 1, "more than loopback is up"
-    resolver = socket.socket(type=socket.SOCK_DGRAM)
-    resolver.bind(("127.0.0.1", 53))
-    threading.Thread(target=deny_all_names, args=[resolver], daemon=True).start()
+    with UdpServer(DnsHandler, port=53, resolve=lambda _name, _kind: NXDOMAIN):
+        yield
 
 
 def test_as_the_owner_of_the_cluster():

@@ -336,7 +336,7 @@ def test_unbound_validates_throughout_a_dnssec_rollover(site):
         # The registrar takes longer than all TTLs.
         site.pass_time(7.5)
         assert (short(RESOLVER, "CDS"), short(RESOLVER, "CDNSKEY")) == (new["ds"], new["dnskey"])
-        assert "DNSSEC_DS_PENDING" in tiers.codes(site, 2) and len(site.key_tags(1)) == 2
+        assert "DNSSEC_DS_PENDING" in site.codes(2) and len(site.key_tags(1)) == 2
         findings = json.loads(site.ask(1, "--json", "domain", "check", DOMAIN, check=False)[1])["findings"]
         assert [each["required"] for each in findings if each["type"] == "DS"] == [False], findings
         site.sign_parent(short(RESOLVER, "CDS"))

@@ -5,12 +5,13 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 
 import pytest
+from harness.certificates import make_certificates
 from harness.messages import GTUBE
 from harness.parameters import Parameters
 from harness.waiting import wait_for
 from harness.webadmin import console
 from harness.webclient import WebClient
-from logins.ldap_servers import BASE, SERVICE, SERVICE_PASSWORD, Slapd, make_certificates
+from logins.ldap_servers import BASE, SERVICE, SERVICE_PASSWORD, Slapd
 from logins.ldap_site import person
 from testsite import DOMAIN, PASSWORD, message
 
@@ -22,9 +23,7 @@ PARAMS = Parameters(nodes=3)
 
 
 def tenant(site, name, domain, *options):
-    site.ask(1, "tenant", "add", name, *options)
-    site.ask(1, "domain", "add", domain)
-    site.ask(1, "tenant", "assign", domain, name)
+    site.add_tenant(name, domain, *options)
     return site.administrator(f"owner@{domain}", "owner", name)
 
 

@@ -58,7 +58,5 @@ def ids_of(account):
 
 def restore(site, target, *options, code=0):
     """The report, or the error."""
-    command = ["--json", "backup", "restore", "--from", target, *options]
-    found, out, error = site.ask(1, *command, check=False, timeout=1800)
-    assert found == code, (found, out[-1000:], error[-2000:])
+    out, error = site.expect_exit(code, "--json", "backup", "restore", "--from", target, *options, timeout=1800)
     return json.loads(out) if code == 0 else out + error

@@ -14,8 +14,7 @@ def backup(site, *arguments):
 
 
 def refused(site, code, text, *arguments):
-    status, _, error = site.ask(1, "backup", *arguments, check=False)
-    assert status == code and str(text) in error, (status, error)
+    site.expect_exit(code, "backup", *arguments, error=str(text))
 
 
 def fill(site, user, mailbox, count, size=500):

@@ -40,9 +40,7 @@ def used(user):
 
 def journaled(server, domain, *names):
     """A new tenant's journal account and users."""
-    server.admin("tenant", "add", domain)
-    server.admin("domain", "add", domain)
-    server.admin("tenant", "assign", domain, domain)
+    server.site.add_tenant(domain, domain)
     users = [server.user(address=f"{name}@{domain}") for name in ("journal", *names)]
     server.admin("journal", "set", domain, users[0].address)
     return users

@@ -77,9 +77,7 @@ def populate(site, messages):
         "filter set hold 12",
     ):
         site.everpost(*command.split())
-    with contextlib.closing(site.smtp(1, "submission")) as client:
-        client.starttls()
-        client.login(ANN, PASSWORD)
+    with site.submission(1, ANN) as client:
         text = message_from(ANN, "queued", 2_500_000)
         client.sendmail(ANN, ["far@busy.test"], text)
     site.everpost("setting", "clear", "checks.exempt_networks")

@@ -282,7 +282,7 @@ def test_commands_and_flags(cluster, interface):
 
 
 @pytest.mark.parametrize("release", PARAMS.fixtures, ids=lambda release: release.name)
-def test_configuration_keys(cluster, interface, release):
+def test_configuration_keys(cluster, release):
     template = string.Template((release / "interface/everpost.toml").read_text())
     text = template.substitute(dns_port=cluster.dns_port, relay_port=cluster.relay_port)
 

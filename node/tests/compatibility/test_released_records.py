@@ -52,11 +52,6 @@ pytestmark = [pytest.mark.site(kind=FixtureNode), pytest.mark.story, pytest.mark
 
 
 @pytest.fixture(scope="module")
-def node(site):
-    return site
-
-
-@pytest.fixture(scope="module")
 def expected():
     return EXPECTED
 

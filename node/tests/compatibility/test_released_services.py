@@ -124,11 +124,6 @@ pytestmark = [pytest.mark.site(kind=FixtureNode), pytest.mark.configured_engine]
 
 
 @pytest.fixture(scope="module")
-def node(site):
-    return site
-
-
-@pytest.fixture(scope="module")
 def services(node):
     return Services(node, [release / "services" for release in PARAMS.fixtures], PARAMS.write)
 

@@ -14,7 +14,7 @@ from pathlib import Path
 from unittest import mock
 
 import pytest
-from harness.certificates import server_context
+from harness.certificates import make_certificates, server_context
 from harness.davclient import DavClient, card, event, task
 from harness.filesclient import FilesClient
 from harness.jmapclient import message
@@ -24,7 +24,7 @@ from harness.waiting import wait_for
 from harness.webadmin import console, token
 from jmap.alarms import alarm, utc
 from jmap.jmap_later import snooze
-from logins.ldap_servers import BASE, SERVICE, SERVICE_PASSWORD, Slapd, ldif, make_certificates
+from logins.ldap_servers import BASE, SERVICE, SERVICE_PASSWORD, Slapd, ldif
 from testsite import DOMAIN, PASSWORD, need, ok, run_program
 
 from compatibility.fixture_cluster import FIXTURE_TIME
@@ -107,11 +107,6 @@ SAML_METADATA = """<EntityDescriptor xmlns="urn:oasis:names:tc:SAML:2.0:metadata
 </IDPSSODescriptor></EntityDescriptor>"""
 PARAMS = Parameters(out=Path)  # the directory that gets the three files
 pytestmark = [pytest.mark.site(kind=FixtureNode), pytest.mark.story, pytest.mark.configured_engine]
-
-
-@pytest.fixture(scope="module")
-def node(site):
-    return site
 
 
 @pytest.fixture(scope="module")

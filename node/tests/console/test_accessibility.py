@@ -53,9 +53,7 @@ def pages(site, customer):
 
 @pytest.fixture(scope="module")
 def browser(site, stack):
-    browser = Console(site, PARAMS.screenshots)
-    stack.callback(browser.stop)
-    return browser
+    return stack.enter_context(Console(site, PARAMS.screenshots))
 
 
 def test_no_role_is_offered_a_link_that_fails(site, customer):

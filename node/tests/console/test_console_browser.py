@@ -25,9 +25,7 @@ pytestmark = [pytest.mark.site(users=2, outside=True), pytest.mark.story]
 def browser(site, stack):
     records = ["office MX 10 old-provider.test.", '_dmarc.office TXT "v=DMARC1; p=reject"']
     stack.callback(NameServer(site, records).stop)
-    browser = Console(site, PARAMS.screenshots)
-    stack.callback(browser.stop)
-    return browser
+    return stack.enter_context(Console(site, PARAMS.screenshots))
 
 
 def test_the_wizard_ends_with_a_delivered_message(site, browser):

@@ -14,7 +14,7 @@ from harness.signers import Signers, txt
 from harness.waiting import wait_for
 from harness.webadmin import console
 from outside import NameServer, Postfix
-from testsite import DOMAIN, PASSWORD, message, need, run_program
+from testsite import DOMAIN, message, need, run_program
 
 OLD, PRIMARY, PICKY, SERVED = "127.0.9.1", "127.0.9.2", "127.0.9.3", "127.0.9.4"
 SERVED_PORT = 5354
@@ -169,9 +169,7 @@ def test_an_alias_domain_signs_its_mail_with_the_footer(world):
     keys = wait_for(
         "the keys", lambda: {key["name"]: key["value"] for key in world.ask("dkim", "list", "alias.test")}, 60
     )
-    with contextlib.closing(site.smtp(1, "submission")) as client:
-        client.starttls()
-        client.login(site.user(1), PASSWORD)
+    with site.submission(1, site.user(1)) as client:
         client.send_message(letter, sender, ["anna@far.test"])
     stored = wait_for("the message", lambda: [it for it in world.far.mail("anna") if b"Subject: footer" in it], 60)[0]
     assert b"d=alias.test" in stored and Signers(site.outside, "partner.test").dkimpy_verifies(stored, keys), stored

@@ -10,37 +10,21 @@ import poplib
 import re
 import smtplib
 import socket
-import socketserver
 import urllib.request
 from pathlib import Path
 
 import pytest
-from harness.mocks import TcpServer
+from harness.mocks import SmtpHandler, TcpServer
 from harness.waiting import wait_for
-from testsite import DOMAIN, PASSWORD, message, need, run_program
+from testsite import DOMAIN, message, need, run_program
 
 LOGS = Path(__file__).resolve().parents[3] / "docs/reference/logs.md"
 LIST = f"all@{DOMAIN}"
 BODY = ["BODY=8BITMIME"]
 
 
-class Remote(socketserver.StreamRequestHandler):
-    """Refuses gone@, defers busy@ and takes the rest."""
-
-    def handle(self):
-        self.wfile.write(b"220 remote.test\r\n")
-        for line in self.rfile:
-            reply = b"250 ok"
-            if line.startswith(b"RCPT TO:<gone@"):
-                reply = b"550 5.1.1 nobody here"
-            elif line.startswith(b"RCPT TO:<busy@"):
-                reply = b"450 4.2.0 later"
-            elif line.startswith(b"DATA"):
-                self.wfile.write(b"354 go on\r\n")
-                while self.rfile.readline() not in (b".\r\n", b""):
-                    pass
-                reply = b"250 2.0.0 taken as REMOTE1"
-            self.wfile.write(reply + b"\r\n")
+class Remote(SmtpHandler):
+    hello, accepted = b"250 ok", b"250 2.0.0 taken as REMOTE1"
 
 
 def trace(site, node, *options):
@@ -67,9 +51,7 @@ def first(traced, kind):
 
 
 def submit(site, recipients, ident, node=1):
-    with contextlib.closing(site.smtp(node, "submission")) as client:
-        client.starttls()
-        client.login(site.user(1), PASSWORD)
+    with site.submission(node, site.user(1)) as client:
         client.sendmail(site.user(1), recipients, message(ident), BODY)
 
 
@@ -78,7 +60,7 @@ pytestmark = pytest.mark.site(nodes=1, sites=2)
 
 @pytest.fixture(scope="module", autouse=True)
 def smart_host(site):
-    with TcpServer(Remote) as remote:
+    with TcpServer(Remote, taken=[]) as remote:
         site.ask(1, "route", "set", "*", f"smtp://127.0.0.1:{remote.port}")
         yield
 

@@ -3,9 +3,7 @@
 It prints the rates, and fails if a file differs, a second run moves anything, or a node's memory grows too much.
 """
 
-import base64
 import contextlib
-import hashlib
 import json
 import os
 import random
@@ -16,35 +14,14 @@ import time
 from pathlib import Path
 
 import pytest
+from harness.apache import Apache
 from harness.filesclient import FilesClient
 from harness.jmapclient import equal
 from harness.mocks import free_ports
 from harness.parameters import Parameters
-from harness.waiting import wait_for
 from testsite import PASSWORD, memory, need, run_program
 
 GROWTH_MB_MAX = 64
-APACHE_MODULES = "mpm_event authn_core authn_file authz_core authz_user auth_basic dav dav_fs ssl"
-APACHE = """ServerName localhost
-Listen 127.0.0.1:{port}
-User www-data
-Group www-data
-PidFile pid
-ErrorLog errors
-DocumentRoot {folder}/files
-DavLockDB {folder}/locks
-LimitRequestBody 0
-SSLEngine on
-SSLCertificateFile certificate.pem
-SSLCertificateKeyFile key.pem
-<Location />
-Dav on
-AuthType Basic
-AuthName files
-AuthUserFile passwords
-Require valid-user
-</Location>
-"""
 PARAMS = Parameters(
     files=10_000,  # the number of small files
     mib=1024,  # the size of the large file
@@ -71,25 +48,9 @@ class Remote:
 
 @contextlib.contextmanager
 def apache(site):
-    port = free_ports("https")["https"]
-    with tempfile.TemporaryDirectory() as name:
-        folder = Path(name)
-        (folder / "files").mkdir()
-        for path in folder, folder / "files":
-            shutil.chown(path, "www-data")
-        subject = "-subj /CN=localhost -addext subjectAltName=DNS:localhost -keyout key.pem -out certificate.pem"
-        run_program(*f"openssl req -x509 -nodes -newkey rsa:2048 {subject}".split(), cwd=folder)
-        hashed = base64.b64encode(hashlib.sha1(PASSWORD.encode()).digest()).decode()
-        (folder / "passwords").write_text(f"{site.user(1)}:{{SHA}}{hashed}\n")
-        modules = [f"LoadModule {it}_module /usr/lib/apache2/modules/mod_{it}.so\n" for it in APACHE_MODULES.split()]
-        (folder / "config").write_text("".join(modules) + APACHE.format(port=port, folder=folder))
-        command = [need("/usr/sbin/apache2"), "-d", folder, "-f", "config", "-DFOREGROUND"]
-        with subprocess.Popen(command, start_new_session=True) as process:
-            try:
-                wait_for("Apache", (folder / "pid").exists, 30)
-                yield Remote(site, f"https://localhost:{port}/", "other", folder / "certificate.pem")
-            finally:
-                process.terminate()
+    with tempfile.TemporaryDirectory() as name, Apache(Path(name), free_ports("https")["https"]) as server:
+        server.set_password(PASSWORD, site.user(1))
+        yield Remote(site, f"{server.url}/ann/", "other", server.here / "ca.pem")
 
 
 def remote_of(site, node):

@@ -8,7 +8,7 @@ import pytest
 from harness.signers import txt
 from harness.waiting import wait_for
 from outside import NameServer
-from testsite import DOMAIN, PASSWORD
+from testsite import DOMAIN
 
 from filtering.checks import change, delivered, send
 
@@ -134,9 +134,7 @@ def test_a_forgery_of_our_domain_goes_to_junk(site):
 def test_replies_and_correspondents_are_favoured(site):
     spammy = b"Subject: ADV: toner\r\n"
     assert b"SENDER_DOMAIN_MISSING" in delivered("Junk", site, "127.0.23.1", "ann@penpal.test", header=spammy)
-    with contextlib.closing(site.smtp(1, "submission")) as client:
-        client.starttls()
-        client.login(site.user(1), PASSWORD)
+    with site.submission(1, site.user(1)) as client:
         client.sendmail(site.user(1), "ann@penpal.test", f"From: {site.user(1)}\r\nMessage-ID: <q@a.test>\r\n\r\nHi")
     delivered("INBOX", site, "127.0.23.1", "ann@penpal.test", header=spammy)
     delivered("INBOX", site, "127.0.23.1", "bob@penpal.test", header=spammy + b"In-Reply-To: <q@a.test>\r\n")

@@ -9,7 +9,7 @@ import urllib.request
 import pytest
 from harness.waiting import wait_for
 from outside import NameServer, Sink
-from testsite import DOMAIN, PASSWORD, check_stored, message, ok
+from testsite import DOMAIN, check_stored, message, ok
 
 from filtering.samples import assert_refused, executable, places, spam, stored
 
@@ -39,9 +39,7 @@ def event(site, ident, kind, **fields):
 
 
 def submit(site, user, recipients, text, node=1):
-    with contextlib.closing(site.smtp(node, "submission")) as client:
-        client.starttls()
-        client.login(site.user(user), PASSWORD)
+    with site.submission(node, site.user(user)) as client:
         text = text.replace(b"sender@outside.test", site.user(user).encode(), 1)
         refused = client.sendmail(site.user(user), recipients, text, ["BODY=8BITMIME"])
         assert not refused, refused

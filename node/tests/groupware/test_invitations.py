@@ -10,7 +10,7 @@ import pytest
 from harness.davclient import NS, event, icalendar
 from harness.jmapclient import equal
 from harness.waiting import wait_for
-from testsite import DOMAIN, PASSWORD
+from testsite import DOMAIN
 
 from groupware.invitation_support import (
     LATER,
@@ -274,9 +274,7 @@ def test_colleagues_cannot_forge(server):
     cancel = meeting("real", ann, [bob], "SEQUENCE:9")
     equal(mailed(bob, ann.address, "CANCEL", cancel), "unauthenticated")
     server.admin("setting", "set", "submission.check_from", "off")
-    with server.site.smtp(1, "submission") as client:
-        client.starttls()
-        client.login(eve.address, PASSWORD)
+    with server.site.submission(1, eve.address) as client:
         for author, wanted in (eve, "forged"), (ann, "unauthenticated"):
             send = partial(client.sendmail, eve.address, bob.address, imip(author, "CANCEL", cancel))
             equal(verdict(server.site, send), wanted)

@@ -123,7 +123,7 @@ def test_the_second_factor_is_needed(site):
     browser = enter_password(address)
     equal(login_tokens(browser.page), [])
     action = next(action for action, fields in browser.page.forms if "code" in fields)
-    browser.submit(action, code=totp(secret, "30 seconds"))
+    browser.submit(action, code=totp(secret, 30))
     equal(Client(browser).id, "@careful:example.org")
     assert "m.login.password" not in [it["type"] for it in matrix("GET", "/login")["flows"]]
     matrix("POST", "/register", {"username": "stranger", "password": PASSWORD}, status=403)

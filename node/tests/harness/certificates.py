@@ -22,3 +22,13 @@ def write_self_signed(certificate, key, name):
     request = f"req -x509 -newkey rsa:2048 -nodes -subj /CN={name} -addext subjectAltName=IP:127.0.0.1"
     request += " -addext basicConstraints=critical,CA:FALSE"
     run_program(need("openssl"), *request.split(), "-keyout", key, "-out", certificate)
+
+
+def make_certificates(directory):
+    """Writes ca.pem, and server.pem for the address 127.0.0.1."""
+    request = [need("openssl"), "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes"]
+    run_program(*request, "-subj", "/CN=Test CA", "-keyout", "ca.key", "-out", "ca.pem", cwd=directory)
+    request += ["-CA", "ca.pem", "-CAkey", "ca.key", "-subj", "/CN=ldap", "-keyout", "server.key", "-out", "server.pem"]
+    run_program(
+        *request, "-addext", "subjectAltName=IP:127.0.0.1", "-addext", "basicConstraints=CA:FALSE", cwd=directory
+    )

@@ -53,7 +53,7 @@ class GuideSite(Machines):
         Path("/etc/hosts").write_text("127.0.0.1 localhost\n" + "".join(lines))
         Path("/etc/resolv.conf").unlink(missing_ok=True)
         (self.work / "everpost").symlink_to(binary)
-        super().__init__(binary, nodes, users=0)
+        super().__init__(binary, nodes=nodes, users=0)
         self.everpost("domain", "add", "example.org")
         self.everpost("setting", "set", "hostname", "mail.example.org")
 

@@ -220,6 +220,19 @@ class User:
     def deliver(self, raw, sender="sender@example.net"):
         self.server.site.send(sender, [self.address], raw, node=self.node)
 
+    def managesieve(self, *commands):
+        """Runs commands on node 1. Returns the lines of the last response."""
+        login = base64.b64encode(f"\0{self.address}\0{self.password}".encode()).decode()
+        address = self.server.site.address(1, "managesieve")
+        with socket.create_connection(address, 60) as peer, peer.makefile("rb") as stream:
+            for command in None, f'AUTHENTICATE "PLAIN" "{login}"', *commands:
+                peer.sendall(f"{command}\r\n".encode() if command else b"")
+                lines = []
+                while not (line := stream.readline()).startswith(b"OK"):
+                    assert line and not line.startswith((b"NO", b"BYE")), (command, line)
+                    lines.append(line.decode().strip())
+        return lines
+
     def share(self, mailbox, other, rights):
         ok(self.imap().setacl(quoted(mailbox), other.address, quoted(rights)))
 

@@ -64,6 +64,35 @@ class HttpHandler(http.server.BaseHTTPRequestHandler):
         pass
 
 
+class SmtpHandler(socketserver.StreamRequestHandler):
+    """Refuses gone@, defers busy@, and adds the other transactions to `server.taken`."""
+
+    hello, accepted = b"250-remote\r\n250-DSN\r\n250-SMTPUTF8\r\n250 8BITMIME", b"250 ok"
+
+    def handle(self):
+        self.wfile.write(b"220 remote\r\n")
+        commands = b""
+        for line in self.rfile:
+            commands = line if line.startswith(b"MAIL") else commands + line
+            reply = b"250 ok"
+            if line.startswith(b"EHLO"):
+                reply = self.hello
+            elif line.startswith(b"RCPT TO:<gone@"):
+                reply = b"550 5.1.1 nobody here"
+            elif line.startswith(b"RCPT TO:<busy@"):
+                reply = b"450 4.2.0 later"
+            elif line.startswith(b"DATA"):
+                self.wfile.write(b"354 go on\r\n")
+                data = b""
+                while (line := self.rfile.readline()) != b".\r\n":
+                    if not line:
+                        return
+                    data += line
+                self.server.taken.append((commands.decode(), data))
+                reply = self.accepted
+            self.wfile.write(reply + b"\r\n")
+
+
 class DnsHandler(socketserver.BaseRequestHandler):
     """`server.resolve(name, kind)` returns the values of the A or TXT records, or else a response code."""
 

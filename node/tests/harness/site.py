@@ -5,6 +5,7 @@ import functools
 import http.client
 import json
 import os
+import signal
 import socket
 import ssl
 import subprocess
@@ -84,6 +85,13 @@ class Site(OutsideSite, ProcessSite):
         self.node(number)["pid"] = child.pid
         self.pids.add(child.pid)
 
+    def run_only(self, *numbers):
+        """Suspends the other nodes, as if they were beyond a partition, and resumes these."""
+        for kind in (signal.SIGSTOP, signal.SIGCONT):
+            for number in range(1, self.count + 1):
+                if (number in numbers) == (kind == signal.SIGCONT):
+                    os.kill(self.node(number)["pid"], kind)
+
     def restart_with(self, **variables):
         self.everpost("quickstart", "stop")
         self.variables = variables
@@ -103,6 +111,17 @@ class Site(OutsideSite, ProcessSite):
 
     def json(self, *arguments, node=1, **options):
         return json.loads(self.ask(node, "--json", *arguments, **options))
+
+    def expect_exit(self, code, *arguments, node=1, error="", **options):
+        """Runs a command that must end with this code and print `error`. Returns its two outputs."""
+        found, out, said = self.ask(node, *arguments, check=False, **options)
+        assert found == code and error in said, f"{arguments}: exit {found}\n{out[-2000:]}{said[-4000:]}"
+        return out, said
+
+    def add_tenant(self, name, domain, *options):
+        self.ask(1, "tenant", "add", name, *options)
+        self.ask(1, "domain", "add", domain)
+        self.ask(1, "tenant", "assign", domain, name)
 
     def codes(self, number):
         """The health codes in a node's status."""
@@ -148,6 +167,14 @@ class Site(OutsideSite, ProcessSite):
         """The messages of a user's mailbox, in the order of their UIDs."""
         with self.imap(number, user, select=mailbox) as client:
             return [text for _, text in fetch_all(client)]
+
+    @contextlib.contextmanager
+    def submission(self, number, address):
+        """An SMTP client that has logged in after STARTTLS."""
+        with contextlib.closing(self.smtp(number, "submission")) as client:
+            client.starttls()
+            client.login(address, PASSWORD)
+            yield client
 
     def send(self, sender, recipients, text, *options, node=1, login=False):
         """Sends to port 25, or with `login` submits as the sender. `options` are those of MAIL and of RCPT."""

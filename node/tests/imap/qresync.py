@@ -1,37 +1,19 @@
 """A QRESYNC client that moves between nodes."""
 
 import copy
-import os
 import random
 import re
-import signal
-import socket
 
 from harness.waiting import wait_for
-from testsite import PASSWORD
+
+from imap.wire import Wire
 
 
-class Session:
-    def __init__(self, site, node, user):
-        self.socket = socket.create_connection(site.address(node, "imap"), timeout=90)
-        self.file = self.socket.makefile("r", newline="\r\n")
-        self.ok(f"LOGIN {site.user(user)} {PASSWORD}")
-
-    def __enter__(self):
-        return self
-
-    def __exit__(self, *_):
-        self.file.close()
-        self.socket.close()
+class Session(Wire):
+    """Commands and responses are text."""
 
     def ok(self, command):
-        self.socket.sendall(f"a {command}\r\n".encode())
-        lines = []
-        while not (line := self.file.readline()).startswith("a "):
-            assert line, f"{command}: closed after {lines[-3:]}"
-            lines.append(line)
-        assert line.startswith("a OK"), f"{command}: {line}"
-        return "".join([*lines, line])
+        return super().ok(command.encode() if isinstance(command, str) else command).decode()
 
 
 def flags_by_uid(answer):
@@ -100,11 +82,7 @@ class Story:
                 self.check(other)
 
     def only(self, *nodes):
-        """Stopped processes stand for the other side of a partition."""
-        for kind in (signal.SIGSTOP, signal.SIGCONT):
-            for node in range(1, self.site.count + 1):
-                if (node in nodes) == (kind == signal.SIGCONT):
-                    os.kill(self.site.node(node)["pid"], kind)
+        self.site.run_only(*nodes)
 
     def wait_selectable(self, node):
         def selects():

@@ -12,7 +12,7 @@ from urllib.parse import quote
 import pytest
 from harness.messages import message_from
 from harness.waiting import retry, wait_for
-from testsite import PASSWORD, fetch_all, message, ok
+from testsite import fetch_all, message, ok
 
 from imap.wire import Wire, literals
 
@@ -36,9 +36,7 @@ def authorize(wire, site, path, access):
 
 
 def burl(site, node, url):
-    with contextlib.closing(site.smtp(node, "submission")) as client:
-        client.starttls()
-        client.login(site.user(1), PASSWORD)
+    with site.submission(node, site.user(1)) as client:
         assert client.esmtp_features["burl"] == "imap"
         assert (client.mail(site.user(1))[0], client.rcpt(site.user(3))[0]) == (250, 250)
         return client.docmd("BURL", f"{url.decode()} LAST")[0]

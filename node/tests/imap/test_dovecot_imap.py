@@ -4,23 +4,17 @@ Where the two may differ, a case names the reason and checks Everpost's answer a
 """
 
 import base64
-import contextlib
 import datetime
 import email.utils
-import os
 import quopri
 import random
 import re
-import shutil
 import socket
-import subprocess
-import tempfile
-from pathlib import Path
 
 import pytest
+from harness.dovecot import dovecot
 from harness.parameters import Parameters
-from harness.waiting import wait_for
-from testsite import PASSWORD, Skipped, is_free, need
+from testsite import PASSWORD
 
 START = datetime.datetime(2024, 1, 1, tzinfo=datetime.timezone.utc)
 WORDS = {
@@ -33,33 +27,6 @@ WORDS = {
 }
 PREFIXES = ["Re: {}", "RE:{}", "Fwd: {}", "Re[2]: {}", "[list] Re: {}", "{} (fwd)", "[Fwd: {}]", "re:\r\n\tfw: {}"]
 KEYS = ["ARRIVAL", "DATE", "SIZE", "SUBJECT", "FROM", "TO", "CC", "DISPLAYFROM", "DISPLAYTO"]
-CONFIG = """\
-base_dir = {here}/run
-state_dir = {here}/state
-log_path = {here}/log
-protocols = imap
-listen = 127.0.0.1
-ssl = no
-disable_plaintext_auth = no
-mail_location = sdbox:{here}/mail/dbox
-first_valid_uid = 1
-passdb {{
-  driver = static
-  args = password={password}
-}}
-userdb {{
-  driver = static
-  args = uid=nobody gid=nogroup home={here}/mail
-}}
-service imap-login {{
-  inet_listener imap {{
-    port = {port}
-  }}
-  inet_listener imaps {{
-    port = 0
-  }}
-}}
-"""
 PARAMS = Parameters(seed=1, messages=400)
 
 
@@ -101,32 +68,6 @@ class Imap:
             flags = "\\Seen" if number % 3 else ""
             self.ask(f'APPEND {mailbox} ({flags}) "{date}" {mark}{{{len(message)}+}}\r\n'.encode() + message)
         self.ask(f"EXAMINE {mailbox}")
-
-
-@contextlib.contextmanager
-def dovecot(port):
-    program = need("dovecot")
-    if os.geteuid() != 0:
-        raise Skipped("Dovecot needs root")
-    with tempfile.TemporaryDirectory(prefix="everpost-dovecot-") as name:
-        here = Path(name)
-        here.chmod(0o755)
-        (here / "mail").mkdir()
-        shutil.chown(here / "mail", "nobody", "nogroup")
-        (here / "conf").write_text(CONFIG.format(here=here, port=port, password=PASSWORD))
-        process = subprocess.Popen([program, "-F", "-c", here / "conf"], env={**os.environ, "TZ": "UTC"})
-
-        def listens():
-            assert process.poll() is None, f"Dovecot exited with {process.returncode}"
-            with socket.socket() as probe:
-                return probe.connect_ex(("127.0.0.1", port)) == 0
-
-        try:
-            wait_for("the start of Dovecot", listens, 30)
-            yield Imap(("127.0.0.1", port), "user")
-        finally:
-            process.terminate()
-            process.wait(30)
 
 
 def word(source):
@@ -299,8 +240,8 @@ pytestmark = pytest.mark.site(sites=2)
 
 @pytest.fixture(scope="module")
 def both(site, stack):
-    port = next(port for port in range(site.base + 1700, site.base + 1800) if is_free(port))
-    return Comparison(site, stack.enter_context(dovecot(port)), generate(PARAMS.seed, PARAMS.messages))
+    theirs = stack.enter_context(dovecot({"user": "sdbox:~/dbox"}))
+    return Comparison(site, Imap(theirs.address("imap"), "user"), generate(PARAMS.seed, PARAMS.messages))
 
 
 def test_both_servers_take_the_mail(both):

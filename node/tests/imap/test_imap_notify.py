@@ -1,8 +1,6 @@
 """NOTIFY and METADATA: changes through one node reach a client of another, also across survivor mode and sites."""
 
-import os
 import re
-import signal
 import socket
 import time
 
@@ -89,11 +87,8 @@ def every_event(site, watching, writing):
 
 
 def only(site, *nodes):
-    """Stopped processes stand for the other side of a partition. Returns when the first of `nodes` takes writes."""
-    for kind in (signal.SIGSTOP, signal.SIGCONT):
-        for node in range(1, site.count + 1):
-            if (node in nodes) == (kind == signal.SIGCONT):
-                os.kill(site.node(node)["pid"], kind)
+    """Returns when the first of `nodes` takes writes."""
+    site.run_only(*nodes)
 
     def writes():
         try:

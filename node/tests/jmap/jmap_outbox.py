@@ -1,47 +1,20 @@
 """What the tests of sending by JMAP share: a mail server for another domain, and calls that submit and cancel."""
 
 import functools
-import socketserver
 import uuid
 from email import message_from_bytes
 
 from harness.jmapclient import message
-from harness.mocks import TcpServer
+from harness.mocks import SmtpHandler, TcpServer
 from harness.waiting import wait_for
 from testsite import fetch_all, ok
 
 REMOTE = "remote.example.net"
 
 
-class Handler(socketserver.StreamRequestHandler):
-    """Refuses gone@, defers busy@ and keeps the rest."""
-
-    def handle(self):
-        self.wfile.write(b"220 remote\r\n")
-        commands = b""
-        for line in self.rfile:
-            commands = line if line.startswith(b"MAIL") else commands + line
-            reply = b"250 ok"
-            if line.startswith(b"EHLO"):
-                reply = b"250-remote\r\n250-DSN\r\n250-SMTPUTF8\r\n250 8BITMIME"
-            elif line.startswith(b"RCPT TO:<gone@"):
-                reply = b"550 5.1.1 nobody here"
-            elif line.startswith(b"RCPT TO:<busy@"):
-                reply = b"450 4.2.0 later"
-            elif line.startswith(b"DATA"):
-                self.wfile.write(b"354 go on\r\n")
-                data = b""
-                while (line := self.rfile.readline()) != b".\r\n":
-                    if not line:
-                        return
-                    data += line
-                self.server.taken.append((commands.decode(), data))
-            self.wfile.write(reply + b"\r\n")
-
-
 class Remote(TcpServer):
     def __init__(self):
-        super().__init__(Handler, taken=[])
+        super().__init__(SmtpHandler, taken=[])
 
     def address(self):
         return f"{uuid.uuid4().hex[:12]}@{REMOTE}"

@@ -73,11 +73,11 @@ class Story(qresync.Story):
             email = user.append(message())
             session.ok("SELECT INBOX")
             session.socket.sendall(b"a IDLE\r\n")
-            assert any(line.startswith("+") for line in session.file)
+            assert any(line.startswith(b"+") for line in session.lines)
             user.call("Email/set", update={email: {"keywords/$answered": True}})
-            assert any("FETCH" in line and "\\Answered" in line for line in session.file)
+            assert any(b"FETCH" in line and b"\\Answered" in line for line in session.lines)
             user.call("Email/set", destroy=[email])
-            assert any("EXPUNGE" in line for line in session.file)
+            assert any(b"EXPUNGE" in line for line in session.lines)
 
     def push_sees_imap(self, writer, reader):
         with self.server.connections:

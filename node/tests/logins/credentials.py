@@ -3,6 +3,7 @@
 import contextlib
 import re
 import socket
+import time
 from base64 import b64encode
 
 from testsite import PASSWORD, need, run_program
@@ -78,5 +79,6 @@ def turn_on_totp(web):
     return secret
 
 
-def totp(secret, when="now"):
-    return run_program(need("oathtool"), "--totp", "--base32", "--now", when, secret).decode().strip()
+def totp(secret, ahead=0):
+    """The code of so many seconds from now."""
+    return run_program(need("oathtool"), "--totp", "-b", f"--now=@{int(time.time()) + ahead}", secret).decode().strip()

@@ -43,16 +43,6 @@ access to * by users read
 """
 
 
-def make_certificates(directory):
-    """Writes ca.pem, and server.pem for the address 127.0.0.1."""
-    request = [need("openssl"), "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes"]
-    run_program(*request, "-subj", "/CN=Test CA", "-keyout", "ca.key", "-out", "ca.pem", cwd=directory)
-    request += ["-CA", "ca.pem", "-CAkey", "ca.key", "-subj", "/CN=ldap", "-keyout", "server.key", "-out", "server.pem"]
-    run_program(
-        *request, "-addext", "subjectAltName=IP:127.0.0.1", "-addext", "basicConstraints=CA:FALSE", cwd=directory
-    )
-
-
 def ldif(dn, **attributes):
     pairs = [(name, value) for name, values in {"dn": dn, **attributes}.items() for value in listed(values)]
     return "".join(f"{name}:: {base64.b64encode(value.encode()).decode()}\n" for name, value in pairs) + "\n"

@@ -27,9 +27,8 @@ def person(name, entry=None, **more):
 class LdapSite(Site):
     def command(self, *arguments, code=0):
         """Asks the last node, which usually does not lead."""
-        status, out, err = self.ask(self.count, "--json", *arguments, check=False, timeout=1200)
-        assert status == code, f"{arguments}: exit {status}\n{out[-2000:]}{err}"
-        return json.loads(out or err)
+        out, error = self.expect_exit(code, "--json", *arguments, node=self.count, timeout=1200)
+        return json.loads(out or error)
 
     def add(
         self, *arguments, name="office", preset="openldap", domain=DOMAIN, password=SERVICE_PASSWORD, ca=None, code=0

@@ -69,8 +69,7 @@ def test_chromium_with_a_second_factor(cluster, screenshots=PARAMS.screenshots):
     with contextlib.ExitStack() as stack:
         # For the browser, 127.0.0.1 and localhost are different sites.
         server = stack.enter_context(TcpServer(BlankPage))
-        browser = Console(cluster.site, screenshots)
-        stack.callback(browser.stop)
+        browser = stack.enter_context(Console(cluster.site, screenshots))
         visit_in_chromium(cluster, Application(cluster, "browser", f"http://127.0.0.1:{server.port}/"), browser)
 
 
@@ -377,7 +376,7 @@ def visit_in_chromium(cluster, app, browser):
     audit("second-factor", "[name=code]")
     halfway = WebClient(cluster.port, {it["name"]: it["value"] for it in browser.call("GET", "/cookie")})
     assert not destination(halfway.get(query(browser.call("GET", "/url"))["next"]))
-    browser.type("[name=code]", totp(secret, "30 seconds") + ENTER)
+    browser.type("[name=code]", totp(secret, 30) + ENTER)
     assert app.finish(returned(app.begun["state"]))["userinfo"]["email"] == user.address
     browser.script(POST_FORM, f"{cluster.issuer}/oidc/authorize", query(app.begin(prompt="none")))
     assert app.finish(returned(app.begun["state"]))["userinfo"]["email"] == user.address

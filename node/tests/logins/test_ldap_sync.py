@@ -8,13 +8,14 @@ import time
 from contextlib import closing
 
 import pytest
+from harness.certificates import make_certificates
 from harness.jmapclient import Server, User
 from harness.parameters import Parameters
 from harness.waiting import wait_for
 from jmap.jmap_outbox import send
 from testsite import PASSWORD
 
-from logins.ldap_servers import BASE, SERVICE, SERVICE_PASSWORD, Imitation, Proxy, Slapd, ldif, make_certificates
+from logins.ldap_servers import BASE, SERVICE, SERVICE_PASSWORD, Imitation, Proxy, Slapd, ldif
 from logins.ldap_site import LdapSite, at, changes, dn, person
 
 ODD_DN = f"cn=Дорж\\, (Бат)*,{BASE}"
@@ -315,7 +316,7 @@ def test_freeipa_from_the_console_on_schedule_and_with_a_spare_server(site):
         web.get("/ldap/show?name=ipa").expect(200, "invalid krbPrincipalExpiration")
         web.submit("/ldap/test").expect(200, "Every server answered")
         web.submit("/ldap/preview").expect(200, "No changes")
-        server.serve = lambda client: client.sendall(b"not LDAP\r\n")
+        server.finish_request = lambda client, _: client.sendall(b"not LDAP\r\n")
         assert site.try_login("i@ipa.test", "pw") == site.try_login("i@REALM.TEST", "pw") == "OK"
         users[dn("i")]["nsAccountLock"] = "TRUE"
         wait_for("a scheduled sync", lambda: "Disable account: i@" in web.get("/ldap/show?name=ipa").text, 60, 0.5)

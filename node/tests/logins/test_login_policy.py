@@ -45,9 +45,7 @@ def accepting(site, user, password):
 def tenant(site, name):
     """Adds a tenant with a domain. Returns its user."""
     domain = name.replace("/", "-") + ".test"
-    site.ask(1, "tenant", "add", name)
-    site.ask(1, "domain", "add", domain)
-    site.ask(1, "tenant", "assign", domain, name)
+    site.add_tenant(name, domain)
     site.ask(1, "account", "add", f"saruul@{domain}", "--password", PASSWORD)
     return f"saruul@{domain}"
 

@@ -287,7 +287,7 @@ def test_domains_tenants_and_second_factors_hold(site, provider):
     assert "SAML" in site.ask(1, "domain", "remove", "acme.test", "--yes", check=False)[2]
     secret = turn_on_totp(log_in(site, provider, site.user(3)))
     web = log_in(site, provider, site.user(3))
-    web.submit("/account/login/verify", code=totp(secret, "30 seconds")).expect(text=site.user(3))
+    web.submit("/account/login/verify", code=totp(secret, 30)).expect(text=site.user(3))
 
 
 def test_sha1_needs_consent(site, provider):

@@ -237,7 +237,7 @@ def test_a_second_factor_follows_the_provider_on_the_web_only(site, provider):
     secret = turn_on_totp(log_in(site, provider, user))
     web = log_in(site, provider, user)
     assert "/login" in WebClient(web.port, web.cookies).get("/account/app-passwords").path
-    web.submit("/account/login/verify", code=totp(secret, "30 seconds")).expect()
+    web.submit("/account/login/verify", code=totp(secret, 30)).expect()
     assert web.get("/account/app-passwords").expect().path == "/account/app-passwords"
     assert reply_to(site, provider.token(user), user).startswith("a OK")
 

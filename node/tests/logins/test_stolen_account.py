@@ -1,9 +1,7 @@
 """What a user can set up by each protocol is in the audit log, and `account secure` revokes it. On three nodes."""
 
-import base64
 import json
 import re
-import socket
 from urllib.parse import quote
 
 import pytest
@@ -20,15 +18,6 @@ from testsite import PASSWORD, ok
 from logins.credentials import turn_on_totp
 
 THIEF, BUSY, NEW_PASSWORD = f"thief@{REMOTE}", f"busy@{REMOTE}", "quite another long phrase"
-
-
-def managesieve(user, *commands):
-    login = base64.b64encode(f"\0{user.address}\0{user.password}".encode()).decode()
-    with socket.create_connection(user.server.site.address(1, "managesieve"), 60) as peer, peer.makefile() as lines:
-        for command in "", f'AUTHENTICATE "PLAIN" "{login}"', *commands:
-            peer.sendall(f"{command}\r\n".encode())
-            answer = next(line for line in lines if line.startswith(("OK", "NO", "BYE")))
-            assert answer.startswith("OK"), (command, answer)
 
 
 def put(name, script):
@@ -88,11 +77,11 @@ def test_each_change_has_one_entry(server):
     ok(user.imap().create("Team"))
     user.share("Team", other, "lra")
     for protocol, action, text, act in [
-        ("managesieve", "sieve.put", THIEF, lambda: managesieve(user, put("a", long_script), put("a", long_script))),
-        ("managesieve", "sieve.activate", '"a"', lambda: managesieve(user, 'SETACTIVE "a"')),
-        ("managesieve", "sieve.rename", '"b"', lambda: managesieve(user, 'RENAMESCRIPT "a" "b"')),
-        ("managesieve", "sieve.deactivate", '"b"', lambda: managesieve(user, 'SETACTIVE ""')),
-        ("managesieve", "sieve.remove", THIEF, lambda: managesieve(user, 'DELETESCRIPT "b"')),
+        ("managesieve", "sieve.put", THIEF, lambda: user.managesieve(put("a", long_script), put("a", long_script))),
+        ("managesieve", "sieve.activate", '"a"', lambda: user.managesieve('SETACTIVE "a"')),
+        ("managesieve", "sieve.rename", '"b"', lambda: user.managesieve('RENAMESCRIPT "a" "b"')),
+        ("managesieve", "sieve.deactivate", '"b"', lambda: user.managesieve('SETACTIVE ""')),
+        ("managesieve", "sieve.remove", THIEF, lambda: user.managesieve('DELETESCRIPT "b"')),
         ("jmap", "sieve.put", "keep;", lambda: user.create("SieveScript", name="c", blobId=user.upload(b"keep;"))),
         ("jmap", "account.vacation", "Away", lambda: vacation(user, True)),
         ("webmail", "account.vacation", "Away", lambda: vacation(browser, False)),
@@ -142,7 +131,7 @@ def test_shares_that_deliveries_inherit_are_summarized(server):
     ok(user.imap().create("Team"))
     user.share("Team", other, "lr")
     script = 'require ["fileinto", "mailbox", "variables"]; if header :matches "subject" "*" {'
-    managesieve(user, put("main", script + 'fileinto :create "Team/${1}"; }'), 'SETACTIVE "main"')
+    user.managesieve(put("main", script + 'fileinto :create "Team/${1}"; }'), 'SETACTIVE "main"')
     for number in range(20):
         user.deliver(message(f"Folder{number}"))
 
@@ -155,9 +144,9 @@ def test_shares_that_deliveries_inherit_are_summarized(server):
 
 def test_an_account_shows_its_redirects(server):
     user, inner = server.user(), f'require "enotify"; redirect "{THIEF}"; notify "mailto:{BUSY}?body=private";'
-    managesieve(user, put("inner", inner), put("main", 'require "include"; include :optional "inner";'))
+    user.managesieve(put("inner", inner), put("main", 'require "include"; include :optional "inner";'))
     assert THIEF not in server.admin("account", "show", user.address)
-    managesieve(user, 'SETACTIVE "main"')
+    user.managesieve('SETACTIVE "main"')
     assert re.search(f"Forwarding: .*{THIEF}", server.admin("account", "show", user.address, node=2))
     equal(server.json("account", "show", user.address)["redirects"], [f"mailto:{BUSY}", THIEF])
 
@@ -173,7 +162,7 @@ def test_everything_is_listed_and_revoked(server, service):
         send(sender, BUSY)
     wait_for("the queued mail", lambda: len(site.queue(BUSY)) == 3)
     delayed, link = send(user, THIEF, HOLDFOR="3600"), feed(browser)
-    managesieve(user, put("main", f'redirect "{THIEF}";'), 'SETACTIVE "main"')
+    user.managesieve(put("main", f'redirect "{THIEF}";'), 'SETACTIVE "main"')
     vacation(user, True)
     user.share("INBOX", other, "lr")
     grant(dav, dav.address_book, to, "d:read").expect(200)
@@ -218,7 +207,7 @@ def test_everything_is_listed_and_revoked(server, service):
 
 def test_the_console_revokes_what_is_not_kept(server):
     user, web = server.user(), console(server.site, "anna", "user-admin")
-    managesieve(user, put("<b>", f'redirect "{THIEF}";'), 'SETACTIVE "<b>"')
+    user.managesieve(put("<b>", f'redirect "{THIEF}";'), 'SETACTIVE "<b>"')
     vacation(user, True)
     web.get(f"/accounts/show?address={user.address}").expect(200, THIEF)
     assert "<b>" not in web.follow("/accounts/secure").expect(200, "<b>").html
@@ -231,7 +220,7 @@ def test_the_console_revokes_what_is_not_kept(server):
 def test_a_survivor_revokes_what_it_can(server):
     user, site = server.user(), server.site
     link, reader = feed(user.browser()), DavClient(site, site.user(1))
-    managesieve(user, put("main", f'redirect "{THIEF}";'), 'SETACTIVE "main"')
+    user.managesieve(put("main", f'redirect "{THIEF}";'), 'SETACTIVE "main"')
     server.admin("account", "forward", user.address, "--to", THIEF)
     site.kill(2, 3)
     wait_for("survivor mode", lambda: all("alone" in it for it in site.status(1)["groups"][1:]), 180)

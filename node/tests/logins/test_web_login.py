@@ -9,18 +9,8 @@ from harness.waiting import wait_for
 from harness.webdriver import Browser
 from testsite import DOMAIN, PASSWORD
 
-from logins.web_sessions import (
-    LONG,
-    RECOVERY,
-    administrator,
-    client,
-    enrol,
-    invite,
-    is_logged_in,
-    oathtool,
-    press,
-    shows,
-)
+from logins.credentials import totp
+from logins.web_sessions import LONG, RECOVERY, administrator, client, enrol, invite, is_logged_in, press, shows
 
 PARAMS = Parameters(nodes=3)  # 1 leaves out survivor mode
 
@@ -105,7 +95,7 @@ def test_totp(site):
     secret, spent, codes = enrol(web, LONG)
     assert not is_logged_in(before)
     with_code(client(site), "dorj", spent).expect(403, "already used")
-    for code in (oathtool(secret, 30), codes[0].upper()):
+    for code in (totp(secret, 30), codes[0].upper()):
         first = client(site)
         with_code(first, "dorj", code)
         assert is_logged_in(first)
@@ -135,7 +125,7 @@ def test_users(site):
     assert not is_logged_in(client(site, 1, {"__Host-admin-session": web.cookies["__Host-user-session"]}))
 
     secret, _, _ = enrol(web, PASSWORD, base)
-    with_code(client(site, site.count, service="https"), name, oathtool(secret, 30), PASSWORD, base).expect()
+    with_code(client(site, site.count, service="https"), name, totp(secret, 30), PASSWORD, base).expect()
     try:
         site.imap(1, 1)
         raise AssertionError("IMAP took the main password")
@@ -224,7 +214,7 @@ def test_survivor(site):
     site.kill(2, 3)
     wait_for("survivor mode", lambda: "GROUP_ALONE" in site.codes(1), 90, 1)
     old.get("/administrators").expect(200, "saran")
-    for code in (oathtool(secret, 30), codes[0]):
+    for code in (totp(secret, 30), codes[0]):
         web = client(site)
         with_code(web, "saran", code).expect()
         assert is_logged_in(web)

@@ -1,9 +1,8 @@
 """Invitations, second factors and sessions of the web pages."""
 
 import re
-import time
 
-from testsite import need, run_program
+from logins.credentials import totp
 
 LONG = "correct horse"
 RECOVERY = re.compile(r"^\w{4}(?:-\w{4}){3}$", re.MULTILINE)
@@ -27,19 +26,15 @@ def is_logged_in(web, base=""):
     return web.get(f"{base}/security").expect().path == f"{base}/security"
 
 
-def oathtool(secret, ahead=0):
-    return run_program(need("oathtool"), "--totp", "-b", f"--now=@{int(time.time()) + ahead}", secret).decode().strip()
-
-
 def enrol(web, password, base=""):
     """Sets up TOTP. Returns the secret, the code that confirmed it, and the recovery codes."""
     action = f"{base}/security/totp"
     web.get(f"{base}/security")
     page = web.follow(action)
     secret = re.search(r"[A-Z2-7]{32}", page.text)[0]
-    web.submit(action, code=oathtool(secret), current="wrong").expect(403, secret)
-    web.submit(action, code=oathtool(secret, 300), current=password).expect(400, secret)
-    code = oathtool(secret)
+    web.submit(action, code=totp(secret), current="wrong").expect(403, secret)
+    web.submit(action, code=totp(secret, 300), current=password).expect(400, secret)
+    code = totp(secret)
     codes = RECOVERY.findall(web.submit(action, code=code, current=password).expect().text)
     assert len(set(codes)) == 10, web.page.text
     assert secret not in web.get(page.path).text

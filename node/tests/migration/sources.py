@@ -1,67 +1,14 @@
-"""Dovecot as the old server, and comparisons with its mail."""
+"""The mail of an old server, and comparisons with it."""
 
-import contextlib
 import hashlib
 import imaplib
 import json
 import os
 import re
-import socket
 import subprocess
-import tempfile
-from pathlib import Path
 
-from harness.mocks import free_ports
-from harness.waiting import wait_for
-from testsite import DOMAIN, PASSWORD, Skipped, need, ok, run_program
+from testsite import DOMAIN, PASSWORD, need, ok, run_program
 
-CONFIG = """\
-base_dir = {here}/run
-state_dir = {here}/state
-log_path = {here}/log
-protocols = imap pop3
-listen = 127.0.0.1
-ssl_cert = <{here}/cert.pem
-ssl_key = <{here}/key.pem
-mail_plugins = listescape
-mail_fsync = never
-first_valid_uid = 1
-auth_failure_delay = 0
-namespace inbox {{
-  inbox = yes
-  separator = /
-}}
-passdb {{
-  driver = passwd-file
-  args = {here}/masters
-  master = yes
-}}
-passdb {{
-  driver = static
-  args = password={password}
-}}
-userdb {{
-  driver = passwd-file
-  args = {here}/users
-  default_fields = uid=nobody gid=nogroup home={here}/mail
-}}
-service imap-login {{
-  inet_listener imap {{
-    port = {imap}
-  }}
-  inet_listener imaps {{
-    port = {imaps}
-  }}
-}}
-service pop3-login {{
-  inet_listener pop3 {{
-    port = {pop3}
-  }}
-  inet_listener pop3s {{
-    port = 0
-  }}
-}}
-"""
 LOCATIONS = {
     "old": "maildir:~/old",
     "small": "maildir:~/small:LAYOUT=fs",
@@ -70,51 +17,6 @@ LOCATIONS = {
     "mbox": f"mbox:~/mboxes/user1@{DOMAIN}:DIRNAME=messages.mbox:INDEX=~/index"
     f":INBOX=~/mboxes/user1@{DOMAIN}/INBOX/messages.mbox",
 }
-
-
-class Dovecot:
-    """Serves the users of `locations` from `mail`."""
-
-    def __init__(self, here, locations=LOCATIONS, settings=""):
-        self.here, self.mail, self.ports = here, here / "mail", free_ports("imap", "imaps", "pop3")
-        here.chmod(0o755)
-        self.mail.mkdir()
-        self.give()
-        key = ["-newkey", "rsa:2048", "-nodes", "-keyout", here / "key.pem"]
-        run_program(need("openssl"), "req", "-x509", *key, "-subj", "/CN=old", "-out", here / "cert.pem")
-        (here / "users").write_text("".join(f"{user}:::::::userdb_mail={place}\n" for user, place in locations.items()))
-        (here / "masters").write_text("admin:{PLAIN}master\n")
-        (here / "password").write_text(PASSWORD + "\n")
-        (here / "conf").write_text(CONFIG.format(here=here, password=PASSWORD, **self.ports) + settings)
-        self.process = subprocess.Popen([need("dovecot"), "-F", "-c", here / "conf"], env={**os.environ, "TZ": "UTC"})
-
-    def listens(self):
-        assert self.process.poll() is None, f"Dovecot exited with {self.process.returncode}"
-        with socket.socket() as probe:
-            return probe.connect_ex(self.address("imap")) == 0
-
-    def address(self, service):
-        return "127.0.0.1", self.ports[service]
-
-    def server(self, service):
-        return "{}:{}".format(*self.address(service))
-
-    def give(self):
-        run_program("chown", "-R", "nobody:nogroup", self.mail)
-
-
-@contextlib.contextmanager
-def dovecot(*options):
-    if os.geteuid() != 0:
-        raise Skipped("Dovecot needs root")
-    with tempfile.TemporaryDirectory(prefix="everpost-dovecot-") as name:
-        old = Dovecot(Path(name), *options)
-        try:
-            wait_for("the start of Dovecot", old.listens, 60)
-            yield old
-        finally:
-            old.process.terminate()
-            old.process.wait(30)
 
 
 def login(address, user):
@@ -172,9 +74,7 @@ def mbsync(root, address, user):
 
 
 def run_json(site, *arguments, exit_code=0):
-    code, out, error = site.ask(1, "--json", *arguments, check=False, timeout=1800)
-    assert code == exit_code, (code, out[-1000:], error[-2000:])
-    return json.loads(out)["accounts"]
+    return json.loads(site.expect_exit(exit_code, "--json", *arguments, timeout=1800)[0])["accounts"]
 
 
 def total(account, key):

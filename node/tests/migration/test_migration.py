@@ -12,21 +12,12 @@ import socket
 import time
 
 import pytest
+from harness.dovecot import dovecot
 from harness.parameters import Parameters
 from harness.waiting import wait_for
 from testsite import DOMAIN, PASSWORD, memory, message, ok
 
-from migration.sources import (
-    assert_kept,
-    contents,
-    dovecot,
-    login,
-    mbsync,
-    run_json,
-    start,
-    total,
-    write,
-)
+from migration.sources import LOCATIONS, assert_kept, contents, login, mbsync, run_json, start, total, write
 
 FOLDERS = ["Sent", "Work", "Work/v1.2", "Entw&APw-rfe", "Work/~home", "a b", "Empty"]
 FLAGS = [r"\Deleted", r"\Seen $Label1", r"\Answered \Draft \Flagged a b", "", r"\Deleted"]
@@ -97,7 +88,7 @@ pytestmark = pytest.mark.site(nodes=PARAMS.nodes, users=8)
 
 @pytest.fixture(scope="module")
 def old(stack):
-    old = stack.enter_context(dovecot())
+    old = stack.enter_context(dovecot(LOCATIONS))
     fill_maildir(old, PARAMS.messages)
     return old
 

@@ -12,13 +12,14 @@ import subprocess
 import time
 
 import pytest
+from harness.dovecot import dovecot
 from harness.parameters import Parameters
 from harness.waiting import wait_for
 from harness.webadmin import console
 from testsite import PASSWORD, message, ok
 
 from migration.folders import change, layout, uses
-from migration.sources import assert_kept, contents, dovecot, login, mbsync, names, run_json, start, total, write
+from migration.sources import assert_kept, contents, login, mbsync, names, run_json, start, total, write
 
 SETTINGS = """\
 mail_plugins = listescape acl

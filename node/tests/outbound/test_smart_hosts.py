@@ -1,7 +1,6 @@
 """Routes through Postfix and an OAuth provider: signatures, senders, logins, `route test` and imported DKIM keys."""
 
 import base64
-import contextlib
 import itertools
 import json
 import re
@@ -15,7 +14,7 @@ from harness.waiting import wait_for
 from harness.webadmin import console
 from outside import NameServer, Postfix
 from peers import oauth_relay as cloud
-from testsite import DOMAIN, PASSWORD, need, run_program
+from testsite import DOMAIN, need, run_program
 
 HOSTS = {"mx": "127.0.8.1", "first": "127.0.8.2", "second": "127.0.8.3"}
 ZONE = [f"far A {HOSTS['mx']}", f"cloud A {cloud.ADDRESS}"]
@@ -95,9 +94,7 @@ class World:
 
     def submit_with_null_sender(self):
         text = self.letter()
-        with contextlib.closing(self.site.smtp(1, "submission")) as client:
-            client.starttls()
-            client.login(self.site.user(1), PASSWORD)
+        with self.site.submission(1, self.site.user(1)) as client:
             client.sendmail("", [ANNA], text, ["BODY=8BITMIME"])
         return self.arrived(text)
 

@@ -18,42 +18,6 @@ from performance.throughput import SINK, USERS, compare, pour
 PARAMS = Parameters(messages=3000, size=10_000, sessions=48, rounds=3)
 
 
-def verifying(site, args, signers):
-    text = message_from(f"ann@{PARTNER}", "in", args.size)
-    for algorithm in ALGORITHMS:
-        text = signers.dkimpy_sign(text, algorithm, "relaxed/relaxed")
-
-    def work(is_on):
-        def check():
-            with site.imap(1, 1, select="INBOX") as client:
-                header = ok(client.fetch("*", "(BODY.PEEK[HEADER])"))[0][1]
-            assert header.count(b"dkim=pass") == 2 * is_on, header
-
-        pour(site, args, text, f"ann@{PARTNER}", site.user)
-        return check
-
-    exempt = "checks.exempt_networks"
-    compare(site, args, "verifying", (("set", exempt, "127.0.0.0/8"), ("clear", exempt)), work)
-
-
-def signing(site, args, sink):
-    text = message_from(site.user(1), "out", args.size)
-    site.everpost("setting", "set", "relay.trusted_networks", "127.0.0.0/8")
-
-    def work(is_on):
-        start = sink.file.stat().st_size if sink.file.exists() else 0
-
-        def check():
-            found = sink.file.read_bytes()[start:].count(b"\nDKIM-Signature: ")
-            assert found == 2 * is_on * (args.messages // USERS * USERS), found
-
-        pour(site, args, text, site.user(1), lambda user: f"bob@domain{user}.test")
-        wait_for("an empty queue", lambda: not site.queued(), 600, 0.2)
-        return check
-
-    compare(site, args, "signing", (("set", "dkim.sign", "off"), ("set", "dkim.sign", "on")), work)
-
-
 def start_outside(site, stack):
     signers = Signers(site.outside, PARTNER)
     zone = [f"domain{user} 300 MX 10 mx.sink" for user in range(1, USERS + 1)] + [f"mx.sink 300 A {SINK}"]
@@ -75,8 +39,38 @@ def test_the_outside_starts(outside):
 
 
 def test_verifying(site, outside):
-    verifying(site, PARAMS, outside[0])
+    signers, _ = outside
+    text = message_from(f"ann@{PARTNER}", "in", PARAMS.size)
+    for algorithm in ALGORITHMS:
+        text = signers.dkimpy_sign(text, algorithm, "relaxed/relaxed")
+
+    def work(is_on):
+        def check():
+            with site.imap(1, 1, select="INBOX") as client:
+                header = ok(client.fetch("*", "(BODY.PEEK[HEADER])"))[0][1]
+            assert header.count(b"dkim=pass") == 2 * is_on, header
+
+        pour(site, PARAMS, text, f"ann@{PARTNER}", site.user)
+        return check
+
+    exempt = "checks.exempt_networks"
+    compare(site, PARAMS, "verifying", (("set", exempt, "127.0.0.0/8"), ("clear", exempt)), work)
 
 
 def test_signing(site, outside):
-    signing(site, PARAMS, outside[1])
+    _, sink = outside
+    text = message_from(site.user(1), "out", PARAMS.size)
+    site.everpost("setting", "set", "relay.trusted_networks", "127.0.0.0/8")
+
+    def work(is_on):
+        start = sink.file.stat().st_size if sink.file.exists() else 0
+
+        def check():
+            found = sink.file.read_bytes()[start:].count(b"\nDKIM-Signature: ")
+            assert found == 2 * is_on * (PARAMS.messages // USERS * USERS), found
+
+        pour(site, PARAMS, text, site.user(1), lambda user: f"bob@domain{user}.test")
+        wait_for("an empty queue", lambda: not site.queued(), 600, 0.2)
+        return check
+
+    compare(site, PARAMS, "signing", (("set", "dkim.sign", "off"), ("set", "dkim.sign", "on")), work)

@@ -50,9 +50,7 @@ class Machines(Cluster):
         return [notice for notice in self.notices if notice[1] in ("READY=1", "RELOADING=1", "STOPPING=1")]
 
     def restart_command(self, *options, expect=0):
-        code, out, err = self.ask(1, "--json", "cluster", "restart", *options, check=False, timeout=600)
-        assert code == expect, f"exit {code}\n{out}{err}"
-        return json.loads(out)
+        return json.loads(self.expect_exit(expect, "--json", "cluster", "restart", *options, timeout=600)[0])
 
 
 def deliver_until(site, done):

@@ -10,7 +10,6 @@ import pytest
 from filtering.holding import all_mail_is_infected
 from harness.jmapclient import Server, User, equal, message
 from harness.waiting import wait_for
-from jmap.conformance.support import managesieve
 from jmap.devices import Device
 from jmap.jmap_outbox import inbox, remote, send, settled, subjects
 from jmap.push_service import push_service_of, resolve_push_host
@@ -93,8 +92,8 @@ def test_quota_is_checked_at_rcpt(server):
 def test_sieve_files_and_redirects(server):
     user, target = server.user(), remote(server).address()
     script = f'require "fileinto"; if header :is "subject" "away" {{ redirect "{target}"; }} fileinto "Archive";'
-    managesieve(server, user, f'PUTSCRIPT "s" {{{len(script)}+}}\r\n{script}')
-    managesieve(server, user, 'SETACTIVE "s"')
+    user.managesieve(f'PUTSCRIPT "s" {{{len(script)}+}}\r\n{script}')
+    user.managesieve('SETACTIVE "s"')
     user.deliver(message())
     equal(len(inbox(user, "Archive")), 1)
     user.deliver(message("away"))
@@ -192,8 +191,8 @@ def test_sessions_outlive_two_store_nodes_and_mail_all_three(server):
         other.wait(target)
     # The directory has no quorum, so it cannot tell the front node of this first script.
     script = 'require "fileinto"; fileinto "Archive";'
-    managesieve(server, users[1], f'PUTSCRIPT "s" {{{len(script)}+}}\r\n{script}')
-    managesieve(server, users[1], 'SETACTIVE "s"')
+    users[1].managesieve(f'PUTSCRIPT "s" {{{len(script)}+}}\r\n{script}')
+    users[1].managesieve('SETACTIVE "s"')
     users[1].deliver(message("filed"))
     wait_for("the filed message", lambda: inbox(users[1], "Archive"))
     site.kill(3)

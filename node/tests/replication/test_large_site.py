@@ -91,8 +91,7 @@ def check_files(site):
 
 
 def check_inbox(site, node, user):
-    with site.imap(node, user, select="INBOX") as client:
-        stored = [part[1] for part in ok(client.fetch("1:*", "(BODY.PEEK[])")) if isinstance(part, tuple)]
+    stored = site.messages(node, user)
     counts = [sum(body.endswith(sent) for body in stored) for sent in site.sent[user]]
     assert counts == [1] * len(stored), (node, user, counts)
 

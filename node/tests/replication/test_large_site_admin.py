@@ -27,8 +27,7 @@ def ask(cluster, *arguments):
 
 
 def fails(cluster, code, text, *arguments):
-    result = cluster.ask(FRONT, *arguments, check=False)
-    assert result[0] == code and text in result[2], result
+    cluster.expect_exit(code, *arguments, node=FRONT, error=text)
 
 
 def queue(cluster, *options):

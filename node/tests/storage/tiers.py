@@ -19,8 +19,7 @@ def assert_readable(site, node, expected=ALL):
 
 
 def refused(site, exit_code, text, *arguments, node=1):
-    code, _, error = site.ask(node, "storage", *arguments, check=False)
-    assert code == exit_code and text in error, (arguments, code, error)
+    site.expect_exit(exit_code, "storage", *arguments, node=node, error=text)
 
 
 def apply_until(site, nodes, what, condition):

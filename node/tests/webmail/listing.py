@@ -51,7 +51,7 @@ class Mail(Writer):
         def press(element):
             steps = [{"type": "pointerMove", "origin": {ELEMENT: element}, "x": 0, "y": 0}]
             steps += [{"type": kind, "button": 2} for kind in ("pointerDown", "pointerUp")]
-            self.call("POST", "/actions", actions=[{"type": "pointer", "id": "mouse", "actions": steps}])
+            self.act_with("mouse", *steps)
 
         self.act(selector, press)
 

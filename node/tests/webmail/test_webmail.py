@@ -12,7 +12,8 @@ import pytest
 from harness.jmapclient import equal, message
 from harness.waiting import wait_for
 from harness.webdriver import DOWN, END, ENTER, ESCAPE, HOME, SHIFT
-from logins.web_sessions import enrol, oathtool
+from logins.credentials import totp
+from logins.web_sessions import enrol
 from testsite import ok
 
 from webmail import webmail_sample
@@ -58,7 +59,7 @@ def test_login_with_a_second_factor_returns_to_the_wanted_view(page, user):
     page.type("[name=password]", user.password + ENTER)
     page.shows("[name=code]")
     equal(page.script("return fetch('/jmap/session').then(it => it.status)"), 401)
-    page.type("[name=code]", oathtool(secret, 30) + ENTER)
+    page.type("[name=code]", totp(secret, 30) + ENTER)
     page.lists("Wanted")
 
 

@@ -113,10 +113,6 @@ class Calendar(Page):
         actions = [first, {"type": "pointerDown", "button": 0}, *moves, *([UP] if release else [])]
         self.act_with(pointer, *actions)
 
-    def act_with(self, pointer, *actions):
-        source = {"type": "pointer", "id": pointer, "parameters": {"pointerType": pointer}, "actions": actions}
-        self.call("POST", "/actions", actions=[source])
-
     def pull(self, day, hour, to_day, to_hour, pointer="mouse"):
         """Drags in the week, once it is current. A finger first rests."""
         self.shows(".calendar-body[aria-busy=false]")

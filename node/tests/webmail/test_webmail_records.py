@@ -22,11 +22,6 @@ def choose(user):
 pytestmark = [pytest.mark.site(kind=FixtureNode), pytest.mark.configured_engine]
 
 
-@pytest.fixture(scope="module")
-def node(site):
-    return site
-
-
 def test_a_restore_keeps_preferences_and_timed_mail():
     with new_cluster(**LOCAL) as old, new_cluster(**LOCAL) as new:
         old.everpost("domain", "add", DOMAIN)
@@ -48,13 +43,13 @@ def test_a_restore_keeps_preferences_and_timed_mail():
         )
 
 
-def test_the_folders_of_timed_mail_wait_for_the_upgrade(node):
-    node.open(RELEASES[0])
-    user = node.jmap(USER1)
+def test_the_folders_of_timed_mail_wait_for_the_upgrade(site):
+    site.open(RELEASES[0])
+    user = site.jmap(USER1)
     choose(user)
     equal(user.browser().http("GET", PREFERENCES).json(), CHOICES)
     folders = {role: {"name": role.title(), "role": role} for role in ("snoozed", "scheduled")}
     refusals = user.call("Mailbox/set", create=folders)["notCreated"]
     equal(["cluster upgrade" in it["description"] for it in refusals.values()], [True, True], refusals)
-    node.everpost("cluster", "upgrade", "--yes")
+    site.everpost("cluster", "upgrade", "--yes")
     wait_for("the folders", lambda: not user.call("Mailbox/set", create=folders)["notCreated"])

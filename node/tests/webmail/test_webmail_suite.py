@@ -13,12 +13,12 @@ from pathlib import Path
 from urllib.parse import urlencode
 
 import pytest
+from harness.apache import SECRET, Apache
+from harness.certificates import make_certificates
 from harness.jmapclient import equal, message
 from harness.waiting import wait_for
 from harness.webdriver import ENTER, ESCAPE
-from logins.ldap_servers import make_certificates
 
-from webmail.apache import SECRET, Apache
 from webmail.composing import Writer, files_of, mail_in
 
 DATA = random.Random(1).randbytes(300_000)

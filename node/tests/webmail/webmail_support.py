@@ -98,6 +98,10 @@ class Page(Browser):
     def pdf(self):
         return base64.b64decode(self.call("POST", "/print"))
 
+    def act_with(self, pointer, *actions):
+        source = {"type": "pointer", "id": pointer, "parameters": {"pointerType": pointer}, "actions": actions}
+        self.call("POST", "/actions", actions=[source])
+
     def drag(self, selector, dx, dy, pointer="mouse"):
         """From the middle of the element."""
 
@@ -108,8 +112,7 @@ class Page(Browser):
                 x, y = (total * (step + 1) // 5 - total * step // 5 for total in (dx, dy))
                 steps.append({"type": "pointerMove", "origin": "pointer", "x": x, "y": y, "duration": 30})
             steps.append({"type": "pointerUp", "button": 0})
-            source = {"type": "pointer", "id": pointer, "parameters": {"pointerType": pointer}, "actions": steps}
-            self.call("POST", "/actions", actions=[source])
+            self.act_with(pointer, *steps)
 
         self.act(selector, perform)
 

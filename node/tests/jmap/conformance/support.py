@@ -1,9 +1,7 @@
 """What the tests of this folder share: limits, problem reports, messages and their parts."""
 
-import base64
 import contextlib
 import re
-import socket
 from email import message_from_bytes, policy
 
 from harness.jmapclient import CORE, equal
@@ -15,25 +13,6 @@ TEXT = {"partId": "t"}
 VALUES = {"t": {"value": "text", "isTruncated": False}}
 
 DISPLAY = "urn:everpost:params:jmap:display"
-
-
-def managesieve(server, user, command):
-    """The lines of the response to one command."""
-
-    def ask(stream, text):
-        stream.write(text.encode())
-        stream.flush()
-        lines = []
-        while not (line := stream.readline()).startswith(b"OK"):
-            assert line and not line.startswith((b"NO", b"BYE")), line
-            lines.append(line.decode().strip())
-        return lines
-
-    with socket.create_connection(server.site.address(1, "managesieve"), 60) as plain, plain.makefile("rwb") as stream:
-        ask(stream, "")
-        credentials = base64.b64encode(f"\0{user.address}\0{user.password}".encode()).decode()
-        ask(stream, f'AUTHENTICATE "PLAIN" "{credentials}"\r\n')
-        return ask(stream, command + "\r\n")
 
 
 def limit(user, name):

@@ -2,7 +2,6 @@
 
 from harness.jmapclient import equal, message
 
-from jmap.conformance.support import managesieve
 from jmap.jmap_outbox import received, refusal, update
 
 KIND = "SieveScript"
@@ -22,14 +21,14 @@ def test_sieve_scripts_are_those_of_managesieve(server):
     )
     assert "fileinto" in offered["sieveExtensions"]
     assert "Everpost" in user.session["capabilities"]["urn:ietf:params:jmap:sieve"]["implementation"]
-    managesieve(server, user, 'PUTSCRIPT "main" "keep;"')
+    user.managesieve('PUTSCRIPT "main" "keep;"')
     (found,) = user.call(f"{KIND}/get")["list"]
     equal((found["name"], found["isActive"], user.download(found["blobId"]).body), ("main", False, b"keep;"))
     source = b'require "fileinto"; fileinto "Trash";\n' + b"# padding\n" * 8000
     patch = {"name": "rules", "blobId": user.upload(source)}
     response = user.call(f"{KIND}/set", update={found["id"]: patch}, onSuccessActivateScript=found["id"])
     equal(user.download(response["updated"][found["id"]]["blobId"]).body, source)
-    equal(managesieve(server, user, "LISTSCRIPTS"), ['"rules" ACTIVE'])
+    equal(user.managesieve("LISTSCRIPTS"), ['"rules" ACTIVE'])
     user.deliver(message(subject="filed"))
     assert b"filed" in received(user, "Trash")
 

@@ -1,10 +1,10 @@
-"""Apache as a WebDAV server for attachments."""
+"""Apache as a WebDAV server."""
 
 import base64
+from .certificates import make_certificates
 import hashlib
 
-from harness.waiting import wait_for
-from logins.ldap_servers import make_certificates
+from .waiting import wait_for
 from outside import Program, listens
 from testsite import need
 
@@ -26,6 +26,7 @@ SSLCertificateFile server.pem
 SSLCertificateKeyFile server.key
 DocumentRoot files
 DavLockDB locks
+LimitRequestBody 0
 Redirect 307 /ann/moved /elsewhere
 <Location />
     Dav on
@@ -57,9 +58,9 @@ class Apache(Program):
         wait_for("Apache", lambda: listens("127.0.0.1", port) or self.child.poll() is not None)
         assert self.child.poll() is None, self.log.read_text()
 
-    def set_password(self, password):
+    def set_password(self, password, user="ann"):
         digest = base64.b64encode(hashlib.sha1(password.encode()).digest()).decode()
-        (self.here / "users").write_text(f"ann:{{SHA}}{digest}\n")
+        (self.here / "users").write_text(f"{user}:{{SHA}}{digest}\n")
 
     def finish(self):
         """Stops it, and returns the paths that were asked for."""
