@@ -9,7 +9,7 @@ from harness.waiting import wait_for
 from outside import NameServer, Sink
 from testsite import DOMAIN, message, need, run_program
 
-from administration.imported_accounts import login, logs_in
+from administration.imported_accounts import logs_in
 
 SCHEMES = ["BLF-CRYPT", "SHA512-CRYPT", "SHA256-CRYPT", "SSHA", "SSHA512", "ARGON2I", "ARGON2ID", "PLAIN"]
 SCHEMES += ["MD5-CRYPT", "PLAIN-MD5", "CRAM-MD5", "PBKDF2", "SCRAM-SHA-256"]
@@ -37,7 +37,7 @@ def test_hashes_work_and_are_replaced_without_ending_the_session(site):
     lines = "".join(f"{scheme.lower()}:{hashed(scheme, 'old ' + scheme)}:1:1::/home::\n" for scheme in SCHEMES)
     assert "13 accounts added" in import_file(site, lines.encode(), "--domain", DOMAIN)
     assert not logs_in(site, 2, "ssha", "old SSHA512")
-    sessions = [login(site, 2, scheme.lower(), "old " + scheme) for scheme in SCHEMES]
+    sessions = [site.login(2, f"{scheme.lower()}@{DOMAIN}", "old " + scheme) for scheme in SCHEMES]
     wait_for("the hashes are replaced", lambda: replaced(site) == len(SCHEMES) - 1, 60)
     assert all(session.select()[0] == "OK" for session in sessions)
     assert all(logs_in(site, 3, scheme.lower(), "old " + scheme) for scheme in SCHEMES)
@@ -69,7 +69,7 @@ def test_one_bad_line_adds_nothing(site):
 
 
 def count(site, user):
-    with login(site, 1, user, CHOSEN) as client:
+    with site.login(1, f"{user}@{DOMAIN}", CHOSEN) as client:
         return int(client.select()[1][0])
 
 

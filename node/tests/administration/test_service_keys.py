@@ -148,15 +148,12 @@ class DelegatedCluster(Cluster):
         return wait_for(text, reached, 90, 2)
 
 
-pytestmark = [pytest.mark.site(kind=DelegatedCluster), pytest.mark.own_network, pytest.mark.environment(**CREDENTIALS)]
-
-
-@pytest.fixture(scope="module", autouse=True)
-def orderly_stop(site):
-    """libfaketime leaves files in /dev/shm when its process is killed."""
-    yield
-    for node in site.children:
-        site.end(node, signal.SIGTERM)
+pytestmark = [
+    pytest.mark.site(kind=DelegatedCluster),
+    pytest.mark.own_network,
+    pytest.mark.environment(**CREDENTIALS),
+    pytest.mark.usefixtures("orderly_stop"),
+]
 
 
 def test_the_zone_is_delegated(site):

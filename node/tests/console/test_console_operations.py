@@ -10,17 +10,11 @@ from administration.tenant_site import TenantSite
 from filtering.holding import send
 from harness.waiting import wait_for
 from harness.webadmin import console
-from testsite import DOMAIN, PASSWORD, message, ok
+from testsite import DOMAIN, PASSWORD, message
 
 from console.jobs import carry_out, finish, start, totals
 
 MARKUP = "<img src=x> Offer"
-
-
-def expunge(site, user):
-    with site.imap(1, user, select="INBOX") as client:
-        ok(client.store("1:*", "+FLAGS", "\\Deleted"))
-        ok(client.expunge())
 
 
 def restore_form(web, target):
@@ -77,7 +71,7 @@ def test_a_backup_is_scheduled_made_and_verified(site, web):
 
 def test_a_restore_shows_its_plan_first_and_is_audited(site, web):
     before = sorted(site.messages(1, 1))
-    expunge(site, 1)
+    site.expunge_inbox(1, 1)
     start(web, restore_form(web, ""), "Failed", "the backup is of this cluster")
     assert "/jobs/confirm" not in web.page.html
     start(web, restore_form(web, ""), text="would restore 3 messages", scope=f" {site.user(1).upper()} ")
@@ -145,7 +139,7 @@ def test_a_tenant_uses_only_its_targets_and_accounts(site, web):
     start(own, "/migration", text="Messages copied", scope=site.user(1))
 
     # The backup's user3 is another account than today's, and user4 is gone.
-    expunge(site, 2)
+    site.expunge_inbox(1, 2)
     for user in 3, 4:
         site.root("remove_account", site.user(user))
     site.root("add_account", address=site.user(3), password=PASSWORD)
@@ -165,7 +159,7 @@ def test_a_tenant_uses_only_its_targets_and_accounts(site, web):
 def test_mail_and_an_account_are_undeleted(site, web):
     for name in "abc":
         site.deliver(1, [3], message(name, subject=MARKUP))
-    expunge(site, 3)
+    site.expunge_inbox(1, 3)
     web.get("/undelete?account=nobody@example.test").expect(200, "nobody@example.test")
     web.get(f"/undelete?account={site.user(3)}&since=2999-01-01").expect(200, "No deleted messages")
     assert MARKUP not in web.get(f"/undelete?account={site.user(3)}").expect(200, MARKUP).html

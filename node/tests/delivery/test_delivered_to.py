@@ -32,12 +32,6 @@ def first(site, user):
     return text
 
 
-def expunge(site, user):
-    with site.imap(1, user, select="INBOX") as client:
-        ok(client.store("1:*", "+FLAGS", r"\Deleted"))
-        ok(client.expunge())
-
-
 def activate(site, user, script):
     path = site.dir / "script.sieve"
     path.write_text('require ["fileinto", "editheader"]; ' + script)
@@ -132,7 +126,7 @@ def test_copies_and_moves_keep_the_bytes(site):
     site.wait_equal()
     with site.imap(1, 2, select=f'"Other Users/{user}/Archive"') as client:
         ok(client.copy("1", "Archive"))
-    expunge(site, 1)
+    site.expunge_inbox(1, 1)
     site.ask(1, "undelete", user, "--yes")
     sites = {it["address"]: it["site"] for it in site.json("account", "list")}
     site.ask(1, "account", "move", user, "--site", *set(sites.values()) - {sites[user]})
@@ -150,7 +144,7 @@ def test_export_backup_and_restore(site):
     (file,) = [*(site.dir / "export").rglob("cur/*"), *(site.dir / "export").rglob("new/*")]
     assert file.read_bytes().splitlines() == before[3].splitlines()
     site.ask(1, "legal-hold", "add", site.user(4), "--reason", "case")
-    expunge(site, 4)
+    site.expunge_inbox(1, 4)
     site.ask(1, "backup", "create", "--to", target)
     site.ask(1, "backup", "verify", "--from", target)
     with running_site(nodes=1, users=1) as new:

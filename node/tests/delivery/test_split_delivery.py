@@ -43,9 +43,6 @@ class World:
         assert code == 0 and "warning" not in error, error
         site.everpost("setting", "set", "checks.exempt_networks", "127.0.0.0/8")
 
-    def ask(self, *arguments):
-        return self.site.json(*arguments)
-
     def letter(self):
         return message(next(self.idents))
 
@@ -58,9 +55,6 @@ class World:
         with contextlib.closing(self.site.smtp(1)) as client:
             client.mail(sender)
             return client.rcpt(recipient)[0]
-
-    def inbox(self, user, name="INBOX"):
-        return self.site.messages(1, user, name)
 
 
 def arrived(messages, text):
@@ -87,9 +81,9 @@ def test_unknown_recipients_reach_the_old_server(world):
     text = world.letter()
     world.site.submit(1, [f"olga@{DOMAIN}", world.site.user(2)], text)
     arrived(lambda: world.old.mail("olga"), text)
-    arrived(lambda: world.inbox(2), text)
+    arrived(lambda: world.site.messages(1, 2), text)
     assert world.reply(f"nobody@{DOMAIN}") == 550
-    assert world.ask("route", "test", f"olga@{DOMAIN}")["route_of"] == DOMAIN
+    assert world.site.json("route", "test", f"olga@{DOMAIN}")["route_of"] == DOMAIN
     assert world.site.everpost("route", "test", f"nobody@{DOMAIN}", check=False)[0] == 1
 
 
@@ -98,12 +92,12 @@ def test_an_account_is_cut_over_in_the_console(world):
     world.site.everpost("route", "accounts", "--away", user)
     text = world.receive(user)
     arrived(lambda: world.old.mail("user2"), text)
-    assert not any(it.endswith(text) for it in world.inbox(2))
+    assert not any(it.endswith(text) for it in world.site.messages(1, 2))
     web = console(world.site, "root")
     web.get(f"/domains/split?domain={DOMAIN}").expect(200, user)
     web.submit("/domains/split", accounts=user, routed="").expect(200, "All accounts get their mail here")
-    assert world.ask("route", "accounts") == []
-    arrived(lambda: world.inbox(2), world.receive(user))
+    assert world.site.json("route", "accounts") == []
+    arrived(lambda: world.site.messages(1, 2), world.receive(user))
 
 
 class Picky(socketserver.StreamRequestHandler):
@@ -136,7 +130,7 @@ def test_a_server_that_refuses_the_null_sender_costs_no_mail(world):
 
 def test_a_loop_ends_with_one_bounce(world):
     world.site.submit(1, [f"lost@{DOMAIN}"], world.letter())
-    wait_for("the bounce", lambda: [it for it in world.inbox(1) if b"Status: 5.4.6" in it], 90, 0.5)
+    wait_for("the bounce", lambda: [it for it in world.site.messages(1, 1) if b"Status: 5.4.6" in it], 90, 0.5)
     assert world.old.log().count(f"to=<lost@{DOMAIN}>, relay=") == 2, world.old.log()
 
 
@@ -155,7 +149,7 @@ def test_a_backup_mx_keeps_mail_while_the_primary_is_down(world):
 def test_an_alias_domain_signs_its_mail_with_the_footer(world):
     site, sender = world.site, "user1@alias.test"
     site.everpost("domain", "add", "alias.test", "--alias-of", DOMAIN)
-    arrived(lambda: world.inbox(1), world.receive(sender))
+    arrived(lambda: world.site.messages(1, 1), world.receive(sender))
     web = console(site, "owner")
     web.get("/domains/settings?domain=alias.test").expect(200, "Alias of")
     web.get(f"/domains/footer?domain={DOMAIN}")
@@ -167,7 +161,7 @@ def test_an_alias_domain_signs_its_mail_with_the_footer(world):
     letter.add_alternative("<html><body>Grüße</body></html>", subtype="html", cte="base64")
     letter.add_attachment(b"\0file", "application", "octet-stream", filename="a.bin")
     keys = wait_for(
-        "the keys", lambda: {key["name"]: key["value"] for key in world.ask("dkim", "list", "alias.test")}, 60
+        "the keys", lambda: {key["name"]: key["value"] for key in world.site.json("dkim", "list", "alias.test")}, 60
     )
     with site.submission(1, site.user(1)) as client:
         client.send_message(letter, sender, ["anna@far.test"])
@@ -181,7 +175,7 @@ def test_an_alias_domain_signs_its_mail_with_the_footer(world):
 
 def test_dns_keeps_the_old_senders(world):
     world.site.everpost("domain", "add", "moving.test")
-    values = [it["value"] for it in world.ask("domain", "dns", "moving.test")["records"]]
+    values = [it["value"] for it in world.site.json("domain", "dns", "moving.test")["records"]]
     assert any(it.endswith("a:old.test mx include:b.test -all") for it in values), values
     assert "v=DMARC1; p=none" in values, values
     checked = world.site.everpost("--json", "domain", "check", "moving.test", check=False)[1]
@@ -218,9 +212,9 @@ def test_spam_that_waited_for_a_cut_over_is_still_spam(world):
             return not site.queue()
 
         wait_for("the queue", is_empty, 30, 0.5)
-        arrived(lambda: world.inbox(2), ham)
-        assert not any(it.endswith(spam) for it in world.inbox(2))
-        arrived(lambda: world.inbox(2, "Junk"), spam)
+        arrived(lambda: world.site.messages(1, 2), ham)
+        assert not any(it.endswith(spam) for it in world.site.messages(1, 2))
+        arrived(lambda: world.site.messages(1, 2, "Junk"), spam)
         arrived(lambda: world.far.mail("anna"), ham)
         wait_for("the held message", lambda: "x@partner.test" in site.everpost("--json", "hold", "list"), 30)
         assert not any(GTUBE.strip() in it for it in world.far.mail("anna"))

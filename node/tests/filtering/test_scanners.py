@@ -16,7 +16,7 @@ import pytest
 from harness.mocks import TcpServer, relay
 from harness.site import running_site
 from harness.waiting import wait_for
-from installation.fresh_machines import Machines
+from installation.fresh_machines import SetupCluster
 from outside import NameServer
 from testsite import DOMAIN, PASSWORD, find_message, message
 
@@ -317,7 +317,7 @@ def test_rspamd_finds_spam_as_a_milter(site, rspamd):
 
 
 def test_setup_turns_scanners_on(clamd, rspamd):
-    with running_site(Machines) as site, NameServer(site, ["outside A 127.0.0.1"]):
+    with running_site(SetupCluster) as site, NameServer(site, ["outside A 127.0.0.1"]):
         first = ["setup", "--domain", DOMAIN, "--mailbox-groups", 1, "--rspamd", rspamd.address]
         told = site.setup(1, *first, typed=f"none\n\n{clamd.address}\n").stdout
         assert "rspamd: tested and turned on" in told and "clamd: tested and turned on" in told, told

@@ -2,7 +2,6 @@
 
 import contextlib
 import os
-import socket
 import subprocess
 import tempfile
 from pathlib import Path
@@ -10,7 +9,7 @@ from pathlib import Path
 from testsite import PASSWORD, Skipped, need, run_program
 
 from .mocks import free_ports
-from .waiting import wait_for
+from .waiting import wait_for_port
 
 CONFIG = """\
 base_dir = {here}/run
@@ -77,11 +76,6 @@ class Dovecot:
         (here / "conf").write_text(CONFIG.format(here=here, password=PASSWORD, **self.ports) + settings)
         self.process = subprocess.Popen([need("dovecot"), "-F", "-c", here / "conf"], env={**os.environ, "TZ": "UTC"})
 
-    def listens(self):
-        assert self.process.poll() is None, f"Dovecot exited with {self.process.returncode}"
-        with socket.socket() as probe:
-            return probe.connect_ex(self.address("imap")) == 0
-
     def address(self, service):
         return "127.0.0.1", self.ports[service]
 
@@ -99,7 +93,7 @@ def dovecot(*options):
     with tempfile.TemporaryDirectory(prefix="everpost-dovecot-") as name:
         server = Dovecot(Path(name), *options)
         try:
-            wait_for("the start of Dovecot", server.listens, 60)
+            wait_for_port("Dovecot", server.process, server.ports["imap"], 60)
             yield server
         finally:
             server.process.terminate()

@@ -3,6 +3,7 @@
 import contextlib
 import io
 import os
+import signal
 from unittest import mock
 
 import pytest
@@ -139,6 +140,14 @@ def closed_connections(server):
     """Closes the connections that the test's users opened."""
     with server.connections:
         yield
+
+
+@pytest.fixture(scope="module")
+def orderly_stop(site):
+    """libfaketime leaves files in /dev/shm when its process is killed."""
+    yield
+    for number in site.children:
+        site.end(number, signal.SIGTERM)
 
 
 @pytest.fixture(scope="module")

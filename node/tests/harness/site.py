@@ -16,7 +16,7 @@ import grow
 import machines
 from outside import Authority, OutsideSite
 from processes import ProcessSite
-from testsite import PASSWORD, FrontSite, Skipped, fetch_all, imaplib
+from testsite import PASSWORD, FrontSite, Skipped, fetch_all, imaplib, ok
 
 from .mocks import DnsHandler, UdpServer
 from .parameters import options
@@ -168,6 +168,11 @@ class Site(OutsideSite, ProcessSite):
         with self.imap(number, user, select=mailbox) as client:
             return [text for _, text in fetch_all(client)]
 
+    def expunge_inbox(self, number, user):
+        with self.imap(number, user, select="INBOX") as client:
+            ok(client.store("1:*", "+FLAGS", r"\Deleted"))
+            ok(client.expunge())
+
     @contextlib.contextmanager
     def submission(self, number, address):
         """An SMTP client that has logged in after STARTTLS."""
@@ -191,16 +196,17 @@ class GrowingSite(grow.GrowingSite, Site):
 class Machines(machines.Machines, Site):
     """Each node has a network namespace of its own, and the standard ports."""
 
-    mailbox_groups = None
-
-    def __init__(self, binary, **layout):
+    def __init__(self, binary, mailbox_groups=None, settings=None, **layout):
+        """`settings(number)` returns the lines of a node's file from the end of `[listen]` on."""
+        self.init_options = ["--mailbox-groups", mailbox_groups] if mailbox_groups else []
+        self.settings = settings or self.settings
         self.outside = Path(tempfile.mkdtemp(prefix="everpost-outside-"))
         # Postfix does not run as root.
         self.outside.chmod(0o755)
         super().__init__(binary, **layout)
 
     def found(self, config):
-        super().found(config, *(["--mailbox-groups", self.mailbox_groups] if self.mailbox_groups else []))
+        super().found(config, *self.init_options)
 
 
 @contextlib.contextmanager

@@ -2,6 +2,7 @@
 
 import functools
 import imaplib
+import socket
 import time
 
 
@@ -33,6 +34,17 @@ def wait_for(what, condition, timeout=60, pause=0.05, ignore=()):
 def retry(call, errors, timeout, pause=0.5):
     """Returns the result of the first call that raises none of the errors, even if it is false."""
     return wait_for("a successful call", lambda: [call()], timeout, pause, errors)[0]
+
+
+def wait_for_port(what, process, port, timeout):
+    """Waits until a program accepts connections on 127.0.0.1. It must not exit meanwhile."""
+
+    def accepts():
+        assert process.poll() is None, f"{what} exited with {process.returncode}"
+        with socket.socket() as probe:
+            return probe.connect_ex(("127.0.0.1", port)) == 0
+
+    wait_for(what, accepts, timeout)
 
 
 # For tests that cut lines and switch machines off.

@@ -8,7 +8,7 @@ from harness.cluster import Cluster
 from testsite import DOMAIN, need
 
 
-class Machines(Cluster):
+class SetupCluster(Cluster):
     """Each machine is a loopback address and a directory."""
 
     def __init__(self, binary):

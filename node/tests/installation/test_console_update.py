@@ -16,7 +16,7 @@ from harness.cluster import Cluster
 from harness.parameters import Parameters
 from harness.waiting import wait_for
 from harness.webadmin import console
-from replication.installed import NODES, Machines, deliver_until
+from replication.installed import NODES, InstalledCluster, deliver_until
 from testsite import DOMAIN, run_program
 
 from installation.other_versions import renumber, version_of
@@ -25,7 +25,7 @@ PAGE = "/nodes/upgrade"
 PARAMS = Parameters(released=Path)  # the binary that creates the cluster, of 0.11 or later
 
 
-class Office(Machines):
+class Office(InstalledCluster):
     def configure(self, extra=""):
         number = super().configure(extra)
         address = self.node(number)["admin"] = f"127.0.0.1:{self.base + 1500 + number}"

@@ -13,7 +13,7 @@ from harness.waiting import wait_for
 from outside import NameServer
 from testsite import DOMAIN, alive, command_line, need, ok, run_program
 
-from installation.fresh_machines import Machines
+from installation.fresh_machines import SetupCluster
 
 ADMIN = f"admin@{DOMAIN}"
 DQS_KEY = "d" * 26
@@ -23,7 +23,7 @@ def join_line(done):
     return shlex.split(done.stdout.splitlines()[-1])[1:]
 
 
-pytestmark = [pytest.mark.site(kind=Machines), pytest.mark.story, pytest.mark.configured_engine]
+pytestmark = [pytest.mark.site(kind=SetupCluster), pytest.mark.story, pytest.mark.configured_engine]
 
 
 @pytest.fixture(scope="module", autouse=True)

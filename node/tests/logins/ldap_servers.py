@@ -10,7 +10,7 @@ import subprocess
 
 from harness.certificates import server_context
 from harness.mocks import TcpServer
-from harness.waiting import wait_for
+from harness.waiting import wait_for_port
 from testsite import need, run_program
 
 BASE = "dc=example,dc=test"
@@ -84,12 +84,7 @@ class Slapd(Editable):
         self.configure(**options)
         urls = f"ldap://127.0.0.1:{self.port} ldaps://127.0.0.1:{self.port + 1}"
         self.process = subprocess.Popen([need("/usr/sbin/slapd"), "-d", "0", "-f", self.config, "-h", urls])
-        wait_for("slapd", self.is_listening, 30)
-
-    def is_listening(self):
-        assert self.process.poll() is None, "slapd has ended"
-        with socket.socket() as probe:
-            return probe.connect_ex(("127.0.0.1", self.port + 1)) == 0
+        wait_for_port("slapd", self.process, self.port + 1, 30)
 
     def close(self):
         if self.process:
@@ -128,12 +123,7 @@ class Samba(Editable):
         run_program(need("samba-tool"), *provision, "-s", self.config, timeout=900)
         command = [need("/usr/sbin/samba"), "--foreground", "--no-process-group", "--model=single", "-s", self.config]
         self.process = subprocess.Popen(command, stdin=subprocess.DEVNULL, start_new_session=True)
-        wait_for("Samba", self.is_listening, 300, 0.3)
-
-    def is_listening(self):
-        assert self.process.poll() is None, "Samba has ended"
-        with socket.socket() as probe:
-            return probe.connect_ex(("127.0.0.1", 636)) == 0
+        wait_for_port("Samba", self.process, 636, 300)
 
     def close(self):
         os.killpg(self.process.pid, signal.SIGKILL)

@@ -55,8 +55,6 @@ class Proxy(TcpServer):
 class Sites(Machines):
     """Node N and user N are at site N."""
 
-    mailbox_groups = 1
-
     def __init__(self, binary: Path) -> None:
         ip("link", "set", "lo", "up")
         ip("route", "add", "local", PUBLIC, "dev", "lo")
@@ -67,7 +65,7 @@ class Sites(Machines):
         self.public = self.isps.line(self.isp, self.uplink, PUBLIC_PORT)
         self.isps.defaults = {self.host(2): self.isp, UPLINK_SOURCE: self.isp}
         self.proxy = Proxy((self.isp.address, PUBLIC_PORT), self.uplink)
-        super().__init__(binary, nodes=2, users=2)
+        super().__init__(binary, nodes=2, users=2, mailbox_groups=1)
 
     def lan(self, number: int) -> tuple[str, str]:
         return f"switch{number}", f"10.90.{number}"

@@ -15,7 +15,7 @@ from testsite import message
 NODES = (1, 2, 3)
 
 
-class Machines(Cluster):
+class InstalledCluster(Cluster):
     """Each node has a binary and a notification socket of its own."""
 
     def __init__(self, binary):

@@ -10,7 +10,7 @@ import pytest
 from filtering.holding import copies, held, send
 from harness.cluster import Cluster
 from harness.waiting import wait_for
-from testsite import DOMAIN, message, ok
+from testsite import DOMAIN, message
 
 FRONT = 2
 USERS = range(1, 9)
@@ -170,9 +170,7 @@ def test_mail_is_imported_undeleted_and_purged(cluster, work):
     (work / "mbox").write_bytes(b"From ann@world.test Thu Jan  1 00:00:00 2026\n" + message("imported"))
     ask(cluster, "import", "mbox", cluster.user(3), work / "mbox", "--mailbox", "INBOX")
     for command in "undelete", "purge":
-        with cluster.imap(1, 3, select="INBOX") as client:
-            ok(client.store("1:*", "+FLAGS", "\\Deleted"))
-            ok(client.expunge())
+        cluster.expunge_inbox(1, 3)
         report = ask(cluster, command, cluster.user(3), "--yes")
         assert report["messages"] == 2, report
     assert report["done"], report

@@ -10,9 +10,9 @@ from harness.site import http_request
 from harness.waiting import wait_for
 from testsite import DOMAIN
 
-from replication.installed import NODES, Machines, deliver_until
+from replication.installed import NODES, InstalledCluster, deliver_until
 
-pytestmark = [pytest.mark.site(kind=Machines), pytest.mark.story]
+pytestmark = [pytest.mark.site(kind=InstalledCluster), pytest.mark.story]
 
 
 def test_a_single_node_restarts_only_by_force(site):

@@ -42,15 +42,7 @@ def make_files(cluster):
         openssl(cluster, line)
 
 
-pytestmark = [pytest.mark.site(kind=Cluster), pytest.mark.story]
-
-
-@pytest.fixture(scope="module", autouse=True)
-def orderly_stop(site):
-    """libfaketime leaves files in /dev/shm when its process is killed."""
-    yield
-    for number in site.children:
-        site.end(number, signal.SIGTERM)
+pytestmark = [pytest.mark.site(kind=Cluster), pytest.mark.story, pytest.mark.usefixtures("orderly_stop")]
 
 
 def test_start(cluster):

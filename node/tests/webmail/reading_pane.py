@@ -45,6 +45,10 @@ def attach(message, name, kind, content):
 def picture(width, height):
     """A PNG with a gradient."""
     rows = b"".join(b"\0" + bytes([230, 90 + 120 * row // height, 60]) * width for row in range(height))
+    return png(width, height, rows)
+
+
+def png(width, height, rows):
     chunks = b"IHDR" + struct.pack(">IIBBxxx", width, height, 8, 2), b"IDAT" + zlib.compress(rows), b"IEND"
     return b"\x89PNG\r\n\x1a\n" + b"".join((len(it) - 4).to_bytes(4) + it + zlib.crc32(it).to_bytes(4) for it in chunks)
 

@@ -3,8 +3,6 @@
 import json
 import random
 import re
-import struct
-import zlib
 from email.message import EmailMessage
 
 import pytest
@@ -13,6 +11,7 @@ from harness.waiting import wait_for
 from harness.webdriver import BACKSPACE, CONTROL, ENTER, ESCAPE, TAB
 
 from webmail.composing import Writer, files_of, mail_in, text_of
+from webmail.reading_pane import png
 
 EXCEL = """<html xmlns:x="urn:schemas-microsoft-com:office:excel"><head><style>
 <!--table {mso-displayed-decimal-separator:"\\.";} @page {margin:.75in;}
@@ -46,10 +45,7 @@ return names.map(name => frame.contentWindow.getComputedStyle(element).getProper
 def noise(width, height, rows=None):
     """A PNG that repeats `rows` random rows."""
     lines = [b"\0" + random.Random(row).randbytes(3 * width) for row in range(rows or height)]
-    pixels = zlib.compress(b"".join(lines[row % len(lines)] for row in range(height)))
-    chunks = [b"IHDR" + struct.pack(">IIBBBBB", width, height, 8, 2, 0, 0, 0), b"IDAT" + pixels, b"IEND"]
-    framed = (struct.pack(">I", len(it) - 4) + it + struct.pack(">I", zlib.crc32(it)) for it in chunks)
-    return b"\x89PNG\r\n\x1a\n" + b"".join(framed)
+    return png(width, height, b"".join(lines[row % len(lines)] for row in range(height)))
 
 
 def html_mail(sender, to, html, **headers):

@@ -43,7 +43,7 @@ server:
 
 
 class Office(Machines):
-    relay_port, mailbox_groups = 25, 1
+    relay_port = 25
 
     def __init__(self, binary):
         ip("link", "set", "lo", "up")
@@ -52,7 +52,7 @@ class Office(Machines):
             ip("link", "add", f"isp-{isp}", "address", "02:00:00:00:00:fd", "type", "bridge")
             ip("address", "add", f"{net}.254/24", "dev", f"isp-{isp}")
             ip("link", "set", f"isp-{isp}", "up")
-        super().__init__(binary, nodes=3, users=1)
+        super().__init__(binary, nodes=3, users=1, mailbox_groups=1)
 
     def wire(self, number):
         super().wire(number)

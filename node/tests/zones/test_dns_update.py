@@ -20,12 +20,9 @@ HOST = f"mail.{DOMAIN}"
 HEAD = "$TTL 1\n@ SOA ns.dynamic.test. admin.test. 1 3600 600 86400 1\n@ NS ns.dynamic.test.\n"
 
 
-class Office(Machines):
-    mailbox_groups = 1
-
-    def settings(self, number):
-        public = "office.dynamic.test" if number == 3 else f"198.18.0.{number}"
-        return f'https = "0.0.0.0:443"\npublic = "{public}"\n[relay]\ndns = "{SERVER}"\n'
+def settings(number):
+    public = "office.dynamic.test" if number == 3 else f"198.18.0.{number}"
+    return f'https = "0.0.0.0:443"\npublic = "{public}"\n[relay]\ndns = "{SERVER}"\n'
 
 
 class Story:
@@ -48,7 +45,7 @@ class Story:
         print(f"        after {time.monotonic() - begin:.1f} s (bound {BOUND})", flush=True)
 
 
-pytestmark = [pytest.mark.site(kind=Office, users=1), pytest.mark.own_network]
+pytestmark = [pytest.mark.site(kind=Machines, users=1, mailbox_groups=1, settings=settings), pytest.mark.own_network]
 
 
 @pytest.fixture(scope="module")
