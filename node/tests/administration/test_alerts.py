@@ -74,8 +74,7 @@ class AlertingSite(Cluster):
         self.servers.enter_context(self.postfix)
         self.webhook = Receiver(self, tls=True)
         self.set("dns.check", "off")
-        self.everpost("domain", "add", DOMAIN)
-        self.add_users([1, 2])
+        self.add_domain([1, 2])
         self.set("postmaster", self.user(1))
         if nodes > 1:
             self.wait_clean(timeout=180)

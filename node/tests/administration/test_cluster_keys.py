@@ -19,7 +19,7 @@ from harness.site import GrowingSite, running_site
 from harness.waiting import wait_for
 from harness.webadmin import console
 from load import Load
-from replication.support import send, wait_inbox
+from replication.support import wait_inbox
 from testsite import DOMAIN, ok
 
 KINDS = ("node", "authority", "session", "links")
@@ -284,15 +284,14 @@ def test_front_only_nodes_and_an_offline_site_follow(site):
     rotate(site, "node", node=fronts[0])
     rotate(site, "authority", node=fronts[1])
     equal(len(rotating(site)), 3)
-    for node in away:
-        site.restart(node)
+    site.restart_nodes(*away)
     settle(site)
     equal(changed(site, before), set(before) - {"links"})
     rotate(site, "node", node=fronts[-1])
     equal(rotating(site), set())
     site.kill(*nodes)
     site.restart_all()
-    send(site, fronts[-1], site.user(1), "across")
+    site.send_to(site.user(1), "across", node=fronts[-1])
     wait_inbox(site, fronts[0], site.user(1), ["across"])
     for node in fronts:
         equal([group["group"] for group in site.status(node)["groups"] if group["role"] != "remote"], [0])
@@ -314,13 +313,12 @@ def test_a_recovery_from_the_node_that_missed_it_locks_nobody_out(site):
     site.kill(3)
     wait_for("a quorum", lambda: site.ask(1, "key", "rotate", "node", "--yes", check=False)[0] == 0, 60, 1)
     rotate(site, "authority")
-    send(site, 1, site.user(1), "missed")
+    site.send_to(site.user(1), "missed")
     rotated = keys(site)
     site.kill(1, 2)
     site.restart(3)
     wait_for("the recovery", lambda: site.ask(3, "cluster", "recover", "--yes", check=False)[0] == 0, 180, 1)
-    for node in 1, 2:
-        site.restart(node)
+    site.restart_nodes(1, 2)
     wait_inbox(site, 3, site.user(1), ["missed"])
     site.wait_equal(180)
     settle(site)

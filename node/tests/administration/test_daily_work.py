@@ -18,7 +18,7 @@ from harness.jmapclient import User
 from harness.site import running_site
 from harness.waiting import wait_for
 from harness.webadmin import console
-from testsite import DOMAIN, PASSWORD, fetch_all, message, ok, run_program
+from testsite import DOMAIN, PASSWORD, fetch_all, ok, run_program
 
 LEE = f"Ann.Lee@{DOMAIN}"
 INFO = f"info@{DOMAIN}"
@@ -29,10 +29,6 @@ def inbox(site, address, node=1, name="INBOX"):
     with site.login(node, address) as client:
         ok(client.select(name, readonly=True))
         return client.response("UIDVALIDITY")[1], fetch_all(client)
-
-
-def send(site, address, ident):
-    site.send("sender@outside.test", [address], message(ident))
 
 
 def has_ended(client):
@@ -54,7 +50,7 @@ def web(site, server):
 
 def test_a_rename_keeps_mail_uids_shares_and_clients(site, server):
     old, colleague = site.user(1), site.user(2)
-    send(site, old, "before")
+    site.send_to(old, "before")
     site.ask(1, "share", "add", old, colleague)
     site.ask(1, "legal-hold", "add", old, "--reason", "case")
     dav, user = DavClient(site, old), User(server, old)
@@ -77,7 +73,7 @@ def test_a_rename_keeps_mail_uids_shares_and_clients(site, server):
     main, *aliases = User(server, LEE).call("Identity/get")["list"]
     assert (main["email"], main["name"], main["textSignature"]) == (LEE, "Ann", "Regards")
     assert [it["textSignature"] for it in aliases if it["email"] == old] == ["Regards"], aliases
-    send(site, old, "after")
+    site.send_to(old, "after")
     assert len(inbox(site, LEE)[1]) == 2
     with contextlib.closing(site.smtp(1, "submission")) as client:
         client.login(old, PASSWORD)
@@ -88,7 +84,7 @@ def test_a_rename_keeps_mail_uids_shares_and_clients(site, server):
 
 def test_an_older_backup_is_restored_into_the_renamed_account(site):
     old, new, target = site.user(5), f"five@{DOMAIN}", site.dir / "backup"
-    send(site, old, "lost")
+    site.send_to(old, "lost")
     site.ask(1, "backup", "create", "--to", target)
     site.ask(1, "account", "rename", old, new)
     site.ask(1, "alias", "remove", old, "--yes")
@@ -132,13 +128,13 @@ def test_a_backup_notices_a_reused_address(site):
     for name, request in ("early", b"/mail "), ("late", b"/mail/list"):
         old = f"{name}@{DOMAIN}"
         site.ask(1, "account", "add", old, "--password", PASSWORD)
-        send(site, old, "own")
+        site.send_to(old, "own")
 
         def reuse(old=old):
             site.ask(1, "account", "rename", old, f"was-{old}")
             site.ask(1, "alias", "remove", old, "--yes")
             site.ask(1, "account", "add", old, "--password", PASSWORD)
-            send(site, old, "newcomer")
+            site.send_to(old, "newcomer")
 
         with intercepted(site, request, reuse) as directory:
             command = [site.binary, "--dir", directory, "--json", "backup", "create", "--to", site.dir / name]
@@ -192,7 +188,7 @@ def test_every_node_learns_the_last_login(site):
 def test_a_shared_mailbox_has_users_but_no_password(site, web):
     site.ask(1, "account", "add", INFO, "--shared")
     assert not site.can_log_in(1, INFO)
-    send(site, INFO, "question")
+    site.send_to(INFO, "question")
     web.get("/shares").expect()
     web.submit("/shares/add", owner=INFO, users=site.user(3), rights="lr").expect(200, site.user(3))
     assert len(inbox(site, site.user(3), name=f"Shared/{INFO}/INBOX")[1]) == 1
@@ -205,7 +201,7 @@ def test_a_shared_mailbox_has_users_but_no_password(site, web):
 
 def test_a_successor_gets_old_and_new_mail(site, web):
     leaver, successor = site.user(4), site.user(3)
-    send(site, leaver, "old")
+    site.send_to(leaver, "old")
     before, session = inbox(site, leaver)[1], site.login(2, leaver)
     own, heir = DavClient(site, leaver), DavClient(site, successor)
     own.put(own.calendar + "e.ics", event("e", "Audit")).expect(201)
@@ -224,12 +220,12 @@ def test_a_successor_gets_old_and_new_mail(site, web):
     heir.put(book + "d.vcf", card("d")).expect(201)
     wait_for("the end of the leaver's session", lambda: has_ended(session), 30)
     assert not site.can_log_in(1, leaver)
-    send(site, leaver, "new")
+    site.send_to(leaver, "new")
     assert inbox(site, successor, 2, f"Shared/{leaver}/INBOX")[1] == before
     assert len(inbox(site, successor)[1]) == 1
     web.get(f"/accounts/person?address={site.user(6)}").expect()
     web.submit("/accounts/hand-over", successor=successor, rights="lr", keep_copy="on").expect()
-    send(site, site.user(6), "both")
+    site.send_to(site.user(6), "both")
     assert [len(inbox(site, successor, name=name)[1]) for name in ("INBOX", f"Shared/{site.user(6)}/INBOX")] == [2, 1]
     web.get("/accounts").expect(200, "Disabled")
     assert any("user6" in path for path in heir.members(heir.calendars))
@@ -256,14 +252,14 @@ def test_a_renamed_account_is_restored_and_recovered(site):
     site.ask(1, "account", "add", old, "--password", PASSWORD)
     site.ask(1, "legal-hold", "add", old, "--reason", "case")
     for ident in "deleted", "kept":
-        send(site, old, ident)
+        site.send_to(old, ident)
     with site.login(1, old) as client:
         ok(client.select("INBOX"))
         ok(client.store("1", "+FLAGS", "\\Deleted"))
         ok(client.expunge())
     site.ask(1, "backup", "create", "--to", target)
     site.ask(1, "account", "rename", old, new)
-    send(site, old, "later")
+    site.send_to(old, "later")
     site.ask(1, "backup", "create", "--to", target)
     with running_site(nodes=1, users=1) as other:
         other.ask(1, "backup", "restore", "--from", target, "--yes")

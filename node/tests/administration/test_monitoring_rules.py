@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 from harness.cluster import Cluster
-from testsite import DOMAIN, message, need, run_program
+from testsite import message, need, run_program
 
 ROOT = Path(__file__).resolve().parents[3]
 RULES = ROOT / "packaging/monitoring/prometheus-rules.yml"
@@ -82,8 +82,7 @@ def test_queries_use_documented_metrics_and_labels():
 def test_each_panel_has_data_on_a_real_node(site):
     site.start_outside()
     site.add_node()
-    site.everpost("domain", "add", DOMAIN)
-    site.add_users([1])
+    site.add_domain([1])
     site.deliver(1, [1], message("counted"))
     site.imap(1, 1).logout()
     with site.smtp(1) as client:

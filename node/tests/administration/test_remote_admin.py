@@ -13,7 +13,7 @@ from harness.site import running_site
 from harness.waiting import wait_for
 from harness.webadmin import ADMIN_PASSWORD, Api, add_administrator, console, token
 from harness.webclient import WebClient
-from testsite import DOMAIN, PASSWORD, fetch_all, find_message, message
+from testsite import DOMAIN, PASSWORD, fetch_all, message
 
 
 def remote(site, secret, *arguments, code=0, trust=None):
@@ -140,5 +140,4 @@ def test_a_full_restore_keeps_the_token_that_runs_it(site):
     with running_site(nodes=1, users=0) as empty:
         empty.everpost("domain", "remove", DOMAIN, "--yes")
         remote(empty, token(empty, "admin").token, "backup", "restore", "--from", site.dir / "full", "--yes")
-        with empty.imap(1, 1, select="INBOX") as client:
-            assert find_message(client, "kept")
+        assert empty.find_message(1, 1, "kept")

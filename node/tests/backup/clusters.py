@@ -31,10 +31,6 @@ def append(client, mailbox, ident, flags="", size=600):
     ok(client.append(mailbox, flags and f"({flags})", '"17-May-2021 08:30:00 +0000"', message(ident, size)))
 
 
-def send(site, recipient, text):
-    site.send("sender@outside.test", [recipient], text)
-
-
 def expunge(client, mailbox, uids):
     ok(client.select(mailbox))
     ok(client.uid("STORE", uids, "+FLAGS.SILENT", r"(\Deleted)"))

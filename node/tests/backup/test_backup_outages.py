@@ -14,9 +14,9 @@ from harness.cluster import read_queue
 from harness.messages import message_from
 from harness.parameters import Parameters
 from harness.waiting import wait_for
-from testsite import DOMAIN, message, ok
+from testsite import message, ok
 
-from backup.clusters import append, expunge, ids_of, kill_when, new_cluster, read_mail, restore, send
+from backup.clusters import append, expunge, ids_of, kill_when, new_cluster, read_mail, restore
 from backup.targets import backup, catalog, fill, mailboxes, refused
 from backup.web_requests import contact, jmap
 
@@ -34,8 +34,7 @@ def cluster(nodes=1, users=(), far_users=None):
             site.everpost("site", "add", "far", "--mailbox-groups", 2)
             site.add_node("far")
         if users:
-            site.everpost("domain", "add", DOMAIN)
-            site.add_users(users)
+            site.add_domain(users)
             site.add_users(far_users or (), "--site", "far")
         yield site
 
@@ -162,7 +161,7 @@ def test_two_sites(work):
         create(site, 1, target, "--exclude-folder", "INBOX")
         # A frozen node is like a cut line: it refuses no connection.
         os.kill(site.node(2)["pid"], signal.SIGSTOP)
-        send(site, site.user(1), message("new"))
+        site.send_to(site.user(1), "new")
         begin = time.monotonic()
         [problem] = create(site, 1, target, code=1)["problems"]
         print(f"        with a site down: {time.monotonic() - begin:.0f} s")

@@ -12,7 +12,7 @@ import threading
 import time
 
 from harness.cluster import assert_same, read_queue
-from harness.messages import GTUBE, message_from
+from harness.messages import GTUBE, SENDER, message_from
 from harness.parameters import Parameters
 from harness.seaweed import CREDENTIALS, Seaweed
 from harness.site import http_request
@@ -20,7 +20,7 @@ from harness.waiting import wait_for
 from migration.sources import mbsync
 from testsite import DOMAIN, PASSWORD, message, ok
 
-from backup.clusters import append, expunge, ids_of, kill_when, new_cluster, read_mail, restore, send
+from backup.clusters import append, expunge, ids_of, kill_when, new_cluster, read_mail, restore
 
 ANN, BOB, BUSY = (f"{name}@{DOMAIN}" for name in ("ann", "bob", "busy"))
 EVE, IMPORTED = "eve@other.test", "imported@other.test"
@@ -81,7 +81,7 @@ def populate(site, messages):
         text = message_from(ANN, "queued", 2_500_000)
         client.sendmail(ANN, ["far@busy.test"], text)
     site.everpost("setting", "clear", "checks.exempt_networks")
-    send(site, BOB, message("held") + GTUBE)
+    site.send(SENDER, [BOB], message("held") + GTUBE)
     site.everpost("setting", "set", "checks.exempt_networks", "127.0.0.0/8")
     assert site.json("hold", "list")["total"] == 1
 
@@ -128,7 +128,7 @@ def under_load(site):
             with site.login(site.count, BUSY, timeout=120) as client:
                 while not stop.wait(0.1):
                     ident = f"load-{len(acknowledged)}"
-                    send(site, BUSY, message(ident))
+                    site.send_to(BUSY, ident)
                     acknowledged.append(ident)
                     ok(client.select("INBOX"))
                     if len(acknowledged) % 3 == 0:
@@ -158,7 +158,7 @@ def whole_system(work, target, has_begun, nodes):
             required = set(acknowledged)
             old.everpost("backup", "create", "--to", target, timeout=1800)
         assert "of this cluster" in restore(old, target, "--yes", code=77)
-        send(old, ANN, message("lost"))
+        old.send_to(ANN, "lost")
         lost_uid = max(map(int, read_mail(old, 1, ANN)["INBOX"]["messages"]))
     with new_cluster(nodes) as new:
         new.everpost("domain", "add", DOMAIN)
@@ -190,8 +190,8 @@ def whole_system(work, target, has_begun, nodes):
 
 def it_works_again(site, lost_uid):
     site.login(1, IMPORTED, "from Dovecot", timeout=120).logout()
-    send(site, ANN, message("new"))
-    send(site, ANN, message("by-script", subject="sorted"))
+    site.send_to(ANN, "new")
+    site.send(SENDER, [ANN], message("by-script", subject="sorted"))
     mail = read_mail(site, 1, ANN)
     assert max(map(int, mail["INBOX"]["messages"])) > lost_uid
     assert ids_of({"": mail["v1.2"]}) == ["by-script", "large"]
@@ -228,8 +228,7 @@ def test_two_sites_and_many_pages(work):
 
     with new_cluster() as old:
         add_site(old)
-        old.everpost("domain", "add", DOMAIN)
-        old.add_users(range(101))
+        old.add_domain(range(101))
         old.everpost("account", "add", ANN, "--password", PASSWORD, "--site", "far")
         old.everpost("account", "quota", ANN, "1GiB")
         (work / "script").write_text(SCRIPT)

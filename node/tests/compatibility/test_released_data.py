@@ -14,7 +14,7 @@ import pytest
 from harness.cluster import FIXTURES, assert_same, read_queue
 from harness.parameters import Parameters
 from harness.waiting import wait_for
-from testsite import check_stored, message, need, ok, run_program
+from testsite import check_stored, need, ok, run_program
 
 from compatibility.fixture_cluster import (
     FIXTURE_TIME,
@@ -133,7 +133,7 @@ def test_the_queue_is_there_and_is_sent(cluster, expected):
 
 def test_an_alias_takes_new_mail(cluster, expected):
     alias = expected["directory"]["alias"][0]
-    cluster.send("sender@outside.test", [alias["address"]], message("new"), node=2)
+    cluster.send_to(alias["address"], "new", node=2)
     for address in alias["targets"]:
         with cluster.login(3, address, expected["accounts"][address]["password"]) as client:
             ok(client.select("INBOX"))

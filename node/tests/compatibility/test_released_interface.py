@@ -20,7 +20,7 @@ from harness.cluster import FIXTURES, Cluster
 from harness.parameters import Parameters
 from harness.site import running_site
 from harness.waiting import wait_for
-from testsite import DOMAIN, message, run_program
+from testsite import message, run_program
 
 from compatibility.released_lists import Lists, admin_request
 
@@ -171,8 +171,7 @@ def test_two_sites_start(cluster):
         address = f"{cluster.host(node)}:{cluster.cluster_port + 1}"
         uplink = f'[[uplink]]\nname = "wan"\nlisten = "{address}"\nadvertised = "{address}"\n'
         cluster.add_node(f"site-{(node + 2) // 3}", 1, uplink)
-    cluster.everpost("domain", "add", DOMAIN)
-    cluster.add_users([1, 3], "--site", "site-1")
+    cluster.add_domain([1, 3], "--site", "site-1")
     cluster.add_users([2], "--site", "site-2")
     cluster.submit(1, ["somebody@busy.test"], message("deferred"))
     wait_for("an attempt", lambda: [entry["state"] for entry in cluster.queue()] == ["deferred"], 60, 0.2)

@@ -57,51 +57,6 @@ def schema_facts(schema, definitions, path="", parents=()):
 
 
 class Services(Lists):
-    def api(self):
-        """A line of api.txt has a body, a key path, and facts about it. Each of the facts must still hold."""
-        document = json.loads(self.cluster.web_client("admin").get("/openapi.json").expect().html)
-        bodies = {"error response": document["components"]["responses"]["Failure"]}
-        for path, operations in document["paths"].items():
-            for method, operation in operations.items():
-                bodies[f"{method.upper()} {path} request"] = operation.get("requestBody", {"content": {}})
-                bodies[f"{method.upper()} {path} response"] = operation["responses"]["200"]
-        facts, mandatory, variants = {}, set(), set()
-        for name, body in bodies.items():
-            # Clients depend on what a request may leave out, and on what a response always has.
-            ignored = "required" if name.endswith("request") else "optional"
-            for content in body["content"].values():
-                for path, fact in schema_facts(content["schema"], document["components"]["schemas"]):
-                    facts.setdefault(name + path, set()).update({fact} - {ignored, "variant"})
-                    if fact == "variant":
-                        variants.add(name + path)
-                    if fact == ignored == "required":
-                        mandatory.add(name + path)
-        self.seen["api"] = {" ".join([f"{key}:", *sorted(found)]) for key, found in facts.items()}
-        for line in self.pinned("api"):
-            key, pinned = line.split(":", 1)
-            if key in facts and facts[key] >= set(pinned.split()):
-                self.seen["api"].add(line)
-        self.compare("api")
-        keys = {line.split(":", 1)[0] for line in self.pinned("api")}
-        # A new variant beside released ones is an addition: only a client that chooses it sends its key.
-        enums = {key.rpartition(".")[0] for key in variants & keys}
-        mandatory -= {key for key in variants if key.rpartition(".")[0] in enums}
-        added = sorted(key for key in mandatory - keys if key.rpartition(".")[0] in keys)
-        assert not added, f"released clients do not send these required keys: {added}"
-
-    def web(self):
-        """A line of web.txt has a listener, a path, a method, and the status for a client that is not logged in."""
-        for line in self.pinned("web"):
-            listener, route, method, _ = line.split()
-            path = re.sub(r"\{.*?\}", "none", route)
-            status, allowed = self.fetch(listener, method, path)
-            # Where the object is missing, only the answer to a wrong method tells the route from an unknown path.
-            has_path = status != 404 or self.fetch(listener, "POST", path)[0] == 405
-            # Behind a login, only `Allow` shows that a method has no handler. DAV's methods are served as a fallback.
-            if has_path and (not allowed or method == "PROPFIND"):
-                self.seen["web"].add(f"{listener} {route} {method} {status}")
-        self.compare("web")
-
     def fetch(self, listener, method, path):
         """The status and the allowed methods in the response."""
         address = self.cluster.address(1, listener)
@@ -133,11 +88,50 @@ def test_the_node_starts(node):
 
 
 def test_json_of_requests_and_responses(services):
-    services.api()
+    """A line of api.txt has a body, a key path, and facts about it. Each of the facts must still hold."""
+    document = json.loads(services.cluster.web_client("admin").get("/openapi.json").expect().html)
+    bodies = {"error response": document["components"]["responses"]["Failure"]}
+    for path, operations in document["paths"].items():
+        for method, operation in operations.items():
+            bodies[f"{method.upper()} {path} request"] = operation.get("requestBody", {"content": {}})
+            bodies[f"{method.upper()} {path} response"] = operation["responses"]["200"]
+    facts, mandatory, variants = {}, set(), set()
+    for name, body in bodies.items():
+        # Clients depend on what a request may leave out, and on what a response always has.
+        ignored = "required" if name.endswith("request") else "optional"
+        for content in body["content"].values():
+            for path, fact in schema_facts(content["schema"], document["components"]["schemas"]):
+                facts.setdefault(name + path, set()).update({fact} - {ignored, "variant"})
+                if fact == "variant":
+                    variants.add(name + path)
+                if fact == ignored == "required":
+                    mandatory.add(name + path)
+    services.seen["api"] = {" ".join([f"{key}:", *sorted(found)]) for key, found in facts.items()}
+    for line in services.pinned("api"):
+        key, pinned = line.split(":", 1)
+        if key in facts and facts[key] >= set(pinned.split()):
+            services.seen["api"].add(line)
+    services.compare("api")
+    keys = {line.split(":", 1)[0] for line in services.pinned("api")}
+    # A new variant beside released ones is an addition: only a client that chooses it sends its key.
+    enums = {key.rpartition(".")[0] for key in variants & keys}
+    mandatory -= {key for key in variants if key.rpartition(".")[0] in enums}
+    added = sorted(key for key in mandatory - keys if key.rpartition(".")[0] in keys)
+    assert not added, f"released clients do not send these required keys: {added}"
 
 
 def test_web_routes(services):
-    services.web()
+    """A line of web.txt has a listener, a path, a method, and the status for a client that is not logged in."""
+    for line in services.pinned("web"):
+        listener, route, method, _ = line.split()
+        path = re.sub(r"\{.*?\}", "none", route)
+        status, allowed = services.fetch(listener, method, path)
+        # Where the object is missing, only the answer to a wrong method tells the route from an unknown path.
+        has_path = status != 404 or services.fetch(listener, "POST", path)[0] == 405
+        # Behind a login, only `Allow` shows that a method has no handler. DAV's methods are served as a fallback.
+        if has_path and (not allowed or method == "PROPFIND"):
+            services.seen["web"].add(f"{listener} {route} {method} {status}")
+    services.compare("web")
 
 
 def test_commands_run(services):

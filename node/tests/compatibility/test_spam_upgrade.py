@@ -4,11 +4,10 @@ import signal
 from pathlib import Path
 
 import pytest
-from filtering.samples import assert_refused, executable, places, spam, stored
+from filtering.samples import assert_refused, executable, places, spam
 from harness.cluster import Cluster
 from harness.parameters import Parameters
 from harness.waiting import wait_for
-from testsite import DOMAIN
 
 PARAMS = Parameters(released=Path)  # a binary of version 0.4 or older
 pytestmark = [
@@ -21,8 +20,7 @@ pytestmark = [
 def test_an_upgraded_cluster_only_tags(cluster, released=PARAMS.released):
     binary, cluster.binary = cluster.binary, released
     cluster.add_node()
-    cluster.everpost("domain", "add", DOMAIN)
-    cluster.add_users([1])
+    cluster.add_domain([1])
     cluster.end(1, signal.SIGTERM)
     cluster.binary = binary
     cluster.start(1)
@@ -30,7 +28,7 @@ def test_an_upgraded_cluster_only_tags(cluster, released=PARAMS.released):
     cluster.everpost("setting", "set", "checks.exempt_networks", "127.0.0.0/8")
     for ident, text in (("spam", spam("spam")), ("exe", executable("exe"))):
         cluster.deliver(1, [1], text)
-        assert b"\r\nX-Spam-Flag: YES\r\n" in stored(cluster, 1, ident)
+        assert b"\r\nX-Spam-Flag: YES\r\n" in cluster.find_message(1, 1, ident)
     cluster.everpost("setting", "set", "filter.enforce", "on")
     cluster.deliver(1, [1], spam("enforced"))
     assert places(cluster, 1, "enforced") == ["Junk"]

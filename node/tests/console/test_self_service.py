@@ -249,8 +249,7 @@ def test_undelete(site, user):
     assert MARKUP in web.page.text and MARKUP not in web.page.html and not rows(visit(site, COLLEAGUE, "undelete"))
     web.submit(f"{path}/restore", id=newest).expect(200, "Restored")
     assert rows(web) == [older] and not has(site, user, "rubbish")
-    with site.imap(1, user, select="INBOX") as client:
-        assert find_message(client, "precious") == original
+    assert site.find_message(1, user, "precious") == original
     site.ask(1, "account", "quota", site.user(user), "100")
     web.submit(f"{path}/restore", id=older).expect(409, "mailbox is full")
     assert not has(site, user, "rubbish")

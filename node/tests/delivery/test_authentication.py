@@ -15,7 +15,7 @@ from harness.signers import ALGORITHMS, PARTNER, Signers, split_signatures, txt
 from harness.waiting import wait_for
 from limits import LARGE_EXTRA_MIB_MAX, peaks, reset_peaks
 from outside import NameServer, Sink
-from testsite import DOMAIN, find_message
+from testsite import DOMAIN
 
 SINKS = {"modern": ("127.0.7.1",), "old": ("127.0.7.2", "-8")}
 ZONE = [
@@ -58,8 +58,7 @@ class World:
     def receive(self, ident, text, sender=f"ann@{PARTNER}", mailbox="INBOX"):
         """Delivers a message to the first user, and returns our Authentication-Results."""
         self.send(sender, self.site.user(1), text)
-        with self.site.imap(2, 1, select=mailbox) as client:
-            stored = find_message(client, ident)
+        stored = self.site.find_message(2, 1, ident, mailbox)
         assert stored.endswith(text)
         return re.search(rb"(?s)\r\nAuthentication-Results: (.*?)\r\nReceived: ", stored)[1].decode()
 
@@ -218,6 +217,5 @@ def test_a_large_message_needs_little_memory(world):
         shown, extra = peaks(world.site, before)
         print(f"        extra MiB at the nodes: {shown}", flush=True)
         assert extra < LARGE_EXTRA_MIB_MAX, shown
-        with world.site.imap(1, user, select="INBOX") as client:
-            stored = find_message(client, "large")
+        stored = world.site.find_message(1, user, "large")
         assert stored.endswith(sent) and expected in stored[:1000], stored[:1000]

@@ -188,7 +188,6 @@ def test_a_survivor_and_the_merge(site):
     send(site, [site.user(1), site.user(2)], 3)
     alone = wait_for("the message", lambda: site.messages(3, 2), 60, 0.3)
     assert field(site.user(2)) in alone[0]
-    site.restart(1)
-    site.restart(2)
+    site.restart_nodes(1, 2)
     site.wait_equal(120)
     assert site.messages(1, 2) == alone

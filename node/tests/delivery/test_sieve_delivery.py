@@ -210,8 +210,7 @@ def test_one_redirect_and_one_reply_through_survivor_mode(site, sink):
     for user, ident, sender in sent:
         send(site, 3, user, ident, sender)
         check_forwarded(site, sink, 3, user, ident, sender)
-    site.restart(1)
-    site.restart(2)
+    site.restart_nodes(1, 2)
     site.wait_equal(120)
 
     for user in 2, 3:

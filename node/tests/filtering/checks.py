@@ -5,7 +5,6 @@ import itertools
 import smtplib
 
 from harness.messages import message_from
-from testsite import find_message
 
 IDENTS = (f"sender-{number}" for number in itertools.count())
 
@@ -29,8 +28,7 @@ def send(site, source, sender, user=1, node=1, link=None, to=None, header=b""):
 def delivered(mailbox, site, source, sender, user=1, **options):
     reply, ident = send(site, source, sender, user, **options)
     assert reply.startswith("250"), reply
-    with site.imap(1, user, select=mailbox) as client:
-        return find_message(client, ident)
+    return site.find_message(1, user, ident, mailbox)
 
 
 def change(site, *arguments):

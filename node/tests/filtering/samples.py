@@ -4,7 +4,7 @@ import base64
 import smtplib
 
 from harness.messages import GTUBE
-from testsite import find_message, message, ok
+from testsite import message, ok
 
 
 def spam(ident):
@@ -26,11 +26,6 @@ def places(site, user, ident, node=1):
             ok(client.select(name))
             found += [name] * len(ok(client.search(None, "HEADER", "X-E2E-Id", f'"{ident}"'))[0].split())
     return found
-
-
-def stored(site, user, ident, mailbox="INBOX"):
-    with site.imap(1, user, select=mailbox) as client:
-        return find_message(client, ident)
 
 
 def assert_refused(text, send, *arguments, **options):

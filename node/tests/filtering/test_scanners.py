@@ -18,7 +18,7 @@ from harness.site import running_site
 from harness.waiting import wait_for
 from installation.fresh_machines import SetupCluster
 from outside import NameServer
-from testsite import DOMAIN, PASSWORD, find_message, message
+from testsite import DOMAIN, PASSWORD, message
 
 from filtering import scanner_daemons as daemons
 
@@ -72,8 +72,7 @@ def delivered(site, direction, extra=b"", mailbox="INBOX", node=1):
     ident = next(IDENTS)
     text = extra + message(ident)
     assert (reply := send(site, direction, text, node)) == "250", reply
-    with site.imap(2, 2, select=mailbox) as client:
-        header, body = find_message(client, ident).split(b"\r\n\r\n", 1)
+    header, body = site.find_message(2, 2, ident, mailbox).split(b"\r\n\r\n", 1)
     assert body == text.split(b"\r\n\r\n", 1)[1], body
     assert b"(amavis" not in header.split(b"\r\nReceived: ")[1].split(b";")[0], header
     assert b"X-Everpost-Scan" not in header, header

@@ -11,7 +11,7 @@ from harness.waiting import wait_for
 from outside import NameServer, Sink
 from testsite import DOMAIN, check_stored, message, ok
 
-from filtering.samples import assert_refused, executable, places, spam, stored
+from filtering.samples import assert_refused, executable, places, spam
 
 SINK, FAR = "127.0.8.1", "bob@far.test"
 
@@ -75,14 +75,14 @@ def test_the_outside_starts(sink):
 def test_clean_mail_is_unchanged(site):
     text = message("clean")
     site.deliver(1, [1], text)
-    check_stored(stored(site, 1, "clean"), text)
+    check_stored(site.find_message(1, 1, "clean"), text)
     assert float(event(site, "clean", "filtered", action="accept")["score"]) < 5
 
 
 def test_gtube_goes_to_junk(site):
     for service in ("smtp", "lmtp"):
         site.deliver(1, [1], spam(service), service)
-        assert b"\r\nX-Spam-Flag: YES\r\n" in stored(site, 1, service, "Junk")
+        assert b"\r\nX-Spam-Flag: YES\r\n" in site.find_message(1, 1, service, "Junk")
     assert "GTUBE" in event(site, "smtp", "filtered", action="junk", cause="spam", direction="inbound")["rules"]
     text = site.everpost("trace", "--message-id", "smtp@outside.test")
     assert text.startswith("Message from") and "junk (spam); score 1000.0" in text, text
@@ -142,7 +142,7 @@ def test_spam_can_be_reported_as_an_attachment(site):
     site.deliver(1, [3], report)
     assert places(site, 3, "report") == ["Junk"]
     submit(site, 1, [site.user(2), FAR], report)
-    assert b"X-Spam" not in stored(site, 2, "report")
+    assert b"X-Spam" not in site.find_message(1, 2, "report")
     assert float(event(site, "report", "filtered", direction="outbound")["score"]) < 2
     assert_refused("as spam", submit, site, 1, [FAR], start + spam("inner") + b"--b--\r\n")
 
@@ -197,8 +197,7 @@ def test_survivor_mode(site):
                 assert_refused("as spam", submit, site, 3, [site.user(1)], spam(f"alone-{number}"))
             assert_refused("was stopped", submit, site, 3, [site.user(1)], message("stopped"))
         finally:
-            for node in (2, 3):
-                site.restart(node)
+            site.restart_nodes(2, 3)
         wait_for("the stop on node 2", lambda: "ACCOUNT_STOPPED" in site.codes(2), 90, 0.5)
         wait_for("the merge", lambda: places(site, 1, "alone-spam", 2) == ["Junk"], 90, 0.5)
         wait_for("the held message", lambda: [it["recipients"] for it in held(site)] == [[site.user(2)]], 90, 0.5)

@@ -22,7 +22,6 @@ def leave_alone(site):
 
 
 def bring_back(site, *nodes):
-    for node in nodes:
-        site.restart(node)
+    site.restart_nodes(*nodes)
     wait_for("the merge", lambda: not any("alone" in group for group in site.status(3)["groups"]), 180, 0.5)
     site.wait_equal(180)

@@ -71,8 +71,7 @@ def test_a_survivor_delivers_them_in_order(site, ann, bob, cat, dan):
     site.kill(1, 2)
     wait_for("survivor mode", lambda: ann.get(ann.calendar + "a.ics").status == 200, 120)
     cat.sees("b", "STATUS:CANCELLED")
-    for node in 4, 5, 6:
-        site.restart(node)
+    site.restart_nodes(4, 5, 6)
     wait_for("the attendee's site", lambda: bob.get(bob.calendar + "none.ics").status == 404, 120)
     has(bob.sees("b", "STATUS:CANCELLED"), LATER)
 
@@ -85,8 +84,7 @@ def test_a_survivor_applies_the_reply_that_a_dead_node_has_delivered(host):
 
 
 def test_nothing_arrives_twice(site, bob, cat):
-    for node in 1, 2:
-        site.restart(node)
+    site.restart_nodes(1, 2)
     site.wait_equal(180)
     site.retry_queue()
     for guest in bob, cat:

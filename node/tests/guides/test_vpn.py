@@ -12,7 +12,7 @@ import pytest
 from harness.guides import Browser, GuideSite, block, fetch
 from harness.jmapclient import equal
 from harness.webadmin import ADMIN_PASSWORD
-from testsite import PASSWORD, find_message, message
+from testsite import PASSWORD, message
 
 CONSOLE = "https://admin.example.org:7434"
 WORKSTATION, NODES = 0, (1, 2)
@@ -46,8 +46,7 @@ pytestmark = [
 def test_mail_works_without_the_tunnel(site):
     user = site.new_user("ann")
     site.deliver(1, [user], message("public"))
-    with site.imap(1, user, select="INBOX") as client:
-        find_message(client, "public")
+    site.find_message(1, user, "public")
     Browser("https://mail.example.org").log_in(user, PASSWORD, "/account").expect(200, user)
 
 

@@ -88,6 +88,11 @@ class Cluster(Site):
             # A released binary may not know this setting.
             self.everpost("setting", "set", "checks.exempt_networks", "127.0.0.0/8", check=False)
 
+    def add_domain(self, users, *options):
+        """Adds `DOMAIN` with its first users."""
+        self.everpost("domain", "add", DOMAIN)
+        self.add_users(users, *options)
+
     def add_users(self, users, *options):
         for user in users:
             self.everpost("account", "add", self.user(user), "--password", PASSWORD, *options)

@@ -7,13 +7,14 @@ import zipfile
 
 from testsite import message
 
+SENDER = "sender@outside.test"
 # Every spam filter takes this line for spam.
 GTUBE = b"XJS*C4JDBQADN1.NSBN3*2IDNEN*GTUBE-STANDARD-ANTI-UBE-TEST-EMAIL*C.34X\r\n"
 GTUBE_TEXT = GTUBE.decode().strip()
 
 
 def message_from(author, ident, *arguments, **options):
-    return message(ident, *arguments, **options).replace(b"sender@outside.test", author.encode(), 1)
+    return message(ident, *arguments, **options).replace(SENDER.encode(), author.encode(), 1)
 
 
 def parse(raw):

@@ -3,6 +3,7 @@
 import contextlib
 import functools
 import http.client
+import imaplib
 import json
 import os
 import signal
@@ -16,8 +17,9 @@ import grow
 import machines
 from outside import Authority, OutsideSite
 from processes import ProcessSite
-from testsite import PASSWORD, FrontSite, Skipped, fetch_all, imaplib, ok
+from testsite import PASSWORD, FrontSite, Skipped, fetch_all, find_message, message, ok
 
+from .messages import SENDER
 from .mocks import DnsHandler, UdpServer
 from .parameters import options
 from .webclient import WebClient
@@ -92,6 +94,10 @@ class Site(OutsideSite, ProcessSite):
                 if (number in numbers) == (kind == signal.SIGCONT):
                     os.kill(self.node(number)["pid"], kind)
 
+    def restart_nodes(self, *numbers):
+        for number in numbers:
+            self.restart(number)
+
     def restart_with(self, **variables):
         self.everpost("quickstart", "stop")
         self.variables = variables
@@ -122,6 +128,9 @@ class Site(OutsideSite, ProcessSite):
         self.ask(1, "tenant", "add", name, *options)
         self.ask(1, "domain", "add", domain)
         self.ask(1, "tenant", "assign", domain, name)
+
+    def add_app_password(self, address, name, *options, node=1):
+        return self.ask(node, "app-password", "add", address, name, *options).strip()
 
     def codes(self, number):
         """The health codes in a node's status."""
@@ -168,6 +177,11 @@ class Site(OutsideSite, ProcessSite):
         with self.imap(number, user, select=mailbox) as client:
             return [text for _, text in fetch_all(client)]
 
+    def find_message(self, number, user, ident, mailbox="INBOX"):
+        """The one message with this `X-E2E-Id`."""
+        with self.imap(number, user, select=mailbox) as client:
+            return find_message(client, ident)
+
     def expunge_inbox(self, number, user):
         with self.imap(number, user, select="INBOX") as client:
             ok(client.store("1:*", "+FLAGS", r"\Deleted"))
@@ -187,6 +201,10 @@ class Site(OutsideSite, ProcessSite):
             if login:
                 client.login(sender, PASSWORD)
             assert not client.sendmail(sender, recipients, text, *options)
+
+    def send_to(self, address, ident, node=1):
+        """Sends `message(ident)` from outside."""
+        self.send(SENDER, [address], message(ident), node=node)
 
 
 class GrowingSite(grow.GrowingSite, Site):

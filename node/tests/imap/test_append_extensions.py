@@ -128,7 +128,6 @@ def test_a_survivors_appends_are_merged(site):
         wire.ok(b"APPEND Alone" + literals(texts[1:3]))
         wire.ok(b"REPLACE 1 Alone" + literals(texts[3:]))
         wire.ok(b"RESETKEY")
-    site.restart(1)
-    site.restart(2)
+    site.restart_nodes(1, 2)
     wait_for("the merge", lambda: stored(site, 1, 1, "Alone") == texts[1:], 120, 1)
     site.wait_equal(120)

@@ -175,19 +175,6 @@ def without_literal8(response):
     return re.sub(rb"\A([^{]*)~\{", rb"\1{", response)
 
 
-def binary_append(ours, theirs):
-    data = bytes(range(256)) * 9
-    message = (
-        b"MIME-Version: 1.0\r\nContent-Type: multipart/mixed; boundary=b\r\n\r\n--b\r\nContent-Type: image/png\r\n"
-        b"Content-Transfer-Encoding: binary\r\n\r\n" + data + b"\r\n--b\r\n"
-        b"Content-Transfer-Encoding: x-unknown\r\n\r\nx\r\n--b--\r\n"
-    )
-    for client in (ours, theirs):
-        client.fill("Binary", [message], "~")
-        assert client.ask("FETCH 1 BINARY.PEEK[1]") == [b"* 1 FETCH (BINARY[1] ~{2304}\r\n" + data + b")"]
-        assert client.exchange("FETCH 1 BINARY.PEEK[2]")[1].startswith(b"t NO [UNKNOWN-CTE]")
-
-
 # The reason, the headers of a mailbox, a command, and Everpost's answer.
 REASONED = [
     (
@@ -224,15 +211,6 @@ REASONED = [
         b"* 1 FETCH (BINARY.SIZE[] 43)",
     ),
 ]
-
-
-def reasoned(ours, theirs):
-    for number, (reason, headers, command, expected) in enumerate(REASONED):
-        for client in (ours, theirs):
-            client.fill(f"Case{number}", [header + b"\r\n\r\neA==\r\n" for header in headers])
-        assert ours.ask(command) == [expected], reason
-        if (other := theirs.ask(command)) != [expected]:
-            print(f"        Dovecot answers {other!r}, Everpost {expected!r}; {reason}")
 
 
 pytestmark = pytest.mark.site(sites=2)
@@ -306,8 +284,24 @@ def test_binary(both):
 
 
 def test_binary_append(both):
-    binary_append(both.ours[0], both.theirs)
+    ours, theirs = both.ours[0], both.theirs
+    data = bytes(range(256)) * 9
+    message = (
+        b"MIME-Version: 1.0\r\nContent-Type: multipart/mixed; boundary=b\r\n\r\n--b\r\nContent-Type: image/png\r\n"
+        b"Content-Transfer-Encoding: binary\r\n\r\n" + data + b"\r\n--b\r\n"
+        b"Content-Transfer-Encoding: x-unknown\r\n\r\nx\r\n--b--\r\n"
+    )
+    for client in (ours, theirs):
+        client.fill("Binary", [message], "~")
+        assert client.ask("FETCH 1 BINARY.PEEK[1]") == [b"* 1 FETCH (BINARY[1] ~{2304}\r\n" + data + b")"]
+        assert client.exchange("FETCH 1 BINARY.PEEK[2]")[1].startswith(b"t NO [UNKNOWN-CTE]")
 
 
 def test_where_the_servers_may_differ(both):
-    reasoned(both.ours[0], both.theirs)
+    ours, theirs = both.ours[0], both.theirs
+    for number, (reason, headers, command, expected) in enumerate(REASONED):
+        for client in (ours, theirs):
+            client.fill(f"Case{number}", [header + b"\r\n\r\neA==\r\n" for header in headers])
+        assert ours.ask(command) == [expected], reason
+        if (other := theirs.ask(command)) != [expected]:
+            print(f"        Dovecot answers {other!r}, Everpost {expected!r}; {reason}")

@@ -60,8 +60,7 @@ def test_start(site):
     certificate, key = site.authority.issue(site.host(BERLIN))
     site.add_node("berlin", extra=f'[tls]\ncertificate = "{certificate}"\nkey = "{key}"\n')
     site.wait_status(BERLIN, "its group", lambda status: sum(bool(it["leader"]) for it in status["groups"]) > 1)
-    site.everpost("domain", "add", DOMAIN)
-    site.add_users([1], "--site", "site-1")
+    site.add_domain([1], "--site", "site-1")
     site.add_users(range(2, 7), "--site", "berlin")
 
 

@@ -17,7 +17,7 @@ from harness.parameters import Parameters
 from harness.waiting import wait_for
 from harness.webadmin import console
 from replication.installed import NODES, InstalledCluster, deliver_until
-from testsite import DOMAIN, run_program
+from testsite import run_program
 
 from installation.other_versions import renumber, version_of
 
@@ -76,8 +76,7 @@ def test_a_cluster_starts(site, released=PARAMS.released):
     site.servers.callback(run_program, "umount", "--lazy", disk)
     for _ in NODES:
         site.add_node()
-    site.everpost("domain", "add", DOMAIN)
-    site.add_users([1])
+    site.add_domain([1])
     site.wait_clean(timeout=300)
     site.web, site.old, site.binary = console(site, "anna"), version_of(site.binary), current
 

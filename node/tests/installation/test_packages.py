@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 from harness.parameters import Parameters
 from harness.site import Site
-from testsite import Skipped, find_message, message, need, run_program
+from testsite import Skipped, message, need, run_program
 
 SOURCE = Path(__file__).resolve().parents[3]
 
@@ -158,8 +158,7 @@ def test_cargo_install_runs_the_quickstart(tmp_path):
     site = Site(root / "bin/everpost", users=1)
     try:
         site.deliver(1, [1], message("installed"))
-        with site.imap(2, 1, select="INBOX") as client:
-            assert b"This is installed." in find_message(client, "installed")
+        assert b"This is installed." in site.find_message(2, 1, "installed")
     finally:
         site.stop()
         site.close(False)

@@ -34,6 +34,5 @@ def without(site, *nodes):
     try:
         yield
     finally:
-        for node in nodes:
-            site.restart(node)
+        site.restart_nodes(*nodes)
         site.wait_equal(120)

@@ -38,8 +38,7 @@ def test_sessions_and_uploads_outlast_their_node(server):
     alone = third.upload(b"alone")
     both = {"layout": "list", "density": "compact"}
     equal(prefer(third, '{"density": "compact"}'), both)
-    server.site.restart(1)
-    server.site.restart(2)
+    server.site.restart_nodes(1, 2)
     wait_for("the merge", lambda: first.download(alone).body == b"alone", 120)
     wait_for("the merged preferences", lambda: first.http("GET", "/mail/api/preferences").json() == both, 120)
 

@@ -114,7 +114,6 @@ def test_a_survivor_sends_it_and_the_others_do_not_repeat_it(server):
     ann.remind("Alone", 2)
     equal(ann.pushed(), REMINDER)
     ann.mail("Reminder: Alone")
-    for node in 2, 3:
-        site.restart(node)
+    site.restart_nodes(2, 3)
     site.wait_equal(180)
     ann.has_only("Stored", "Alone")

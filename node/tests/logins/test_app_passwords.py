@@ -13,16 +13,12 @@ from logins.gsasl import SCRAM, gsasl, is_offered, set_scram
 PARAMS = Parameters(nodes=3)
 
 
-def add(site, user, name):
-    return site.ask(1, "app-password", "add", user, name).strip()
-
-
 pytestmark = pytest.mark.site(nodes=PARAMS.nodes, users=6)
 
 
 def test_it_works_however_it_is_typed_but_not_on_the_web(site):
     user = site.user(1)
-    password = add(site, user, "Телефон")
+    password = site.add_app_password(user, "Телефон")
     for typed in password, password.replace(" ", ""), password.capitalize().replace(" ", "\xa0") + " ", PASSWORD:
         check(site, user, typed, True)
     check(site, user, password[::-1], False)
@@ -45,7 +41,7 @@ def test_the_page_shows_it_once_and_revoking_ends_only_its_sessions(site):
         0
     ]
     assert password not in web.get(PAGE).expect(text=name).html
-    other = add(site, user, "Tablet")
+    other = site.add_app_password(user, "Tablet")
     with sessions(site, user, password) as opened, Session(site, "imap", "PLAIN", f"\0{user}\0{other}") as kept:
         web.submit(f"{PAGE}/revoke", name=name).expect()
         expect_end(opened, "app password was revoked")
@@ -60,7 +56,7 @@ def test_the_page_shows_it_once_and_revoking_ends_only_its_sessions(site):
 
 def test_a_second_factor_locks_out_the_main_password(site):
     user = site.user(3)
-    password = add(site, user, "Phone")
+    password = site.add_app_password(user, "Phone")
     set_scram(site, "on")
     wait_for("the offer", lambda: is_offered(site, site.count), 10)
     # This login must not become the verifier of the main password.
@@ -83,7 +79,7 @@ def test_a_second_factor_locks_out_the_main_password(site):
 
 def test_an_undeleted_account_keeps_its_protection(site):
     user = site.user(5)
-    password = add(site, user, "Phone")
+    password = site.add_app_password(user, "Phone")
     turn_on_totp(self_service(site, user))
     site.ask(site.count, "account", "remove", user, "--yes")
     check(site, user, password, False)
@@ -94,11 +90,11 @@ def test_an_undeleted_account_keeps_its_protection(site):
 
 def test_a_new_main_password_revokes_them(site):
     user = site.user(6)
-    password = add(site, user, "Intruder")
+    password = site.add_app_password(user, "Intruder")
     check(site, user, password, True)
     site.ask(site.count, "account", "passwd", user, "--password", PASSWORD)
     check(site, user, password, False)
-    add(site, user, "Intruder")
+    site.add_app_password(user, "Intruder")
     web = self_service(site, user)
     web.get("/account/security").expect(text="revokes all your app passwords")
     web.submit("/account/security/password", current=PASSWORD, password="a new one", repeat="a new one").expect()

@@ -409,8 +409,7 @@ def test_a_survivor_logs_users_in(cluster, app):
     fresh = WebClient(cluster.port)
     fresh.get(app.begin())
     assert app.userinfo(token=app.finish(enter_password(fresh, web.address)))["sub"] == subject
-    for node in 2, 3, 4:
-        site.restart(node)
+    site.restart_nodes(2, 3, 4)
     wait_for("the merge", lambda: not any("ALONE" in it["code"] for it in site.status(1)["checks"]), 120, 1)
     site.wait_equal(120)
     cluster.use(2, 3, 4, 1)

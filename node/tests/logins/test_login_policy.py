@@ -19,7 +19,7 @@ from testsite import PASSWORD, need, run_program
 
 from logins.credentials import PAGE, Session, expect_end, self_service, sessions, totp, turn_on_totp
 from logins.gsasl import SCRAM, gsasl, is_offered, set_scram
-from logins.web_sessions import LONG, administrator, client, enrol, invite, press, shows
+from logins.web_sessions import LONG, administrator, enrol, invite, press, shows
 
 SERVICES = {"imap": "imap", "pop3": "pop3", "smtp": "submission", "sieve": "managesieve"}
 ALL = {*SERVICES, "jmap", "dav"}
@@ -36,7 +36,7 @@ def accepting(site, user, password):
             found |= {protocol} if session.is_accepted else set()
     headers = {"Authorization": "Basic " + b64encode(f"{user}:{password}".encode()).decode(), "Depth": "0"}
     for protocol, method, path in ("jmap", "GET", "/jmap/session"), ("dav", "PROPFIND", "/dav/"):
-        status = client(site, site.count, service="https").request(method, path, headers=headers).status
+        status = site.web_client("https", site.count).request(method, path, headers=headers).status
         assert status in (200, 207, 401), status
         found |= {protocol} if status != 401 else set()
     return found
@@ -59,10 +59,6 @@ def effective(site, name):
     return {row["role"]: row["effective"] for row in rows}
 
 
-def app_password(site, user, name, *options):
-    return site.ask(1, "app-password", "add", user, name, *options).strip()
-
-
 def offer_scram(site):
     set_scram(site, "on")
     wait_for("the offer", lambda: is_offered(site, site.count), 10)
@@ -73,7 +69,7 @@ pytestmark = pytest.mark.site(nodes=PARAMS.nodes, users=1)
 
 def test_weak_passwords_are_refused_on_pages_and_a_warning_elsewhere(site):
     user = tenant(site, "weak")
-    web, console, invited = self_service(site, user), administrator(site, "weak"), client(site)
+    web, console, invited = self_service(site, user), administrator(site, "weak"), site.web_client("admin")
     web.get("/account/security")
     for weak, why in ("Password1!", "common password"), (user, "name or"), ("12345678", "sequence"), ("x", "8 char"):
         web.submit("/account/security/password", current=PASSWORD, password=weak, repeat=weak).expect(400, why)
@@ -109,7 +105,7 @@ def test_a_policy_refuses_passwords_from_every_source(site):
             code, out, said = site.ask(1, "account", *command, check=False)
             assert code != 0 and why in out + said and password not in out + said, (command, out, said)
         web.submit("/account/security/password", current=PASSWORD, password=password, repeat=password).expect(400, why)
-        client(site).use_link(link, password).expect(400, why)
+        site.web_client("admin").use_link(link, password).expect(400, why)
     assert accepting(site, user, PASSWORD) == ALL
     site.ask(1, "account", "passwd", user, "--password", "xK7#qz2m-vbw")
     policy(site, "strict", "--min-length none --weak-passwords warn --unblock GOBI")
@@ -145,7 +141,7 @@ def test_a_tenant_only_tightens(site):
 def test_a_mandatory_factor_closes_everything_to_the_main_password(site):
     offer_scram(site)
     user, other = tenant(site, "factor"), tenant(site, "free")
-    phone, web = app_password(site, user, "Phone"), self_service(site, user)
+    phone, web = site.add_app_password(user, "Phone"), self_service(site, user)
     page = web.get(PAGE)
     web.get("/jmap/session").expect()
     assert accepting(site, user, PASSWORD) == ALL and gsasl(site, 1, "imap", SCRAM, user, PASSWORD)
@@ -214,12 +210,12 @@ def test_an_app_password_opens_only_its_protocols(site):
     offer_scram(site)
     user = tenant(site, "scope")
     for protocol in ALL:
-        created = json.loads(app_password(site, user, protocol, "--protocols", protocol, "--json"))
+        created = json.loads(site.add_app_password(user, protocol, "--protocols", protocol, "--json"))
         assert accepting(site, user, created["password"]) == {protocol}
         for name in "imap", "smtp":
             assert gsasl(site, 1, SERVICES[name], SCRAM, user, created["password"], "--no-cb") == (name == protocol)
         bearer = {"Authorization": f"Bearer {created['token']}"}
-        page = client(site, service="https").request("GET", "/jmap/session", headers=bearer)
+        page = site.web_client("https").request("GET", "/jmap/session", headers=bearer)
         page.expect(200 if protocol == "jmap" else 401)
     web = self_service(site, user)
     web.get(PAGE)
@@ -231,12 +227,12 @@ def test_an_app_password_opens_only_its_protocols(site):
 
 def test_a_restore_revives_no_credential(site):
     user, target = tenant(site, "restored"), site.dir / "backup"
-    revoked = [PASSWORD, app_password(site, user, "Stolen")]
+    revoked = [PASSWORD, site.add_app_password(user, "Stolen")]
     site.ask(1, "backup", "create", "--to", target, "--account", user)
     # The first restore gives the account another id.
     for password in "the second password", "the third password":
         site.ask(1, "account", "passwd", user, "--password", password)
-        current = [password, app_password(site, user, "Phone")]
+        current = [password, site.add_app_password(user, "Phone")]
         site.ask(1, "account", "remove", user, "--yes")
         site.ask(1, "backup", "restore", "--from", target, "--account", user, "--yes")
         assert [accepting(site, user, secret) for secret in current + revoked] == [ALL, ALL, set(), set()]
@@ -245,7 +241,7 @@ def test_a_restore_revives_no_credential(site):
 
 def test_a_purged_account_returns_without_app_passwords(site):
     user, target = tenant(site, "purged"), site.dir / "backup"
-    phone = app_password(site, user, "Phone")
+    phone = site.add_app_password(user, "Phone")
     site.ask(1, "backup", "create", "--to", target, "--account", user)
     site.ask(1, "account", "remove", user, "--yes")
     site.ask(1, "purge", user, "--yes")

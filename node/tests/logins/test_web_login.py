@@ -10,7 +10,7 @@ from harness.webdriver import Browser
 from testsite import DOMAIN, PASSWORD
 
 from logins.credentials import totp
-from logins.web_sessions import LONG, RECOVERY, administrator, client, enrol, invite, is_logged_in, press, shows
+from logins.web_sessions import LONG, RECOVERY, administrator, enrol, invite, is_logged_in, press, shows
 
 PARAMS = Parameters(nodes=3)  # 1 leaves out survivor mode
 
@@ -25,9 +25,9 @@ pytestmark = pytest.mark.site(nodes=PARAMS.nodes, users=3)
 
 def test_logout_password_change_disable_reset_and_removal_end_sessions(site):
     web = administrator(site, "Anna")
-    copy = client(site, site.count, web.cookies)
+    copy = site.web_client("admin", site.count, web.cookies)
     assert is_logged_in(copy)
-    other = client(site)
+    other = site.web_client("admin")
     other.log_in(" ANNA ", LONG).expect()
     web.submit("/logout").expect(200, "logged out")
     wait_for("the logout on another node", lambda: not is_logged_in(copy), 10)
@@ -66,7 +66,7 @@ def test_administrators_cannot_raise_rights(site):
     assert "chief" not in owner.get("/administrators").expect().text
     csrf = owner.page.forms[-1][1]["_csrf"]
     page = owner.submit("/administrators/add", name="bat", role="user-admin").expect()
-    bat = client(site)
+    bat = site.web_client("admin")
     bat.use_link(re.search(r"/login/link\S+", page.text)[0], LONG).expect()
     for action, fields, status in [
         ("add", {"name": "spy", "tenant": "rival"}, 403),
@@ -91,41 +91,41 @@ def test_administrators_cannot_raise_rights(site):
 
 def test_totp(site):
     web = administrator(site, "dorj")
-    before = client(site, 1, web.cookies)
+    before = site.web_client("admin", 1, web.cookies)
     secret, spent, codes = enrol(web, LONG)
     assert not is_logged_in(before)
-    with_code(client(site), "dorj", spent).expect(403, "already used")
+    with_code(site.web_client("admin"), "dorj", spent).expect(403, "already used")
     for code in (totp(secret, 30), codes[0].upper()):
-        first = client(site)
+        first = site.web_client("admin")
         with_code(first, "dorj", code)
         assert is_logged_in(first)
-        with_code(client(site), "dorj", code).expect(403)
+        with_code(site.web_client("admin"), "dorj", code).expect(403)
         # A node that knows of the logout knows of the code.
-        copy = client(site, site.count, first.cookies)
+        copy = site.web_client("admin", site.count, first.cookies)
         first.submit("/logout")
         wait_for("replication", lambda copy=copy: not is_logged_in(copy), 10)
-        with_code(client(site, site.count), "dorj", code).expect(403)
+        with_code(site.web_client("admin", site.count), "dorj", code).expect(403)
     web.get("/security").expect(200, "Unused: 9")
     web.follow("/security/recovery")
     renewed = RECOVERY.findall(web.submit("/security/recovery", current=LONG).text)
-    with_code(client(site), "dorj", codes[1]).expect(403)
-    with_code(client(site), "dorj", renewed[0]).expect()
+    with_code(site.web_client("admin"), "dorj", codes[1]).expect(403)
+    with_code(site.web_client("admin"), "dorj", renewed[0]).expect()
     web.get("/security")
     web.follow("/security/remove")
     web.submit("/security/remove", current=LONG).expect()
-    assert client(site).log_in("dorj", LONG).path in ("/", "/setup")
+    assert site.web_client("admin").log_in("dorj", LONG).path in ("/", "/setup")
 
 
 def test_users(site):
     name, base = site.user(1), "/account"
-    web = client(site, service="https")
+    web = site.web_client("https")
     web.log_in(name, PASSWORD, base).expect()
-    client(site).log_in(name, PASSWORD).expect(403)
+    site.web_client("admin").log_in(name, PASSWORD).expect(403)
     console = administrator(site, name)
-    assert not is_logged_in(client(site, 1, {"__Host-admin-session": web.cookies["__Host-user-session"]}))
+    assert not is_logged_in(site.web_client("admin", 1, {"__Host-admin-session": web.cookies["__Host-user-session"]}))
 
     secret, _, _ = enrol(web, PASSWORD, base)
-    with_code(client(site, site.count, service="https"), name, totp(secret, 30), PASSWORD, base).expect()
+    with_code(site.web_client("https", site.count), name, totp(secret, 30), PASSWORD, base).expect()
     try:
         site.imap(1, 1)
         raise AssertionError("IMAP took the main password")
@@ -146,7 +146,7 @@ def test_users(site):
     console.submit("/accounts/reset-second-factor").expect()
     web.log_in(name, PASSWORD, base)
     assert is_logged_in(web, base)
-    before = client(site, 1, web.cookies, "https")
+    before = site.web_client("https", 1, web.cookies)
     web.submit(f"{base}/security/password", current=PASSWORD, password=LONG, repeat=LONG).expect(200, "was changed")
     assert not is_logged_in(before, base)
     site.ask(1, "account", "disable", name)
@@ -215,18 +215,18 @@ def test_survivor(site):
     wait_for("survivor mode", lambda: "GROUP_ALONE" in site.codes(1), 90, 1)
     old.get("/administrators").expect(200, "saran")
     for code in (totp(secret, 30), codes[0]):
-        web = client(site)
+        web = site.web_client("admin")
         with_code(web, "saran", code).expect()
         assert is_logged_in(web)
-        with_code(client(site), "saran", code).expect(403)
-    user = client(site, service="https")
+        with_code(site.web_client("admin"), "saran", code).expect(403)
+    user = site.web_client("https")
     user.log_in(site.user(3), PASSWORD, "/account")
     assert is_logged_in(user, "/account")
     ended = dict(old.cookies)
     old.submit("/logout")
-    assert not is_logged_in(client(site, 1, ended))
+    assert not is_logged_in(site.web_client("admin", 1, ended))
 
     site.restart(2)
-    wait_for("the logout on a returned node", lambda: not is_logged_in(client(site, 2, ended)), 90, 1)
-    with_code(client(site, 2), "saran", codes[0]).expect(403)
-    assert is_logged_in(client(site, 2, web.cookies))
+    wait_for("the logout on a returned node", lambda: not is_logged_in(site.web_client("admin", 2, ended)), 90, 1)
+    with_code(site.web_client("admin", 2), "saran", codes[0]).expect(403)
+    assert is_logged_in(site.web_client("admin", 2, web.cookies))

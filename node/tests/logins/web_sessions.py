@@ -8,16 +8,12 @@ LONG = "correct horse"
 RECOVERY = re.compile(r"^\w{4}(?:-\w{4}){3}$", re.MULTILINE)
 
 
-def client(site, node=1, cookies=(), service="admin"):
-    return site.web_client(service, node, cookies)
-
-
 def invite(site, name, *options):
     return site.json("admin", "add", name, *options)
 
 
 def administrator(site, name, *options):
-    web = client(site)
+    web = site.web_client("admin")
     web.use_link(invite(site, name, *options)["path"], LONG).expect()
     return web
 

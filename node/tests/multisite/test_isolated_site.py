@@ -38,13 +38,8 @@ def account(site, node, verb, user, *options):
     return "no quorum" in notes
 
 
-def app_password(site, node, user, name):
-    return site.ask(node, "app-password", "add", site.user(user), name).strip()
-
-
 def start(site, nodes):
-    for node in nodes:
-        site.restart(node)
+    site.restart_nodes(*nodes)
 
 
 def wait_quorum(site, node):
@@ -117,7 +112,7 @@ def test_shares(site):
 
 def test_lockouts(site):
     site.ask(1, "setting", "set", "login.scram", "on")
-    phones = {user: app_password(site, 1, user, "phone") for user in (2, 4, 6)}
+    phones = {user: site.add_app_password(site.user(user), "phone") for user in (2, 4, 6)}
     browser, web = console(site, "anna", node=3), site.web_client("https", 4)
     site.wait_equal()
     session = site.imap(4, 2, select="INBOX")
@@ -165,7 +160,7 @@ def test_lockouts(site):
     thief.log_in(site.user(4), PASSWORD, "/account")
     thief.get("/account/security")
     thief.submit("/account/security/password", current=PASSWORD, password=stolen, repeat=stolen).expect()
-    refused += [(4, stolen), (4, app_password(site, 1, 4, "other"))]
+    refused += [(4, stolen), (4, site.add_app_password(site.user(4), "other"))]
 
     # The node that took most of the changes is not needed for their merge.
     start(site, [4])
@@ -184,7 +179,7 @@ def test_recovery(site):
     site.kill(1)
     wait_quorum(site, 2)
     account(site, 2, "passwd", 2, "--password", "earlier")
-    stale = app_password(site, 2, 2, "phone")
+    stale = site.add_app_password(site.user(2), "phone", node=2)
     account(site, 2, "enable", 3)
     account(site, 2, "disable", 1)
     site.kill(2, 3)

@@ -435,8 +435,7 @@ def test_the_daily_limit_holds_across_nodes_restarts_and_an_outage(server):
     site.kill(2, 3)
     wait_for("survivor mode", lambda: all("alone" in it for it in site.status(1)["groups"] if it["group"]), 120)
     equal([send(1, 1), send(1, 1)], ["250", full])
-    site.restart(2)
-    site.restart(3)
+    site.restart_nodes(2, 3)
     site.wait_equal(120)
     equal(send(3, 1), full)
 

@@ -13,7 +13,7 @@ import pytest
 from harness.jmapclient import Server, User, ref
 from harness.metered import MeteredSite, end_idle, in_parallel
 from harness.parameters import Parameters
-from testsite import fetch_all, find_message, message, ok
+from testsite import fetch_all, message, ok
 
 MB = 1_000_000
 PARAMS = Parameters(megabytes=256, nodes=3, groups=16, users=50, messages=5000)
@@ -51,8 +51,7 @@ def read_by_jmap(server, user):
 def large_message(site):
     sent = message("large", 40 * MB)
     site.deliver(1, ["large"], sent)
-    with site.imap(1, "large", select="INBOX") as client:
-        assert find_message(client, "large").endswith(sent)
+    assert site.find_message(1, "large", "large").endswith(sent)
 
 
 @contextlib.contextmanager

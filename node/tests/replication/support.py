@@ -1,4 +1,4 @@
-"""Pauses nodes, injects faults, and sends and reads mail."""
+"""Pauses nodes, injects faults, and reads mail."""
 
 import contextlib
 import imaplib
@@ -9,7 +9,7 @@ import subprocess
 import time
 
 from harness.waiting import wait_for
-from testsite import alive, fetch_all, message, need, ok
+from testsite import alive, fetch_all, need, ok
 
 
 def inbox(site, node, address):
@@ -31,10 +31,6 @@ def wait_inbox(site, node, address, idents):
         return sorted(map(ident, inbox(site, node, address) or [])) == sorted(idents)
 
     wait_for(f"{idents} for {address}", is_there, 90, 1)
-
-
-def send(site, node, address, name):
-    site.send("sender@outside.test", [address], message(name), node=node)
 
 
 @contextlib.contextmanager

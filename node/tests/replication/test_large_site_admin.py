@@ -22,20 +22,16 @@ def add_node(cluster, site="site-1", **settings):
     cluster.variables = {}
 
 
-def ask(cluster, *arguments):
-    return cluster.json(*arguments, node=FRONT)
-
-
 def fails(cluster, code, text, *arguments):
     cluster.expect_exit(code, *arguments, node=FRONT, error=text)
 
 
 def queue(cluster, *options):
-    return ask(cluster, "queue", "list", *options)
+    return cluster.json("queue", "list", *options, node=FRONT)
 
 
 def homes(cluster):
-    return {account["address"]: account["group"] for account in ask(cluster, "account", "list")}
+    return {account["address"]: account["group"] for account in cluster.json("account", "list", node=FRONT)}
 
 
 def start(cluster):
@@ -61,8 +57,8 @@ def test_fill(cluster):
     add_node(cluster)
     add_node(cluster)
     cluster.wait_clean(FRONT, 180)
-    ask(cluster, "domain", "add", DOMAIN)
-    ask(cluster, "filter", "set", "hold", "100")
+    cluster.json("domain", "add", DOMAIN, node=FRONT)
+    cluster.json("filter", "set", "hold", "100", node=FRONT)
     cluster.add_users(USERS)
     for user in USERS:
         cluster.deliver(1, [user], message(f"inbox{user}"))
@@ -77,7 +73,7 @@ def test_the_status_covers_the_site(cluster):
     assert [[group["group"] for group in status[key]] for key in ("groups", "remote_groups")] == [[0], [1, 2]], status
     assert "mailboxes are available" in cluster.ask(FRONT, "status")
     assert cluster.monitoring(FRONT, "/readyz")[0] == 200
-    profiles = [(node["roles"], node["failure_domain"]) for node in ask(cluster, "node", "list")]
+    profiles = [(node["roles"], node["failure_domain"]) for node in cluster.json("node", "list", node=FRONT)]
     assert profiles[:2] == [(["store", "front"], "rack-1"), (["front"], None)], profiles
 
 
@@ -87,20 +83,20 @@ def test_the_queue_is_listed_and_changed(cluster):
     second = queue(cluster, "--after", first["next"])
     assert [entry["id"] for entry in first["entries"] + second["entries"]] == ids
     assert (first["total"], second["next"]) == (8, None)
-    assert ask(cluster, "queue", "hold", "--all")["done"] == 8
-    assert ask(cluster, "queue", "show", ids[0])[0]["state"] == "held"
-    assert ask(cluster, "queue", "drop", ids[0], "--yes")["done"] == 1
+    assert cluster.json("queue", "hold", "--all", node=FRONT)["done"] == 8
+    assert cluster.json("queue", "show", ids[0], node=FRONT)[0]["state"] == "held"
+    assert cluster.json("queue", "drop", ids[0], "--yes", node=FRONT)["done"] == 1
     assert [entry["id"] for entry in cluster.queue()] == ids[1:]
 
 
 def test_a_backup_is_made_and_held_mail_released(cluster, work):
-    ask(cluster, "backup", "create", "--to", work / "backup")
+    cluster.json("backup", "create", "--to", work / "backup", node=FRONT)
     (entry,) = held(cluster, FRONT)["messages"]
     assert "This is spam." in cluster.ask(FRONT, "hold", "show", entry["id"])
-    ask(cluster, "hold", "release", entry["id"])
+    cluster.json("hold", "release", entry["id"], node=FRONT)
     wait_for("the released message", lambda: copies(cluster, 1, 1, "spam") == 1, 60, 0.5)
-    ask(cluster, "setting", "set", "daily_report.to", cluster.user(2))
-    ask(cluster, "daily-report", "send")
+    cluster.json("setting", "set", "daily_report.to", cluster.user(2), node=FRONT)
+    cluster.json("daily-report", "send", node=FRONT)
     wait_for("the daily report", lambda: len(cluster.messages(1, 2)) == 2, 60, 0.5)
 
 
@@ -108,7 +104,7 @@ def test_a_new_group_takes_nothing_until_it_has_three_voters(cluster):
     cluster.end(4, signal.SIGTERM)
     fails(cluster, 2, "may have 1024", "group", "add", "--count", 1023)
     fails(cluster, 67, "no site", "group", "add", "--site", "nowhere")
-    assert ask(cluster, "group", "add", "--count", 2) == {"groups": [3, 4]}
+    assert cluster.json("group", "add", "--count", 2, node=FRONT) == {"groups": [3, 4]}
     cluster.wait_status(FRONT, "four groups", lambda it: sum(bool(one["leader"]) for one in it["remote_groups"]) == 4)
     cluster.add_users([9])
     for number in range(12):
@@ -116,23 +112,25 @@ def test_a_new_group_takes_nothing_until_it_has_three_voters(cluster):
     groups = [entry["group"] for entry in cluster.queue("bob@busy.test")]
     assert len(groups) == 12 and {*groups, *homes(cluster).values()} == {1, 2}, groups
     fails(cluster, 75, "voters", "account", "move", cluster.user(9), "--group", 3)
-    ask(cluster, "account", "remove", cluster.user(9), "--yes")
+    cluster.json("account", "remove", cluster.user(9), "--yes", node=FRONT)
     cluster.start(4)
     cluster.wait_clean(FRONT, 180)
 
 
 def test_a_rebalance_is_resumed_and_keeps_the_mail(cluster):
     before, mail = homes(cluster), [cluster.messages(1, user) for user in USERS]
-    plan = ask(cluster, "group", "rebalance", "--dry-run")
+    plan = cluster.json("group", "rebalance", "--dry-run", node=FRONT)
     assert len(plan["moves"]) == 4 and sum(group["before"]["recent_messages"] for group in plan["groups"]) == 10, plan
     fails(cluster, 2, "--yes", "group", "rebalance")
     assert homes(cluster) == before
     # As an interrupted command leaves it.
-    ask(cluster, "account", "move", plan["moves"][0]["address"], "--group", plan["moves"][0]["to"], "--no-wait")
-    ask(cluster, "group", "rebalance", "--yes")
+    cluster.json(
+        "account", "move", plan["moves"][0]["address"], "--group", plan["moves"][0]["to"], "--no-wait", node=FRONT
+    )
+    cluster.json("group", "rebalance", "--yes", node=FRONT)
     assert sorted(homes(cluster).values()) == [1, 1, 2, 2, 3, 3, 4, 4]
     assert [cluster.messages(1, user) for user in USERS] == mail
-    assert ask(cluster, "group", "rebalance", "--yes")["moves"] == []
+    assert cluster.json("group", "rebalance", "--yes", node=FRONT)["moves"] == []
 
 
 def test_a_survivor_is_named(cluster):
@@ -160,7 +158,7 @@ def test_start_again(cluster):
 
 @new_cluster
 def test_the_backup_restores_mail_queue_and_held_mail(cluster, work):
-    ask(cluster, "backup", "restore", "--from", work / "backup", "--yes")
+    cluster.json("backup", "restore", "--from", work / "backup", "--yes", node=FRONT)
     assert (len(cluster.queue()), held(cluster, 1)["total"]) == (7, 1)
     assert [copies(cluster, 1, user, f"inbox{user}") for user in USERS] == [1] * 8
 
@@ -168,25 +166,25 @@ def test_the_backup_restores_mail_queue_and_held_mail(cluster, work):
 @new_cluster
 def test_mail_is_imported_undeleted_and_purged(cluster, work):
     (work / "mbox").write_bytes(b"From ann@world.test Thu Jan  1 00:00:00 2026\n" + message("imported"))
-    ask(cluster, "import", "mbox", cluster.user(3), work / "mbox", "--mailbox", "INBOX")
+    cluster.json("import", "mbox", cluster.user(3), work / "mbox", "--mailbox", "INBOX", node=FRONT)
     for command in "undelete", "purge":
         cluster.expunge_inbox(1, 3)
-        report = ask(cluster, command, cluster.user(3), "--yes")
+        report = cluster.json(command, cluster.user(3), "--yes", node=FRONT)
         assert report["messages"] == 2, report
     assert report["done"], report
 
 
 @new_cluster
 def test_accounts_keep_their_mirror(cluster):
-    ask(cluster, "site", "add", "away", "--mailbox-groups", 1)
+    cluster.json("site", "add", "away", "--mailbox-groups", 1, node=FRONT)
     add_node(cluster, "away")
-    ask(cluster, "mirror", "set", "--account", cluster.user(1), "--at", "away")
-    assert ask(cluster, "group", "add") == {"groups": [4]}
+    cluster.json("mirror", "set", "--account", cluster.user(1), "--at", "away", node=FRONT)
+    assert cluster.json("group", "add", node=FRONT) == {"groups": [4]}
     mirrored = homes(cluster)[cluster.user(1)]
     moves = cluster.json("group", "rebalance", "--site", "site-1", "--dry-run", node=3)["moves"]
     assert {(move["from"], move["to"]) for move in moves} == {(3 - mirrored, 4)}, moves
-    ask(cluster, "mirror", "set", "--site", "site-1", "--at", "away")
-    ask(cluster, "group", "add")
-    ask(cluster, "group", "rebalance", "--yes")
+    cluster.json("mirror", "set", "--site", "site-1", "--at", "away", node=FRONT)
+    cluster.json("group", "add", node=FRONT)
+    cluster.json("group", "rebalance", "--yes", node=FRONT)
     assert sorted(homes(cluster).values()) == [1, 1, 2, 2, 4, 4, 5, 5]
     assert 5 in [group["group"] for group in cluster.status(3)["groups"]]

@@ -13,7 +13,7 @@ import pytest
 from harness.waiting import wait_for
 from testsite import DOMAIN, PASSWORD, alive, need, run_program
 
-from replication.support import ident, inbox, paused, send, wait_inbox
+from replication.support import ident, inbox, paused, wait_inbox
 
 THEIRS = f"theirs@{DOMAIN}"
 pytestmark = pytest.mark.own_site(users=2)
@@ -22,12 +22,12 @@ pytestmark = pytest.mark.own_site(users=2)
 def test_corrupt_log(site):
     """A lost node returns with a corrupt log, and with an index that lacks the last two messages."""
     user, directory = site.user(1), Path(site.node(1)["dir"])
-    send(site, 1, user, "before")
+    site.send_to(user, "before")
     site.wait_equal()
     with paused(site, 3):
         site.ask(1, "account", "add", THEIRS, "--password", PASSWORD)
-        send(site, 1, THEIRS, "for-them")
-        send(site, 1, user, "indexed")
+        site.send_to(THEIRS, "for-them")
+        site.send_to(user, "indexed")
         pid = site.node(1)["pid"]
         os.kill(pid, signal.SIGTERM)
         wait_for("the end of node 1", lambda: not alive(pid), 60)
@@ -35,7 +35,7 @@ def test_corrupt_log(site):
         site.restart(1)
         wait_inbox(site, 1, user, ["before", "indexed"])
         for name in ("by-hand", "by-node-2"):
-            send(site, 1, user, name)
+            site.send_to(user, name)
         wait_inbox(site, 1, user, ["before", "indexed", "by-hand", "by-node-2"])
         site.kill(1, 2)
     shutil.rmtree(directory / "index")
@@ -74,10 +74,9 @@ def test_list_member(site):
         site.kill(1, 2)
     wait_inbox(site, 3, owner, [])
     wait_for("survivor mode", lambda: sum("alone" in group for group in site.status(3)["groups"]) == 4, 60, 1)
-    send(site, 3, everyone, "to-all")
+    site.send_to(everyone, "to-all", node=3)
     assert len(inbox(site, 3, owner)) == 1, "the owner got a report"
-    site.restart(1)
-    site.restart(2)
+    site.restart_nodes(1, 2)
 
     def has_arrived():
         site.ask(1, "queue", "retry", "--all", check=False)
@@ -89,7 +88,7 @@ def test_list_member(site):
 
 def test_last_body(site):
     """The voters lack a message body and do not know it yet, while the node that has it is removed."""
-    send(site, 1, site.user(1), "last")
+    site.send_to(site.user(1), "last")
     wait_for("three files", lambda: all(site.blob_files(node) for node in (1, 2, 3)), 60, 0.5)
     site.ask(1, "node", "drain", 3, "--force", "--yes", "--no-wait")
 
@@ -112,7 +111,7 @@ def test_forced_removal(site):
     """`account remove --force` just after the account's site went silent, without a mirror and with one."""
     accounts = {account["site"]: account["address"] for account in site.json("account", "list")}
     address = accounts["site-2"]
-    send(site, 2, address, "mirrored")
+    site.send_to(address, "mirrored", node=2)
 
     def refused(exit_code, words):
         code, _, told = site.ask(1, "account", "remove", address, "--force", "--yes", check=False)

@@ -8,7 +8,6 @@ import threading
 import pytest
 from harness.site import http_request
 from harness.waiting import wait_for
-from testsite import DOMAIN
 
 from replication.installed import NODES, InstalledCluster, deliver_until
 
@@ -24,8 +23,7 @@ def test_a_single_node_restarts_only_by_force(site):
     assert site.states() == [(1, "READY=1"), (1, "RELOADING=1"), (1, "READY=1")], site.states()
     site.add_node()
     site.add_node()
-    site.everpost("domain", "add", DOMAIN)
-    site.add_users([1])
+    site.add_domain([1])
     site.wait_clean(timeout=180)
 
 

@@ -11,7 +11,7 @@ from harness.waiting import wait_for
 from jmap.jmap_outbox import creation
 from testsite import DOMAIN, PASSWORD, is_free, message, ok
 
-from replication.support import injected, send, wait_inbox
+from replication.support import injected, wait_inbox
 
 OTHER = "ann@other.test"
 
@@ -49,12 +49,12 @@ def test_two_nodes(site):
     code, _, error = set_durability(site, "strict")
     assert code != 0 and "would refuse all mail" in error, error
     assert "FEW_COPIES" in site.codes(1)
-    send(site, 1, user, "both")
+    site.send_to(user, "both")
     for dead, survivor in ((1, 2), (2, 1)):
         wait_healthy(site)
         site.kill(dead)
         names.append(f"without-{dead}")
-        send(site, survivor, user, names[-1])
+        site.send_to(user, names[-1], node=survivor)
         wait_inbox(site, survivor, user, names)
         assert not add_domain(site, survivor, f"without-{dead}.test")
         site.restart(dead)
@@ -79,11 +79,10 @@ def test_store_only_third(site):
         wait_healthy(site)
         site.kill(*dead)
         names.append(f"mail-{len(names)}")
-        send(site, node, user, names[-1])
+        site.send_to(user, names[-1], node=node)
         wait_inbox(site, node, user, names)
         assert add_domain(site, node, f"{names[-1]}.test") == (len(dead) == 1)
-        for number in dead:
-            site.restart(number)
+        site.restart_nodes(*dead)
     wait_healthy(site)
     # Both full nodes are lost. The third has all mail, and serves it once it has listeners.
     site.kill(1, 2, 3)
@@ -96,7 +95,7 @@ def test_store_only_third(site):
 def test_check_waits_for_a_lagging_node(site):
     # Replicas keep a digest every 64 entries, so the lagging one still has one in common with the others.
     for number in range(64):
-        send(site, 1, site.user(1), f"early-{number}")
+        site.send_to(site.user(1), f"early-{number}")
     wait_healthy(site)
     follower = 2 if site.status(1)["groups"][1]["leader"] == 3 else 3
     log = Path(site.node(follower)["dir"]).glob("log/*.seg")
@@ -105,7 +104,7 @@ def test_check_waits_for_a_lagging_node(site):
         return site.status(node)["groups"][1]["applied"]
 
     def lags():
-        send(site, 1, site.user(1), "late")
+        site.send_to(site.user(1), "late")
         return applied(1) > applied(follower) + 5
 
     with injected(site, follower, "fsync,fdatasync", "delay_enter=600s", log):

@@ -12,7 +12,7 @@ from harness.waiting import wait_for
 from survivor import view
 from testsite import alive, run_program
 
-from replication.support import paused, send, wait_inbox
+from replication.support import paused, wait_inbox
 
 
 def wait_healthy(site):
@@ -51,13 +51,12 @@ def test_stopped_peers(site):
         end(site, others, how)
         begin = time.monotonic()
         names.append(how.name)
-        send(site, 1, user, how.name)
+        site.send_to(user, how.name)
         print(f"        {how.name}: mail is accepted after {time.monotonic() - begin:.1f} s", flush=True)
         wait_inbox(site, 1, user, names)
         assert site.log(1).count("early takeover") > before
         shown = view(site, 1)
-        for node in others:
-            site.restart(node)
+        site.restart_nodes(*others)
         wait_healthy(site)
         assert view(site, 2) == shown, "the UIDs changed"
 
@@ -72,7 +71,7 @@ def test_full_disk(site):
     try:
         shutil.copytree(saved, data, dirs_exist_ok=True, ignore=shutil.ignore_patterns("*.sock"))
         site.restart(1)
-        send(site, 1, user, "before")
+        site.send_to(user, "before")
         wait_inbox(site, 1, user, ["before"])
         time.sleep(3)
         site.kill(2)
@@ -86,7 +85,7 @@ def test_full_disk(site):
             time.sleep(5)
         (data / "filler").unlink()
         site.restart(2)
-        send(site, 2, user, "after")
+        site.send_to(user, "after", node=2)
         wait_inbox(site, 2, user, ["before", "after"])
     finally:
         site.stop()
@@ -100,14 +99,13 @@ def test_learner_ahead(site):
     user, (survivor, *others) = site.user(1), users_group(site)["voters"]
     [learner] = site.members - {survivor, *others}
     with paused(site, survivor):
-        send(site, learner, user, "missed")
+        site.send_to(user, "missed", node=learner)
         wait_inbox(site, learner, user, ["missed"])
         site.kill(*others)
     wait_for("the switch", lambda: site.log(learner).count("ahead of the survivor"), 90, 1)
-    send(site, learner, user, "forwarded")
+    site.send_to(user, "forwarded", node=learner)
     wait_inbox(site, learner, user, ["forwarded"])
-    for node in others:
-        site.restart(node)
+    site.restart_nodes(*others)
     wait_inbox(site, learner, user, ["missed", "forwarded"])
 
 
@@ -123,5 +121,5 @@ def test_outdated_peer(site):
     site.kill(1, 2)
     site.restart(3)
     wait_for("survivor mode", lambda: "GROUP_ALONE" in site.codes(4), 120, 1)
-    send(site, 4, site.user(1), "alone")
+    site.send_to(site.user(1), "alone", node=4)
     wait_inbox(site, 4, site.user(1), ["alone"])

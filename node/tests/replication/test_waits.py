@@ -99,8 +99,7 @@ def test_one_node_returns_from_a_power_cut(site):
         until_mail_works(site, begin, 60)
         submitted.result()
     timed("the spooled submission", lambda: far.received(address), 10)
-    site.restart(2)
-    site.restart(3)
+    site.restart_nodes(2, 3)
     site.wait_equal(120)
     assert (queued(site), len(far.received(address))) == ([], 1)
 
@@ -153,8 +152,7 @@ def test_a_survivor_shows_and_sends_mail_from_before(site):
     far.wait(address)
     wait_for("the retry", lambda: [it["attempts"] for it in queued(site)] == [2], 15, 0.5)
     assert cancel(user, later) is None
-    site.restart(2)
-    site.restart(3)
+    site.restart_nodes(2, 3)
     site.wait_equal(120)
     assert (subjects(local.on(2)), len(far.received(address))) == (["due"], 1)
     assert user.on(2).get("EmailSubmission", later)["undoStatus"] == "canceled"

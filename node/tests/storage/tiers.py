@@ -1,7 +1,7 @@
 """Old mail, and its move to a cold tier."""
 
 from harness.waiting import wait_for
-from testsite import DOMAIN, message, ok
+from testsite import message, ok
 
 OLD = '"17-May-2019 08:30:00 +0000"'
 # Only these may move: `fresh` is new, and another domain has `shared` too.
@@ -41,8 +41,7 @@ def move(site, nodes, count):
 
 
 def fill(site):
-    site.everpost("domain", "add", DOMAIN)
-    site.add_users([1])
+    site.add_domain([1])
     with site.imap(1, 1) as client:
         for each in ALL:
             ok(client.append("INBOX", None, None if each is FRESH else OLD, each))

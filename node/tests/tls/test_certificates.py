@@ -13,7 +13,7 @@ from harness.messages import message_from
 from harness.site import shifted_clock
 from harness.waiting import wait_for
 from outside import Postfix
-from testsite import DOMAIN, PASSWORD, need, run_program
+from testsite import PASSWORD, need, run_program
 
 from tls.support import YEAR
 
@@ -49,8 +49,7 @@ def test_start(cluster):
     make_files(cluster)
     use(cluster, "rsa.pem", "rsa.key")
     cluster.add_node(extra=f'[tls]\ncertificate = "{cluster.outside}/chain"\nkey = "{cluster.outside}/key"\n')
-    cluster.everpost("domain", "add", DOMAIN)
-    cluster.add_users([1])
+    cluster.add_domain([1])
 
 
 def use(cluster, certificate, key):

@@ -10,7 +10,7 @@ import pytest
 from harness.cluster import Cluster
 from harness.waiting import wait_for
 from outside import NameServer, Postfix
-from testsite import DOMAIN, find_message, message, run_program
+from testsite import DOMAIN, message, run_program
 
 from tls.support import CBC_ONLY, CBC_SUITE, RSA_ONLY, RSA_SUITE, served
 
@@ -50,8 +50,7 @@ pytestmark = pytest.mark.site(kind=Cluster)
 def first_node(site):
     site.servers.enter_context(NameServer(site, ["outside A 127.0.0.1"]))
     site.add_node()
-    site.everpost("domain", "add", DOMAIN)
-    site.add_users([1])
+    site.add_domain([1])
 
 
 def test_each_client_gets_a_generated_certificate_that_it_can_use(site):
@@ -128,8 +127,7 @@ def postfix_delivers(site, level, suite, protocol):
             postfix.run("flush")
             wait_for("a retry", lambda: postfix.log().count("status=") > 1, 30)
         assert "status=sent" in postfix.log(), postfix.log()
-    with site.imap(1, 1, select="INBOX") as client:
-        assert re.search(rb"with (ESMTPS?)", find_message(client, level))[1] == protocol
+    assert re.search(rb"with (ESMTPS?)", site.find_message(1, 1, level))[1] == protocol
 
 
 def test_postfix_with_rsa_only(site):

@@ -17,7 +17,7 @@ from harness.certificates import unverified_context
 from harness.cluster import Cluster
 from harness.waiting import wait_for
 from outside import Program, listens
-from testsite import DOMAIN, PASSWORD, find_message, message, need, run_program
+from testsite import DOMAIN, PASSWORD, message, need, run_program
 
 PROXY = "127.0.6.70"
 # HAProxy presents a client from 127.0.6.N as the address beside it.
@@ -104,8 +104,7 @@ class Proxied(Cluster):
         self.variables = {f"EVERPOST_LISTEN__{name.upper()}": f"{self.host(1)}:{port}" for name, port in ports.items()}
         self.variables["EVERPOST_LISTEN__PROXIES"] = PROXY
         self.add_node()
-        self.everpost("domain", "add", DOMAIN)
-        self.add_users([1])
+        self.add_domain([1])
         self.ports = ports | {name: self.address(1, name)[1] for name in ("smtp", "imap")}
         rules = "".join(
             f"  tcp-request connection set-src ipv4({shown}) if {{ src {self.host(real)} }}\n"
@@ -149,8 +148,7 @@ def test_mail_and_trust_have_the_clients_address(cluster):
     cluster.everpost("setting", "set", "relay.trusted_networks", f"{CLIENTS[81]},{PROXY}")
     with cluster.smtp_from(81) as client:
         client.sendmail("sender@outside.test", [cluster.user(1)], message("proxied"))
-    with cluster.imap(1, 1, select="INBOX") as client:
-        assert f"[{CLIENTS[81]}]".encode() in find_message(client, "proxied")
+    assert f"[{CLIENTS[81]}]".encode() in cluster.find_message(1, 1, "proxied")
     for number, may_relay in ((81, True), (82, False)):
         with cluster.smtp_from(number) as client:
             client.ehlo()

@@ -2,7 +2,6 @@
 
 import json
 
-from harness.davclient import DavClient
 from harness.waiting import wait_for
 from harness.webdriver import ENTER
 
@@ -11,7 +10,7 @@ from webmail.webmail_support import Page
 
 class Contacts(Page):
     def prepare(self):
-        self.dav = DavClient(self.server.site, self.user.address)
+        self.dav = self.dav_of(self.user)
 
     def start(self, cards):
         """Opens the view with these cards, and hides the global address book."""

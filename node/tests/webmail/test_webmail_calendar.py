@@ -8,7 +8,7 @@ import re
 import time
 
 import pytest
-from harness.davclient import DavClient, icalendar, task
+from harness.davclient import icalendar, task
 from harness.jmapclient import equal
 from harness.webdriver import ENTER, ESCAPE
 
@@ -124,9 +124,6 @@ class Calendar(Page):
         calendar = f"{self.user.address}/default"
         grant = {"kind": "calendar", "id": calendar, "grantee": grantee.address, "rights": rights}
         assert isinstance(self.request("post", "../collections/share", **grant), dict)
-
-    def dav_of(self, user):
-        return DavClient(self.server.site, user.address)
 
 
 def item(title, start, *lines, zone=BERLIN, length="PT1H"):

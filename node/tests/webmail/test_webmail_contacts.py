@@ -253,7 +253,7 @@ def test_thousands_are_imported_searched_and_exported(page, dav):
 
 def test_an_address_book_is_created_shared_and_deleted(page, dav):
     ann, bob = page.user, page.server.user()
-    bobs = DavClient(page.server.site, bob.address)
+    bobs = page.dav_of(bob)
     page.start(CARDS)
     page.click(".collections [data-tool=add]")
     page.type("dialog [name=name]", "Clients")

@@ -8,7 +8,6 @@ from compatibility.released_node import RELEASES, USER1, FixtureNode
 from harness.jmapclient import Server, User, equal, message
 from harness.waiting import wait_for
 from jmap.jmap_later import keywords, places, schedule, snooze, soon
-from testsite import DOMAIN
 
 PREFERENCES = "/mail/api/preferences"
 CHOICES = {"timeZone": "Asia/Tokyo", "density": "compact"}
@@ -24,8 +23,7 @@ pytestmark = [pytest.mark.site(kind=FixtureNode), pytest.mark.configured_engine]
 
 def test_a_restore_keeps_preferences_and_timed_mail():
     with new_cluster(**LOCAL) as old, new_cluster(**LOCAL) as new:
-        old.everpost("domain", "add", DOMAIN)
-        old.add_users([1])
+        old.add_domain([1])
         user, when = User(Server(old), old.user(1)), soon(30)
         choose(user)
         snoozed = user.append(message(), flags="\\Seen work")

@@ -5,7 +5,7 @@ import time
 
 import pytest
 from groupware.invitation_support import has, unfold
-from harness.davclient import DavClient, event
+from harness.davclient import event
 from harness.jmapclient import equal
 from harness.waiting import wait_for
 from jmap.alarms import alarm, utc
@@ -15,20 +15,16 @@ from webmail.calendar_support import FORM, save, show
 from webmail.device_page import SHOWN, DevicePage
 
 
-def dav_of(page):
-    return DavClient(page.server.site, page.user.address)
-
-
 def remind(page, uid, title, seconds):
     """Returns when it is due."""
-    dav, due = dav_of(page), int(time.time()) + seconds
+    dav, due = page.dav_of(page.user), int(time.time()) + seconds
     text = event(uid, title, "LOCATION:Hall 2", *alarm("DISPLAY"), start=utc(due + 600))
     dav.put(f"{dav.calendar}{uid}.ics", text).expect(201)
     return due
 
 
 def stored(page):
-    dav = dav_of(page)
+    dav = page.dav_of(page.user)
     return unfold("".join(dav.objects(dav.calendar).values()))
 
 
@@ -60,7 +56,7 @@ def test_the_mail_view_rings_with_snooze_and_dismiss(page):
 
 
 def test_another_client_dismisses_a_card(page):
-    dav = dav_of(page)
+    dav = page.dav_of(page.user)
     remind(page, "a", "Lunch", 0)
     page.shows(".reminder", "Lunch")
     acknowledged = stored(page).replace("BEGIN:VALARM", f"X-MOZ-LASTACK:{utc(time.time())}\r\nBEGIN:VALARM")
@@ -82,7 +78,7 @@ def test_a_push_shows_a_reminder_while_the_webmail_is_closed(page):
 
 
 def test_new_events_and_calendar_clients_get_the_default(page):
-    dav = dav_of(page)
+    dav = page.dav_of(page.user)
     page.open(f"{page.origin}/?app=settings&section=reminders")
     for kind, minutes, name in ("timed", 10, "datetime"), ("allDay", 900, "date"):
         page.click(f"[name={kind}] option[value='{minutes}']")

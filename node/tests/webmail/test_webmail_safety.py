@@ -7,7 +7,7 @@ import json
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from harness.davclient import DavClient, event
+from harness.davclient import event
 from harness.jmapclient import equal, message
 from harness.waiting import wait_for
 from harness.webdriver import CONTROL
@@ -263,7 +263,7 @@ def test_an_interrupted_move_between_accounts_is_finished(page, ann, bob):
 
 
 def test_a_series_is_split_in_one_write(page, ann, bob):
-    dav, watcher = (DavClient(page.server.site, ann.address) for _ in range(2))
+    dav, watcher = (page.dav_of(ann) for _ in range(2))
     lines = "RRULE:FREQ=DAILY;COUNT=9", f"ORGANIZER:mailto:{ann.address}", f"ATTENDEE:mailto:{bob.address}"
     session, third_day = ann.browser(), 1_894_179_600
 

@@ -10,6 +10,7 @@ import re
 
 from harness import firefox
 from harness.axe import violations
+from harness.davclient import DavClient
 from harness.jmapclient import equal
 from harness.webdriver import ELEMENT, ENTER, Browser
 
@@ -37,6 +38,9 @@ class Page(Browser):
         self.user = user
         if skip_welcome:
             self.skip_welcome()
+
+    def dav_of(self, user):
+        return DavClient(self.server.site, user.address)
 
     def stored_preferences(self):
         return self.script("return fetch('/mail/api/preferences').then(it => it.ok ? it.json() : null)")

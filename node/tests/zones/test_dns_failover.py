@@ -291,6 +291,5 @@ def test_the_last_addresses_stay(story):
 
 def test_everything_returns(story):
     story.site.line("a", works=True)
-    for node in (1, 2):
-        story.site.restart(node)
+    story.site.restart_nodes(1, 2)
     story.follows(of("ab", (1, 2, 3)), (1, 2, 3))
