@@ -223,7 +223,7 @@ def test_a_copy_of_a_members_old_disk_is_shut_out(site):
 def test_a_rotation_resumes_after_all_nodes_crash(site):
     before, user = keys(site), browser(site)
     file = Path(site.node(3)["dir"]) / "identity"
-    old, command = file.read_bytes(), [site.binary, "--dir", site.node(1)["dir"], "key", "rotate", "node", "--yes"]
+    old, command = file.read_bytes(), site.command_line("key", "rotate", "node", "--yes")
     with subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL):
         wait_for("a new key on the disk", lambda: file.read_bytes() != old, 60, 0.0001)
         site.kill(3, 2, 1)

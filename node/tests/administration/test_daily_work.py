@@ -236,7 +236,7 @@ def test_a_successor_gets_old_and_new_mail(site, web):
 
 def test_a_typed_password_is_not_shown(site):
     address, (terminal, its_end) = f"typed@{DOMAIN}", pty.openpty()
-    command = [site.binary, "--dir", site.node(1)["dir"], "account", "add", address]
+    command = site.command_line("account", "add", address)
     with subprocess.Popen(command, stdin=its_end, stdout=its_end, stderr=its_end) as child:
         assert os.read(terminal, 4096).startswith(b"Password")
         os.write(terminal, f"{PASSWORD}\n".encode())

@@ -17,12 +17,12 @@ from pathlib import Path
 
 import pytest
 from backup.real_bucket import RealBucket
-from backup.targets import backup, command, fill, refused
+from backup.targets import backup, fill, refused
 from harness.certificates import unverified_context
 from harness.cluster import WORLD, Cluster
 from harness.seaweed import CREDENTIALS, Seaweed
 from harness.site import shifted_clock
-from harness.waiting import wait_for
+from harness.waiting import in_background, wait_for
 from load import Load
 from machines import ip
 from outside import Program, Sink
@@ -199,7 +199,7 @@ def test_a_folder_gets_a_new_backup_key_although_the_command_is_killed(site):
     originals = files(target)
     refused(site, 78, "missing.key", "rotate-key", "--new-key-file", site.dir / "missing.key", "--yes")
     assert backup(site, "rotate-key", "--new-key-file", new, "--dry-run")["backups"] == 2 and files(target) == originals
-    with subprocess.Popen(command(site, "rotate-key", "--new-key-file", new, "--yes")) as child:
+    with subprocess.Popen(site.command_line("backup", "rotate-key", "--new-key-file", new, "--yes")) as child:
         wait_for("the first copies", lambda: len(files(target)) > len(originals), 120, 0.001)
         child.kill()
     copies = files(target).items() - originals.items()
@@ -291,10 +291,10 @@ def test_leaked_id_token_keys_are_no_longer_published(site):
 @contextlib.contextmanager
 def validating(site):
     """Keeps asking Unbound for cached names, new names and denials."""
-    answers, failures, ended = [], [], threading.Event()
+    answers, failures = [], []
 
-    def ask():
-        while not ended.wait(0.3):
+    def ask(done):
+        while not done.wait(0.3):
             for name, kind, status in (
                 (DOMAIN, "MX", "NOERROR"),
                 (DOMAIN, "DNSKEY", "NOERROR"),
@@ -305,13 +305,8 @@ def validating(site):
                     answer = dig(RESOLVER, name, kind, "+tries=3")
                 (answers if is_secure(answer, status) else failures).append(answer)
 
-    thread = threading.Thread(target=ask)
-    thread.start()
-    try:
+    with in_background(ask):
         yield
-    finally:
-        ended.set()
-        thread.join()
     print(f"        {len(answers)} secure answers")
     assert answers and not failures, failures[:2]
     assert "validation failure" not in site.unbound.log.read_text()

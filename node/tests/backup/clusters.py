@@ -3,7 +3,6 @@
 import contextlib
 import json
 import re
-import subprocess
 
 from harness.cluster import Cluster, read_account
 from harness.site import running_site
@@ -38,8 +37,7 @@ def expunge(client, mailbox, uids):
 
 
 def kill_when(site, condition, *arguments):
-    command = [site.binary, "--dir", site.node(1)["dir"], *arguments]
-    with subprocess.Popen([str(part) for part in command], stdout=subprocess.DEVNULL, stderr=subprocess.PIPE) as child:
+    with site.spawn(*arguments) as child:
         try:
             wait_for("progress", lambda: child.poll() is not None or condition(), 300, 0.005)
             assert child.poll() is None, f"it ended before it was killed: {child.stderr.read()!r}"

@@ -5,10 +5,6 @@ import json
 from testsite import message, ok
 
 
-def command(site, *arguments):
-    return [str(part) for part in (site.binary, "--dir", site.node(1)["dir"], "backup", *arguments)]
-
-
 def backup(site, *arguments):
     return site.json("backup", *arguments)
 

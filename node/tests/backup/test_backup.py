@@ -14,7 +14,7 @@ from harness.parameters import Parameters
 from harness.waiting import wait_for
 from testsite import DOMAIN, memory, message, need, ok, run_program
 
-from backup.targets import backup, catalog, command, fill, mailboxes, refused
+from backup.targets import backup, catalog, fill, mailboxes, refused
 
 S3_ENVIRONMENT = {"AWS_ACCESS_KEY_ID": "id", "AWS_SECRET_ACCESS_KEY": "secret", "NO_PROXY": "127.0.0.1"}
 PARAMS = Parameters(messages=600)  # the size of the case `measured`
@@ -110,7 +110,7 @@ def test_a_bad_or_full_target_is_named_and_holds_no_half_backup(site):
         signal.signal(signal.SIGXFSZ, signal.SIG_IGN)
         resource.setrlimit(resource.RLIMIT_FSIZE, (100_000, 100_000))
 
-    arguments = command(site, "create", "--to", target)
+    arguments = site.command_line("backup", "create", "--to", target)
     done = subprocess.run(arguments, capture_output=True, text=True, preexec_fn=limit_files, timeout=120)
     assert done.returncode == 1 and f"cannot write {target}/" in done.stderr, done.stderr
     assert backup(site, "list", "--from", target) == [] and not list((target / ".tmp").iterdir())
@@ -130,7 +130,7 @@ def test_an_s3_backup_goes_on_after_a_kill_and_through_failures(site):
         refused(site, 1, "cannot write s3://bucket/a/b/messages/", "create", "--to", target)
         killed = threading.Event()
         server.fault = lambda method, key: "/messages/" in key and stored() >= 40 and killed.wait(120) and 500
-        with subprocess.Popen(command(site, "create", "--to", target)) as child:
+        with subprocess.Popen(site.command_line("backup", "create", "--to", target)) as child:
             try:
                 wait_for("the first messages", lambda: stored() >= 40, 120)
                 refused(site, 75, "a backup is running", "prune", "--from", target, "--yes")
@@ -231,7 +231,7 @@ def test_measured(site, count=PARAMS.messages):
     steps = {"first": ("create", "--to"), "unchanged": ("create", "--to"), "verify": ("verify", "--from")}
     for name, arguments in steps.items():
         begin = time.monotonic()
-        with subprocess.Popen(command(site, *arguments, target), stderr=subprocess.DEVNULL) as child:
+        with subprocess.Popen(site.command_line("backup", *arguments, target), stderr=subprocess.DEVNULL) as child:
             _, status, usage = os.wait4(child.pid, 0)
         seconds[name], peak = time.monotonic() - begin, usage.ru_maxrss / 1024
         print(f"        {name}: {count} messages, {seconds[name]:.2f} s, {peak:.0f} MiB", flush=True)

@@ -80,7 +80,7 @@ class FixtureNode(FixtureCluster):
 
     def ask(self, number, *arguments, timeout=240, check=True):
         """Runs a command in the test's directory."""
-        command = [self.binary, "--dir", self.node(number)["dir"], *map(str, arguments)]
+        command = self.command_line(*arguments, node=number)
         options = {"cwd": self.dir, "env": {**os.environ, **self.variables}, "timeout": timeout}
         done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, **options)
         if check and done.returncode != 0:

@@ -4,7 +4,6 @@ import contextlib
 import itertools
 import json
 import re
-import shutil
 import signal
 import smtplib
 import time
@@ -14,7 +13,7 @@ from harness.messages import message_from
 from harness.signers import ALGORITHMS, PARTNER, Signers, split_signatures, txt
 from harness.waiting import wait_for
 from limits import LARGE_EXTRA_MIB_MAX, peaks, reset_peaks
-from outside import NameServer, Sink
+from outside import Sink
 from testsite import DOMAIN
 
 SINKS = {"modern": ("127.0.7.1",), "old": ("127.0.7.2", "-8")}
@@ -31,10 +30,9 @@ ZONE = [
 
 class World:
     def __init__(self, site, stack):
-        self.site, self.dns, self.idents = site, None, (f"auth-{number}" for number in itertools.count())
+        self.site, self.idents = site, (f"auth-{number}" for number in itertools.count())
         self.signers = Signers(site.outside, PARTNER)
         self.sinks = {name: stack.enter_context(Sink(site, *options)) for name, options in SINKS.items()}
-        stack.callback(lambda: self.dns and self.dns.stop())
         self.publish()
         site.everpost("setting", "clear", "checks.exempt_networks")
         site.everpost("alias", "set", f"away@{DOMAIN}", "home@old.test")
@@ -47,10 +45,7 @@ class World:
     def publish(self):
         """Starts DNS with the records that `dkim list` prints."""
         ours = [line for line in self.site.everpost("dkim", "list", DOMAIN).splitlines() if " IN TXT " in line]
-        if self.dns:
-            self.dns.stop()
-            shutil.rmtree(self.site.outside / "dns")
-        self.dns = NameServer(self.site, [*ZONE, *self.signers.records(), *ours])
+        self.site.serve_dns([*ZONE, *self.signers.records(), *ours])
 
     def send(self, sender, recipient, text, node=1):
         self.site.send(sender, [recipient], text, ["BODY=8BITMIME"], node=node)
@@ -178,14 +173,14 @@ def test_a_dead_resolver_delays_only_the_first_messages(world):
     def is_logged(text):
         return text in world.site.log(1)
 
-    world.dns.child.send_signal(signal.SIGSTOP)
+    world.site.name_server.child.send_signal(signal.SIGSTOP)
     try:
         wait_for("the outage", lambda: seconds() and is_logged("DNS does not answer"), 60)
         times = [seconds() for _ in range(5)]
         print(f"        {min(times):.2f} s for a message during the outage", flush=True)
         assert max(times) < 5, times
     finally:
-        world.dns.child.send_signal(signal.SIGCONT)
+        world.site.name_server.child.send_signal(signal.SIGCONT)
     wait_for("the end of the outage", lambda: is_logged("DNS responds again"), 30, 0.5)
     assert_rejected(world, message_from(f"ann@{PARTNER}", "forged"))
 

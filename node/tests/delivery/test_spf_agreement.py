@@ -15,7 +15,7 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from harness.mocks import UdpServer
+from harness.mocks import UdpServer, dns_question
 from harness.parameters import Parameters
 from harness.signers import PYTHON
 from testsite import Skipped, message, run_program
@@ -124,16 +124,13 @@ class Dns(socketserver.BaseRequestHandler):
     """Answers from `server.zone`, whose names need not be host names."""
 
     def handle(self):
-        (query, channel), labels, at = self.request, [], 12
-        while length := query[at]:
-            labels.append(query[at + 1 : at + 1 + length])
-            at += length + 1
-        name, (number,) = b".".join(labels).decode().lower(), struct.unpack_from(">H", query, at + 1)
+        query, channel = self.request
+        name, number, question = dns_question(query)
         zone, kind = self.server.zone, TYPES.get(number)
         answers = [(number, record_data(kind, value)) for value in zone.get(name, {}).get(kind, [])]
         soa = [] if answers else [(6, bytes(22))]
         code = 2 if name == "broken.test" else 0 if name in zone else 3
-        reply = query[:2] + struct.pack(">5H", 0x8180 | code, 1, len(answers), len(soa), 0) + query[12 : at + 5]
+        reply = query[:2] + struct.pack(">5H", 0x8180 | code, 1, len(answers), len(soa), 0) + question
         reply += b"".join(struct.pack(">3HIH", 0xC00C, rtype, 1, 0, len(data)) + data for rtype, data in answers + soa)
         channel.sendto(reply, self.client_address)
 

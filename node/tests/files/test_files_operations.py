@@ -293,7 +293,7 @@ def test_an_interrupted_restore_shows_no_partial_file(site):
     site.ask(1, "account", "remove", user.address, "--yes")
     site.ask(1, "account", "add", user.address, "--password", PASSWORD, "--site", "site-3")
     restore, before = ["backup", "restore", "--from", target, "--account", user.address, "--yes"], site.blob_files(3)
-    with subprocess.Popen([site.binary, "--dir", site.node(3)["dir"], *restore], stderr=subprocess.DEVNULL) as child:
+    with subprocess.Popen(site.command_line(*restore, node=3), stderr=subprocess.DEVNULL) as child:
         wait_for("the first blob", lambda: site.blob_files(3).keys() - before.keys(), 120, 0.005)
         child.kill()
     assert user.tree() in ({}, {"large": content})

@@ -4,7 +4,6 @@ import contextlib
 import json
 import os
 import signal
-import urllib.request
 
 import pytest
 from harness.waiting import wait_for
@@ -86,8 +85,8 @@ def test_gtube_goes_to_junk(site):
     assert "GTUBE" in event(site, "smtp", "filtered", action="junk", cause="spam", direction="inbound")["rules"]
     text = site.everpost("trace", "--message-id", "smtp@outside.test")
     assert text.startswith("Message from") and "junk (spam); score 1000.0" in text, text
-    with urllib.request.urlopen("http://{}:{}/metrics".format(*site.address(1, "metrics"))) as page:
-        assert b'everpost_filter_decisions_total{direction="inbound",action="junk",cause="spam"}' in page.read()
+    _, metrics = site.monitoring(1, "/metrics")
+    assert b'everpost_filter_decisions_total{direction="inbound",action="junk",cause="spam"}' in metrics
 
 
 def test_each_recipient_has_its_own_policy(site):

@@ -108,14 +108,14 @@ class Cluster(Site):
         with self.login(node, address, password) as client:
             return read_account(client)
 
-    def wait_status(self, number, what, condition, timeout=60):
+    def wait_status(self, number, what, condition):
         """Waits until the status of a node meets the condition."""
 
         def met():
             assert not self.is_dead(number), f"node {number} exited with {self.children[number].poll()}"
             return condition(self.status(number))
 
-        wait_for(f"{what} on node {number}", met, timeout, 0.2, ignore=[RuntimeError])
+        wait_for(f"{what} on node {number}", met, 60, 0.2, ignore=[RuntimeError])
 
     def wait_for_leaders(self, number):
         def led(status):

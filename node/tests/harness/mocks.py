@@ -97,18 +97,24 @@ class DnsHandler(socketserver.BaseRequestHandler):
     """`server.resolve(name, kind)` returns the values of the A or TXT records, or else a response code."""
 
     def handle(self):
-        (query, channel), labels, at = self.request, [], 12
-        while length := query[at]:
-            labels.append(query[at + 1 : at + 1 + length].decode("latin-1"))
-            at += length + 1
-        (kind,) = struct.unpack_from(">H", query, at + 1)
-        found = self.server.resolve(".".join(labels).lower(), kind)
+        query, channel = self.request
+        name, kind, question = dns_question(query)
+        found = self.server.resolve(name, kind)
         code, values = (found, []) if isinstance(found, int) else (0, found)
-        reply = query[:2] + struct.pack(">3H4x", 0x8180 | code, 1, len(values)) + query[12 : at + 5]
+        reply = query[:2] + struct.pack(">3H4x", 0x8180 | code, 1, len(values)) + question
         for value in values:
             data = socket.inet_aton(value) if kind == A else bytes([len(value)]) + value.encode()
             reply += struct.pack(">3HIH", 0xC00C, kind, 1, 60, len(data)) + data
         channel.sendto(reply, self.client_address)
+
+
+def dns_question(query):
+    """The name and the record type that a query asks for, and the bytes of its question section."""
+    labels, at = [], 12
+    while length := query[at]:
+        labels.append(query[at + 1 : at + 1 + length].decode(errors="replace"))
+        at += length + 1
+    return ".".join(labels).lower(), int.from_bytes(query[at + 1 : at + 3]), query[12 : at + 5]
 
 
 def relay(client, server, inspect=lambda _source, _data: None):

@@ -6,6 +6,7 @@ import http.client
 import imaplib
 import json
 import os
+import shutil
 import signal
 import socket
 import ssl
@@ -15,7 +16,7 @@ from pathlib import Path
 
 import grow
 import machines
-from outside import Authority, OutsideSite
+from outside import Authority, NameServer, OutsideSite
 from processes import ProcessSite
 from testsite import PASSWORD, FrontSite, Skipped, fetch_all, find_message, message, ok
 
@@ -32,7 +33,7 @@ class Site(OutsideSite, ProcessSite):
     """The nodes of `everpost quickstart`. `servers` is an `ExitStack` that closes after the nodes have stopped."""
 
     uses_outside = via_front = False
-    resolver = None
+    resolver = name_server = None
 
     def __init__(self, binary, variables=(), outside=False, resolve=None, via_front=False, **layout):
         """`layout` has `nodes`, `sites`, `front_nodes` and `users`.
@@ -87,6 +88,13 @@ class Site(OutsideSite, ProcessSite):
         self.node(number)["pid"] = child.pid
         self.pids.add(child.pid)
 
+    def serve_dns(self, records):
+        """Starts BIND on `dns_port` with these records, in place of the `name_server` of an earlier call."""
+        if self.name_server:
+            self.name_server.stop()
+            shutil.rmtree(self.outside / "dns")
+        self.name_server = self.servers.enter_context(NameServer(self, records))
+
     def run_only(self, *numbers):
         """Suspends the other nodes, as if they were beyond a partition, and resumes these."""
         for kind in (signal.SIGSTOP, signal.SIGCONT):
@@ -114,6 +122,13 @@ class Site(OutsideSite, ProcessSite):
         self.servers.close()
 
     # Administration.
+
+    def command_line(self, *arguments, node=1):
+        return [str(part) for part in (self.binary, "--dir", self.node(node)["dir"], *arguments)]
+
+    def spawn(self, *arguments):
+        """Starts a command against node 1. The `Popen` has its error output."""
+        return subprocess.Popen(self.command_line(*arguments), stdout=subprocess.DEVNULL, stderr=subprocess.PIPE)
 
     def json(self, *arguments, node=1, **options):
         return json.loads(self.ask(node, "--json", *arguments, **options))

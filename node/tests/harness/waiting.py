@@ -1,8 +1,10 @@
-"""Polling with a deadline."""
+"""Polling with a deadline, and loops in the background."""
 
+import contextlib
 import functools
 import imaplib
 import socket
+import threading
 import time
 
 
@@ -49,3 +51,16 @@ def wait_for_port(what, process, port, timeout):
 
 # For tests that cut lines and switch machines off.
 wait_for_network = functools.partial(wait_for, pause=0.25, ignore=(OSError, imaplib.IMAP4.error))
+
+
+@contextlib.contextmanager
+def in_background(loop):
+    """Runs `loop(done)` in a thread. After the block, it sets the event `done` and waits for the thread."""
+    done = threading.Event()
+    thread = threading.Thread(target=loop, args=(done,))
+    thread.start()
+    try:
+        yield
+    finally:
+        done.set()
+        thread.join()

@@ -5,7 +5,6 @@ import imaplib
 import json
 import os
 import re
-import subprocess
 
 from testsite import DOMAIN, PASSWORD, need, ok, run_program
 
@@ -79,11 +78,6 @@ def run_json(site, *arguments, exit_code=0):
 
 def total(account, key):
     return sum(mailbox[key] for mailbox in account["mailboxes"])
-
-
-def start(site, *arguments):
-    command = [site.binary, "--dir", site.node(1)["dir"], *arguments]
-    return subprocess.Popen([str(part) for part in command], stdout=subprocess.DEVNULL, stderr=subprocess.PIPE)
 
 
 def write(root, files):

@@ -16,7 +16,7 @@ import threading
 from pathlib import Path
 
 import pytest
-from harness.waiting import wait_for
+from harness.waiting import in_background, wait_for
 from harness.webadmin import console
 from mbsync import Mbsync
 from outside import NameServer
@@ -84,7 +84,7 @@ class Office:
             "example.org": DOMAIN,
         }.items():
             line = line.replace(text, own)
-        return [self.site.binary, "--dir", self.site.node(self.node)["dir"], *shlex.split(line)]
+        return self.site.command_line(*shlex.split(line), node=self.node)
 
     def run(self, line, code=0):
         done = subprocess.run(self.command(line), cwd=self.old.here, capture_output=True, text=True, timeout=PATIENCE)
@@ -152,20 +152,13 @@ class Office:
 
     @contextlib.contextmanager
     def arriving_mail(self):
-        stop = threading.Event()
-
-        def send_all():
-            for number in itertools.takewhile(lambda _: not stop.wait(0.5), itertools.count()):
+        def send_all(done):
+            for number in itertools.takewhile(lambda _: not done.wait(0.5), itertools.count()):
                 with self.sending:
                     self.send(USERS[number * 7 % len(USERS)], self.mx[number % 3 % len(self.mx)])
 
-        thread = threading.Thread(target=send_all)
-        thread.start()
-        try:
+        with in_background(send_all):
             yield
-        finally:
-            stop.set()
-            thread.join()
 
     def drain(self):
         wait_for("empty queues", lambda: self.site.queued() == 0 and self.old.is_idle(), PATIENCE, 1)

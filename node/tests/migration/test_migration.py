@@ -17,7 +17,7 @@ from harness.parameters import Parameters
 from harness.waiting import wait_for
 from testsite import DOMAIN, PASSWORD, memory, message, ok
 
-from migration.sources import LOCATIONS, assert_kept, contents, login, mbsync, run_json, start, total, write
+from migration.sources import LOCATIONS, assert_kept, contents, login, mbsync, run_json, total, write
 
 FOLDERS = ["Sent", "Work", "Work/v1.2", "Entw&APw-rfe", "Work/~home", "a b", "Empty"]
 FLAGS = [r"\Deleted", r"\Seen $Label1", r"\Answered \Draft \Flagged a b", "", r"\Deleted"]
@@ -100,7 +100,7 @@ def test_imap_import_keeps_clients_in_step(site, old, count=PARAMS.messages):
     assert all_messages == count + 3 * len(FOLDERS)
     assert not any(mailbox[3] for mailbox in contents(site.address(1, "imap"), site.user(1)).values())
     begin, peak = time.monotonic(), 0
-    with start(site, *command) as process:
+    with site.spawn(*command) as process:
         while process.poll() is None:
             with contextlib.suppress(OSError, RuntimeError):
                 peak = memory(process.pid, "VmHWM")
@@ -120,7 +120,7 @@ def test_imap_import_keeps_clients_in_step(site, old, count=PARAMS.messages):
 
 def test_maildir_import_goes_on_after_a_kill(site, old):
     command = ["import", "maildir", site.user(2), old.mail / "old"]
-    with site.imap(1, 2) as client, start(site, *command) as process:
+    with site.imap(1, 2) as client, site.spawn(*command) as process:
         wait_for("the first batch", lambda: b"MESSAGES 0" not in ok(client.status("INBOX", "(MESSAGES)"))[0], 120, 0.01)
         process.kill()
     account = run_json(site, *command)[0]

@@ -19,7 +19,7 @@ from harness.webadmin import console
 from testsite import PASSWORD, message, ok
 
 from migration.folders import change, layout, uses
-from migration.sources import assert_kept, contents, login, mbsync, names, run_json, start, total, write
+from migration.sources import assert_kept, contents, login, mbsync, names, run_json, total, write
 
 SETTINGS = """\
 mail_plugins = listescape acl
@@ -512,7 +512,7 @@ def fill_files(move, count):
 def test_another_node_goes_on_after_a_kill(move):
     ok(move.old.select("INBOX"))
     fill_files(move, 1500)
-    with start(move.site, *move.command) as process:
+    with move.site.spawn(*move.command) as process:
         wait_for("a batch", lambda: b"MESSAGES 0" not in ok(move.new.status("INBOX", "(MESSAGES)"))[0], 120, 0.01)
         process.kill()
     ok(move.old.select("INBOX"))
@@ -527,7 +527,7 @@ def test_another_node_goes_on_after_a_kill(move):
 def test_a_catch_up_is_cheap(move, count=PARAMS.messages):
     def timed():
         begin = time.monotonic()
-        with start(move.site, *move.command) as process:
+        with move.site.spawn(*move.command) as process:
             peak = 0
             while process.poll() is None:
                 with contextlib.suppress(OSError, TypeError), open(f"/proc/{process.pid}/status") as status:

@@ -4,7 +4,6 @@ import base64
 import itertools
 import json
 import re
-import shutil
 
 import pytest
 from dsn import reports
@@ -12,7 +11,7 @@ from harness.messages import message_from
 from harness.signers import Signers, split_signatures, txt
 from harness.waiting import wait_for
 from harness.webadmin import console
-from outside import NameServer, Postfix
+from outside import Postfix
 from peers import oauth_relay as cloud
 from testsite import DOMAIN, need, run_program
 
@@ -36,8 +35,7 @@ KEY_COMMANDS = [
 
 class World:
     def __init__(self, site, stack):
-        self.site, self.dns, self.idents = site, None, (f"id{number}" for number in itertools.count())
-        stack.callback(lambda: self.dns and self.dns.stop())
+        self.site, self.idents = site, (f"id{number}" for number in itertools.count())
         self.publish({})
         listeners = [(HOSTS[name], {"myhostname": f"{name}.far.test"}) for name in ("first", "second")]
         self.postfix = stack.enter_context(Postfix(site, "mx.far.test", ["far.test"], HOSTS["mx"], ["anna"], listeners))
@@ -46,10 +44,7 @@ class World:
         site.everpost("alias", "set", f"away@{DOMAIN}", ANNA)
 
     def publish(self, keys):
-        if self.dns:
-            self.dns.stop()
-            shutil.rmtree(self.site.outside / "dns")
-        self.dns = NameServer(self.site, [*ZONE, *(txt(*key) for key in keys.items())])
+        self.site.serve_dns([*ZONE, *(txt(*key) for key in keys.items())])
 
     def ask(self, *arguments):
         return json.loads(self.site.everpost("--json", *arguments))

@@ -7,12 +7,12 @@ The module needs root and an optimised binary.
 
 import contextlib
 import signal
-import threading
 
 import pytest
 from harness.jmapclient import Server, User, ref
 from harness.metered import MeteredSite, end_idle, in_parallel
 from harness.parameters import Parameters
+from harness.waiting import in_background
 from testsite import fetch_all, message, ok
 
 MB = 1_000_000
@@ -57,19 +57,16 @@ def large_message(site):
 @contextlib.contextmanager
 def phase(site, name):
     """Prints the first node's peak of anonymous memory, which the kernel cannot reclaim, and of its resident set."""
-    samples, done = [], threading.Event()
+    samples = []
 
-    def sample():
+    def sample(done):
         while not done.wait(0.02) and not site.is_dead(1):
             samples.append((site.memory_mib(1, "RssAnon"), site.memory_mib(1)))
 
-    sampler = threading.Thread(target=sample)
-    sampler.start()
     try:
-        yield
+        with in_background(sample):
+            yield
     finally:
-        done.set()
-        sampler.join()
         assert not site.is_dead(1), f"the node exited with {site.children[1].poll()} during: {name}"
     anonymous, resident = (max(column) * 2**20 / MB for column in zip(*samples, strict=True))
     print(f"        {name}: peak {anonymous:.0f} MB anonymous, {resident:.0f} MB resident", flush=True)

@@ -57,3 +57,7 @@ def injected(site, node, calls, effect, files=()):
             tracer.kill()
     if not alive(site.node(node)["pid"]):
         site.restart(node)
+
+
+def wait_healthy(site):
+    wait_for("a clean check", lambda: site.ask(1, "check", check=False)[0] == 0, 180, 1)

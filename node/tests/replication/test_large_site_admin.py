@@ -22,10 +22,6 @@ def add_node(cluster, site="site-1", **settings):
     cluster.variables = {}
 
 
-def fails(cluster, code, text, *arguments):
-    cluster.expect_exit(code, *arguments, node=FRONT, error=text)
-
-
 def queue(cluster, *options):
     return cluster.json("queue", "list", *options, node=FRONT)
 
@@ -102,8 +98,8 @@ def test_a_backup_is_made_and_held_mail_released(cluster, work):
 
 def test_a_new_group_takes_nothing_until_it_has_three_voters(cluster):
     cluster.end(4, signal.SIGTERM)
-    fails(cluster, 2, "may have 1024", "group", "add", "--count", 1023)
-    fails(cluster, 67, "no site", "group", "add", "--site", "nowhere")
+    cluster.expect_exit(2, "group", "add", "--count", 1023, node=FRONT, error="may have 1024")
+    cluster.expect_exit(67, "group", "add", "--site", "nowhere", node=FRONT, error="no site")
     assert cluster.json("group", "add", "--count", 2, node=FRONT) == {"groups": [3, 4]}
     cluster.wait_status(FRONT, "four groups", lambda it: sum(bool(one["leader"]) for one in it["remote_groups"]) == 4)
     cluster.add_users([9])
@@ -111,7 +107,7 @@ def test_a_new_group_takes_nothing_until_it_has_three_voters(cluster):
         cluster.submit(9, ["bob@busy.test"], message(f"early{number}"), node=1 + number % 2)
     groups = [entry["group"] for entry in cluster.queue("bob@busy.test")]
     assert len(groups) == 12 and {*groups, *homes(cluster).values()} == {1, 2}, groups
-    fails(cluster, 75, "voters", "account", "move", cluster.user(9), "--group", 3)
+    cluster.expect_exit(75, "account", "move", cluster.user(9), "--group", 3, node=FRONT, error="voters")
     cluster.json("account", "remove", cluster.user(9), "--yes", node=FRONT)
     cluster.start(4)
     cluster.wait_clean(FRONT, 180)
@@ -121,7 +117,7 @@ def test_a_rebalance_is_resumed_and_keeps_the_mail(cluster):
     before, mail = homes(cluster), [cluster.messages(1, user) for user in USERS]
     plan = cluster.json("group", "rebalance", "--dry-run", node=FRONT)
     assert len(plan["moves"]) == 4 and sum(group["before"]["recent_messages"] for group in plan["groups"]) == 10, plan
-    fails(cluster, 2, "--yes", "group", "rebalance")
+    cluster.expect_exit(2, "group", "rebalance", node=FRONT, error="--yes")
     assert homes(cluster) == before
     # As an interrupted command leaves it.
     cluster.json(
@@ -138,7 +134,7 @@ def test_a_survivor_is_named(cluster):
     cluster.wait_status(FRONT, "a survivor", lambda it: [one.get("through") for one in it["remote_groups"]] == [1] * 4)
     assert queue(cluster)["total"] == 19
     advice = "group 4 has no replica on this node: run the command on node 1"
-    fails(cluster, 0, advice, "cluster", "recover", "--dry-run")
+    cluster.expect_exit(0, "cluster", "recover", "--dry-run", node=FRONT, error=advice)
 
 
 def test_unreachable_groups_are_named(cluster, work):
@@ -146,9 +142,9 @@ def test_unreachable_groups_are_named(cluster, work):
     wait_for("the node to be unready", lambda: cluster.monitoring(FRONT, "/readyz")[0] == 503, 60, 0.5)
     assert "group 4 is not served" in json.dumps(cluster.status(FRONT)["checks"])
     assert queue(cluster)["unconfirmed_groups"] == held(cluster, FRONT)["unconfirmed_groups"] == [1, 2, 3, 4]
-    fails(cluster, 69, "groups 1 2 3 4", "queue", "retry", "--all")
-    fails(cluster, 69, "groups 1 2 3 4", "queue", "show", "0" * 8)
-    fails(cluster, 69, "is not available", "backup", "create", "--to", work / "partial")
+    cluster.expect_exit(69, "queue", "retry", "--all", node=FRONT, error="groups 1 2 3 4")
+    cluster.expect_exit(69, "queue", "show", "0" * 8, node=FRONT, error="groups 1 2 3 4")
+    cluster.expect_exit(69, "backup", "create", "--to", work / "partial", node=FRONT, error="is not available")
 
 
 @new_cluster

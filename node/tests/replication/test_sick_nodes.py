@@ -11,13 +11,12 @@ import shutil
 import signal
 import smtplib
 import statistics
-import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from harness.site import running_site
-from harness.waiting import wait_for
+from harness.waiting import in_background, wait_for
 from testsite import message, ok, run_program
 
 from replication.support import injected
@@ -87,24 +86,15 @@ def immutable(site, node):
     run_program("chattr", "-i", *paths)
 
 
-@contextlib.contextmanager
 def slow_process(site, *nodes):
-    done = threading.Event()
-
-    def stutter():
+    def stutter(done):
         while not done.is_set():
             for how, seconds in ((signal.SIGSTOP, 0.7), (signal.SIGCONT, 0.1)):
                 for node in nodes:
                     os.kill(site.node(node)["pid"], how)
                 time.sleep(seconds)
 
-    thread = threading.Thread(target=stutter)
-    thread.start()
-    try:
-        yield
-    finally:
-        done.set()
-        thread.join()
+    return in_background(stutter)
 
 
 @contextlib.contextmanager

@@ -11,7 +11,7 @@ from harness.waiting import wait_for
 from jmap.jmap_outbox import creation
 from testsite import DOMAIN, PASSWORD, is_free, message, ok
 
-from replication.support import injected, wait_inbox
+from replication.support import injected, wait_healthy, wait_inbox
 
 OTHER = "ann@other.test"
 
@@ -22,10 +22,6 @@ def add_domain(site, node, name):
 
 def set_durability(site, value):
     return site.ask(1, "storage", "set", DOMAIN, "--durability", value, check=False)
-
-
-def wait_healthy(site):
-    wait_for("a clean check", lambda: site.ask(1, "check", check=False)[0] == 0, 180, 1)
 
 
 def reply_to(site, recipients, name, service="smtp"):

@@ -12,11 +12,11 @@ from harness.waiting import wait_for
 from survivor import view
 from testsite import alive, run_program
 
-from replication.support import paused, wait_inbox
+from replication.support import paused, wait_healthy, wait_inbox
 
 
-def wait_healthy(site):
-    wait_for("a clean check", lambda: site.ask(1, "check", check=False)[0] == 0, 180, 1)
+def wait_current(site):
+    wait_healthy(site)
     # A replica counts as current after its next check of the quorum.
     time.sleep(3)
 
@@ -46,7 +46,7 @@ def site(nodes):
 def test_stopped_peers(site):
     user, others, names = site.user(1), range(2, site.count + 1), []
     for how in (signal.SIGKILL, signal.SIGTERM):
-        wait_healthy(site)
+        wait_current(site)
         before = site.log(1).count("early takeover")
         end(site, others, how)
         begin = time.monotonic()
@@ -57,7 +57,7 @@ def test_stopped_peers(site):
         assert site.log(1).count("early takeover") > before
         shown = view(site, 1)
         site.restart_nodes(*others)
-        wait_healthy(site)
+        wait_current(site)
         assert view(site, 2) == shown, "the UIDs changed"
 
 
@@ -95,7 +95,7 @@ def test_full_disk(site):
 @pytest.mark.parametrize("nodes", [4])
 def test_learner_ahead(site):
     site.wait_even()
-    wait_healthy(site)
+    wait_current(site)
     user, (survivor, *others) = site.user(1), users_group(site)["voters"]
     [learner] = site.members - {survivor, *others}
     with paused(site, survivor):

@@ -48,8 +48,8 @@ def submit(site, address):
     site.send(site.user(1), [address], f"From: {site.user(1)}\r\nSubject: out\r\n\r\nHello.\r\n", login=True)
 
 
-def queued(site, node=1):
-    return site.json("queue", "list", node=node)["entries"]
+def queued(site):
+    return site.json("queue", "list")["entries"]
 
 
 def status_text(site):

@@ -100,12 +100,10 @@ class Proxied(Cluster):
 
     def start_all(self):
         self.start_outside()
-        ports = {"imaps": self.base + 1993, "https": self.base + 1444, "http": self.base + 1081}
-        self.variables = {f"EVERPOST_LISTEN__{name.upper()}": f"{self.host(1)}:{port}" for name, port in ports.items()}
-        self.variables["EVERPOST_LISTEN__PROXIES"] = PROXY
+        self.variables = {"EVERPOST_LISTEN__PROXIES": PROXY}
         self.add_node()
         self.add_domain([1])
-        self.ports = ports | {name: self.address(1, name)[1] for name in ("smtp", "imap")}
+        self.ports = {name: self.address(1, name)[1] for name in ("imaps", "https", "http", "smtp", "imap")}
         rules = "".join(
             f"  tcp-request connection set-src ipv4({shown}) if {{ src {self.host(real)} }}\n"
             for real, shown in CLIENTS.items()
@@ -133,7 +131,7 @@ class Proxied(Cluster):
             return next((line for line in lines if line.startswith(b"a ")), b"")
 
 
-proxied = pytest.mark.site(kind=Proxied)
+proxied = pytest.mark.site(kind=Proxied, listeners={"imaps": 993, "https": 444, "http": 81})
 
 
 @proxied
