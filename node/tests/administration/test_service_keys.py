@@ -29,24 +29,15 @@ from outside import Program, Sink
 from storage import tiers
 from testsite import DOMAIN, message, need, ok, run_program
 from tls.acme import AUTOCONFIG, MAIL, OTHERS, PEBBLE, AcmeCluster, key_hash
-from zones.queries import dig, is_secure, start_bind
+from zones.queries import UNBOUND_SERVER, dig, is_secure, start_bind
 
 NODES, PARENT, RESOLVER = (1, 2, 3), "127.0.0.1", "127.0.0.53"
 HOUR = 3600
 DS_TTL = 4 * HOUR
 UNBOUND_CONF = """
-server:
     interface: {resolver}
-    do-ip6: no
     do-not-query-localhost: no
-    username: ""
-    chroot: ""
-    pidfile: ""
-    directory: "{here}"
-    use-syslog: no
-    val-log-level: 2
     trust-anchor-file: "dsset-test."
-    local-zone: "test." nodefault
 stub-zone:
     name: "test"
     stub-addr: {parent}
@@ -123,7 +114,9 @@ class DelegatedCluster(Cluster):
 
     def start_unbound(self, extra=""):
         config = self.outside / "unbound.conf"
-        config.write_text(UNBOUND_CONF.format(here=self.outside, resolver=RESOLVER, parent=PARENT) + extra)
+        config.write_text(
+            (UNBOUND_SERVER + UNBOUND_CONF).format(here=self.outside, resolver=RESOLVER, parent=PARENT) + extra
+        )
         environment = [f"{name}={value}" for name, value in self.variables.items()] + ["FAKETIME_NO_CACHE=1"]
         program = Program(["env", *environment, need("unbound"), "-d", "-c", config], self.dir / "unbound.log")
         self.unbound = self.servers.enter_context(program)
@@ -161,8 +154,7 @@ def test_the_zone_is_delegated(site):
     site.variables = shifted_clock("+0")
     del site.variables["FAKETIME"]
     site.variables |= {"FAKETIME_TIMESTAMP_FILE": str(site.dir / "clock"), "FAKETIME_CACHE_DURATION": "1"}
-    for _ in NODES:
-        site.add_node()
+    site.add_nodes(len(NODES))
     site.wait_clean(timeout=180)
     site.everpost("domain", "add", DOMAIN)
     site.everpost("domain", "record", "add", DOMAIN, "*.wild", "TXT", "any")

@@ -19,8 +19,7 @@ def read_mail(site, node, address, password=PASSWORD):
 def new_cluster(nodes=1, **options):
     with running_site(Cluster, **options) as site:
         site.start_outside()
-        for _ in range(nodes):
-            site.add_node()
+        site.add_nodes(nodes)
         if nodes > 2:
             site.wait_clean(timeout=180)
         yield site

@@ -60,8 +60,7 @@ def test_write_directory(cluster, expected):
     cluster.redb_nodes = (2,)
     cluster.set_clock(FIXTURE_TIME)
     cluster.start_outside()
-    for _ in range(3):
-        cluster.add_node()
+    cluster.add_nodes(3)
     cluster.wait_clean()
     cluster.end(2, signal.SIGTERM)
     cluster.start(2, FAILPOINTS_SCALE="small")

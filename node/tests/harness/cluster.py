@@ -88,6 +88,10 @@ class Cluster(Site):
             # A released binary may not know this setting.
             self.everpost("setting", "set", "checks.exempt_networks", "127.0.0.0/8", check=False)
 
+    def add_nodes(self, count):
+        for _ in range(count):
+            self.add_node()
+
     def add_domain(self, users, *options):
         """Adds `DOMAIN` with its first users."""
         self.everpost("domain", "add", DOMAIN)

@@ -11,26 +11,36 @@ from testsite import PASSWORD, Skipped, need, run_program
 from .mocks import free_ports
 from .waiting import wait_for_port
 
-CONFIG = """\
+COMMON_CONFIG = """\
 base_dir = {here}/run
 state_dir = {here}/state
-log_path = {here}/log
-protocols = imap pop3
 listen = 127.0.0.1
-ssl_cert = <{here}/cert.pem
 ssl_key = <{here}/key.pem
-mail_plugins = listescape
 mail_fsync = never
 first_valid_uid = 1
 auth_failure_delay = 0
-namespace inbox {{
-  inbox = yes
-  separator = /
-}}
 passdb {{
   driver = passwd-file
   args = {here}/masters
   master = yes
+}}
+service imap-login {{
+  inet_listener imap {{
+    port = {imap}
+  }}
+  inet_listener imaps {{
+    port = {imaps}
+  }}
+}}
+"""
+CONFIG = """\
+log_path = {here}/log
+protocols = imap pop3
+ssl_cert = <{here}/cert.pem
+mail_plugins = listescape
+namespace inbox {{
+  inbox = yes
+  separator = /
 }}
 passdb {{
   driver = static
@@ -40,14 +50,6 @@ userdb {{
   driver = passwd-file
   args = {here}/users
   default_fields = uid=nobody gid=nogroup home={here}/mail
-}}
-service imap-login {{
-  inet_listener imap {{
-    port = {imap}
-  }}
-  inet_listener imaps {{
-    port = {imaps}
-  }}
 }}
 service pop3-login {{
   inet_listener pop3 {{
@@ -73,7 +75,9 @@ class Dovecot:
         (here / "users").write_text("".join(f"{user}:::::::userdb_mail={place}\n" for user, place in locations.items()))
         (here / "masters").write_text("admin:{PLAIN}master\n")
         (here / "password").write_text(PASSWORD + "\n")
-        (here / "conf").write_text(CONFIG.format(here=here, password=PASSWORD, **self.ports) + settings)
+        (here / "conf").write_text(
+            (COMMON_CONFIG + CONFIG).format(here=here, password=PASSWORD, **self.ports) + settings
+        )
         self.process = subprocess.Popen([need("dovecot"), "-F", "-c", here / "conf"], env={**os.environ, "TZ": "UTC"})
 
     def address(self, service):

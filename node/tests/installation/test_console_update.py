@@ -74,8 +74,7 @@ def test_a_cluster_starts(site, released=PARAMS.released):
     disk.mkdir()
     run_program("mount", "-t", "tmpfs", "-o", "size=900m,mode=700", "tmpfs", disk)
     site.servers.callback(run_program, "umount", "--lazy", disk)
-    for _ in NODES:
-        site.add_node()
+    site.add_nodes(len(NODES))
     site.add_domain([1])
     site.wait_clean(timeout=300)
     site.web, site.old, site.binary = console(site, "anna"), version_of(site.binary), current

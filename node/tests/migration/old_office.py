@@ -5,6 +5,7 @@ import contextlib
 import http.client
 import ssl
 
+from harness.dovecot import COMMON_CONFIG
 from harness.mocks import free_ports
 from harness.waiting import wait_for
 from outside import Postfix, Program, listens
@@ -15,17 +16,10 @@ MASTER_PASSWORD = "the master's password"
 SMTP_ADDRESS = "127.0.2.1"
 
 DOVECOT = """\
-base_dir = {here}/run
-state_dir = {here}/state
 log_path = {here}/dovecot.log
 protocols = imap lmtp sieve
-listen = 127.0.0.1
 ssl_cert = <{here}/old.pem
-ssl_key = <{here}/key.pem
 mail_location = maildir:~/Maildir
-mail_fsync = never
-first_valid_uid = 1
-auth_failure_delay = 0
 postmaster_address = postmaster@office.test
 namespace inbox {{
   inbox = yes
@@ -39,25 +33,12 @@ protocol lmtp {{
 }}
 passdb {{
   driver = passwd-file
-  args = {here}/masters
-  master = yes
-}}
-passdb {{
-  driver = passwd-file
   args = {here}/users.txt
 }}
 userdb {{
   driver = passwd-file
   args = {here}/users.txt
   override_fields = uid=nobody gid=nogroup home={here}/homes/%n
-}}
-service imap-login {{
-  inet_listener imap {{
-    port = {imap}
-  }}
-  inet_listener imaps {{
-    port = {imaps}
-  }}
 }}
 service managesieve-login {{
   inet_listener sieve {{
@@ -122,7 +103,7 @@ class OldOffice:
             "admin.txt": f"{MASTER_PASSWORD}\n",
             "htpasswd": "".join(f"{user}:{PASSWORD}\n" for user in users) + f"admin:{MASTER_PASSWORD}\n",
             "rights": RIGHTS,
-            "dovecot.conf": DOVECOT.format(here=self.here, **self.ports),
+            "dovecot.conf": (COMMON_CONFIG + DOVECOT).format(here=self.here, **self.ports),
             "radicale.conf": RADICALE.format(here=self.here, **self.ports),
         }
         for name, text in files.items():

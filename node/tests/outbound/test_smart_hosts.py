@@ -2,7 +2,6 @@
 
 import base64
 import itertools
-import json
 import re
 
 import pytest
@@ -46,11 +45,8 @@ class World:
     def publish(self, keys):
         self.site.serve_dns([*ZONE, *(txt(*key) for key in keys.items())])
 
-    def ask(self, *arguments):
-        return json.loads(self.site.everpost("--json", *arguments))
-
     def keys(self, state="active"):
-        return {key["name"]: key["value"] for key in self.ask("dkim", "list", DOMAIN) if key["state"] == state}
+        return {key["name"]: key["value"] for key in self.site.json("dkim", "list", DOMAIN) if key["state"] == state}
 
     def route(self, name, host, *options):
         route = f"smtp://{HOSTS[host]}:{self.site.relay_port}" if host in HOSTS else host
@@ -94,7 +90,7 @@ class World:
         return self.arrived(text)
 
     def remove_routes(self):
-        for route in self.ask("route", "list"):
+        for route in self.site.json("route", "list"):
             self.site.everpost("route", "remove", route["domain"], "--yes")
         self.site.wait_equal()
 
@@ -138,7 +134,7 @@ def test_an_imported_key_signs(world, command):
     public = re.search(r";p=([\w+/=]+)", re.sub(r'[\s"]', "", printed))[1]
     record = {f"{selector}._domainkey.{DOMAIN}": f"v=DKIM1; k={algorithm}; p={public}"}
     world.publish(record)
-    world.ask("dkim", "import", DOMAIN, here / "private.key", "--selector", selector)
+    world.site.json("dkim", "import", DOMAIN, here / "private.key", "--selector", selector)
     world.site.wait_equal()
     assert record.items() <= world.keys().items()
     fields, rest = split_signatures(world.submit().replace(b"\r\n", b"\n"))
@@ -175,7 +171,7 @@ def test_a_smart_host_gets_one_rsa_signature(world):
     for is_published in False, False, True:
         if is_published:
             world.publish(world.keys("pending"))
-        world.ask("dkim", "rotate", DOMAIN)
+        world.site.json("dkim", "rotate", DOMAIN)
         assert (world.keys() != before) == is_published
         world.site.wait_equal()
         for text in world.submit(), world.submit_with_null_sender():
@@ -204,7 +200,7 @@ def test_the_route_chooses_the_signatures(world):
     for host, choice, wanted in ("first", "both", ["rsa", "ed25519"]), ("first", "none", []), ("mx:", "rsa", ["rsa"]):
         world.route("*", host, "--dkim", choice)
         assert algorithms(world.submit()) == wanted
-        tested = world.ask("route", "test", ANNA, "--from", world.site.user(1))
+        tested = world.site.json("route", "test", ANNA, "--from", world.site.user(1))
         assert [name.split("-")[0] for name in tested.get("dkim_keys", [])] == wanted, tested
 
 
@@ -214,7 +210,7 @@ def test_the_recipient_goes_before_the_sender_and_the_default(world):
         world.route(name, route)
         forwarded = world.receive("bob@partner.test", f"away@{DOMAIN}", world.letter("bob@partner.test"))
         assert [host_of(text) for text in (world.submit(), world.submit_with_null_sender(), forwarded)] == [host] * 3
-        assert world.ask("route", "test", ANNA, "--from", world.site.user(1))["route_of"] == name
+        assert world.site.json("route", "test", ANNA, "--from", world.site.user(1))["route_of"] == name
 
 
 def test_route_test_claims_only_what_it_saw(world):
@@ -236,8 +232,8 @@ def test_route_test_claims_only_what_it_saw(world):
 def test_no_mx_route_applies_to_a_local_domain(world):
     code, _, error = world.site.everpost("route", "set", DOMAIN, "mx:", check=False)
     assert code == 0 and "no effect" in error, error
-    assert "no effect" in world.ask("route", "list")[0]["problem"]
-    tested = world.ask("route", "test", f"away@{DOMAIN}")
+    assert "no effect" in world.site.json("route", "list")[0]["problem"]
+    tested = world.site.json("route", "test", f"away@{DOMAIN}")
     assert (tested["route"], tested["route_of"]) == ("local", None) and ANNA in tested["notes"][0], tested
     assert world.site.everpost("route", "test", f"nobody@{DOMAIN}", check=False)[0] == 1
 
@@ -272,7 +268,9 @@ def test_oauth_failures_defer(world):
         site.retry_queue()
         wait_for(reason, lambda reason=reason: reason in str(site.queue()), 20, 0.2)
     world.provider.outage = None
-    world.route("*", world.ask("route", "list")[0]["route"], "--client-secret-file", world.file(cloud.CLIENT_SECRET))
+    world.route(
+        "*", world.site.json("route", "list")[0]["route"], "--client-secret-file", world.file(cloud.CLIENT_SECRET)
+    )
     site.retry_queue()
     assert world.arrived(text) in world.provider.mail and not reports(site, 1)
 
@@ -314,11 +312,11 @@ def test_a_rotated_refresh_token_reaches_every_node(world):
 def test_secrets_are_never_shown(world):
     world.oauth(cloud.GOOGLE, "--password-file", world.file("hunter2"), "--refresh-token-file", world.file("hunter2"))
     key = world.site.outside / "ed25519.key"
-    world.ask("dkim", "import", DOMAIN, key, "--selector", "audited", "--force")
+    world.site.json("dkim", "import", DOMAIN, key, "--selector", "audited", "--force")
     assert world.site.everpost("dkim", "import", DOMAIN, key, "--selector", "?", check=False)[0] == 2
     refused = f"smtp://u:hunter2:hunter2@h?token_url={world.provider.url}"
     assert world.site.everpost("route", "set", "*", refused, check=False)[0] == 2
-    shown = [str(world.ask(*line.split())) for line in ("route list", "setting list", "audit --limit 500")]
+    shown = [str(world.site.json(*line.split())) for line in ("route list", "setting list", "audit --limit 500")]
     assert all(cloud.CLIENT_ID in text for text in shown) and "audited" in shown[2]
     for text in shown + [path.read_text(errors="replace") for path in world.site.dir.rglob("*.log")]:
         assert "hunter2" not in text and "PRIVATE KEY" not in text and key.read_text() not in text

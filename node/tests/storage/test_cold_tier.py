@@ -30,8 +30,7 @@ pytestmark = [pytest.mark.site(kind=Cluster), pytest.mark.story]
 
 
 def test_start(site):
-    for _ in NODES:
-        site.add_node()
+    site.add_nodes(len(NODES))
     site.wait_clean(timeout=120)
     fill(site)
     site.everpost("domain", "add", "other.test")

@@ -67,8 +67,7 @@ class AcmeCluster(Cluster):
             Forwarder((PUBLIC, self.base + 1081), lambda: self.address(self.bystander(), "http"))
         )
         self.start_pebble(lifetime=90)
-        for _ in NODES:
-            self.add_node()
+        self.add_nodes(len(NODES))
         self.wait_clean()
         self.everpost("domain", "add", DOMAIN)
 

@@ -23,8 +23,7 @@ class ServingCluster(AcmeCluster):
     def start_serving(self):
         self.variables = {"EVERPOST_RELAY__DNS": self.dns_server()}
         self.start_pebble(lifetime=90 * 24 * 3600)
-        for _ in NODES:
-            self.add_node()
+        self.add_nodes(len(NODES))
         self.everpost("domain", "add", DOMAIN)
         self.everpost("domain", "record", "add", DOMAIN, "ca", "A", PEBBLE)
         self.wait_clean()

@@ -1,4 +1,4 @@
-"""BIND as a parent zone, and queries with dig."""
+"""BIND as a parent zone, Unbound's settings, and queries with dig."""
 
 import re
 import subprocess
@@ -15,6 +15,18 @@ options {{
     listen-on {{ {address}; }}; listen-on-v6 {{ none; }};
 }};
 controls {{ }};
+"""
+# The start of unbound.conf. A test continues the section.
+UNBOUND_SERVER = """
+server:
+    do-ip6: no
+    username: ""
+    chroot: ""
+    pidfile: ""
+    directory: "{here}"
+    use-syslog: no
+    val-log-level: 2
+    local-zone: "test." nodefault
 """
 
 

@@ -20,25 +20,16 @@ from machines import ip
 from outside import Postfix, Program
 from testsite import DOMAIN, fetch_all, message, need, run_program
 
-from zones.queries import BOUND, addresses, dig, is_secure, start_bind
+from zones.queries import BOUND, UNBOUND_SERVER, addresses, dig, is_secure, start_bind
 
 ISPS = {"a": "198.18.1", "b": "198.18.2"}
 ROOT, RESOLVER, SENDER = "198.19.0.1", "127.0.0.53", "127.0.0.25"
 HOST = f"mail.{DOMAIN}"
 UNBOUND_CONF = """
-server:
     interface: {address}
     access-control: 0.0.0.0/0 allow
-    do-ip6: no
-    username: ""
-    chroot: ""
-    pidfile: ""
-    directory: "{here}"
-    use-syslog: no
-    val-log-level: 2
     root-hints: "hints"
     trust-anchor-file: "ds"
-    local-zone: "test." nodefault
 """
 
 
@@ -174,7 +165,7 @@ def test_the_domain_is_delegated(story):
     start_bind(story.stack, here, ROOT, zones, "test")
     (here / "ds").write_text(site.everpost("domain", "ds", DOMAIN))
     (here / "hints").write_text(f". 3600 NS ns.root.test.\nns.root.test. 3600 A {ROOT}\n")
-    (here / "unbound.conf").write_text(UNBOUND_CONF.format(address=RESOLVER, here=here))
+    (here / "unbound.conf").write_text((UNBOUND_SERVER + UNBOUND_CONF).format(address=RESOLVER, here=here))
     story.at_every_node(HOST, "RRSIG")
     story.follows(of("ab", (1, 2, 3)), (1, 2, 3))
     story.stack.callback(lambda: story.unbound and story.unbound.stop())
