@@ -1,7 +1,6 @@
 """Polling with a deadline, and loops in the background."""
 
 import contextlib
-import functools
 import imaplib
 import socket
 import threading
@@ -49,8 +48,9 @@ def wait_for_port(what, process, port, timeout):
     wait_for(what, accepts, timeout)
 
 
-# For tests that cut lines and switch machines off.
-wait_for_network = functools.partial(wait_for, pause=0.25, ignore=(OSError, imaplib.IMAP4.error))
+def wait_for_network(what, condition, timeout=60, pause=0.25):
+    """For tests that cut lines and switch machines off: network and IMAP errors count as "not yet"."""
+    return wait_for(what, condition, timeout, pause, (OSError, imaplib.IMAP4.error))
 
 
 @contextlib.contextmanager

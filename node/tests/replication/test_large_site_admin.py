@@ -22,12 +22,16 @@ def add_node(cluster, site="site-1", **settings):
     cluster.variables = {}
 
 
+def ask(cluster, *arguments):
+    return cluster.json(*arguments, node=FRONT)
+
+
 def queue(cluster, *options):
-    return cluster.json("queue", "list", *options, node=FRONT)
+    return ask(cluster, "queue", "list", *options)
 
 
 def homes(cluster):
-    return {account["address"]: account["group"] for account in cluster.json("account", "list", node=FRONT)}
+    return {account["address"]: account["group"] for account in ask(cluster, "account", "list")}
 
 
 def start(cluster):
@@ -53,8 +57,8 @@ def test_fill(cluster):
     add_node(cluster)
     add_node(cluster)
     cluster.wait_clean(FRONT, 180)
-    cluster.json("domain", "add", DOMAIN, node=FRONT)
-    cluster.json("filter", "set", "hold", "100", node=FRONT)
+    ask(cluster, "domain", "add", DOMAIN)
+    ask(cluster, "filter", "set", "hold", "100")
     cluster.add_users(USERS)
     for user in USERS:
         cluster.deliver(1, [user], message(f"inbox{user}"))
@@ -69,7 +73,7 @@ def test_the_status_covers_the_site(cluster):
     assert [[group["group"] for group in status[key]] for key in ("groups", "remote_groups")] == [[0], [1, 2]], status
     assert "mailboxes are available" in cluster.ask(FRONT, "status")
     assert cluster.monitoring(FRONT, "/readyz")[0] == 200
-    profiles = [(node["roles"], node["failure_domain"]) for node in cluster.json("node", "list", node=FRONT)]
+    profiles = [(node["roles"], node["failure_domain"]) for node in ask(cluster, "node", "list")]
     assert profiles[:2] == [(["store", "front"], "rack-1"), (["front"], None)], profiles
 
 
@@ -79,20 +83,20 @@ def test_the_queue_is_listed_and_changed(cluster):
     second = queue(cluster, "--after", first["next"])
     assert [entry["id"] for entry in first["entries"] + second["entries"]] == ids
     assert (first["total"], second["next"]) == (8, None)
-    assert cluster.json("queue", "hold", "--all", node=FRONT)["done"] == 8
-    assert cluster.json("queue", "show", ids[0], node=FRONT)[0]["state"] == "held"
-    assert cluster.json("queue", "drop", ids[0], "--yes", node=FRONT)["done"] == 1
+    assert ask(cluster, "queue", "hold", "--all")["done"] == 8
+    assert ask(cluster, "queue", "show", ids[0])[0]["state"] == "held"
+    assert ask(cluster, "queue", "drop", ids[0], "--yes")["done"] == 1
     assert [entry["id"] for entry in cluster.queue()] == ids[1:]
 
 
 def test_a_backup_is_made_and_held_mail_released(cluster, work):
-    cluster.json("backup", "create", "--to", work / "backup", node=FRONT)
+    ask(cluster, "backup", "create", "--to", work / "backup")
     (entry,) = held(cluster, FRONT)["messages"]
     assert "This is spam." in cluster.ask(FRONT, "hold", "show", entry["id"])
-    cluster.json("hold", "release", entry["id"], node=FRONT)
+    ask(cluster, "hold", "release", entry["id"])
     wait_for("the released message", lambda: copies(cluster, 1, 1, "spam") == 1, 60, 0.5)
-    cluster.json("setting", "set", "daily_report.to", cluster.user(2), node=FRONT)
-    cluster.json("daily-report", "send", node=FRONT)
+    ask(cluster, "setting", "set", "daily_report.to", cluster.user(2))
+    ask(cluster, "daily-report", "send")
     wait_for("the daily report", lambda: len(cluster.messages(1, 2)) == 2, 60, 0.5)
 
 
@@ -100,7 +104,7 @@ def test_a_new_group_takes_nothing_until_it_has_three_voters(cluster):
     cluster.end(4, signal.SIGTERM)
     cluster.expect_exit(2, "group", "add", "--count", 1023, node=FRONT, error="may have 1024")
     cluster.expect_exit(67, "group", "add", "--site", "nowhere", node=FRONT, error="no site")
-    assert cluster.json("group", "add", "--count", 2, node=FRONT) == {"groups": [3, 4]}
+    assert ask(cluster, "group", "add", "--count", 2) == {"groups": [3, 4]}
     cluster.wait_status(FRONT, "four groups", lambda it: sum(bool(one["leader"]) for one in it["remote_groups"]) == 4)
     cluster.add_users([9])
     for number in range(12):
@@ -108,25 +112,23 @@ def test_a_new_group_takes_nothing_until_it_has_three_voters(cluster):
     groups = [entry["group"] for entry in cluster.queue("bob@busy.test")]
     assert len(groups) == 12 and {*groups, *homes(cluster).values()} == {1, 2}, groups
     cluster.expect_exit(75, "account", "move", cluster.user(9), "--group", 3, node=FRONT, error="voters")
-    cluster.json("account", "remove", cluster.user(9), "--yes", node=FRONT)
+    ask(cluster, "account", "remove", cluster.user(9), "--yes")
     cluster.start(4)
     cluster.wait_clean(FRONT, 180)
 
 
 def test_a_rebalance_is_resumed_and_keeps_the_mail(cluster):
     before, mail = homes(cluster), [cluster.messages(1, user) for user in USERS]
-    plan = cluster.json("group", "rebalance", "--dry-run", node=FRONT)
+    plan = ask(cluster, "group", "rebalance", "--dry-run")
     assert len(plan["moves"]) == 4 and sum(group["before"]["recent_messages"] for group in plan["groups"]) == 10, plan
     cluster.expect_exit(2, "group", "rebalance", node=FRONT, error="--yes")
     assert homes(cluster) == before
     # As an interrupted command leaves it.
-    cluster.json(
-        "account", "move", plan["moves"][0]["address"], "--group", plan["moves"][0]["to"], "--no-wait", node=FRONT
-    )
-    cluster.json("group", "rebalance", "--yes", node=FRONT)
+    ask(cluster, "account", "move", plan["moves"][0]["address"], "--group", plan["moves"][0]["to"], "--no-wait")
+    ask(cluster, "group", "rebalance", "--yes")
     assert sorted(homes(cluster).values()) == [1, 1, 2, 2, 3, 3, 4, 4]
     assert [cluster.messages(1, user) for user in USERS] == mail
-    assert cluster.json("group", "rebalance", "--yes", node=FRONT)["moves"] == []
+    assert ask(cluster, "group", "rebalance", "--yes")["moves"] == []
 
 
 def test_a_survivor_is_named(cluster):
@@ -154,7 +156,7 @@ def test_start_again(cluster):
 
 @new_cluster
 def test_the_backup_restores_mail_queue_and_held_mail(cluster, work):
-    cluster.json("backup", "restore", "--from", work / "backup", "--yes", node=FRONT)
+    ask(cluster, "backup", "restore", "--from", work / "backup", "--yes")
     assert (len(cluster.queue()), held(cluster, 1)["total"]) == (7, 1)
     assert [copies(cluster, 1, user, f"inbox{user}") for user in USERS] == [1] * 8
 
@@ -162,25 +164,25 @@ def test_the_backup_restores_mail_queue_and_held_mail(cluster, work):
 @new_cluster
 def test_mail_is_imported_undeleted_and_purged(cluster, work):
     (work / "mbox").write_bytes(b"From ann@world.test Thu Jan  1 00:00:00 2026\n" + message("imported"))
-    cluster.json("import", "mbox", cluster.user(3), work / "mbox", "--mailbox", "INBOX", node=FRONT)
+    ask(cluster, "import", "mbox", cluster.user(3), work / "mbox", "--mailbox", "INBOX")
     for command in "undelete", "purge":
         cluster.expunge_inbox(1, 3)
-        report = cluster.json(command, cluster.user(3), "--yes", node=FRONT)
+        report = ask(cluster, command, cluster.user(3), "--yes")
         assert report["messages"] == 2, report
     assert report["done"], report
 
 
 @new_cluster
 def test_accounts_keep_their_mirror(cluster):
-    cluster.json("site", "add", "away", "--mailbox-groups", 1, node=FRONT)
+    ask(cluster, "site", "add", "away", "--mailbox-groups", 1)
     add_node(cluster, "away")
-    cluster.json("mirror", "set", "--account", cluster.user(1), "--at", "away", node=FRONT)
-    assert cluster.json("group", "add", node=FRONT) == {"groups": [4]}
+    ask(cluster, "mirror", "set", "--account", cluster.user(1), "--at", "away")
+    assert ask(cluster, "group", "add") == {"groups": [4]}
     mirrored = homes(cluster)[cluster.user(1)]
     moves = cluster.json("group", "rebalance", "--site", "site-1", "--dry-run", node=3)["moves"]
     assert {(move["from"], move["to"]) for move in moves} == {(3 - mirrored, 4)}, moves
-    cluster.json("mirror", "set", "--site", "site-1", "--at", "away", node=FRONT)
-    cluster.json("group", "add", node=FRONT)
-    cluster.json("group", "rebalance", "--yes", node=FRONT)
+    ask(cluster, "mirror", "set", "--site", "site-1", "--at", "away")
+    ask(cluster, "group", "add")
+    ask(cluster, "group", "rebalance", "--yes")
     assert sorted(homes(cluster).values()) == [1, 1, 2, 2, 4, 4, 5, 5]
     assert 5 in [group["group"] for group in cluster.status(3)["groups"]]

@@ -3,7 +3,7 @@
 import pytest
 from harness.parameters import Parameters
 from harness.site import Machines
-from harness.waiting import wait_for_network
+from harness.waiting import wait_for
 
 from replication.restores import Restores
 
@@ -34,10 +34,10 @@ def test_the_same_copy_again_declared_after_the_start(site, story):
     story.put_back()
     story.boot(story.nodes)
     story.has_all(1, 1)
-    wait_for_network("the admin socket", lambda: "NO_STATUS" not in story.checks(1), 30)
+    wait_for("the admin socket", lambda: "NO_STATUS" not in story.checks(1), 30)
     assert "is recovered" in site.ask(1, "cluster", "restored")
     story.serves(story.nodes)
-    wait_for_network("a repaired site", story.is_repaired, 180, 1)
+    wait_for("a repaired site", story.is_repaired, 180, 1)
 
 
 @pytest.mark.skipif(PARAMS.nodes == 1, reason="needs several nodes")
@@ -52,32 +52,32 @@ def test_snapshots_taken_one_by_one_need_nothing(story):
 def test_the_newest_image_starts_late(site, story):
     story.put_back()
     story.boot([2, 3])
-    wait_for_network("the cause", lambda: "waits for node 1" in story.checks(2).get("SITE_ROLLED_BACK", ""), 60, 0.5)
+    wait_for("the cause", lambda: "waits for node 1" in story.checks(2).get("SITE_ROLLED_BACK", ""), 60, 0.5)
     _, out, told = site.ask(2, "cluster", "recover", "--dry-run", check=False)
     assert "node 3 has the newest" in told and "nothing to recover" not in out, (out, told)
     story.refused(2, "nothing can be recovered", "cluster", "recover", "--yes")
-    wait_for_network("survivor mode", lambda: story.inbox(3, 1), 120, 1)
+    wait_for("survivor mode", lambda: story.inbox(3, 1), 120, 1)
     story.send(3, 1, "on-the-survivor")
     story.boot([1])
     for node in story.nodes:
         story.has_all(node, 1)
     story.send_next(2)
-    wait_for_network("a repaired site", story.is_repaired, 180, 1)
+    wait_for("a repaired site", story.is_repaired, 180, 1)
 
 
 @three_nodes
 def test_only_a_fenced_node_is_left(site, story):
     story.put_back()
     story.boot([1, 3])
-    wait_for_network("the fence", lambda: "SITE_ROLLED_BACK" in story.checks(3), 60, 0.5)
+    wait_for("the fence", lambda: "SITE_ROLLED_BACK" in story.checks(3), 60, 0.5)
     site.kill(1)
     groups = story.ask(3, "cluster", "recover", "--dry-run")["groups"]
     assert sum(group["messages"] for group in groups) == len(story.sent[1]) - 1, groups
     story.ask(3, "cluster", "recover", "--yes")
-    wait_for_network("the older mail", lambda: story.inbox(3, 1), 60, 0.5)
+    wait_for("the older mail", lambda: story.inbox(3, 1), 60, 0.5)
     story.boot([1, 2])
     story.send_next(3)
-    wait_for_network("a repaired site", story.is_repaired, 180, 1)
+    wait_for("a repaired site", story.is_repaired, 180, 1)
 
 
 @three_nodes
