@@ -61,7 +61,7 @@ class Services(Lists):
         """The status and the allowed methods in the response."""
         address = self.cluster.address(1, listener)
         if listener in ("https", "admin"):
-            connection = http.client.HTTPSConnection(*address, context=self.cluster.tls, timeout=60)
+            connection = http.client.HTTPSConnection(*address, context=self.cluster.tls_context(), timeout=60)
         else:
             connection = http.client.HTTPConnection(*address, timeout=60)
         with contextlib.closing(connection):
