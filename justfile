@@ -14,18 +14,18 @@ full *arguments:
 
 # Apply the fixes of rustfmt and clippy.
 fix:
-    cargo clippy --workspace --all-targets --features everpost/failpoints,simtests/simulation --locked \
-        --fix --allow-dirty --allow-staged
+    cargo clippy --profile gate --workspace --all-targets --features everpost/failpoints,simtests/simulation \
+        --locked --fix --allow-dirty --allow-staged
     cargo fmt --all
 
-# The tests of one crate, on the incremental debug build: `just t imap idle`.
+# The tests of one crate, on the gate's build: `just t imap idle`.
 t crate *options:
-    cargo test --locked -p {{crate}} {{options}}
+    cargo test --profile gate --locked -p {{crate}} {{options}}
 
-# One end-to-end module or program, on the incremental debug build: `just e2e rooms`, `just e2e kill_nine --rounds 20`.
+# One end-to-end module or program, on the gate's build: `just e2e rooms`, `just e2e kill_nine --rounds 20`.
 e2e name *options:
-    cargo build --workspace --locked --features everpost/failpoints,simtests/simulation --bins --examples
-    bash -c 'source .ci/lib.sh && unset CI && install_pytest && end_to_end target/debug/everpost "$@"' e2e \
+    cargo build --profile gate --workspace --locked --features everpost/failpoints,simtests/simulation --bins --examples
+    bash -c 'source .ci/lib.sh && unset CI && install_pytest && end_to_end target/gate/everpost "$@"' e2e \
         {{name}} {{options}}
 
 # What a release must pass: both scripts at larger sizes and a seed campaign. About fifteen hours on two cores.

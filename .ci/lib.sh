@@ -181,9 +181,10 @@ packages() {
     step "install-$1" 10 "${root[@]}" .ci/install-packages "$@"
 }
 
-# The README's test command. With failpoints, a node kills itself at the points that an end-to-end program names.
+# The README's test command, in the profile that is fast enough for the simulation. With failpoints, a node kills itself
+# at the points that an end-to-end program names.
 cargo_test() {
-    cargo test --workspace --locked --features "$TEST_FEATURES" --quiet "$@"
+    cargo test --profile gate --workspace --locked --features "$TEST_FEATURES" --quiet "$@"
 }
 
 # tree_commit [EARLIER]: prints HEAD, with `-dirty` if the work tree differs from it. Given its own earlier output, it
@@ -217,11 +218,11 @@ use_build() {
 # The same packages and features as in cargo_test, so that the two share every library.
 compile_debug() {
     local tests
-    tests=$(cargo build --workspace --locked --features "$TEST_FEATURES" --quiet --bins --example interpret \
-        --test simulation --message-format json-render-diagnostics |
+    tests=$(cargo build --profile gate --workspace --locked --features "$TEST_FEATURES" --quiet --bins \
+        --example interpret --test simulation --message-format json-render-diagnostics |
         sed -n 's|.*"executable":"\([^"]*/simulation-[0-9a-f]*\)".*|\1|p') &&
         cp "$tests" "$1/simulation" &&
-        cp target/debug/{everpost,everpost-bench,sim,examples/interpret} "$1"
+        cp target/gate/{everpost,everpost-bench,sim,examples/interpret} "$1"
 }
 
 # Everything that the gate runs: the Rust tests, $DEBUG, $SIM and the simulation's tests.

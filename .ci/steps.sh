@@ -54,7 +54,7 @@ need_generator() {
 }
 
 compile_fuzzer() {
-    debian $(not_installed g++:c++) && .ci/fuzz --build && cp target/debug/examples/fuzzer "$1"
+    debian $(not_installed g++:c++) && .ci/fuzz --build && cp target/gate/examples/fuzzer "$1"
 }
 
 compile_campaign() {

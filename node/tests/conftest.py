@@ -22,7 +22,7 @@ collect_ignore = [module for module, library in LIBRARIES.items() if not find_sp
 
 
 def pytest_addoption(parser):
-    default = Path(__file__).resolve().parents[2] / "target/debug/everpost"
+    default = Path(__file__).resolve().parents[2] / "target/gate/everpost"
     parser.addoption("--binary", type=Path, default=default, help="the everpost binary to test")
 
 
