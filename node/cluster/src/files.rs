@@ -107,7 +107,7 @@ pub fn read(disk: &dyn Disk, path: &str) -> Result<Option<Vec<u8>>, DiskError> {
         Err(error) if error.kind == DiskErrorKind::NotFound => return Ok(None),
         Err(error) => return Err(error),
     };
-    let length = file.len()?.min(BYTES_MAX);
+    let length = file.len()?.min(BYTES_MAX + 1 + CHECKSUM_BYTES as u64);
     let mut bytes = vec![0; usize::try_from(length).unwrap_or(0)];
     file.read_exact_at(0, &mut bytes)?;
     Ok(Some(bytes))
@@ -171,7 +171,7 @@ const VERSION: u8 = 1;
 /// them.
 const CHECKSUMMED: u8 = 2;
 const CHECKSUM_BYTES: usize = 4;
-/// The largest file that is read.
+/// The largest encoded value. Its file also has the marker and the checksum.
 const BYTES_MAX: u64 = 1 << 20;
 
 #[cfg(test)]
@@ -200,6 +200,15 @@ mod tests {
         };
         write_value(&disk, SEED, &seed).unwrap();
         assert_eq!(read_value::<Seed>(&disk, SEED).unwrap(), Some(seed));
+    }
+
+    #[test]
+    fn the_largest_value_that_can_be_written_can_be_read() {
+        let disk = FaultyDisk::new();
+        let text = |length| "x".repeat(usize::try_from(length).unwrap());
+        let mut values = (BYTES_MAX - 16..=BYTES_MAX).rev().map(text);
+        let largest = values.find(|value| write_value(&disk, "f", value).is_ok()).unwrap();
+        assert!(read_value::<String>(&disk, "f").unwrap() == Some(largest));
     }
 
     #[test]
