@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 use state::records::Scope;
 use transport::{Authority, NodeIdentity};
 
-use crate::error::BoxError;
+use crate::error::ClusterError;
 use crate::files::{self, IDENTITY};
 use crate::{Cluster, upgrade};
 
@@ -70,18 +70,18 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
 }
 
 /// Renews the certificate if it is due. The key stays the same.
-async fn renew(cluster: &Cluster) -> Result<(), BoxError> {
+async fn renew(cluster: &Cluster) -> Result<(), ClusterError> {
     let identity = cluster.transport.identity();
     let now = latest_time(cluster);
     if !identity.is_due_for_renewal(now) {
         return Ok(());
     }
     let stored = cluster.store.directory().query(cluster_keys::authority).await?;
-    let stored = stored.ok_or("this node's replica of the directory is empty")?;
+    let stored = stored.ok_or(ClusterError::NoAuthority)?;
     let authority = Authority::load(&stored.certificate, &stored.key)?;
     let renewed = identity.renewed(&authority, now, cluster.entropy.as_ref())?;
     if renewed.expires() <= identity.expires() {
-        return Err("a node's clock is beyond the last date that a certificate can have".into());
+        return Err(ClusterError::ClockBeyondCertificates);
     }
     install(cluster, renewed)?;
     tracing::info!("this node's cluster certificate was renewed");
@@ -92,7 +92,7 @@ async fn renew(cluster: &Cluster) -> Result<(), BoxError> {
 ///
 /// After a crash between the two steps, peers accept the new key as the successor of the recorded one, and the next
 /// pass records it.
-async fn rotate(cluster: &Cluster) -> Result<(), BoxError> {
+async fn rotate(cluster: &Cluster) -> Result<(), ClusterError> {
     if pending_rotation(cluster).await?.is_none() {
         return Ok(());
     }
@@ -109,7 +109,7 @@ async fn rotate(cluster: &Cluster) -> Result<(), BoxError> {
     let recorded = record.value.key.unwrap_or_else(|| identity.first_key());
     // The recorded key is not part of this identity, as after the restore of an old file. Peers refuse such a node.
     if !identity.matches(&recorded) && cluster.members.seed().nodes.len() > 1 {
-        return Err(format!("the file `{IDENTITY}` has a key that was replaced: replace this node").into());
+        return Err(ClusterError::KeyReplaced);
     }
     if record.value.is_due && recorded == identity.key().public() {
         install(cluster, identity.rekeyed(&authority, now, entropy)?)?;
@@ -129,7 +129,7 @@ async fn rotate(cluster: &Cluster) -> Result<(), BoxError> {
 }
 
 /// The authority and this node's key record, or `None` if the identity in use already matches both.
-async fn pending_rotation(cluster: &Cluster) -> Result<Option<(AuthorityKey, Typed<MemberKey>)>, BoxError> {
+async fn pending_rotation(cluster: &Cluster) -> Result<Option<(AuthorityKey, Typed<MemberKey>)>, ClusterError> {
     let directory = cluster.store.directory();
     let identity = cluster.transport.identity();
     let Some(authority) = directory.query(cluster_keys::authority).await? else {
@@ -146,7 +146,7 @@ async fn pending_rotation(cluster: &Cluster) -> Result<Option<(AuthorityKey, Typ
 }
 
 /// Stores an identity and then puts it into use, so that no peer sees an identity that a crash could lose.
-fn install(cluster: &Cluster, identity: NodeIdentity) -> Result<(), BoxError> {
+fn install(cluster: &Cluster, identity: NodeIdentity) -> Result<(), ClusterError> {
     debug_assert_eq!(identity.node(), cluster.identity.node(), "I26: a node must keep its id");
     let _file = cluster.health.certificate.file.lock();
     write(cluster, &identity)?;
@@ -163,12 +163,12 @@ fn latest_time(cluster: &Cluster) -> UnixMillis {
 }
 
 /// Stores the identity in use in the format of the data directory's level.
-pub(crate) fn rewrite_identity(cluster: &Cluster) -> Result<(), BoxError> {
+pub(crate) fn rewrite_identity(cluster: &Cluster) -> Result<(), ClusterError> {
     let _file = cluster.health.certificate.file.lock();
     write(cluster, &cluster.transport.identity())
 }
 
-fn write(cluster: &Cluster, identity: &NodeIdentity) -> Result<(), BoxError> {
+fn write(cluster: &Cluster, identity: &NodeIdentity) -> Result<(), ClusterError> {
     let disk = cluster.disk.as_ref();
     let bytes = match upgrade::stored_level(disk) {
         Some(2..) => identity.to_upgraded_bytes()?,

@@ -4,17 +4,20 @@ use std::net::SocketAddr;
 
 use admin_error::AdminError;
 use blobstore::BlobError;
-use consensus::{ProposeError, QueryError};
+use consensus::{ProposeError, QueryError, Unavailable};
 use core_types::codec::CodecError;
-use core_types::{DiskError, GroupId};
-use directory::LookupError;
+use core_types::{DiskError, GroupId, NodeId};
+use directory::{LookupError, RecordError};
 use mailstore::StoreError;
 use platform::LockError;
 use raft::log::LogError;
 use raft::survivor::MergeError;
-use raft::{GroupError, OpenError};
+use raft::{BarrierError, GroupError, OpenError, RepairError, ReplicaError};
 use state::Refusal;
-use transport::RequestError;
+use transport::{IdentityError, RequestError};
+
+use crate::files::IDENTITY;
+use crate::membership::handover::HandoverError;
 
 /// Why an operation of the control plane failed. Background tasks report the error and retry.
 #[derive(Debug, thiserror::Error)]
@@ -48,7 +51,33 @@ pub(crate) enum ClusterError {
     #[error(transparent)]
     Merge(#[from] MergeError),
     #[error("cannot salvage its mail: {0}")]
-    Salvage(BoxError),
+    Salvage(Box<Self>),
+    #[error("group {0}: {1}")]
+    Barrier(GroupId, BarrierError),
+    #[error(transparent)]
+    Unavailable(#[from] Unavailable),
+    #[error(transparent)]
+    Replica(#[from] ReplicaError),
+    #[error(transparent)]
+    Repair(#[from] RepairError),
+    #[error(transparent)]
+    Handover(#[from] HandoverError),
+    #[error(transparent)]
+    Record(#[from] RecordError),
+    #[error(transparent)]
+    Transport(#[from] transport::StartError),
+    #[error(transparent)]
+    Timeout(#[from] tokio::time::error::Elapsed),
+    #[error(transparent)]
+    Identity(#[from] IdentityError),
+    #[error("this node's replica of the directory is empty")]
+    NoAuthority,
+    #[error("a node's clock is beyond the last date that a certificate can have")]
+    ClockBeyondCertificates,
+    #[error("the file `{IDENTITY}` has a key that was replaced: replace this node")]
+    KeyReplaced,
+    #[error(transparent)]
+    Blocked(#[from] Blocked),
     #[error("it keeps its old replica until the new state is complete and the link is stable")]
     Superseded,
     #[error("group {0} is not open")]
@@ -59,8 +88,58 @@ pub(crate) enum ClusterError {
     MirrorBehind(GroupId),
 }
 
-/// An error that callers only log or show.
-pub(crate) type BoxError = Box<dyn std::error::Error + Send + Sync>;
+/// A precondition of deleting or recovering data that does not hold now. Administrators see it as the reason for a wait.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Blocked {
+    #[error("the local replica is a closed mirror")]
+    ClosedMirror,
+    #[error("group {0} is still in its old incarnation on this node")]
+    OldIncarnation(GroupId),
+    #[error("this node's groups are changing")]
+    GroupsChanging,
+    #[error("other replicas have to be merged first")]
+    OtherReplicasUnmerged,
+    #[error("the replica is not open")]
+    ReplicaNotOpen,
+    #[error("the placement has changed")]
+    PlacementChanged,
+    #[error("the voters are changing")]
+    VotersChanging,
+    #[error("node {0} is unreachable or has not verified all blobs yet")]
+    NodeUnverified(NodeId),
+    #[error("changes from survivor mode or a recovery are not merged yet")]
+    GroupUnmerged,
+    #[error("the replica of group {0} is in use")]
+    ReplicaInUse(GroupId),
+    #[error("the placement of group {0} has changed")]
+    GroupPlacementChanged(GroupId),
+    #[error("the manifest of group {0} is still being written")]
+    ManifestInUse(GroupId),
+    #[error("its replicas are being opened or moved")]
+    ReplicasChanging,
+    #[error("the job was removed")]
+    JobRemoved,
+    #[error("an account is being moved to its site")]
+    AccountArriving,
+    #[error("the same message is being stored again")]
+    StoredAgain,
+    #[error("the search index is not rewritten yet")]
+    SearchIndex,
+    #[error("the cold tier's copy is not deleted yet")]
+    ColdCopy,
+    #[error("its replica of group {0} is closed: enlarge its disk, or delete other files")]
+    DiskFull(GroupId),
+    #[error("its replica of group {0} needs repair")]
+    NeedsRepair(GroupId),
+    #[error("it has changes from survivor mode or a recovery that are not merged yet")]
+    NodeUnmerged,
+    #[error("an account is being moved to its site, and may have the same message")]
+    MayArriveAgain,
+    #[error("the manifest is not rewritten yet")]
+    Manifest,
+    #[error("the Raft log is not compacted yet")]
+    Log,
+}
 
 /// Why a node does not start.
 #[derive(Debug, thiserror::Error)]

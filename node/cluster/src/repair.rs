@@ -148,6 +148,7 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
     let mut group_tasks = JoinSet::new();
     loop {
         let run = worker.start();
+        while group_tasks.try_join_next().is_some() {}
         for failed in cluster.groups.failed_replicas() {
             cluster.repairs.add(failed, true);
         }

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use state::{FEATURE_LEVEL, GroupOp};
 use worker::IdleGate;
 
-use crate::error::BoxError;
+use crate::error::ClusterError;
 use crate::files::{self, FORMAT};
 use crate::report::ReportError;
 use crate::{Cluster, certificate, report};
@@ -117,7 +117,7 @@ async fn apply_level(
     cluster: &Cluster,
     marked: &mut u32,
     gate: &mut IdleGate<(u32, Vec<GroupId>)>,
-) -> Result<(), BoxError> {
+) -> Result<(), ClusterError> {
     let groups = cluster.store.groups();
     let level = groups.level().await?;
     cluster.members.raise_level(level);
@@ -139,7 +139,7 @@ async fn apply_level(
 }
 
 /// Makes older versions refuse the data directory.
-fn mark_data_directory(cluster: &Cluster, level: u32) -> Result<(), BoxError> {
+fn mark_data_directory(cluster: &Cluster, level: u32) -> Result<(), ClusterError> {
     let disk = cluster.disk.as_ref();
     if stored_level(disk).is_none_or(|stored| stored < level) {
         files::write(disk, FORMAT, format!("{level}\n").as_bytes())?;

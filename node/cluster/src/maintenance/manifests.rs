@@ -27,7 +27,7 @@ use tokio::time::{Instant, timeout_at};
 use worker::{Run, Worker};
 
 use crate::Cluster;
-use crate::error::BoxError;
+use crate::error::{Blocked, ClusterError};
 use crate::maintenance::Health;
 
 /// The writers of this node's manifests.
@@ -133,12 +133,12 @@ pub(crate) fn write(
 }
 
 /// Deletes the manifest of a replica that this node has deleted.
-pub(crate) async fn remove(cluster: &Cluster, group: GroupId) -> Result<(), BoxError> {
+pub(crate) async fn remove(cluster: &Cluster, group: GroupId) -> Result<(), ClusterError> {
     let writers = &cluster.manifests.writers;
     let writer = writers.lock().get(&group).cloned();
     // A writer holds its lock until it ends.
     if writer.is_some_and(|writer| writer.try_lock().is_err()) {
-        return Err(format!("the manifest of group {group} is still being written").into());
+        return Err(Blocked::ManifestInUse(group).into());
     }
     cluster.manifest.sync().await?;
     if cluster.manifest.groups().await?.contains(&group) {

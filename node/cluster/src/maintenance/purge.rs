@@ -17,7 +17,7 @@ use transport::Protocol;
 
 use self::closed::{PurgeProtocol, PurgeService};
 use crate::Cluster;
-use crate::error::BoxError;
+use crate::error::{Blocked, ClusterError};
 
 /// Removes messages from the search index, and returns whether that is finished.
 pub type ForgetIndexed = Box<dyn Fn(Vec<BlobId>) -> BoxFuture<'static, bool> + Send + Sync>;
@@ -101,7 +101,7 @@ async fn run_pass(
     jobs: &[String],
     pass: &mut Pass,
     finished: &mut BTreeMap<String, Instant>,
-) -> Result<(), BoxError> {
+) -> Result<(), ClusterError> {
     if jobs.is_empty() {
         return Ok(());
     }
@@ -137,7 +137,11 @@ async fn run_pass(
 
 /// Erases the mail of a pass's jobs. Returns each job with the number of its blobs that stay because other mail has
 /// them.
-async fn erase(cluster: &Cluster, forget: &ForgetIndexed, pass: &mut Pass) -> Result<BTreeMap<String, u64>, BoxError> {
+async fn erase(
+    cluster: &Cluster,
+    forget: &ForgetIndexed,
+    pass: &mut Pass,
+) -> Result<BTreeMap<String, u64>, ClusterError> {
     let store = &cluster.store;
     let started = Instant::now();
     let mut jobs = Vec::new();
@@ -179,14 +183,14 @@ async fn erase(cluster: &Cluster, forget: &ForgetIndexed, pass: &mut Pass) -> Re
     }
     let deadline = Instant::now() + STEP_TIMEOUT;
     while unused.iter().any(|blob| store.blobs().is_recently_put(*blob)) {
-        poll_pause(deadline, "the same message is being stored again").await?;
+        poll_pause(deadline, Blocked::StoredAgain).await?;
     }
     if catch_up(cluster, &groups).await? != replicas {
-        return Err("its replicas are being opened or moved".into());
+        return Err(Blocked::ReplicasChanging.into());
     }
     check_account_moves(cluster, &unused).await?;
     if !store.blobs().erase(&unused, &is_referenced).await?.is_empty() {
-        return Err("the same message is being stored again".into());
+        return Err(Blocked::StoredAgain.into());
     }
     if is_full {
         compact_manifests(cluster, purged_here, pass).await?;
@@ -195,12 +199,12 @@ async fn erase(cluster: &Cluster, forget: &ForgetIndexed, pass: &mut Pass) -> Re
     store.purge_columns(&unused).await?;
     let deadline = Instant::now() + STEP_TIMEOUT;
     while !forget(unused.clone()).await {
-        poll_pause(deadline, "the search index is not rewritten yet").await?;
+        poll_pause(deadline, Blocked::SearchIndex).await?;
     }
     let deadline = Instant::now() + STEP_TIMEOUT;
     for blob in &unused {
         while !store.blobs().released_stubs(*blob).await?.is_empty() {
-            poll_pause(deadline, "the cold tier's copy is not deleted yet").await?;
+            poll_pause(deadline, Blocked::ColdCopy).await?;
         }
     }
     tracing::info!(blobs = unused.len(), "purged mail was erased from this node");
@@ -208,37 +212,37 @@ async fn erase(cluster: &Cluster, forget: &ForgetIndexed, pass: &mut Pass) -> Re
 }
 
 /// Ensures that this node knows every reference to a blob, as garbage collection does. Returns its mailbox groups.
-async fn catch_up(cluster: &Cluster, purged: &BTreeSet<GroupId>) -> Result<Vec<GroupId>, BoxError> {
+async fn catch_up(cluster: &Cluster, purged: &BTreeSet<GroupId>) -> Result<Vec<GroupId>, ClusterError> {
     let mut ids = BTreeSet::new();
     for group in cluster.groups.list() {
         let id = group.group();
         let status = group.status();
         if status.closed.is_some() && super::vitals::is_full(cluster) {
-            return Err(format!("its replica of group {id} is closed: enlarge its disk, or delete other files").into());
+            return Err(Blocked::DiskFull(id).into());
         }
         if status.closed.is_some() || status.alarm.is_some() {
-            return Err(format!("its replica of group {id} needs repair").into());
+            return Err(Blocked::NeedsRepair(id).into());
         }
         // A mirror gives no receipts, and fetches again what it lacks.
         if group.mirror().is_none() || purged.contains(&id) {
             let barrier = group.read_barrier(BARRIER_TIMEOUT).await;
-            barrier.map_err(|error| format!("group {id}: {error}"))?;
+            barrier.map_err(|error| ClusterError::Barrier(id, error))?;
         }
         ids.insert(id);
     }
     ids.remove(&GroupId::DIRECTORY);
     let placed = crate::membership::watch::placed_groups(cluster).await;
     if ids != placed.into_iter().map(|(group, _)| group).collect::<BTreeSet<_>>() {
-        return Err("its replicas are being opened or moved".into());
+        return Err(Blocked::ReplicasChanging.into());
     }
     check_merged(cluster).await?;
     Ok(ids.into_iter().collect())
 }
 
 /// Fails while this node has unmerged changes, which may refer to any blob.
-async fn check_merged(cluster: &Cluster) -> Result<(), BoxError> {
+async fn check_merged(cluster: &Cluster) -> Result<(), ClusterError> {
     if !super::is_everything_merged(cluster).await {
-        return Err("it has changes from survivor mode or a recovery that are not merged yet".into());
+        return Err(Blocked::NodeUnmerged.into());
     }
     Ok(())
 }
@@ -246,18 +250,18 @@ async fn check_merged(cluster: &Cluster) -> Result<(), BoxError> {
 /// A move from another site stores many blobs before one op refers to them. On a slow link that outlasts
 /// [`PURGE_DELAY`],
 /// so these blobs stay until the move ends or garbage collection deletes them.
-async fn check_account_moves(cluster: &Cluster, unused: &[BlobId]) -> Result<(), BoxError> {
+async fn check_account_moves(cluster: &Cluster, unused: &[BlobId]) -> Result<(), ClusterError> {
     if is_account_arriving(cluster).await? {
         for blob in unused {
             if cluster.store.blobs().has(*blob).await? {
-                return Err("an account is being moved to its site, and may have the same message".into());
+                return Err(Blocked::MayArriveAgain.into());
             }
         }
     }
     Ok(())
 }
 
-async fn is_account_arriving(cluster: &Cluster) -> Result<bool, BoxError> {
+async fn is_account_arriving(cluster: &Cluster) -> Result<bool, ClusterError> {
     let home = cluster.store.groups().groups_at_home();
     let moves = cluster.store.directory().query(|reader| reader.relocations()).await?;
     Ok(moves
@@ -265,7 +269,7 @@ async fn is_account_arriving(cluster: &Cluster) -> Result<bool, BoxError> {
         .any(|row| !row.is_there && !row.is_stopped && home.contains(&row.to) && !home.contains(&row.from)))
 }
 
-async fn compact_manifests(cluster: &Cluster, mut groups: Vec<GroupId>, pass: &mut Pass) -> Result<(), BoxError> {
+async fn compact_manifests(cluster: &Cluster, mut groups: Vec<GroupId>, pass: &mut Pass) -> Result<(), ClusterError> {
     // The directory's manifest has the addresses of removed accounts.
     groups.push(GroupId::DIRECTORY);
     if !std::mem::replace(&mut pass.has_requested_manifests, true) {
@@ -278,14 +282,14 @@ async fn compact_manifests(cluster: &Cluster, mut groups: Vec<GroupId>, pass: &m
         .iter()
         .any(|group| cluster.manifests.rewrite_request(*group).is_some())
     {
-        poll_pause(deadline, "the manifest is not rewritten yet").await?;
+        poll_pause(deadline, Blocked::Manifest).await?;
     }
     Ok(())
 }
 
 /// Waits until the log has no segment from before the pass. Entries and snapshots hold each message's header fields and
 /// preview.
-async fn compact_log(cluster: &Cluster, pass: &mut Pass) -> Result<(), BoxError> {
+async fn compact_log(cluster: &Cluster, pass: &mut Pass) -> Result<(), ClusterError> {
     let segment = match pass.segment {
         Some(segment) => segment,
         None => cluster.log.begin_segment().await?,
@@ -298,13 +302,13 @@ async fn compact_log(cluster: &Cluster, pass: &mut Pass) -> Result<(), BoxError>
                 group.release_log().await;
             }
         }
-        poll_pause(deadline, "the Raft log is not compacted yet").await?;
+        poll_pause(deadline, Blocked::Log).await?;
     }
     Ok(())
 }
 
 /// Sleeps between two polls of a step, or fails with `problem` after the deadline.
-async fn poll_pause(deadline: Instant, problem: &str) -> Result<(), BoxError> {
+async fn poll_pause(deadline: Instant, problem: Blocked) -> Result<(), ClusterError> {
     if Instant::now() >= deadline {
         return Err(problem.into());
     }
@@ -317,7 +321,7 @@ async fn remove_finished(
     cluster: &Cluster,
     jobs: &[String],
     since: &mut BTreeMap<String, Instant>,
-) -> Result<(), BoxError> {
+) -> Result<(), ClusterError> {
     if !crate::leads(&cluster.groups, GroupId::DIRECTORY) {
         return Ok(());
     }

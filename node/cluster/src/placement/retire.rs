@@ -26,7 +26,7 @@ use worker::IdleGate;
 use super::plan::learners::holds;
 use super::{ClusterLayout, Replicas};
 use crate::Cluster;
-use crate::error::BoxError;
+use crate::error::{Blocked, ClusterError};
 use crate::maintenance::manifests;
 use crate::membership::{handover, profile};
 
@@ -97,7 +97,7 @@ struct Retirement {
 
 impl Retirement {
     /// Tries to retire each surplus replica that is due, and sweeps the unlisted groups.
-    async fn round(&mut self, cluster: &Cluster) -> Result<(), BoxError> {
+    async fn round(&mut self, cluster: &Cluster) -> Result<(), ClusterError> {
         let layout = ClusterLayout::read(cluster).await?;
         if !layout.limits_replicas {
             return Ok(());
@@ -144,12 +144,12 @@ impl Retirement {
 }
 
 /// Checks that nothing depends on a surplus replica, takes it out of the placement and deletes it.
-async fn retire(cluster: &Cluster, layout: &ClusterLayout, row: &GroupRow) -> Result<(), BoxError> {
+async fn retire(cluster: &Cluster, layout: &ClusterLayout, row: &GroupRow) -> Result<(), ClusterError> {
     let id = row.group;
     let this = cluster.identity.node();
     let group = cluster.groups.group(id);
     let group = group.filter(|open| open.incarnation() == row.incarnation);
-    let group = group.ok_or("the replica is not open")?;
+    let group = group.ok_or(Blocked::ReplicaNotOpen)?;
     let merges = cluster.survivors.merge_op_count();
     check_replaced(cluster, layout, row, &group).await?;
     check_merged(cluster, id, merges).await?;
@@ -166,7 +166,7 @@ async fn retire(cluster: &Cluster, layout: &ClusterLayout, row: &GroupRow) -> Re
     let is_same = |now: &&GroupRow| {
         (now.incarnation, &now.voters) == (row.incarnation, &row.voters) && newest.kept(now) == layout.kept(row)
     };
-    let row = newest.group(id).filter(is_same).ok_or("the placement has changed")?;
+    let row = newest.group(id).filter(is_same).ok_or(Blocked::PlacementChanged)?;
     let learners = row.learners.iter().copied().filter(|node| *node != this).collect();
     set_learners(cluster, &newest, row, learners).await?;
     cluster.groups.close_group(id).await;
@@ -183,37 +183,37 @@ async fn check_replaced(
     layout: &ClusterLayout,
     row: &GroupRow,
     group: &Group,
-) -> Result<(), BoxError> {
+) -> Result<(), ClusterError> {
     let membership = group.membership();
     if membership.voters != row.voters.iter().copied().collect() || group.is_in_joint_change() {
-        return Err("the voters are changing".into());
+        return Err(Blocked::VotersChanging.into());
     }
     let mut kept = layout.kept(row);
     kept.retain(|node| !cluster.transport.is_remote(*node));
     let replicas = Replicas::read(cluster, row.group, &kept).await?;
     for node in kept {
         if replicas.caught_up(node) < membership.index || !cluster.transport.is_reachable(node) {
-            return Err(format!("node {node} is unreachable or has not verified all blobs yet").into());
+            return Err(Blocked::NodeUnverified(node).into());
         }
     }
     Ok(())
 }
 
 /// Fails if this node has anything to merge, or has merged anything since its count of merge ops was `merges`.
-async fn check_merged(cluster: &Cluster, group: GroupId, merges: u64) -> Result<(), BoxError> {
+async fn check_merged(cluster: &Cluster, group: GroupId, merges: u64) -> Result<(), ClusterError> {
     let survivors = &cluster.survivors;
     let is_merged = !survivors.has_unmerged_changes(group).await
         && log_keys(cluster, group).len() == 1
         && survivors.merge_op_count() == merges;
     match is_merged {
         true => Ok(()),
-        false => Err("changes from survivor mode or a recovery are not merged yet".into()),
+        false => Err(Blocked::GroupUnmerged.into()),
     }
 }
 
 /// Rejoins or deletes the local replicas of groups that do not list this node. One group's failure does not stop the
 /// others.
-async fn sweep(cluster: &Cluster) -> Result<(), BoxError> {
+async fn sweep(cluster: &Cluster) -> Result<(), ClusterError> {
     let layout = ClusterLayout::read(cluster).await?;
     let mut result = Ok(());
     for row in unlisted(cluster, &layout) {
@@ -222,7 +222,7 @@ async fn sweep(cluster: &Cluster) -> Result<(), BoxError> {
     result
 }
 
-async fn sweep_group(cluster: &Cluster, layout: &ClusterLayout, row: &GroupRow) -> Result<(), BoxError> {
+async fn sweep_group(cluster: &Cluster, layout: &ClusterLayout, row: &GroupRow) -> Result<(), ClusterError> {
     let id = row.group;
     if has_data(cluster, id).await? {
         let learners = row.learners.iter().copied().chain([cluster.identity.node()]).collect();
@@ -236,7 +236,7 @@ async fn sweep_group(cluster: &Cluster, layout: &ClusterLayout, row: &GroupRow) 
             check_placement_unchanged(cluster, row).await?;
             cluster.groups.close_group(id).await;
             if cluster.repairs.contains(id) || has_data(cluster, id).await? {
-                return Err(format!("the replica of group {id} is in use").into());
+                return Err(Blocked::ReplicaInUse(id).into());
             }
             match is_ended {
                 true => cluster.groups.remove_group(id, key.incarnation).await?,
@@ -264,7 +264,7 @@ fn unlisted<'a>(cluster: &Cluster, layout: &'a ClusterLayout) -> Vec<&'a GroupRo
 }
 
 /// Whether this node has a replica with data, or a journal, of the group.
-async fn has_data(cluster: &Cluster, group: GroupId) -> Result<bool, BoxError> {
+async fn has_data(cluster: &Cluster, group: GroupId) -> Result<bool, ClusterError> {
     for key in log_keys(cluster, group) {
         if cluster.groups.remains(key).await? == Remains::Data {
             return Ok(true);
@@ -280,10 +280,10 @@ fn log_keys(cluster: &Cluster, group: GroupId) -> Vec<GroupKey> {
 }
 
 /// Fails unless the directory's quorum confirms that `row` is the current placement.
-async fn check_placement_unchanged(cluster: &Cluster, row: &GroupRow) -> Result<(), BoxError> {
+async fn check_placement_unchanged(cluster: &Cluster, row: &GroupRow) -> Result<(), ClusterError> {
     match ClusterLayout::read_confirmed(cluster).await?.group(row.group) == Some(row) {
         true => Ok(()),
-        false => Err(format!("the placement of group {} has changed", row.group).into()),
+        false => Err(Blocked::GroupPlacementChanged(row.group).into()),
     }
 }
 
@@ -292,7 +292,7 @@ async fn set_learners(
     layout: &ClusterLayout,
     row: &GroupRow,
     learners: Vec<NodeId>,
-) -> Result<(), BoxError> {
+) -> Result<(), ClusterError> {
     let change = layout.change_placement(cluster, row, row.voters.clone(), learners);
     match change.await? {
         Outcome::Refused(refusal) => Err(refusal.into()),
@@ -300,7 +300,7 @@ async fn set_learners(
     }
 }
 
-async fn delete(cluster: &Cluster, row: &GroupRow) -> Result<(), BoxError> {
+async fn delete(cluster: &Cluster, row: &GroupRow) -> Result<(), ClusterError> {
     debug_assert!(
         !row.voters.contains(&cluster.identity.node()),
         "I23: a planned voter must keep its log"

@@ -27,7 +27,7 @@ use tokio::time::{Instant, sleep};
 use transport::{Class, Handler, Peers as _, Protocol, Refused, RequestError, Rpc as _, ServiceId};
 
 use self::plan::{Recovery, Report, Survey};
-use crate::error::BoxError;
+use crate::error::{Blocked, ClusterError};
 use crate::{Cluster, files, upgrade};
 
 /// An empty file in the data directory. `cluster restored` creates it, and the node removes it after the recovery.
@@ -314,10 +314,10 @@ async fn fill_preview(
     survey: &Survey,
     own: &ReplicaSummary,
     preview: &mut api::Remains,
-) -> Result<(), BoxError> {
+) -> Result<(), ClusterError> {
     let group = own.key.group;
     if group != GroupId::DIRECTORY && own.voters.iter().all(|voter| cluster.members.is_remote(*voter)) {
-        return Err("the local replica is a closed mirror".into());
+        return Err(Blocked::ClosedMirror.into());
     }
     let mut counts = None;
     let mut time = None;

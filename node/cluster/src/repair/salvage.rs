@@ -19,7 +19,7 @@ use raft::survivor::SALVAGED;
 use tokio::time::{Instant, timeout};
 
 use crate::Cluster;
-use crate::error::{BoxError, ClusterError};
+use crate::error::{Blocked, ClusterError};
 use crate::membership::watch::placed_groups;
 
 /// The progress of the salvage in this process.
@@ -60,7 +60,7 @@ impl Salvage {
             false => Ok(()),
         };
         self.last_run = Some(Instant::now());
-        Some(result.map_err(ClusterError::Salvage))
+        Some(result.map_err(|error| ClusterError::Salvage(Box::new(error))))
     }
 
     fn unsearched(&self, cluster: &Cluster) -> Vec<(GroupId, Incarnation)> {
@@ -70,7 +70,7 @@ impl Salvage {
             .collect()
     }
 
-    async fn copy_unreferenced(&self, cluster: &Cluster) -> Result<(), BoxError> {
+    async fn copy_unreferenced(&self, cluster: &Cluster) -> Result<(), ClusterError> {
         let is_referenced = self.current_references(cluster).await?;
         let blobs = cluster.store.blobs();
         // The walk sees only blobs that have a file.
@@ -100,22 +100,22 @@ impl Salvage {
     }
 
     /// The test for a blob's references. Fails unless all of this node's replicas are merged, open and up to date.
-    async fn current_references(&self, cluster: &Cluster) -> Result<IsReferenced, BoxError> {
+    async fn current_references(&self, cluster: &Cluster) -> Result<IsReferenced, ClusterError> {
         cluster.groups.read_barrier(GroupId::DIRECTORY, BARRIER_TIMEOUT).await?;
         let mut groups = Vec::new();
         for (group, incarnation) in placed_groups(cluster).await {
             cluster.groups.read_barrier(group, BARRIER_TIMEOUT).await?;
             if cluster.groups.latest(group) < incarnation {
-                return Err(format!("group {group} is still in its old incarnation on this node").into());
+                return Err(Blocked::OldIncarnation(group).into());
             }
             groups.push(group);
         }
         let is_unlisted = |group: &GroupId| *group != GroupId::DIRECTORY && !groups.contains(group);
         if cluster.groups.groups().iter().any(is_unlisted) {
-            return Err("this node's groups are changing".into());
+            return Err(Blocked::GroupsChanging.into());
         }
         if !(cluster.groups.ended().is_empty() && self.unsearched(cluster).is_empty()) {
-            return Err("other replicas have to be merged first".into());
+            return Err(Blocked::OtherReplicasUnmerged.into());
         }
         Ok(mailstore::is_referenced(
             cluster.store.groups(),
@@ -126,7 +126,7 @@ impl Salvage {
 }
 
 /// Writes a blob to `salvaged/`, durably.
-async fn copy(cluster: &Cluster, id: BlobId) -> Result<(), BoxError> {
+async fn copy(cluster: &Cluster, id: BlobId) -> Result<(), ClusterError> {
     if let Err(error @ BlobError::Corrupt(_)) = cluster.store.blobs().verify(id).await {
         tracing::error!(blob = %id, %error, "cannot salvage a corrupt message; it stays in quarantine");
         return Ok(());
@@ -158,7 +158,7 @@ async fn copy(cluster: &Cluster, id: BlobId) -> Result<(), BoxError> {
 }
 
 /// Deletes the files of messages that are in a group again, and counts the others.
-async fn count_files(cluster: &Cluster) -> Result<(), BoxError> {
+async fn count_files(cluster: &Cluster) -> Result<(), ClusterError> {
     let list = |disk: &dyn Disk| match disk.list(SALVAGED) {
         Err(error) if error.kind == DiskErrorKind::NotFound => Ok(Vec::new()),
         names => names,

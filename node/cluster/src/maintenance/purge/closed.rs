@@ -17,7 +17,7 @@ use transport::{Class, Handler, Peers, Protocol, Refused, Rpc, ServiceId};
 
 use super::{catch_up, check_merged, is_account_arriving};
 use crate::Cluster;
-use crate::error::BoxError;
+use crate::error::{Blocked, ClusterError};
 use crate::maintenance::vitals;
 use crate::placement::retire::{has_unlisted_data, references};
 
@@ -56,7 +56,7 @@ transport::impl_service!(PurgeService, PurgeProtocol);
 
 /// Removes the unreferenced files of the jobs after `last`, and advances `last`. Does nothing unless this node's disk
 /// is full and one of its replicas is closed.
-pub(super) async fn free_files(cluster: &Cluster, last: &mut String) -> Result<(), BoxError> {
+pub(super) async fn free_files(cluster: &Cluster, last: &mut String) -> Result<(), ClusterError> {
     let is_closed = |id| cluster.groups.group(id).is_some_and(|it| it.status().closed.is_some());
     while vitals::is_full(cluster)
         && cluster.groups.groups().into_iter().any(is_closed)
@@ -68,7 +68,7 @@ pub(super) async fn free_files(cluster: &Cluster, last: &mut String) -> Result<(
         };
         check_merged(cluster).await?;
         if !is_closed(GroupId::DIRECTORY) && has_unlisted_data(cluster).await {
-            return Err("its replicas are being opened or moved".into());
+            return Err(Blocked::ReplicasChanging.into());
         }
         let is_spooled = mailstore::is_referenced(cluster.store.groups(), Vec::new(), cluster.store.spool());
         // A blob that was referenced after the answers is protected only while its put is recent.
@@ -116,17 +116,17 @@ fn combine(mut answers: Vec<Unused>, own: Vec<GroupId>) -> Option<Unused> {
 }
 
 /// Checks the first job after `after` against this node's groups. `None` if there is none, or if it is unfinished here.
-async fn answer(cluster: &Cluster, from: NodeId, after: String) -> Result<Option<Unused>, BoxError> {
+async fn answer(cluster: &Cluster, from: NodeId, after: String) -> Result<Option<Unused>, ClusterError> {
     let store = &cluster.store;
     let done = store.purge_progress(cluster.identity.node()).await?.done;
     let next = store.purge_jobs().await?.into_iter().find(|job| *job > after);
     let Some(name) = next.filter(|job| done.contains_key(job)) else {
         return Ok(None);
     };
-    let job = store.purge_job(&name).await?.ok_or("the job was removed")?;
+    let job = store.purge_job(&name).await?.ok_or(Blocked::JobRemoved)?;
     let checked = catch_up(cluster, &BTreeSet::from([job.group])).await?;
     if is_account_arriving(cluster).await? {
-        return Err("an account is being moved to its site".into());
+        return Err(Blocked::AccountArriving.into());
     }
     let is_referenced = references(cluster, checked.clone()).await;
     let mut blobs = BTreeSet::new();
