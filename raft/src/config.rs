@@ -185,7 +185,7 @@ pub enum OpenError {
     /// The group is open already, in this incarnation.
     #[error("group {0} is open already")]
     IsOpen(GroupId),
-    /// The index failed or is damaged: it is set aside and rebuilt.
+    /// The index failed or is damaged: it is quarantined and rebuilt.
     #[error(transparent)]
     Index(#[from] KvError),
     /// The disk failed.

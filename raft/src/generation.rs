@@ -131,7 +131,7 @@ impl GroupRows {
     /// Removes everything that stands in the index for a replica, piece by piece. It is not open.
     ///
     /// What a crash leaves agrees with itself at every moment: one batch has the replica be empty, and the pieces are of rows
-    /// that nobody reads any more. An index with half a replica would be set aside, with all others' rows.
+    /// that nobody reads any more. An index with half a replica would be quarantined, with all others' rows.
     pub(crate) async fn remove(
         engine: Arc<dyn KvEngine>,
         pool: &dyn BlockingPool,

@@ -252,7 +252,7 @@ impl Group {
     /// while `read` runs, so it is one query.
     ///
     /// # Errors
-    /// `Closed`, also while a replica that begins anew has not come as far as the one before it was; `read` was not called
+    /// `Closed`, also while a rebuilt replica has not come as far as the one before it was; `read` was not called
     /// then.
     pub fn read<'a>(&'a self, read: &'a mut ReadFn<'_>) -> BoxFuture<'a, Result<(), GroupError>> {
         Box::pin(async move {

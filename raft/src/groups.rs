@@ -468,7 +468,7 @@ impl Inner {
         })
     }
 
-    /// Lets a replica that began anew take part in elections once it has applied what took it out: from there on it knows
+    /// Lets a rebuilt replica take part in elections once it has applied what took it out: from there on it knows
     /// of every change of the members that the replica before it may have known.
     async fn admit(&self, group: &Group) {
         let replica = &group.inner.replica;

@@ -356,7 +356,7 @@ impl SharedLog {
     ///
     /// # Errors
     /// `Full` when there is no room, `WrongNode`, `UnknownVersion`; `Disk` and `SyncFailed` as they come. A log of which
-    /// nothing can be read is set aside: see [`SharedLog::is_lost`].
+    /// nothing can be read is quarantined: see [`SharedLog::is_lost`].
     pub fn open(
         disk: Arc<dyn Disk>,
         pool: Arc<dyn BlockingPool>,

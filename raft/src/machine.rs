@@ -346,7 +346,7 @@ impl RaftStateMachine<TypeConfig> for Machine {
 
 impl Machine {
     /// Closes, since a command cannot be applied. Where the rows are not those that were written, the replica is repaired from the
-    /// others. Where they are, the others have come to the same: all would begin anew, and nobody has the state any more.
+    /// others. Where they are, the others have come to the same: all would be rebuilt, and nobody has the state any more.
     async fn close_on(&self, reason: &str) {
         let voters = self.row.membership.membership().voter_ids().count();
         let may_be_repaired = voters >= scrub::VOTERS_MIN && !self.replica.may_pass();

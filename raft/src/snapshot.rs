@@ -61,7 +61,7 @@ pub(crate) struct SnapshotFile {
 }
 
 impl SnapshotFile {
-    /// Looks at the bytes again, after somebody could not do with them. One that is spoilt, or that the disk does not give, is of
+    /// Looks at the bytes again, after somebody could not do with them. One that is corrupt, or that the disk does not give, is of
     /// no use to any other replica, and another has to be made.
     pub(crate) fn check_again(&self) {
         if let Err(error) = verify_open(&self.path, Arc::clone(&self.file)) {
@@ -344,7 +344,7 @@ pub(crate) fn forget_merged(disk: &dyn Disk, group: GroupId, incarnation: Incarn
     disk.sync_dir(DIRECTORY)
 }
 
-/// The note of a replica that begins anew: up to which entry it was taken out of the group.
+/// The note of a replica that is rebuilt: up to which entry it was taken out of the group.
 fn behind_path(group: GroupId, incarnation: Incarnation) -> String {
     format!("{DIRECTORY}/{group}-{incarnation}.behind")
 }

@@ -168,7 +168,7 @@ impl LocalGroups {
         written.map_err(|error| Unavailable(group, error.to_string()))
     }
 
-    /// Makes a group unavailable, so that whoever asks it waits in vain until its patience ends.
+    /// Makes a group unavailable, so that whoever asks it waits in vain until its timeout.
     pub fn fall_silent(&self, group: GroupId) {
         self.set_available(group, false);
         self.silent.lock().insert(group);
@@ -204,7 +204,7 @@ impl LocalGroups {
         self.next.lock().remove(&group)
     }
 
-    /// From now on what is proposed to the group is taken, and not decided before its maker's patience ends.
+    /// From now on what is proposed to the group is taken, and not decided before the proposer's timeout.
     pub fn hang(&self, group: GroupId) {
         let mut hanging = self.hanging.lock();
         hanging.entry(group).or_default();

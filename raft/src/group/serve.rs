@@ -159,7 +159,7 @@ impl Inner {
         }
     }
 
-    /// Closes this replica, for a reason that a restart does not mend: it has to be repaired from the others.
+    /// Closes this replica, for a reason that a restart does not remove: it has to be repaired from the others.
     async fn give_up(&self, reason: String) {
         let (disk, group, life) = (
             Arc::clone(&self.replica.disk),
@@ -187,7 +187,7 @@ impl Inner {
         let mut slot = Arc::clone(&self.incoming).lock_owned().await;
         let known = slot.take().filter(|incoming| incoming.is_of(&chunk));
         if known.is_none() && chunk.offset > 0 {
-            // The rest of a transfer that was given up here: the sender begins anew.
+            // The rest of a transfer that was given up here: the sender starts again.
             return Ok(Response::SnapshotChunk { vote: ours, next: 0 });
         }
         let (disk, path) = (Arc::clone(&self.replica.disk), self.incoming_path());

@@ -118,7 +118,7 @@ pub(super) async fn maintain(inner: Weak<Inner>) {
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut checkpoint_at = Instant::now() + config.checkpoint_interval;
     let mut digests_at = Instant::now() + config.digest_interval;
-    // Not on all nodes at once: were a defect to make all replicas look spoilt, the first to go leaves too few voters for the next.
+    // Not on all nodes at once: were a defect to make all replicas look corrupt, the first to go leaves too few voters for the next.
     let part = u32::try_from(config.node.0 % u64::from(SCRUB_PARTS)).unwrap_or(0);
     let (mut scrubbed, mut scrub_at) = (0, Instant::now() + config.scrub_interval * part / SCRUB_PARTS);
     loop {

@@ -75,7 +75,7 @@ impl SledEngine {
     /// Opens or creates the index in a directory. `cache_bytes` is how much of it sled keeps in memory.
     ///
     /// # Errors
-    /// [`KvError::Damaged`] when what is stored does not verify: the caller sets the directory aside and begins anew, see
+    /// [`KvError::Damaged`] when what is stored does not verify: the caller quarantines the directory and rebuilds, see
     /// [`Self::open_or_quarantine`].
     pub fn open(directory: &Path, cache_bytes: u64) -> Result<Self, KvError> {
         Self::open_told(directory, cache_bytes, Values::default()).map(|(engine, _)| engine)

@@ -1,7 +1,7 @@
 //! What sled makes of its files after a power loss: copies in which blocks written since the last checkpoint are undone at
 //! random, and files that end too early.
 //!
-//! Whatever is opened then holds, for each group, a state that it had; everything else is set aside.
+//! Whatever is opened then holds, for each group, a state that it had; everything else is quarantined.
 
 use std::collections::BTreeMap;
 use std::fs;

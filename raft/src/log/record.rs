@@ -449,17 +449,17 @@ pub fn fuzz_records(bytes: &[u8]) {
         marker.encode(&mut again, context, 512);
         assert_eq!(Marker::decode(&again, context, 512), Some((marker, length)));
     }
-    // The first octet's parity decides whether the check sum is mended first, so that the decoder behind it is reached.
-    let mut mended = bytes.to_vec();
-    if bytes.first().is_some_and(|byte| byte % 2 == 0) && mended.len() >= RECORD_HEADER_BYTES {
-        let length = u32::try_from(mended.len()).unwrap_or(u32::MAX).to_le_bytes();
+    // The first octet's parity decides whether the checksum is corrected first, so that the decoder behind it is reached.
+    let mut corrected = bytes.to_vec();
+    if bytes.first().is_some_and(|byte| byte % 2 == 0) && corrected.len() >= RECORD_HEADER_BYTES {
+        let length = u32::try_from(corrected.len()).unwrap_or(u32::MAX).to_le_bytes();
         let crc = crc32c::crc32c_append(context.seed(512, 7), &length);
-        let crc = crc32c::crc32c_append(crc, mended.get(8..).unwrap_or_default());
-        for (target, source) in mended.iter_mut().zip(length.into_iter().chain(crc.to_le_bytes())) {
+        let crc = crc32c::crc32c_append(crc, corrected.get(8..).unwrap_or_default());
+        for (target, source) in corrected.iter_mut().zip(length.into_iter().chain(crc.to_le_bytes())) {
             *target = source;
         }
     }
-    if let Some((stored, length)) = Stored::decode(&mended, context, 512, 7) {
+    if let Some((stored, length)) = Stored::decode(&corrected, context, 512, 7) {
         let mut again = Vec::new();
         stored.encode(&mut again, context, 512, 7);
         assert_eq!(

@@ -177,7 +177,7 @@ impl Scan {
             });
         }
         if last {
-            // Nothing more is written there: a group that begins anew would stand before that damage.
+            // Nothing more is written there: a group that is rebuilt would stand before that damage.
             let end = if is_cut { capacity } else { offset };
             self.tail = Some(Tail {
                 number: one.number,

@@ -120,7 +120,7 @@ impl GroupRouter {
         Box::pin(async move {
             for group in self.inner.groups.list() {
                 self.inner.barriers.raise(group.group());
-                // A journal without a header is set aside, and the next attempt looks for another.
+                // A journal without a header is quarantined, and the next attempt looks for another.
                 let mut attempts = 0;
                 while group.group() != GroupId::DIRECTORY && attempts < RESUME_ATTEMPTS && !self.resume(&group).await {
                     attempts += 1;
@@ -627,7 +627,7 @@ impl GroupRouter {
                 self.inner.set_mode(id, mode);
                 true
             }
-            // The journal had no header and was set aside. There may be another one.
+            // The journal had no header and was quarantined. There may be another one.
             Ok(None) => false,
             Err(error) => {
                 tracing::error!(group = id.0, %error, "cannot read the survivor-mode journal");

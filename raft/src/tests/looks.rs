@@ -1,4 +1,4 @@
-//! Mail programs that change nodes around a merge, and go by the highest UID that they know.
+//! Clients that change nodes around a merge, and go by the highest UID that they know.
 
 use std::collections::BTreeSet;
 

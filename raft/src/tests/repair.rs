@@ -269,7 +269,7 @@ async fn rows_that_changed_on_the_disk_are_found_in_their_turn_and_when_somebody
 }
 
 #[tokio::test(start_paused = true)]
-async fn of_few_voters_one_with_spoilt_rows_goes_on() {
+async fn of_few_voters_one_with_corrupt_rows_goes_on() {
     let mut cluster = Cluster::start(1, 1).await;
     cluster.set(1, "before", "x").await.unwrap();
     spoil(&cluster, 1).await;

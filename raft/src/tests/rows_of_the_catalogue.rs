@@ -198,7 +198,7 @@ async fn quic_snapshot_cut() {
         assert_eq!(next(ask(&cluster, leader, other, chunk(0, 0, half)).await), half as u64);
         invalid(ask(&cluster, leader, other, chunk(bad, half, bytes.len())).await);
         assert!(left(&cluster).is_empty());
-        // What follows is told to begin anew.
+        // What follows is told to start again.
         assert_eq!(
             next(ask(&cluster, leader, other, chunk(half as u64, half, bytes.len())).await),
             0

@@ -253,7 +253,7 @@ pub enum MailboxOp {
         /// The entry.
         entry: QueueId,
     },
-    /// A node that began anew says which attempts it does not go on with: nobody has to wait for their deadlines. What an older
+    /// A node that restarted says which attempts it does not go on with: nobody has to wait for their deadlines. What an older
     /// program held until mail could be relayed is let go, too.
     AbandonAttempts {
         /// The node.

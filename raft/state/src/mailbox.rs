@@ -383,7 +383,7 @@ impl<'a> Reader<'a> {
             .transpose()
     }
 
-    /// Of the next `limit` entries above `after` those that a node lets go when it begins anew: which it tries, or which an older
+    /// Of the next `limit` entries above `after` those that a node lets go when it restarts: which it tries, or which an older
     /// program held for want of a relay. Also where to go on, if there may be more. Entries that do not decode are passed over.
     pub fn queue_abandoned_by(
         &self,

@@ -413,7 +413,7 @@ fn a_segment_that_was_cut_concerns_every_group() {
             for group in 1..=3 {
                 assert!(log.state(key(group)).unwrap().damage.is_some(), "{path} {length}");
             }
-            // What begins anew works.
+            // A rebuilt group works.
             submit(&log, key(9), vec![Record::Created, append(1, 0, b"x")]).unwrap();
             assert_eq!(indexes(&log, key(9)).len(), 1, "{path} {length}");
             drop(log);

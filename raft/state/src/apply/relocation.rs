@@ -84,7 +84,7 @@ fn release(tx: &mut Tx<'_>, account: AccountId, beat: u64) -> Result<Outcome, Ha
     Ok(Outcome::Done)
 }
 
-/// Has every account take changes again that is held: the group begins another life, and whoever moved one begins anew.
+/// Has every account take changes again that is held: the group begins another life, and whoever moved one starts again.
 pub(crate) fn release_all(tx: &mut Tx<'_>) -> Result<(), Halt> {
     for key in store::keys(tx.view(), &Space::Leaving.range(&[]), usize::MAX)? {
         let leaving: Option<LeavingRow> = tx.load(&key)?;

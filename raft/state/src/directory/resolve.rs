@@ -208,7 +208,7 @@ fn expand_once(reader: &Reader<'_>, address: &Address, closed: &mut BTreeSet<Add
 /// What an address is followed for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Purpose {
-    /// Who gets its mail; lists are set aside.
+    /// Who gets its mail; lists are left out.
     Delivery,
     /// Who gets the mail of the list whose members are followed: another list's are among them.
     List,

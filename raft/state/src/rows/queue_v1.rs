@@ -104,7 +104,7 @@ impl QueueEntry {
         (Self::from(old.clone()) == *self).then_some(old)
     }
 
-    /// Whether a node that begins anew lets it go: it tried it, or an older program held it until mail could be relayed.
+    /// Whether a node that restarts lets it go: it tried it, or an older program held it until mail could be relayed.
     pub(crate) fn is_abandoned_by(&self, node: NodeId) -> bool {
         self.waits_for_relay() || self.attempt.is_some_and(|(tries, _)| tries == node)
     }
