@@ -21,7 +21,15 @@ FIRST_RELEASE, *REDB_RELEASES = RELEASES
 ROOT = Path(__file__).resolve().parents[1]
 SCENARIOS = sorted(path.stem for path in ROOT.glob("simtests/scenarios/*.txt"))
 NETWORK_TESTS = sorted(path.stem for path in ROOT.glob("node/tests/uplinks/test_*.py"))
-MUTANTS = re.findall(r'Self::\w+ => "([\w-]+)"', (ROOT / "base/core/src/mutants.rs").read_text())
+MUTANTS = re.findall(r'\w+ => "([\w-]+)"', (ROOT / "base/core/src/mutants.rs").read_text())
+# The planted bugs that the gate's own seeds must find.
+GATE_MUTANTS = (
+    "segment-dropped-early",
+    "replay-skips-batch",
+    "spool-not-synced",
+    "expunge-ignores-flag",
+    "unchangedsince-ignored",
+)
 # The simulation's tests that the gate or another step covers.
 COVERED = ["determinism::", "mutants::", *(f"scenarios::{name}" for name in SCENARIOS)]
 
@@ -103,6 +111,11 @@ def upgrade(
 
 def simulation(name: str, minutes: int, command: str) -> Step:
     return Step(name, minutes, command, "debug", load=Load.ONE_CORE)
+
+
+def mutant(name: str) -> Step:
+    seeds = " --fixed simtests/seeds-core.txt" if name in GATE_MUTANTS else ""
+    return simulation(f"mutant-{name}", 45, f"$SIM --mutant {name}{seeds}")
 
 
 def fresh(name: str, options: str, seeds: int = SIM_SEEDS, minutes: float = SIM_MINUTES) -> Step:
@@ -319,7 +332,7 @@ DEFAULT = {
         *(simulation(f"scenario-{name}", 20, f"simulation_tests --exact scenarios::{name}") for name in SCENARIOS),
         simulation("simulation-checker", 20, f"simulation_tests --test-threads 1 --skip {' --skip '.join(COVERED)}"),
     ],
-    "mutants": [simulation(f"mutant-{name}", 45, f"$SIM --mutant {name}") for name in MUTANTS],
+    "mutants": [mutant(name) for name in MUTANTS],
     "seeds": [simulation(f"seeds-{n}", 20, f"$SIM --fixed <(split -n r/{n}/6 simtests/seeds.txt)") for n in "123456"],
     "fresh": [
         fresh("faults", "--seconds 30"),

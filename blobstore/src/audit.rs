@@ -12,7 +12,7 @@ use core_types::{BlobId, BlockingPool, Disk, Entropy};
 use crate::committer::Journal;
 use crate::error::BlobError;
 use crate::files::{Files, Stored};
-use crate::store::BlobConfig;
+use crate::store::{BlobConfig, BlobStore};
 
 /// See the module.
 pub struct Audit {
@@ -49,6 +49,14 @@ impl Audit {
     #[must_use]
     pub fn in_journal(&self) -> Vec<BlobId> {
         self.journal.ids()
+    }
+
+    /// The blobs without a file that the running store counts as durable, but that this copy of its disk lacks.
+    #[must_use]
+    pub fn not_durable(&self, store: &BlobStore) -> Vec<BlobId> {
+        let mut ids = store.journal().ids();
+        ids.retain(|id| self.read(*id).is_err());
+        ids
     }
 
     /// A blob's bytes, each of them verified.
@@ -90,6 +98,8 @@ mod tests {
         assert_eq!(audit(&disk).read(ids[0]).unwrap(), small, "from the journal");
         assert_eq!(audit(&disk).in_journal(), [ids[0]]);
         assert_eq!(audit(&disk).read(ids[1]).unwrap(), large, "from its file");
+        assert_eq!(audit(&disk).not_durable(&store), []);
+        assert_eq!(audit(&FaultyDisk::new()).not_durable(&store), [ids[0]]);
         store.flush().await.unwrap();
         drop(store);
         disk.remove_at_rest("journal");

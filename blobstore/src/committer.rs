@@ -58,7 +58,7 @@ pub(crate) struct Journal {
     wipe_wanted: Notify,
     files: Arc<Files>,
     entropy: Arc<dyn Entropy>,
-    config: BlobConfig,
+    pub(crate) config: BlobConfig,
 }
 
 #[derive(Default)]

@@ -45,10 +45,11 @@ pub(crate) async fn flush_all(files: Arc<Files>, journal: Arc<Journal>, health: 
 
 /// Lets the next batch grow while puts keep coming, since its syncs cost about the same whatever its size.
 async fn pause(journal: &Journal) {
-    let latest = Instant::now() + LAG_MAX;
-    let mut until = Instant::now() + PAUSE;
+    let pause = journal.config.flush_pause;
+    let latest = Instant::now() + LAG_MAX.max(pause);
+    let mut until = Instant::now() + pause;
     while timeout_at(until, journal.filing_urgent.notified()).await.is_err() {
-        until = journal.last_commit().map_or(until, |last| latest.min(last + PAUSE));
+        until = journal.last_commit().map_or(until, |last| latest.min(last + pause));
         if until <= Instant::now() {
             return;
         }
@@ -141,8 +142,8 @@ fn ready(files: &Files, records: &[(BlobId, Position)]) -> Result<PreparedBatch,
 
 /// Each blob of a batch holds a file open until the batch is synced; two without compression.
 const BATCH_BLOBS: usize = 256;
-/// The time without a put after which a burst is over. The blobs are durable in the journal meanwhile.
-const PAUSE: Duration = Duration::from_millis(250);
+/// The default of [`crate::BlobConfig::flush_pause`]. The blobs are durable in the journal meanwhile.
+pub(crate) const PAUSE: Duration = Duration::from_millis(250);
 /// The longest pause between two batches. A backup of `blobs/` lacks the messages of this time.
 const LAG_MAX: Duration = Duration::from_secs(5);
 const RETRY: Duration = Duration::from_secs(1);

@@ -50,6 +50,8 @@ pub struct BlobConfig {
     pub grace: Duration,
     /// How long [`BlobStore::has_free`] relies on a measurement that showed ample space.
     pub free_space_age_max: Duration,
+    /// The time without a put after which a burst is over, and the journal's blobs get their files.
+    pub flush_pause: Duration,
 }
 
 impl Default for BlobConfig {
@@ -64,6 +66,7 @@ impl Default for BlobConfig {
             reserve_bytes: BLOB_RESERVE_BYTES,
             grace: BLOB_GRACE,
             free_space_age_max: Duration::from_secs(1),
+            flush_pause: crate::flush::PAUSE,
         }
     }
 }

@@ -80,12 +80,12 @@ fn small() -> Tuning {
             inline_bytes_max: 32 * 1024,
             ..BlobConfig::default()
         },
-        raft: |node| raft::Config {
+        raft: raft::Config {
             snapshot_entries: 200,
             log_entries_kept: 40,
             checkpoint_interval: Duration::from_secs(2),
             digest_interval: Duration::from_secs(3),
-            ..raft::Config::new(node)
+            ..Tuning::default().raft
         },
         intervals: Intervals {
             scrub: Duration::from_secs(60),

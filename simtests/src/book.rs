@@ -91,7 +91,7 @@ impl Book {
         self.inner().acknowledged = Some(told);
     }
 
-    /// A message was acknowledged as delivered or appended, just now; its operation began at `began`.
+    /// A message was acknowledged as delivered, queued or appended, just now; its operation began at `began`.
     pub fn acknowledged(&self, began: Time, bytes: &[u8]) {
         let told = self.inner().acknowledged.clone();
         if let Some(told) = told {

@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use cluster::environment::{Environment, Intervals, Network};
+use cluster::environment::{Environment, Network, Tuning};
 use config::{Config, Listen, PasswordHash, PlainLogin, Uplink};
 use consensus::Consensus;
 use core_types::{Clock, Disk, Entropy, GroupId, KvEngine, KvRead, NodeId, OpenMode, UnixMillis};
@@ -31,8 +31,8 @@ use tokio::sync::mpsc;
 
 use self::images::Image;
 use self::mount::Mount;
-pub use self::tuning::tuning;
 pub(crate) use self::tuning::{COLLECT, GRACE};
+pub use self::tuning::{draw_knobs, tuning};
 use crate::inspect::leaks::Remains;
 use crate::net::connections::Connections;
 use crate::net::line::device_name;
@@ -88,7 +88,7 @@ struct Inner {
     connections: Connections,
     clock: Arc<Skew>,
     lives: AtomicU64,
-    has_default_waits: AtomicBool,
+    tuning: Tuning,
     token: Mutex<Option<String>>,
     watch: Arc<Watch>,
     state: Mutex<State>,
@@ -184,7 +184,7 @@ impl Host {
     #[must_use]
     pub fn new(
         (number, address): (u64, IpAddr),
-        seed: u64,
+        (seed, tuning): (u64, Tuning),
         (groups, places, lines): (u32, u32, Vec<u64>),
         weather: Weather,
         outside: Outside,
@@ -218,7 +218,7 @@ impl Host {
             connections,
             clock: Arc::default(),
             lives: AtomicU64::new(0),
-            has_default_waits: AtomicBool::new(false),
+            tuning,
             token: Mutex::new(None),
             watch,
             state: Mutex::new(State {
@@ -273,9 +273,10 @@ impl Host {
         &self.0.disk
     }
 
-    /// After a lone boot, its node waits as long as the shipped binary does.
-    pub fn use_default_waits(&self) {
-        self.0.has_default_waits.store(true, Ordering::Relaxed);
+    /// Its node's sizes and intervals.
+    #[must_use]
+    pub fn tuning(&self) -> &Tuning {
+        &self.0.tuning
     }
 
     /// Sets its wall clock apart from the others.
@@ -638,10 +639,6 @@ impl Host {
             .wrapping_mul(1_000_003)
             .wrapping_add(inner.number * 1009 + life);
         let is_dead = Arc::clone(&self.lock().is_dead);
-        let mut tuning = tuning();
-        if inner.has_default_waits.load(Ordering::Relaxed) {
-            tuning.intervals.alone_if_behind = Intervals::default().alone_if_behind;
-        }
         Environment {
             disk: Arc::new(Mount {
                 disk: inner.disk.clone(),
@@ -664,7 +661,7 @@ impl Host {
                 trace: inner.trace.clone(),
                 seed: seed ^ 0x6e65_7477,
             }) as Arc<dyn Network>,
-            tuning,
+            tuning: inner.tuning.clone(),
         }
     }
 

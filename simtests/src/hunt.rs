@@ -52,6 +52,8 @@ pub struct Hunt {
     pub seeds: u64,
     /// Seconds of load in each run; where nothing is said, what the bug needs.
     pub seconds: Option<u64>,
+    /// These runs instead, whatever the bug.
+    pub listed: Option<Vec<Job>>,
     /// Runs at the same time.
     pub jobs: usize,
 }
@@ -59,8 +61,10 @@ pub struct Hunt {
 /// The first seed that finds a bug.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Finding {
-    /// The seed.
-    pub seed: u64,
+    /// How many runs it took.
+    pub runs: usize,
+    /// The command that repeats the last of them, without the bug.
+    pub command: String,
     /// The ids of the invariants that were violated.
     pub ids: BTreeSet<String>,
     /// What was said, the first few.
@@ -76,23 +80,27 @@ impl Hunt {
             from: 1,
             seeds: SEEDS_AT_MOST,
             seconds: None,
+            listed: None,
             jobs: 1,
         }
     }
 
-    /// Looks for a bug; `None` when no seed finds it. With several jobs too, it is the lowest seed.
+    /// Looks for a bug; `None` when no seed finds it. With several jobs too, it is the first seed.
     #[must_use]
     pub fn hunt(&self, mutant: Mutant) -> Option<Finding> {
-        let queue = Mutex::new(self.from..self.from + self.seeds);
+        let seconds = self.seconds.unwrap_or_else(|| seconds(mutant));
+        let drawn = (self.from..self.from + self.seeds).map(|seed| Job::of_seed(seed, seconds, family(mutant)));
+        let jobs = self.listed.clone().unwrap_or_else(|| drawn.collect());
+        let queue = Mutex::new((1..).zip(&jobs));
         let found: Mutex<Option<Finding>> = Mutex::new(None);
         std::thread::scope(|scope| {
             for _ in 0..self.jobs.max(1) {
                 scope.spawn(|| {
                     while found.lock().is_none() {
-                        let Some(seed) = queue.lock().next() else {
+                        let Some((runs, job)) = queue.lock().next() else {
                             break;
                         };
-                        if let Some(finding) = self.run(mutant, seed) {
+                        if let Some(finding) = self.run(mutant, job).map(|finding| Finding { runs, ..finding }) {
                             let mut found = found.lock();
                             *found = Some(found.take().map_or(finding.clone(), |other| other.min(finding)));
                         }
@@ -103,11 +111,9 @@ impl Hunt {
         found.into_inner()
     }
 
-    fn run(&self, mutant: Mutant, seed: u64) -> Option<Finding> {
-        let seconds = self.seconds.unwrap_or_else(|| seconds(mutant));
-        let job = Job::of_seed(seed, seconds, family(mutant));
-        let finding = self.fails(&job, &["--mutant", mutant.name()])?;
-        self.fails(&job, &[]).is_none().then_some(finding)
+    fn run(&self, mutant: Mutant, job: &Job) -> Option<Finding> {
+        let finding = self.fails(job, &["--mutant", mutant.name()])?;
+        self.fails(job, &[]).is_none().then_some(finding)
     }
 
     fn fails(&self, job: &Job, more: &[&str]) -> Option<Finding> {
@@ -121,7 +127,8 @@ impl Hunt {
         let is_id = |id: &String| id.contains(|letter: char| letter.is_ascii_digit());
         let ids: BTreeSet<String> = violations.iter().map(id).filter(is_id).collect();
         ids.iter().any(|id| !LIVENESS.contains(&id.as_str())).then(|| Finding {
-            seed: job.seed,
+            runs: 0,
+            command: job.command(),
             ids,
             violations: violations.into_iter().take(SHOWN).collect(),
         })

@@ -21,7 +21,7 @@ use platform::SeededEntropy;
 use crate::book::Book;
 use crate::host::Host;
 use crate::site::{Site, Standing};
-use copies::{Disks, Harm};
+use copies::{Disks, Durable, Harm};
 use leaks::Leaks;
 use motion::Motion;
 use replicas::Watch;
@@ -78,6 +78,8 @@ struct Inner {
     settling: Option<Duration>,
     /// How long after that all replicas were last seen equal.
     equal_after: Duration,
+    /// The number of spooled messages at the last look, by machine.
+    spooled: BTreeMap<u64, u64>,
 }
 
 impl Inspect {
@@ -104,6 +106,7 @@ impl Inspect {
             led_after_heal: BTreeMap::new(),
             settling: None,
             equal_after: Duration::ZERO,
+            spooled: BTreeMap::new(),
         };
         let inspect = Self(Arc::new(Mutex::new(inner)));
         let weak = Arc::downgrade(&inspect.0);
@@ -152,7 +155,7 @@ impl Inspect {
         self.lock().healed = Some(now);
     }
 
-    /// A message was acknowledged as delivered or appended: it begins with whatever the server put in front and ends in these
+    /// A message was acknowledged: it begins with whatever the server put in front and ends in these
     /// bytes. The operation began at `began`.
     fn acknowledged(&self, began: Time, bytes: &[u8]) {
         let mut inner = self.lock();
@@ -192,6 +195,7 @@ impl Inner {
         let found = self.leaks.look(Time::after(now), &self.hosts);
         self.book.found(found);
         self.leaders(now);
+        self.audit_spools(now);
         let replicas = self
             .hosts
             .iter()
@@ -199,14 +203,44 @@ impl Inner {
             .flat_map(|node| node.groups.list());
         let quiescent = replicas.filter(|replica| replica.is_quiescent()).count();
         self.book.add("inspect.quiescent", quiescent as u64);
-        if !self.harm.is_any() && self.motion.is_due(now, self.site.is_changing()) {
-            self.count_copies(now);
+        if self.motion.is_due(now, self.site.is_changing()) {
+            self.audit_disks(now);
         }
     }
 
-    /// I03: nobody who comes or goes takes a copy with him that is needed.
-    fn count_copies(&mut self, now: Duration) {
-        let copies = self.disks.of_leaders(&self.members());
+    /// I02: a message that a node has spooled survives a power loss.
+    fn audit_spools(&mut self, now: Duration) {
+        for host in &self.hosts {
+            let count = host.running().map_or(0, |node| node.store.spool().status().messages);
+            let has_changed = self.spooled.insert(host.number(), count) != Some(count);
+            if count > 0 && has_changed {
+                self.book.count("inspect.spool-audited");
+                if let Some(blob) = copies::spooled_but_not_durable(host) {
+                    let what = format!("{} has spooled {blob}, and a power loss would take it", host.name());
+                    self.book.found([Violation::at("I02", Time::after(now), what)]);
+                }
+            }
+        }
+    }
+
+    /// I02: a blob that a node counts as durable survives a power loss. I03: no needed copy leaves with a node.
+    fn audit_disks(&mut self, now: Duration) {
+        let (mut members, damaged) = (self.members(), self.harm.since(Duration::ZERO));
+        members.retain(|host| !damaged.contains(&host.number()));
+        let disks = Durable::of_hosts(&members);
+        for host in &members {
+            if let Some((_, disk)) = disks.iter().find(|(number, _)| *number == host.number())
+                && let Some(blob) = disk.not_durable(host).first()
+            {
+                let what = format!("{} has confirmed {blob}, and a power loss would take it", host.name());
+                self.book.found([Violation::at("I02", Time::after(now), what)]);
+            }
+        }
+        // Silent damage takes copies until the next scrub finds it.
+        let copies = match damaged.is_empty() {
+            true => self.disks.of_leaders(&members, &disks),
+            false => BTreeMap::new(),
+        };
         self.book.count("inspect.copies-counted");
         for what in self.motion.count(now, copies) {
             self.book.found([Violation::at("I03", Time::after(now), what)]);
@@ -257,7 +291,7 @@ impl Inner {
         let meanwhile = self.few_voters.iter().filter(|(_, until)| **until >= began);
         let voters = meanwhile.map(|(voters, _)| *voters).fold(voters, usize::min);
         let harmed = self.harm.since(began);
-        let seen = self.disks.copies(&self.hosts, bytes);
+        let seen = self.disks.copies_on(&Durable::of_hosts(&self.hosts), bytes);
         if !seen.alone.is_disjoint(&seen.blob) {
             // Who has no majority promises only what is on its own disk.
             self.book.count("inspect.acknowledged.alone");

@@ -130,8 +130,8 @@ struct Cli {
     /// What the nodes log: a filter as `RUST_LOG` has it. Branches are not counted then.
     #[arg(long, value_name = "FILTER")]
     log: Option<String>,
-    /// Plant this bug (`all`: one after the other) and run seeds until one finds it, 200 at most; with `--seed` only that
-    /// one.
+    /// Plant this bug (`all`: one after the other) and run seeds until one finds it, 200 at most; with `--seed` or
+    /// `--fixed` only those.
     #[cfg(feature = "mutants")]
     #[arg(long)]
     mutant: Option<String>,
@@ -368,22 +368,23 @@ fn is_detail(line: &str) -> bool {
     matches!(kind, "disk" | "sent" | "got" | "lost") && line.contains(" node-")
 }
 
-/// Looks for planted bugs, and prints a table: name, the seed that found it, invariants.
+/// Looks for planted bugs, and prints a table: name, the seeds that it took, invariants.
 #[cfg(feature = "mutants")]
 fn hunt(name: &str, cli: &Cli) -> Result<bool, String> {
     let wanted = |mutant: &Mutant| name == "all" || mutant.name() == name;
-    let mutants: Vec<Mutant> = Mutant::ALL.into_iter().filter(wanted).collect();
+    let mutants: Vec<Mutant> = Mutant::ALL.iter().copied().filter(wanted).collect();
     let program = std::env::current_exe().map_err(|error| error.to_string())?;
     if mutants.is_empty() {
-        let names: Vec<&str> = Mutant::ALL.into_iter().map(Mutant::name).collect();
+        let names: Vec<&str> = Mutant::ALL.iter().copied().map(Mutant::name).collect();
         return Err(format!("no bug is called {name}: {}", names.join(", ")));
     }
     let hunt = hunt::Hunt {
         from: cli.from,
         seeds: cli.seeds.unwrap_or(hunt::SEEDS_AT_MOST),
         seconds: cli.seconds,
+        listed: cli.fixed.is_some().then(|| cli.jobs()).transpose()?,
         jobs: cli.jobs,
-        ..hunt::Hunt::with(&program)
+        program,
     };
     let mut all_found = true;
     for mutant in mutants {
@@ -392,11 +393,11 @@ fn hunt(name: &str, cli: &Cli) -> Result<bool, String> {
         match found {
             Some(found) => {
                 let ids: Vec<&str> = found.ids.iter().map(String::as_str).collect();
-                let needed = found.seed + 1 - hunt.from;
-                println!("| `{}` | {needed} | {} |", mutant.name(), ids.join(", "));
+                println!("| `{}` | {} | {} |", mutant.name(), found.runs, ids.join(", "));
+                println!("    {} --mutant {}", found.command, mutant.name());
                 found.violations.iter().for_each(|text| println!("    {text}"));
             }
-            None => println!("| `{}` | not within {} | |", mutant.name(), hunt.seeds),
+            None => println!("| `{}` | not found | |", mutant.name()),
         }
     }
     Ok(all_found)

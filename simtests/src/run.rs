@@ -18,6 +18,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
+use cluster::environment::Intervals;
 use oracle::Violation;
 use oracle::judge::Judge;
 use oracle::schedule::{ClientRole, Fault, Schedule, Step};
@@ -26,7 +27,7 @@ use platform::{RuleId, SeededEntropy};
 
 use crate::book::Book;
 use crate::check;
-use crate::host::Host;
+use crate::host::{self, Host};
 use crate::inspect::{Inspect, is_patient};
 use crate::net::{Weather, internet};
 use crate::os::{EPOCH_SECONDS, Seeded};
@@ -172,6 +173,11 @@ impl Run {
             .tcp_capacity(65_536)
             .build();
         let members = self.plan.schedule.nodes.clone();
+        let mut tuning = host::tuning(&self.plan.schedule);
+        if self.has_probes() {
+            // The bounds of availability hold for the wait after a lone boot that the shipped binary has.
+            tuning.intervals.alone_if_behind = Intervals::default().alone_if_behind;
+        }
         let hosts: Vec<Host> = (1..=atlas::machines(&self.plan.schedule))
             .map(|number| {
                 let address = sim.lookup(format!("node-{number}"));
@@ -183,7 +189,7 @@ impl Run {
                 self.site.place(number, address, standing);
                 Host::new(
                     (number, address),
-                    seed,
+                    (seed, tuning.clone()),
                     (
                         self.groups,
                         u32::try_from(self.site.places()).unwrap_or(1),
@@ -196,9 +202,6 @@ impl Run {
             })
             .collect();
         for host in &hosts {
-            if self.has_probes() {
-                host.use_default_waits();
-            }
             let host = host.clone();
             sim.host(host.name(), move || host.clone().run());
         }

@@ -14,6 +14,7 @@ pub mod look;
 mod meddle;
 mod pop;
 pub(crate) mod probe;
+mod race;
 mod read;
 pub(crate) mod record;
 pub(crate) mod rename;
@@ -173,6 +174,7 @@ impl Client {
                 ClientRole::Load => self.load_something().await,
                 ClientRole::Rename => self.rename_or_send().await,
                 ClientRole::SpecialUse => self.move_special_use().await,
+                ClientRole::Race => self.race().await,
             };
             let text = result.as_ref().map_or_else(ToString::to_string, |()| "ok".to_owned());
             let what = format!("node {} {text}", self.node + 1);
@@ -208,7 +210,7 @@ impl Client {
             ClientRole::Deliver => 500,
             ClientRole::Read => 400,
             ClientRole::Record => 600,
-            ClientRole::Submit | ClientRole::Resync => 1000,
+            ClientRole::Submit | ClientRole::Resync | ClientRole::Race => 1000,
             ClientRole::Sieve => 2500,
             _ => 300,
         };

@@ -5,96 +5,81 @@
 //!
 //! Not here: how they are looked for (`simtests`).
 
-/// What a programmer could get wrong.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[repr(u8)]
-pub enum Mutant {
+macro_rules! mutants {
+    ($($(#[$doc:meta])* $variant:ident => $name:literal,)*) => {
+        /// A mistake that a programmer could make.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+        pub enum Mutant {
+            $($(#[$doc])* $variant,)*
+        }
+
+        impl Mutant {
+            /// All of them.
+            pub const ALL: &[Self] = &[$(Self::$variant,)*];
+
+            /// The name on the command line.
+            #[must_use]
+            pub fn name(self) -> &'static str {
+                match self {
+                    $(Self::$variant => $name,)*
+                }
+            }
+        }
+    };
+}
+
+mutants! {
     /// The log says that a batch is durable before it is synced.
-    AckBeforeSync = 1,
+    AckBeforeSync => "ack-before-sync",
     /// A blob counts as copied as soon as it is sent, whatever the peers answer.
-    ReceiptsNotChecked,
+    ReceiptsNotChecked => "receipts-not-checked",
     /// A read does not ask the leader how far it has to wait.
-    SkipReadIndex,
+    SkipReadIndex => "skip-read-index",
     /// What came of one op in a hundred is not remembered: repeated after a change of leader, it is done twice.
-    ForgetIdempotency,
+    ForgetIdempotency => "forget-idempotency",
     /// A replica that starts makes UIDNEXT from the messages that are there.
-    ReuseUid,
+    ReuseUid => "reuse-uid",
     /// A blob is collected although a message of another group refers to it.
-    DeleteReferredBlob,
+    DeleteReferredBlob => "delete-referred-blob",
     /// Only half of the rows of each piece of a snapshot are applied.
-    HalfSnapshot,
+    HalfSnapshot => "half-snapshot",
     /// The applied index is written before the rows that it covers, in a batch of its own.
-    AppliedApart,
+    AppliedApart => "applied-apart",
     /// The name of a new segment of the log is not synced.
-    DirectoryNotSynced,
+    DirectoryNotSynced => "directory-not-synced",
     /// Damage in the log is taken for a torn tail.
-    DamageAsTornTail,
+    DamageAsTornTail => "damage-as-torn-tail",
     /// A merge keeps the trunk's flags of a message that stays in its mailbox.
-    MergeKeepsTrunkFlags,
+    MergeKeepsTrunkFlags => "merge-keeps-trunk-flags",
     /// A merge drops a record that the island wrote.
-    MergeDropsRecord,
+    MergeDropsRecord => "merge-drops-record",
     /// A node whose disk is full keeps its leaderships.
-    FullLeaderStays,
+    FullLeaderStays => "full-leader-stays",
     /// A returning home site closes its groups before the new incarnation's state is complete.
-    CloseBeforeSnapshot,
+    CloseBeforeSnapshot => "close-before-snapshot",
     /// A survivor holds spooled mail for local mailboxes until the queue takeover.
-    SpoolWaitsForTakeover,
+    SpoolWaitsForTakeover => "spool-waits-for-takeover",
     /// A follower confirms a piggybacked blob without writing it.
-    PiggybackDropped,
+    PiggybackDropped => "piggyback-dropped",
     /// DNS queries follow system routing, whichever uplinks work.
-    DnsIgnoresUplinks,
+    DnsIgnoresUplinks => "dns-ignores-uplinks",
+    /// A log segment is deleted before its blobs have files.
+    SegmentDroppedEarly => "segment-dropped-early",
+    /// The replay of the log skips the oldest batch of blobs without files.
+    ReplaySkipsBatch => "replay-skips-batch",
+    /// A spool file is not synced.
+    SpoolNotSynced => "spool-not-synced",
+    /// An expunge does not check that the message still has `\Deleted`.
+    ExpungeIgnoresFlag => "expunge-ignores-flag",
+    /// A conditional STORE does not compare the MODSEQ.
+    UnchangedSinceIgnored => "unchangedsince-ignored",
 }
 
 impl Mutant {
-    /// All of them.
-    pub const ALL: [Self; 17] = [
-        Self::AckBeforeSync,
-        Self::ReceiptsNotChecked,
-        Self::SkipReadIndex,
-        Self::ForgetIdempotency,
-        Self::ReuseUid,
-        Self::DeleteReferredBlob,
-        Self::HalfSnapshot,
-        Self::AppliedApart,
-        Self::DirectoryNotSynced,
-        Self::DamageAsTornTail,
-        Self::MergeKeepsTrunkFlags,
-        Self::MergeDropsRecord,
-        Self::FullLeaderStays,
-        Self::CloseBeforeSnapshot,
-        Self::SpoolWaitsForTakeover,
-        Self::PiggybackDropped,
-        Self::DnsIgnoresUplinks,
-    ];
-
-    /// What it is called on a command line.
-    #[must_use]
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::AckBeforeSync => "ack-before-sync",
-            Self::PiggybackDropped => "piggyback-dropped",
-            Self::ReceiptsNotChecked => "receipts-not-checked",
-            Self::SkipReadIndex => "skip-read-index",
-            Self::ForgetIdempotency => "forget-idempotency",
-            Self::ReuseUid => "reuse-uid",
-            Self::DeleteReferredBlob => "delete-referred-blob",
-            Self::HalfSnapshot => "half-snapshot",
-            Self::AppliedApart => "applied-apart",
-            Self::DirectoryNotSynced => "directory-not-synced",
-            Self::DamageAsTornTail => "damage-as-torn-tail",
-            Self::MergeKeepsTrunkFlags => "merge-keeps-trunk-flags",
-            Self::MergeDropsRecord => "merge-drops-record",
-            Self::FullLeaderStays => "full-leader-stays",
-            Self::CloseBeforeSnapshot => "close-before-snapshot",
-            Self::SpoolWaitsForTakeover => "spool-waits-for-takeover",
-            Self::DnsIgnoresUplinks => "dns-ignores-uplinks",
-        }
-    }
-
     /// The one of that name.
     #[must_use]
     pub fn named(name: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|mutant| mutant.name() == name)
+        Self::ALL.iter().copied().find(|mutant| mutant.name() == name)
     }
 }
 
@@ -107,7 +92,7 @@ pub const fn is_planted(_mutant: Mutant) -> bool {
 }
 
 #[cfg(feature = "mutants")]
-static PLANTED: std::sync::atomic::AtomicU8 = std::sync::atomic::AtomicU8::new(0);
+static PLANTED: std::sync::atomic::AtomicU8 = std::sync::atomic::AtomicU8::new(u8::MAX);
 
 /// Whether this bug is planted.
 #[cfg(feature = "mutants")]
@@ -128,7 +113,7 @@ mod tests {
 
     #[test]
     fn every_mutant_is_found_by_its_name() {
-        for mutant in Mutant::ALL {
+        for &mutant in Mutant::ALL {
             assert_eq!(Mutant::named(mutant.name()), Some(mutant));
         }
         assert_eq!(Mutant::named("none"), None);
@@ -136,6 +121,6 @@ mod tests {
 
     #[test]
     fn nothing_is_planted_by_itself() {
-        assert!(Mutant::ALL.into_iter().all(|mutant| !is_planted(mutant)));
+        assert!(Mutant::ALL.iter().all(|mutant| !is_planted(*mutant)));
     }
 }

@@ -109,8 +109,8 @@ pub struct Tuning {
     pub log_segment_bytes: u64,
     /// The blob store's sizes.
     pub blobs: BlobConfig,
-    /// Makes the Raft configuration for a node.
-    pub raft: fn(NodeId) -> raft::Config,
+    /// The Raft configuration. The node fills in its own id.
+    pub raft: raft::Config,
     /// The intervals of background maintenance.
     pub intervals: Intervals,
 }
@@ -120,7 +120,7 @@ impl Default for Tuning {
         Self {
             log_segment_bytes: limits::LOG_SEGMENT_BYTES,
             blobs: BlobConfig::default(),
-            raft: raft::Config::new,
+            raft: raft::Config::new(NodeId(0)),
             intervals: Intervals::default(),
         }
     }

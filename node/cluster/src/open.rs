@@ -93,7 +93,7 @@ impl Cluster {
             rpc: Arc::clone(&rpc),
             log: log.clone(),
         };
-        let groups = open_groups((tuning.raft)(node), raft, &transport, &fence);
+        let groups = open_groups(raft::Config { node, ..tuning.raft }, raft, &transport, &fence);
         let (blobs, manifest, spool) = open_message_stores(tuning.blobs, &disk, &pool, &entropy).await?;
 
         let clocks = Arc::new(Clocks::new(clock));

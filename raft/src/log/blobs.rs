@@ -9,6 +9,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use consensus::piggyback::{Blob, BlobSink, LoggedBlob};
+use core_types::mutants::{self, Mutant};
 use core_types::{BlobId, Disk, NodeId};
 use tokio::sync::oneshot;
 
@@ -46,7 +47,8 @@ impl Blobs {
             }
             Stored::Filed { below } => {
                 self.filed_below = self.filed_below.max(*below);
-                self.found.retain(|blob| blob.batch >= *below);
+                let skipped = u64::from(mutants::is_planted(Mutant::ReplaySkipsBatch));
+                self.found.retain(|blob| blob.batch >= below + skipped);
             }
             _ => {}
         }

@@ -501,6 +501,7 @@ fn write_idle(inner: &Inner, writer: &mut Writer) -> Result<(), LogError> {
 fn delete_unneeded(inner: &Inner, writer: &mut Writer) -> Result<(), LogError> {
     writer.may_delete = false;
     let first_with_blobs = inner.lock().blobs.first_needed();
+    let first_with_blobs = first_with_blobs.filter(|_| !mutants::is_planted(Mutant::SegmentDroppedEarly));
     let last = writer.written.last_unneeded(first_with_blobs.unwrap_or(writer.number));
     let unneeded: Vec<(u64, Segment)> = {
         let shared = inner.lock();

@@ -108,6 +108,8 @@ pub enum ClientRole {
     Rename,
     /// Moves special uses to new mailboxes at any node.
     SpecialUse,
+    /// IMAP: races two sessions at any nodes for one message, with conditional STORE and EXPUNGE.
+    Race,
 }
 
 impl ClientRole {
@@ -128,6 +130,7 @@ impl ClientRole {
         Self::Load,
         Self::Rename,
         Self::SpecialUse,
+        Self::Race,
     ];
 
     /// The name, as schedules write it.
@@ -149,6 +152,7 @@ impl ClientRole {
             Self::Load => "load",
             Self::Rename => "rename",
             Self::SpecialUse => "special_use",
+            Self::Race => "race",
         }
     }
 }

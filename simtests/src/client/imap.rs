@@ -75,6 +75,8 @@ pub struct Fetched {
     pub uid: u32,
     /// Flags, without `\Recent`.
     pub flags: FlagSet,
+    /// MODSEQ, where the server sent it.
+    pub modseq: u64,
     /// INTERNALDATE as it was said, where asked for.
     pub date: String,
     /// RFC822.SIZE, where asked for.
@@ -513,6 +515,7 @@ fn fetched(responses: Vec<Response>) -> Vec<Fetched> {
                 .and_then(|rest| rest.split(')').next())
                 .map(parse_flags)
                 .unwrap_or_default(),
+            modseq: after(text, "MODSEQ (").map_or(0, number),
             date: after(text, "INTERNALDATE \"")
                 .and_then(|rest| rest.split('"').next())
                 .unwrap_or_default()

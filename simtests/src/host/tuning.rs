@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use blobstore::BlobConfig;
 use cluster::environment::{Intervals, Tuning};
-use core_types::NodeId;
 use core_types::limits::RELAY_END_OF_DATA_TIMEOUT;
+use oracle::rng::Rng;
+use oracle::schedule::Schedule;
 
 use super::INLINE_BYTES;
 
@@ -21,19 +22,73 @@ const RELAY_ATTEMPT: Duration = Duration::from_secs(RELAY_END_OF_DATA_TIMEOUT.as
 /// Shorter than some of the outages, so that both happen: a node that starts alone goes on, and one that does not.
 const ALONE_IF_BEHIND: Duration = Duration::from_secs(12);
 
-/// Small and frequent, so that segments change, snapshots are made and logs purged within a minute.
+/// A size, threshold or delay that a seed may change, as FoundationDB's simulation does: its name in a schedule, its
+/// usual value, and its extremes.
+struct Knob(&'static str, u64, &'static [u64]);
+
+// The usual values are small too, so that segments change, snapshots are made and logs purged within a minute.
+const LOG_SEGMENT_KIB: Knob = Knob("log_segment_kib", 128, &[16, 32]);
+const LOG_SEGMENTS_KEPT: Knob = Knob("log_segments_kept", 8, &[1, 2]);
+const LOG_ENTRIES_KEPT: Knob = Knob("log_entries_kept", 10, &[0, 2, 100]);
+const LOG_ENTRIES_MAX: Knob = Knob("log_entries_max", 400_000, &[100]);
+const SNAPSHOT_ENTRIES: Knob = Knob("snapshot_entries", 60, &[20, 400]);
+const CHECKPOINT_MS: Knob = Knob("checkpoint_ms", 30_000, &[1000, 5000]);
+const MERGE_STEP_ROWS: Knob = Knob("merge_step_rows", 8, &[2, 1024]);
+const JOURNAL_SEGMENT_KIB: Knob = Knob("journal_segment_kib", 64, &[16]);
+const FLUSH_PAUSE_MS: Knob = Knob("flush_pause_ms", 250, &[1, 6000, 12_000, 12_000]);
+
+/// Leaves a quarter of the seeds as usual. In the others, each knob takes an extreme two times in three.
+pub fn draw_knobs(schedule: &mut Schedule) {
+    let mut rng = Rng::named(schedule.seed, "knobs");
+    if rng.chance(250) {
+        return;
+    }
+    for Knob(name, _, extremes) in [
+        LOG_SEGMENT_KIB,
+        LOG_SEGMENTS_KEPT,
+        LOG_ENTRIES_KEPT,
+        LOG_ENTRIES_MAX,
+        SNAPSHOT_ENTRIES,
+        CHECKPOINT_MS,
+        MERGE_STEP_ROWS,
+        JOURNAL_SEGMENT_KIB,
+        FLUSH_PAUSE_MS,
+    ] {
+        if let Some(value) = rng.pick(extremes).copied().filter(|_| rng.chance(667)) {
+            schedule.knobs.insert(name.to_owned(), value);
+        }
+    }
+}
+
+/// The sizes and intervals of a run's nodes.
 #[must_use]
-pub fn tuning() -> Tuning {
+pub fn tuning(schedule: &Schedule) -> Tuning {
+    // Shrinking a schedule halves its knobs, but no node should run below the extremes.
+    let value = |Knob(name, usual, extremes)| {
+        let least = extremes.iter().copied().fold(usual, u64::min);
+        schedule.knob(name, usual).max(least)
+    };
+    let count = |knob| usize::try_from(value(knob)).unwrap_or(usize::MAX);
     Tuning {
-        log_segment_bytes: 128 * 1024,
+        log_segment_bytes: value(LOG_SEGMENT_KIB) * 1024,
         blobs: BlobConfig {
-            journal_segment_bytes: 64 * 1024,
+            journal_segment_bytes: u32::try_from(value(JOURNAL_SEGMENT_KIB) * 1024).unwrap_or(u32::MAX),
             inline_bytes_max: INLINE_BYTES,
             memory_bytes_max: 16 * 1024,
             grace: GRACE,
+            flush_pause: Duration::from_millis(value(FLUSH_PAUSE_MS)),
             ..BlobConfig::default()
         },
-        raft: raft_config,
+        raft: raft::Config {
+            snapshot_entries: value(SNAPSHOT_ENTRIES),
+            merge_step_rows: count(MERGE_STEP_ROWS),
+            log_entries_kept: value(LOG_ENTRIES_KEPT),
+            log_entries_max: value(LOG_ENTRIES_MAX),
+            log_segments_kept: count(LOG_SEGMENTS_KEPT),
+            checkpoint_interval: Duration::from_millis(value(CHECKPOINT_MS)),
+            digest_interval: Duration::from_secs(2),
+            ..Tuning::default().raft
+        },
         intervals: Intervals {
             scrub: Duration::from_secs(60),
             collect: COLLECT,
@@ -41,15 +96,5 @@ pub fn tuning() -> Tuning {
             relay_attempt: RELAY_ATTEMPT,
             alone_if_behind: ALONE_IF_BEHIND,
         },
-    }
-}
-
-fn raft_config(node: NodeId) -> raft::Config {
-    raft::Config {
-        snapshot_entries: 60,
-        merge_step_rows: 8,
-        log_entries_kept: 10,
-        digest_interval: Duration::from_secs(2),
-        ..raft::Config::new(node)
     }
 }

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use blobstore::Audit;
+use cluster::environment::Tuning;
 use core_types::limits::BLOB_COPIES;
 use core_types::{BlobId, BlockingPool, Disk, Entropy, GroupId, NodeId, OpenMode};
 use oracle::raft::Group;
@@ -103,7 +104,7 @@ pub struct Seen {
     pub entry: BTreeSet<u64>,
     /// A log that is damaged somewhere, and so says nothing of a group: after a power loss the replica is repaired.
     pub damaged: BTreeSet<u64>,
-    /// The journal of what the node did without its majority names the blob.
+    /// A survivor's journal or the spool names the blob.
     pub alone: BTreeSet<u64>,
 }
 
@@ -125,6 +126,7 @@ pub struct Durable {
     node: NodeId,
     copy: FaultyDisk,
     blobs: Audit,
+    log_segment_bytes: u64,
 }
 
 /// Jobs of a copy of a disk, which nobody waits for.
@@ -139,11 +141,11 @@ impl BlockingPool for NoPool {
 impl Durable {
     /// What an image of a node's disk has; `None` where the node could not start on it.
     #[must_use]
-    pub fn of(node: u64, image: &DiskImage) -> Option<Self> {
+    pub fn of(node: u64, image: &DiskImage, tuning: &Tuning) -> Option<Self> {
         let copy = FaultyDisk::new();
         copy.restore(image);
         let disk: Arc<dyn Disk> = Arc::new(copy.clone());
-        let blobs = Audit::of(disk, Arc::new(SeededEntropy::new(1)), host::tuning().blobs).ok()?;
+        let blobs = Audit::of(disk, Arc::new(SeededEntropy::new(1)), tuning.blobs.clone()).ok()?;
         for blob in raft::log::unfiled_blobs(&copy) {
             blobs.adopt(blob);
         }
@@ -151,7 +153,23 @@ impl Durable {
             node: NodeId(node),
             copy,
             blobs,
+            log_segment_bytes: tuning.log_segment_bytes,
         })
+    }
+
+    /// The disks of those hosts that have a node, by their numbers.
+    #[must_use]
+    pub fn of_hosts(hosts: &[Host]) -> Vec<(u64, Self)> {
+        let of = |host: &Host| Self::of(host.node_id()?, &host.disk().image(), host.tuning());
+        let disks = hosts.iter().filter_map(|host| Some((host.number(), of(host)?)));
+        disks.collect()
+    }
+
+    /// The blobs that the host's running node counts as durable, and that a power loss would take.
+    #[must_use]
+    pub fn not_durable(&self, host: &Host) -> Vec<BlobId> {
+        let running = host.running();
+        running.map_or_else(Vec::new, |node| self.blobs.not_durable(node.store.blobs()))
     }
 
     /// The blobs that are there, verified or not.
@@ -161,27 +179,10 @@ impl Durable {
         ids
     }
 
-    /// Whether a journal of what the node did without its majority names a blob.
-    fn is_named_alone(&self, blob: BlobId) -> bool {
-        let journals = self
-            .copy
-            .paths()
-            .into_iter()
-            .filter(|path| path.starts_with("islands/"));
-        let read = |path: String| {
-            let file = self.copy.open(&path, OpenMode::Read).ok()?;
-            let mut bytes = vec![0; usize::try_from(file.len().ok()?).ok()?];
-            file.read_exact_at(0, &mut bytes).ok()?;
-            Some(bytes)
-        };
-        let mut journals = journals.filter_map(read);
-        journals.any(|bytes| bytes.windows(32).any(|window| window == blob.0))
-    }
-
     /// Where an entry that names a blob stands in the log, and up to where each group's log was purged.
     fn entries(&self, blob: BlobId) -> Entries {
         let config = LogConfig {
-            segment_bytes: host::tuning().log_segment_bytes,
+            segment_bytes: self.log_segment_bytes,
             ..LogConfig::new(self.node)
         };
         let disk: Arc<dyn Disk> = Arc::new(self.copy.clone());
@@ -202,12 +203,49 @@ impl Durable {
             let all = log.read(key, first..end.max(first), usize::MAX);
             entries.is_damaged |= state.damage.is_some() || all.is_err();
             let all = all.unwrap_or_default();
-            let names = |body: &[u8]| body.windows(32).any(|window| window == blob.0);
-            let found = all.iter().filter(|entry| names(&entry.body));
+            let found = all.iter().filter(|entry| names(&entry.body, blob));
             entries.found.extend(found.map(|entry| (life, entry.mark.index)));
         }
         entries
     }
+}
+
+/// A blob in the running node's spool whose spool file would not survive a power loss.
+#[must_use]
+pub fn spooled_but_not_durable(host: &Host) -> Option<BlobId> {
+    let node = host.running()?;
+    // After a failed sync, a restarted node finds files that nobody acknowledged.
+    let fired = host.disk().fired();
+    if fired.keys().any(|name| name.contains("sync") || is_damage(name)) {
+        return None;
+    }
+    let copy = FaultyDisk::new();
+    copy.restore(&host.disk().image());
+    let files = host.disk().paths().into_iter();
+    let mut blobs = files.filter_map(|path| spooled_blob(&path));
+    blobs.find(|blob| node.store.spool().refers_to(*blob) && !is_named_alone(&copy, *blob))
+}
+
+/// The blob of a finished spool file.
+fn spooled_blob(path: &str) -> Option<BlobId> {
+    BlobId::parse_hex(path.strip_prefix("spool/")?.split_once('.')?.1)
+}
+
+/// Whether a survivor's journal or a spool file names a blob.
+fn is_named_alone(disk: &FaultyDisk, blob: BlobId) -> bool {
+    let read = |path: String| {
+        let file = disk.open(&path, OpenMode::Read).ok()?;
+        let mut bytes = vec![0; usize::try_from(file.len().ok()?).ok()?];
+        file.read_exact_at(0, &mut bytes).ok()?;
+        Some(bytes)
+    };
+    let mut paths = disk.paths();
+    paths.retain(|path| path.starts_with("islands/") || spooled_blob(path) == Some(blob));
+    paths.into_iter().filter_map(read).any(|bytes| names(&bytes, blob))
+}
+
+fn names(bytes: &[u8], blob: BlobId) -> bool {
+    memchr::memmem::find(bytes, &blob.0).is_some()
 }
 
 #[derive(Default)]
@@ -219,15 +257,7 @@ struct Entries {
 
 impl Disks {
     /// On which hosts the message that ends in these bytes is durable now.
-    pub fn copies(&mut self, hosts: &[Host], bytes: &[u8]) -> Seen {
-        let disks: Vec<(u64, Durable)> = hosts
-            .iter()
-            .filter_map(|host| Some((host.number(), Durable::of(host.node_id()?, &host.disk().image())?)))
-            .collect();
-        self.copies_on(&disks, bytes)
-    }
-
-    fn copies_on(&mut self, disks: &[(u64, Durable)], bytes: &[u8]) -> Seen {
+    pub fn copies_on(&mut self, disks: &[(u64, Durable)], bytes: &[u8]) -> Seen {
         for (_, disk) in disks {
             for id in disk.ids() {
                 if !self.known.contains_key(&id)
@@ -255,16 +285,12 @@ impl Disks {
 
     /// The hosts on whose disks each blob is whole to which a leader's state refers: the latest state there is.
     #[must_use]
-    pub fn of_leaders(&self, hosts: &[Host]) -> BTreeMap<BlobId, BTreeSet<u64>> {
+    pub fn of_leaders(&self, hosts: &[Host], disks: &[(u64, Durable)]) -> BTreeMap<BlobId, BTreeSet<u64>> {
         let groups = hosts.first().map_or(0, Host::groups);
         let leaders = (1..=groups).filter_map(|group| Some((leader(hosts, group)?, group)));
         let wanted: BTreeSet<BlobId> = leaders
             .flat_map(|(leader, group)| leader.rows(group).into_keys())
             .filter_map(|key| referred(&key))
-            .collect();
-        let disks: Vec<(u64, Durable)> = hosts
-            .iter()
-            .filter_map(|host| Some((host.number(), Durable::of(host.node_id()?, &host.disk().image())?)))
             .collect();
         let copies = |id: &BlobId| {
             let has = disks.iter().filter(|(_, disk)| disk.blobs.read(*id).is_ok());
@@ -289,7 +315,7 @@ impl Disks {
                     .collect();
                 Stock {
                     node: host.name(),
-                    disk: Durable::of(node, &host.disk().image()),
+                    disk: Durable::of(node, &host.disk().image(), host.tuning()),
                     filed: filed(host.disk()),
                     wanted,
                 }
@@ -325,7 +351,7 @@ fn seen(disks: &[(u64, Durable)], blob: BlobId) -> Seen {
             entries.found.contains(&(*group, *index)) || entries.purged.get(group).is_some_and(|first| first > index)
         })
     };
-    let alone = disks.iter().filter(|(_, disk)| disk.is_named_alone(blob));
+    let alone = disks.iter().filter(|(_, disk)| is_named_alone(&disk.copy, blob));
     Seen {
         alone: alone.map(|(host, _)| *host).collect(),
         blob: has.map(|(host, _)| *host).collect(),

@@ -65,6 +65,7 @@ impl Family {
     #[must_use]
     pub fn schedule(self, seed: u64, seconds: u64) -> Schedule {
         let mut schedule = self.mail_schedule(seed, seconds);
+        crate::host::draw_knobs(&mut schedule);
         if matches!(self, Self::Availability | Self::Lines) {
             return schedule;
         }
@@ -72,9 +73,9 @@ impl Family {
         let mut rng = Rng::named(seed, "records and flags");
         add_client(&mut schedule, &mut rng, ClientRole::Record);
         add_client(&mut schedule, &mut rng, ClientRole::Record);
-        if self == Self::Mirrors || schedule.knob(SURVIVOR_AFTER, 0) > 0 {
-            add_client(&mut schedule, &mut rng, ClientRole::Flag);
-        }
+        let may_merge = self == Self::Mirrors || schedule.knob(SURVIVOR_AFTER, 0) > 0;
+        let role = if may_merge { ClientRole::Flag } else { ClientRole::Race };
+        add_client(&mut schedule, &mut rng, role);
         add_client(&mut schedule, &mut rng, ClientRole::Resync);
         if schedule.clients.iter().any(|client| client.role == ClientRole::Submit) {
             add_client(&mut schedule, &mut rng, ClientRole::Sieve);

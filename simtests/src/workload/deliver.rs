@@ -68,7 +68,7 @@ impl Client {
             Ok(outcomes) => outcomes,
             Err(failure) => vec![Err(failure); to.len()],
         };
-        if outcomes.iter().any(|outcome| matches!(outcome, Ok(Taken::Delivered))) {
+        if outcomes.iter().any(Result::is_ok) {
             self.book().acknowledged(began, bytes);
         }
         for ((op, outcome), user) in ops.into_iter().zip(&outcomes).zip(to) {

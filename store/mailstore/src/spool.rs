@@ -17,6 +17,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use core_types::limits::{SPOOL_BYTES_MAX, SPOOL_MESSAGES_MAX};
+use core_types::mutants::{Mutant, is_planted};
 use core_types::{BlobId, BlockingPool, Disk, DiskError, DiskErrorKind, GroupId, NodeId, OpenMode, QueueId};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
@@ -419,7 +420,9 @@ fn write(disk: &dyn Disk, name: &str, bytes: &[u8]) -> Result<(), DiskError> {
         let _ = disk.remove(&unfinished);
         return Err(error);
     }
-    file.sync_data()?;
+    if !is_planted(Mutant::SpoolNotSynced) {
+        file.sync_data()?;
+    }
     disk.rename(&unfinished, &path)?;
     disk.sync_dir(DIRECTORY)
 }

@@ -1,6 +1,7 @@
 //! `Expunge`: messages leave their mailbox for good; their bytes are retained for a while, and their GUIDs remembered.
 
 use core_types::limits::{DELIVERY_MEMORY, RETENTION};
+use core_types::mutants::{Mutant, is_planted};
 use core_types::{AccountId, Flags, MailboxGuid, MessageGuid};
 
 use crate::apply::find::find;
@@ -23,7 +24,7 @@ pub(crate) fn apply(
     let (mut uids, is_ranged) = (Vec::new(), tx.writes_ranges(guids.len()));
     for message in find(tx, account, mailbox, guids)?.decoded()? {
         let guid = message.guid;
-        if only_deleted && !message.flags.has(Flags::DELETED) {
+        if only_deleted && !message.flags.has(Flags::DELETED) && !is_planted(Mutant::ExpungeIgnoresFlag) {
             continue;
         }
         messages::leave(tx, account, mailbox, &message)?;

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
+use core_types::mutants::{Mutant, is_planted};
 use core_types::{AccountId, Flags, MailboxGuid, MessageGuid, ModSeq};
 
 use crate::apply::find::find;
@@ -55,7 +56,7 @@ pub(crate) fn apply(
                 free.insert(Group { old, update, ranged })
             }
         };
-        if unchanged_since.is_some_and(|since| message.modseq > since) {
+        if unchanged_since.is_some_and(|since| message.modseq > since) && !is_planted(Mutant::UnchangedSinceIgnored) {
             modified.push(message.uid);
             continue;
         }

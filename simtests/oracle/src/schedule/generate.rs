@@ -444,18 +444,7 @@ fn dies_during(role: ClientRole) -> Option<During> {
         ClientRole::Deliver => Some(During::Data),
         ClientRole::Write => Some(During::Append),
         ClientRole::Idle => Some(During::Idle),
-        ClientRole::Read
-        | ClientRole::Pop
-        | ClientRole::Submit
-        | ClientRole::Renew
-        | ClientRole::Meddle
-        | ClientRole::Flag
-        | ClientRole::Record
-        | ClientRole::Resync
-        | ClientRole::Sieve
-        | ClientRole::Load
-        | ClientRole::Rename
-        | ClientRole::SpecialUse => None,
+        _ => None,
     }
 }
 

@@ -10,13 +10,15 @@ use super::*;
 
 const NODES: u64 = 3;
 
+fn tuning() -> Tuning {
+    host::tuning(&oracle::schedule::Schedule::default())
+}
+
 /// A message's blob on this disk.
 async fn put(disk: &FaultyDisk, node: u64, message: &[u8]) -> BlobId {
     let (as_disk, pool): (Arc<dyn Disk>, Arc<dyn BlockingPool>) = (Arc::new(disk.clone()), Arc::new(InlinePool));
     let entropy: Arc<dyn Entropy> = Arc::new(SeededEntropy::new(node));
-    let store = BlobStore::open(host::tuning().blobs, as_disk, pool, entropy)
-        .await
-        .unwrap();
+    let store = BlobStore::open(tuning().blobs, as_disk, pool, entropy).await.unwrap();
     let mut writer = store.writer();
     writer.write(message).await.unwrap();
     let sealed = writer.finish().await.unwrap();
@@ -29,7 +31,7 @@ async fn stored(disk: &FaultyDisk, node: u64, message: &[u8]) -> BlobId {
     let id = put(disk, node, message).await;
     let (as_disk, pool): (Arc<dyn Disk>, Arc<dyn BlockingPool>) = (Arc::new(disk.clone()), Arc::new(InlinePool));
     let config = LogConfig {
-        segment_bytes: host::tuning().log_segment_bytes,
+        segment_bytes: tuning().log_segment_bytes,
         ..LogConfig::new(NodeId(node))
     };
     let log = SharedLog::open(as_disk, pool, &SeededEntropy::new(node), config).unwrap();
@@ -57,7 +59,7 @@ async fn cluster(message: &[u8]) -> (Vec<FaultyDisk>, BlobId) {
 }
 
 fn look(disks: &[FaultyDisk]) -> Vec<(u64, Durable)> {
-    let durable = |(node, disk): (u64, &FaultyDisk)| (node, Durable::of(node, &disk.image()).unwrap());
+    let durable = |(node, disk): (u64, &FaultyDisk)| (node, Durable::of(node, &disk.image(), &tuning()).unwrap());
     (1..).zip(disks).map(durable).collect()
 }
 
