@@ -26,6 +26,7 @@ const FOLDERS: &[&str] = &[
 const LAYERS: &[(&str, u32)] = &[
     ("core_types", 0),
     ("base2histogram", 0),
+    ("xml", 0),
     ("fixtures", 1),
     ("state", 1),
     ("mime", 1),
@@ -144,6 +145,7 @@ const PURE: &[&str] = &[
     "jmap_message",
     "sanitize",
     "vobject",
+    "xml",
 ];
 
 /// What only some crates may import, and why: an alpha behind one face, an engine behind a trait.
