@@ -9,15 +9,15 @@ use groupware::Kind;
 use vobject::{CompFilter, Component, Zone};
 
 use crate::filter;
-use crate::xml::{Element, document};
+use crate::xml::{self, Element, document};
 
 /// An element comes back as the client wrote it, as a dead property must (RFC 4918 4.3).
 pub fn tree(data: &[u8]) -> bool {
-    let Ok(Some(root)) = Element::parse(data) else {
+    let Ok(Some(root)) = xml::parse(data) else {
         return false;
     };
-    let written = document("D:prop", &root.to_xml());
-    let again = match Element::parse(written.as_bytes()) {
+    let written = document("D:prop", &xml::serialize(&root));
+    let again = match xml::parse(written.as_bytes()) {
         // The element around it counts against the limits.
         Err(error) if error.detail.contains("too many elements") => return true,
         other => other.unwrap().unwrap().children.remove(0),
@@ -31,7 +31,7 @@ pub fn tree(data: &[u8]) -> bool {
 
 /// A filter keeps each test of the query, and their order does not change what it matches.
 pub fn query(data: &[u8]) -> bool {
-    let Ok(Some(root)) = Element::parse(data) else {
+    let Ok(Some(root)) = xml::parse(data) else {
         return false;
     };
     let (kind, prefix, object) = match root.child("CR:filter") {

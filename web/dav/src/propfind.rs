@@ -90,7 +90,7 @@ fn expand<'a>(
             let Some(whole) = found.elements.get_mut(&name) else {
                 continue;
             };
-            let parsed = Element::parse(xml::document("D:prop", whole).as_bytes())?.unwrap_or_default();
+            let parsed = xml::parse(xml::document("D:prop", whole).as_bytes())?.unwrap_or_default();
             let links = parsed.children.iter().flat_map(|value| value.all("D:href"));
             let urls: Vec<String> = links.map(|link| link.text.clone()).collect();
             let mut responses = String::new();

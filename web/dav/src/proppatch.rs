@@ -187,7 +187,7 @@ impl Target<'_> {
             _ => {
                 let key = [if matches!(self, Self::Home) { OF_HOME } else { "" }, name].concat();
                 match value {
-                    Some(value) => properties.dead.insert(key, value.to_xml()),
+                    Some(value) => properties.dead.insert(key, xml::serialize(value)),
                     None => properties.dead.remove(&key),
                 };
             }

@@ -19,7 +19,7 @@ use vobject::CardVersion;
 
 use crate::Context;
 use crate::error::{Error, Result};
-use crate::xml::Element;
+use crate::xml::{self, Element};
 
 /// Lives until its response is written.
 pub(crate) struct Request {
@@ -109,8 +109,8 @@ impl Request {
     /// `None` if the body is empty.
     pub(crate) async fn read_xml(&self, body: Body) -> Result<Option<Element>> {
         match self.read(body, DAV_XML_BYTES_MAX).await? {
-            Some(bytes) if bytes.len() <= SMALL_BODY_BYTES_MAX => Element::parse(&bytes),
-            Some(bytes) => self.groupware().blocking(move || Element::parse(&bytes)).await,
+            Some(bytes) if bytes.len() <= SMALL_BODY_BYTES_MAX => xml::parse(&bytes),
+            Some(bytes) => self.groupware().blocking(move || xml::parse(&bytes)).await,
             None => Err(Error::new(
                 StatusCode::PAYLOAD_TOO_LARGE,
                 format!("the body exceeds {DAV_XML_BYTES_MAX} bytes"),

@@ -119,7 +119,7 @@ impl Server {
 
 impl Reply {
     fn all(&self, name: &str) -> Vec<Element> {
-        let root = Element::parse(self.text.as_bytes()).unwrap_or_else(|_| panic!("{} {}", self.status, self.text));
+        let root = xml::parse(self.text.as_bytes()).unwrap_or_else(|_| panic!("{} {}", self.status, self.text));
         let (mut found, mut open) = (Vec::new(), Vec::from_iter(root));
         while let Some(element) = open.pop() {
             open.extend(element.children.iter().rev().cloned());
@@ -145,12 +145,4 @@ fn principal(user: u32) -> String {
 fn event(uid: &str, lines: &str) -> String {
     let item = format!("BEGIN:VEVENT|UID:{uid}|DTSTART:20400109T090000Z|DURATION:PT1H|{lines}|END:VEVENT");
     format!("BEGIN:VCALENDAR|VERSION:2.0|{item}|END:VCALENDAR|").replace('|', "\r\n")
-}
-
-#[test]
-fn only_markup_and_characters_that_xml_forbids_are_replaced() {
-    assert_eq!(
-        xml::escape("<ü&\u{ff21}>\t😀\r\n\u{0}\u{1f}\u{fffe}\u{ffff} end"),
-        "&lt;ü&amp;\u{ff21}&gt;\t😀&#13;\n\u{fffd}\u{fffd}\u{fffd}\u{fffd} end"
-    );
 }

@@ -8,7 +8,7 @@ use files::Lock;
 use super::target::Target;
 use crate::error::{Error, Result};
 use crate::request::Request;
-use crate::xml::{self, Element, element};
+use crate::xml::{self, element};
 
 pub(super) async fn lock(request: &Request, target: &Target, body: Body) -> Result<Response> {
     // RFC 4918 10.7: the server chooses the timeout, so the client's first wish is enough.
@@ -27,7 +27,7 @@ pub(super) async fn lock(request: &Request, target: &Target, body: Body) -> Resu
         path: target.path.clone(),
         is_deep: request.header("depth") != Some("0"),
         is_shared: scope.child("D:shared").is_some(),
-        owner: root.child("D:owner").map(Element::to_xml).unwrap_or_default(),
+        owner: root.child("D:owner").map(xml::serialize).unwrap_or_default(),
         ..Lock::default()
     };
     if wanted.owner.len() > OWNER_BYTES_MAX {

@@ -144,7 +144,7 @@ fn apply(entry: &mut Entry, change: Change<'_>) -> Result<()> {
         (name, _) if PROTECTED.contains(&name) || QUOTA.contains(&name) => {
             return Err(Error::forbidden("D:cannot-modify-protected-property"));
         }
-        (name, Some(value)) => _ = entry.properties.insert(name.to_owned(), value.to_xml()),
+        (name, Some(value)) => _ = entry.properties.insert(name.to_owned(), crate::xml::serialize(value)),
         (name, None) => _ = entry.properties.remove(name),
     }
     Ok(())
