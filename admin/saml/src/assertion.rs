@@ -5,7 +5,7 @@ use chrono::DateTime;
 use core_types::{Address, UnixMillis};
 use sso::{Error, excerpt, invalid, require};
 
-use crate::xml::Element;
+use crate::xml::{Element, ElementExt};
 
 /// A valid assertion, which may have been used before.
 #[derive(Debug, PartialEq, Eq)]

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use sso::{Error, excerpt, invalid, require};
 use state::records::MergePolicy;
 
-use crate::xml::{ENCRYPTION, Element, SIGNATURE, decode_base64, escape};
+use crate::xml::{self, ENCRYPTION, Element, ElementExt, SIGNATURE, decode_base64, escape};
 use crate::xmlsec::{self, KEY_INFO};
 
 /// The key for one provider's assertions, in base64. It has no `Debug`, so that it cannot reach a log.
@@ -50,7 +50,7 @@ impl EncryptionKey {
         let key = key.ok_or_else(|| invalid("the assertion is encrypted, but encryption is off for this provider"))?;
         let encrypted = response.one("saml:EncryptedAssertion")?;
         let text = xmlsec::decrypt(&rebuild(encrypted)?, &key).await?;
-        Element::parse_within(text.as_bytes(), &[response, encrypted])
+        xml::parse_within(text.as_bytes(), &[response, encrypted])
     }
 }
 

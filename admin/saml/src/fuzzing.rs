@@ -9,13 +9,13 @@ use admin_types::saml::SamlProvider;
 use core_types::UnixMillis;
 
 use crate::assertion::Expected;
-use crate::xml::Element;
+use crate::xml::{self, Element, ElementExt};
 use crate::{metadata, signature};
 
 /// Takes a response or metadata. Returns whether any of it is usable.
 pub fn run(data: &[u8]) -> bool {
-    let Ok(root) = Element::parse(data) else { return false };
-    assert_eq!(Element::parse(root.to_xml().as_bytes()).unwrap(), root);
+    let Ok(root) = xml::parse(data) else { return false };
+    assert_eq!(xml::parse(xml::serialize(&root).as_bytes()).unwrap(), root);
     let mut provider = SamlProvider::default();
     if metadata::import(&mut provider, data).is_ok() {
         let mut again = provider.clone();
@@ -32,7 +32,7 @@ fn prepares_a_plain_signature(response: Element) -> bool {
     let Ok(prepared) = signature::prepare(response, false) else {
         return false;
     };
-    let root = Element::parse(prepared.document.as_bytes()).unwrap();
+    let root = xml::parse(prepared.document.as_bytes()).unwrap();
     let (mut parent, mut signature) = (&root, &root);
     for step in prepared.xpath.split("/*[").skip(1) {
         let position: usize = step.trim_end_matches(']').parse().unwrap();
@@ -40,7 +40,7 @@ fn prepares_a_plain_signature(response: Element) -> bool {
     }
     let names = Vec::from_iter(signature.children.iter().map(|it| it.name.as_str()));
     assert_eq!(names, ["ds:SignedInfo", "ds:SignatureValue", "ds:KeyInfo"]);
-    assert_eq!(signature.children[2].to_xml(), crate::xmlsec::KEY_INFO);
+    assert_eq!(xml::serialize(&signature.children[2]), crate::xmlsec::KEY_INFO);
     let reference = signature.children[0].one("ds:Reference").unwrap();
     assert_eq!(
         reference.attribute("URI").unwrap(),

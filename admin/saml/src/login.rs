@@ -20,7 +20,7 @@ use sso::{Begun, Choice, Error, excerpt, https_url, invalid, require};
 use crate::assertion::{Assertion, Expected, same};
 use crate::metadata::POST_BINDING;
 use crate::signature::{self, Prepared};
-use crate::xml::{self, ASSERTION, Element, PROTOCOL, escape};
+use crate::xml::{self, ASSERTION, Element, ElementExt, PROTOCOL, escape};
 use crate::{Saml, xmlsec};
 
 impl Saml {
@@ -70,7 +70,7 @@ impl Saml {
             // Before the tree is built, so that a response that waits holds only its form.
             let _turn = self.queues.wait(ClientNetwork::of(client)).await?;
             let bytes = xml::decode_base64(field).ok_or_else(|| invalid("the response is not in base64"))?;
-            let response = Element::parse(&bytes)?;
+            let response = xml::parse(&bytes)?;
             if cookie.is_empty() && response.attribute("InResponseTo").is_none_or(str::is_empty) {
                 return Ok(None);
             }
@@ -110,7 +110,7 @@ impl Saml {
             signed = xmlsec::verify(document, xpath, &provider.certificates).await?;
         }
         let wrong = || invalid("the signature is wrong, or its certificate is not among the provider's");
-        let signed = Element::parse(&signed.ok_or_else(wrong)?)?;
+        let signed = xml::parse(&signed.ok_or_else(wrong)?)?;
         if signed.name != "samlp:Response" {
             return Ok(signed);
         }

@@ -13,7 +13,7 @@ use sso::{Error, https_url, invalid, require};
 use tokio::time::Instant;
 
 use crate::encryption::{CIPHERS, KEY_TRANSPORT};
-use crate::xml::{self, Element, METADATA, PROTOCOL, SIGNATURE, escape};
+use crate::xml::{self, ElementExt, METADATA, PROTOCOL, SIGNATURE, escape};
 
 pub(crate) struct Fetcher {
     https: https::Client,
@@ -60,7 +60,7 @@ impl Fetcher {
 
 /// Takes the issuer, the single sign-on URL and the signing certificates from metadata (SAML Metadata 2.4.3).
 pub(crate) fn import(provider: &mut SamlProvider, metadata: &[u8]) -> Result<(), Error> {
-    let root = Element::parse(metadata)?;
+    let root = xml::parse(metadata)?;
     let mut roles = Vec::new();
     for entity in root.subtree().into_iter().filter(|it| it.name == "md:EntityDescriptor") {
         for role in entity.all("md:IDPSSODescriptor") {

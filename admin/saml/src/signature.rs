@@ -2,7 +2,7 @@
 
 use sso::{Error, excerpt, invalid, require};
 
-use crate::xml::{self, Element};
+use crate::xml::{self, Element, ElementExt};
 use crate::xmlsec::KEY_INFO;
 
 /// What `xmlsec1` is asked to verify.
@@ -30,7 +30,7 @@ pub(crate) fn prepare(mut response: Element, allow_sha1: bool) -> Result<Prepare
         format!("/*/*[{}]/*[{}]", position + 1, restrict(assertion, allow_sha1)?)
     };
     Ok(Prepared {
-        document: response.to_xml(),
+        document: xml::serialize(&response),
         xpath,
     })
 }
@@ -50,7 +50,7 @@ fn restrict(signed: &mut Element, allow_sha1: bool) -> Result<usize, Error> {
         .one("ds:Reference")?
         .attribute("URI")
         .and_then(|uri| uri.strip_prefix('#'));
-    let is_own = target == Some(id.as_str()) && xml::parse_name(&format!("_{id}")).is_ok();
+    let is_own = target == Some(id.as_str()) && xml::is_name(&format!("_{id}"));
     require(is_own, "the signature does not refer to the element that holds it")?;
     let parts = info.subtree();
     require(
@@ -62,7 +62,7 @@ fn restrict(signed: &mut Element, allow_sha1: bool) -> Result<usize, Error> {
     }
     let value = signature.one("ds:SignatureValue")?;
     require(!value.text().is_empty(), "the signature has no value")?;
-    signature.children = vec![info.clone(), value.clone(), Element::parse(KEY_INFO.as_bytes())?];
+    signature.children = vec![info.clone(), value.clone(), xml::parse(KEY_INFO.as_bytes())?];
     signature
         .attributes
         .retain(|(name, _)| name == "xmlns" || name.starts_with("xmlns:"));
