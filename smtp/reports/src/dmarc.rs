@@ -4,10 +4,8 @@ use std::collections::BTreeMap;
 
 use admin_types::reports::{Report, ReportKind};
 use mailauth::{ArcSet, Observer, Override, Policy, Results, Verdict};
-use quick_xml::Reader;
-use quick_xml::escape::{escape, resolve_xml_entity};
-use quick_xml::events::Event;
 use serde::{Deserialize, Serialize};
+use xml::{Options, Reader, escape};
 
 use crate::Counters;
 use crate::counters::Rows;
@@ -17,8 +15,13 @@ use crate::summary::{Summary, cut};
 
 /// DKIM results, and ARC sets, that are reported for one message.
 const SIGNATURES_MAX: usize = 8;
-/// The nesting of elements in a received report. The schema needs five levels.
-const DEPTH_MAX: usize = 16;
+/// For received reports. The schema needs five levels.
+const OPTIONS: Options = Options {
+    depth_max: 16,
+    refuses_doctype: true,
+    replacement: Some("?"),
+    ..Options::LENIENT
+};
 
 /// A domain's DMARC record.
 #[derive(Serialize, Deserialize)]
@@ -128,7 +131,7 @@ pub(crate) fn reason(overridden: Option<&Override>, sets: &[ArcSet]) -> String {
         Some(Override::TrustedSealer(_) | Override::UntrustedSealer) => ("local_policy", Some(arc_comment(sets))),
         other => ("local_policy", other.map(ToString::to_string)),
     };
-    let comment = comment.map(|text| format!("<comment>{}</comment>\n", escape(text)));
+    let comment = comment.map(|text| format!("<comment>{}</comment>\n", escape(&text)));
     element("reason", &[leaf("type", kind), comment.unwrap_or_default()])
 }
 
@@ -182,43 +185,21 @@ fn element(name: &str, children: &[String]) -> String {
 fn leaf(name: &str, text: &str) -> String {
     // XML 1.0 cannot hold control characters, even escaped.
     let text = cut(text).replace(|c: char| c.is_control() || c >= '\u{fffe}', "?");
-    format!("<{name}>{}</{name}>\n", escape(text))
+    format!("<{name}>{}</{name}>\n", escape(&text))
 }
 
 /// Reads a report in one pass. Namespaces and unknown elements are ignored, and entities are never expanded.
 pub(crate) fn parse(xml: &str) -> Result<Report, String> {
-    let (mut reader, mut parser) = (Reader::from_str(xml), Parser::default());
-    let (mut path, mut text) = (Vec::new(), String::new());
-    loop {
-        match reader
-            .read_event()
-            .map_err(|error| cut(&format!("its XML is malformed: {error}")))?
-        {
-            Event::Start(_) if path.len() >= DEPTH_MAX => return Err("its XML is nested too deeply".to_owned()),
-            Event::Start(start) => {
-                path.push(cut(start.local_name().as_ref()));
-                text.clear();
-            }
-            Event::Text(piece) => text.push_str(&piece),
-            Event::CData(piece) => text.push_str(&piece),
-            Event::GeneralRef(reference) => match reference.resolve_char_ref() {
-                Ok(Some(character)) => text.push(character),
-                _ => text.push_str(resolve_xml_entity(&reference).unwrap_or("?")),
-            },
-            Event::End(_) => {
-                let names: Vec<&str> = path.iter().map(String::as_str).collect();
-                match names.as_slice() {
-                    ["feedback"] => return parser.finish(),
-                    ["feedback", below @ ..] => parser.end(below, cut(&text)),
-                    _ => return Err("its XML is not a DMARC report".to_owned()),
-                }
-                path.pop();
-                text.clear();
-            }
-            Event::DocType(_) => return Err("its XML has a document type declaration".to_owned()),
-            Event::Eof => return Err("its XML ends early".to_owned()),
-            Event::Empty(_) | Event::Comment(_) | Event::Decl(_) | Event::PI(_) => {}
-        }
+    let mut parser = Parser::default();
+    let root = Reader::new(xml, OPTIONS).read_element(&mut |element, ancestors| {
+        let path = ancestors.iter().chain([&*element]).skip(1).map(|it| it.name.as_str());
+        parser.end(&Vec::from_iter(path), cut(&element.text));
+        Ok(false)
+    });
+    match root {
+        Ok(root) if root.name == "feedback" => parser.finish(),
+        Ok(_) => Err("its XML is not a DMARC report".to_owned()),
+        Err(error) => Err(cut(&format!("its XML cannot be read: {error}"))),
     }
 }
 

@@ -2,9 +2,7 @@
 
 use std::io::{BufRead, BufReader, Cursor, Read as _};
 
-use quick_xml::Reader;
-use quick_xml::escape::resolve_xml_entity;
-use quick_xml::events::{BytesStart, Event};
+use xml::{Event, Options, Reader, Tag};
 use zip::ZipArchive;
 
 use crate::text::{Failure, Text};
@@ -12,8 +10,12 @@ use crate::text::{Failure, Text};
 /// The XML that is unpacked from one file. The rest is left out.
 const XML_BYTES_MAX: u64 = 64 * 1024 * 1024;
 
-/// The nesting of XML elements. Tables in text boxes in tables need a few dozen levels.
-const DEPTH_MAX: usize = 512;
+/// Tables in text boxes in tables need a few dozen levels.
+const OPTIONS: Options = Options {
+    depth_max: 512,
+    replacement: Some(" "),
+    ..Options::LENIENT
+};
 
 /// How the names of the parts with text begin, the most important first.
 const PARTS: [(&str, Dialect); 21] = [
@@ -65,13 +67,13 @@ enum Role {
 }
 
 impl Dialect {
-    fn role(self, element: &BytesStart<'_>) -> Role {
-        match (self, element.local_name().as_ref()) {
+    fn role(self, element: &Tag<'_>) -> Role {
+        match (self, element.local_name()) {
             (Self::Office, "t") => Role::Run,
             (Self::Office, "v") => Role::Paragraph,
             // The value of such a cell is an index into the shared strings, or a truth value.
-            (Self::Office, "c") => match element.try_get_attribute("t") {
-                Ok(Some(kind)) if kind.value == "s" || kind.value == "b" => Role::Hidden,
+            (Self::Office, "c") => match element.attribute("t").as_deref() {
+                Some("s" | "b") => Role::Hidden,
                 _ => Role::Break,
             },
             (Self::Office, "p" | "si" | "comment" | "tab" | "br" | "cr") => Role::Break,
@@ -111,7 +113,7 @@ pub(crate) fn read(bytes: &[u8], text: &mut Text) -> Result<(), Failure> {
         }
         let part = archive.by_name(&name).map_err(Failure::from).and_then(|file| {
             let mut xml = file.take(budget);
-            let result = read_part(BufReader::new(&mut xml), dialect, text);
+            let result = read_part(&mut BufReader::new(&mut xml), dialect, text);
             budget = xml.limit();
             result
         });
@@ -121,18 +123,13 @@ pub(crate) fn read(bytes: &[u8], text: &mut Text) -> Result<(), Failure> {
     result
 }
 
-/// Entities that the document declares are never expanded, and external ones never fetched.
-fn read_part(xml: impl BufRead, dialect: Dialect, text: &mut Text) -> Result<(), Failure> {
-    let mut reader = Reader::from_reader(xml);
-    reader.config_mut().expand_empty_elements = true;
-    let mut buffer = Vec::new();
+fn read_part(part: &mut dyn BufRead, dialect: Dialect, text: &mut Text) -> Result<(), Failure> {
+    let mut reader = Reader::streaming(part, OPTIONS);
     // The open elements, and whether character data in each is text.
     let mut open: Vec<(Role, bool)> = Vec::new();
     while !text.is_full() {
         let (parent, is_text) = open.last().copied().unwrap_or((Role::Plain, false));
-        buffer.clear();
-        match reader.read_event_into(&mut buffer)? {
-            Event::Start(_) if open.len() >= DEPTH_MAX => return Err("its XML is nested too deeply".into()),
+        match reader.read_event()? {
             Event::Start(_) if parent == Role::Hidden => open.push((Role::Hidden, false)),
             Event::Start(element) => {
                 let role = dialect.role(&element);
@@ -144,18 +141,13 @@ fn read_part(xml: impl BufRead, dialect: Dialect, text: &mut Text) -> Result<(),
                 let inherits = is_text && role != Role::Hidden;
                 open.push((role, inherits || matches!(role, Role::Run | Role::Paragraph)));
             }
-            Event::End(_) => {
+            Event::End => {
                 if let Some((Role::Paragraph | Role::Break, _)) = open.pop() {
                     text.space();
                 }
             }
             // Excel writes a carriage return this way.
             Event::Text(piece) if is_text => text.push_str(&piece.replace("_x000D_", " ")),
-            Event::CData(piece) if is_text => text.push_str(&piece),
-            Event::GeneralRef(reference) if is_text => match reference.resolve_char_ref() {
-                Ok(Some(char)) => text.push(char),
-                _ => text.push_str(resolve_xml_entity(&reference).unwrap_or(" ")),
-            },
             Event::Eof => break,
             _ => {}
         }

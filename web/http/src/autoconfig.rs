@@ -140,10 +140,9 @@ fn parameter(uri: &Uri, name: &str) -> Option<String> {
     Some(percent_decode_str(value).decode_utf8_lossy().into_owned())
 }
 
-/// Text as XML content. Characters that XML forbids (XML 1.0 2.2) are replaced.
+/// Text as XML content. Control characters are replaced.
 fn escape(text: &impl ToString) -> String {
-    let is_forbidden = |c: char| c.is_control() || matches!(c, '\u{fffe}' | '\u{ffff}');
-    quick_xml::escape::escape(text.to_string().replace(is_forbidden, "\u{fffd}")).into_owned()
+    xml::escape(&text.to_string().replace(char::is_control, "\u{fffd}"))
 }
 
 const XML_DECLARATION: &str = r#"<?xml version="1.0" encoding="UTF-8"?>"#;

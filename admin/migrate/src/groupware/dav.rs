@@ -363,8 +363,7 @@ impl Session<'_> {
         let Service {
             namespace, kind, data, ..
         } = service;
-        let hrefs =
-            Vec::from_iter(urls.map(|url| format!("<href>{}</href>", quick_xml::escape::escape(url.path())))).concat();
+        let hrefs = Vec::from_iter(urls.map(|url| format!("<href>{}</href>", xml::escape(url.path())))).concat();
         let body = format!(
             "{PROLOGUE}<S:{kind}-multiget xmlns=\"DAV:\" xmlns:S=\"{namespace}\"><prop><getetag/><S:{data}/></prop>\
              {hrefs}</S:{kind}-multiget>"

@@ -1,21 +1,18 @@
 //! The fuzz targets of the responses of DAV and ManageSieve servers.
 
-use quick_xml::escape::escape;
-
 pub use super::http::digest::fuzz_challenge;
 use super::managesieve::{Answer, Word, response};
 use super::multistatus::parse;
 use crate::connection::Connection;
 
-/// A listing that is cut short is never a shorter listing, and any text comes out as it went in.
+/// A listing that is cut short is never a shorter listing, and any text that XML allows comes out as it went in.
 pub fn multistatus(data: &[u8]) -> bool {
     let text = String::from_utf8_lossy(data);
-    let property = format!("<propstat><prop><p>{}</p></prop></propstat>", escape(&*text));
+    let property = format!("<propstat><prop><p>{}</p></prop></propstat>", xml::escape(&text));
     let wrapped = parse(&format!("<multistatus><response>{property}</response></multistatus>")).unwrap_or_default();
-    // XML 1.0 2.11.
-    let expected = text.replace("\r\n", "\n").replace('\r', "\n");
+    let expected = text.replace(|it| !xml::is_char(it), "\u{fffd}");
     let found: Vec<_> = wrapped.iter().map(|it| it.text("p").unwrap_or_default()).collect();
-    assert!(found == [expected.trim()] || found == [text.trim()], "{found:?}");
+    assert!(found == [expected.trim()], "{found:?}");
 
     let Ok(resources) = parse(&text) else { return false };
     assert!(resources.len() <= text.matches("response").count());

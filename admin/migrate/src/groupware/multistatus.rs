@@ -2,9 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use quick_xml::escape::resolve_xml_entity;
-use quick_xml::events::{BytesStart, Event};
-use quick_xml::{Reader, XmlVersion};
+use xml::{Element, Options, Reader};
 
 /// One `response`.
 #[derive(Debug, Default)]
@@ -43,33 +41,17 @@ impl Resource {
 
 /// A document that ends early is an error, or its missing objects would count as deleted.
 pub(super) fn parse(text: &str) -> Result<Vec<Resource>, String> {
-    let mut reader = Reader::from_str(text);
-    reader.config_mut().expand_empty_elements = true;
     let mut parser = Parser::default();
-    loop {
-        match reader.read_event().map_err(|error| error.to_string())? {
-            Event::Start(tag) => parser.open(&tag)?,
-            Event::End(_) if parser.path.len() == 1 => return Ok(parser.resources),
-            Event::End(_) => parser.close(),
-            Event::Text(text) => parser.text.push_str(&text.xml10_content()),
-            Event::CData(text) => parser.text.push_str(&text.xml10_content()),
-            Event::GeneralRef(name) => match name.resolve_char_ref().map_err(|error| error.to_string())? {
-                Some(character) => parser.text.push(character),
-                None => parser
-                    .text
-                    .push_str(resolve_xml_entity(&name).ok_or("it has an unknown entity")?),
-            },
-            Event::Eof => return Err("it is incomplete".to_owned()),
-            _ => {}
-        }
+    match Reader::new(text, OPTIONS).read_element(&mut |element, ancestors| parser.close(element, ancestors.len())) {
+        Ok(root) if root.name == "multistatus" => Ok(parser.resources),
+        Err(error) if text.contains("multistatus") => Err(error.to_string()),
+        // A login page is seldom well-formed.
+        _ => Err("it is not a WebDAV response".to_owned()),
     }
 }
 
 #[derive(Default)]
 struct Parser {
-    path: Vec<String>,
-    /// Since the last start tag.
-    text: String,
     items: Vec<String>,
     /// Those of the open `propstat`, whose status comes last.
     properties: BTreeMap<String, Property>,
@@ -81,29 +63,14 @@ struct Parser {
 }
 
 impl Parser {
-    fn open(&mut self, tag: &BytesStart<'_>) -> Result<(), String> {
-        let name = tag.local_name().into_inner();
-        if self.path.is_empty() && name != "multistatus" {
-            return Err("it is not a WebDAV response".to_owned());
+    fn close(&mut self, element: &mut Element, depth: usize) -> Result<bool, xml::Error> {
+        self.count += usize::from(matches!(depth, 1 | 4 | 5));
+        if self.count > ELEMENTS_MAX {
+            return Err(xml::Error::invalid("it has too many elements"));
         }
-        self.count += usize::from(matches!(self.path.len(), 1 | 4 | 5));
-        if self.path.len() > DEPTH_MAX || self.count > ELEMENTS_MAX {
-            return Err("it has too many elements".to_owned());
-        }
-        if self.path.len() == 5 && name != "href" {
-            let attribute = tag.try_get_attribute("name").ok().flatten();
-            let value = attribute.and_then(|it| Some(it.normalized_value(XmlVersion::Implicit1_0).ok()?.into_owned()));
-            self.items.push(value.unwrap_or_else(|| name.to_owned()));
-        }
-        self.path.push(name.to_owned());
-        self.text.clear();
-        Ok(())
-    }
-
-    fn close(&mut self) {
-        let (name, text) = (self.path.pop().unwrap_or_default(), std::mem::take(&mut self.text));
+        let text = std::mem::take(&mut element.text);
         let is_error = || !text.split_whitespace().nth(1).is_some_and(|code| code.starts_with('2'));
-        match (self.path.len(), name.as_str()) {
+        match (depth, element.name.as_str()) {
             (1, "response") => self.resources.push(std::mem::take(&mut self.resource)),
             (2, "href") => text.trim().clone_into(&mut self.resource.href),
             (2, "status") => self.resource.is_failed = is_error(),
@@ -112,15 +79,21 @@ impl Parser {
             (3, "status") => self.is_refused = is_error(),
             (4, _) => {
                 let items = std::mem::take(&mut self.items);
-                self.properties.insert(name, Property { text, items });
+                self.properties.insert(element.name.clone(), Property { text, items });
             }
             (5, "href") => self.items.push(text.trim().to_owned()),
+            (5, name) => self.items.push(element.attribute("name").unwrap_or(name).to_owned()),
             _ => {}
         }
+        Ok(false)
     }
 }
 
-const DEPTH_MAX: usize = 32;
+const OPTIONS: Options = Options {
+    depth_max: 33,
+    attributes_max: 32,
+    ..Options::LENIENT
+};
 /// The largest account has three for each object.
 const ELEMENTS_MAX: usize = 4 * core_types::limits::GROUPWARE_OBJECTS_MAX;
 

@@ -9,8 +9,7 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use hyper::Method;
 use object_store::client::{HttpRequest, HttpRequestBody, HttpResponse, HttpService};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
-use quick_xml::Reader;
-use quick_xml::events::Event;
+use xml::{Element, Options, Reader};
 
 use super::{Bucket, Versions, cause};
 use crate::{Retained, S3_REQUESTS};
@@ -118,43 +117,35 @@ impl Bucket {
 }
 
 /// Adds a page of `ListObjectVersions`, and returns where the next one starts. `None` if it is malformed.
-fn read_page(xml: &str, histories: &mut BTreeMap<String, History>) -> Option<Option<Position>> {
-    let (mut reader, mut fields) = (Reader::from_str(xml), BTreeMap::new());
-    loop {
-        match reader.read_event().ok()? {
-            Event::Start(start) => {
-                if let Some(name) = FIELDS.into_iter().find(|name| *name == start.local_name().as_ref()) {
-                    let text = reader.read_text(start.name()).ok()?;
-                    fields.insert(name, quick_xml::escape::unescape(&text).ok()?.into_owned());
-                }
+fn read_page(page: &str, histories: &mut BTreeMap<String, History>) -> Option<Option<Position>> {
+    let mut reader = Reader::new(page, OPTIONS);
+    let root = reader.read_element(&mut |_, _| Ok(true)).ok()?;
+    if !["ListVersionsResult", "ListObjectVersionsResult", "ListBucketResult"].contains(&root.name.as_str()) {
+        return None;
+    }
+    for entry in root.subtree() {
+        let is_marker = entry.name == "DeleteMarker";
+        if is_marker || entry.name == "Version" {
+            let history = histories.entry(field(entry, "Key")?).or_default();
+            let id = field(entry, "VersionId")?;
+            if field(entry, "IsLatest").as_deref() == Some("true") {
+                history.is_deleted = is_marker;
             }
-            Event::End(end) => match end.local_name().as_ref() {
-                kind @ ("Version" | "DeleteMarker") => {
-                    let history = histories.entry(fields.remove("Key")?).or_default();
-                    let id = fields.remove("VersionId").filter(|id| !id.is_empty())?;
-                    let is_latest = fields.remove("IsLatest").as_deref() == Some("true");
-                    if is_latest {
-                        history.is_deleted = kind == "DeleteMarker";
-                    }
-                    match kind {
-                        "Version" => history.versions.push(id),
-                        _ => history.markers.push(id),
-                    }
-                }
-                "ListVersionsResult" | "ListObjectVersionsResult" | "ListBucketResult" => break,
-                _ => {}
-            },
-            Event::Eof => return None,
-            _ => {}
+            match is_marker {
+                true => history.markers.push(id),
+                false => history.versions.push(id),
+            }
         }
     }
-    if fields.remove("IsTruncated").as_deref() != Some("true") {
+    if field(&root, "IsTruncated").as_deref() != Some("true") {
         return Some(None);
     }
-    Some(Some((
-        fields.remove("NextKeyMarker")?,
-        fields.remove("NextVersionIdMarker").unwrap_or_default(),
-    )))
+    let id = field(&root, "NextVersionIdMarker").unwrap_or_default();
+    Some(Some((field(&root, "NextKeyMarker")?, id)))
+}
+
+fn field(parent: &Element, name: &str) -> Option<String> {
+    Some(parent.child(name)?.text.clone()).filter(|text| !text.is_empty())
 }
 
 /// Escapes all but unreserved characters, as signatures require.
@@ -163,11 +154,8 @@ fn encode(text: &str) -> String {
     utf8_percent_encode(text, ESCAPED).to_string()
 }
 
-const FIELDS: [&str; 6] = [
-    "Key",
-    "VersionId",
-    "IsLatest",
-    "IsTruncated",
-    "NextKeyMarker",
-    "NextVersionIdMarker",
-];
+/// A page has 1,000 versions of about a dozen elements.
+const OPTIONS: Options = Options {
+    nodes_max: 500_000,
+    ..Options::LENIENT
+};

@@ -6,11 +6,9 @@ use async_trait::async_trait;
 use core_types::calendar::UtcTime;
 use core_types::hex;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
-use quick_xml::Reader;
-use quick_xml::escape::{escape, unescape};
-use quick_xml::events::Event;
 use ring::{digest, hmac};
 use url::Url;
+use xml::{Element, Options, Reader, escape};
 
 use super::http::Http;
 use super::{Api, Change, Listing, UpdateError};
@@ -23,6 +21,11 @@ const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'
 const THROTTLING_CODES: [&str; 2] = ["Throttling", "PriorRequestNotComplete"];
 /// An account may send five requests a second.
 const THROTTLING_PAUSE: Duration = Duration::from_secs(2);
+/// A page has 300 RRsets of up to 400 records, with two elements each.
+const OPTIONS: Options = Options {
+    nodes_max: 500_000,
+    ..Options::LENIENT
+};
 
 pub(super) struct Route53 {
     http: Http,
@@ -51,9 +54,8 @@ impl Route53 {
         ];
         let response = self.http.send(method, path, &headers, body).await?;
         // It throttles with status 400, not 429.
-        let text = String::from_utf8_lossy(response.body());
-        if response.status() == 400 && field(&text, "Code").is_ok_and(|code| THROTTLING_CODES.contains(&code.as_str()))
-        {
+        let code = || field(&parse(&String::from_utf8_lossy(response.body()))?, "Code");
+        if response.status() == 400 && code().is_ok_and(|code| THROTTLING_CODES.contains(&code.as_str())) {
             return Err(UpdateError::Throttled(THROTTLING_PAUSE));
         }
         let response = self.http.accept(method, response)?;
@@ -62,17 +64,12 @@ impl Route53 {
 
     /// The id of the public hosted zone, as `/hostedzone/ID`.
     async fn find_zone(&self, name: &str) -> Result<String, UpdateError> {
-        let xml = self
-            .call(
-                "GET",
-                &format!("/{VERSION}/hostedzonesbyname?dnsname={name}"),
-                String::new(),
-            )
-            .await?;
+        let path = format!("/{VERSION}/hostedzonesbyname?dnsname={name}");
+        let page = parse(&self.call("GET", &path, String::new()).await?)?;
         let mut found = Vec::new();
-        for zone in elements(&xml, "HostedZone")? {
-            if field(&zone, "Name")?.trim_end_matches('.') == name && texts(&zone, "PrivateZone")? != ["true"] {
-                found.push(field(&zone, "Id")?);
+        for zone in elements(&page, "HostedZone") {
+            if field(zone, "Name")?.trim_end_matches('.') == name && texts(zone, "PrivateZone") != ["true"] {
+                found.push(field(zone, "Id")?);
             }
         }
         match found.len() {
@@ -92,23 +89,21 @@ impl Api for Route53 {
         self.path = format!("/{VERSION}{}/rrset", self.find_zone(&plain(&zone.apex)).await?);
         let mut path = self.path.clone();
         loop {
-            let xml = self.call("GET", &path, String::new()).await?;
-            for set in elements(&xml, "ResourceRecordSet")? {
-                let (name, kind) = (field(&set, "Name")?.replace("\\052", "*"), field(&set, "Type")?);
-                if [
-                    "<AliasTarget>",
-                    "<SetIdentifier>",
-                    "<HealthCheckId>",
-                    "<TrafficPolicyInstanceId>",
-                ]
-                .iter()
-                .any(|tag| set.contains(tag))
-                {
+            let page = parse(&self.call("GET", &path, String::new()).await?)?;
+            for set in elements(&page, "ResourceRecordSet") {
+                let (name, kind) = (field(set, "Name")?.replace("\\052", "*"), field(set, "Type")?);
+                let special = [
+                    "AliasTarget",
+                    "SetIdentifier",
+                    "HealthCheckId",
+                    "TrafficPolicyInstanceId",
+                ];
+                if special.iter().any(|name| set.child(name).is_some()) {
                     zone.special.extend(Listing::key(&name, &kind));
                     continue;
                 }
-                let ttl = field(&set, "TTL")?.parse().map_err(|_| UpdateError::Malformed)?;
-                for listed in texts(&set, "Value")? {
+                let ttl = field(set, "TTL")?.parse().map_err(|_| UpdateError::Malformed)?;
+                for listed in texts(set, "Value") {
                     // A host name is absolute even without the final dot.
                     let value = super::http::with_final_dot(&kind, convert_escapes(&listed, 8));
                     zone.add(
@@ -123,7 +118,7 @@ impl Api for Route53 {
                     );
                 }
             }
-            if field(&xml, "IsTruncated")? != "true" {
+            if field(&page, "IsTruncated")? != "true" {
                 return Ok(());
             }
             let mut query = Vec::new();
@@ -133,7 +128,7 @@ impl Api for Route53 {
                 ("type", "NextRecordType"),
             ] {
                 query.extend(
-                    texts(&xml, tag)?
+                    texts(&page, tag)
                         .pop()
                         .map(|value| format!("{key}={}", utf8_percent_encode(&value, ESCAPED))),
                 );
@@ -165,7 +160,7 @@ impl Api for Route53 {
 }
 
 fn action(action: &str, change: &Change, ttl: u32, values: impl Iterator<Item = String>) -> String {
-    let record = |value: String| format!("<ResourceRecord><Value>{}</Value></ResourceRecord>", escape(value));
+    let record = |value: String| format!("<ResourceRecord><Value>{}</Value></ResourceRecord>", escape(&value));
     let (records, Change { name, kind, .. }) = (String::from_iter(values.map(record)), change);
     if records.is_empty() {
         return records;
@@ -221,26 +216,20 @@ pub(super) fn sign(key: &str, now: u32, method: &str, url: &Url, body: &str) -> 
     )
 }
 
-/// The XML inside each element of this name.
-fn elements(xml: &str, name: &str) -> Result<Vec<String>, UpdateError> {
-    let (mut reader, mut found) = (Reader::from_str(xml), Vec::new());
-    loop {
-        match reader.read_event().map_err(|_| UpdateError::Malformed)? {
-            Event::Start(start) if name == start.local_name().as_ref() => {
-                let inner: &str = &reader.read_text(start.name()).map_err(|_| UpdateError::Malformed)?;
-                found.push(inner.to_owned());
-            }
-            Event::Eof => return Ok(found),
-            _ => {}
-        }
-    }
+fn parse(text: &str) -> Result<Element, UpdateError> {
+    let root = Reader::new(text, OPTIONS).read_element(&mut |_, _| Ok(true));
+    root.map_err(|_| UpdateError::Malformed)
 }
 
-fn texts(xml: &str, name: &str) -> Result<Vec<String>, UpdateError> {
-    let text = |inner: &String| unescape(inner).map(String::from).map_err(|_| UpdateError::Malformed);
-    elements(xml, name)?.iter().map(text).collect()
+/// The elements of this name, at any depth.
+fn elements<'a>(root: &'a Element, name: &str) -> Vec<&'a Element> {
+    root.subtree().into_iter().filter(|it| it.name == name).collect()
 }
 
-fn field(xml: &str, name: &str) -> Result<String, UpdateError> {
-    texts(xml, name)?.into_iter().next().ok_or(UpdateError::Malformed)
+fn texts(root: &Element, name: &str) -> Vec<String> {
+    elements(root, name).iter().map(|it| it.text.clone()).collect()
+}
+
+fn field(root: &Element, name: &str) -> Result<String, UpdateError> {
+    texts(root, name).into_iter().next().ok_or(UpdateError::Malformed)
 }

@@ -6,9 +6,8 @@ use axum::body::Bytes;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
-use quick_xml::Reader;
-use quick_xml::events::Event;
 use serde_json::json;
+use xml::{Element, Options, Reader};
 
 use super::{Protocol, Server, Settings, XML_DECLARATION, XML_TYPE, escape, parameter};
 use crate::{Context, Refusal, host};
@@ -65,26 +64,17 @@ async fn gateway_url(context: &Context) -> Result<Option<String>, Refusal> {
     Ok(host.map(|host| format!("https://{host}/Microsoft-Server-ActiveSync")))
 }
 
-/// The text of the first element with this name, in any case and namespace. Only predefined entities are expanded.
+/// The first text in an element with this name, in any case and namespace. A later syntax error does not matter.
 fn text_of(document: &str, name: &str) -> Option<String> {
-    let mut reader = Reader::from_str(document);
-    loop {
-        match reader.read_event().ok()? {
-            Event::Start(start) if start.local_name().into_inner().eq_ignore_ascii_case(name) => {
-                let raw = reader.read_text(start.name()).ok()?;
-                let section = raw
-                    .trim()
-                    .strip_prefix("<![CDATA[")
-                    .and_then(|rest| rest.strip_suffix("]]>"));
-                return match section {
-                    Some(text) => Some(text.to_owned()),
-                    None => Some(quick_xml::escape::unescape(raw.trim()).ok()?.into_owned()),
-                };
-            }
-            Event::Eof => return None,
-            _ => {}
+    let (mut reader, mut found) = (Reader::new(document, Options::LENIENT), None);
+    let mut close = |element: &mut Element, _: &[Element]| {
+        if element.name.eq_ignore_ascii_case(name) && !element.text.is_empty() {
+            found.get_or_insert_with(|| element.text.trim().to_owned());
         }
-    }
+        Ok(false)
+    };
+    while reader.read_element(&mut close).is_ok() {}
+    found
 }
 
 fn account(settings: &Settings) -> String {
