@@ -15,6 +15,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use policy::{LINK_SCHEMES, Policy, REMOTE_MARK};
 use survey::Survey;
+use xml::escape_html as escape;
 
 /// Where the images of a document may come from, besides `data:` URLs.
 #[derive(Debug, Default)]
@@ -171,21 +172,6 @@ fn text_only(html: String) -> String {
     let text = mail_parser::decoders::html::html_to_text(&html);
     drop(html);
     enclose("<div style=\"white-space:pre-wrap;\">", escape(&text), "</div>")
-}
-
-fn escape(text: &str) -> String {
-    let mut escaped = String::with_capacity(text.len());
-    for character in text.chars() {
-        match character {
-            '&' => escaped.push_str("&amp;"),
-            '<' => escaped.push_str("&lt;"),
-            '>' => escaped.push_str("&gt;"),
-            '\u{a0}' => escaped.push_str("&nbsp;"),
-            '"' => escaped.push_str("&quot;"),
-            _ => escaped.push(character),
-        }
-    }
-    escaped
 }
 
 /// The message's own rules come later and override these.

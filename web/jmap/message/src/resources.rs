@@ -43,8 +43,7 @@ pub fn resources(structure: &Structure, html_index: usize) -> BTreeMap<String, u
 #[must_use]
 pub fn base_element(part: &Part) -> String {
     let url = location(part).filter(|url| url.starts_with("http://") || url.starts_with("https://"));
-    let escape = |url: String| url.replace('&', "&amp;").replace('"', "&quot;");
-    url.map(|url| format!("<base href=\"{}\">", escape(url)))
+    url.map(|url| format!("<base href=\"{}\">", xml::escape_html(&url)))
         .unwrap_or_default()
 }
 
