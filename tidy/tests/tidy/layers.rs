@@ -155,6 +155,7 @@ const BEHIND_A_FACE: &[(&str, &[&str])] = &[
     ("redb", &["raft"]),
     ("quinn", &["transport", "edge", "everpost", "simtests"]),
     ("hickory-resolver", &["dns"]),
+    ("quick-xml", &["xml"]),
 ];
 
 #[test]
