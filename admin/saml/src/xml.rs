@@ -6,7 +6,7 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use sso::Error;
-pub(crate) use xml::Element;
+pub(crate) use xml::{Element, escape};
 use xml::{Names, Options, Reader};
 
 pub(crate) fn parse(bytes: &[u8]) -> Result<Element, Error> {
@@ -70,19 +70,6 @@ pub(crate) fn serialize(element: &Element) -> String {
         xml = xml + &serialize(child) + &escape(&child.tail);
     }
     xml + "</" + &element.tag + ">"
-}
-
-/// Escapes character data or an attribute's value.
-pub(crate) fn escape(text: &str) -> String {
-    let mut escaped = String::with_capacity(text.len());
-    for character in text.chars() {
-        match character {
-            '&' => escaped += "&amp;",
-            '<' | '>' | '"' | '\t' | '\n' | '\r' => escaped += &format!("&#{};", u32::from(character)),
-            _ => escaped.push(character),
-        }
-    }
-    escaped
 }
 
 /// Decodes base64 that may be folded.
