@@ -1,6 +1,5 @@
 //! The interface that the node implements for the handlers.
 
-pub(crate) mod dns;
 pub(crate) mod edges;
 pub(crate) mod operations;
 pub(crate) mod storage;
@@ -18,7 +17,6 @@ use queue::QueueSummary;
 use relay::Relay;
 use serde::{Deserialize, Serialize};
 
-use self::dns::DomainDns;
 use self::operations::Operations;
 use self::storage::Storage;
 use crate::error::denied;
@@ -237,7 +235,7 @@ pub trait Node: Send + Sync + 'static {
     }
 
     /// The DNS records of the domains.
-    fn dns(&self) -> Option<Arc<dyn DomainDns>> {
+    fn dns(&self) -> Option<Arc<dyn api::DomainDns<AdminError>>> {
         None
     }
 

@@ -39,7 +39,6 @@ pub mod token_store;
 
 pub use admin_error::{AdminError, Kind};
 pub use alerts::validate_alert_setting;
-pub use backend::dns::DomainDns;
 pub use backend::edges::Edges;
 pub use backend::operations::{ApprovedJob, Operations};
 pub use backend::storage::Storage;

@@ -10,6 +10,7 @@ pub mod administrators;
 pub mod app_passwords;
 pub mod audit_rule;
 pub mod dns;
+mod domain_dns;
 pub mod edges;
 mod endpoint;
 pub mod endpoints;
@@ -39,6 +40,7 @@ mod workers;
 pub use admin_types::*;
 
 pub use self::addresses::{CatchAll, Forwarding, List, ListChange, Posting, References};
+pub use self::domain_dns::DomainDns;
 pub use self::endpoint::{Description, Endpoint, Method};
 pub use self::keys::{KeyKind, KeyRotation, KeyStatus};
 pub use self::relocations::{NewRelocation, Relocation};

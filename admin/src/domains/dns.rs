@@ -2,17 +2,16 @@
 
 use std::sync::Arc;
 
-use admin_api::dns as api;
+use admin_api::{DomainDns, dns as api};
 use admin_error::{AdminError, Kind};
 use axum::Json;
 use axum::extract::{Path, State};
 
-use crate::backend::dns::DomainDns;
 use crate::request::context::Context;
 use crate::request::json::{Answer, Body};
 use crate::request::names::parse_domain;
 
-fn dns(context: &Context) -> Result<Arc<dyn DomainDns>, AdminError> {
+fn dns(context: &Context) -> Result<Arc<dyn DomainDns<AdminError>>, AdminError> {
     let dns = context.node.dns();
     dns.ok_or_else(|| AdminError::new(Kind::Failed, "this node does not manage DNS records"))
 }

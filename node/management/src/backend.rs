@@ -389,7 +389,7 @@ impl admin::Node for Backend {
         survey::agreement(&self.cluster).await
     }
 
-    fn dns(&self) -> Option<Arc<dyn admin::DomainDns>> {
+    fn dns(&self) -> Option<Arc<dyn api::DomainDns<AdminError>>> {
         Some(Arc::<zone::Zones>::clone(&self.zones))
     }
 

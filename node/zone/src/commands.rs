@@ -4,10 +4,10 @@ mod targets;
 
 use std::collections::BTreeSet;
 
-use admin::{AdminError, DomainDns, Kind};
-use admin_api::KeyStatus;
 use admin_api::dns::{self as api, DnsRecord, FindingState, OwnRecord};
 use admin_api::values::trim;
+use admin_api::{DomainDns, KeyStatus};
+use admin_error::{AdminError, Kind};
 use async_trait::async_trait;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -33,7 +33,7 @@ const OWN_RECORDS_BYTES_MAX: usize = 40 * 1024;
 const TTL_MAX: u32 = 7 * 24 * 3600;
 
 #[async_trait]
-impl DomainDns for Zones {
+impl DomainDns<AdminError> for Zones {
     async fn records(&self, domain: &Domain) -> Result<api::DnsRecords, AdminError> {
         let (snapshot, view) = self.current(domain).await?;
         let records = self

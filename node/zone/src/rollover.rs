@@ -9,10 +9,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use admin::{AdminError, Kind};
 use admin_api::dns::DnsFinding;
 use admin_api::values::format_time;
 use admin_api::{Check, HealthCode, KeyKind, KeyStatus};
+use admin_error::{AdminError, Kind};
 use core_types::{Domain, GroupId};
 use serde::{Deserialize, Serialize};
 use state::records::Scope;

@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use admin::{AdminError, Kind};
 use admin_api::dns::{DnsFinding, FindingState};
+use admin_error::{AdminError, Kind};
 use core_types::{Domain, GroupId, feature_level};
 use directory::{RecordError, is_reserved_name};
 use state::Refusal;

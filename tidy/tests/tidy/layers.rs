@@ -80,7 +80,7 @@ const LAYERS: &[(&str, u32)] = &[
     ("routing", 6),
     ("vip", 6),
     ("egress", 7),
-    ("zone", 8),
+    ("zone", 7),
     ("edge", 4),
     ("identity", 4),
     ("ldap", 6),

@@ -1,8 +1,8 @@
 //! The requests that set a domain's update server or DNS provider.
 
-use admin::{AdminError, Kind};
 use admin_api::dns as api;
 use admin_api::values::trim;
+use admin_error::{AdminError, Kind};
 use core_types::{Domain, GroupId, feature_level};
 use state::records::Scope;
 
