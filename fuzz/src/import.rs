@@ -3,8 +3,8 @@
 use std::io::{Cursor, Write};
 
 use admin_api::account_import::is_mask;
+use admin_client::account_file::{Contents, Entry, Options, read};
 use admin_types::values::decode_text;
-use ctl::account_file::{Contents, Entry, Options, read};
 use migrate::fuzzing::as_windows_saves;
 use vobject::{Effort, Format, Import};
 use zip::write::SimpleFileOptions;

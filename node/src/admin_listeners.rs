@@ -41,7 +41,7 @@ pub(crate) async fn bind_socket(
     api: &Arc<dyn Service>,
     listeners: &mut JoinSet<()>,
 ) -> Result<(), StartError> {
-    let path = backend.cluster.config.data_dir.join(ctl::client::SOCKET);
+    let path = backend.cluster.config.data_dir.join(admin_client::SOCKET);
     // The data directory's lock is held: whoever left this socket is gone.
     match std::fs::remove_file(&path) {
         Err(error) if error.kind() != std::io::ErrorKind::NotFound => return Err(StartError::AdminSocket(error)),

@@ -8,9 +8,10 @@ mod restored;
 use std::path::Path;
 use std::process::ExitCode;
 
+use admin_client::{Exit, Failure, output};
 use backup::recover;
 use config::{Config, Finding};
-use ctl::{Cli, Exit, Failure, Local, output};
+use ctl::{Cli, Local};
 use tokio::runtime::Builder;
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;

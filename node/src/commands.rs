@@ -9,7 +9,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use core_types::{BoxFuture, Clock, Disk, Entropy, NodeId, OpenMode, SiteId, codec};
-use ctl::{Exit, Failure};
 use platform::{RealDisk, SystemClock, SystemEntropy};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use state::Refusal;
@@ -18,6 +17,7 @@ use transport::{Authority, JoinError, JoinToken, Joiner, NodeIdentity, NodeKey, 
 use crate::notify::notify;
 use crate::start::Node;
 use crate::system::SystemNetwork;
+use admin_client::{Exit, Failure};
 use cluster::StartError;
 use cluster::environment::Network;
 use cluster::files::{self, FOUNDING, Founding, IDENTITY, PLACES, RETURNED, SEAL_KEYS, SEED, Seed};

@@ -2,8 +2,7 @@
 
 use admin_api::administrators::NewAdministrator;
 use admin_api::{Role, endpoints};
-use ctl::client::Client;
-use ctl::{Failure, output};
+use admin_client::{Client, Failure, output};
 
 /// A link for the cluster's first administrator; `None` if the console is in use already. Mail works without it, so a
 /// failure is only a note.

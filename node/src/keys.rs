@@ -6,9 +6,10 @@ use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use admin_client::{Exit, Failure, output};
 use config::{Config, Finding};
 use core_types::Disk;
-use ctl::{Exit, Failure, cli, output};
+use ctl::cli;
 use encryption::{Error, Key};
 use platform::SystemEntropy;
 use raft::index::{ValueCipher, Values};

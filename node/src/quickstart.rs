@@ -13,10 +13,9 @@ use std::path::Path;
 use std::time::Duration;
 
 use admin_api::{self as api, endpoints};
+use admin_client::{Client, Exit, Failure, output};
 use core_types::{BoxFuture, Entropy};
 use ctl::cli::{Quickstart, QuickstartCommand};
-use ctl::client::Client;
-use ctl::{Exit, Failure, output};
 use platform::SystemEntropy;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 

@@ -12,8 +12,8 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
+use admin_client::output;
 use core_types::Address;
-use ctl::output;
 use mime::compose::field::Mailbox;
 use smtp::sendmail::{self as message, Entry, ReadError};
 

@@ -17,13 +17,12 @@ use std::time::Duration;
 
 use admin_api::values::{clean_address, trim};
 use admin_api::{self as api, Endpoint, Health, HealthCode, Status, endpoints};
+use admin_client::{Client, Exit, Failure, output};
 use cluster::files::IDENTITY;
 use cluster::membership::join::JOIN_MESSAGE_BYTES;
 use config::Config;
 use core_types::{Address, Domain};
 use ctl::cli::Setup;
-use ctl::client::Client;
-use ctl::{Exit, Failure, output};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::time::Instant;

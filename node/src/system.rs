@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use core_types::{BlockingPool, KvEngine, KvError, limits};
-use ctl::Exit;
 use parking_lot::Mutex;
 use platform::{LockError, RealDisk, SystemClock, SystemEntropy, TokioPool};
 use pnet_datalink::NetworkInterface;
@@ -17,6 +16,7 @@ use relay::{Dns, Outbound};
 use tokio::time::Instant;
 use transport::{Resolver, Socket, SystemResolver};
 
+use admin_client::Exit;
 use cluster::StartError;
 use cluster::environment::{AnyListener, Environment, Network, Tuning};
 use config::{Config, IndexEngine};

@@ -33,7 +33,7 @@ pub(crate) fn install_for_command(config: Option<PathBuf>) {
         let config = commands::load_config(config.as_deref().unwrap_or_else(|| Path::new(setup::CONFIG)));
         let roots = LocalRoots::read(&config.map(|config| config.relay).unwrap_or_default());
         for Finding { key, message, .. } in roots.findings {
-            ctl::output::note(&format!("warning: {key}: {message}"));
+            admin_client::output::note(&format!("warning: {key}: {message}"));
         }
         roots.certificates
     });

@@ -6,11 +6,10 @@ use std::path::{Path, PathBuf};
 use admin_api::backup::{BackupEvent, KEY_FILE, TARGET, target_name};
 use admin_api::values::{clean_address, format_time, trim};
 use admin_api::{Setting, endpoints};
+use admin_client::output::{self, octets};
+use admin_client::{Client, Exit, Failure, Location, SOCKET};
 use core_types::{Address, BoxFuture, Domain};
 use ctl::cli::{Backup, BackupCreate, BackupPrune, BackupSource, Consent};
-use ctl::client::{Client, Location, SOCKET};
-use ctl::output::{self, octets};
-use ctl::{Exit, Failure};
 
 use crate::catalog::Snapshot;
 use crate::create::{self, Created, Options};
@@ -255,7 +254,7 @@ async fn run_prune(node: &Location, args: BackupPrune, json: bool) -> Result<(),
             return print_pruned(&plan, json);
         }
         output::note(&describe(&plan));
-        if !ctl::confirmed("Type yes to continue: ", "yes")? {
+        if !output::confirmed("Type yes to continue: ", "yes")? {
             return Err(Failure::new(Exit::Failed, "nothing was removed"));
         }
     }
@@ -298,7 +297,7 @@ async fn run_rotate(
             return Ok(());
         }
         output::note(&text);
-        if !ctl::confirmed("Type yes to continue: ", "yes")? {
+        if !output::confirmed("Type yes to continue: ", "yes")? {
             return Err(Failure::new(Exit::Failed, "nothing was changed"));
         }
     }

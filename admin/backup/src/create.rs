@@ -13,10 +13,9 @@ use std::collections::BTreeMap;
 
 use admin_api::system_state::{AccountRecords, AccountState, Outages, SystemCursor, SystemState};
 use admin_api::transfer::{AccountContents, MailboxInfo, MessageInfo};
-use ctl::client::Client;
-use ctl::system_state::{read_account_records, read_directory, read_queue};
-use ctl::transfer::{BATCH_MESSAGES, Transfer};
-use ctl::{Exit, Failure, output};
+use admin_client::system_state::{read_account_records, read_directory, read_queue};
+use admin_client::transfer::{BATCH_MESSAGES, Transfer};
+use admin_client::{Client, Exit, Failure, output};
 use serde::Serialize;
 use tokio::time::{Duration, Instant};
 

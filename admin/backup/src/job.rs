@@ -7,14 +7,13 @@ use std::path::{Path, PathBuf};
 use admin_api::backup::target_name;
 use admin_api::jobs::{JobKind, Location, LocationKind, NewJob, StoredBackup};
 use admin_api::settings::TENANT_MAX_BACKUPS;
+use admin_client::{Client, Exit, Failure, output};
 use clap::ValueEnum;
 use core_types::BoxFuture;
 use ctl::cli::{
     Backup, BackupCreate, BackupSource, Consent, Export, ExportOptions, Import, ImportOptions, ImportServer, ImportTls,
     MboxDialect, Restore,
 };
-use ctl::client::{self, Client};
-use ctl::{Exit, Failure, output};
 
 use crate::commands;
 use crate::repository::Repository;
@@ -35,7 +34,7 @@ pub struct Task {
 impl Task {
     /// Carries it out, and returns whether it succeeded. Dropping the future cancels it.
     pub fn run(self, print: Box<dyn Fn(&str) + Send>) -> BoxFuture<'static, std::io::Result<bool>> {
-        Box::pin(ctl::on_thread(move || {
+        Box::pin(admin_client::on_thread(move || {
             Box::pin(async move {
                 let (hidden, name) = (self.hidden(), self.request.target.clone().unwrap_or_default());
                 output::capture(Box::new(move |line| {
@@ -217,8 +216,8 @@ impl Task {
         migrate::export(self.node(), command, false).await
     }
 
-    fn node(&self) -> client::Location {
-        client::Location::Client(self.client.clone())
+    fn node(&self) -> admin_client::Location {
+        admin_client::Location::Client(self.client.clone())
     }
 
     fn key_file(&self) -> Option<PathBuf> {

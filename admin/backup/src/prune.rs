@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use ctl::{Exit, Failure};
+use admin_client::{Exit, Failure};
 use futures_util::future::try_join_all;
 use objects::Retained;
 use serde::Serialize;

@@ -16,10 +16,10 @@ use std::sync::Arc;
 
 use blobstore::{BlobConfig, BlobError, BlobStore, Manifest, ManifestLine};
 use core_types::{AccountId, BlockingPool, BoxFuture, Disk, Entropy, GroupId};
-use ctl::{Exit, Failure, output};
 use platform::{LockError, RealDisk, SystemEntropy, TokioPool};
 use state::manifest::{self, Kept, Replay};
 
+use admin_client::{Exit, Failure, output};
 use maildir::{Account, Maildirs};
 
 /// Rebuilds the mailboxes of a stopped node.

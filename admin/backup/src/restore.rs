@@ -17,12 +17,11 @@ mod plan;
 use std::collections::BTreeSet;
 
 use admin_api::values::format_time;
+use admin_client::output::{self, count, visible};
+use admin_client::transfer::Transfer;
+use admin_client::{Client, Exit, Failure, Location};
 use core_types::BoxFuture;
 use ctl::cli::Restore;
-use ctl::client::{Client, Location};
-use ctl::output::{self, count, visible};
-use ctl::transfer::Transfer;
-use ctl::{Exit, Failure};
 use futures_util::{StreamExt, stream};
 use serde::Serialize;
 
@@ -97,7 +96,7 @@ pub(crate) fn run(
             problems,
         };
         show_plan(&plan, &report);
-        if !report.dry_run && !options.consent.yes && !ctl::confirmed("Type restore to continue: ", "restore")? {
+        if !report.dry_run && !options.consent.yes && !output::confirmed("Type restore to continue: ", "restore")? {
             return Err(Failure::new(Exit::NotAllowed, "nothing was restored"));
         }
         output::note("Checking the backup's files; nothing is changed until that ends.");

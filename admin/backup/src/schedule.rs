@@ -9,9 +9,8 @@ use std::time::Duration;
 use admin_api::backup::{self as api, BackupEvent, BackupReport, target_name};
 use admin_api::settings::{Definition, TENANT_MAX_BACKUPS};
 use admin_api::{NodeStatus, Status, endpoints};
+use admin_client::{Client, Exit, Failure};
 use core_types::BoxFuture;
-use ctl::client::Client;
-use ctl::{Exit, Failure};
 use tokio::time::Instant;
 
 use crate::catalog::{Exclusions, Snapshot};

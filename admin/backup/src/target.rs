@@ -3,8 +3,8 @@
 use std::path::{Path, PathBuf};
 
 use admin_api::jobs::Location;
+use admin_client::{Exit, Failure};
 use core_types::BoxFuture;
-use ctl::{Exit, Failure};
 use rustix::fs::{Access, access};
 use rustix::io::Errno;
 

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use admin_api::transfer::MessageInfo;
-use ctl::transfer::BATCH_BYTES;
-use ctl::{Exit, Failure};
+use admin_client::transfer::BATCH_BYTES;
+use admin_client::{Exit, Failure};
 use futures_util::future::join_all;
 use migrate::file_reader::blobs_of;
 use serde::Serialize;

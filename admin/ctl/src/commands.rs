@@ -58,16 +58,14 @@ mod upgrade;
 mod waits;
 mod workers;
 
-use std::io::{BufRead, IsTerminal};
 use std::time::Duration;
 
 use admin_api::values::clean_address;
 use admin_api::{self as api, Endpoint, endpoints};
+use admin_client::output::{self, confirmed, octets};
+use admin_client::{Client, Exit, Failure};
 
 use crate::cli::{Alias, Cli, Cluster, Command, Config, Edge, Key, Local, Node, Recover, Uplink, Worker};
-use crate::client::Client;
-use crate::output::{self, octets};
-use crate::{Exit, Failure};
 
 pub(crate) async fn run(cli: Cli) -> Result<Option<Local>, Failure> {
     let has_dir_of_config = cli.config_for_dir().is_some();
@@ -457,23 +455,6 @@ impl Session {
 
 fn numbers(values: &[u64]) -> String {
     values.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ")
-}
-
-/// Asks at the terminal, and returns whether the answer is `wanted`. Fails without a terminal.
-pub fn confirmed(question: &str, wanted: &str) -> Result<bool, Failure> {
-    if !std::io::stdin().is_terminal() {
-        return Err(Failure::new(
-            Exit::Usage,
-            "cannot ask for confirmation without a terminal: use --yes",
-        ));
-    }
-    output::prompt(question);
-    let mut line = String::new();
-    std::io::stdin()
-        .lock()
-        .read_line(&mut line)
-        .map_err(|error| Failure::new(Exit::Failed, error.to_string()))?;
-    Ok(line.trim() == wanted)
 }
 
 const NODE_HEADINGS: [&str; 7] = ["NODE", "NAME", "SITE", "ADDRESS", "STATE", "DUTY", "RTT"];

@@ -5,7 +5,7 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 
 use admin_api::values::{clean_address, clean_password, decode_text, trim};
-use ctl::{Exit, Failure};
+use admin_client::{Exit, Failure};
 
 use crate::tree::read_up_to;
 

@@ -86,8 +86,9 @@ impl Server {
         let name = ServerName::try_from(self.host.clone()).map_err(io::Error::other)?;
         let stream = within(CONNECT_TIMEOUT, self.connector.connect(name, connection.0.into_inner())).await;
         let advice = "check the port and --tls, or trust the server's certificate with --ca-file";
-        let stream = stream
-            .map_err(|error| io::Error::other(format!("TLS failed: {}; {advice}", ctl::tls::describe(&error))))?;
+        let stream = stream.map_err(|error| {
+            io::Error::other(format!("TLS failed: {}; {advice}", admin_client::tls::describe(&error)))
+        })?;
         Ok(Connection::new(Box::new(stream)))
     }
 }

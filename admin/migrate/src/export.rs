@@ -14,10 +14,9 @@ use std::path::{Path, PathBuf};
 use admin_api::endpoints;
 use admin_api::transfer::{MailboxInfo, MessageInfo};
 use admin_api::values::clean_address;
+use admin_client::transfer::Transfer;
+use admin_client::{Client, Exit, Failure, Location};
 use ctl::cli::{Export, ExportOptions, MboxDialect};
-use ctl::client::{Client, Location};
-use ctl::transfer::Transfer;
-use ctl::{Exit, Failure};
 
 pub(crate) use self::writer::{Format, Writer};
 use self::writer::{create_directory, write_subscriptions};

@@ -4,12 +4,11 @@ use std::collections::VecDeque;
 
 use admin_api::system_state::StoredRecord;
 use admin_api::transfer::MessageInfo;
+use admin_client::system_state::read_message;
+use admin_client::transfer::{BATCH_MESSAGES, Transfer};
+use admin_client::{Client, Failure};
 use bytes::Bytes;
 use core_types::BlobId;
-use ctl::Failure;
-use ctl::client::Client;
-use ctl::system_state::read_message;
-use ctl::transfer::{BATCH_MESSAGES, Transfer};
 use files::backup::Saved;
 use futures_util::future::try_join_all;
 

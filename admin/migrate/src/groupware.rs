@@ -13,8 +13,7 @@ mod scripts;
 mod upload;
 
 use admin_api::groupware_import::{ImportCounts, ImportResult};
-use ctl::client::Client;
-use ctl::{Exit, Failure};
+use admin_client::{Client, Exit, Failure};
 use serde::Serialize;
 
 pub(crate) use self::command::run;

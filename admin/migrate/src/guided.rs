@@ -6,11 +6,10 @@ use std::path::PathBuf;
 use std::sync::atomic::Ordering;
 
 use admin_api::migration::{AccountSize, Assignment, Comparison, Findings, Work};
+use admin_client::{Client, Failure};
 use clap::ValueEnum;
 use core_types::BoxFuture;
-use ctl::Failure;
 use ctl::cli::{ImportDelete, ImportServer, ImportTls, OAuthLogin};
-use ctl::client::Client;
 
 use crate::groupware::{self, DavServer, Outcome, SieveServer, Target};
 use crate::imap::{Imap, Login, Servers};
@@ -21,9 +20,9 @@ use crate::sync::{self, Progress, SyncOptions, failed};
 #[must_use]
 pub fn perform(client: Client, assignment: Assignment) -> BoxFuture<'static, Result<Findings, String>> {
     Box::pin(async move {
-        let outcome = ctl::on_thread(move || {
+        let outcome = admin_client::on_thread(move || {
             Box::pin(async move {
-                ctl::output::capture(Box::new(|_| {}));
+                admin_client::output::capture(Box::new(|_| {}));
                 Account::new(client, assignment)?.perform().await
             })
         });

@@ -52,8 +52,8 @@ pub(crate) struct Login {
 impl Servers {
     pub(crate) fn new(options: &ImportServer) -> Result<Self, String> {
         let connector = match &options.ca_pem {
-            Some(pem) => ctl::tls::connector_of_pem(pem)?,
-            None => ctl::tls::connector(options.ca_file.as_deref(), None)?,
+            Some(pem) => admin_client::tls::connector_of_pem(pem)?,
+            None => admin_client::tls::connector(options.ca_file.as_deref(), None)?,
         };
         let imap = Server::new("--server", &options.server, options.tls, [143, 993], connector.clone())?;
         let pop3 = options

@@ -4,9 +4,8 @@ use std::cell::Cell;
 use std::time::Instant;
 
 use admin_api::values::clean_address;
+use admin_client::{Exit, Failure, Location};
 use ctl::cli::{Import, ImportOptions};
-use ctl::client::Location;
-use ctl::{Exit, Failure};
 
 use crate::account_list::{self, Job};
 use crate::imap::{Imap, Login, Servers};

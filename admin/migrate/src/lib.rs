@@ -23,9 +23,8 @@ mod sync;
 mod tests;
 mod tree;
 
-use ctl::Failure;
+use admin_client::{Failure, Location};
 use ctl::cli::{Export, Import};
-use ctl::client::Location;
 use futures_util::future::LocalBoxFuture;
 
 pub use export::directory_name;

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use admin_api::values::is_invisible;
-use ctl::{Exit, Failure, output};
+use admin_client::{Exit, Failure, output};
 use serde::Serialize;
 
 /// Its fields are the keys of `--json`.

@@ -4,10 +4,10 @@ use std::ops::Range;
 use std::path::PathBuf;
 
 use admin_api::transfer::MailboxNumbers;
+use admin_client::transfer::{BATCH_BYTES, BATCH_MESSAGES};
 use bytes::Bytes;
 use core_types::calendar;
 use core_types::limits::MESSAGE_BYTES_MAX;
-use ctl::transfer::{BATCH_BYTES, BATCH_MESSAGES};
 use imap_proto::date::{Date, DateTime};
 use serde::{Deserialize, Serialize};
 
@@ -177,7 +177,7 @@ pub(crate) fn batches(sizes: &[u64]) -> Vec<Range<usize>> {
 }
 
 pub(crate) fn too_large() -> String {
-    format!("it is larger than {}", ctl::output::octets(MESSAGE_BYTES_MAX))
+    format!("it is larger than {}", admin_client::output::octets(MESSAGE_BYTES_MAX))
 }
 
 /// Puts a CR before each LF that has none.

@@ -3,9 +3,9 @@
 use std::path::Path;
 
 use admin_api::Health;
+use admin_client::{Exit, Failure, output};
 use cluster::environment::Network as _;
 use config::{Config, Finding, Role};
-use ctl::{Exit, Failure, output};
 
 use crate::commands;
 use crate::system::SystemNetwork;

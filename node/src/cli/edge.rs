@@ -10,10 +10,10 @@ use std::time::Duration;
 use std::{fs, io};
 
 use admin_api::edges::DEFAULT_PORT;
+use admin_client::{Exit, Failure, output};
 use cluster::environment::Network;
 use cluster::files;
 use ctl::cli::LocalEdge;
-use ctl::{Exit, Failure, output};
 use edge::{SERVICES, Server, Sockets, State};
 use listener::Stopper;
 use platform::{LockError, RealDisk, SystemEntropy};

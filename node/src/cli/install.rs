@@ -3,10 +3,10 @@
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
+use admin_client::{Exit, Failure, output};
 use clap_complete::Shell;
 use cluster::files::{FORMAT, IDENTITY};
 use ctl::cli::{Cli, Command, Install};
-use ctl::{Exit, Failure, output};
 use platform::{FORMAT_VERSION, LockError};
 
 use crate::{commands, setup};

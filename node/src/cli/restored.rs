@@ -4,11 +4,10 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use admin_client::{Exit, Failure, SOCKET, output};
 use cluster::files::FORMAT;
 use cluster::repair::rollback::RESTORED;
 use core_types::feature_level::ROLLBACK_RECOVERY;
-use ctl::client::SOCKET;
-use ctl::{Exit, Failure, output};
 use tokio::net::UnixStream;
 use tokio::time::{sleep, timeout};
 

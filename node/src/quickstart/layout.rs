@@ -8,11 +8,10 @@ use std::path::{Path, PathBuf};
 
 use core_types::Domain;
 use ctl::cli::Quickstart;
-use ctl::client::Client;
-use ctl::{Exit, Failure};
 use serde::{Deserialize, Serialize};
 
 use crate::tls::private_authority;
+use admin_client::{Client, Exit, Failure};
 use config::{Config, Listen, Log, PasswordHash, PlainLogin, Relay, Role, TlsFiles};
 
 /// `quickstart.json`

@@ -8,7 +8,7 @@ use std::path::Path;
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::Duration;
 
-use ctl::{Exit, Failure};
+use admin_client::{Exit, Failure};
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::layout::{NodeEntry, config_path, log_path};
@@ -118,7 +118,7 @@ pub(crate) async fn stop_all(dir: &Path, nodes: &[NodeEntry]) {
             waited += POLL_INTERVAL;
         }
         if runs(dir, entry) {
-            ctl::output::note(&format!("node {} did not stop in time and is being killed", entry.id));
+            admin_client::output::note(&format!("node {} did not stop in time and is being killed", entry.id));
             signal(entry, Signal::KILL);
         }
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use admin_api::{Status, endpoints};
-use ctl::{Exit, Failure, output};
+use admin_client::{Exit, Failure, output};
 use tokio::time::Instant;
 
 use super::layout::{Layout, NodeEntry};

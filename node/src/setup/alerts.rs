@@ -5,9 +5,8 @@ use admin_api::alerts::{TO, WEBHOOK};
 use admin_api::settings::Definition;
 use admin_api::values::trim;
 use admin_api::{Setting, endpoints};
+use admin_client::{Client, Exit, Failure, output};
 use ctl::cli::Setup;
-use ctl::client::Client;
-use ctl::{Exit, Failure, output};
 
 use super::retry;
 use super::terminal::{ANSWER_TIMEOUT, Terminal};

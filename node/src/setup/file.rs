@@ -7,11 +7,11 @@ use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, fchown};
 use std::path::{Path, PathBuf};
 
 use admin_api::values::trim;
+use admin_client::{Exit, Failure};
 use cluster::environment::Network as _;
 use config::Config;
 use core_types::Domain;
 use ctl::cli::{NewUplink, SetupFile};
-use ctl::{Exit, Failure};
 
 use super::uplinks::Draft;
 use super::{CONFIG, DATA_DIR, cannot_write, output_of};

@@ -7,10 +7,9 @@ use admin_api::senders::{DNS_LISTS, URI_LISTS};
 use admin_api::settings::{OFF, ON};
 use admin_api::values::trim;
 use admin_api::{Health, Setting, endpoints};
+use admin_client::{Client, Exit, Failure, output};
 use config::Config;
 use ctl::cli::Setup;
-use ctl::client::Client;
-use ctl::{Exit, Failure, output};
 use filter::screening::{dqs_zones, test_dns_lists};
 
 use super::checks::Check;

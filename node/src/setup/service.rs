@@ -8,10 +8,9 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use admin_api::{Health, endpoints};
+use admin_client::{Client, Exit, Failure, SOCKET, output};
 use cluster::files::IDENTITY;
 use config::Config;
-use ctl::client::{Client, SOCKET};
-use ctl::{Exit, Failure, output};
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::time::Instant;
 

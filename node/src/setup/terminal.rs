@@ -4,7 +4,7 @@ use std::io::IsTerminal as _;
 use std::time::Duration;
 
 use admin_api::values::trim;
-use ctl::output;
+use admin_client::output;
 
 pub(super) struct Terminal {
     is_attended: bool,

@@ -9,9 +9,8 @@ use std::time::Duration;
 
 use admin_api::restart::Restart;
 use admin_api::{Status, endpoints};
+use admin_client::{Client, Exit, Failure, output};
 use ctl::cli::{Consent, LocalUplink};
-use ctl::client::Client;
-use ctl::{Exit, Failure, output};
 use tokio::time::{Instant, sleep};
 
 pub(super) use self::detect::add_all;
@@ -129,7 +128,7 @@ fn remove(draft: &mut Draft, path: &Path, name: &str, consent: Consent) -> Resul
     let rest = Vec::from_iter(draft.config.uplinks.iter().map(|uplink| uplink.name.as_str())).join(", ");
     let rest = if rest.is_empty() { "the default route" } else { &rest };
     output::note(&format!("Without uplink {name}, this node uses only {rest}."));
-    if consent.dry_run || consent.yes || ctl::confirmed(&format!("Type {name} to continue: "), name)? {
+    if consent.dry_run || consent.yes || output::confirmed(&format!("Type {name} to continue: "), name)? {
         return Ok(());
     }
     Err(Failure::new(Exit::NotAllowed, "nothing was removed"))

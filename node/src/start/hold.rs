@@ -63,7 +63,7 @@ pub(super) async fn bind_list_socket(backend: &Arc<Backend>, listeners: &mut Joi
     let Some(directory) = &cluster.config.listen.hold_list else {
         return Ok(());
     };
-    let path = directory.join(ctl::client::SOCKET);
+    let path = directory.join(admin_client::SOCKET);
     let listener = crate::listen::bind_unix(&path, 0o660).await.map_err(|error| {
         let advice = "listen.hold_list must name a directory of its own that the node may write to";
         let text = format!("cannot create {}: {error}; {advice}", path.display());

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use admin::MigrationRunner;
 use admin_api::local::Service;
 use admin_api::{Authority, Caller, Role};
+use admin_client::Client;
 use cluster::Cluster;
 use core_types::GroupId;
-use ctl::client::Client;
 use tokio::task::JoinSet;
 
 pub(super) fn start(cluster: &Cluster, api: &Arc<dyn Service>, tasks: &mut JoinSet<()>) {

@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use admin_client::{Exit, Failure};
 use async_trait::async_trait;
 use cluster::restart::{Installed, Restarter};
-use ctl::{Exit, Failure};
 
 use super::Node;
 

@@ -70,6 +70,7 @@ const LAYERS: &[(&str, u32)] = &[
     ("managesieve", 5),
     ("smtp", 6),
     ("admin", 7),
+    ("admin_client", 3),
     ("ctl", 5),
     ("config", 5),
     ("trace", 5),

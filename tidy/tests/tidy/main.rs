@@ -86,6 +86,7 @@ const SYSTEM_ALLOWED: &[&str] = &[
     "node/egress/src/client.rs",
     // Reads the key file that the configuration names.
     "base/encryption/src/key.rs",
+    "admin/client/",
     "admin/ctl/",
     "bench/",
     "raft/src/index/directory.rs",

@@ -7,14 +7,14 @@ use std::time::Duration;
 use admin_api::account_import::ImportedAccount;
 use admin_api::invitations::Invitation;
 use admin_api::{FailureDetail, endpoints};
+use admin_client::Client;
+use admin_client::account_file::{self, Column, FIELDS, Options};
+use admin_client::import_plan::{self, Choices, Plan, Step};
 use axum::Router;
 use axum::http::StatusCode;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use core_types::limits::ACCOUNT_UPLOAD_LINES_MAX;
-use ctl::account_file::{self, Column, FIELDS, Options};
-use ctl::client::Client;
-use ctl::import_plan::{self, Choices, Plan, Step};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 use ui::{Card, Cx, Error, Field, Form, Html, Page, Reply, Table, Tone, row};
@@ -48,7 +48,7 @@ fn client(cx: &Cx) -> Result<Client, Error> {
     Ok(Client::local(api.service(), api.caller().clone()))
 }
 
-fn error_of(failure: ctl::Failure) -> Error {
+fn error_of(failure: admin_client::Failure) -> Error {
     Error::from(FailureDetail {
         exit_code: failure.exit as u8,
         kind: failure.exit.kind().to_owned(),

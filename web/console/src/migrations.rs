@@ -7,9 +7,8 @@ use admin_api::migration::{
 };
 use admin_api::system_state::{domain_of, same_name};
 use admin_api::values::parse_duration;
+use admin_client::{Client, account_file, import_plan};
 use axum::Router;
-use ctl::client::Client;
-use ctl::{account_file, import_plan};
 use ui::{Button, Card, Cx, Error, Facts, Field, Form, Html, Page, Reply, Table, Tone, row};
 
 use crate::routing::{get, post};

@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use admin_api::endpoints;
 use admin_api::system_state::{AccountState, GroupOutage, SystemState};
 use admin_api::values::format_time;
-use ctl::output::count;
-use ctl::system_state::read_directory;
-use ctl::{Exit, Failure};
+use admin_client::output::count;
+use admin_client::system_state::read_directory;
+use admin_client::{Exit, Failure};
 
 use super::Backup;
 

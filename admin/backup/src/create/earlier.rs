@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use admin_api::system_state::{Outages, SystemState};
-use ctl::Failure;
+use admin_client::Failure;
 
 use crate::catalog::{Account, Excluded, Index, Snapshot};
 use crate::repository::Repository;

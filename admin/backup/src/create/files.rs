@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use admin_api::system_state::StoredRecord;
-use ctl::{Failure, output};
+use admin_client::{Failure, output};
 use files::records::DELETED;
 use migrate::file_reader::{BlobReader, Origin, blobs_of, parse};
 use tokio::time::Instant;

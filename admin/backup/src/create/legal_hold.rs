@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use admin_api::system_state::{AccountRecords, HeldAccount};
 use admin_api::transfer::{HeldMailbox, ListHeld, MailboxInfo, MessageInfo};
-use ctl::Failure;
-use ctl::system_state::read_held;
+use admin_client::Failure;
+use admin_client::system_state::read_held;
 use migrate::file_reader::Origin;
 
 use super::Backup;

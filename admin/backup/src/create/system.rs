@@ -1,9 +1,9 @@
 //! Copies the messages of the queue and the outboxes, and the audit log.
 
 use admin_api::system_state::{StoredRecord, SystemState};
-use ctl::Failure;
-use ctl::output::count;
-use ctl::system_state::{read_audit, read_message};
+use admin_client::Failure;
+use admin_client::output::count;
+use admin_client::system_state::{read_audit, read_message};
 
 use super::Backup;
 use crate::repository::{Kind, fingerprint};

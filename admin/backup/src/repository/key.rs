@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use ctl::{Exit, Failure};
+use admin_client::{Exit, Failure};
 use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use ring::rand::{SecureRandom, SystemRandom};
 

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use admin_api::values::format_time;
-use ctl::{Exit, Failure};
+use admin_client::{Exit, Failure};
 use objects::Store;
 use rustix::io::Errno;
 use rustix::process::{Pid, test_kill_process};

@@ -8,9 +8,9 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 
+use admin_client::transfer::BATCH_BYTES;
+use admin_client::{Failure, output};
 use bytes::Bytes;
-use ctl::transfer::BATCH_BYTES;
-use ctl::{Failure, output};
 use futures_util::future::try_join_all;
 use objects::RetryLimits;
 use serde::Serialize;

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use admin_client::Failure;
 use bytes::Bytes;
-use ctl::Failure;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 

@@ -5,8 +5,8 @@ mod tests;
 
 use admin_api::system_state::{SystemState, domain_of, same_name};
 use admin_api::transfer::MailboxInfo;
-use ctl::output::{count, visible};
-use ctl::{Exit, Failure};
+use admin_client::output::{count, visible};
+use admin_client::{Exit, Failure};
 
 use super::directory::Progress;
 use crate::repository::{Account, Repository, Snapshot};

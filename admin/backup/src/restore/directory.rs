@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use admin_api::system_state::{
     RecordOwner, RecordValue, RestoreStep, StoredRecord, SystemState, account_of_setting, domain_of, same_name,
 };
-use ctl::output::visible;
-use ctl::system_state::write;
-use ctl::{Exit, Failure};
+use admin_client::output::visible;
+use admin_client::system_state::write;
+use admin_client::{Exit, Failure};
 use files::records::{GRANT, LINK};
 use groupware::records::{self, SHARING, Sharing, VIEW};
 use serde::{Deserialize, Serialize};

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use admin_api::system_state::{HeldAccount, StoredRecord};
 use admin_api::transfer::{BATCH_MESSAGES, LoadFiles, MessageInfo};
-use ctl::output::visible;
-use ctl::{Exit, Failure};
+use admin_client::output::visible;
+use admin_client::{Exit, Failure};
 use futures_util::future::{join_all, try_join_all};
 use migrate::file_reader::{blobs_of, parse};
 

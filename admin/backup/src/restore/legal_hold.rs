@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use admin_api::system_state::{HeldAccount, RecordOwner, RecordValue, RestoreStep};
 use admin_api::transfer::{BATCH_MESSAGES, HeldMailbox, HeldStep, LoadHeld};
-use ctl::Failure;
-use ctl::system_state::write_held;
+use admin_client::Failure;
+use admin_client::system_state::write_held;
 
 use super::directory::{record_batches, step};
 use super::mail::to_load;

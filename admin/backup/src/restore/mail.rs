@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use admin_api::transfer::{LoadMessage, Loaded, MessageInfo};
+use admin_client::output::visible;
+use admin_client::transfer::BATCH_MESSAGES;
+use admin_client::{Exit, Failure};
 use core_types::hex;
-use ctl::output::visible;
-use ctl::transfer::BATCH_MESSAGES;
-use ctl::{Exit, Failure};
 use futures_util::future::{join_all, try_join_all};
 use ring::rand::{SecureRandom, SystemRandom};
 

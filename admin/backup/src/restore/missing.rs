@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use admin_api::system_state::AccountState;
 use admin_api::transfer::{AccountContents, LoadMailbox, MailboxInfo, MessageInfo};
+use admin_client::{Exit, Failure};
 use core_types::MailboxName;
-use ctl::{Exit, Failure};
 
 use super::Job;
 use super::plan::{AccountPlan, MailboxPlan};

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use admin_api::system_state::{RecordOwner, StoredRecord};
-use ctl::Failure;
-use ctl::output::visible;
+use admin_client::Failure;
+use admin_client::output::visible;
 use groupware::Kind;
 use groupware::records::{OBJECT, Path};
 

@@ -6,11 +6,11 @@ use admin_api::system_state::{AccountState, HeldAccount, SystemState, domain_of,
 use admin_api::transfer::LoadMailbox;
 use admin_api::values::{clean_address, format_time, parse_time};
 use admin_api::{alerts, backup, settings};
+use admin_client::output::visible;
+use admin_client::system_state::read_directory;
+use admin_client::{Exit, Failure};
 use core_types::{Address, Domain, MailboxName};
 use ctl::cli::Restore;
-use ctl::output::visible;
-use ctl::system_state::read_directory;
-use ctl::{Exit, Failure};
 
 use super::Job;
 use super::choice::{self, Wanted};

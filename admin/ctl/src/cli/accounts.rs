@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use admin_api::stolen::ExposureKind;
 use admin_api::values::parse_size;
+use admin_client::{Failure, password};
 use clap::{Args, Subcommand};
 
 use super::{Consent, ShareAccess};
@@ -237,6 +238,12 @@ pub struct Password {
     /// A file whose first line is the password.
     #[arg(long)]
     pub password_file: Option<PathBuf>,
+}
+
+impl Password {
+    pub(crate) fn read(self) -> Result<String, Failure> {
+        password::read(self.password.as_deref(), self.password_file.as_deref())
+    }
 }
 
 /// `everpost ban VERB`

@@ -2,10 +2,10 @@
 
 use std::path::PathBuf;
 
+use admin_client::{Failure, password};
 use clap::{Args, Subcommand};
 
-use super::{Import, ImportTls, OAuthLogin, Password};
-use crate::Failure;
+use super::{Import, ImportTls, OAuthLogin};
 
 /// `everpost import SOURCE`
 #[derive(Debug, Subcommand)]
@@ -112,11 +112,8 @@ impl ImportLogin {
     /// Reads the password from its file or from standard input.
     ///
     /// # Errors
-    /// [`crate::Exit::Usage`] if there is none.
+    /// [`admin_client::Exit::Usage`] if there is none.
     pub fn read_password(&self) -> Result<String, Failure> {
-        crate::password::read(Password {
-            password: None,
-            password_file: self.password_file.clone(),
-        })
+        password::read(None, self.password_file.as_deref())
     }
 }

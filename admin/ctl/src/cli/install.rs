@@ -5,10 +5,10 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use admin_api::values::parse_duration;
+use admin_client::{Failure, password};
 use clap::{Args, CommandFactory as _, Subcommand};
 
-use super::{Cli, Consent, NewUplink, Password};
-use crate::Failure;
+use super::{Cli, Consent, NewUplink};
 
 /// The commands that install a node on this machine.
 #[derive(Debug, Subcommand)]
@@ -124,13 +124,8 @@ impl Setup {
     /// # Errors
     /// The file cannot be read or holds no password.
     pub fn read_password(&self) -> Result<Option<String>, Failure> {
-        let read = |path| {
-            crate::password::read(Password {
-                password: None,
-                password_file: Some(path),
-            })
-        };
-        self.password_file.clone().map(read).transpose()
+        let read = |path| password::read(None, Some(path));
+        self.password_file.as_deref().map(read).transpose()
     }
 }
 

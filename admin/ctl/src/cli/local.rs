@@ -2,8 +2,9 @@
 
 use std::path::PathBuf;
 
+use admin_client::Location;
+
 use super::Quickstart;
-use crate::client::Location;
 
 /// Commands that the binary carries out itself.
 #[derive(Debug)]

@@ -2,10 +2,10 @@
 
 use std::path::PathBuf;
 
+use admin_client::{Failure, password};
 use clap::{Args, Subcommand, ValueEnum};
 
-use super::{OAuthLogin, Password};
-use crate::Failure;
+use super::OAuthLogin;
 
 /// `everpost import FORMAT`
 #[derive(Debug, Subcommand)]
@@ -134,26 +134,18 @@ impl ImportServer {
     /// The refresh token, if there is one.
     ///
     /// # Errors
-    /// [`crate::Exit::Usage`] if its file has none.
+    /// [`admin_client::Exit::Usage`] if its file has none.
     pub fn read_refresh_token(&self) -> Result<Option<String>, Failure> {
-        let (password, password_file) = (self.refresh_token.clone(), self.oauth.refresh_token_file.clone());
-        let is_given = password.is_some() || password_file.is_some();
-        let token = Password {
-            password,
-            password_file,
-        };
-        is_given.then(|| crate::password::read(token)).transpose()
+        let read = |file| password::read(None, Some(file));
+        self.oauth.refresh_token_file.as_deref().map(read).transpose()
     }
 
     /// Reads the password from its file or from standard input.
     ///
     /// # Errors
-    /// [`crate::Exit::Usage`] if there is none.
+    /// [`admin_client::Exit::Usage`] if there is none.
     pub fn read_password(&self) -> Result<String, Failure> {
-        crate::password::read(Password {
-            password: self.password.clone(),
-            password_file: self.password_file.clone(),
-        })
+        password::read(self.password.as_deref(), self.password_file.as_deref())
     }
 }
 

@@ -2,12 +2,11 @@
 
 use std::path::PathBuf;
 
+use admin_client::{Client, Exit, Failure, Location};
 use clap::Args;
 use listener::Fingerprint;
 
 use super::Cli;
-use crate::client::{Client, Location};
-use crate::{Exit, Failure};
 
 /// `--url` and what it needs.
 #[derive(Debug, Default, Args)]
@@ -37,7 +36,8 @@ impl Cli {
                 Err(Failure::new(Exit::Usage, "--url cannot be used with --dir or --config"))
             }
             Some(url) if self.is_url_given || !(names_local_node || url.is_empty()) => {
-                Client::remote(url, &self.remote).map(Location::Client)
+                let (token_file, ca_file) = (self.remote.token_file.as_deref(), self.remote.api_ca.as_deref());
+                Client::remote(url, token_file, ca_file, self.remote.api_fingerprint).map(Location::Client)
             }
             _ => Ok(Location::Dir(self.dir.clone())),
         }

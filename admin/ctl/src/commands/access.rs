@@ -2,11 +2,11 @@
 
 use admin_api::access::{self, Access, AccessChange, ClearBans, Restrictions, SendAsChange};
 use admin_api::endpoints;
+use admin_client::{Failure, output};
 
 use super::Session;
 use super::queue::duration;
 use crate::cli::Ban;
-use crate::{Failure, output};
 
 impl Session {
     pub(super) async fn set_disabled(&self, address: &str, disabled: bool) -> Result<(), Failure> {

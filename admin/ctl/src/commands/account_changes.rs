@@ -6,11 +6,11 @@ use admin_api::accounts::{Handover, NewResource, ProfileChange, Rename};
 use admin_api::endpoints;
 use admin_api::resources::{Resource, ResourceKind};
 use admin_api::values::{clean_address, format_duration};
+use admin_client::Failure;
+use admin_client::output::{self, visible};
 
 use super::Session;
-use crate::Failure;
 use crate::cli::ShareAccess;
-use crate::output::{self, visible};
 
 impl Session {
     pub(super) async fn set_profile(&self, address: &str, change: ProfileChange) -> Result<(), Failure> {

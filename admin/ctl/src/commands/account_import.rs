@@ -4,16 +4,15 @@ use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use admin_api::invitations::Invitation;
+use admin_client::account_file::{self, Contents, Options};
+use admin_client::import_plan::{self, Choices, Place, Plan, Remark, Step};
+use admin_client::output::{self, count, visible};
+use admin_client::{Client, Exit, Failure};
 use clap::Args;
 use core_types::limits::ACCOUNT_FILE_BYTES_MAX;
 use serde::Serialize;
 
 use super::invitations;
-use crate::account_file::{self, Contents, Options};
-use crate::client::Client;
-use crate::import_plan::{self, Choices, Place, Plan, Remark, Step};
-use crate::output::{self, count, visible};
-use crate::{Exit, Failure};
 
 const ERRORS_SHOWN: usize = 50;
 

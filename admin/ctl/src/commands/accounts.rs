@@ -3,12 +3,12 @@
 use admin_api::accounts::{NewSharedMailbox, ProfileChange};
 use admin_api::values::clean_address;
 use admin_api::{self as api, endpoints};
+use admin_client::Failure;
+use admin_client::output::{self, count, octets};
 
 use super::addresses::named;
 use super::{Session, account_import};
 use crate::cli::{Account, Password};
-use crate::output::{self, count, octets};
-use crate::{Failure, password};
 
 impl Session {
     pub(super) async fn account(&self, command: Account) -> Result<(), Failure> {
@@ -65,7 +65,7 @@ impl Session {
             Account::Vacation(options) => self.vacation(options).await,
             Account::Passwd { address, password } => {
                 let request = api::NewPassword {
-                    password: password::read(password)?,
+                    password: password.read()?,
                 };
                 self.set_password(&address, &request).await
             }
@@ -118,7 +118,7 @@ impl Session {
             let done = format!("account {address} added");
             let request = api::NewAccount {
                 address: address.clone(),
-                password: password::read(source)?,
+                password: source.read()?,
                 quota_bytes,
                 site,
             };

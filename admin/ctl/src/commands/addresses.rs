@@ -2,12 +2,11 @@
 
 use admin_api::values::clean_address;
 use admin_api::{self as api, Endpoint, endpoints};
+use admin_client::{Exit, Failure, output};
 use core_types::{Address, Domain};
 
 use super::{Removable, Session};
 use crate::cli::{List, Posting};
-use crate::output;
-use crate::{Exit, Failure};
 
 impl Removable for api::List {
     const KIND: &'static str = "list";

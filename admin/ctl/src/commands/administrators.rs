@@ -3,10 +3,11 @@
 use admin_api::administrators::{Administrator, AdministratorChange, LoginLink, NewAdministrator};
 use admin_api::values::clean_address;
 use admin_api::{Endpoint, endpoints};
+use admin_client::output::{self, confirmed};
+use admin_client::{Exit, Failure};
 
-use super::{Removable, Session, confirmed};
+use super::{Removable, Session};
 use crate::cli::{Admin, Consent, SecondFactor};
-use crate::{Exit, Failure, output};
 
 impl Session {
     pub(super) async fn admin(&self, command: Admin) -> Result<(), Failure> {

@@ -2,10 +2,10 @@
 
 use admin_api::alerts::AlertTested;
 use admin_api::endpoints;
+use admin_client::{Exit, Failure, output};
 
 use super::Session;
 use crate::cli::Alert;
-use crate::{Exit, Failure, output};
 
 impl Session {
     pub(super) async fn alert(&self, Alert::Test: Alert) -> Result<(), Failure> {

@@ -4,10 +4,11 @@ use admin_api::app_passwords::{AppPasswordNames, NewAppPassword};
 use admin_api::endpoints;
 use admin_api::login_policy::LoginProtocol;
 use admin_api::values::{format_time, trim};
+use admin_client::output::{self, confirmed};
+use admin_client::{Exit, Failure};
 
-use super::{Session, confirmed};
+use super::Session;
 use crate::cli::{AppPassword, Consent};
-use crate::{Exit, Failure, output};
 
 impl Session {
     pub(super) async fn app_password(&self, command: AppPassword) -> Result<(), Failure> {

@@ -3,11 +3,12 @@
 use admin_api::applications::{self as api, ApplicationChange, SigningKeyRotation};
 use admin_api::values::trim;
 use admin_api::{Endpoint, endpoints};
+use admin_client::output::{self, confirmed};
+use admin_client::{Exit, Failure};
 
 use super::oidc::read_text;
-use super::{Removable, Session, confirmed};
+use super::{Removable, Session};
 use crate::cli::{Application, ApplicationOptions, Consent};
-use crate::{Exit, Failure, output};
 
 impl Session {
     pub(super) async fn application(&self, command: Application) -> Result<(), Failure> {

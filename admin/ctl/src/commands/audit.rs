@@ -5,10 +5,10 @@ use std::io::{self, Write};
 use admin_api::audit::{AuditEntry, AuditOutcome, AuditProblem, AuditSearch};
 use admin_api::endpoints;
 use admin_api::values::format_time;
+use admin_client::{Exit, Failure, output};
 
 use super::Session;
 use crate::cli::Audit;
-use crate::{Exit, Failure, output};
 
 impl Session {
     pub(super) async fn audit(&self, options: Audit) -> Result<(), Failure> {

@@ -4,10 +4,10 @@ use admin_api::certificates::{ACME_CHALLENGE, ACME_CONTACT, ACME_DIRECTORY, Cert
 use admin_api::settings::Definition;
 use admin_api::values::format_time;
 use admin_api::{Setting, endpoints};
+use admin_client::{Failure, output};
 
 use super::Session;
 use crate::cli::Cert;
-use crate::{Failure, output};
 
 impl Session {
     pub(super) async fn cert(&self, command: Cert) -> Result<(), Failure> {

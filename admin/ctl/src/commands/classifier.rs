@@ -2,11 +2,11 @@
 
 use admin_api::classifier::{ModelChoice, Training};
 use admin_api::endpoints;
+use admin_client::output::{self, confirmed, count, octets, visible};
+use admin_client::{Exit, Failure};
 
-use super::{Session, confirmed};
+use super::Session;
 use crate::cli::{Classifier, Consent};
-use crate::output::{self, count, octets, visible};
-use crate::{Exit, Failure};
 
 impl Session {
     pub(super) async fn classifier(&self, command: Classifier) -> Result<(), Failure> {

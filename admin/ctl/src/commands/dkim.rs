@@ -3,10 +3,10 @@
 use admin_api::dkim::{DkimKey, DkimState, ImportDkimKey};
 use admin_api::endpoints;
 use admin_api::values::format_time;
+use admin_client::{Failure, output};
 
 use super::Session;
 use crate::cli::Dkim;
-use crate::{Failure, output};
 
 impl Session {
     pub(super) async fn dkim(&self, command: Dkim) -> Result<(), Failure> {

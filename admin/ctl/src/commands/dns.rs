@@ -6,11 +6,11 @@ use std::path::Path;
 use admin_api::dns::{self as api, FindingState};
 use admin_api::endpoints;
 use admin_api::values::{clean_address, decode_text};
+use admin_client::output::{self, confirmed, visible};
+use admin_client::{Exit, Failure};
 
-use super::{Session, confirmed};
+use super::Session;
 use crate::cli::{Consent, DomainDns, Record};
-use crate::output::{self, visible};
-use crate::{Exit, Failure};
 
 /// Bytes of a key file that are read at most.
 const KEY_FILE_BYTES_MAX: u64 = 16 * 1024;

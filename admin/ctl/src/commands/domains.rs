@@ -5,10 +5,10 @@ use std::path::PathBuf;
 use admin_api::routing::{DomainAlias, Footer};
 use admin_api::values::{clean_address, decode_text};
 use admin_api::{self as api, endpoints};
+use admin_client::{Exit, Failure, output};
 
 use super::Session;
 use crate::cli::Domain;
-use crate::{Exit, Failure, output};
 
 impl Session {
     pub(super) async fn domain(&self, command: Domain) -> Result<(), Failure> {

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use admin_api::{self as api, endpoints};
+use admin_client::{Exit, Failure, output};
 
 use super::Session;
-use crate::{Exit, Failure, output};
 
 impl Session {
     /// Has an uplink of one node rest; no time puts it back.

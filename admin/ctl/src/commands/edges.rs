@@ -1,10 +1,10 @@
 //! `edge add`, `edge list` and `edge remove`.
 
 use admin_api::{Endpoint, edges as api, endpoints};
+use admin_client::{Exit, Failure, output};
 
 use super::{Removable, Session};
 use crate::cli::Edge;
-use crate::{Exit, Failure, output};
 
 impl Session {
     pub(super) async fn edge(&self, command: Edge) -> Result<(), Failure> {

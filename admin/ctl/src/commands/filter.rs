@@ -3,10 +3,10 @@
 use admin_api::endpoints;
 use admin_api::filter::{FilterChange, FilterPolicy, FilterScope, StoppedAccount};
 use admin_api::values::format_time;
+use admin_client::{Failure, output};
 use clap::{Args, Subcommand};
 
 use super::Session;
-use crate::{Failure, output};
 
 /// `everpost filter VERB`
 #[derive(Debug, Subcommand)]

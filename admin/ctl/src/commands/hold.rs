@@ -6,14 +6,14 @@ use admin_api::daily_report::ReportDay;
 use admin_api::endpoints;
 use admin_api::hold::{self as api, HeldContent, HeldMessage, HoldAction, HoldControl, HoldPage, HoldSearch};
 use admin_api::values::format_time;
+use admin_client::output::{self, confirmed, count, octets, visible};
+use admin_client::{Exit, Failure};
 use serde::Serialize;
 use tokio::time::Instant;
 
+use super::Session;
 use super::nodes::PROGRESS_EVERY;
-use super::{Session, confirmed};
 use crate::cli::{DailyReport, Hold, HoldFilter, HoldSelection};
-use crate::output::{self, count, octets, visible};
-use crate::{Exit, Failure};
 
 /// The messages that one id, or the filter, selected.
 type Selected = (api::HoldFilter, HoldPage);

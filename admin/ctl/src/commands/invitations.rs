@@ -5,9 +5,9 @@ use std::time::Duration;
 use admin_api::endpoints;
 use admin_api::invitations::{Invitation, NewInvitation};
 use admin_api::values::{clean_address, format_time};
+use admin_client::{Exit, Failure, output};
 
 use super::Session;
-use crate::{Exit, Failure, output};
 
 impl Session {
     pub(super) async fn invite(

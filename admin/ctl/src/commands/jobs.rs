@@ -5,13 +5,12 @@ use std::time::Duration;
 use admin_api::endpoints;
 use admin_api::jobs::{self as api, JobKind, JobState, NewJob};
 use admin_api::values::format_time;
+use admin_client::output::{self, confirmed, octets, visible};
+use admin_client::{Client, Exit, Failure, password};
 use futures_util::future::LocalBoxFuture;
 
-use super::{Session, confirmed};
-use crate::cli::{Consent, Job, JobStart, Password, Restart, Target};
-use crate::client::Client;
-use crate::output::{self, octets, visible};
-use crate::{Exit, Failure, password};
+use super::Session;
+use crate::cli::{Consent, Job, JobStart, Restart, Target};
 
 /// Carries out a maintenance job with the plan and the checks of its command, without asking.
 #[must_use]
@@ -98,12 +97,7 @@ impl Session {
     }
 
     async fn start_job(&self, options: JobStart) -> Result<(), Failure> {
-        let read = |file| {
-            password::read(Password {
-                password: None,
-                password_file: Some(file),
-            })
-        };
+        let read = |file| password::read(None, Some(file));
         let (kind, consent) = (options.kind, options.consent);
         let mut request = NewJob {
             kind,
@@ -113,7 +107,7 @@ impl Session {
             mailbox: options.mailbox,
             into: options.into,
             user: options.user,
-            password: options.password_file.map(read).transpose()?,
+            password: options.password_file.as_deref().map(read).transpose()?,
             new_key_file: options.new_key_file,
             force: options.force,
             dry_run: true,

@@ -2,10 +2,11 @@
 
 use admin_api::values::format_time;
 use admin_api::{KeyKind, KeyRotation, KeyStatus, endpoints};
+use admin_client::output::{self, confirmed};
+use admin_client::{Exit, Failure};
 
-use super::{Session, confirmed};
+use super::Session;
 use crate::cli::RotateKeys;
-use crate::{Exit, Failure, output};
 
 impl Session {
     pub(super) async fn list_keys(&self, kinds: &[KeyKind]) -> Result<(), Failure> {

@@ -7,11 +7,12 @@ use std::time::Duration;
 use admin_api::ldap::{LdapReport, LdapSource, LdapStatus, LdapSync, NewLdapSource};
 use admin_api::values::{decode_text, trim};
 use admin_api::{Endpoint, endpoints};
+use admin_client::output::{self, confirmed};
+use admin_client::{Exit, Failure};
 
 use super::routes::fingerprint_of;
-use super::{Removable, Session, confirmed};
+use super::{Removable, Session};
 use crate::cli::{Consent, Ldap, LdapOptions};
-use crate::{Exit, Failure, output, password};
 
 const NONE: &str = "no LDAP sources: add one with `everpost ldap add`";
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
@@ -51,11 +52,7 @@ impl Session {
             pins.push(fingerprint_of(path)?);
         }
         let request = NewLdapSource {
-            bind_password: options
-                .bind_dn
-                .is_some()
-                .then(|| password::read(options.password))
-                .transpose()?,
+            bind_password: options.bind_dn.is_some().then(|| options.password.read()).transpose()?,
             source: LdapSource {
                 name: options.name,
                 preset: options.preset,

@@ -4,10 +4,10 @@ use admin_api::endpoints;
 use admin_api::login_policy::{LoginPolicyChange, LoginRules};
 use admin_api::tenants::TenantChoice;
 use admin_api::values::{format_duration, parse_duration, trim};
+use admin_client::{Exit, Failure, output};
 
 use super::Session;
 use crate::cli::{LoginPolicy, LoginPolicySet};
-use crate::{Exit, Failure, output};
 
 impl Session {
     pub(super) async fn login_policy(&self, command: LoginPolicy) -> Result<(), Failure> {

@@ -4,8 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use admin_api as api;
-
-use crate::output;
+use admin_client::output;
 
 /// The matrix, and then each pair of sites in a line; nothing where there is one site.
 pub(super) fn lines(nodes: &[api::NodeUplinks]) -> Vec<String> {

@@ -10,12 +10,12 @@ use admin_api::migration::{
 };
 use admin_api::values::{clean_address, decode_text, format_duration, format_time};
 use admin_api::{NewDomain, endpoints};
+use admin_client::output::{self, confirmed, count, octets, visible};
+use admin_client::{Exit, Failure};
 
+use super::Session;
 use super::account_import::{self, AccountImport};
-use super::{Session, confirmed};
 use crate::cli::{Consent, Migration, MigrationAccounts, MigrationStart, Password};
-use crate::output::{self, count, octets, visible};
-use crate::{Exit, Failure, password};
 
 impl Session {
     pub(super) async fn migration(&self, command: Migration) -> Result<(), Failure> {
@@ -259,7 +259,7 @@ fn request(options: &MigrationStart) -> Result<NewMigration, Failure> {
         location,
         ca_pem: options.ca_file.as_deref().map(read_text).transpose()?,
         master_user: options.master_user.clone(),
-        password: password.map(password::read).transpose()?,
+        password: password.map(Password::read).transpose()?,
         oauth: (oauth != MigrationOAuth::default()).then_some(oauth),
         accounts: Vec::new(),
         short_logins: options.short_logins,

@@ -3,13 +3,14 @@
 use std::time::Duration;
 
 use admin_api::{self as api, MirrorState, endpoints};
+use admin_client::output::{self, confirmed};
+use admin_client::{Exit, Failure};
 use serde_json::json;
 
 use super::addresses::named;
 use super::queue::duration;
-use super::{Session, confirmed, numbers};
+use super::{Session, numbers};
 use crate::cli::{Consent, Mirror, Whose};
-use crate::{Exit, Failure, output};
 
 impl Session {
     pub(super) async fn mirror(&self, command: Mirror) -> Result<(), Failure> {

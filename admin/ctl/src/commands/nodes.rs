@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use admin_api::status::by_group;
 use admin_api::{self as api, endpoints};
+use admin_client::output::{self, confirmed};
+use admin_client::{Exit, Failure};
 use serde_json::json;
 use tokio::time::Instant;
 
-use super::{Session, confirmed, numbers};
+use super::{Session, numbers};
 use crate::cli::{Consent, Group, Setting};
-use crate::output;
-use crate::{Exit, Failure};
 
 impl Session {
     /// The id of the node with this number or name. A number is always an id.

@@ -5,10 +5,10 @@ use std::path::Path;
 use admin_api::oidc::OidcProvider;
 use admin_api::values::{decode_text, trim};
 use admin_api::{Endpoint, endpoints};
+use admin_client::{Exit, Failure, output, password};
 
 use super::{Removable, Session};
-use crate::cli::{Oidc, OidcOptions, Password};
-use crate::{Exit, Failure, output, password};
+use crate::cli::{Oidc, OidcOptions};
 
 impl Session {
     pub(super) async fn oidc(&self, command: Oidc) -> Result<(), Failure> {
@@ -52,12 +52,7 @@ impl Session {
                 ));
             }
         };
-        let secret = options.client_secret_file.map(|path| {
-            password::read(Password {
-                password: None,
-                password_file: Some(path),
-            })
-        });
+        let secret = options.client_secret_file.map(|path| password::read(None, Some(&path)));
         let authority = options.issuer_ca.as_deref().map(read_text);
         let is_for = |kind: &str| Some(options.logins.as_ref()?.iter().any(|given| given == kind));
         let provider = OidcProvider {

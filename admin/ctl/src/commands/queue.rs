@@ -6,13 +6,13 @@
 use std::collections::BTreeSet;
 
 use admin_api::{self as api, endpoints};
+use admin_client::output::{self, confirmed, octets};
+use admin_client::{Exit, Failure};
 use tokio::time::Instant;
 
+use super::Session;
 use super::nodes::PROGRESS_EVERY;
-use super::{Session, confirmed};
 use crate::cli::{Consent, Queue, QueueFilter, QueueState, Selection};
-use crate::output::{self, octets};
-use crate::{Exit, Failure};
 
 impl Session {
     pub(super) async fn queue(&self, command: Queue) -> Result<(), Failure> {
@@ -497,8 +497,9 @@ mod tests {
     use std::io::{Read, Write};
     use std::os::unix::net::UnixListener;
 
+    use admin_client::{Client, SOCKET};
+
     use super::*;
-    use crate::client::{Client, SOCKET};
 
     /// What becomes of `queue hold` where the node answers so, one request after the other; and what it was asked.
     fn hold(selection: Selection, answers: Vec<serde_json::Value>) -> (Result<(), Failure>, Vec<String>) {

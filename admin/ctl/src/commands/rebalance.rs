@@ -4,14 +4,14 @@ use std::time::Duration;
 
 use admin_api::endpoints;
 use admin_api::rebalance::{GroupBalance, NewGroups, PlannedMove, RebalancePlan, RebalanceScope};
+use admin_client::output::{self, confirmed, count, octets};
+use admin_client::{Exit, Failure};
 use futures_util::{StreamExt, stream};
 use serde_json::json;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::{Session, confirmed};
+use super::Session;
 use crate::cli::{AddGroups, Rebalance};
-use crate::output::{self, count, octets};
-use crate::{Exit, Failure};
 
 impl Session {
     pub(super) async fn add_groups(&self, options: AddGroups) -> Result<(), Failure> {

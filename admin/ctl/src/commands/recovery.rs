@@ -4,13 +4,13 @@ use std::collections::BTreeSet;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use admin_api::{self as api, endpoints};
+use admin_client::output::{self, confirmed};
+use admin_client::{Exit, Failure};
 use serde_json::json;
 
 use super::queue::duration;
-use super::{Session, confirmed, numbers};
+use super::{Session, numbers};
 use crate::cli::Consent;
-use crate::output;
-use crate::{Exit, Failure};
 
 impl Session {
     /// One group, or all that have lost their majority; the directory first.

@@ -3,10 +3,10 @@
 use std::time::{Duration, Instant};
 
 use admin_api::{self as api, endpoints};
+use admin_client::{Exit, Failure, output};
 
 use super::Session;
 use super::addresses::named;
-use crate::{Exit, Failure, output};
 
 impl Session {
     /// Has an account live elsewhere.

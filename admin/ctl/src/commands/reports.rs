@@ -3,11 +3,11 @@
 use admin_api::endpoints;
 use admin_api::reports::{self as api, ReportSearch};
 use admin_api::values::format_time;
+use admin_client::output::{self, count, visible};
+use admin_client::{Exit, Failure};
 
 use super::Session;
 use crate::cli::Report;
-use crate::output::{self, count, visible};
-use crate::{Exit, Failure};
 
 impl Session {
     pub(super) async fn reports(&self, command: Report) -> Result<(), Failure> {

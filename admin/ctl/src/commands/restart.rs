@@ -8,12 +8,13 @@ use std::time::Duration;
 use admin_api::restart::{Process, Restart as Request};
 use admin_api::status::Impairment;
 use admin_api::{Agreement, NodeStatus, endpoints};
+use admin_client::output::{self, confirmed};
+use admin_client::{Exit, Failure};
 use serde::Serialize;
 use tokio::time::Instant;
 
-use super::{Session, confirmed};
+use super::Session;
 use crate::cli::Restart;
-use crate::{Exit, Failure, output};
 
 #[derive(Serialize)]
 struct Step {

@@ -6,12 +6,12 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use admin_api::endpoints;
 use admin_api::retention::{self as api, BATCH_MESSAGES, DeletedMessage, DeletedPage, DeletedSearch, NodePurge};
 use admin_api::values::{clean_address, format_time, parse_time, trim};
+use admin_client::output::{self, confirmed, count, octets, visible};
+use admin_client::{Exit, Failure};
 use serde_json::{Value, json};
 
-use super::{Session, confirmed};
+use super::Session;
 use crate::cli::{Consent, DeletedFilter, Journal, LegalHold, Purge, Undelete};
-use crate::output::{self, count, octets, visible};
-use crate::{Exit, Failure};
 
 /// Creating a folder takes two ops.
 const BATCH_FOLDERS: usize = 50;

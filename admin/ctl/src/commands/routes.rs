@@ -5,12 +5,11 @@ use std::path::{Path, PathBuf};
 
 use admin_api::values::trim;
 use admin_api::{self as api, Endpoint, endpoints, route_url};
+use admin_client::{Exit, Failure, output, password};
 use listener::{Fingerprint, pem};
 
 use super::{Removable, Session};
-use crate::cli::{Password, Route};
-use crate::output;
-use crate::{Exit, Failure};
+use crate::cli::Route;
 
 impl Removable for api::Route {
     const KIND: &'static str = "route";
@@ -209,17 +208,11 @@ fn with_secrets(route: String, secret_file: Option<PathBuf>, token_file: Option<
     if !lacks_password(&route) {
         return Ok(route);
     }
-    let read = |password_file| {
-        crate::password::read(Password {
-            password: None,
-            password_file,
-        })
-    };
-    let token = token_file.map(|path| read(Some(path))).transpose()?;
+    let token = token_file.map(|path| password::read(None, Some(&path))).transpose()?;
     let secret = match (secret_file, &token) {
         // A public client has no secret.
         (None, Some(_)) => String::new(),
-        (file, _) => read(file)?,
+        (file, _) => password::read(None, file.as_deref())?,
     };
     Ok(route_url::with_secrets(&route, &secret, token.as_deref().map(trim)))
 }

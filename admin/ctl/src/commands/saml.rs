@@ -5,11 +5,11 @@ use std::path::Path;
 use admin_api::saml::SamlProvider;
 use admin_api::values::trim;
 use admin_api::{Endpoint, endpoints};
+use admin_client::{Exit, Failure, output};
 
 use super::oidc::read_text;
 use super::{Removable, Session};
 use crate::cli::{Saml, SamlOptions};
-use crate::{Exit, Failure, output};
 
 impl Session {
     pub(super) async fn saml(&self, command: Saml) -> Result<(), Failure> {

@@ -2,10 +2,10 @@
 
 use admin_api::scanners::{self as api, Direction, NewScanner, OnFailure, ScannerTested, TestResult};
 use admin_api::{Endpoint, endpoints};
+use admin_client::{Exit, Failure, output};
 
 use super::{Removable, Session};
 use crate::cli::{Scanner, ScannerOptions};
-use crate::{Exit, Failure, output};
 
 const NONE: &str = "no scanners: add one with `everpost scanner add`";
 

@@ -1,9 +1,7 @@
 //! What `setting set login.scram` reports.
 
 use admin_api::endpoints;
-
-use crate::client::Client;
-use crate::{Failure, output};
+use admin_client::{Client, Failure, output};
 
 /// Lists the accounts that cannot log in with SCRAM, after the line `done`.
 pub(super) async fn report(client: &Client, json: bool, done: &str) -> Result<(), Failure> {

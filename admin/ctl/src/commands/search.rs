@@ -2,11 +2,11 @@
 
 use admin_api::endpoints;
 use admin_api::search::SearchState;
+use admin_client::Failure;
+use admin_client::output::{self, octets};
 
 use super::Session;
-use crate::Failure;
 use crate::cli::Search;
-use crate::output::{self, octets};
 
 impl Session {
     pub(super) async fn search_index(&self, command: Search) -> Result<(), Failure> {

@@ -2,10 +2,10 @@
 
 use admin_api::endpoints;
 use admin_api::senders::{self as api, Rating, ReputationQuery, SenderChange, Senders, Switch};
+use admin_client::{Exit, Failure, output};
 
 use super::Session;
 use crate::cli::{LargeSenders, Sender, SenderScope, SenderSwitch};
-use crate::{Exit, Failure, output};
 
 impl Session {
     pub(super) async fn sender(&self, command: Sender) -> Result<(), Failure> {

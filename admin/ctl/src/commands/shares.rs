@@ -2,10 +2,10 @@
 
 use admin_api::endpoints;
 use admin_api::shares::{self as api, ACCESS_LEVELS, NewShare, ShareRemoval, ShareSearch, SharesChanged};
+use admin_client::{Failure, output};
 
 use super::Session;
 use crate::cli::{Share, ShareAccess};
-use crate::{Failure, output};
 
 impl Session {
     pub(super) async fn share(&self, command: Share) -> Result<(), Failure> {

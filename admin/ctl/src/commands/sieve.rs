@@ -7,11 +7,11 @@ use std::time::UNIX_EPOCH;
 use admin_api::endpoints;
 use admin_api::sieve::{self as api, ScriptState, SieveChange, SieveChoice, Vacation};
 use admin_api::values::{decode_text, format_time, parse_duration, parse_time};
+use admin_client::output::{self, confirmed, visible};
+use admin_client::{Exit, Failure};
 
-use super::{Session, confirmed};
+use super::Session;
 use crate::cli::{Consent, Sieve, SieveScope, SieveScript, SieveStage, VacationOptions};
-use crate::output::{self, visible};
-use crate::{Exit, Failure};
 
 /// The size of the largest script.
 const FILE_BYTES_MAX: u64 = 1024 * 1024;

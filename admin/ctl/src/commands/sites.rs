@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use admin_api::{self as api, endpoints};
+use admin_client::output::{self, octets};
+use admin_client::{Exit, Failure};
 
 use super::{Session, matrix, numbers};
 use crate::cli::Site;
-use crate::output::{self, octets};
-use crate::{Exit, Failure};
 
 impl Session {
     pub(super) async fn site(&self, command: Site) -> Result<(), Failure> {

@@ -3,11 +3,11 @@
 use admin_api::endpoints;
 use admin_api::statistics::{HistoryPoint, NodeResources};
 use admin_api::values::format_time;
+use admin_client::Failure;
+use admin_client::output::{self, octets, visible};
 
 use super::Session;
-use crate::Failure;
 use crate::cli::Stats;
-use crate::output::{self, octets, visible};
 
 impl Session {
     pub(super) async fn stats(&self, command: Stats) -> Result<(), Failure> {

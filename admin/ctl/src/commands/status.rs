@@ -2,10 +2,10 @@
 
 use admin_api::status::{by_group, merge_alike};
 use admin_api::{self as api, GroupStatus, Health, HealthCode, endpoints};
+use admin_client::Failure;
+use admin_client::output::{self, count, octets};
 
 use super::{NODE_HEADINGS, Session, islands, node_row, queue, recovery};
-use crate::Failure;
-use crate::output::{self, count, octets};
 
 impl Session {
     pub(super) async fn status(&self, show_groups: bool) -> Result<(), Failure> {

@@ -2,10 +2,11 @@
 
 use admin_api::endpoints;
 use admin_api::stolen::{ExposureKind, ExposureState, Exposures, SecureAccount};
+use admin_client::output::{self, confirmed};
+use admin_client::{Exit, Failure};
 
-use super::{Session, confirmed};
+use super::Session;
 use crate::cli::Consent;
-use crate::{Exit, Failure, output};
 
 impl Session {
     pub(super) async fn secure_account(&self, address: &str, keep: &[String], consent: Consent) -> Result<(), Failure> {

@@ -5,11 +5,11 @@ use std::time::Duration;
 use admin_api::endpoints;
 use admin_api::storage::{AgeSince, DomainStorage, Durability, StorageApply, StorageChange, StoragePass};
 use admin_api::values::clean_address;
+use admin_client::output::{self, count, octets, visible};
+use admin_client::{Exit, Failure};
 
 use super::Session;
 use crate::cli::Storage;
-use crate::output::{self, count, octets, visible};
-use crate::{Exit, Failure};
 
 impl Session {
     pub(super) async fn storage(&self, command: Storage) -> Result<(), Failure> {

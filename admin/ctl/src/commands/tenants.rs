@@ -6,13 +6,13 @@ use std::path::Path;
 use admin_api::tenants::{self as api, Branding, BrandingChange, TenantChoice, TenantQuota, Usage};
 use admin_api::values::{parse_size, trim};
 use admin_api::{Endpoint, endpoints};
+use admin_client::output::{self, octets};
+use admin_client::{Exit, Failure};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 
 use super::{Removable, Session};
 use crate::cli::{Tenant, TenantBrand, TenantLimits};
-use crate::output::{self, octets};
-use crate::{Exit, Failure};
 
 impl Session {
     pub(super) async fn tenant(&self, command: Tenant) -> Result<(), Failure> {

@@ -1,9 +1,9 @@
 //! `test-message`
 
 use admin_api::endpoints;
+use admin_client::{Failure, output};
 
 use super::Session;
-use crate::{Failure, output};
 
 impl Session {
     pub(super) async fn test_message(&self, address: &str) -> Result<(), Failure> {

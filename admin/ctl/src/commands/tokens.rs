@@ -3,11 +3,12 @@
 use admin_api::endpoints;
 use admin_api::tokens::{self as api, NewToken};
 use admin_api::values::{format_time, trim};
+use admin_client::output::{self, confirmed};
+use admin_client::{Exit, Failure};
 use serde_json::json;
 
-use super::{Session, confirmed};
+use super::Session;
 use crate::cli::{Consent, Token};
-use crate::{Exit, Failure, output};
 
 impl Session {
     pub(super) async fn token(&self, command: Token) -> Result<(), Failure> {

@@ -3,11 +3,11 @@
 use admin_api::endpoints;
 use admin_api::trace::{TraceEvent, TraceSearch, TracedMessage, detail};
 use admin_api::values::format_time;
+use admin_client::Failure;
+use admin_client::output::{self, count, octets, visible};
 
 use super::Session;
 use crate::cli::Trace;
-use crate::output::{count, octets, visible};
-use crate::{Failure, output};
 
 impl Session {
     pub(super) async fn trace(&self, options: Trace) -> Result<(), Failure> {

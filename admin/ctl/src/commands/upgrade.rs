@@ -1,11 +1,12 @@
 //! `node list` and `cluster upgrade`: what the members run, and raising the feature level.
 
 use admin_api::{self as api, endpoints};
+use admin_client::output::{self, confirmed};
+use admin_client::{Exit, Failure};
 use serde::Serialize;
 
-use super::{NODE_HEADINGS, Session, confirmed, node_row};
+use super::{NODE_HEADINGS, Session, node_row};
 use crate::cli::Consent;
-use crate::{Exit, Failure, output};
 
 #[derive(Serialize)]
 struct ListedNode<'a> {

@@ -1,9 +1,9 @@
 //! `everpost cluster stop-waiting`: ends the waits of a node without a quorum.
 
 use admin_api::endpoints;
+use admin_client::{Exit, Failure, output};
 
 use super::Session;
-use crate::{Exit, Failure, output};
 
 impl Session {
     pub(super) async fn stop_waiting(&self) -> Result<(), Failure> {

@@ -5,13 +5,14 @@ use std::os::unix::net::UnixListener;
 use std::sync::mpsc;
 
 use admin_api as api;
-use ctl::{Cli, Exit};
+use admin_client::Exit;
+use ctl::Cli;
 use serde_json::{Value, json};
 
 /// Runs a command against a cluster whose node 3 is named `mx3`. Returns its result and its requests.
 async fn run(line: &str) -> (Result<(), Exit>, Vec<String>) {
     let dir = tempfile::tempdir().unwrap();
-    let listener = UnixListener::bind(dir.path().join(ctl::client::SOCKET)).unwrap();
+    let listener = UnixListener::bind(dir.path().join(admin_client::SOCKET)).unwrap();
     let (sender, requests) = mpsc::channel();
     std::thread::spawn(move || {
         for stream in listener.incoming() {

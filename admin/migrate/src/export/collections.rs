@@ -5,8 +5,8 @@ use std::fs::File;
 use std::io::{self, Write};
 use std::path::Path;
 
-use ctl::Failure;
-use ctl::transfer::Transfer;
+use admin_client::Failure;
+use admin_client::transfer::Transfer;
 use groupware::records::{self, COLLECTION, split_value};
 use groupware::{Kind, Properties, object_name};
 

@@ -7,9 +7,9 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use admin_api::system_state::StoredRecord;
 use admin_api::values::format_time;
+use admin_client::Failure;
+use admin_client::transfer::Transfer;
 use core_types::BlobId;
-use ctl::Failure;
-use ctl::transfer::Transfer;
 use files::backup::Saved;
 use files::records::{DELETED, DELETED_ITEM};
 use mailstore::retention::deletion_time;

@@ -4,11 +4,10 @@ use std::path::{Path, PathBuf};
 
 use admin_api::groupware_import::ImportCounts;
 use admin_api::values::clean_address;
+use admin_client::output::{self, visible};
+use admin_client::transfer::Transfer;
+use admin_client::{Client, Exit, Failure, Location};
 use ctl::cli::{GroupwareImport, ImportAccounts, ImportLogin, ImportServer};
-use ctl::client::{Client, Location};
-use ctl::output::{self, visible};
-use ctl::transfer::Transfer;
-use ctl::{Exit, Failure};
 use serde::Serialize;
 
 use super::files::sync_files;
@@ -34,7 +33,7 @@ struct AccountReport {
 
 /// Prints the report. Fails if anything was not copied.
 pub(crate) async fn run(node: &Location, command: GroupwareImport, json: bool) -> Result<(), Failure> {
-    let connector = |login: &ImportLogin| ctl::tls::connector(login.ca_file.as_deref(), None).map_err(usage);
+    let connector = |login: &ImportLogin| admin_client::tls::connector(login.ca_file.as_deref(), None).map_err(usage);
     let invalid = |why: String| usage(format!("--server: {why}"));
     let client = &node.client().await?;
     match &command {

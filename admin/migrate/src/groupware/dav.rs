@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use admin_api::groupware_import::{SourceCollection, SourceHome, SourceObject};
-use ctl::{Exit, Failure};
+use admin_client::{Exit, Failure};
 use percent_encoding::percent_decode_str;
 use url::Url;
 use vobject::Format;

@@ -7,8 +7,8 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 
 use admin_api::groupware_import::{SourceCollection, SourceHome, SourceObject};
+use admin_client::Failure;
 use core_types::limits::{IMPORT_GROUPWARE_BYTES_MAX, VOBJECT_IMPORT_BYTES_MAX};
-use ctl::Failure;
 use vobject::{Effort, Format, Import, Unpacked};
 
 use super::upload::Upload;

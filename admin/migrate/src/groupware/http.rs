@@ -5,11 +5,11 @@ pub(super) mod digest;
 use std::cell::RefCell;
 use std::time::Duration;
 
+use admin_client::{Exit, Failure};
 use base64::Engine;
 use bytes::Bytes;
 use core_types::limits::IMPORT_DAV_RESPONSE_BYTES_MAX;
 use ctl::cli::{ImportServer, OAuthLogin};
-use ctl::{Exit, Failure};
 use listener::TlsError;
 use outbound::https::{self, Request, Response, StatusCode};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
@@ -309,7 +309,7 @@ fn describe(error: &https::Error) -> String {
     match error {
         https::Error::Tls(TlsError::Handshake(cause)) => format!(
             "TLS failed: {}; check the URL, or trust the server's certificate with --ca-file",
-            ctl::tls::describe(cause)
+            admin_client::tls::describe(cause)
         ),
         error => error.to_string(),
     }
@@ -331,7 +331,7 @@ mod tests {
     use super::*;
 
     fn server(url: &str) -> Result<DavServer, String> {
-        DavServer::new(url, &ctl::tls::connector(None, None).unwrap())
+        DavServer::new(url, &admin_client::tls::connector(None, None).unwrap())
     }
 
     #[tokio::test]

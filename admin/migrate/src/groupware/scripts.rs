@@ -7,9 +7,9 @@ use std::path::Path;
 
 use admin_api::groupware_import::SieveImport;
 use admin_api::values::decode_text;
+use admin_client::Failure;
+use admin_client::transfer::Transfer;
 use core_types::limits::{IMPORT_SCRIPTS_MAX, MAILBOX_DEPTH_MAX};
-use ctl::Failure;
-use ctl::transfer::Transfer;
 
 use super::managesieve::{Found, SieveServer};
 use super::{Login, Outcome, Target, failed};

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use admin_api::groupware_import::{
     GroupwareImport, GroupwareStep, ImportResult, SourceCollection, SourceHome, SourceObject,
 };
-use ctl::Failure;
-use ctl::transfer::Transfer;
+use admin_client::Failure;
+use admin_client::transfer::Transfer;
 
 use super::{Outcome, Target};
 

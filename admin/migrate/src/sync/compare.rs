@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use admin_api::transfer::MessageInfo;
+use admin_client::Failure;
 use core_types::MessageGuid;
-use ctl::Failure;
 use serde::Serialize;
 
 use super::deletions::is_deleted;

@@ -7,10 +7,10 @@ use std::collections::BTreeMap;
 
 use admin_api::import::FoundMessage;
 use admin_api::transfer::{LoadMailbox, LoadMessage, LoadTarget, Loaded};
+use admin_client::Failure;
 use bytes::Bytes;
 use core_types::limits::MESSAGE_BYTES_MAX;
 use core_types::{BlobId, hex};
-use ctl::Failure;
 use tokio::task::JoinHandle;
 
 use super::merge::FlagChange;

@@ -4,9 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use admin_api::import::{BATCH_ITEMS, MailChange};
 use admin_api::transfer::{LoadMailbox, LoadTarget};
-use ctl::client::Client;
-use ctl::transfer::Transfer;
-use ctl::{Exit, Failure};
+use admin_client::transfer::Transfer;
+use admin_client::{Client, Exit, Failure};
 
 use super::plan::is_excluded;
 use super::state;

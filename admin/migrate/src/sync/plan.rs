@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use admin_api::transfer::{MailboxInfo, MessageInfo};
+use admin_client::Failure;
 use core_types::{MailboxName, MessageGuid, hex};
-use ctl::Failure;
 use ctl::cli::ImportDelete;
 
 use super::merge::{hide, merge, prepare};
@@ -218,7 +218,7 @@ impl Run<'_> {
             self.report.warn(format!(
                 "mailbox {mailbox} lacks {} that an earlier import copied: mail that was moved or deleted here is not \
                  copied again; `everpost undelete` restores deleted mail",
-                ctl::output::count(count as u64, "message")
+                admin_client::output::count(count as u64, "message")
             ));
         }
     }

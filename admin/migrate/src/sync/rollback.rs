@@ -7,10 +7,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use admin_api::transfer::{MailboxInfo, MessageInfo};
+use admin_client::Failure;
+use admin_client::output::count;
 use bytes::Bytes;
 use core_types::{BlobId, MailboxName};
-use ctl::Failure;
-use ctl::output::count;
 
 use super::compare::guid_of;
 use super::merge::FlagChange;

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use admin_api::endpoints;
 use admin_api::shares::{NewShare, Share, ShareRemoval, ShareSearch};
 use admin_api::system_state::{domain_of, same_name};
-use ctl::{Exit, Failure};
+use admin_client::{Exit, Failure};
 
 use super::{Plan, Run, interrupted};
 use crate::source::Source;

@@ -2,7 +2,7 @@
 
 use admin_api::import::MailChange;
 use admin_api::transfer::MailboxInfo;
-use ctl::{Exit, Failure};
+use admin_client::{Exit, Failure};
 
 use super::state::{self, Mapping};
 use super::{Plan, Run};

@@ -6,10 +6,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use admin_api::import::{BATCH_ITEMS, MailChange, ReadState};
+use admin_client::transfer::Transfer;
+use admin_client::{Client, Failure};
 use core_types::hex;
-use ctl::Failure;
-use ctl::client::Client;
-use ctl::transfer::Transfer;
 use serde::{Deserialize, Serialize};
 
 use super::{Plan, Run, failed};

@@ -8,10 +8,10 @@ use admin::ApprovedJob;
 use admin_api::jobs::{Job, JobKind, JobState, NewJob};
 use admin_api::local::Service;
 use admin_api::{Authority, Caller};
+use admin_client::Client;
 use backup::job::Task;
 use cluster::Cluster;
 use core_types::{BoxFuture, NodeId};
-use ctl::client::Client;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
@@ -128,12 +128,12 @@ impl JobList {
         for job in jobs.into_iter().filter(|job| job.state == JobState::Running) {
             let client = Client::local(Arc::clone(api), Caller::system("restart"));
             let print = self.printer(&job.id);
-            let work = ctl::on_thread(move || {
+            let work = admin_client::on_thread(move || {
                 Box::pin(async move {
-                    ctl::output::capture(print);
+                    admin_client::output::capture(print);
                     let outcome = ctl::resume_restart(client, node, job.request).await;
                     outcome
-                        .inspect_err(|failure| ctl::output::note(&failure.message))
+                        .inspect_err(|failure| admin_client::output::note(&failure.message))
                         .is_ok()
                 })
             });
@@ -218,7 +218,7 @@ fn admit(jobs: &mut Vec<Job>, new: &Job) -> Result<(), String> {
 /// Appends to the output. Of a long one, the start with the plan and the end with the result stay.
 fn print(job: &mut Job, text: &str) {
     for line in text.lines() {
-        let mut line = ctl::output::visible(line);
+        let mut line = admin_client::output::visible(line);
         line.truncate(line.floor_char_boundary(LINE_BYTES_MAX));
         job.output.push(line);
         if job.output.len() > LINES_KEPT {

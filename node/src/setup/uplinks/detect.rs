@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use admin_api::Health;
 use admin_api::values::trim;
+use admin_client::{Exit, Failure, output};
 use config::{Config, Uplink};
 use ctl::cli::NewUplink;
-use ctl::{Exit, Failure, output};
 use dns::{Dns as _, DnsError};
 use routing::Host;
 

@@ -3,8 +3,8 @@
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
+use admin_client::{Exit, Failure};
 use config::{Config, Uplink};
-use ctl::{Exit, Failure};
 
 use crate::commands;
 

@@ -126,7 +126,7 @@ impl Server {
     pub(crate) fn expect_raw(&self, status: u16, port: u16, request: &str) -> String {
         let mut response = Vec::new();
         let exchange = async {
-            let connector = ctl::tls::connector(Some(&self.path("data/mail.pem")), None).unwrap();
+            let connector = admin_client::tls::connector(Some(&self.path("data/mail.pem")), None).unwrap();
             let stream = TcpStream::connect((self.host, port)).await.unwrap();
             let mut stream = connector
                 .connect("localhost".try_into().unwrap(), stream)

@@ -3,7 +3,7 @@
 //! A reader that has gone (`everpost status | head`) is no error.
 
 use std::cell::RefCell;
-use std::io::Write;
+use std::io::{BufRead, IsTerminal, Write};
 
 use admin_api::values::is_invisible;
 use serde::Serialize;
@@ -51,10 +51,27 @@ fn is_captured(text: &str) -> bool {
 }
 
 /// Warns if the age from which a command deletes mail is under a day.
-pub(crate) fn warn_of_short_age(age: Option<&str>) {
+pub fn warn_of_short_age(age: Option<&str>) {
     if let Some(warning) = age.and_then(admin_api::values::short_age_warning) {
         note(&format!("warning: {warning}"));
     }
+}
+
+/// Asks at the terminal, and returns whether the answer is `wanted`. Fails without a terminal.
+pub fn confirmed(question: &str, wanted: &str) -> Result<bool, Failure> {
+    if !std::io::stdin().is_terminal() {
+        return Err(Failure::new(
+            Exit::Usage,
+            "cannot ask for confirmation without a terminal: use --yes",
+        ));
+    }
+    prompt(question);
+    let mut line = String::new();
+    std::io::stdin()
+        .lock()
+        .read_line(&mut line)
+        .map_err(|error| Failure::new(Exit::Failed, error.to_string()))?;
+    Ok(line.trim() == wanted)
 }
 
 /// Prints a question to standard error, without a line end.

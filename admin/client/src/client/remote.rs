@@ -7,12 +7,11 @@ use std::time::Duration;
 
 use admin_api::values::{decode_text, trim};
 use hyper::Uri;
-use listener::BoxStream;
+use listener::{BoxStream, Fingerprint};
 use outbound::dial::{self, Traffic};
 use rustls::pki_types::ServerName;
 use tokio_rustls::TlsConnector;
 
-use crate::cli::RemoteOptions;
 use crate::{Exit, Failure};
 
 pub(super) struct Remote {
@@ -25,16 +24,21 @@ pub(super) struct Remote {
 }
 
 impl Remote {
-    pub(super) fn open(url: &str, options: &RemoteOptions) -> Result<Self, Failure> {
+    pub(super) fn open(
+        url: &str,
+        token_file: Option<&Path>,
+        ca_file: Option<&Path>,
+        fingerprint: Option<Fingerprint>,
+    ) -> Result<Self, Failure> {
         let usage = |text: String| Failure::new(Exit::Usage, text);
         let (authority, name, port) = parse_url(trim(url))
             .ok_or_else(|| usage("--url: expected https://HOST:PORT, without a user or a path".to_owned()))?;
         Ok(Self {
             authority,
-            token: read_token(options.token_file.as_deref()).map_err(usage)?,
+            token: read_token(token_file).map_err(usage)?,
             name,
             port,
-            connector: crate::tls::connector(options.api_ca.as_deref(), options.api_fingerprint).map_err(usage)?,
+            connector: crate::tls::connector(ca_file, fingerprint).map_err(usage)?,
         })
     }
 

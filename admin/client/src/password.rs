@@ -1,21 +1,22 @@
 //! Reads a password from a file or from standard input.
 
 use std::io::{BufRead, BufReader, IsTerminal, Read};
+use std::path::Path;
 
 use admin_api::values::{clean_password, decode_text};
 use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
 
-use crate::cli::Password;
 use crate::{Exit, Failure, output};
 
 /// Bytes that are read at most.
 const INPUT_BYTES_MAX: u64 = 64 * 1024;
 
-pub(crate) fn read(password: Password) -> Result<String, Failure> {
-    let (source, read) = match (password.password, password.password_file) {
-        (Some(password), _) => return Ok(clean_password(&password)),
+/// The `given` password, else the first line of `file`, else that of standard input.
+pub fn read(given: Option<&str>, file: Option<&Path>) -> Result<String, Failure> {
+    let (source, read) = match (given, file) {
+        (Some(password), _) => return Ok(clean_password(password)),
         (None, Some(path)) => {
-            let file = std::fs::File::open(&path).map_err(|error| error.to_string());
+            let file = std::fs::File::open(path).map_err(|error| error.to_string());
             (
                 path.display().to_string(),
                 file.map(BufReader::new).and_then(first_line),

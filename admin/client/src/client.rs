@@ -17,14 +17,13 @@ use core_types::BoxFuture;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::Request;
 use hyper_util::rt::TokioIo;
-use listener::BoxStream;
+use listener::{BoxStream, Fingerprint};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::net::UnixStream;
 use tokio::time::Instant;
 
 use self::remote::Remote;
-use crate::cli::RemoteOptions;
 use crate::{Exit, Failure};
 
 /// The name of the socket in a node's data directory.
@@ -91,12 +90,12 @@ impl Client {
     }
 
     /// Records that a change was requested, but not sent because it has nothing to do.
-    pub(crate) fn note_unchanged(&self) {
+    pub fn note_unchanged(&self) {
         self.1.some_unchanged.store(true, Ordering::Relaxed);
     }
 
     /// Whether changes were requested, and the node found that none had anything to do.
-    pub(crate) fn has_changed_nothing(&self) -> bool {
+    pub fn has_changed_nothing(&self) -> bool {
         self.1.some_unchanged.load(Ordering::Relaxed) && !self.1.some_changed.load(Ordering::Relaxed)
     }
 
@@ -106,8 +105,15 @@ impl Client {
         Self::new(Transport::Local(service, Box::new(caller)))
     }
 
-    pub(crate) fn remote(url: &str, options: &RemoteOptions) -> Result<Self, Failure> {
-        Ok(Self::new(Transport::Https(Arc::new(Remote::open(url, options)?))))
+    /// The admin listener at `url`. Without `token_file`, the token is that in `EVERPOST_TOKEN`.
+    pub fn remote(
+        url: &str,
+        token_file: Option<&Path>,
+        ca_file: Option<&Path>,
+        fingerprint: Option<Fingerprint>,
+    ) -> Result<Self, Failure> {
+        let remote = Remote::open(url, token_file, ca_file, fingerprint)?;
+        Ok(Self::new(Transport::Https(Arc::new(remote))))
     }
 
     /// Whether the node may be on another machine.
@@ -340,7 +346,7 @@ impl Client {
 ///
 /// # Errors
 /// [`Exit::Failed`] if it is not a `T`.
-pub fn decode<T: DeserializeOwned>(body: &[u8]) -> Result<T, Failure> {
+pub(crate) fn decode<T: DeserializeOwned>(body: &[u8]) -> Result<T, Failure> {
     serde_json::from_slice(body)
         .map_err(|error| Failure::new(Exit::Failed, format!("invalid response from the node: {error}")))
 }

@@ -1,0 +1,21 @@
+//! The client of the admin API, and the procedures that the command line and the server share.
+//!
+//! A procedure prints through [`output`], which is the terminal for a command and the job's output within a node.
+//!
+//! Not here: parsing arguments (`ctl`), and answering requests (`admin`).
+
+pub mod account_file;
+pub mod import_plan;
+pub mod output;
+pub mod password;
+pub mod system_state;
+pub mod tls;
+pub mod transfer;
+
+mod client;
+mod exit;
+mod thread;
+
+pub use client::{Client, Location, Pending, SOCKET};
+pub use exit::{Exit, Failure};
+pub use thread::on_thread;
