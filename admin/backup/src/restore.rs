@@ -96,9 +96,7 @@ pub(crate) fn run(
             problems,
         };
         show_plan(&plan, &report);
-        if !report.dry_run && !options.consent.yes && !output::confirmed("Type restore to continue: ", "restore")? {
-            return Err(Failure::new(Exit::NotAllowed, "nothing was restored"));
-        }
+        output::confirm(report.dry_run || options.consent.yes, "restore", "nothing was restored")?;
         output::note("Checking the backup's files; nothing is changed until that ends.");
         let mut check = mail::Check {
             job: &job,

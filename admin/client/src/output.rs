@@ -57,6 +57,14 @@ pub fn warn_of_short_age(age: Option<&str>) {
     }
 }
 
+/// Asks the user to type `word`, unless `is_waived`. Any other answer fails with `refusal`.
+pub fn confirm(is_waived: bool, word: &str, refusal: &str) -> Result<(), Failure> {
+    match is_waived || confirmed(&format!("Type {word} to continue: "), word)? {
+        true => Ok(()),
+        false => Err(Failure::new(Exit::NotAllowed, refusal)),
+    }
+}
+
 /// Asks at the terminal, and returns whether the answer is `wanted`. Fails without a terminal.
 pub fn confirmed(question: &str, wanted: &str) -> Result<bool, Failure> {
     if !std::io::stdin().is_terminal() {

@@ -62,7 +62,7 @@ use std::time::Duration;
 
 use admin_api::values::clean_address;
 use admin_api::{self as api, Endpoint, endpoints};
-use admin_client::output::{self, confirmed, octets};
+use admin_client::output::{self, octets};
 use admin_client::{Client, Exit, Failure};
 
 use crate::cli::{Alias, Cli, Cluster, Command, Config, Edge, Key, Local, Node, Recover, Uplink, Worker};
@@ -389,9 +389,7 @@ impl Session {
         if dry_run {
             return Ok(());
         }
-        if !yes && !confirmed(&format!("Type {name} to continue: "), &name)? {
-            return Err(Failure::new(Exit::NotAllowed, "nothing was removed"));
-        }
+        output::confirm(yes, &name, "nothing was removed")?;
         let done = format!("{} {name} removed", T::KIND);
         self.change(T::REMOVE.at(row.name()), &(), &done).await
     }

@@ -128,10 +128,7 @@ fn remove(draft: &mut Draft, path: &Path, name: &str, consent: Consent) -> Resul
     let rest = Vec::from_iter(draft.config.uplinks.iter().map(|uplink| uplink.name.as_str())).join(", ");
     let rest = if rest.is_empty() { "the default route" } else { &rest };
     output::note(&format!("Without uplink {name}, this node uses only {rest}."));
-    if consent.dry_run || consent.yes || output::confirmed(&format!("Type {name} to continue: "), name)? {
-        return Ok(());
-    }
-    Err(Failure::new(Exit::NotAllowed, "nothing was removed"))
+    output::confirm(consent.dry_run || consent.yes, name, "nothing was removed")
 }
 
 /// Whether the running node has these uplinks, so that a repeated command need not restart it.

@@ -3,8 +3,7 @@
 use admin_api::administrators::{Administrator, AdministratorChange, LoginLink, NewAdministrator};
 use admin_api::values::clean_address;
 use admin_api::{Endpoint, endpoints};
-use admin_client::output::{self, confirmed};
-use admin_client::{Exit, Failure};
+use admin_client::{Failure, output};
 
 use super::{Removable, Session};
 use crate::cli::{Admin, Consent, SecondFactor};
@@ -84,9 +83,7 @@ impl Session {
         if consent.dry_run {
             return Ok(());
         }
-        if !consent.yes && !confirmed(&format!("Type {address} to continue: "), address)? {
-            return Err(Failure::new(Exit::NotAllowed, "nothing was removed"));
-        }
+        output::confirm(consent.yes, address, "nothing was removed")?;
         let done = format!("second factors of {address} removed");
         self.change(endpoints::RESET_SECOND_FACTORS.at(address), &(), &done)
             .await

@@ -4,8 +4,7 @@ use admin_api::app_passwords::{AppPasswordNames, NewAppPassword};
 use admin_api::endpoints;
 use admin_api::login_policy::LoginProtocol;
 use admin_api::values::{format_time, trim};
-use admin_client::output::{self, confirmed};
-use admin_client::{Exit, Failure};
+use admin_client::{Exit, Failure, output};
 
 use super::Session;
 use crate::cli::{AppPassword, Consent};
@@ -76,9 +75,7 @@ impl Session {
         if consent.dry_run {
             return Ok(());
         }
-        if !consent.yes && !confirmed("Type yes to continue: ", "yes")? {
-            return Err(Failure::new(Exit::NotAllowed, "nothing was revoked"));
-        }
+        output::confirm(consent.yes, "yes", "nothing was revoked")?;
         let endpoint = endpoints::REVOKE_APP_PASSWORDS.at(address);
         self.change(endpoint, &AppPasswordNames { names }, &format!("{count} revoked"))
             .await?;

@@ -3,8 +3,7 @@
 use admin_api::applications::{self as api, ApplicationChange, SigningKeyRotation};
 use admin_api::values::trim;
 use admin_api::{Endpoint, endpoints};
-use admin_client::output::{self, confirmed};
-use admin_client::{Exit, Failure};
+use admin_client::{Failure, output};
 
 use super::oidc::read_text;
 use super::{Removable, Session};
@@ -77,9 +76,7 @@ impl Session {
         if consent.dry_run {
             return Ok(());
         }
-        if revoke && !consent.yes && !confirmed("Type revoke to continue: ", "revoke")? {
-            return Err(Failure::new(Exit::NotAllowed, "nothing was revoked"));
-        }
+        output::confirm(!revoke || consent.yes, "revoke", "nothing was revoked")?;
         self.change(
             endpoints::ROTATE_ID_TOKEN_KEY,
             &SigningKeyRotation { revoke },

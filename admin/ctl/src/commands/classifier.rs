@@ -2,7 +2,7 @@
 
 use admin_api::classifier::{ModelChoice, Training};
 use admin_api::endpoints;
-use admin_client::output::{self, confirmed, count, octets, visible};
+use admin_client::output::{self, count, octets, visible};
 use admin_client::{Exit, Failure};
 
 use super::Session;
@@ -73,9 +73,7 @@ impl Session {
         if consent.dry_run {
             return Ok(());
         }
-        if !consent.yes && !confirmed("Type reset to continue: ", "reset")? {
-            return Err(Failure::new(Exit::NotAllowed, "nothing was done"));
-        }
+        output::confirm(consent.yes, "reset", "nothing was done")?;
         self.change(endpoints::RESET_CLASSIFIER, &choice, &format!("{model} was reset"))
             .await
     }

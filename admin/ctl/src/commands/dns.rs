@@ -6,7 +6,7 @@ use std::path::Path;
 use admin_api::dns::{self as api, FindingState};
 use admin_api::endpoints;
 use admin_api::values::{clean_address, decode_text};
-use admin_client::output::{self, confirmed, visible};
+use admin_client::output::{self, visible};
 use admin_client::{Exit, Failure};
 
 use super::Session;
@@ -135,9 +135,7 @@ impl Session {
         if consent.dry_run {
             return Ok(());
         }
-        if !consent.yes && !confirmed(&format!("Type {domain} to continue: "), domain)? {
-            return Err(Failure::new(Exit::NotAllowed, "nothing was changed"));
-        }
+        output::confirm(consent.yes, domain, "nothing was changed")?;
         let changes = self.set_target(domain, &mut target, false).await?;
         if self.json {
             return output::json(&changes);
@@ -273,9 +271,7 @@ impl Session {
             return Ok(());
         }
         let name = records.first().map_or(domain, |record| &record.name);
-        if !consent.yes && !confirmed(&format!("Type {name} to continue: "), name)? {
-            return Err(Failure::new(Exit::NotAllowed, "nothing was removed"));
-        }
+        output::confirm(consent.yes, name, "nothing was removed")?;
         removal.dry_run = false;
         let removed = self
             .client

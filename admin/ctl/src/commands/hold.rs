@@ -6,7 +6,7 @@ use admin_api::daily_report::ReportDay;
 use admin_api::endpoints;
 use admin_api::hold::{self as api, HeldContent, HeldMessage, HoldAction, HoldControl, HoldPage, HoldSearch};
 use admin_api::values::format_time;
-use admin_client::output::{self, confirmed, count, octets, visible};
+use admin_client::output::{self, count, octets, visible};
 use admin_client::{Exit, Failure};
 use serde::Serialize;
 use tokio::time::Instant;
@@ -117,9 +117,11 @@ impl Session {
             return outcome.into_result();
         }
         let answer = total.to_string();
-        if needs_consent && total > 0 && !consent.yes && !confirmed(&format!("Type {answer} to continue: "), &answer)? {
-            return Err(Failure::new(Exit::NotAllowed, format!("nothing was {verb}")));
-        }
+        output::confirm(
+            !needs_consent || total == 0 || consent.yes,
+            &answer,
+            &format!("nothing was {verb}"),
+        )?;
         for selected in selected {
             self.control_selected(action, selected, &mut outcome).await;
         }

@@ -2,8 +2,7 @@
 
 use admin_api::values::format_time;
 use admin_api::{KeyKind, KeyRotation, KeyStatus, endpoints};
-use admin_client::output::{self, confirmed};
-use admin_client::{Exit, Failure};
+use admin_client::{Failure, output};
 
 use super::Session;
 use crate::cli::RotateKeys;
@@ -41,9 +40,7 @@ impl Session {
         if options.consent.dry_run {
             return Ok(());
         }
-        if !options.consent.yes && !confirmed("Type rotate to continue: ", "rotate")? {
-            return Err(Failure::new(Exit::NotAllowed, "no key was replaced"));
-        }
+        output::confirm(options.consent.yes, "rotate", "no key was replaced")?;
         // The session key is replaced with the authority.
         let is_requested = |kind: &KeyKind| !options.all || !matches!(kind, KeyKind::Session | KeyKind::Backup);
         let mut failures = Vec::new();

@@ -3,8 +3,7 @@
 use std::time::Duration;
 
 use admin_api::{self as api, MirrorState, endpoints};
-use admin_client::output::{self, confirmed};
-use admin_client::{Exit, Failure};
+use admin_client::{Exit, Failure, output};
 use serde_json::json;
 
 use super::addresses::named;
@@ -242,9 +241,7 @@ impl Session {
             return output::json(&json!({ "plan": plan })).map(|()| false);
         }
         output::note(plan);
-        if !consent.dry_run && !consent.yes && !confirmed(&format!("Type {word} to continue: "), word)? {
-            return Err(Failure::new(Exit::NotAllowed, "nothing was done"));
-        }
+        output::confirm(consent.dry_run || consent.yes, word, "nothing was done")?;
         Ok(!consent.dry_run)
     }
 }

@@ -6,8 +6,7 @@ use std::time::Duration;
 
 use admin_api::status::by_group;
 use admin_api::{self as api, endpoints};
-use admin_client::output::{self, confirmed};
-use admin_client::{Exit, Failure};
+use admin_client::{Exit, Failure, output};
 use serde_json::json;
 use tokio::time::Instant;
 
@@ -199,9 +198,7 @@ impl Session {
             return Ok(false);
         }
         let node = node.to_string();
-        if !consent.yes && !confirmed(&format!("Type {node} to continue: "), &node)? {
-            return Err(Failure::new(Exit::NotAllowed, "nothing was done"));
-        }
+        output::confirm(consent.yes, &node, "nothing was done")?;
         Ok(true)
     }
 

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use admin_api::{self as api, endpoints};
-use admin_client::output::{self, confirmed, octets};
+use admin_client::output::{self, octets};
 use admin_client::{Exit, Failure};
 use tokio::time::Instant;
 
@@ -146,9 +146,7 @@ impl Session {
                 return all_there(&missing, &unconfirmed);
             }
             let answer = total.to_string();
-            if !consent.yes && !confirmed(&format!("Type {answer} to continue: "), &answer)? {
-                return Err(Failure::new(Exit::NotAllowed, "nothing was dropped"));
-            }
+            output::confirm(consent.yes, &answer, "nothing was dropped")?;
         }
         let mut sum = api::QueueControlled::default();
         let mut told = Instant::now();

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use admin_api::endpoints;
 use admin_api::rebalance::{GroupBalance, NewGroups, PlannedMove, RebalancePlan, RebalanceScope};
-use admin_client::output::{self, confirmed, count, octets};
+use admin_client::output::{self, count, octets};
 use admin_client::{Exit, Failure};
 use futures_util::{StreamExt, stream};
 use serde_json::json;
@@ -50,9 +50,7 @@ impl Session {
             format!("{summary} would move")
         } else {
             output::note(&format!("{summary} will move, and stay usable meanwhile"));
-            if !consent.yes && !confirmed("Type rebalance to continue: ", "rebalance")? {
-                return Err(Failure::new(Exit::NotAllowed, "nothing was done"));
-            }
+            output::confirm(consent.yes, "rebalance", "nothing was done")?;
             let moved = self.move_all(&plan.moves, options.parallel.into()).await;
             moved.map_err(|failure| {
                 Failure::new(failure.exit, format!("{failure}; run the command again to continue"))

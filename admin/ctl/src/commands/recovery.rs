@@ -4,8 +4,7 @@ use std::collections::BTreeSet;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use admin_api::{self as api, endpoints};
-use admin_client::output::{self, confirmed};
-use admin_client::{Exit, Failure};
+use admin_client::{Exit, Failure, output};
 use serde_json::json;
 
 use super::queue::duration;
@@ -56,9 +55,7 @@ impl Session {
                 "nothing can be recovered from this node",
             ));
         }
-        if !consent.yes && !confirmed("Type recover to continue: ", "recover")? {
-            return Err(Failure::new(Exit::NotAllowed, "nothing was done"));
-        }
+        output::confirm(consent.yes, "recover", "nothing was done")?;
         let (mut recovered, mut failed) = (Vec::new(), Vec::new());
         for group in &lost {
             let done: Result<api::Recovered, Failure> = match &group.unusable {

@@ -8,8 +8,7 @@ use std::time::Duration;
 use admin_api::restart::{Process, Restart as Request};
 use admin_api::status::Impairment;
 use admin_api::{Agreement, NodeStatus, endpoints};
-use admin_client::output::{self, confirmed};
-use admin_client::{Exit, Failure};
+use admin_client::{Exit, Failure, output};
 use serde::Serialize;
 use tokio::time::Instant;
 
@@ -65,9 +64,7 @@ impl Session {
             output::note(&format!("warning: {text}"));
         }
         if !options.consent.dry_run {
-            if !options.consent.yes && !steps.is_empty() && !confirmed("Type restart to continue: ", "restart")? {
-                return Err(Failure::new(Exit::NotAllowed, "nothing was done"));
-            }
+            output::confirm(options.consent.yes || steps.is_empty(), "restart", "nothing was done")?;
             if let Err(failure) = self.restart_all(&mut steps, gate, options.update).await {
                 let left = steps.iter().filter(|step| !step.restarted);
                 let left: String = left.map(|step| format!(" --node {}", step.node)).collect();

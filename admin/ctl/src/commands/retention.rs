@@ -6,7 +6,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use admin_api::endpoints;
 use admin_api::retention::{self as api, BATCH_MESSAGES, DeletedMessage, DeletedPage, DeletedSearch, NodePurge};
 use admin_api::values::{clean_address, format_time, parse_time, trim};
-use admin_client::output::{self, confirmed, count, octets, visible};
+use admin_client::output::{self, count, octets, visible};
 use admin_client::{Exit, Failure};
 use serde_json::{Value, json};
 
@@ -271,7 +271,7 @@ impl Session {
             return Ok(false);
         }
         lines.iter().for_each(|line| output::note(line));
-        ask(consent, word).map(|()| true)
+        output::confirm(consent.yes, word, "nothing was done").map(|()| true)
     }
 
     pub(super) async fn journal(&self, command: Journal) -> Result<(), Failure> {
@@ -321,7 +321,7 @@ impl Session {
                 if consent.dry_run {
                     return Ok(());
                 }
-                ask(consent, "lift")?;
+                output::confirm(consent.yes, "lift", "nothing was done")?;
                 let done = format!("legal hold on {address} lifted");
                 self.change(endpoints::REMOVE_LEGAL_HOLD.at(&address), &(), &done).await
             }
@@ -342,13 +342,6 @@ impl Session {
 fn purge_report(messages: Option<u64>, nodes: &[NodePurge], backups: &[String]) -> Value {
     let is_done = nodes.iter().all(|node| node.pending == 0);
     json!({"messages": messages, "done": is_done, "nodes": nodes, "backups": backups, "remains": REMAINS})
-}
-
-fn ask(consent: Consent, word: &str) -> Result<(), Failure> {
-    match consent.yes || confirmed(&format!("Type {word} to continue: "), word)? {
-        true => Ok(()),
-        false => Err(Failure::new(Exit::NotAllowed, "nothing was done")),
-    }
 }
 
 fn search_of(address: &str, filter: &DeletedFilter) -> Result<DeletedSearch, Failure> {

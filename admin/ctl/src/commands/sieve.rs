@@ -7,7 +7,7 @@ use std::time::UNIX_EPOCH;
 use admin_api::endpoints;
 use admin_api::sieve::{self as api, ScriptState, SieveChange, SieveChoice, Vacation};
 use admin_api::values::{decode_text, format_time, parse_duration, parse_time};
-use admin_client::output::{self, confirmed, visible};
+use admin_client::output::{self, visible};
 use admin_client::{Exit, Failure};
 
 use super::Session;
@@ -95,9 +95,7 @@ impl Session {
         if consent.dry_run {
             return Ok(());
         }
-        if !consent.yes && !confirmed("Type remove to continue: ", "remove")? {
-            return Err(Failure::new(Exit::NotAllowed, "nothing was removed"));
-        }
+        output::confirm(consent.yes, "remove", "nothing was removed")?;
         self.change(endpoints::REMOVE_SIEVE_SCRIPT, &choice, &format!("{script} is removed"))
             .await
     }

@@ -3,8 +3,7 @@
 use admin_api::endpoints;
 use admin_api::tokens::{self as api, NewToken};
 use admin_api::values::{format_time, trim};
-use admin_client::output::{self, confirmed};
-use admin_client::{Exit, Failure};
+use admin_client::{Exit, Failure, output};
 use serde_json::json;
 
 use super::Session;
@@ -67,9 +66,7 @@ impl Session {
         if consent.dry_run {
             return Ok(());
         }
-        if !consent.yes && !confirmed("Type revoke to continue: ", "revoke")? {
-            return Err(Failure::new(Exit::NotAllowed, "nothing was revoked"));
-        }
+        output::confirm(consent.yes, "revoke", "nothing was revoked")?;
         self.change(endpoints::REMOVE_TOKEN.at(&token.id), &(), "token revoked")
             .await
     }

@@ -1,8 +1,7 @@
 //! `node list` and `cluster upgrade`: what the members run, and raising the feature level.
 
 use admin_api::{self as api, endpoints};
-use admin_client::output::{self, confirmed};
-use admin_client::{Exit, Failure};
+use admin_client::{Exit, Failure, output};
 use serde::Serialize;
 
 use super::{NODE_HEADINGS, Session, node_row};
@@ -86,9 +85,7 @@ impl Session {
             plan
         } else {
             output::note(&plan);
-            if !consent.yes && !confirmed("Type upgrade to continue: ", "upgrade")? {
-                return Err(Failure::new(Exit::NotAllowed, "nothing was done"));
-            }
+            output::confirm(consent.yes, "upgrade", "nothing was done")?;
             versions = self.client.call(endpoints::UPGRADE).await?;
             format!("The cluster is now at feature level {}.", versions.level)
         };
