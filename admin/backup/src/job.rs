@@ -91,7 +91,7 @@ impl Task {
             JobKind::Import => self.import().await,
             JobKind::Export => self.export().await,
             JobKind::Restart | JobKind::RemoveNode | JobKind::RemoveSite | JobKind::FailOver => {
-                ctl::maintain(self.client.clone(), self.request.clone()).await
+                admin_client::maintenance::run(self.client.clone(), self.request.clone()).await
             }
         }
     }

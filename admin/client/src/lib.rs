@@ -6,6 +6,7 @@
 
 pub mod account_file;
 pub mod import_plan;
+pub mod maintenance;
 pub mod output;
 pub mod password;
 pub mod system_state;
@@ -14,8 +15,10 @@ pub mod transfer;
 
 mod client;
 mod exit;
+mod session;
 mod thread;
 
 pub use client::{Client, Location, Pending, SOCKET};
 pub use exit::{Exit, Failure};
+pub use session::{Consent, Session};
 pub use thread::on_thread;

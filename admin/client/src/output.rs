@@ -139,6 +139,24 @@ pub fn table_lines(headings: &[&str], rows: &[Vec<String>]) -> Vec<String> {
     lines
 }
 
+/// Milliseconds as people say them.
+#[must_use]
+pub fn duration(millis: u64) -> String {
+    let seconds = millis / 1000;
+    match seconds {
+        0..120 => format!("{seconds} s"),
+        120..7200 => format!("{} min", seconds / 60),
+        7200..172_800 => format!("{} h", seconds / 3600),
+        _ => format!("{} d", seconds / 86_400),
+    }
+}
+
+/// Numbers with spaces between them.
+#[must_use]
+pub fn numbers(values: &[u64]) -> String {
+    values.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ")
+}
+
 /// Octets as people say them.
 #[must_use]
 pub fn octets(count: u64) -> String {

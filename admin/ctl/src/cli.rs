@@ -563,6 +563,12 @@ pub struct Consent {
     pub yes: bool,
 }
 
+impl From<Consent> for admin_client::Consent {
+    fn from(Consent { dry_run, yes }: Consent) -> Self {
+        Self { dry_run, yes }
+    }
+}
+
 /// `everpost group VERB`
 #[derive(Debug, Subcommand)]
 pub enum Group {

@@ -15,27 +15,26 @@ mod classifier;
 mod dkim;
 mod dns;
 mod domains;
-pub(crate) mod drills;
+mod drills;
 pub(crate) mod edges;
 pub(crate) mod filter;
+mod groups;
 mod hold;
 mod invitations;
 mod islands;
-pub(crate) mod jobs;
+mod jobs;
 mod keys;
 mod ldap;
 mod login_policy;
 mod matrix;
 mod migration;
 mod mirrors;
-mod nodes;
 mod oidc;
 mod queue;
 mod rebalance;
 mod recovery;
 mod relocations;
 mod reports;
-pub(crate) mod restart;
 mod retention;
 mod routes;
 mod saml;
@@ -58,12 +57,13 @@ mod upgrade;
 mod waits;
 mod workers;
 
+use std::ops::Deref;
 use std::time::Duration;
 
 use admin_api::values::clean_address;
 use admin_api::{self as api, Endpoint, endpoints};
 use admin_client::output::{self, octets};
-use admin_client::{Client, Exit, Failure};
+use admin_client::{Exit, Failure};
 
 use crate::cli::{Alias, Cli, Cluster, Command, Config, Edge, Key, Local, Node, Recover, Uplink, Worker};
 
@@ -146,10 +146,8 @@ pub(crate) async fn run(cli: Cli) -> Result<Option<Local>, Failure> {
             config: config.ok(),
         },
         command => {
-            let ask = Session {
-                client: node?.client().await?,
-                json,
-            };
+            let client = node?.client().await?;
+            let ask = Session(admin_client::Session { client, json });
             ask.carry_out(command).await?;
             if ask.client.has_changed_nothing() && !json {
                 output::line("nothing changed: it was already as requested");
@@ -242,9 +240,15 @@ impl Removable for api::Alias {
     }
 }
 
-struct Session {
-    client: Client,
-    json: bool,
+/// Adds the commands that only the command line has to the client's session.
+struct Session(admin_client::Session);
+
+impl Deref for Session {
+    type Target = admin_client::Session;
+
+    fn deref(&self) -> &Self::Target {
+        &self.0
+    }
 }
 
 impl Session {
@@ -271,7 +275,7 @@ impl Session {
                 consent,
             }) => {
                 let (node, to) = (self.node_id(&node).await?, self.optional_node_id(to).await?);
-                self.drain(node, undo, to, force, no_wait, consent).await
+                self.drain(node, undo, to, force, no_wait, consent.into()).await
             }
             Command::Node(Node::Replace {
                 node,
@@ -281,15 +285,16 @@ impl Session {
                 consent,
             }) => {
                 let (node, with) = (self.node_id(&node).await?, self.optional_node_id(with).await?);
-                self.replace(node, with, name, force, consent).await
+                self.replace(node, with, name, force, consent.into()).await
             }
             Command::Node(Node::Remove { node, force, consent }) => {
-                self.remove_node(self.node_id(&node).await?, force, consent).await
+                self.remove_node(self.node_id(&node).await?, force, consent.into())
+                    .await
             }
             Command::Cluster(Cluster::Recover { consent }) => self.recover(None, consent).await,
             Command::Cluster(Cluster::StopWaiting) => self.stop_waiting().await,
             Command::Cluster(Cluster::Upgrade { consent }) => self.upgrade(consent).await,
-            Command::Cluster(Cluster::Restart(options)) => self.rolling_restart(options).await,
+            Command::Cluster(Cluster::Restart(options)) => self.rolling_restart(options.into()).await,
             Command::Worker(Worker::List) => self.workers().await,
             Command::Audit(options) => self.audit(options).await,
             Command::Job(command) => self.job(command).await,
@@ -358,21 +363,11 @@ impl Session {
         }
     }
 
-    async fn add_node(&self, name: String, site: Option<String>) -> Result<(), Failure> {
-        let token = self
-            .client
-            .send(endpoints::ADD_NODE, &api::NewNode { name, site })
-            .await?;
-        if self.json {
-            return output::json(&token);
+    async fn optional_node_id(&self, node: Option<String>) -> Result<Option<u64>, Failure> {
+        match node {
+            Some(node) => self.node_id(&node).await.map(Some),
+            None => Ok(None),
         }
-        output::note(&format!(
-            "The token is valid once, for {} minutes. On the new machine, run `everpost setup --join TOKEN`; if it has \
-             its configuration file, run `everpost node join --config FILE --token TOKEN`.",
-            token.valid_seconds / 60
-        ));
-        output::line(&token.token);
-        Ok(())
     }
 
     /// Shows what will go, asks, and removes it.
@@ -419,40 +414,6 @@ impl Session {
             }
         }
     }
-
-    async fn change<Q: serde::Serialize>(
-        &self,
-        endpoint: Endpoint<(), Q, ()>,
-        request: &Q,
-        done: &str,
-    ) -> Result<(), Failure> {
-        self.client.send(endpoint, request).await?;
-        self.tell(done)
-    }
-
-    fn tell_unchanged(&self, why: &str) -> Result<(), Failure> {
-        if self.json {
-            return output::json(&serde_json::json!({ "done": true, "unchanged": true }));
-        }
-        output::line(&format!("nothing changed: {why}"));
-        Ok(())
-    }
-
-    /// Reports success, unless the node found nothing to do.
-    fn tell(&self, done: &str) -> Result<(), Failure> {
-        match (self.json, self.client.has_changed_nothing()) {
-            (true, false) => return output::json(&serde_json::json!({ "done": true })),
-            (true, true) => return self.tell_unchanged(done),
-            (false, false) => output::line(done),
-            // Said at the end of the command.
-            (false, true) => {}
-        }
-        Ok(())
-    }
-}
-
-fn numbers(values: &[u64]) -> String {
-    values.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ")
 }
 
 const NODE_HEADINGS: [&str; 7] = ["NODE", "NAME", "SITE", "ADDRESS", "STATE", "DUTY", "RTT"];

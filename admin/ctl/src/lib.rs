@@ -13,9 +13,6 @@ use admin_client::Failure;
 use core_types::BoxFuture;
 
 pub use cli::{Cli, Local};
-pub use commands::drills::check_uplink_drain;
-pub use commands::jobs::{maintain, resume_restart};
-pub use commands::restart::restarting;
 
 /// Carries out a command that asks a node. A command that is not of that kind is handed back.
 ///

@@ -218,7 +218,7 @@ async fn drain_uplink(cx: Cx) -> Reply {
     };
     if rest.seconds > 0 && !cx.checked("force") {
         let nodes = cx.call(endpoints::UPLINKS).await?;
-        let checked = ctl::check_uplink_drain(&nodes, rest.node, uplink, false);
+        let checked = admin_client::maintenance::check_uplink_drain(&nodes, rest.node, uplink, false);
         checked.map_err(|_| Error::field("uplink", cx.t("sites.last_uplink")))?;
     }
     cx.send(endpoints::DRAIN_UPLINK, &rest).await?;

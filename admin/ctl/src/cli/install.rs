@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use admin_api::values::parse_duration;
+use admin_client::maintenance::RestartOptions;
 use admin_client::{Failure, password};
 use clap::{Args, CommandFactory as _, Subcommand};
 
@@ -147,6 +148,18 @@ pub struct Restart {
     /// Confirmation options.
     #[command(flatten)]
     pub consent: Consent,
+}
+
+impl From<Restart> for RestartOptions {
+    fn from(args: Restart) -> Self {
+        Self {
+            nodes: args.node,
+            update: args.update,
+            timeout: args.timeout,
+            force: args.force,
+            consent: args.consent.into(),
+        }
+    }
 }
 
 /// The whole grammar with its examples, for manual pages and completions.

@@ -2,10 +2,10 @@
 
 use admin_api::access::{self, Access, AccessChange, ClearBans, Restrictions, SendAsChange};
 use admin_api::endpoints;
-use admin_client::{Failure, output};
+use admin_client::Failure;
+use admin_client::output::{self, duration};
 
 use super::Session;
-use super::queue::duration;
 use crate::cli::Ban;
 
 impl Session {

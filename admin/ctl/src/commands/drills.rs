@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use admin_api::{self as api, endpoints};
+use admin_client::maintenance::{check_other_uplinks, check_uplink_drain};
 use admin_client::{Exit, Failure, output};
 
 use super::Session;
@@ -57,7 +58,7 @@ impl Session {
             let text = format!("no node of site {site} has an uplink {uplink}");
             return Err(Failure::new(Exit::NoSuchObject, text));
         }
-        check_others(&nodes, &site, |_, name| name != uplink, force)?;
+        check_other_uplinks(&nodes, &site, |_, name| name != uplink, force)?;
         for node in &with_it {
             self.rest(*node, uplink, time).await?;
         }
@@ -101,34 +102,6 @@ impl Session {
         };
         self.client.send(endpoints::DRAIN_UPLINK, &request).await
     }
-}
-
-/// Refuses to drain a node's uplink if its site has no other one that works, unless `force` is set.
-pub fn check_uplink_drain(nodes: &[api::NodeUplinks], node: u64, uplink: &str, force: bool) -> Result<(), Failure> {
-    let own = nodes.iter().find(|known| known.node == node);
-    let is_other = |other: u64, name: &str| other != node || name != uplink;
-    check_others(nodes, own.map_or("", |own| own.site.as_str()), is_other, force)
-}
-
-/// Refuses to take away the last uplink by which a site reaches others, unless that is wanted.
-fn check_others(
-    nodes: &[api::NodeUplinks],
-    site: &str,
-    is_other: impl Fn(u64, &str) -> bool,
-    force: bool,
-) -> Result<(), Failure> {
-    let own = nodes.iter().filter(|node| node.site == site);
-    let mut uplinks = own.flat_map(|node| node.uplinks.iter().map(move |uplink| (node.node, uplink)));
-    let works = |(node, uplink): (u64, &api::Uplink)| {
-        is_other(node, &uplink.name) && (uplink.state == "works" || (uplink.metered && uplink.state == "idle"))
-    };
-    if force || uplinks.any(works) {
-        return Ok(());
-    }
-    Err(Failure::new(
-        Exit::NotAllowed,
-        format!("site {site} has no other working uplink and would be cut off; use --force to proceed anyway"),
-    ))
 }
 
 /// How each other site is reached from one.
@@ -188,11 +161,11 @@ mod tests {
     fn the_last_uplink_stays_unless_that_is_wanted() {
         let fibre = |_: u64, name: &str| name != "fibre";
         let one = [node(1, "a", &[("fibre", "works", false), ("dsl", "down", false)], None)];
-        assert!(check_others(&one, "a", fibre, false).is_err());
-        assert!(check_others(&one, "a", fibre, true).is_ok());
+        assert!(check_other_uplinks(&one, "a", fibre, false).is_err());
+        assert!(check_other_uplinks(&one, "a", fibre, true).is_ok());
         let two = [one[0].clone(), node(2, "a", &[("mobile", "idle", true)], None)];
-        assert!(check_others(&two, "a", fibre, false).is_ok());
-        assert!(check_others(&two, "b", fibre, false).is_err());
+        assert!(check_other_uplinks(&two, "a", fibre, false).is_ok());
+        assert!(check_other_uplinks(&two, "b", fibre, false).is_err());
     }
 
     #[test]

@@ -12,7 +12,7 @@ use serde::Serialize;
 use tokio::time::Instant;
 
 use super::Session;
-use super::nodes::PROGRESS_EVERY;
+use super::groups::PROGRESS_EVERY;
 use crate::cli::{DailyReport, Hold, HoldFilter, HoldSelection};
 
 /// The messages that one id, or the filter, selected.

@@ -1,8 +1,7 @@
 //! What `everpost status` says of groups that go on, or went on, at one node without the others.
 
 use admin_api as api;
-
-use super::queue::duration;
+use admin_client::output::duration;
 
 /// A line for each group that is alone now, and for each that was merged lately.
 pub(super) fn lines(groups: &[api::GroupStatus], now: u64) -> Vec<String> {

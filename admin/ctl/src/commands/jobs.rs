@@ -1,65 +1,15 @@
-//! `everpost job` and `everpost target`, and the commands that a node runs as maintenance jobs.
+//! `everpost job` and `everpost target`.
 
 use std::time::Duration;
 
 use admin_api::endpoints;
-use admin_api::jobs::{self as api, JobKind, JobState, NewJob};
+use admin_api::jobs::{self as api, JobState, NewJob};
 use admin_api::values::format_time;
 use admin_client::output::{self, confirmed, octets, visible};
-use admin_client::{Client, Exit, Failure, password};
-use futures_util::future::LocalBoxFuture;
+use admin_client::{Exit, Failure, password};
 
 use super::Session;
-use crate::cli::{Consent, Job, JobStart, Restart, Target};
-
-/// Carries out a maintenance job with the plan and the checks of its command, without asking.
-#[must_use]
-pub fn maintain(client: Client, job: NewJob) -> LocalBoxFuture<'static, Result<(), Failure>> {
-    Box::pin(async move {
-        let timeout = restart_timeout(&job);
-        let NewJob {
-            kind,
-            scope,
-            update,
-            force,
-            dry_run,
-            ..
-        } = job;
-        let (session, consent) = (Session { client, json: false }, Consent { dry_run, yes: true });
-        match (kind, scope) {
-            (JobKind::Restart, node) => {
-                session
-                    .rolling_restart(Restart {
-                        node: node.into_iter().collect(),
-                        update,
-                        timeout,
-                        force,
-                        consent,
-                    })
-                    .await
-            }
-            (JobKind::RemoveNode, Some(node)) => {
-                session.remove_node(session.node_id(&node).await?, force, consent).await
-            }
-            (JobKind::RemoveSite, Some(site)) => session.remove_site(&site, force, consent).await,
-            (JobKind::FailOver, Some(site)) => session.fail_over(&site, consent).await,
-            _ => Err(Failure::new(Exit::Usage, "this is no maintenance job")),
-        }
-    })
-}
-
-/// Completes a restart job in the new process of the node that runs it.
-#[must_use]
-pub fn resume_restart(client: Client, node: u64, job: NewJob) -> LocalBoxFuture<'static, Result<(), Failure>> {
-    Box::pin(async move {
-        let session = Session { client, json: false };
-        session.finish_restart(node, job.update, restart_timeout(&job)).await
-    })
-}
-
-fn restart_timeout(job: &NewJob) -> Duration {
-    job.timeout_seconds.map_or(RESTART_TIMEOUT, Duration::from_secs)
-}
+use crate::cli::{Job, JobStart, Target};
 
 impl Session {
     pub(super) async fn job(&self, command: Job) -> Result<(), Failure> {
@@ -253,8 +203,6 @@ impl Session {
     }
 }
 
-/// The default of `cluster restart --timeout`.
-const RESTART_TIMEOUT: Duration = Duration::from_secs(30 * 60);
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Five minutes of polling.
 const FAILURES_MAX: u32 = 600;

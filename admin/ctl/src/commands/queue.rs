@@ -6,12 +6,12 @@
 use std::collections::BTreeSet;
 
 use admin_api::{self as api, endpoints};
-use admin_client::output::{self, octets};
+use admin_client::output::{self, duration, octets};
 use admin_client::{Exit, Failure};
 use tokio::time::Instant;
 
 use super::Session;
-use super::nodes::PROGRESS_EVERY;
+use super::groups::PROGRESS_EVERY;
 use crate::cli::{Consent, Queue, QueueFilter, QueueState, Selection};
 
 impl Session {
@@ -459,17 +459,6 @@ fn tell_limits(page: &api::QueuePage) {
     }
 }
 
-/// Milliseconds as people say them.
-pub(super) fn duration(millis: u64) -> String {
-    let seconds = millis / 1000;
-    match seconds {
-        0..120 => format!("{seconds} s"),
-        120..7200 => format!("{} min", seconds / 60),
-        7200..172_800 => format!("{} h", seconds / 3600),
-        _ => format!("{} d", seconds / 86_400),
-    }
-}
-
 fn until(at: u64, now: u64) -> String {
     if at <= now {
         return "now".to_owned();
@@ -522,10 +511,10 @@ mod tests {
             String::from_utf8(request).unwrap()
         };
         let node = std::thread::spawn(move || answers.into_iter().map(serve).collect());
-        let ask = Session {
+        let ask = Session(admin_client::Session {
             client: Client::of_node(dir.path()),
             json: true,
-        };
+        });
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         let held = ask.control_queue(api::QueueAction::Hold, selection, NO_QUESTION);
         (runtime.unwrap().block_on(held), node.join().unwrap())

@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use admin_api::{self as api, endpoints};
-use admin_client::{Exit, Failure, output};
+use admin_client::output::{self, duration, numbers};
+use admin_client::{Exit, Failure};
 use serde_json::json;
 
-use super::queue::duration;
-use super::{Session, numbers};
+use super::Session;
 use crate::cli::Consent;
 
 impl Session {

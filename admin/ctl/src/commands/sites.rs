@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use admin_api::{self as api, endpoints};
-use admin_client::output::{self, octets};
+use admin_client::output::{self, numbers, octets};
 use admin_client::{Exit, Failure};
 
-use super::{Session, matrix, numbers};
+use super::{Session, matrix};
 use crate::cli::Site;
 
 impl Session {
@@ -20,9 +20,9 @@ impl Session {
             Site::Token { site, node } => self.add_node(node, Some(site)).await,
             Site::Ping { site, count } => self.ping(&site, count).await,
             Site::Drill { fail, time, force } => self.drill(&fail, time, force).await,
-            Site::FailOver { site, consent } => self.fail_over(&site, consent).await,
+            Site::FailOver { site, consent } => self.fail_over(&site, consent.into()).await,
             Site::FailBack { site } => self.fail_back(&site).await,
-            Site::Remove { name, force, consent } => self.remove_site(&name, force, consent).await,
+            Site::Remove { name, force, consent } => self.remove_site(&name, force, consent.into()).await,
             Site::RotateKey => {
                 let done = "traffic between sites is now encrypted with a new key";
                 self.change(endpoints::ROTATE_SEAL_KEY, &(), done).await

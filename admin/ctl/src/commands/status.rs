@@ -212,7 +212,7 @@ fn print_groups(groups: &[GroupStatus]) {
             group.leader.map_or_else(|| "-".to_owned(), |leader| leader.to_string()),
             group.term.to_string(),
             group.applied.to_string(),
-            super::numbers(&group.voters),
+            output::numbers(&group.voters),
             lag.join(" "),
             group.digest.get(..8).unwrap_or_default().to_owned(),
         ]

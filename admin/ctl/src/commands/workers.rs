@@ -1,10 +1,10 @@
 //! `worker list`: the background workers of a node.
 
 use admin_api::{self as api, endpoints};
-use admin_client::{Failure, output};
+use admin_client::Failure;
+use admin_client::output::{self, duration};
 
 use super::Session;
-use super::queue::duration;
 
 impl Session {
     pub(super) async fn workers(&self) -> Result<(), Failure> {

@@ -34,7 +34,9 @@ impl JobList {
         for job in jobs.iter_mut().filter(|job| job.state == JobState::Running) {
             job.state = JobState::Interrupted;
             // A rolling restart ends with the node that runs it. After a further start, the node has not stayed up.
-            if job.request.kind == JobKind::Restart && job.output.contains(&ctl::restarting(node.0)) {
+            if job.request.kind == JobKind::Restart
+                && job.output.contains(&admin_client::maintenance::restarting(node.0))
+            {
                 let serving = format!("node {node}: serving");
                 if job.output.iter().any(|line| line.starts_with(&serving)) {
                     job.state = JobState::Failed;
@@ -131,7 +133,7 @@ impl JobList {
             let work = admin_client::on_thread(move || {
                 Box::pin(async move {
                     admin_client::output::capture(print);
-                    let outcome = ctl::resume_restart(client, node, job.request).await;
+                    let outcome = admin_client::maintenance::resume_restart(client, node, job.request).await;
                     outcome
                         .inspect_err(|failure| admin_client::output::note(&failure.message))
                         .is_ok()

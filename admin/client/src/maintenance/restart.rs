@@ -8,12 +8,25 @@ use std::time::Duration;
 use admin_api::restart::{Process, Restart as Request};
 use admin_api::status::Impairment;
 use admin_api::{Agreement, NodeStatus, endpoints};
-use admin_client::{Exit, Failure, output};
 use serde::Serialize;
 use tokio::time::Instant;
 
-use super::Session;
-use crate::cli::Restart;
+use crate::{Consent, Exit, Failure, Pending, Session, output};
+
+/// What a rolling restart does.
+#[derive(Debug)]
+pub struct RestartOptions {
+    /// The names or numbers of the nodes; empty for all.
+    pub nodes: Vec<String>,
+    /// Restart only nodes that have another version installed, and watch them afterwards.
+    pub update: bool,
+    /// The limit of each wait.
+    pub timeout: Duration,
+    /// Accept that mail is interrupted.
+    pub force: bool,
+    /// Whether to proceed.
+    pub consent: Consent,
+}
 
 #[derive(Serialize)]
 struct Step {
@@ -36,56 +49,60 @@ struct Gate {
 }
 
 impl Session {
-    pub(super) async fn rolling_restart(&self, options: Restart) -> Result<(), Failure> {
-        let mut steps = self.restart_plan(&options.node).await?;
-        if steps.chunk_by(|one, other| one.installed == other.installed).count() > 1 {
-            output::note("warning: the nodes have different versions installed");
-        }
-        let current = steps.extract_if(.., |step| options.update && step.version == step.installed);
-        let watched = current.map(|step| (step.node, step.boot)).collect();
-        let groups = self.client.call(endpoints::GROUPS).await?;
-        let is_restarted = |node: &u64| steps.iter().any(|step| step.node == *node);
-        let small = groups.iter().filter(|group| group.wanted.len() < VOTERS_MIN);
-        let is_outage = small.clone().any(|group| group.wanted.iter().any(is_restarted));
-        let gate = Gate {
-            small: small.map(|group| group.group).collect(),
-            watched,
-            timeout: options.timeout,
-        };
-        print_plan(&steps);
-        if is_outage {
-            let text = "mail will be interrupted, since some groups have fewer than three voters";
-            if !options.force && !options.consent.dry_run {
-                return Err(Failure::new(
-                    Exit::NotAllowed,
-                    format!("{text}: add nodes, or use --force"),
-                ));
+    /// Restarts the nodes one by one.
+    pub fn rolling_restart(&self, options: RestartOptions) -> Pending<'_, ()> {
+        Box::pin(async move {
+            let mut steps = self.restart_plan(&options.nodes).await?;
+            if steps.chunk_by(|one, other| one.installed == other.installed).count() > 1 {
+                output::note("warning: the nodes have different versions installed");
             }
-            output::note(&format!("warning: {text}"));
-        }
-        if !options.consent.dry_run {
-            output::confirm(options.consent.yes || steps.is_empty(), "restart", "nothing was done")?;
-            if let Err(failure) = self.restart_all(&mut steps, gate, options.update).await {
-                let left = steps.iter().filter(|step| !step.restarted);
-                let left: String = left.map(|step| format!(" --node {}", step.node)).collect();
-                let advice = match left.is_empty() {
-                    _ if options.update => {
-                        "the update has stopped: fix that or install the previous version, then repeat it".to_owned()
-                    }
-                    true => "all nodes were restarted".to_owned(),
-                    false => format!("fix that, then continue with: everpost cluster restart{left}"),
-                };
-                return Err(Failure::new(failure.exit, format!("{failure}; {advice}")));
+            let current = steps.extract_if(.., |step| options.update && step.version == step.installed);
+            let watched = current.map(|step| (step.node, step.boot)).collect();
+            let groups = self.client.call(endpoints::GROUPS).await?;
+            let is_restarted = |node: &u64| steps.iter().any(|step| step.node == *node);
+            let small = groups.iter().filter(|group| group.wanted.len() < VOTERS_MIN);
+            let is_outage = small.clone().any(|group| group.wanted.iter().any(is_restarted));
+            let gate = Gate {
+                small: small.map(|group| group.group).collect(),
+                watched,
+                timeout: options.timeout,
+            };
+            print_plan(&steps);
+            if is_outage {
+                let text = "mail will be interrupted, since some groups have fewer than three voters";
+                if !options.force && !options.consent.dry_run {
+                    return Err(Failure::new(
+                        Exit::NotAllowed,
+                        format!("{text}: add nodes, or use --force"),
+                    ));
+                }
+                output::note(&format!("warning: {text}"));
             }
-            if !self.json {
-                let count = output::count(steps.len() as u64, "node");
-                output::line(&format!("{count} restarted; all replicas agree."));
+            if !options.consent.dry_run {
+                output::confirm(options.consent.yes || steps.is_empty(), "restart", "nothing was done")?;
+                if let Err(failure) = self.restart_all(&mut steps, gate, options.update).await {
+                    let left = steps.iter().filter(|step| !step.restarted);
+                    let left: String = left.map(|step| format!(" --node {}", step.node)).collect();
+                    let advice = match left.is_empty() {
+                        _ if options.update => {
+                            "the update has stopped: fix that or install the previous version, then repeat it"
+                                .to_owned()
+                        }
+                        true => "all nodes were restarted".to_owned(),
+                        false => format!("fix that, then continue with: everpost cluster restart{left}"),
+                    };
+                    return Err(Failure::new(failure.exit, format!("{failure}; {advice}")));
+                }
+                if !self.json {
+                    let count = output::count(steps.len() as u64, "node");
+                    output::line(&format!("{count} restarted; all replicas agree."));
+                }
             }
-        }
-        if self.json {
-            return output::json(&serde_json::json!({ "nodes": steps, "outage": is_outage }));
-        }
-        Ok(())
+            if self.json {
+                return output::json(&serde_json::json!({ "nodes": steps, "outage": is_outage }));
+            }
+            Ok(())
+        })
     }
 
     /// The checks after the restart of `node`, which is the last one.
