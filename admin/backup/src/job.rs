@@ -1,13 +1,13 @@
-//! Runs the long commands of the command line within a node, as jobs.
+//! Runs backups, restores, imports and exports within a node, as jobs.
 //!
-//! Not here: who may start a job (`admin`), and the list of jobs (`management`).
+//! Not here: who may start a job (`admin`), the list of jobs (`management`), and maintenance (`admin_client`).
 
 use std::path::{Path, PathBuf};
 
 use admin_api::backup::target_name;
 use admin_api::jobs::{JobKind, Location, LocationKind, NewJob, StoredBackup};
 use admin_api::settings::TENANT_MAX_BACKUPS;
-use admin_client::{Client, Exit, Failure, output};
+use admin_client::{Client, Exit, Failure, output, run_job};
 use clap::ValueEnum;
 use core_types::BoxFuture;
 use ctl::cli::{
@@ -34,20 +34,12 @@ pub struct Task {
 impl Task {
     /// Carries it out, and returns whether it succeeded. Dropping the future cancels it.
     pub fn run(self, print: Box<dyn Fn(&str) + Send>) -> BoxFuture<'static, std::io::Result<bool>> {
-        Box::pin(admin_client::on_thread(move || {
-            Box::pin(async move {
-                let (hidden, name) = (self.hidden(), self.request.target.clone().unwrap_or_default());
-                output::capture(Box::new(move |line| {
-                    print(
-                        &hidden
-                            .iter()
-                            .fold(line.to_owned(), |line, text| line.replace(text.as_str(), &name)),
-                    );
-                }));
-                let outcome = self.carry_out().await;
-                outcome.inspect_err(|failure| output::note(&failure.message)).is_ok()
-            })
-        }))
+        let (hidden, name) = (self.hidden(), self.request.target.clone().unwrap_or_default());
+        let print = move |line: &str| {
+            let hide = |line: String, text: &String| line.replace(text.as_str(), &name);
+            print(&hidden.iter().fold(line.to_owned(), hide));
+        };
+        run_job(Box::new(print), move || Box::pin(async move { self.carry_out().await }))
     }
 
     /// The paths and hosts that the target's name replaces in the output.
@@ -91,7 +83,7 @@ impl Task {
             JobKind::Import => self.import().await,
             JobKind::Export => self.export().await,
             JobKind::Restart | JobKind::RemoveNode | JobKind::RemoveSite | JobKind::FailOver => {
-                admin_client::maintenance::run(self.client.clone(), self.request.clone()).await
+                Err(Failure::new(Exit::Usage, "a maintenance job has no location"))
             }
         }
     }

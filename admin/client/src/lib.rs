@@ -21,4 +21,4 @@ mod thread;
 pub use client::{Client, Location, Pending, SOCKET};
 pub use exit::{Exit, Failure};
 pub use session::{Consent, Session};
-pub use thread::on_thread;
+pub use thread::{on_thread, run_job};

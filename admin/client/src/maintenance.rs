@@ -9,14 +9,14 @@ use std::time::Duration;
 
 use admin_api::jobs::{JobKind, NewJob};
 
-pub use self::restart::{RestartOptions, restarting};
+pub use self::restart::{OnRestart, RestartOptions};
 pub use self::sites::{MIRROR_HEADINGS, mirror_rows, mirror_summary};
 pub use self::uplinks::{check_other_uplinks, check_uplink_drain};
 use crate::{Client, Consent, Exit, Failure, Pending, Session};
 
 /// Carries out a maintenance job without asking.
 #[must_use]
-pub fn run(client: Client, job: NewJob) -> Pending<'static, ()> {
+pub fn run(client: Client, job: NewJob, on_restart: Box<OnRestart>) -> Pending<'static, ()> {
     Box::pin(async move {
         let (dry_run, force, timeout) = (job.dry_run, job.force, restart_timeout(&job));
         let session = Session { client, json: false };
@@ -30,7 +30,7 @@ pub fn run(client: Client, job: NewJob) -> Pending<'static, ()> {
                     force,
                     consent,
                 };
-                session.rolling_restart(options).await
+                session.rolling_restart(options, &*on_restart).await
             }
             (JobKind::RemoveNode, Some(node)) => {
                 session.remove_node(session.node_id(&node).await?, force, consent).await

@@ -2,9 +2,24 @@
 
 use std::io;
 
+use core_types::BoxFuture;
 use futures_util::future::LocalBoxFuture;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
+
+use crate::{Failure, output};
+
+/// Runs a procedure [`on_thread`], and returns whether it succeeded. Its output and its failure go to `print`.
+pub fn run_job(
+    print: Box<dyn Fn(&str) + Send>,
+    start: impl FnOnce() -> LocalBoxFuture<'static, Result<(), Failure>> + Send + 'static,
+) -> BoxFuture<'static, io::Result<bool>> {
+    Box::pin(on_thread(move || {
+        output::capture(print);
+        let work = start();
+        Box::pin(async move { work.await.inspect_err(|failure| output::note(&failure.message)).is_ok() })
+    }))
+}
 
 /// Runs a future on a thread of its own, because commands block on files. Dropping the result cancels it.
 ///

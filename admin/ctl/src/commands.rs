@@ -294,7 +294,7 @@ impl Session {
             Command::Cluster(Cluster::Recover { consent }) => self.recover(None, consent).await,
             Command::Cluster(Cluster::StopWaiting) => self.stop_waiting().await,
             Command::Cluster(Cluster::Upgrade { consent }) => self.upgrade(consent).await,
-            Command::Cluster(Cluster::Restart(options)) => self.rolling_restart(options.into()).await,
+            Command::Cluster(Cluster::Restart(options)) => self.rolling_restart(options.into(), &|_| {}).await,
             Command::Worker(Worker::List) => self.workers().await,
             Command::Audit(options) => self.audit(options).await,
             Command::Job(command) => self.job(command).await,

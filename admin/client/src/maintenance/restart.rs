@@ -28,6 +28,9 @@ pub struct RestartOptions {
     pub consent: Consent,
 }
 
+/// Is called with the id of each node before that node is told to restart.
+pub type OnRestart = dyn Fn(u64) + Send + Sync;
+
 #[derive(Serialize)]
 struct Step {
     node: u64,
@@ -50,7 +53,7 @@ struct Gate {
 
 impl Session {
     /// Restarts the nodes one by one.
-    pub fn rolling_restart(&self, options: RestartOptions) -> Pending<'_, ()> {
+    pub fn rolling_restart<'a>(&'a self, options: RestartOptions, on_restart: &'a OnRestart) -> Pending<'a, ()> {
         Box::pin(async move {
             let mut steps = self.restart_plan(&options.nodes).await?;
             if steps.chunk_by(|one, other| one.installed == other.installed).count() > 1 {
@@ -80,7 +83,7 @@ impl Session {
             }
             if !options.consent.dry_run {
                 output::confirm(options.consent.yes || steps.is_empty(), "restart", "nothing was done")?;
-                if let Err(failure) = self.restart_all(&mut steps, gate, options.update).await {
+                if let Err(failure) = self.restart_all(&mut steps, gate, options.update, on_restart).await {
                     let left = steps.iter().filter(|step| !step.restarted);
                     let left: String = left.map(|step| format!(" --node {}", step.node)).collect();
                     let advice = match left.is_empty() {
@@ -163,11 +166,18 @@ impl Session {
         Ok(steps)
     }
 
-    async fn restart_all(&self, steps: &mut [Step], mut gate: Gate, is_update: bool) -> Result<(), Failure> {
+    async fn restart_all(
+        &self,
+        steps: &mut [Step],
+        mut gate: Gate,
+        is_update: bool,
+        on_restart: &OnRestart,
+    ) -> Result<(), Failure> {
         self.pass(&gate).await?;
         for step in steps {
             let node = step.node;
-            output::note(&restarting(node));
+            output::note(&format!("node {node}: restarting"));
+            on_restart(node);
             let process = self.restart_one(step, &gate.small, gate.timeout).await?;
             step.restarted = true;
             let version = output::visible(&process.version);
@@ -257,12 +267,6 @@ impl Session {
                 .await?;
         }
     }
-}
-
-/// The line that is printed before a node is told to restart.
-#[must_use]
-pub fn restarting(node: u64) -> String {
-    format!("node {node}: restarting")
 }
 
 fn print_plan(steps: &[Step]) {

@@ -1,20 +1,23 @@
 //! The running and recent jobs of this node. The list survives a restart, but a running job does not,
 //! except the rolling restart that caused it.
 
+mod stored;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use admin::ApprovedJob;
-use admin_api::jobs::{Job, JobKind, JobState, NewJob};
+use admin_api::jobs::{Job, JobState, NewJob};
 use admin_api::local::Service;
 use admin_api::{Authority, Caller};
-use admin_client::Client;
+use admin_client::{Client, maintenance, output, run_job};
 use backup::job::Task;
 use cluster::Cluster;
 use core_types::{BoxFuture, NodeId};
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
+use self::stored::{RestartStep, StoredJob};
 use super::file::File;
 
 /// Returns whether the job has succeeded.
@@ -22,7 +25,7 @@ type Work = BoxFuture<'static, std::io::Result<bool>>;
 
 pub(super) struct JobList {
     /// The oldest comes first.
-    jobs: Mutex<Vec<Job>>,
+    jobs: Mutex<Vec<StoredJob>>,
     /// By the ids of the running jobs. Dropping one cancels its job.
     running: Mutex<BTreeMap<String, oneshot::Sender<()>>>,
     file: tokio::sync::Mutex<File>,
@@ -30,23 +33,8 @@ pub(super) struct JobList {
 
 impl JobList {
     pub(super) async fn open(file: File, node: NodeId) -> Self {
-        let mut jobs: Vec<Job> = file.load().await;
-        for job in jobs.iter_mut().filter(|job| job.state == JobState::Running) {
-            job.state = JobState::Interrupted;
-            // A rolling restart ends with the node that runs it. After a further start, the node has not stayed up.
-            if job.request.kind == JobKind::Restart
-                && job.output.contains(&admin_client::maintenance::restarting(node.0))
-            {
-                let serving = format!("node {node}: serving");
-                if job.output.iter().any(|line| line.starts_with(&serving)) {
-                    job.state = JobState::Failed;
-                    print(job, &format!("node {node} has stopped and started again: see its log"));
-                } else {
-                    job.state = JobState::Running;
-                    print(job, &format!("{serving}, version {}", env!("CARGO_PKG_VERSION")));
-                }
-            }
-        }
+        let mut jobs: Vec<StoredJob> = file.load().await;
+        jobs.iter_mut().for_each(|stored| stored.recover(node));
         Self {
             jobs: jobs.into(),
             running: Mutex::default(),
@@ -56,7 +44,7 @@ impl JobList {
 
     /// All jobs, each with its last line only.
     pub(super) fn list(&self) -> Vec<Job> {
-        let mut jobs = self.jobs.lock().clone();
+        let mut jobs: Vec<Job> = self.jobs.lock().iter().map(|stored| stored.job.clone()).collect();
         for job in &mut jobs {
             job.output = job.output.pop().into_iter().collect();
         }
@@ -64,7 +52,8 @@ impl JobList {
     }
 
     pub(super) fn find(&self, id: &str) -> Option<Job> {
-        self.jobs.lock().iter().find(|job| job.id == id).cloned()
+        let jobs = self.jobs.lock();
+        jobs.iter().map(|stored| &stored.job).find(|job| job.id == id).cloned()
     }
 
     /// Forgets the plans of maintenance that are too old to be confirmed.
@@ -73,7 +62,7 @@ impl JobList {
         let is_plan = |job: &Job| job.request.dry_run && job.request.kind.is_maintenance();
         self.jobs
             .lock()
-            .retain(|job| !(is_plan(job) && job.ended.is_some_and(is_old)));
+            .retain(|StoredJob { job, .. }| !(is_plan(job) && job.ended.is_some_and(is_old)));
     }
 
     /// Returns whether the job was running.
@@ -113,13 +102,21 @@ impl JobList {
         };
         admit(&mut self.jobs.lock(), &job)?;
         let authority = Authority::CLUSTER_OWNER;
-        let task = Task {
-            client: Client::local(api, Caller { authority, ..caller }),
-            request,
-            location,
-            is_for_tenant: job.tenant.is_some(),
+        let client = Client::local(api, Caller { authority, ..caller });
+        let print = self.printer(&id);
+        let work = if request.kind.is_maintenance() {
+            let on_restart = self.restart_recorder(&id, cluster.identity.node());
+            run_job(print, move || maintenance::run(client, request, on_restart))
+        } else {
+            let is_for_tenant = job.tenant.is_some();
+            Task {
+                client,
+                request,
+                location,
+                is_for_tenant,
+            }
+            .run(print)
         };
-        let work = task.run(self.printer(&id));
         self.spawn(cluster, id, work).await;
         Ok(job)
     }
@@ -130,16 +127,8 @@ impl JobList {
         for job in jobs.into_iter().filter(|job| job.state == JobState::Running) {
             let client = Client::local(Arc::clone(api), Caller::system("restart"));
             let print = self.printer(&job.id);
-            let work = admin_client::on_thread(move || {
-                Box::pin(async move {
-                    admin_client::output::capture(print);
-                    let outcome = admin_client::maintenance::resume_restart(client, node, job.request).await;
-                    outcome
-                        .inspect_err(|failure| admin_client::output::note(&failure.message))
-                        .is_ok()
-                })
-            });
-            self.spawn(cluster, job.id, Box::pin(work)).await;
+            let work = run_job(print, move || maintenance::resume_restart(client, node, job.request));
+            self.spawn(cluster, job.id, work).await;
         }
     }
 
@@ -156,7 +145,9 @@ impl JobList {
             };
             tracing::info!(job = id, state = state.as_str(), "job ended");
             list.running.lock().remove(&id);
-            list.update(&id, |job| (job.state, job.ended) = (state, Some(clock.now().0)));
+            list.update(&id, |StoredJob { job, .. }| {
+                (job.state, job.ended) = (state, Some(clock.now().0))
+            });
             list.save_or_warn().await;
         });
         self.save_or_warn().await;
@@ -175,28 +166,41 @@ impl JobList {
 
     fn printer(self: &Arc<Self>, id: &str) -> Box<dyn Fn(&str) + Send> {
         let (list, id) = (Arc::clone(self), id.to_owned());
-        Box::new(move |text| list.update(&id, |job| print(job, text)))
+        Box::new(move |text| list.update(&id, |stored| print(&mut stored.job, text)))
+    }
+
+    /// Records when a job restarts its own node. The list is saved as the node stops.
+    fn restart_recorder(self: &Arc<Self>, id: &str, own: NodeId) -> Box<maintenance::OnRestart> {
+        let (list, id) = (Arc::clone(self), id.to_owned());
+        Box::new(move |node| {
+            if node == own.0 {
+                list.update(&id, |stored| stored.restart_step = Some(RestartStep::Restarting));
+            }
+        })
     }
 
     async fn run(&self, id: &str, work: Work) -> JobState {
         match work.await {
             Ok(true) => return JobState::Done,
             Ok(false) => {}
-            Err(error) => self.update(id, |job| print(job, &format!("the job cannot run: {error}"))),
+            Err(error) => self.update(id, |stored| {
+                print(&mut stored.job, &format!("the job cannot run: {error}"))
+            }),
         }
         JobState::Failed
     }
 
-    fn update(&self, id: &str, change: impl FnOnce(&mut Job)) {
-        if let Some(job) = self.jobs.lock().iter_mut().find(|job| job.id == id) {
-            change(job);
+    fn update(&self, id: &str, change: impl FnOnce(&mut StoredJob)) {
+        if let Some(stored) = self.jobs.lock().iter_mut().find(|stored| stored.job.id == id) {
+            change(stored);
         }
     }
 }
 
 /// Adds a job if it may run beside the others, and forgets the oldest one that has ended.
-fn admit(jobs: &mut Vec<Job>, new: &Job) -> Result<(), String> {
-    let running = jobs.iter().filter(|job| job.state == JobState::Running);
+fn admit(jobs: &mut Vec<StoredJob>, new: &Job) -> Result<(), String> {
+    let all = jobs.iter().map(|stored| &stored.job);
+    let running = all.filter(|job| job.state == JobState::Running);
     if running
         .clone()
         .any(|job| (job.request.kind, &job.request.scope) == (new.request.kind, &new.request.scope))
@@ -209,18 +213,18 @@ fn admit(jobs: &mut Vec<Job>, new: &Job) -> Result<(), String> {
         return Err("the node runs too many jobs: try again when one has ended".to_owned());
     }
     if jobs.len() >= JOBS_KEPT
-        && let Some(oldest) = jobs.iter().position(|job| job.state != JobState::Running)
+        && let Some(oldest) = jobs.iter().position(|stored| stored.job.state != JobState::Running)
     {
         jobs.remove(oldest);
     }
-    jobs.push(new.clone());
+    jobs.push(StoredJob::new(new.clone()));
     Ok(())
 }
 
 /// Appends to the output. Of a long one, the start with the plan and the end with the result stay.
 fn print(job: &mut Job, text: &str) {
     for line in text.lines() {
-        let mut line = admin_client::output::visible(line);
+        let mut line = output::visible(line);
         line.truncate(line.floor_char_boundary(LINE_BYTES_MAX));
         job.output.push(line);
         if job.output.len() > LINES_KEPT {
