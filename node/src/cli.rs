@@ -1,7 +1,9 @@
 //! Parses the command line and carries it out.
 
+mod backups;
 mod check;
 mod edge;
+mod imports;
 mod install;
 mod restored;
 
@@ -108,9 +110,9 @@ async fn carry_out(mut cli: Cli) -> Result<(), Failure> {
         Local::ClusterRestored { dir, json } => restored::run(&dir, json).await,
         Local::Edge { command, dir, json } => edge::run(command, dir, json).await,
         Local::ConfigCheck { config, json } => check::run(&config, json),
-        Local::Import { node, command, json } => migrate::import_any(node, command, json).await,
-        Local::Export { node, command, json } => migrate::export(node, command, json).await,
-        Local::Backup { node, command, json } => backup::commands::run(&node, command, json).await,
+        Local::Import { node, command, json } => imports::import(node, command, json).await,
+        Local::Export { node, command, json } => imports::export(node, command, json).await,
+        Local::Backup { node, command, json } => backups::run(&node, command, json).await,
         Local::Install { command, config, json } => install::run(command, config, json).await,
         Local::Uplink {
             command,

@@ -1,15 +1,15 @@
-//! The commands `everpost backup VERB`.
+//! Creates, lists, verifies and prunes backups, and rotates their key, for `everpost backup` and for jobs.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use admin_api::backup::{BackupEvent, KEY_FILE, TARGET, target_name};
 use admin_api::values::{clean_address, format_time, trim};
 use admin_api::{Setting, endpoints};
 use admin_client::output::{self, octets};
-use admin_client::{Client, Exit, Failure, Location, SOCKET};
-use core_types::{Address, BoxFuture, Domain};
-use ctl::cli::{Backup, BackupCreate, BackupPrune, BackupSource, Consent};
+use admin_client::{Client, Consent, Exit, Failure, Location, Pending, SOCKET};
+use core_types::{Address, Domain};
 
 use crate::catalog::Snapshot;
 use crate::create::{self, Created, Options};
@@ -18,26 +18,41 @@ use crate::repository::{Repository, Rotation, now};
 use crate::schedule::{Settings, ago, event_of, report};
 use crate::verify;
 
-/// Carries out a command.
-pub fn run(node: &Location, command: Backup, json: bool) -> BoxFuture<'_, Result<(), Failure>> {
-    Box::pin(async move {
-        match command {
-            Backup::Create(options) => run_create(node, options, json).await,
-            Backup::List(source) => run_list(&open(node, source).await?.0, json).await,
-            Backup::Verify { source, id } => run_verify(node, source, id, json).await,
-            Backup::Prune(options) => run_prune(node, options, json).await,
-            Backup::RotateKey {
-                source,
-                new_key_file,
-                consent,
-            } => run_rotate(node, source, &new_key_file, consent, json).await,
-            Backup::Restore(options) => {
-                let (from, key_file) = (options.from.clone(), options.key_file.clone());
-                let (repository, _) = open(node, BackupSource { from, key_file }).await?;
-                crate::restore::run(node, repository, options, json).await
-            }
-        }
-    })
+/// A target of backups. What is missing comes from the `backup.*` settings.
+pub struct Target {
+    /// A folder, or `s3://BUCKET/PREFIX`.
+    pub address: Option<String>,
+    /// The file with the key of encrypted backups.
+    pub key_file: Option<PathBuf>,
+}
+
+/// What a backup holds.
+#[derive(Default)]
+pub struct CreateOptions {
+    /// Only this domain.
+    pub domain: Option<String>,
+    /// Only this account.
+    pub account: Option<String>,
+    /// Patterns of folders to leave out.
+    pub exclude_folder: Vec<String>,
+    /// Patterns of accounts to leave out.
+    pub exclude_account: Vec<String>,
+    /// The age from which messages are left out.
+    pub exclude_older_than: Option<Duration>,
+    /// Write every file again.
+    pub full: bool,
+}
+
+/// Which backups to remove.
+pub struct PruneOptions {
+    /// Keep those that are younger.
+    pub keep: Option<Duration>,
+    /// Keep this many of the newest.
+    pub keep_last: Option<usize>,
+    /// The ids of backups to remove in any case.
+    pub remove: Vec<String>,
+    /// Whether to proceed.
+    pub consent: Consent,
 }
 
 /// The target as the cluster remembers it, and the settings if it comes from them.
@@ -64,67 +79,72 @@ async fn resolve(node: &Location, target: Option<String>, flag: &str) -> Result<
     Ok((target, settings))
 }
 
-async fn open(node: &Location, source: BackupSource) -> Result<(Repository, String), Failure> {
-    let (target, settings) = resolve(node, source.from, "--from").await?;
+pub(crate) async fn open(node: &Location, source: Target) -> Result<(Repository, String), Failure> {
+    let (target, settings) = resolve(node, source.address, "--from").await?;
     let key_file = source.key_file.or_else(|| settings.key_file());
     Ok((Repository::open(&target, key_file.as_deref()).await?, target))
 }
 
-async fn run_create(node: &Location, args: BackupCreate, json: bool) -> Result<(), Failure> {
-    let (target, settings) = resolve(node, args.to, "--to").await?;
-    let key_file: Option<PathBuf> = args.key_file.or_else(|| settings.key_file());
-    let scope = match (args.domain, args.account) {
-        (Some(text), _) => Some(Domain::parse(clean_address(&text).trim_start_matches('@')).map(|it| it.to_string())),
-        (_, Some(text)) => Some(Address::parse(&clean_address(&text)).map(|it| it.folded().to_string())),
-        (None, None) => None,
-    };
-    let invalid = |error| Failure::new(Exit::Usage, format!("invalid --domain or --account: {error}"));
-    let mut options = Options {
-        scope: scope.transpose().map_err(invalid)?,
-        exclusions: settings.exclusions(),
-        full: args.full,
-        shows_progress: !json,
-        retry_since: None,
-    };
-    let exclusions = &mut options.exclusions;
-    exclusions
-        .folders
-        .extend(args.exclude_folder.iter().map(|text| trim(text).to_owned()));
-    exclusions
-        .accounts
-        .extend(args.exclude_account.iter().map(|text| clean_address(text)));
-    exclusions.before = args.exclude_older_than.map_or(exclusions.before, ago);
+/// Makes a backup.
+pub fn create(node: &Location, to: Target, args: CreateOptions, json: bool) -> Pending<'_, ()> {
+    Box::pin(async move {
+        let (target, settings) = resolve(node, to.address, "--to").await?;
+        let key_file: Option<PathBuf> = to.key_file.or_else(|| settings.key_file());
+        let scope = match (args.domain, args.account) {
+            (Some(text), _) => {
+                Some(Domain::parse(clean_address(&text).trim_start_matches('@')).map(|it| it.to_string()))
+            }
+            (_, Some(text)) => Some(Address::parse(&clean_address(&text)).map(|it| it.folded().to_string())),
+            (None, None) => None,
+        };
+        let invalid = |error| Failure::new(Exit::Usage, format!("invalid --domain or --account: {error}"));
+        let mut options = Options {
+            scope: scope.transpose().map_err(invalid)?,
+            exclusions: settings.exclusions(),
+            full: args.full,
+            shows_progress: !json,
+            retry_since: None,
+        };
+        let exclusions = &mut options.exclusions;
+        exclusions
+            .folders
+            .extend(args.exclude_folder.iter().map(|text| trim(text).to_owned()));
+        exclusions
+            .accounts
+            .extend(args.exclude_account.iter().map(|text| clean_address(text)));
+        exclusions.before = args.exclude_older_than.map_or(exclusions.before, ago);
 
-    let client = node.client().await?;
-    check_user(node, &client, &target, "backup").await?;
-    let source = create::read_scope(&client, options.scope.as_deref()).await?;
-    let result = match Repository::open_or_create(&target, key_file.as_deref()).await {
-        Ok(repository) => create::create(&client, &repository, source, &options).await,
-        Err(failure) => Err(failure),
-    };
-    match &result {
-        Ok(created) => {
-            let schedule = Settings::read(&client).await.unwrap_or_default();
-            let event = match schedule.expects_more(&target, &created.snapshot) {
-                true => BackupEvent::CreatedPart,
-                false => event_of(created),
-            };
-            record(&client, &target, event).await;
+        let client = node.client().await?;
+        check_user(node, &client, &target, "backup").await?;
+        let source = create::read_scope(&client, options.scope.as_deref()).await?;
+        let result = match Repository::open_or_create(&target, key_file.as_deref()).await {
+            Ok(repository) => create::create(&client, &repository, source, &options).await,
+            Err(failure) => Err(failure),
+        };
+        match &result {
+            Ok(created) => {
+                let schedule = Settings::read(&client).await.unwrap_or_default();
+                let event = match schedule.expects_more(&target, &created.snapshot) {
+                    true => BackupEvent::CreatedPart,
+                    false => event_of(created),
+                };
+                record(&client, &target, event).await;
+            }
+            Err(failure) if options.scope.is_none() => {
+                record(&client, &target, BackupEvent::Failed(failure.message.clone())).await;
+            }
+            Err(_) => {}
         }
-        Err(failure) if options.scope.is_none() => {
-            record(&client, &target, BackupEvent::Failed(failure.message.clone())).await;
-        }
-        Err(_) => {}
-    }
-    let created = result?;
-    if key_file.is_none() {
-        output::note(
-            "warning: the backup is not encrypted, and it holds all mail, password hashes and private keys; \
+        let created = result?;
+        if key_file.is_none() {
+            output::note(
+                "warning: the backup is not encrypted, and it holds all mail, password hashes and private keys; \
              --key-file encrypts it",
-        );
-    }
-    print_created(&created, json)?;
-    conclude(&created.snapshot.problems, "the backup is incomplete", json)
+            );
+        }
+        print_created(&created, json)?;
+        conclude(&created.snapshot.problems, "the backup is incomplete", json)
+    })
 }
 
 /// Files that root writes to the schedule's folder would be closed to the node, and stop its backups.
@@ -170,163 +190,179 @@ fn print_created(created: &Created, json: bool) -> Result<(), Failure> {
     Ok(())
 }
 
-async fn run_list(repository: &Repository, json: bool) -> Result<(), Failure> {
-    let (snapshots, problems) = repository.snapshots().await?;
-    let row = |snapshot: &Snapshot| {
-        vec![
-            snapshot.id.clone(),
-            format_time(snapshot.time),
-            snapshot.cluster.chars().take(8).collect(),
-            match (&snapshot.scope, snapshot.exclusions.describe()) {
-                (Some(scope), _) => scope.clone(),
-                (None, Some(_)) => "partial".to_owned(),
-                (None, None) => "everything".to_owned(),
-            },
-            snapshot.accounts.to_string(),
-            snapshot.messages.to_string(),
-            octets(snapshot.bytes),
-            if snapshot.problems.is_empty() { "yes" } else { "no" }.to_owned(),
-            snapshot.exclusions.describe().unwrap_or_default(),
-        ]
-    };
-    if json {
-        output::json(&snapshots)?;
-    } else {
-        let headings = [
-            "ID", "TIME", "CLUSTER", "SCOPE", "ACCOUNTS", "MESSAGES", "SIZE", "COMPLETE", "EXCLUDES",
-        ];
-        output::table(&headings, &snapshots.iter().map(row).collect::<Vec<_>>(), "no backups");
-    }
-    conclude(&problems, "some backups cannot be read", json)
-}
-
-async fn run_verify(node: &Location, source: BackupSource, id: Option<String>, json: bool) -> Result<(), Failure> {
-    let (repository, target) = open(node, source).await?;
-    let verified = verify::verify(&repository, id.as_deref()).await?;
-    // It works without a node too.
-    if id.is_none()
-        && let Ok(client) = node.client().await
-        && let Ok(status) = client.call(endpoints::STATUS).await
-        && (verified.clusters.contains(&status.cluster) || !verified.problems.is_empty())
-    {
-        record(
-            &client,
-            &target,
-            BackupEvent::Verified(verified.problems.first().cloned()),
-        )
-        .await;
-    }
-    if json {
-        output::json(&verified)?;
-    } else if verified.problems.is_empty() {
-        let (backups, messages) = (verified.backups, verified.messages);
-        output::line(&format!(
-            "no problems found; backups: {backups}, different messages: {messages}"
-        ));
-    }
-    let advice = "the verification failed; `everpost backup create --full` replaces what the cluster still has";
-    conclude(&verified.problems, advice, json)
-}
-
-async fn run_prune(node: &Location, args: BackupPrune, json: bool) -> Result<(), Failure> {
-    let (repository, _) = open(node, args.source).await?;
-    let mut ids = args.remove;
-    let all = repository.snapshot_ids().await?;
-    if let Some(id) = ids.iter().find(|id| !all.contains(id)) {
-        let text = format!(
-            "{} has no backup {id:?}: see `everpost backup list`",
-            repository.location()
-        );
-        return Err(Failure::new(Exit::NoSuchObject, text));
-    }
-    if args.keep.is_some() || args.keep_last.is_some() {
-        let retention = Retention {
-            within: args.keep.unwrap_or_default(),
-            last: args.keep_last.unwrap_or_default(),
+/// Lists the backups in a target.
+pub fn list(node: &Location, source: Target, json: bool) -> Pending<'_, ()> {
+    Box::pin(async move {
+        let (repository, _) = open(node, source).await?;
+        let (snapshots, problems) = repository.snapshots().await?;
+        let row = |snapshot: &Snapshot| {
+            vec![
+                snapshot.id.clone(),
+                format_time(snapshot.time),
+                snapshot.cluster.chars().take(8).collect(),
+                match (&snapshot.scope, snapshot.exclusions.describe()) {
+                    (Some(scope), _) => scope.clone(),
+                    (None, Some(_)) => "partial".to_owned(),
+                    (None, None) => "everything".to_owned(),
+                },
+                snapshot.accounts.to_string(),
+                snapshot.messages.to_string(),
+                octets(snapshot.bytes),
+                if snapshot.problems.is_empty() { "yes" } else { "no" }.to_owned(),
+                snapshot.exclusions.describe().unwrap_or_default(),
+            ]
         };
-        let mut others = repository.snapshots().await?.0;
-        others.retain(|snapshot| !ids.contains(&snapshot.id));
-        ids.extend(retention.expired(&others, now()));
-    }
-    if args.consent.dry_run || !args.consent.yes {
-        let plan = prune::prune(&repository, &ids, true).await?;
-        if args.consent.dry_run || (plan.files == 0 && plan.removed.is_empty()) {
-            return print_pruned(&plan, json);
+        if json {
+            output::json(&snapshots)?;
+        } else {
+            let headings = [
+                "ID", "TIME", "CLUSTER", "SCOPE", "ACCOUNTS", "MESSAGES", "SIZE", "COMPLETE", "EXCLUDES",
+            ];
+            output::table(&headings, &snapshots.iter().map(row).collect::<Vec<_>>(), "no backups");
         }
-        output::note(&describe(&plan));
-        if !output::confirmed("Type yes to continue: ", "yes")? {
-            return Err(Failure::new(Exit::Failed, "nothing was removed"));
-        }
-    }
-    print_pruned(&prune::prune(&repository, &ids, false).await?, json)
+        conclude(&problems, "some backups cannot be read", json)
+    })
 }
 
-async fn run_rotate(
-    node: &Location,
-    source: BackupSource,
-    new_key: &Path,
+/// Checks the files of all backups in a target, or of one.
+pub fn verify(node: &Location, source: Target, id: Option<String>, json: bool) -> Pending<'_, ()> {
+    Box::pin(async move {
+        let (repository, target) = open(node, source).await?;
+        let verified = verify::verify(&repository, id.as_deref()).await?;
+        // It works without a node too.
+        if id.is_none()
+            && let Ok(client) = node.client().await
+            && let Ok(status) = client.call(endpoints::STATUS).await
+            && (verified.clusters.contains(&status.cluster) || !verified.problems.is_empty())
+        {
+            record(
+                &client,
+                &target,
+                BackupEvent::Verified(verified.problems.first().cloned()),
+            )
+            .await;
+        }
+        if json {
+            output::json(&verified)?;
+        } else if verified.problems.is_empty() {
+            let (backups, messages) = (verified.backups, verified.messages);
+            output::line(&format!(
+                "no problems found; backups: {backups}, different messages: {messages}"
+            ));
+        }
+        let advice = "the verification failed; `everpost backup create --full` replaces what the cluster still has";
+        conclude(&verified.problems, advice, json)
+    })
+}
+
+/// Removes backups, and the files that no other backup needs.
+pub fn prune(node: &Location, source: Target, args: PruneOptions, json: bool) -> Pending<'_, ()> {
+    Box::pin(async move {
+        let (repository, _) = open(node, source).await?;
+        let mut ids = args.remove;
+        let all = repository.snapshot_ids().await?;
+        if let Some(id) = ids.iter().find(|id| !all.contains(id)) {
+            let text = format!(
+                "{} has no backup {id:?}: see `everpost backup list`",
+                repository.location()
+            );
+            return Err(Failure::new(Exit::NoSuchObject, text));
+        }
+        if args.keep.is_some() || args.keep_last.is_some() {
+            let retention = Retention {
+                within: args.keep.unwrap_or_default(),
+                last: args.keep_last.unwrap_or_default(),
+            };
+            let mut others = repository.snapshots().await?.0;
+            others.retain(|snapshot| !ids.contains(&snapshot.id));
+            ids.extend(retention.expired(&others, now()));
+        }
+        if args.consent.dry_run || !args.consent.yes {
+            let plan = prune::prune(&repository, &ids, true).await?;
+            if args.consent.dry_run || (plan.files == 0 && plan.removed.is_empty()) {
+                return print_pruned(&plan, json);
+            }
+            output::note(&describe(&plan));
+            if !output::confirmed("Type yes to continue: ", "yes")? {
+                return Err(Failure::new(Exit::Failed, "nothing was removed"));
+            }
+        }
+        print_pruned(&prune::prune(&repository, &ids, false).await?, json)
+    })
+}
+
+/// Encrypts all backups in a target with a new key.
+pub fn rotate_key<'a>(
+    node: &'a Location,
+    source: Target,
+    new_key: &'a Path,
     consent: Consent,
     json: bool,
-) -> Result<(), Failure> {
-    let (target, settings) = resolve(node, source.from, "--from").await?;
-    let old_key = source.key_file.or_else(|| settings.key_file());
-    let rotation = Rotation::open(&target, old_key.as_deref(), new_key).await?;
-    // It works without a node too. A remote one has other files.
-    let client = match node.client().await {
-        Ok(client) if !client.is_remote() && Settings::read(&client).await.is_ok() => Some(client),
-        _ => None,
-    };
-    if let Some(client) = &client {
-        check_user(node, client, &target, "rotate-key").await?;
-    }
-    if consent.dry_run || !consent.yes {
-        let plan = rotation.plan().await?;
-        let text = match plan.changed {
-            true => format!(
-                "backups to encrypt again: {}; free space needed: {}; afterwards only {} opens them",
-                plan.backups,
-                octets(plan.bytes),
-                new_key.display()
-            ),
-            false => "the target has this key already; only unused files are to be deleted".to_owned(),
+) -> Pending<'a, ()> {
+    Box::pin(async move {
+        let (target, settings) = resolve(node, source.address, "--from").await?;
+        let old_key = source.key_file.or_else(|| settings.key_file());
+        let rotation = Rotation::open(&target, old_key.as_deref(), new_key).await?;
+        // It works without a node too. A remote one has other files.
+        let client = match node.client().await {
+            Ok(client) if !client.is_remote() && Settings::read(&client).await.is_ok() => Some(client),
+            _ => None,
         };
-        if consent.dry_run && json {
-            return output::json(&plan);
-        } else if consent.dry_run {
-            output::line(&text);
-            return Ok(());
+        if let Some(client) = &client {
+            check_user(node, client, &target, "rotate-key").await?;
         }
-        output::note(&text);
-        if !output::confirmed("Type yes to continue: ", "yes")? {
-            return Err(Failure::new(Exit::Failed, "nothing was changed"));
+        if consent.dry_run || !consent.yes {
+            let plan = rotation.plan().await?;
+            let text = match plan.changed {
+                true => format!(
+                    "backups to encrypt again: {}; free space needed: {}; afterwards only {} opens them",
+                    plan.backups,
+                    octets(plan.bytes),
+                    new_key.display()
+                ),
+                false => "the target has this key already; only unused files are to be deleted".to_owned(),
+            };
+            if consent.dry_run && json {
+                return output::json(&plan);
+            } else if consent.dry_run {
+                output::line(&text);
+                return Ok(());
+            }
+            output::note(&text);
+            if !output::confirmed("Type yes to continue: ", "yes")? {
+                return Err(Failure::new(Exit::Failed, "nothing was changed"));
+            }
         }
-    }
-    let rotated = rotation.run().await?;
-    if let Some(warning) = &rotated.warning {
-        output::note(&format!("warning: the old key still opens files, because {warning}"));
-    }
-    match &client {
-        Some(client) => adopt_key(client, &target, new_key).await.map_err(|failure| {
-            let text =
-                format!("the target has the new key, but the cluster names the old file: {failure}; run this again");
-            Failure::new(failure.exit, text)
-        })?,
-        None => output::note("If a cluster uses this target, name the new key in `backup.key_file` or `target set`."),
-    }
-    if json {
-        return output::json(&rotated);
-    }
-    let state = if rotated.changed {
-        "the key is replaced"
-    } else {
-        "the target had this key already"
-    };
-    output::line(&format!(
-        "{state}; backups: {}, written: {}",
-        rotated.backups,
-        octets(rotated.bytes)
-    ));
-    Ok(())
+        let rotated = rotation.run().await?;
+        if let Some(warning) = &rotated.warning {
+            output::note(&format!("warning: the old key still opens files, because {warning}"));
+        }
+        match &client {
+            Some(client) => adopt_key(client, &target, new_key).await.map_err(|failure| {
+                let text = format!(
+                    "the target has the new key, but the cluster names the old file: {failure}; run this again"
+                );
+                Failure::new(failure.exit, text)
+            })?,
+            None => {
+                output::note("If a cluster uses this target, name the new key in `backup.key_file` or `target set`.")
+            }
+        }
+        if json {
+            return output::json(&rotated);
+        }
+        let state = if rotated.changed {
+            "the key is replaced"
+        } else {
+            "the target had this key already"
+        };
+        output::line(&format!(
+            "{state}; backups: {}, written: {}",
+            rotated.backups,
+            octets(rotated.bytes)
+        ));
+        Ok(())
+    })
 }
 
 /// Gives the new key file to the schedule and to the named targets that use this target.

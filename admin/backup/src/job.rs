@@ -5,18 +5,15 @@
 use std::path::{Path, PathBuf};
 
 use admin_api::backup::target_name;
-use admin_api::jobs::{JobKind, Location, LocationKind, NewJob, StoredBackup};
+use admin_api::jobs::{JobKind, Location, LocationKind, NewJob, StoredBackup, parse_kind};
 use admin_api::settings::TENANT_MAX_BACKUPS;
-use admin_client::{Client, Exit, Failure, output, run_job};
-use clap::ValueEnum;
+use admin_client::{Client, Consent, Exit, Failure, MboxDialect, output, run_job};
 use core_types::BoxFuture;
-use ctl::cli::{
-    Backup, BackupCreate, BackupSource, Consent, Export, ExportOptions, Import, ImportOptions, ImportServer, ImportTls,
-    MboxDialect, Restore,
-};
+use migrate::{ExportOptions, Format, ImportOptions, ImportServer, MailSource};
 
-use crate::commands;
+use crate::commands::{self, CreateOptions, Target};
 use crate::repository::Repository;
+use crate::restore::{self, RestoreOptions};
 use crate::schedule::Settings;
 
 /// The work of one job.
@@ -62,22 +59,12 @@ impl Task {
         match self.request.kind {
             JobKind::Backup => self.back_up().await,
             JobKind::Verify => {
-                let (from, key_file) = (Some(self.location.address.clone()), self.key_file());
-                let source = BackupSource { from, key_file };
                 output::note("Reading all backups in the target.");
-                commands::run(&self.node(), Backup::Verify { source, id: None }, false).await
+                commands::verify(&self.node(), self.target(), None, false).await
             }
             JobKind::RotateKey => {
-                let (from, key_file) = (Some(self.location.address.clone()), self.key_file());
-                let command = Backup::RotateKey {
-                    source: BackupSource { from, key_file },
-                    new_key_file: self.request.new_key_file.clone().unwrap_or_default().into(),
-                    consent: Consent {
-                        dry_run: self.request.dry_run,
-                        yes: true,
-                    },
-                };
-                commands::run(&self.node(), command, false).await
+                let new_key = Path::new(self.request.new_key_file.as_deref().unwrap_or_default());
+                commands::rotate_key(&self.node(), self.target(), new_key, self.consent(), false).await
             }
             JobKind::Restore => self.restore().await,
             JobKind::Import => self.import().await,
@@ -116,27 +103,23 @@ impl Task {
             self.check_backup_count().await?;
         }
         let (request, (account, domain)) = (&self.request, self.account_or_domain());
-        // Without `to`, the exclusions of the schedule apply.
+        // Without an address, the exclusions of the schedule apply.
         let is_scheduled = request.target.is_none() && request.location.is_none();
-        let options = BackupCreate {
-            to: (!is_scheduled).then(|| self.location.address.clone()),
-            key_file: self.key_file(),
+        let mut target = self.target();
+        target.address.take_if(|_| is_scheduled);
+        let options = CreateOptions {
             domain,
             account,
-            exclude_folder: Vec::new(),
-            exclude_account: Vec::new(),
-            exclude_older_than: None,
             full: request.force,
+            ..CreateOptions::default()
         };
-        commands::run(&self.node(), Backup::Create(options), false).await
+        commands::create(&self.node(), target, options, false).await
     }
 
     async fn restore(&self) -> Result<(), Failure> {
         let (request, (account, domain)) = (&self.request, self.account_or_domain());
-        let options = Restore {
-            from: Some(self.location.address.clone()),
+        let options = RestoreOptions {
             id: None,
-            key_file: self.key_file(),
             domain,
             account,
             mailbox: request.mailbox.clone(),
@@ -144,68 +127,57 @@ impl Task {
             at: request.at.clone(),
             skip_corrupt: request.force,
             only_mail: self.is_for_tenant,
-            consent: Consent {
-                dry_run: request.dry_run,
-                yes: true,
-            },
+            consent: self.consent(),
         };
-        commands::run(&self.node(), Backup::Restore(options), false).await
+        restore::run(&self.node(), self.target(), options, false).await
     }
 
     async fn import(&self) -> Result<(), Failure> {
         let (request, location) = (&self.request, &self.location);
-        let options = ImportOptions {
-            account: request.scope.clone(),
-            dry_run: request.dry_run,
-            ..ImportOptions::default()
-        };
         let mut path = PathBuf::from(&location.address);
         if let (Some(_), Some(address)) = (&request.target, &request.scope) {
             path.push(migrate::directory_name(address));
         }
-        let (path, uidl_format) = (Some(path), None);
-        let command = match location.kind {
-            LocationKind::Imap => {
-                let server = ImportServer {
-                    server: location.address.clone(),
-                    tls: location
-                        .tls
-                        .as_ref()
-                        .and_then(|name| ImportTls::from_str(name, false).ok()),
-                    ca_file: location.ca_file.as_ref().map(PathBuf::from),
-                    user: request.user.clone(),
-                    password: Some(request.password.clone().unwrap_or_default()),
-                    ..ImportServer::default()
-                };
-                Import::Imap {
-                    options,
-                    server: Box::new(server),
-                    uidl_format,
-                }
-            }
-            LocationKind::Mbox => Import::Mbox {
-                options,
-                path,
-                mailbox: None,
-                dialect: None,
-            },
-            LocationKind::Maildir | LocationKind::Backup => Import::Maildir {
-                options,
-                path,
-                uidl_format,
-            },
+        let options = ImportOptions {
+            account: request.scope.clone(),
+            path: Some(path),
+            dry_run: request.dry_run,
+            ..ImportOptions::default()
         };
-        migrate::import(self.node(), command, false).await
+        let source = match location.kind {
+            LocationKind::Imap => MailSource::Imap(Box::new(ImportServer {
+                server: location.address.clone(),
+                tls: location.tls.as_ref().and_then(|name| parse_kind(name).ok()),
+                ca_file: location.ca_file.as_ref().map(PathBuf::from),
+                user: request.user.clone(),
+                password: Some(request.password.clone().unwrap_or_default()),
+                ..ImportServer::default()
+            })),
+            LocationKind::Mbox => MailSource::Mbox(None, None),
+            LocationKind::Maildir | LocationKind::Backup => MailSource::Maildir,
+        };
+        migrate::import(self.node(), source, options, false).await
     }
 
     async fn export(&self) -> Result<(), Failure> {
         let ((account, domain), to) = (self.account_or_domain(), PathBuf::from(&self.location.address));
-        let (options, dialect) = (ExportOptions { account, domain, to }, MboxDialect::Mboxcl2);
-        let command = match self.location.kind {
-            LocationKind::Mbox => Export::Mbox { options, dialect },
-            _ => Export::Maildir(options),
+        let format = match self.location.kind {
+            LocationKind::Mbox => Format::Mbox(MboxDialect::Mboxcl2),
+            _ => Format::Maildir,
         };
-        migrate::export(self.node(), command, false).await
+        migrate::export(self.node(), format, ExportOptions { account, domain, to }, false).await
+    }
+
+    fn target(&self) -> Target {
+        Target {
+            address: Some(self.location.address.clone()),
+            key_file: self.key_file(),
+        }
+    }
+
+    fn consent(&self) -> Consent {
+        let dry_run = self.request.dry_run;
+        Consent { dry_run, yes: true }
     }
 
     fn node(&self) -> admin_client::Location {

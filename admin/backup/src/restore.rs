@@ -19,14 +19,35 @@ use std::collections::BTreeSet;
 use admin_api::values::format_time;
 use admin_client::output::{self, count, visible};
 use admin_client::transfer::Transfer;
-use admin_client::{Client, Exit, Failure, Location};
-use core_types::BoxFuture;
-use ctl::cli::Restore;
+use admin_client::{Client, Consent, Exit, Failure, Location, Pending};
 use futures_util::{StreamExt, stream};
 use serde::Serialize;
 
 use self::plan::{AccountPlan, Plan};
+use crate::commands::{self, Target};
 use crate::repository::Repository;
+
+/// What to restore, and from which backup.
+pub struct RestoreOptions {
+    /// Only what is missing of this domain.
+    pub domain: Option<String>,
+    /// Only what is missing of this account.
+    pub account: Option<String>,
+    /// Only this mailbox and those below it.
+    pub mailbox: Option<String>,
+    /// The mailbox below which the messages go.
+    pub into: Option<String>,
+    /// Use the last backup up to this time.
+    pub at: Option<String>,
+    /// Use the backup with this id.
+    pub id: Option<String>,
+    /// Leave out the messages that are missing or corrupt in the backup.
+    pub skip_corrupt: bool,
+    /// Only the mail of accounts that still exist. A tenant's job sets it.
+    pub only_mail: bool,
+    /// Whether to proceed.
+    pub consent: Consent,
+}
 
 /// The two ends of a restore.
 struct Job {
@@ -59,14 +80,10 @@ struct Report {
     problems: Vec<String>,
 }
 
-/// Runs the command.
-pub(crate) fn run(
-    node: &Location,
-    repository: Repository,
-    options: Restore,
-    json: bool,
-) -> BoxFuture<'_, Result<(), Failure>> {
+/// Restores from a backup in `source`.
+pub fn run(node: &Location, source: Target, options: RestoreOptions, json: bool) -> Pending<'_, ()> {
     Box::pin(async move {
+        let (repository, _) = commands::open(node, source).await?;
         let client = node.client().await?;
         let job = Job {
             repository,

@@ -15,10 +15,12 @@ pub mod transfer;
 
 mod client;
 mod exit;
+mod import_modes;
 mod session;
 mod thread;
 
 pub use client::{Client, Location, Pending, SOCKET};
 pub use exit::{Exit, Failure};
+pub use import_modes::{ImportDelete, ImportTls, MboxDialect};
 pub use session::{Consent, Session};
 pub use thread::{on_thread, run_job};

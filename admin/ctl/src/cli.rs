@@ -71,7 +71,7 @@ pub use key::{Key, LocalKey, RotateKeys};
 pub use ldap::{Ldap, LdapOptions};
 pub use local::Local;
 pub use login_policy::{LoginPolicy, LoginPolicySet};
-pub use migrate::{Export, ExportOptions, Import, ImportDelete, ImportOptions, ImportServer, ImportTls, MboxDialect};
+pub use migrate::{Export, ExportOptions, Import, ImportOptions, ImportServer};
 pub use migration::{Migration, MigrationAccounts, MigrationStart, OldServices};
 pub use oidc::{Oidc, OidcOptions};
 pub use queue::{OAuthLogin, Queue, QueueFilter, QueueState, Route, Selection};

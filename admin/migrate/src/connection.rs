@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ctl::cli::ImportTls;
+use admin_client::ImportTls;
 use outbound::dial::{self, Traffic};
 use outbound::{ClientTls, Outbound, https};
 use rustls::pki_types::ServerName;

@@ -4,7 +4,7 @@
 
 mod collections;
 mod files;
-mod legal_hold;
+pub(crate) mod legal_hold;
 mod writer;
 
 use std::fs::{self, File};
@@ -15,22 +15,18 @@ use admin_api::endpoints;
 use admin_api::transfer::{MailboxInfo, MessageInfo};
 use admin_api::values::clean_address;
 use admin_client::transfer::Transfer;
-use admin_client::{Client, Exit, Failure, Location};
-use ctl::cli::{Export, ExportOptions, MboxDialect};
+use admin_client::{Client, Exit, Failure, Location, MboxDialect};
 
-pub(crate) use self::writer::{Format, Writer};
+pub use self::writer::Format;
+pub(crate) use self::writer::Writer;
 use self::writer::{create_directory, write_subscriptions};
+use crate::ExportOptions;
 use crate::report::{AccountReport, MailboxReport, Report};
 use crate::source::batches;
 
-pub(crate) async fn run(node: &Location, command: Export) -> Result<Report, Failure> {
-    let (options, format) = match command {
-        Export::Maildir(options) => (options, Format::Maildir),
-        Export::Mbox { options, dialect } => (options, Format::Mbox(dialect)),
-        Export::LegalHold(options) => return legal_hold::run(&node.client().await?, &options).await,
-    };
+pub(crate) async fn run(node: &Location, format: Format, options: &ExportOptions) -> Result<Report, Failure> {
     let client = node.client().await?;
-    let addresses = addresses(&client, &options).await?;
+    let addresses = addresses(&client, options).await?;
     let transfer = Transfer::new(client);
     let mut report = Report::default();
     for address in addresses {

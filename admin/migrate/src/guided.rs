@@ -5,12 +5,12 @@
 use std::path::PathBuf;
 use std::sync::atomic::Ordering;
 
+use admin_api::jobs::parse_kind;
 use admin_api::migration::{AccountSize, Assignment, Comparison, Findings, Work};
-use admin_client::{Client, Failure};
-use clap::ValueEnum;
+use admin_client::{Client, Failure, ImportDelete, ImportTls};
 use core_types::BoxFuture;
-use ctl::cli::{ImportDelete, ImportServer, ImportTls, OAuthLogin};
 
+use crate::ImportServer;
 use crate::groupware::{self, DavServer, Outcome, SieveServer, Target};
 use crate::imap::{Imap, Login, Servers};
 use crate::report::{AccountReport, MailboxReport};
@@ -44,10 +44,7 @@ struct Account {
 impl Account {
     fn new(client: Client, assignment: Assignment) -> Result<Self, Failure> {
         let (location, options, login) = (&assignment.location, &assignment.options, &assignment.login);
-        let tls = location
-            .tls
-            .as_ref()
-            .and_then(|name| ImportTls::from_str(name, false).ok());
+        let tls = location.tls.as_ref().and_then(|name| parse_kind(name).ok());
         let oauth = options.oauth.clone().unwrap_or_default();
         let server = ImportServer {
             server: location.address.clone(),
@@ -55,12 +52,9 @@ impl Account {
             ca_file: location.ca_file.as_ref().map(PathBuf::from),
             ca_pem: options.ca_pem.clone(),
             master_user: options.master_user.clone(),
-            oauth: OAuthLogin {
-                token_url: oauth.token_url,
-                client_id: oauth.client_id,
-                scope: oauth.scope,
-                ..OAuthLogin::default()
-            },
+            token_url: oauth.token_url,
+            client_id: oauth.client_id,
+            scope: oauth.scope,
             service_account: oauth.service_account_secret,
             ..ImportServer::default()
         };

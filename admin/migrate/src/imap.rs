@@ -17,7 +17,6 @@ use std::path::{Path, PathBuf};
 use admin_api::transfer::MailboxNumbers;
 use base64::Engine;
 use core_types::limits::{MAILBOXES_PER_ACCOUNT_MAX, MESSAGE_BYTES_MAX};
-use ctl::cli::ImportServer;
 use tokio_rustls::TlsConnector;
 
 pub(crate) use self::changes::UidSet;
@@ -26,6 +25,7 @@ pub(crate) use self::retry::is_throttling;
 use self::retry::{Next, Retry};
 use self::scan::Scan;
 use self::session::{Command, Session, Token};
+use crate::ImportServer;
 use crate::connection::Server;
 use crate::names::decode;
 use crate::pop3::Uidls;

@@ -5,7 +5,6 @@ use std::time::Instant;
 
 use admin_api::values::clean_address;
 use admin_client::{Exit, Failure, Location};
-use ctl::cli::{Import, ImportOptions};
 
 use crate::account_list::{self, Job};
 use crate::imap::{Imap, Login, Servers};
@@ -14,19 +13,19 @@ use crate::mbox::Mbox;
 use crate::report::{AccountReport, PROGRESS_INTERVAL, Report, note};
 use crate::source::format_uidl;
 use crate::sync::{Account, Progress, SyncOptions, failed};
+use crate::{ImportOptions, MailSource};
 
-pub(crate) async fn run(node: &Location, command: Import) -> Result<Report, Failure> {
-    let (Import::Imap { options, .. } | Import::Maildir { options, .. } | Import::Mbox { options, .. }) = &command;
-    let servers = match &command {
-        Import::Imap { server, .. } => Some(Servers::new(server).map_err(usage)?),
+pub(crate) async fn run(node: &Location, source: &MailSource, options: &ImportOptions) -> Result<Report, Failure> {
+    let servers = match source {
+        MailSource::Imap(server) => Some(Servers::new(server).map_err(usage)?),
         _ => None,
     };
-    let jobs = jobs(&command, options)?;
+    let jobs = jobs(source, options)?;
     let client = node.client().await?;
     let logins = jobs
         .iter()
         .map(|job| (job.user.as_ref().unwrap_or(&job.address).clone(), job.address.clone()));
-    let options = SyncOptions {
+    let sync_options = SyncOptions {
         dry_run: options.dry_run,
         exclude: options.exclude.clone(),
         delete: options.delete,
@@ -42,9 +41,9 @@ pub(crate) async fn run(node: &Location, command: Import) -> Result<Report, Fail
         let account = Account {
             client: &client,
             address: &job.address,
-            options: &options,
+            options: &sync_options,
         };
-        if let Err(failure) = import(account, &command, servers.as_ref(), &job, &mut outcome).await {
+        if let Err(failure) = import(account, source, options, servers.as_ref(), &job, &mut outcome).await {
             outcome.fail(failure);
         }
         report.accounts.push(outcome);
@@ -53,7 +52,7 @@ pub(crate) async fn run(node: &Location, command: Import) -> Result<Report, Fail
 }
 
 /// The accounts of the command line or its list, each with its path or password.
-fn jobs(command: &Import, options: &ImportOptions) -> Result<Vec<Job>, Failure> {
+fn jobs(source: &MailSource, options: &ImportOptions) -> Result<Vec<Job>, Failure> {
     let mut jobs = match &options.list {
         Some(list) => account_list::read(list)?,
         None => vec![Job {
@@ -61,11 +60,8 @@ fn jobs(command: &Import, options: &ImportOptions) -> Result<Vec<Job>, Failure> 
             ..Job::default()
         }],
     };
-    let (uidl_format, file) = match command {
-        Import::Imap { uidl_format, .. } => (uidl_format.as_deref(), None),
-        Import::Maildir { uidl_format, .. } => (uidl_format.as_deref(), Some("file")),
-        Import::Mbox { .. } => (None, None),
-    };
+    let uidl_format = options.uidl_format.as_deref();
+    let file = matches!(source, MailSource::Maildir).then_some("file");
     if uidl_format
         .is_some_and(|format| format_uidl(format, 1, 1, file) == format_uidl(format, 2, 1, file.and(Some("other"))))
     {
@@ -81,18 +77,18 @@ fn jobs(command: &Import, options: &ImportOptions) -> Result<Vec<Job>, Failure> 
             job.address
         ))
     };
-    match command {
-        Import::Imap { server, .. } if server.oauth.token_url.is_some() || server.service_account_file.is_some() => {
+    match source {
+        MailSource::Imap(server) if server.token_url.is_some() || server.service_account_file.is_some() => {
             // Client credentials need a secret, and the other grants may lack one.
             let has_secret = server.password_file.is_some()
-                || (server.oauth.refresh_token_file.is_none() && server.service_account_file.is_none());
+                || (server.refresh_token_file.is_none() && server.service_account_file.is_none());
             let secret = has_secret.then(|| server.read_password()).transpose()?;
             for job in &mut jobs {
                 job.password.clone_from(&secret);
                 job.user = job.user.take().or_else(|| server.user.clone());
             }
         }
-        Import::Imap { server, .. } => {
+        MailSource::Imap(server) => {
             let is_shared = options.list.is_none() || server.master_user.is_some() || server.password_file.is_some();
             let shared = is_shared.then(|| server.read_password()).transpose()?;
             for job in &mut jobs {
@@ -101,10 +97,13 @@ fn jobs(command: &Import, options: &ImportOptions) -> Result<Vec<Job>, Failure> 
                 job.user = job.user.take().or_else(|| server.user.clone());
             }
         }
-        Import::Maildir { path, .. } | Import::Mbox { path, .. } => {
+        MailSource::Maildir | MailSource::Mbox(..) => {
             for job in &mut jobs {
                 let own = job.path.take();
-                job.path = Some(own.or_else(|| path.clone()).ok_or_else(|| lacking(job, "path"))?);
+                job.path = Some(
+                    own.or_else(|| options.path.clone())
+                        .ok_or_else(|| lacking(job, "path"))?,
+                );
             }
         }
     }
@@ -113,7 +112,8 @@ fn jobs(command: &Import, options: &ImportOptions) -> Result<Vec<Job>, Failure> 
 
 async fn import(
     account: Account<'_>,
-    command: &Import,
+    source: &MailSource,
+    options: &ImportOptions,
     servers: Option<&Servers>,
     job: &Job,
     report: &mut AccountReport,
@@ -129,21 +129,21 @@ async fn import(
         }
     };
     let path = job.path.clone().unwrap_or_default();
-    match command {
-        Import::Imap { uidl_format, .. } => {
+    match source {
+        MailSource::Imap(_) => {
             let login = Login {
                 user: job.user.as_ref().unwrap_or(&job.address).clone(),
                 password: job.password.clone().unwrap_or_default(),
             };
             let servers = servers.ok_or_else(|| usage("there is no server".to_owned()))?;
-            let source = Imap::open(servers, login, uidl_format.clone()).await;
+            let source = Imap::open(servers, login, options.uidl_format.clone()).await;
             account.sync(source.map_err(failed)?, report, &show).await
         }
-        Import::Maildir { uidl_format, .. } => {
-            let source = Maildir::open(&path, uidl_format.as_deref());
+        MailSource::Maildir => {
+            let source = Maildir::open(&path, options.uidl_format.as_deref());
             account.sync(source.map_err(failed)?, report, &show).await
         }
-        Import::Mbox { mailbox, dialect, .. } => {
+        MailSource::Mbox(mailbox, dialect) => {
             let source = Mbox::open(&path, mailbox.as_deref(), *dialect);
             account.sync(source.map_err(failed)?, report, &show).await
         }

@@ -15,6 +15,7 @@ mod import;
 mod maildir;
 mod mbox;
 mod names;
+mod options;
 mod pop3;
 mod report;
 mod source;
@@ -24,41 +25,35 @@ mod tests;
 mod tree;
 
 use admin_client::{Failure, Location};
-use ctl::cli::{Export, Import};
 use futures_util::future::LocalBoxFuture;
 
-pub use export::directory_name;
+pub use export::{Format, directory_name};
 pub use guided::perform;
+pub use options::{ExportOptions, GroupwareSource, ImportOptions, ImportServer, MailSource};
 
-/// Carries out `everpost import`.
-///
-/// # Errors
-/// After the report is printed, if an account failed or anything was skipped.
-pub fn import_any(
-    node: Location,
-    command: ctl::cli::ImportCommand,
-    json: bool,
-) -> LocalBoxFuture<'static, Result<(), Failure>> {
-    match command {
-        ctl::cli::ImportCommand::Mail(command) => import(node, *command, json),
-        ctl::cli::ImportCommand::Groupware(command) => {
-            Box::pin(async move { groupware::run(&node, *command, json).await })
-        }
-    }
+/// An import or export. It prints its report, and then fails if an account failed or anything was skipped.
+pub type Run = LocalBoxFuture<'static, Result<(), Failure>>;
+
+/// Imports mail.
+pub fn import(node: Location, source: MailSource, options: ImportOptions, json: bool) -> Run {
+    Box::pin(async move { import::run(&node, &source, &options).await?.print(json) })
 }
 
-/// The same for mail.
-///
-/// # Errors
-/// After the report is printed, if an account failed or anything was skipped.
-pub fn import(node: Location, command: Import, json: bool) -> LocalBoxFuture<'static, Result<(), Failure>> {
-    Box::pin(async move { import::run(&node, command).await?.print(json) })
+/// Imports calendars and contacts, or Sieve scripts.
+pub fn import_groupware(node: Location, source: GroupwareSource, options: ImportOptions, json: bool) -> Run {
+    Box::pin(async move { groupware::run(&node, &source, &options, json).await })
 }
 
-/// Carries out `everpost export`.
-///
-/// # Errors
-/// After the report is printed, if an account failed or anything was skipped.
-pub fn export(node: Location, command: Export, json: bool) -> LocalBoxFuture<'static, Result<(), Failure>> {
-    Box::pin(async move { export::run(&node, command).await?.print(json) })
+/// Exports accounts.
+pub fn export(node: Location, format: Format, options: ExportOptions, json: bool) -> Run {
+    Box::pin(async move { export::run(&node, format, &options).await?.print(json) })
+}
+
+/// Exports the deleted and preserved mail of accounts under a legal hold.
+pub fn export_legal_hold(node: Location, options: ExportOptions, json: bool) -> Run {
+    Box::pin(async move {
+        export::legal_hold::run(&node.client().await?, &options)
+            .await?
+            .print(json)
+    })
 }

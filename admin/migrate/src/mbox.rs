@@ -13,9 +13,9 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
 
 use admin_api::transfer::MailboxNumbers;
+use admin_client::MboxDialect;
 use bytes::Bytes;
 use core_types::limits::{MAILBOX_DEPTH_MAX, MESSAGE_BYTES_MAX};
-use ctl::cli::MboxDialect;
 
 use crate::names::{decode_stored, parse_subscriptions};
 use crate::report::AccountReport;

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
 
-use ctl::cli::ImportTls;
+use admin_client::ImportTls;
 
 use crate::connection::{Connection, Server};
 use crate::imap::{Login, Servers};

@@ -19,9 +19,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use admin_api::import::{BATCH_ITEMS, FoundMessage, MailChange};
 use admin_api::transfer::{MailboxInfo, MailboxNumbers};
 use admin_client::transfer::Transfer;
-use admin_client::{Client, Exit, Failure};
+use admin_client::{Client, Exit, Failure, ImportDelete};
 use core_types::hex;
-use ctl::cli::ImportDelete;
 
 pub(crate) use self::compare::{Comparison, measure};
 pub(crate) use self::mailboxes::MailboxNames;

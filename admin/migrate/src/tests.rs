@@ -6,9 +6,10 @@ use std::fs;
 use std::path::Path;
 
 use admin_api::transfer::{MailboxInfo, MessageInfo};
-use ctl::cli::{ImportServer, ImportTls, MboxDialect};
+use admin_client::{ImportTls, MboxDialect};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 
+use crate::ImportServer;
 use crate::account_list;
 use crate::export::{Format, Writer};
 use crate::imap::{Imap, Login, Servers};
@@ -267,11 +268,11 @@ fn options_that_cannot_be_right_are_refused_by_name() {
         assert!(refusal(&|options| options.pop3_server = Some(text.to_owned())).starts_with("--pop3-server: "));
     }
     let plain = |options: &mut ImportServer| {
-        options.oauth.token_url = Some("login.example.org:443".to_owned());
-        options.oauth.client_id = Some("app".to_owned());
+        options.token_url = Some("login.example.org:443".to_owned());
+        options.client_id = Some("app".to_owned());
     };
     assert!(refusal(&plain).starts_with("--token-url: "));
-    assert!(refusal(&|options| options.oauth.client_id = Some("app".to_owned())).contains("--token-url"));
+    assert!(refusal(&|options| options.client_id = Some("app".to_owned())).contains("--token-url"));
     assert!(refusal(&|options| options.service_account = Some("{}".to_owned())).starts_with("--service-account-file"));
 }
 

@@ -149,7 +149,8 @@ const PURE: &[&str] = &[
     "xml",
 ];
 
-/// What only some crates may import, and why: an alpha behind one face, an engine behind a trait.
+/// What only some crates may import, and why: an alpha behind one face, an engine behind a trait, and the
+/// command line, on which the server must not depend.
 const BEHIND_A_FACE: &[(&str, &[&str])] = &[
     ("openraft", &["raft"]),
     ("sled", &["raft"]),
@@ -157,6 +158,8 @@ const BEHIND_A_FACE: &[(&str, &[&str])] = &[
     ("quinn", &["transport", "edge", "everpost", "simtests"]),
     ("hickory-resolver", &["dns"]),
     ("quick-xml", &["xml"]),
+    ("ctl", &["everpost"]),
+    ("clap", &["ctl", "bench", "simtests"]),
 ];
 
 #[test]

@@ -10,14 +10,13 @@ use admin_client::output::visible;
 use admin_client::system_state::read_directory;
 use admin_client::{Exit, Failure};
 use core_types::{Address, Domain, MailboxName};
-use ctl::cli::Restore;
 
-use super::Job;
 use super::choice::{self, Wanted};
 use super::credentials::Removals;
 use super::directory::Progress;
 use super::missing::{self, Selection};
 use super::numbers;
+use super::{Job, RestoreOptions};
 use crate::catalog::held_key;
 use crate::repository::{Account, Mailbox, Snapshot, now};
 
@@ -81,7 +80,7 @@ impl AccountPlan {
 }
 
 impl Plan {
-    pub(super) async fn new(job: &Job, options: &Restore) -> Result<Self, Failure> {
+    pub(super) async fn new(job: &Job, options: &RestoreOptions) -> Result<Self, Failure> {
         let at = options.at.as_deref().map(|text| parse_time(text, now())).transpose();
         let at = at.map_err(|error| Failure::new(Exit::Usage, format!("--at: {error}")))?;
         let part = match (&options.domain, &options.account) {

@@ -2,10 +2,11 @@
 
 use std::path::PathBuf;
 
-use admin_client::{Failure, password};
+use admin_client::ImportTls;
 use clap::{Args, Subcommand};
 
-use super::{Import, ImportTls, OAuthLogin};
+use super::migrate::{TLS_MODES, mode};
+use super::{Import, OAuthLogin};
 
 /// `everpost import SOURCE`
 #[derive(Debug, Subcommand)]
@@ -66,7 +67,7 @@ pub enum GroupwareImport {
         #[arg(long, value_name = "HOST[:PORT]")]
         server: Option<String>,
         /// How to encrypt the connection (default: starttls).
-        #[arg(long, requires = "server")]
+        #[arg(long, requires = "server", value_parser = mode::<ImportTls>(TLS_MODES))]
         tls: Option<ImportTls>,
         /// How to log in.
         #[command(flatten)]
@@ -106,14 +107,4 @@ pub struct ImportLogin {
     /// A PEM file with further authorities to trust, or with the server's own certificate.
     #[arg(long, value_name = "FILE")]
     pub ca_file: Option<PathBuf>,
-}
-
-impl ImportLogin {
-    /// Reads the password from its file or from standard input.
-    ///
-    /// # Errors
-    /// [`admin_client::Exit::Usage`] if there is none.
-    pub fn read_password(&self) -> Result<String, Failure> {
-        password::read(None, self.password_file.as_deref())
-    }
 }

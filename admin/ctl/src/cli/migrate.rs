@@ -2,8 +2,11 @@
 
 use std::path::PathBuf;
 
-use admin_client::{Failure, password};
-use clap::{Args, Subcommand, ValueEnum};
+use admin_api::jobs::parse_kind;
+use admin_client::{ImportDelete, ImportTls, MboxDialect};
+use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser, ValueParser};
+use clap::{Args, Subcommand};
+use serde::de::DeserializeOwned;
 
 use super::OAuthLogin;
 
@@ -46,13 +49,13 @@ pub enum Import {
         #[arg(long)]
         mailbox: Option<String>,
         /// How the file protects lines that begin with "From " (default: detected).
-        #[arg(long)]
+        #[arg(long, value_parser = mode::<MboxDialect>(DIALECTS))]
         dialect: Option<MboxDialect>,
     },
 }
 
 /// What all imports have in common.
-#[derive(Debug, Default, Args)]
+#[derive(Debug, Args)]
 pub struct ImportOptions {
     /// The account that gets the mail. It must exist.
     #[arg(required_unless_present = "list")]
@@ -64,7 +67,7 @@ pub struct ImportOptions {
     #[arg(long, value_name = "MAILBOX")]
     pub exclude: Vec<String>,
     /// What to do with copied mail that the source has deleted since.
-    #[arg(long, default_value = "safe")]
+    #[arg(long, default_value = "safe", value_parser = mode::<ImportDelete>(DELETE_MODES))]
     pub delete: ImportDelete,
     /// Clients still use the source: keep its UIDs even in mailboxes that get other mail here.
     #[arg(long)]
@@ -74,42 +77,24 @@ pub struct ImportOptions {
     pub dry_run: bool,
 }
 
-/// Which of the source's deletions an import carries over.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
-pub enum ImportDelete {
-    /// All, unless the source seems to have lost mail or to be another one.
-    #[default]
-    Safe,
-    /// Also those.
-    All,
-    /// None.
-    None,
-}
-
 /// The server that `import imap` reads.
-#[derive(Debug, Default, Args)]
+#[derive(Debug, Args)]
 pub struct ImportServer {
     /// The IMAP server.
     #[arg(long, value_name = "HOST[:PORT]")]
     pub server: String,
     /// How to encrypt the connection (default: starttls on ports 143 and 110, else implicit).
-    #[arg(long)]
+    #[arg(long, value_parser = mode::<ImportTls>(TLS_MODES))]
     pub tls: Option<ImportTls>,
     /// A PEM file with further authorities to trust, or with the server's own certificate.
     #[arg(long, value_name = "FILE")]
     pub ca_file: Option<PathBuf>,
-    /// The text of that file, which a job has.
-    #[arg(skip)]
-    pub ca_pem: Option<String>,
     /// The login name on that server (default: the account's address).
     #[arg(long, conflicts_with = "list")]
     pub user: Option<String>,
     /// Log in as this administrator, with its password, on behalf of each user.
     #[arg(long, value_name = "USER")]
     pub master_user: Option<String>,
-    /// The password itself, which a job has.
-    #[arg(skip)]
-    pub password: Option<String>,
     /// A file whose first line is the password, or the OAuth client secret (default: standard input).
     #[arg(long, value_name = "FILE")]
     pub password_file: Option<PathBuf>,
@@ -119,56 +104,9 @@ pub struct ImportServer {
     /// A login with OAuth.
     #[command(flatten)]
     pub oauth: OAuthLogin,
-    /// The refresh token itself, which a job has.
-    #[arg(skip)]
-    pub refresh_token: Option<String>,
     /// Log in with XOAUTH2, by the JSON key of a Google service account with domain-wide delegation.
     #[arg(long, value_name = "FILE")]
     pub service_account_file: Option<PathBuf>,
-    /// The text of that file, which a job has.
-    #[arg(skip)]
-    pub service_account: Option<String>,
-}
-
-impl ImportServer {
-    /// The refresh token, if there is one.
-    ///
-    /// # Errors
-    /// [`admin_client::Exit::Usage`] if its file has none.
-    pub fn read_refresh_token(&self) -> Result<Option<String>, Failure> {
-        let read = |file| password::read(None, Some(file));
-        self.oauth.refresh_token_file.as_deref().map(read).transpose()
-    }
-
-    /// Reads the password from its file or from standard input.
-    ///
-    /// # Errors
-    /// [`admin_client::Exit::Usage`] if there is none.
-    pub fn read_password(&self) -> Result<String, Failure> {
-        password::read(self.password.as_deref(), self.password_file.as_deref())
-    }
-}
-
-/// How a connection to the old server is encrypted.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub enum ImportTls {
-    /// TLS from the first byte.
-    Implicit,
-    /// STARTTLS, which must succeed.
-    Starttls,
-    /// No encryption: passwords and mail cross the network in the clear.
-    None,
-}
-
-/// How an mbox file protects lines that begin with `From `.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub enum MboxDialect {
-    /// `From ` becomes `>From `.
-    Mboxo,
-    /// `From ` and `>From ` each get one more `>`.
-    Mboxrd,
-    /// Lines are unchanged, and Content-Length gives the end of the message. Dovecot uses it.
-    Mboxcl2,
 }
 
 /// `everpost export FORMAT`
@@ -182,7 +120,7 @@ pub enum Export {
         #[command(flatten)]
         options: ExportOptions,
         /// Use mboxrd for programs that ignore Content-Length. Only mboxcl2 has UIDs.
-        #[arg(long, default_value = "mboxcl2")]
+        #[arg(long, default_value = "mboxcl2", value_parser = mode::<MboxDialect>(DIALECTS))]
         dialect: MboxDialect,
     },
     /// Write the deleted and preserved mail of accounts under a legal hold as Maildirs, with old events and contacts.
@@ -201,4 +139,37 @@ pub struct ExportOptions {
     /// The directory that gets a new directory for each account.
     #[arg(long, value_name = "DIRECTORY")]
     pub to: PathBuf,
+}
+
+const DELETE_MODES: Modes = [
+    (
+        "safe",
+        "All, unless the source seems to have lost mail or to be another one",
+    ),
+    ("all", "Also those"),
+    ("none", "None"),
+];
+pub(super) const TLS_MODES: Modes = [
+    ("implicit", "TLS from the first byte"),
+    ("starttls", "STARTTLS, which must succeed"),
+    (
+        "none",
+        "No encryption: passwords and mail cross the network in the clear",
+    ),
+];
+const DIALECTS: Modes = [
+    ("mboxo", "`From ` becomes `>From `"),
+    ("mboxrd", "`From ` and `>From ` each get one more `>`"),
+    (
+        "mboxcl2",
+        "Lines are unchanged, and Content-Length gives the end of the message. Dovecot uses it",
+    ),
+];
+
+/// The name and the help of each variant of an enum.
+type Modes = [(&'static str, &'static str); 3];
+
+pub(super) fn mode<T: DeserializeOwned + Clone + Send + Sync + 'static>(modes: Modes) -> ValueParser {
+    let values = modes.map(|(name, help)| PossibleValue::new(name).help(help));
+    ValueParser::new(PossibleValuesParser::new(values).try_map(|name| parse_kind::<T>(&name)))
 }

@@ -38,9 +38,6 @@ pub struct Restore {
     /// Leave out messages that are missing or corrupt in the backup, instead of restoring nothing.
     #[arg(long)]
     pub skip_corrupt: bool,
-    /// Restore only the mail of accounts that still exist. A tenant's job sets it.
-    #[arg(skip)]
-    pub only_mail: bool,
     /// Confirmation options.
     #[command(flatten)]
     pub consent: Consent,

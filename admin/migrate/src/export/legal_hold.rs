@@ -11,17 +11,17 @@ use admin_api::values::{clean_address, format_time};
 use admin_client::system_state::{read_directory, read_held, read_message};
 use admin_client::{Client, Exit, Failure};
 use core_types::{Address, BlobId, Domain, MessageGuid};
-use ctl::cli::ExportOptions;
 use groupware::records::{self, OBJECT, split_value};
 use mailstore::archive::is_preserved;
 use mailstore::retention::{DELETED_OBJECT, deletion_time};
 
 use super::writer::{create_directory, create_file};
 use super::{Format, Writer, begin, cannot_write, commit, directory_name, files, with_delivered_to};
+use crate::ExportOptions;
 use crate::file_reader::Origin;
 use crate::report::{AccountReport, MailboxReport, Report};
 
-pub(super) async fn run(client: &Client, options: &ExportOptions) -> Result<Report, Failure> {
+pub(crate) async fn run(client: &Client, options: &ExportOptions) -> Result<Report, Failure> {
     let folded = |text: &str| {
         Address::parse(&clean_address(text))
             .ok()

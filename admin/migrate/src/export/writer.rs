@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
 
 use admin_api::transfer::{MailboxInfo, MessageInfo};
+use admin_client::MboxDialect;
 use core_types::calendar::UtcTime;
-use ctl::cli::MboxDialect;
 
 use crate::mbox::{OWN_FILE, PRIVATE_FIELDS, needs_quote};
 use crate::names::encode_stored;
@@ -16,9 +16,12 @@ use crate::report::AccountReport;
 use crate::source::{fields, lines, split_header};
 use crate::{maildir, mbox};
 
+/// The format of an export.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Format {
+pub enum Format {
+    /// A Maildir for each account.
     Maildir,
+    /// An mbox file for each mailbox.
     Mbox(MboxDialect),
 }
 

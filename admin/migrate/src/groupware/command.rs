@@ -6,14 +6,14 @@ use admin_api::groupware_import::ImportCounts;
 use admin_api::values::clean_address;
 use admin_client::output::{self, visible};
 use admin_client::transfer::Transfer;
-use admin_client::{Client, Exit, Failure, Location};
-use ctl::cli::{GroupwareImport, ImportAccounts, ImportLogin, ImportServer};
+use admin_client::{Client, Exit, Failure, Location, tls};
 use serde::Serialize;
 
 use super::files::sync_files;
 use super::scripts::sync_sieve_files;
 use super::{DavServer, Login, Outcome, SieveServer, Target, expand, has_placeholder, sync_dav, sync_sieve, usage};
 use crate::account_list::{self, Job};
+use crate::{GroupwareSource, ImportOptions, ImportServer};
 
 /// Its fields are the keys of `--json`.
 #[derive(Serialize)]
@@ -32,52 +32,38 @@ struct AccountReport {
 }
 
 /// Prints the report. Fails if anything was not copied.
-pub(crate) async fn run(node: &Location, command: GroupwareImport, json: bool) -> Result<(), Failure> {
-    let connector = |login: &ImportLogin| admin_client::tls::connector(login.ca_file.as_deref(), None).map_err(usage);
+pub(crate) async fn run(
+    node: &Location,
+    source: &GroupwareSource,
+    accounts: &ImportOptions,
+    json: bool,
+) -> Result<(), Failure> {
+    let connector = |login: &ImportServer| tls::connector(login.ca_file.as_deref(), None).map_err(usage);
     let invalid = |why: String| usage(format!("--server: {why}"));
     let client = &node.client().await?;
-    match &command {
-        GroupwareImport::Dav {
-            accounts,
-            server,
-            login,
-            oauth,
-            service_account_file,
-            exclude,
-        } => {
-            if oauth.refresh_token_file.is_some() && accounts.account.is_none() {
+    match source {
+        GroupwareSource::Dav(login) => {
+            if login.refresh_token_file.is_some() && accounts.account.is_none() {
                 return Err(usage(
                     "--refresh-token-file: a token is one user's, so name one account",
                 ));
             }
-            let options = ImportServer {
-                ca_file: login.ca_file.clone(),
-                master_user: login.master_user.clone(),
-                oauth: oauth.clone(),
-                service_account_file: service_account_file.clone(),
-                ..ImportServer::default()
-            };
-            let server = DavServer::new(server, &connector(login)?).map_err(invalid)?;
-            let server = server.with_oauth(&options).map_err(usage)?;
-            let secret = client_secret(&options, login)?;
+            let server = DavServer::new(&login.server, &connector(login)?).map_err(invalid)?;
+            let server = server.with_oauth(login).map_err(usage)?;
+            let secret = client_secret(login)?;
             let logins = logins(jobs(client, accounts).await?, accounts, login, secret)?;
-            let sync = async |target: Target<'_>, login: &Login| sync_dav(target, &server, login, exclude).await;
+            let sync =
+                async |target: Target<'_>, login: &Login| sync_dav(target, &server, login, &accounts.exclude).await;
             each(client, accounts, logins, sync, json).await
         }
-        GroupwareImport::Sieve {
-            accounts,
-            server: Some(server),
-            tls,
-            login,
-            ..
-        } => {
-            let server = SieveServer::new(server, *tls, connector(login)?).map_err(invalid)?;
+        GroupwareSource::ManageSieve(login) => {
+            let server = SieveServer::new(&login.server, login.tls, connector(login)?).map_err(invalid)?;
             let logins = logins(jobs(client, accounts).await?, accounts, login, None)?;
             let sync = async |target: Target<'_>, login: &Login| sync_sieve(target, &server, login).await;
             each(client, accounts, logins, sync, json).await
         }
-        GroupwareImport::Groupware { accounts, path, into } => {
-            let paths = paths(jobs(client, accounts).await?, accounts, path.as_deref())?;
+        GroupwareSource::Files(into) => {
+            let paths = paths(jobs(client, accounts).await?, accounts)?;
             let into = into.as_deref().map(str::trim).filter(|name| !name.is_empty());
             let sync = async |target: Target<'_>, path: &PathBuf| match absent(accounts, path) {
                 Some(outcome) => Ok(outcome),
@@ -85,8 +71,8 @@ pub(crate) async fn run(node: &Location, command: GroupwareImport, json: bool) -
             };
             each(client, accounts, paths, sync, json).await
         }
-        GroupwareImport::Sieve { accounts, path, .. } => {
-            let paths = paths(jobs(client, accounts).await?, accounts, path.as_deref())?;
+        GroupwareSource::SieveFiles => {
+            let paths = paths(jobs(client, accounts).await?, accounts)?;
             let sync = async |target: Target<'_>, path: &PathBuf| match absent(accounts, path) {
                 Some(outcome) => Ok(outcome),
                 None => sync_sieve_files(target, path).await,
@@ -96,7 +82,7 @@ pub(crate) async fn run(node: &Location, command: GroupwareImport, json: bool) -
     }
 }
 
-async fn jobs(client: &Client, accounts: &ImportAccounts) -> Result<Vec<Job>, Failure> {
+async fn jobs(client: &Client, accounts: &ImportOptions) -> Result<Vec<Job>, Failure> {
     let addresses = match (&accounts.list, &accounts.domain) {
         (Some(list), _) => return account_list::read(list),
         (_, Some(domain)) => crate::export::accounts_of(client, domain).await?,
@@ -112,19 +98,19 @@ async fn jobs(client: &Client, accounts: &ImportAccounts) -> Result<Vec<Job>, Fa
 }
 
 /// What takes the place of all passwords with OAuth. Client credentials need a secret, and the other grants may lack one.
-fn client_secret(options: &ImportServer, login: &ImportLogin) -> Result<Option<String>, Failure> {
-    let has_grant = options.oauth.refresh_token_file.is_some() || options.service_account_file.is_some();
+fn client_secret(login: &ImportServer) -> Result<Option<String>, Failure> {
+    let has_grant = login.refresh_token_file.is_some() || login.service_account_file.is_some();
     if has_grant && login.password_file.is_none() {
         return Ok(Some(String::new()));
     }
-    let is_oauth = has_grant || options.oauth.token_url.is_some();
+    let is_oauth = has_grant || login.token_url.is_some();
     is_oauth.then(|| login.read_password()).transpose()
 }
 
 fn logins(
     jobs: Vec<Job>,
-    accounts: &ImportAccounts,
-    options: &ImportLogin,
+    accounts: &ImportOptions,
+    options: &ImportServer,
     secret: Option<String>,
 ) -> Result<Vec<(String, Login)>, Failure> {
     if accounts.account.is_none() && options.user.as_deref().is_some_and(|user| !has_placeholder(user)) {
@@ -151,7 +137,8 @@ fn logins(
     jobs.into_iter().map(login).collect()
 }
 
-fn paths(jobs: Vec<Job>, accounts: &ImportAccounts, path: Option<&Path>) -> Result<Vec<(String, PathBuf)>, Failure> {
+fn paths(jobs: Vec<Job>, accounts: &ImportOptions) -> Result<Vec<(String, PathBuf)>, Failure> {
+    let path = accounts.path.as_deref();
     if accounts.account.is_none() && path.is_some_and(|path| !has_placeholder(&path.to_string_lossy())) {
         return Err(usage(
             "--path: with several accounts it must hold {user} or {local}, or all would get the same data",
@@ -173,7 +160,7 @@ fn lacking(address: &str, column: &str) -> Failure {
 }
 
 /// Not every account of a domain has files.
-fn absent(accounts: &ImportAccounts, path: &Path) -> Option<Outcome> {
+fn absent(accounts: &ImportOptions, path: &Path) -> Option<Outcome> {
     (accounts.domain.is_some() && matches!(path.try_exists(), Ok(false))).then(|| Outcome {
         warnings: vec![format!("{} does not exist", path.display())],
         ..Outcome::default()
@@ -182,7 +169,7 @@ fn absent(accounts: &ImportAccounts, path: &Path) -> Option<Outcome> {
 
 async fn each<T>(
     client: &Client,
-    accounts: &ImportAccounts,
+    accounts: &ImportOptions,
     sources: Vec<(String, T)>,
     sync: impl AsyncFn(Target<'_>, &T) -> Result<Outcome, Failure>,
     json: bool,

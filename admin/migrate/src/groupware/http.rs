@@ -9,7 +9,6 @@ use admin_client::{Exit, Failure};
 use base64::Engine;
 use bytes::Bytes;
 use core_types::limits::IMPORT_DAV_RESPONSE_BYTES_MAX;
-use ctl::cli::{ImportServer, OAuthLogin};
 use listener::TlsError;
 use outbound::https::{self, Request, Response, StatusCode};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
@@ -18,6 +17,7 @@ use url::{Position, Url};
 
 use self::digest::Digest;
 use super::{Login, expand, failed, has_placeholder, usage};
+use crate::ImportServer;
 use crate::connection::https_client;
 use crate::imap::oauth::OAuth;
 
@@ -97,20 +97,11 @@ impl DavServer {
     /// Logs in with bearer tokens (RFC 6750) if the options ask for OAuth.
     pub(crate) fn with_oauth(mut self, options: &ImportServer) -> Result<Self, String> {
         let has_key = options.service_account.is_some() || options.service_account_file.is_some();
-        let has_refresh_token = options.refresh_token.is_some() || options.oauth.refresh_token_file.is_some();
-        let scope = options.oauth.scope.clone();
+        let has_refresh_token = options.refresh_token_file.is_some();
+        let scope = options.scope.clone();
         self.oauth = OAuth::new(&ImportServer {
-            ca_file: options.ca_file.clone(),
-            ca_pem: options.ca_pem.clone(),
-            master_user: options.master_user.clone(),
-            oauth: OAuthLogin {
-                scope: scope.or_else(|| has_key.then(|| GOOGLE_SCOPES.to_owned())),
-                ..options.oauth.clone()
-            },
-            refresh_token: options.refresh_token.clone(),
-            service_account_file: options.service_account_file.clone(),
-            service_account: options.service_account.clone(),
-            ..ImportServer::default()
+            scope: scope.or_else(|| has_key.then(|| GOOGLE_SCOPES.to_owned())),
+            ..options.clone()
         })?;
         if self.oauth.is_some() && !self.template.to_ascii_lowercase().starts_with("https:") {
             // RFC 6750 5.3.

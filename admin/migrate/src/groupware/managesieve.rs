@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::io;
 
+use admin_client::ImportTls;
 use base64::Engine;
-use ctl::cli::ImportTls;
 use tokio_rustls::TlsConnector;
 
 use super::Login;

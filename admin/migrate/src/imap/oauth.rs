@@ -7,9 +7,9 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
 
 use admin_api::values::{decode_text, trim};
+use admin_client::password;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use ctl::cli::ImportServer;
 use outbound::https;
 use outbound::oauth::{Grant, default_scope, is_token_url};
 use rustls::SignatureScheme;
@@ -20,6 +20,7 @@ use serde::Deserialize;
 use tokio::sync::Mutex;
 
 use super::Login;
+use crate::ImportServer;
 use crate::connection::https_client;
 use crate::report::note;
 use crate::tree::read_up_to;
@@ -46,9 +47,11 @@ impl OAuth {
     /// `None` if the options do not ask for OAuth.
     pub(crate) fn new(options: &ImportServer) -> Result<Option<Self>, String> {
         let given = |value: &Option<String>| value.as_deref().map(|text| trim(text).to_owned());
-        let (token_url, client_id) = (given(&options.oauth.token_url), given(&options.oauth.client_id));
-        let scope = given(&options.oauth.scope);
-        let refresh_token = options.read_refresh_token().map_err(|failure| failure.message)?;
+        let (token_url, client_id) = (given(&options.token_url), given(&options.client_id));
+        let scope = given(&options.scope);
+        let read = |file| password::read(None, Some(file));
+        let refresh_token = options.refresh_token_file.as_deref().map(read).transpose();
+        let refresh_token = refresh_token.map_err(|failure| failure.message)?;
         let key = text_of(&options.service_account, options.service_account_file.as_deref())?;
         let (key_of_url, token_url, client_id, scope, signer) = match (key, token_url, client_id) {
             (None, None, None) if scope.is_none() && refresh_token.is_none() => return Ok(None),
@@ -83,7 +86,7 @@ impl OAuth {
         Ok(Some(Self {
             client: https_client(authorities.as_deref().map(str::as_bytes), TIMEOUT, RESPONSE_BYTES_MAX)?,
             grant: Mutex::new(grant),
-            refresh_token_file: options.oauth.refresh_token_file.clone(),
+            refresh_token_file: options.refresh_token_file.clone(),
             signer,
         }))
     }

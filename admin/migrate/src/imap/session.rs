@@ -4,10 +4,10 @@
 
 use std::io;
 
+use admin_client::ImportTls;
 use base64::Engine;
 use bytes::Bytes;
 use core_types::limits::MESSAGE_BYTES_MAX;
-use ctl::cli::ImportTls;
 
 use super::{Login, Servers};
 use crate::connection::Connection;

@@ -3,9 +3,8 @@
 use std::collections::BTreeSet;
 
 use admin_api::import::{FoundMessage, MailChange};
-use admin_client::{Failure, output};
+use admin_client::{Failure, ImportDelete, output};
 use core_types::hex;
-use ctl::cli::ImportDelete;
 
 use super::merge::FlagChange;
 use super::special_uses::special_use_of;

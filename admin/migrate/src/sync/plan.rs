@@ -3,9 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use admin_api::transfer::{MailboxInfo, MessageInfo};
-use admin_client::Failure;
+use admin_client::{Failure, ImportDelete};
 use core_types::{MailboxName, MessageGuid, hex};
-use ctl::cli::ImportDelete;
 
 use super::merge::{hide, merge, prepare};
 use super::state::{self, Mapping};
