@@ -1,4 +1,4 @@
-//! Asks a node over its admin socket or HTTPS, or from within.
+//! The transport of admin requests: a node's admin socket, HTTPS, or a call within the process.
 
 mod remote;
 

@@ -1,4 +1,4 @@
-//! How a command ends.
+//! Exit codes, and the error of a command.
 
 use std::fmt;
 
@@ -8,13 +8,13 @@ use std::fmt;
 pub enum Exit {
     /// It failed.
     Failed = 1,
-    /// It was asked wrongly.
+    /// The arguments are invalid.
     Usage = 2,
     /// There is no such object.
     NoSuchObject = 67,
-    /// The cluster, or its majority, cannot be reached.
+    /// The cluster, or its quorum, cannot be reached.
     Unreachable = 69,
-    /// The object exists already, or a quota would be passed.
+    /// The object exists already, or a quota would be exceeded.
     Exists = 73,
     /// It may work later.
     TryAgain = 75,
@@ -61,12 +61,12 @@ impl Exit {
 pub struct Failure {
     /// The exit code.
     pub exit: Exit,
-    /// A sentence for people. Empty if the command's output already says it.
+    /// The error message. Empty if the command's output already says it.
     pub message: String,
 }
 
 impl Failure {
-    /// A failure with its sentence.
+    /// A failure with its message.
     #[must_use]
     pub fn new(exit: Exit, message: impl Into<String>) -> Self {
         Self {

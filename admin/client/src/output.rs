@@ -1,6 +1,6 @@
-//! What a person sees: tables for people, JSON for programs.
+//! Output and prompts: lines, tables and JSON, on the terminal or in a job.
 //!
-//! A reader that has gone (`everpost status | head`) is no error.
+//! A closed pipe (`everpost status | head`) is no error.
 
 use std::cell::RefCell;
 use std::io::{BufRead, IsTerminal, Write};
@@ -139,7 +139,7 @@ pub fn table_lines(headings: &[&str], rows: &[Vec<String>]) -> Vec<String> {
     lines
 }
 
-/// Milliseconds as people say them.
+/// Formats milliseconds, such as `5 min`.
 #[must_use]
 pub fn duration(millis: u64) -> String {
     let seconds = millis / 1000;
@@ -157,7 +157,7 @@ pub fn numbers(values: &[u64]) -> String {
     values.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ")
 }
 
-/// Octets as people say them.
+/// Formats a size, such as `1.5 KiB`.
 #[must_use]
 pub fn octets(count: u64) -> String {
     let mut value = count as f64;

@@ -91,7 +91,7 @@ impl Session {
                 yes: consent.yes || !force,
                 ..consent
             };
-            if !self.agreed(&departure, &plan, node, consent)? {
+            if !self.confirm_node(&departure, &plan, node, consent)? {
                 return Ok(());
             }
             self.start_drain(node, force, to).await?;
@@ -131,7 +131,7 @@ impl Session {
                 return Err(not_drained(node, refusal));
             }
             let plan = removal_plan(&departure, force);
-            if !self.agreed(&departure, &plan, node, consent)? {
+            if !self.confirm_node(&departure, &plan, node, consent)? {
                 return Ok(());
             }
             if departure.state == "active" || (force && !departure.forced) {
@@ -161,10 +161,10 @@ impl Session {
                 let next = format!("Once the new node is running: everpost node replace {node} --with {name}");
                 if consent.dry_run {
                     let plan = format!("a join token will be created for the new node {name}. {next}");
-                    return self.agreed(&departure, &plan, node, consent).map(|_| ());
+                    return self.confirm_node(&departure, &plan, node, consent).map(|_| ());
                 }
                 let status = self.client.call(endpoints::STATUS).await?;
-                // One that was removed has no site any more that is told: that of the node that is asked.
+                // If the status does not list the node, the new one joins the site of the node that is asked.
                 let site = status
                     .nodes
                     .iter()
@@ -188,7 +188,7 @@ impl Session {
                 groups(&departure.votes_in),
                 removal_plan(&departure, force)
             );
-            if !self.agreed(&departure, &plan, node, consent)? {
+            if !self.confirm_node(&departure, &plan, node, consent)? {
                 return Ok(());
             }
             self.start_drain(node, force, Some(heir)).await?;
@@ -209,8 +209,14 @@ impl Session {
         self.client.send(endpoints::DRAIN_NODE.at(&node), &request).await
     }
 
-    /// Shows the plan and asks. `false` when it was only to be shown.
-    fn agreed(&self, object: &impl serde::Serialize, plan: &str, node: u64, consent: Consent) -> Result<bool, Failure> {
+    /// Shows the plan and asks for confirmation. Returns false in a dry run.
+    fn confirm_node(
+        &self,
+        object: &impl serde::Serialize,
+        plan: &str,
+        node: u64,
+        consent: Consent,
+    ) -> Result<bool, Failure> {
         if consent.dry_run && self.json {
             output::json(&json!({ "plan": plan, "node": object }))?;
             return Ok(false);
@@ -252,10 +258,10 @@ impl Session {
         Ok(())
     }
 
-    /// Waits until nothing depends on the node any more, at most so long, and shows how far it is.
+    /// Waits until nothing depends on the node or until the timeout, and shows the progress.
     async fn until_drained(&self, node: u64, timeout: Option<Duration>) -> Result<(), Failure> {
         let begun = Instant::now();
-        let mut told = Instant::now();
+        let mut reported = Instant::now();
         let mut silent_since: Option<Instant> = None;
         loop {
             match self.departure(node).await {
@@ -268,8 +274,8 @@ impl Session {
                 }
                 Ok(departure) => {
                     silent_since = None;
-                    if told.elapsed() >= PROGRESS_EVERY {
-                        told = Instant::now();
+                    if reported.elapsed() >= PROGRESS_INTERVAL {
+                        reported = Instant::now();
                         output::note(&progress(&departure, begun.elapsed()));
                     }
                 }
@@ -349,8 +355,8 @@ fn groups(ids: &[u32]) -> String {
 }
 
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
-/// Between two lines that say how far it is.
-const PROGRESS_EVERY: Duration = Duration::from_secs(2);
+/// Between two lines of progress.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 /// How long the node that is asked may be silent.
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long a forced removal waits for others to take over, before it goes on without.
