@@ -31,7 +31,7 @@ GATE_MUTANTS = (
     "unchangedsince-ignored",
 )
 # The simulation's tests that the gate or another step covers.
-COVERED = ["determinism::", "mutants::", *(f"scenarios::{name}" for name in SCENARIOS)]
+COVERED = ["determinism::", "mutants::", "scenarios::every_scenario_passes"]
 
 MANY_MESSAGES = int(os.environ.get("MANY_MESSAGES", 1000))
 SIM_SEEDS = int(os.environ.get("SIM_SEEDS", 60))
@@ -329,7 +329,7 @@ DEFAULT = {
     ],
     "lines": [network_test(module) for module in NETWORK_TESTS],
     "scenarios": [
-        *(simulation(f"scenario-{name}", 20, f"simulation_tests --exact scenarios::{name}") for name in SCENARIOS),
+        *(simulation(f"scenario-{name}", 20, f"$SIM --scenario {name}") for name in SCENARIOS),
         simulation("simulation-checker", 20, f"simulation_tests --test-threads 1 --skip {' --skip '.join(COVERED)}"),
     ],
     "mutants": [mutant(name) for name in MUTANTS],

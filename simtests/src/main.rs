@@ -52,14 +52,14 @@ struct Cli {
     #[arg(long, value_name = "COMMIT", conflicts_with = "from")]
     fresh: Option<String>,
     /// The seeds of this file: `SEED SECONDS # why` on each line, or `SEED SECONDS FAMILY # why`, such as `survivors`.
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["from", "fresh", "seeds", "seed"])]
+    #[arg(long, value_name = "FILE", group = "source", conflicts_with_all = ["from", "fresh", "seeds", "seed"])]
     fixed: Option<PathBuf>,
     /// Only this one.
     #[arg(long)]
     seed: Option<u64>,
     /// A schedule that was written down, by its name; `all` for each of them. With `--seeds` or `--seed`, it is run with
     /// other seeds than its own.
-    #[arg(long, value_name = "NAME", conflicts_with_all = ["fixed", "schedule"])]
+    #[arg(long, value_name = "NAME", group = "source")]
     scenario: Option<String>,
     /// Print the names of scenarios, and what each is for.
     #[arg(long)]
@@ -72,35 +72,31 @@ struct Cli {
     #[arg(long)]
     seconds: Option<u64>,
     /// Schedules that take the majority away again and again, with survivor mode on.
-    #[arg(long, conflicts_with_all = ["fixed", "scenario", "schedule"])]
+    #[arg(long, group = "source")]
     survivors: bool,
     /// Schedules in each of which people write to other domains; without it they do so in half of them.
-    #[arg(long, conflicts_with_all = ["fixed", "scenario", "schedule", "survivors"])]
+    #[arg(long, group = "source")]
     outbound: bool,
     /// Two sites, whose people use either.
-    #[arg(long, conflicts_with_all = ["fixed", "scenario", "schedule", "survivors", "outbound"])]
+    #[arg(long, group = "source")]
     sites: bool,
     /// As `--survivors`, in sites of four or five nodes: a group has three voters, and the others follow it.
-    #[arg(long, conflicts_with_all = ["fixed", "scenario", "schedule", "survivors", "outbound", "sites"])]
+    #[arg(long, group = "source")]
     followers: bool,
     /// So many sites, 3 to 16, of three nodes and four uplinks: lines fail, addresses change, gateways die.
-    #[arg(long, value_name = "SITES", value_parser = clap::value_parser!(u64).range(3..=SITES_MAX as u64))]
-    #[arg(conflicts_with_all = ["fixed", "scenario", "schedule", "survivors", "outbound", "sites", "followers"])]
+    #[arg(long, group = "source", value_name = "SITES", value_parser = clap::value_parser!(u64).range(3..=SITES_MAX as u64))]
     wide: Option<u64>,
     /// Three sites: a home that is away again and again, its mirror, and a witness.
-    #[arg(long, conflicts_with_all = ["fixed", "scenario", "schedule", "survivors", "outbound", "sites", "followers", "wide"])]
+    #[arg(long, group = "source")]
     mirrors: bool,
     /// One site of this many nodes. Above five, each node holds only some groups.
-    #[arg(long, value_parser = clap::value_parser!(u64).range(Family::SIZES))]
-    #[arg(conflicts_with_all = ["fixed", "scenario", "schedule", "survivors", "outbound", "sites", "followers", "wide", "mirrors"])]
+    #[arg(long, group = "source", value_parser = clap::value_parser!(u64).range(Family::SIZES))]
     nodes: Option<u64>,
     /// One outage in each run, during which healthy nodes must serve every account within a bound.
-    #[arg(long, conflicts_with_all = ["fixed", "scenario", "schedule", "survivors", "outbound", "sites", "followers"])]
-    #[arg(conflicts_with_all = ["wide", "mirrors", "nodes"])]
+    #[arg(long, group = "source")]
     availability: bool,
     /// As `--availability`, with a dead ISP line: mail for other domains must leave within a bound.
-    #[arg(long, conflicts_with_all = ["fixed", "scenario", "schedule", "survivors", "outbound", "sites", "followers"])]
-    #[arg(conflicts_with_all = ["wide", "mirrors", "nodes", "availability"])]
+    #[arg(long, group = "source")]
     lines: bool,
     /// Runs at the same time.
     #[arg(long, default_value_t = 1)]
@@ -112,7 +108,7 @@ struct Cli {
     #[arg(long)]
     print: bool,
     /// Run this schedule, as `--print` or `--shrink` writes it, in place of the seed's own.
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", group = "source")]
     schedule: Option<PathBuf>,
     /// Look for the fewest faults and clients with which it still fails (with `--seed` or one scenario), and print that
     /// schedule.
@@ -329,13 +325,16 @@ fn one(cli: &Cli, schedule: Schedule) -> bool {
         (None, Some(name)) => format!("cargo sim --scenario {name} --seed {}", schedule.seed),
         (None, None) => Job::of_seed(schedule.seed, cli.seconds(), cli.family()).command(),
     };
-    let report = run_once_or_twice(
-        Plan {
-            schedule,
-            keep_trace: cli.trace.is_some(),
-        },
-        cli.twice,
-    );
+    // With its own seed, a scenario fails if it was clean only because nothing happened.
+    let scenario = cli.scenario.as_deref().and_then(scenario::named);
+    let scenario = scenario.filter(|scenario| scenario.job(None).seed == schedule.seed);
+    let keep_trace = cli.trace.is_some();
+    let mut report = run_once_or_twice(Plan { schedule, keep_trace }, cli.twice);
+    // With a log, branches are not counted.
+    if let Some(scenario) = scenario.filter(|_| cli.log.is_none()) {
+        let missed = scenario.missed(&report.coverage).into_iter();
+        report.violations.extend(missed.map(|what| format!("not hit: {what}")));
+    }
     show(&report.lines, cli.trace);
     let mut totals = Totals::default();
     totals.add(&report, &command);

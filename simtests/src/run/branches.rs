@@ -12,331 +12,81 @@ use super::atlas::Family;
 use crate::book::Book;
 use crate::workload::PASSWORD;
 
-/// Target (what it begins with), a part of the message, and the counter.
-const BRANCHES: &[(&str, &str, &str)] = &[
-    (
-        "cluster::repair",
-        "is being repaired from the other nodes",
-        "branch.replica_taken_out",
-    ),
-    ("cluster::repair", "the replica was reset", "branch.replica_begun_anew"),
-    ("raft::groups", "caught up with its removal", "branch.replica_back"),
-    (
-        "cluster::placement",
-        "though the directory does not answer",
-        "branch.restored_when_cut_off",
-    ),
-    ("raft::groups", "replica reopened", "branch.replica_opened_again"),
-    (
-        "raft::network",
-        "lost what it had acknowledged",
-        "branch.lost_acknowledged",
-    ),
-    ("raft::survivor", "merged in steps", "branch.merged_in_steps"),
-    ("raft::replica", "replica closed", "branch.replica_closed"),
-    ("raft::log", "truncating a torn write", "branch.torn_tail_cut"),
-    ("raft::log", "corrupt in a part that was synced", "branch.log_damaged"),
-    ("raft::log", "no disk space for the log", "branch.log_no_room"),
-    ("raft::snapshot", "corrupt snapshot removed", "branch.snapshot_damaged"),
-    ("raft::machine", "cannot create a snapshot", "branch.snapshot_failed"),
-    (
-        "cluster::membership::fence",
-        "will be rebuilt from the other nodes",
-        "branch.fenced",
-    ),
-    (
-        "blobstore::store",
-        "recovering blob files from the journal",
-        "branch.journal_recovery",
-    ),
-    (
-        "blobstore::store",
-        "records of the blob journal cannot be read",
-        "branch.journal_damaged",
-    ),
-    (
-        "blobstore::health",
-        "a blob is corrupt and was quarantined",
-        "branch.blob_corrupt",
-    ),
-    (
-        "blobstore::fetch",
-        "reading from a peer instead",
-        "branch.blob_read_from_peer",
-    ),
-    ("blobstore::replicator", "skips a voter", "branch.voter_skipped"),
-    ("blobstore::collect", "collected", "branch.blob_collected"),
-    (
-        "cluster::maintenance",
-        "a corrupt blob was repaired",
-        "branch.blob_repair",
-    ),
-    (
-        "cluster::maintenance",
-        "unreferenced blobs removed",
-        "branch.blobs_removed",
-    ),
-    (
-        "cluster::maintenance::manifests",
-        "rebuilding its manifest",
-        "branch.snapshot_installed",
-    ),
-    (
-        "cluster::maintenance::manifests",
-        "the manifest missed changes",
-        "branch.manifest_gap",
-    ),
-    ("cluster::placement", "placement planned", "branch.placement_planned"),
-    ("cluster::placement", "replica added", "branch.replica_added"),
-    ("cluster::placement", "voters changed", "branch.voters_changed"),
-    (
-        "cluster::placement",
-        "removing replicas that have left",
-        "branch.removed_leave",
-    ),
-    ("cluster::membership::join", "a node joined", "branch.node_joined"),
-    ("node::commands", "disk failure", "branch.disk_failed"),
-    (
-        "raft::survivor",
-        "this node enters survivor mode",
-        "branch.island_begun",
-    ),
-    ("raft::survivor", "waiting to be merged", "branch.island_found_again"),
-    (
-        "raft::survivor",
-        "this node's survivor-mode changes were merged",
-        MERGED,
-    ),
-    (
-        "raft::survivor",
-        "this node's survivor-mode changes are not merged yet",
-        "branch.merge_interrupted",
-    ),
-    (
-        "raft::survivor",
-        "serving the group through a node in survivor mode",
-        "branch.served_through",
-    ),
-    ("raft::survivor", "early takeover", "branch.early_takeover"),
-    ("raft::survivor", "succeeds the survivor", "branch.stood_in"),
-    ("raft::survivor", "lost again during a merge", "branch.alone_again"),
-    ("raft::survivor", "has kept the fork point", "branch.fork_found_again"),
-    ("raft::survivor", "is being merged again", "branch.merged_again"),
-    (
-        "raft::survivor",
-        "merged from a journal replica",
-        "branch.merged_from_copy",
-    ),
-    ("transport::peer", "switched to another path", "branch.way_changed"),
-    ("queue::attempt", "attempt finished", ATTEMPT),
-    (
-        "queue::attempt",
-        "cannot record the start of a delivery attempt",
-        "branch.queue_attempt_in_doubt",
-    ),
-];
-
-/// What many runs of a family are to hit: what is missing among these is not tested by them.
-#[must_use]
-pub fn expected(family: Family) -> &'static [&'static str] {
-    match family {
-        Family::Faults | Family::Outbound | Family::Nodes(3..) => OF_FAULTS,
-        Family::Survivors | Family::Nodes(_) => OF_SURVIVORS,
-        Family::Wide(_) => OF_WIDE,
-        Family::Mirrors => OF_MIRRORS,
-        Family::Availability => OF_AVAILABILITY,
-        Family::Lines => &["link.line_stalled", "branch.island_merged", "probe.outbound"],
-        Family::Sites => OF_SITES,
-        Family::Followers => OF_FOLLOWERS,
-    }
+/// The rows of `branches.txt`: counter, target and message.
+fn branches() -> Vec<[&'static str; 3]> {
+    let row = |line: &'static str| {
+        let (counter, rest) = line.split_once(' ')?;
+        let (target, message) = rest.trim_start().split_once(' ')?;
+        Some([counter, target, message.trim_start()])
+    };
+    include_str!("branches.txt").lines().skip(1).filter_map(row).collect()
 }
 
-const OF_AVAILABILITY: &[&str] = &[
-    "fault.disk_low",
-    "fault.disk_full",
-    "fault.disk_slow",
-    "fault.lone_boot",
-    "fault.site_rollback",
-    "fault.failover_flap",
-    "branch.island_merged",
-    "probe.inbox",
-    "probe.sieve",
-    "probe.expunge",
-    "probe.expired",
-    "probe.calendar",
-    "probe.tag",
-    "probe.junk",
-    "probe.hold",
-    "probe.discard",
-    "probe.refuse",
-];
-
-const OF_SURVIVORS: &[&str] = &[
-    "branch.leader_change",
-    "branch.snapshot_installed",
-    "branch.island_begun",
-    "branch.island_found_again",
-    "branch.island_merged",
-    "branch.merge_interrupted",
-    "branch.alone_again",
-    "branch.fork_found_again",
-    "merge.queue_entries",
-    "merge.queue_settled",
-    "merge.brought",
-    "merge.brought_anew",
-    "merge.renumbered",
-    "merge.expunged",
-    "merge.flagged",
-    "flags.decided",
-    "record.island_write",
-    "record.conflict_copy",
-    "merge.mailboxes_made",
-    "merge.mailboxes_joined",
-    "merge.mailboxes_renamed",
-    "merge.mailboxes_deleted",
-    "merge.mailboxes_kept",
-    "merge.moved_and_expunged",
-    "merge.moved_twice",
-    "merge.rehomed",
-];
-
-const OF_FOLLOWERS: &[&str] = &[
-    "branch.leader_change",
-    "branch.snapshot_installed",
-    "branch.island_begun",
-    "branch.island_merged",
-    "branch.served_through",
-    "merge.queue_entries",
-    "flags.decided",
-    "record.island_write",
-];
-
-const OF_SITES: &[&str] = &[
-    "branch.leader_change",
-    "branch.snapshot_installed",
-    "branch.queue_attempt",
-    "branch.way_changed",
-    "look.abroad",
-    "link.line_cut",
-];
-
-const OF_WIDE: &[&str] = &[
-    "fault.crash",
-    "fault.address_change",
-    "branch.leader_change",
-    "branch.queue_attempt",
-    "branch.way_changed",
-    "look.abroad",
-    "link.line_cut",
-    "link.old_address",
-    "link.not_let_in",
-];
-
-const OF_MIRRORS: &[&str] = &[
-    "branch.failed_over",
-    "branch.failed_over_again",
-    "admin.fail-back.done",
-    "flags.decided",
-    "record.conflict_copy",
-    "branch.snapshot_installed",
-    "branch.voters_changed",
-    "look.abroad",
-];
-
-const OF_FAULTS: &[&str] = &[
-    "fault.crash",
-    "fault.power_off_after",
-    "fault.restart",
-    "fault.pause",
-    "fault.partition",
-    "fault.one_way",
-    "fault.bridge",
-    "fault.loss",
-    "fault.duplicate",
-    "fault.reorder",
-    "fault.delay",
-    "fault.slow_node",
-    "fault.clock_jump",
-    "fault.clock_drift",
-    "fault.disk_slow",
-    "fault.disk_frozen",
-    "fault.disk_full",
-    "fault.disk_eio",
-    "fault.short_read",
-    "fault.bit_flip",
-    "fault.file_lost",
-    "fault.index_lost",
-    "fault.restore_image",
-    "fault.replace_node",
-    "fault.membership",
-    "fault.leader_transfer",
-    "fault.snapshot_now",
-    "fault.client_dies",
-    "fault.client_cut",
-    "fault.power_off_at",
-    "fault.kill_leader",
-    "fault.outside_cut",
-    "fault.state_changed",
-    "fault.relocate",
-    "disk.misdirected.write",
-    "branch.leader_change",
-    "branch.leader_change_in_delivery",
-    "branch.membership_change",
-    "branch.snapshot_made_or_installed",
-    "branch.snapshot_installed",
-    "branch.log_purged",
-    "branch.replica_taken_out",
-    "branch.replica_begun_anew",
-    "branch.replica_back",
-    "branch.replica_opened_again",
-    "branch.torn_tail_cut",
-    "branch.log_damaged",
-    "branch.log_no_room",
-    "branch.fenced",
-    "branch.journal_recovery",
-    "branch.blob_corrupt",
-    "branch.blob_read_from_peer",
-    "branch.blob_repair",
-    "branch.voter_skipped",
-    "branch.queue_attempt",
-    "outside.no_dns",
-    "outside.taken",
-    "outside.refused",
-    "outside.unheard",
-    "outside.forgotten",
-    "outside.lost_at_greeting",
-    "outside.lost_at_hello",
-    "outside.lost_at_starttls",
-    "outside.lost_at_mail",
-    "outside.lost_at_recipient",
-    "outside.lost_at_data",
-    "outside.lost_at_body",
-    "outside.lost_at_end",
-    "outside.lost_at_taken",
-    "outside.lost_at_told",
-    "queue.sent",
-    "queue.deferred",
-    "queue.bounced",
-    "branch.placement_planned",
-    "branch.replica_added",
-    "branch.voters_changed",
-    "branch.removed_leave",
-    "branch.node_joined",
-    "admin.add.done",
-    "admin.drain.done",
-    "admin.remove.done",
-    "admin.move.done",
-    "admin.replace.done",
-];
+/// The counters that many runs of a family should hit. They do not test what is missing among these.
+#[must_use]
+pub fn expected(family: Family) -> Vec<&'static str> {
+    let counters = match family {
+        Family::Faults | Family::Outbound | Family::Nodes(3..) => {
+            "fault.crash fault.power_off_after fault.restart fault.pause fault.partition fault.one_way fault.bridge
+             fault.loss fault.duplicate fault.reorder fault.delay fault.slow_node fault.clock_jump fault.clock_drift
+             fault.disk_slow fault.disk_frozen fault.disk_full fault.disk_eio fault.short_read fault.bit_flip
+             fault.file_lost fault.index_lost fault.restore_image fault.replace_node fault.membership
+             fault.leader_transfer fault.snapshot_now fault.client_dies fault.client_cut fault.power_off_at
+             fault.kill_leader fault.outside_cut fault.state_changed fault.relocate disk.misdirected.write
+             branch.leader_change branch.leader_change_in_delivery branch.membership_change
+             branch.snapshot_made_or_installed branch.snapshot_installed branch.log_purged branch.replica_taken_out
+             branch.replica_begun_anew branch.replica_back branch.replica_opened_again branch.torn_tail_cut
+             branch.log_damaged branch.log_no_room branch.fenced branch.journal_recovery branch.blob_corrupt
+             branch.blob_read_from_peer branch.blob_repair branch.voter_skipped branch.queue_attempt outside.no_dns
+             outside.taken outside.refused outside.unheard outside.forgotten outside.lost_at_greeting
+             outside.lost_at_hello outside.lost_at_starttls outside.lost_at_mail outside.lost_at_recipient
+             outside.lost_at_data outside.lost_at_body outside.lost_at_end outside.lost_at_taken outside.lost_at_told
+             queue.sent queue.deferred queue.bounced branch.placement_planned branch.replica_added branch.voters_changed
+             branch.removed_leave branch.node_joined admin.add.done admin.drain.done admin.remove.done admin.move.done
+             admin.replace.done"
+        }
+        Family::Survivors | Family::Nodes(_) => {
+            "branch.leader_change branch.snapshot_installed branch.island_begun branch.island_found_again
+             branch.island_merged branch.merge_interrupted branch.alone_again branch.fork_found_again
+             merge.queue_entries merge.queue_settled merge.brought merge.brought_anew merge.renumbered merge.expunged
+             merge.flagged flags.decided record.island_write record.conflict_copy merge.mailboxes_made
+             merge.mailboxes_joined merge.mailboxes_renamed merge.mailboxes_deleted merge.mailboxes_kept
+             merge.moved_and_expunged merge.moved_twice merge.rehomed"
+        }
+        Family::Followers => {
+            "branch.leader_change branch.snapshot_installed branch.island_begun branch.island_merged
+             branch.served_through merge.queue_entries flags.decided record.island_write"
+        }
+        Family::Sites => {
+            "branch.leader_change branch.snapshot_installed branch.queue_attempt branch.way_changed look.abroad
+             link.line_cut"
+        }
+        Family::Wide(_) => {
+            "fault.crash fault.address_change branch.leader_change branch.queue_attempt branch.way_changed look.abroad
+             link.line_cut link.old_address link.not_let_in"
+        }
+        Family::Mirrors => {
+            "branch.failed_over branch.failed_over_again admin.fail-back.done flags.decided record.conflict_copy
+             branch.snapshot_installed branch.voters_changed look.abroad"
+        }
+        Family::Availability => {
+            "fault.disk_low fault.disk_full fault.disk_slow fault.lone_boot fault.site_rollback fault.failover_flap
+             branch.island_merged probe.inbox probe.sieve probe.expunge probe.expired probe.calendar probe.tag
+             probe.junk probe.hold probe.discard probe.refuse"
+        }
+        Family::Lines => "link.line_stalled branch.island_merged probe.outbound",
+    };
+    counters.split_whitespace().collect()
+}
 
 /// Counts in this thread, until the guard is dropped. Where a log is wanted (`--log`), nothing is counted: one thread has one
 /// subscriber.
 pub(super) fn count(book: &Book) -> Option<DefaultGuard> {
     let is_logged = tracing::dispatcher::get_default(|dispatch| dispatch.is::<tracing::subscriber::NoSubscriber>());
-    is_logged.then(|| tracing::subscriber::set_default(Counting(book.clone())))
+    is_logged.then(|| tracing::subscriber::set_default(Counting(book.clone(), branches())))
 }
 
-struct Counting(Book);
+struct Counting(Book, Vec<[&'static str; 3]>);
 
 impl Subscriber for Counting {
     fn enabled(&self, metadata: &Metadata<'_>) -> bool {
@@ -363,10 +113,9 @@ impl Subscriber for Counting {
             self.0
                 .violation("I38", format!("{target} logs a password: {}", message.text));
         }
-        let branch = BRANCHES
-            .iter()
-            .find(|(of, part, _)| target.starts_with(of) && message.text.contains(part));
-        if let Some((_, _, name)) = branch {
+        let mut branches = self.1.iter();
+        let branch = branches.find(|[_, of, part]| target.starts_with(of) && message.text.contains(part));
+        if let Some([name, ..]) = branch {
             self.0.count(name);
             if *name == MERGED {
                 for (rule, count) in message.numbers.into_iter().filter(|(name, _)| *name != "group") {
@@ -426,11 +175,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_line_with_a_password_is_seen() {
+    fn branches_are_counted_and_a_password_is_a_violation() {
         let book = Book::default();
         let guard = count(&book);
         assert!(guard.is_some());
         tracing::info!(user = "ann", "logged in");
+        tracing::info!(target: "raft::log::scan", "truncating a torn write at the end");
+        assert_eq!(book.coverage().counter("branch.torn_tail_cut").hits, 1);
         assert!(book.violations().is_empty());
         tracing::info!(command = format!("LOGIN ann {PASSWORD}"), "bad");
         let found: Vec<&str> = book.violations().iter().map(|violation| violation.id).collect();

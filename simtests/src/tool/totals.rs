@@ -77,7 +77,7 @@ impl Totals {
             println!("{} seeds were not begun in time", self.not_begun);
         }
         if self.seeds >= ENOUGH_RUNS {
-            match self.coverage.missing(expected(family)).as_slice() {
+            match self.coverage.missing(&expected(family)).as_slice() {
                 [] => println!("every branch that is expected was hit"),
                 missing => println!("never hit: {}", missing.join(", ")),
             }
