@@ -11,7 +11,6 @@ use directory::Access;
 use listener::{BoxStream, Connection, Limiter, ServerTls, Shutdown, Stopper};
 use mailstore::testing::TestStore;
 use managesieve::Context;
-use parking_lot::Mutex;
 use sasl::testing::ScramClient;
 use state::records::Scope;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
@@ -326,37 +325,16 @@ async fn sessions_are_bounded_in_time_errors_and_number() {
     assert!(client.rest().await.starts_with("BYE (TRYLATER)"));
 }
 
-#[derive(Clone, Default)]
-struct Log(Arc<Mutex<Vec<u8>>>);
-
-impl std::io::Write for Log {
-    fn write(&mut self, octets: &[u8]) -> std::io::Result<usize> {
-        self.0.lock().extend_from_slice(octets);
-        Ok(octets.len())
-    }
-
-    fn flush(&mut self) -> std::io::Result<()> {
-        Ok(())
-    }
-}
-
 #[tokio::test(start_paused = true)]
 async fn logins_are_logged_for_fail2ban_and_five_failures_close() {
-    let log = Log::default();
-    let subscriber = || {
-        let (writer, lines) = (log.clone(), tracing_subscriber::fmt().with_ansi(false));
-        tracing::Dispatch::new(lines.with_writer(move || writer.clone()).finish())
-    };
-    // With a single subscriber, a test in another thread that reaches a log line first would disable it.
-    let (_second, subscriber) = (subscriber(), subscriber());
-    let _guard = tracing::dispatcher::set_default(&subscriber);
+    let log = fixtures::CapturedLog::start();
     let server = Server::new().await;
     server.login().await;
     let (mut client, _) = server.connect(None).await;
     let wrong = plain("a\"\nb", "wrong");
     client.expect(&[(wrong.as_str(), "NO \"Wrong"); 4]).await;
     client.expect(&[(&wrong, "BYE")]).await;
-    let log = String::from_utf8(log.0.lock().clone()).unwrap();
+    let log = log.text();
     let fields = r#"protocol="managesieve" client=192.0.2.1 outcome="#;
     assert!(log.contains(&format!(r#"login {fields}"ok" user="{USER}""#)), "{log}");
     let failed = format!(r#"login failed {fields}"bad_credentials" user="a\"\nb""#);

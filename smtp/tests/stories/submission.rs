@@ -1,7 +1,5 @@
 //! Mail from people.
 
-use std::sync::Arc;
-
 use core_types::{Address, GroupId};
 use mailstore::testing::TestStore;
 use smtp::Role;
@@ -349,14 +347,7 @@ async fn trace_fields_of_relayed_mail_are_ascii() {
 
 #[tokio::test(start_paused = true)]
 async fn logins_and_refusals_are_logged_on_one_line_each() {
-    let file = tempfile::NamedTempFile::new().unwrap();
-    let subscriber = || {
-        let lines = tracing_subscriber::fmt().with_ansi(false).without_time();
-        tracing::Dispatch::new(lines.with_writer(Arc::new(file.reopen().unwrap())).finish())
-    };
-    // With a single subscriber, a test in another thread that reaches a log line first would switch it off.
-    let (_second, subscriber) = (subscriber(), subscriber());
-    let _guard = tracing::dispatcher::set_default(&subscriber);
+    let log = fixtures::CapturedLog::with_targets(true);
     let test = TestStore::new(1).await;
     let mut client = Setup::new(&test, Role::Submission).greeted().await;
     client
@@ -370,7 +361,7 @@ async fn logins_and_refusals_are_logged_on_one_line_each() {
             ("RCPT TO:<nobody@example.test>", "550"),
         ])
         .await;
-    let log = std::fs::read_to_string(file.path()).unwrap();
+    let log = log.text();
     let lines: Vec<&str> = log
         .lines()
         .filter_map(|line| line.strip_prefix(" INFO smtp::log: "))

@@ -10,7 +10,6 @@ use core_types::limits::{POP3_IDLE_TIMEOUT, POP3_JUNK_COMMANDS_MAX, SESSIONS_PER
 use core_types::{GroupId, MailboxName};
 use listener::ServerTls;
 use mailstore::testing::TestStore;
-use parking_lot::Mutex;
 use pop3::{Context, serve};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
@@ -631,41 +630,16 @@ mod stls {
     }
 }
 
-#[derive(Clone, Default)]
-struct Log(Arc<Mutex<Vec<u8>>>);
-
-impl std::io::Write for Log {
-    fn write(&mut self, octets: &[u8]) -> std::io::Result<usize> {
-        self.0.lock().extend_from_slice(octets);
-        Ok(octets.len())
-    }
-
-    fn flush(&mut self) -> std::io::Result<()> {
-        Ok(())
-    }
-}
-
 #[tokio::test(start_paused = true)]
 async fn logins_are_logged_with_stable_fields() {
-    let log = Log::default();
-    let subscriber = || {
-        let writer = log.clone();
-        let lines = tracing_subscriber::fmt()
-            .with_ansi(false)
-            .without_time()
-            .with_target(false);
-        tracing::Dispatch::new(lines.with_writer(move || writer.clone()).finish())
-    };
-    // With a single subscriber, a test in another thread that reaches a log line first would disable it.
-    let (_second, subscriber) = (subscriber(), subscriber());
-    let _guard = tracing::dispatcher::set_default(&subscriber);
+    let log = fixtures::CapturedLog::start();
     let test = TestStore::new(1).await;
     let context = Context::new(test.store.clone(), "mail.example.test");
     let mut client = Client::greeted(&context, Setup::default()).await;
     client.ask("USER x\" client=::").await;
     client.ask("PASS wrong").await;
     client.log_in(1).await;
-    let log = String::from_utf8(log.0.lock().clone()).unwrap();
+    let log = log.text();
     let lines: Vec<&str> = log.lines().filter(|line| line.contains("protocol=")).collect();
     let fields = r#"protocol="pop3" client=192.0.2.1 outcome="#;
     let expected = [

@@ -258,19 +258,12 @@ async fn a_smart_host_without_auth_is_tried_and_its_refusal_defers() {
 
 #[tokio::test(start_paused = true)]
 async fn a_fallback_to_clear_text_is_logged() {
-    let file = tempfile::NamedTempFile::new().unwrap();
-    let subscriber = || {
-        let lines = tracing_subscriber::fmt().with_ansi(false);
-        tracing::Dispatch::new(lines.with_writer(Arc::new(file.reopen().unwrap())).finish())
-    };
-    // With a single subscriber, a test in another thread that reaches a log line first would switch it off.
-    let (_second, subscriber) = (subscriber(), subscriber());
-    let _guard = tracing::dispatcher::set_default(&subscriber);
+    let log = fixtures::CapturedLog::start();
     let failing = || Server::default().offers("STARTTLS");
     for server in [Server::default(), failing(), failing().says("STARTTLS", "454 not now")] {
         assert_eq!(send(&World::with(server).client(), &Route::Mx, false).await.fate, SENT);
     }
-    let log = std::fs::read_to_string(file.path()).unwrap();
+    let log = log.text();
     assert_eq!(log.matches("falling back to clear text queue_id=1").count(), 2, "{log}");
     assert!(log.contains("reason=\"454 not now\""), "{log}");
 }

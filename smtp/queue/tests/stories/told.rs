@@ -1,12 +1,10 @@
 //! What other servers are told, how those are treated that want less, and what the log says of it.
 
-use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
 use core_types::QueueId;
 use mailstore::testing::TestStore;
-use parking_lot::Mutex;
 use queue::Worker;
 use queue::testing::{FakeRelay, busy, deferred, refused, sent};
 use state::rows::QueuedRecipient;
@@ -57,31 +55,9 @@ async fn the_next_server_is_told_what_the_sender_said_of_reports_and_no_more() {
     assert_eq!(told.collect::<Vec<_>>(), [(false, unsaid), (true, said)]);
 }
 
-/// Lines of the log.
-#[derive(Clone, Default)]
-struct Log(Arc<Mutex<Vec<u8>>>);
-
-impl io::Write for Log {
-    fn write(&mut self, octets: &[u8]) -> io::Result<usize> {
-        self.0.lock().write(octets)
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
-    }
-}
-
 #[tokio::test(start_paused = true)]
 async fn a_message_is_followed_through_the_log_to_the_other_sides_reply() {
-    let log = Log::default();
-    let subscriber = || {
-        let writer = log.clone();
-        let lines = tracing_subscriber::fmt().with_ansi(false);
-        tracing::Dispatch::new(lines.with_writer(move || writer.clone()).finish())
-    };
-    // Beside a second one: where there is one alone, a test in another thread that comes first to the line has it switched off.
-    let (_second, subscriber) = (subscriber(), subscriber());
-    let _guard = tracing::dispatcher::set_default(&subscriber);
+    let log = fixtures::CapturedLog::start();
     let test = TestStore::new(1).await;
     let relay = Arc::new(FakeRelay::new(|domain, to| match to.address.local_part.as_str() {
         "gone" => refused(domain),
@@ -92,7 +68,7 @@ async fn a_message_is_followed_through_the_log_to_the_other_sides_reply() {
     let to = ["a@one.example", "gone@two.example"];
     let ids: Vec<QueueId> = message_to(&test, &submitted(&test), message, &to, 0).await;
     pass(&test, Duration::from_secs(5)).await;
-    let log = String::from_utf8(log.0.lock().clone()).unwrap();
+    let log = log.text();
     for (id, said) in ids.iter().zip([
         ["a@one.example", "one.example", "250 2.0.0 taken", "sent"],
         ["gone@two.example", "two.example", "550 5.1.1 no such user", "bounced"],
