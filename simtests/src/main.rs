@@ -7,10 +7,8 @@ use std::time::Duration;
 
 use clap::{Parser, ValueEnum};
 use core_types::limits::SITES_MAX;
-#[cfg(feature = "mutants")]
 use core_types::mutants::{self, Mutant};
 use oracle::schedule::Schedule;
-#[cfg(feature = "mutants")]
 use simtests::hunt;
 use simtests::os;
 use simtests::run::{Family, Plan, Report, run};
@@ -128,7 +126,6 @@ struct Cli {
     log: Option<String>,
     /// Plant this bug (`all`: one after the other) and run seeds until one finds it, 200 at most; with `--seed` or
     /// `--fixed` only those.
-    #[cfg(feature = "mutants")]
     #[arg(long)]
     mutant: Option<String>,
 }
@@ -143,40 +140,28 @@ enum Shown {
 }
 
 impl Cli {
+    fn planted(&self) -> Option<Mutant> {
+        self.mutant.as_deref().and_then(Mutant::named)
+    }
+
     fn seconds(&self) -> u64 {
-        #[cfg(feature = "mutants")]
-        if let Some(mutant) = self.mutant.as_deref().and_then(Mutant::named) {
-            return self.seconds.unwrap_or_else(|| hunt::seconds(mutant));
-        }
-        self.seconds.unwrap_or(60)
+        self.seconds.or(self.planted().map(hunt::seconds)).unwrap_or(60)
     }
 
     fn family(&self) -> Family {
-        if self.survivors {
-            Family::Survivors
-        } else if self.sites {
-            Family::Sites
-        } else if let Some(sites) = self.wide {
-            Family::Wide(sites)
-        } else if let Some(nodes) = self.nodes {
-            Family::Nodes(nodes)
-        } else if self.availability {
-            Family::Availability
-        } else if self.lines {
-            Family::Lines
-        } else if self.mirrors {
-            Family::Mirrors
-        } else if self.followers {
-            Family::Followers
-        } else if self.outbound {
-            Family::Outbound
-        } else {
-            #[cfg(feature = "mutants")]
-            if let Some(mutant) = self.mutant.as_deref().and_then(Mutant::named) {
-                return hunt::family(mutant);
-            }
-            Family::Faults
-        }
+        let flags = [
+            (self.survivors, Family::Survivors),
+            (self.sites, Family::Sites),
+            (self.availability, Family::Availability),
+            (self.lines, Family::Lines),
+            (self.mirrors, Family::Mirrors),
+            (self.followers, Family::Followers),
+            (self.outbound, Family::Outbound),
+        ];
+        let flagged = flags.into_iter().find_map(|(is_set, family)| is_set.then_some(family));
+        let sized = self.wide.map(Family::Wide).or(self.nodes.map(Family::Nodes));
+        let of_bug = || self.planted().map(hunt::family);
+        flagged.or(sized).or_else(of_bug).unwrap_or_default()
     }
 
     fn until(&self) -> Option<Duration> {
@@ -273,7 +258,6 @@ fn carry_out(cli: &Cli) -> Result<bool, String> {
         return Ok(true);
     }
     let program = std::env::current_exe().map_err(|error| error.to_string())?;
-    #[cfg(feature = "mutants")]
     if let Some(name) = &cli.mutant {
         match (Mutant::named(name), cli.seed) {
             (Some(mutant), Some(_)) => mutants::plant(mutant),
@@ -368,7 +352,6 @@ fn is_detail(line: &str) -> bool {
 }
 
 /// Looks for planted bugs, and prints a table: name, the seeds that it took, invariants.
-#[cfg(feature = "mutants")]
 fn hunt(name: &str, cli: &Cli) -> Result<bool, String> {
     let wanted = |mutant: &Mutant| name == "all" || mutant.name() == name;
     let mutants: Vec<Mutant> = Mutant::ALL.iter().copied().filter(wanted).collect();

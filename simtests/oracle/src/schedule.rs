@@ -4,6 +4,30 @@
 //! event can be taken away without changing the others. Node numbers are machines, from 1: a machine whose node was
 //! replaced keeps its number under its new node id.
 
+/// Declares an enum with the word that a schedule's text has for each variant.
+macro_rules! words {
+    ($(#[$doc:meta])* $name:ident: $($(#[$variant_doc:meta])* $variant:ident $word:literal,)*) => {
+        $(#[$doc])*
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+        pub enum $name {
+            $($(#[$variant_doc])* $variant,)*
+        }
+
+        impl $name {
+            /// All of them.
+            pub const ALL: &[Self] = &[$(Self::$variant),*];
+
+            /// The name, as schedules and counters write it.
+            #[must_use]
+            pub fn name(self) -> &'static str {
+                match self {
+                    $(Self::$variant => $word,)*
+                }
+            }
+        }
+    };
+}
+
 mod alone;
 mod fault;
 mod generate;
@@ -75,86 +99,41 @@ pub struct ClientPlan {
     pub role: ClientRole,
 }
 
-/// What a client does.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum ClientRole {
+words! {
+    /// What a client does.
+    ClientRole:
     /// Sends mail by SMTP or LMTP.
-    Deliver,
+    Deliver "deliver",
     /// IMAP: appends, flags, copies, moves, expunges, makes and deletes mailboxes.
-    Write,
+    Write "write",
     /// IMAP: selects and reads.
-    Read,
+    Read "read",
     /// IMAP: idles.
-    Idle,
+    Idle "idle",
     /// POP3: lists, retrieves, deletes.
-    Pop,
+    Pop "pop",
     /// Submits mail to other domains.
-    Submit,
+    Submit "submit",
     /// IMAP: makes a mailbox, fills it, removes it, and makes another one of the same name.
-    Renew,
+    Renew "renew",
     /// IMAP: does with the same few mailboxes another thing at each node, so that a merge has to decide.
-    Meddle,
+    Meddle "meddle",
     /// IMAP: sets and clears flags of its own messages at any node, so that a merge has to combine them.
-    Flag,
+    Flag "flag",
     /// Reads, writes and deletes generic records at any node.
-    Record,
+    Record "record",
     /// IMAP: keeps a cache of mailboxes up to date with QRESYNC, at any node.
-    Resync,
+    Resync "resync",
     /// Sends mail that a Sieve script redirects and replies to.
-    Sieve,
+    Sieve "sieve",
     /// Imports mail with its UIDs at any node.
-    Load,
+    Load "load",
     /// Renames an account of its own at any node, and sends mail to its addresses.
-    Rename,
+    Rename "rename",
     /// Moves special uses to new mailboxes at any node.
-    SpecialUse,
+    SpecialUse "special_use",
     /// IMAP: races two sessions at any nodes for one message, with conditional STORE and EXPUNGE.
-    Race,
-}
-
-impl ClientRole {
-    /// All of them.
-    pub const ALL: &[Self] = &[
-        Self::Deliver,
-        Self::Write,
-        Self::Read,
-        Self::Idle,
-        Self::Pop,
-        Self::Submit,
-        Self::Renew,
-        Self::Meddle,
-        Self::Flag,
-        Self::Record,
-        Self::Resync,
-        Self::Sieve,
-        Self::Load,
-        Self::Rename,
-        Self::SpecialUse,
-        Self::Race,
-    ];
-
-    /// The name, as schedules write it.
-    #[must_use]
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Deliver => "deliver",
-            Self::Write => "write",
-            Self::Read => "read",
-            Self::Idle => "idle",
-            Self::Pop => "pop",
-            Self::Submit => "submit",
-            Self::Renew => "renew",
-            Self::Meddle => "meddle",
-            Self::Flag => "flag",
-            Self::Record => "record",
-            Self::Resync => "resync",
-            Self::Sieve => "sieve",
-            Self::Load => "load",
-            Self::Rename => "rename",
-            Self::SpecialUse => "special_use",
-            Self::Race => "race",
-        }
-    }
+    Race "race",
 }
 
 /// One step of a run; the number is the event's place in [`Schedule::events`].

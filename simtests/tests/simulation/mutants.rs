@@ -1,7 +1,5 @@
 //! The simulation finds the bugs that are planted in the product: `docs/development/simulation.md`.
 
-#![cfg(feature = "mutants")]
-
 use std::path::Path;
 
 use core_types::mutants::Mutant;

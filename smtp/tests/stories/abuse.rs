@@ -70,13 +70,7 @@ async fn smtp_slow_command() {
 async fn smtp_slow_data() {
     let test = TestStore::new(1).await;
     let mut client = Setup::new(&test, Role::Relay).greeted().await;
-    client
-        .script(&[
-            ("MAIL FROM:<>", "250"),
-            ("RCPT TO:<user1@example.test>", "250"),
-            ("DATA", "354"),
-        ])
-        .await;
+    client.begin_data("", &["user1@example.test"]).await;
     // Fast enough for ten minutes.
     for _ in 0..600 {
         client.send([b"x".repeat(600).as_slice(), b"\r\n"].concat()).await;
@@ -99,13 +93,7 @@ async fn smtp_slow_data() {
 async fn silence_in_a_message_ends_it() {
     let test = TestStore::new(1).await;
     let mut client = Setup::new(&test, Role::Relay).greeted().await;
-    client
-        .script(&[
-            ("MAIL FROM:<>", "250"),
-            ("RCPT TO:<user1@example.test>", "250"),
-            ("DATA", "354"),
-        ])
-        .await;
+    client.begin_data("", &["user1@example.test"]).await;
     assert!(client.reply().await.starts_with("421 4.4.2"));
 }
 
@@ -144,13 +132,7 @@ async fn smtp_disk_full_data() {
     let test = TestStore::new(1).await;
     let mut client = Setup::new(&test, Role::Relay).greeted().await;
     // It becomes full while the message comes.
-    client
-        .script(&[
-            ("MAIL FROM:<a@b.example>", "250"),
-            ("RCPT TO:<user1@example.test>", "250"),
-            ("DATA", "354"),
-        ])
-        .await;
+    client.begin_data("a@b.example", &["user1@example.test"]).await;
     test.disk.set_capacity(Some(0));
     let text = format!("Subject: large\r\n\r\n{}", "x\r\n".repeat(1_000_000));
     client.send(format!("{text}\r\n.\r\n")).await;
@@ -226,13 +208,7 @@ async fn a_large_message_streams_through_a_small_pipe() {
 async fn a_client_that_vanishes_in_a_message_leaves_nothing() {
     let test = TestStore::new(1).await;
     let mut client = Setup::new(&test, Role::Relay).greeted().await;
-    client
-        .script(&[
-            ("MAIL FROM:<>", "250"),
-            ("RCPT TO:<user1@example.test>", "250"),
-            ("DATA", "354"),
-        ])
-        .await;
+    client.begin_data("", &["user1@example.test"]).await;
     client.send("Subject: half\r\n\r\n").await;
     client.leave().await;
     assert!(inbox(&test, &test.accounts[0]).await.is_empty());

@@ -221,13 +221,7 @@ async fn a_stopping_node_says_so_between_commands_and_within_a_message() {
         .greeted()
         .await;
         if in_message {
-            client
-                .script(&[
-                    ("MAIL FROM:<>", "250"),
-                    ("RCPT TO:<user1@example.test>", "250"),
-                    ("DATA", "354"),
-                ])
-                .await;
+            client.begin_data("", &["user1@example.test"]).await;
             client.send("Subject: half").await;
         }
         stopper.stop();

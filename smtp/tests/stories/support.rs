@@ -159,13 +159,18 @@ impl Client {
         }
     }
 
-    /// Sends a message to recipients; the reply (SMTP), or the first one (LMTP).
-    pub(crate) async fn message(&mut self, from: &str, to: &[&str], text: &str) -> String {
+    /// Begins a transaction, up to the server's request for the message.
+    pub(crate) async fn begin_data(&mut self, from: &str, to: &[&str]) {
         self.script(&[(&format!("MAIL FROM:<{from}>"), "250")]).await;
         for to in to {
             self.script(&[(&format!("RCPT TO:<{to}>"), "250")]).await;
         }
         self.script(&[("DATA", "354")]).await;
+    }
+
+    /// Sends a message to recipients; the reply (SMTP), or the first one (LMTP).
+    pub(crate) async fn message(&mut self, from: &str, to: &[&str], text: &str) -> String {
+        self.begin_data(from, to).await;
         self.send(format!("{text}\r\n.\r\n")).await;
         self.reply().await
     }

@@ -27,21 +27,21 @@ impl Links {
     }
 }
 
-/// What of a node's data is hit.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Stored {
+words! {
+    /// What of a node's data is hit.
+    Stored:
     /// The log.
-    Log,
+    Log "log",
     /// Files of blobs.
-    Blob,
+    Blob "blob",
     /// The journal of blobs.
-    BlobJournal,
+    BlobJournal "blob_journal",
     /// Snapshots in files.
-    Snapshot,
+    Snapshot "snapshot",
     /// The manifest.
-    Manifest,
+    Manifest "manifest",
     /// Any file at all.
-    Any,
+    Any "any",
 }
 
 impl Stored {
@@ -59,35 +59,35 @@ impl Stored {
     }
 }
 
-/// The disk calls that fail.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum DiskOp {
+words! {
+    /// The disk calls that fail.
+    DiskOp:
     /// Reads.
-    Read,
+    Read "read",
     /// Writes.
-    Write,
+    Write "write",
     /// Syncs, of files and directories.
-    Sync,
+    Sync "sync",
 }
 
-/// In the middle of what a client dies.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum During {
+words! {
+    /// In the middle of what a client dies.
+    During:
     /// The data of an SMTP transaction.
-    Data,
+    Data "data",
     /// The literal of an APPEND.
-    Append,
+    Append "append",
     /// IDLE.
-    Idle,
+    Idle "idle",
 }
 
-/// When a leader is killed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Moment {
+words! {
+    /// When a leader is killed.
+    Moment:
     /// At once.
-    Now,
+    Now "now",
     /// As soon as two nodes have made a message's bytes durable: before what refers to them is proposed.
-    Receipts,
+    Receipts "receipts",
 }
 
 /// A change of the members.
@@ -399,26 +399,9 @@ pub enum Fault {
 
 macro_rules! kinds {
     ($($kind:ident $name:literal),* $(,)?) => {
-        /// The kinds of faults, to turn on and off and to count.
-        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-        pub enum FaultKind {
-            $(
-                #[doc = concat!("[`Fault::", stringify!($kind), "`]")]
-                $kind,
-            )*
-        }
-
-        impl FaultKind {
-            /// All of them.
-            pub const ALL: &[Self] = &[$(Self::$kind),*];
-
-            /// The name, as schedules and counters write it.
-            #[must_use]
-            pub fn name(self) -> &'static str {
-                match self {
-                    $(Self::$kind => $name,)*
-                }
-            }
+        words! {
+            /// The kinds of faults, to turn on and off and to count.
+            FaultKind: $(#[doc = concat!("[`Fault::", stringify!($kind), "`]")] $kind $name,)*
         }
 
         impl Fault {

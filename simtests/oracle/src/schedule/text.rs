@@ -167,15 +167,15 @@ fn fields(fault: &Fault) -> Vec<(&'static str, String)> {
         Fault::DiskSlow { node, max } => vec![node_of(node), ("max", time(max))],
         Fault::DiskEio { node, op, permille } => vec![
             node_of(node),
-            ("op", op_name(*op).to_owned()),
+            ("op", op.name().to_owned()),
             ("permille", permille.to_string()),
         ],
         Fault::BitFlip { node, what } | Fault::Misdirected { node, what } => {
-            vec![node_of(node), ("what", stored_name(*what).to_owned())]
+            vec![node_of(node), ("what", what.name().to_owned())]
         }
         Fault::FileLost { node, what, cut } => vec![
             node_of(node),
-            ("what", stored_name(*what).to_owned()),
+            ("what", what.name().to_owned()),
             ("cut", cut.to_string()),
         ],
         Fault::IndexLost { node, broken } => vec![node_of(node), ("broken", broken.to_string())],
@@ -191,15 +191,14 @@ fn fields(fault: &Fault) -> Vec<(&'static str, String)> {
             ],
         },
         Fault::LeaderTransfer { group, to } => vec![("group", group.to_string()), ("to", to.to_string())],
-        Fault::ClientDies { client, during } => vec![
-            ("client", client.to_string()),
-            ("during", during_name(*during).to_owned()),
-        ],
+        Fault::ClientDies { client, during } => {
+            vec![("client", client.to_string()), ("during", during.name().to_owned())]
+        }
         Fault::ClientCut { clients, nodes } => vec![("clients", list(clients)), ("nodes", list(nodes))],
         Fault::PowerOffAt { node, what, op } => vec![
             node_of(node),
-            ("what", stored_name(*what).to_owned()),
-            ("op", op_name(*op).to_owned()),
+            ("what", what.name().to_owned()),
+            ("op", op.name().to_owned()),
         ],
         Fault::KillLeader {
             group,
@@ -207,7 +206,7 @@ fn fields(fault: &Fault) -> Vec<(&'static str, String)> {
             power_loss,
         } => vec![
             ("group", group.to_string()),
-            ("when", moment_name(*when).to_owned()),
+            ("when", when.name().to_owned()),
             ("power_loss", power_loss.to_string()),
         ],
         Fault::OutsideCut { nodes } => vec![("nodes", list(nodes))],
@@ -307,7 +306,7 @@ fn fault(kind: FaultKind, fields: &Fields<'_>) -> Result<Fault, String> {
 fn fault_of_a_node(kind: FaultKind, fields: &Fields<'_>) -> Result<Fault, String> {
     let node = || fields.number("node");
     let permille = || fields.number("permille");
-    let what = || named(STORED, stored_name, fields.text("what")?);
+    let what = || named(Stored::ALL, Stored::name, fields.text("what")?);
     Ok(match kind {
         FaultKind::SlowNode => Fault::SlowNode {
             node: node()?,
@@ -329,7 +328,7 @@ fn fault_of_a_node(kind: FaultKind, fields: &Fields<'_>) -> Result<Fault, String
         FaultKind::DiskFull => Fault::DiskFull { node: node()? },
         FaultKind::DiskEio => Fault::DiskEio {
             node: node()?,
-            op: named(OPS, op_name, fields.text("op")?)?,
+            op: named(DiskOp::ALL, DiskOp::name, fields.text("op")?)?,
             permille: permille()?,
         },
         FaultKind::ShortRead => Fault::ShortRead { node: node()? },
@@ -366,7 +365,7 @@ fn fault_of_a_node(kind: FaultKind, fields: &Fields<'_>) -> Result<Fault, String
         FaultKind::SnapshotNow => Fault::SnapshotNow { node: node()? },
         FaultKind::ClientDies => Fault::ClientDies {
             client: fields.number("client")?,
-            during: named(DURING, during_name, fields.text("during")?)?,
+            during: named(During::ALL, During::name, fields.text("during")?)?,
         },
         FaultKind::ClientCut => Fault::ClientCut {
             clients: fields.numbers("clients")?,
@@ -375,11 +374,11 @@ fn fault_of_a_node(kind: FaultKind, fields: &Fields<'_>) -> Result<Fault, String
         FaultKind::PowerOffAt => Fault::PowerOffAt {
             node: node()?,
             what: what()?,
-            op: named(OPS, op_name, fields.text("op")?)?,
+            op: named(DiskOp::ALL, DiskOp::name, fields.text("op")?)?,
         },
         FaultKind::KillLeader => Fault::KillLeader {
             group: fields.number("group")?,
-            when: named(MOMENTS, moment_name, fields.text("when")?)?,
+            when: named(Moment::ALL, Moment::name, fields.text("when")?)?,
             power_loss: fields.number("power_loss")?,
         },
         FaultKind::OutsideCut => Fault::OutsideCut {
@@ -473,54 +472,5 @@ fn parse_links(text: &str) -> Result<Links, String> {
     match text.split_once('>') {
         Some((from, to)) => Ok(Links::Between(number(from)?, number(to)?)),
         None => Ok(Links::Of(number(text)?)),
-    }
-}
-
-const STORED: &[Stored] = &[
-    Stored::Log,
-    Stored::Blob,
-    Stored::BlobJournal,
-    Stored::Snapshot,
-    Stored::Manifest,
-    Stored::Any,
-];
-
-fn stored_name(stored: Stored) -> &'static str {
-    match stored {
-        Stored::Log => "log",
-        Stored::Blob => "blob",
-        Stored::BlobJournal => "blob_journal",
-        Stored::Snapshot => "snapshot",
-        Stored::Manifest => "manifest",
-        Stored::Any => "any",
-    }
-}
-
-const OPS: &[DiskOp] = &[DiskOp::Read, DiskOp::Write, DiskOp::Sync];
-
-fn op_name(op: DiskOp) -> &'static str {
-    match op {
-        DiskOp::Read => "read",
-        DiskOp::Write => "write",
-        DiskOp::Sync => "sync",
-    }
-}
-
-const DURING: &[During] = &[During::Data, During::Append, During::Idle];
-
-fn during_name(during: During) -> &'static str {
-    match during {
-        During::Data => "data",
-        During::Append => "append",
-        During::Idle => "idle",
-    }
-}
-
-const MOMENTS: &[Moment] = &[Moment::Now, Moment::Receipts];
-
-fn moment_name(moment: Moment) -> &'static str {
-    match moment {
-        Moment::Now => "now",
-        Moment::Receipts => "receipts",
     }
 }
