@@ -181,10 +181,11 @@ packages() {
     step "install-$1" 10 "${root[@]}" .ci/install-packages "$@"
 }
 
-# The README's test command, in the profile that is fast enough for the simulation. With failpoints, a node kills itself
-# at the points that an end-to-end program names.
-cargo_test() {
-    cargo test --profile gate --workspace --locked --features "$TEST_FEATURES" --quiet "$@"
+# cargo_gate COMMAND...: a command on the whole workspace, in the profile that is fast enough for the simulation. With
+# failpoints, a node kills itself at the points that an end-to-end program names.
+cargo_gate() {
+    RUSTC_WORKSPACE_WRAPPER=$PWD/.ci/rustc-wrapper \
+        cargo "$1" --profile gate --workspace --locked --features "$TEST_FEATURES" --quiet "${@:2}"
 }
 
 # tree_commit [EARLIER]: prints HEAD, with `-dirty` if the work tree differs from it. Given its own earlier output, it
@@ -215,11 +216,9 @@ use_build() {
     rm -rf "${OUT:?}/$1" && flock "$BUILDS" cp -al "$BUILDS/$1" "$OUT/$1"
 }
 
-# The same packages and features as in cargo_test, so that the two share every library.
 compile_debug() {
     local tests
-    tests=$(cargo build --profile gate --workspace --locked --features "$TEST_FEATURES" --quiet --bins \
-        --example interpret --test simulation --message-format json-render-diagnostics |
+    tests=$(cargo_gate build --bins --example interpret --test simulation --message-format json-render-diagnostics |
         sed -n 's|.*"executable":"\([^"]*/simulation-[0-9a-f]*\)".*|\1|p') &&
         cp "$tests" "$1/simulation" &&
         cp target/gate/{everpost,everpost-bench,sim,examples/interpret} "$1"
@@ -227,7 +226,7 @@ compile_debug() {
 
 # Everything that the gate runs: the Rust tests, $DEBUG, $SIM and the simulation's tests.
 build_debug() {
-    cargo_test --no-run && build debug && use_build debug
+    cargo_gate test --no-run && build debug && use_build debug
 }
 
 # simulation_tests FILTER...: the simulation's tests that the filter selects. Selecting none is a failure.

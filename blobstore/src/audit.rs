@@ -89,6 +89,18 @@ mod tests {
         Audit::of(Arc::new(copy), Arc::new(SeededEntropy::new(1)), config()).unwrap()
     }
 
+    #[tokio::test(start_paused = true)]
+    async fn a_blob_of_the_journal_is_not_durable_on_a_disk_that_lacks_it() {
+        let disk = FaultyDisk::new();
+        let store = open(&disk).await;
+        put(&store, &message(100, 0)).await.unwrap();
+        // The second blob arrives while the flush pauses.
+        tokio::time::sleep(crate::flush::PAUSE / 100).await;
+        let id = put(&store, &message(100, 1)).await.unwrap();
+        assert_eq!(audit(&disk).not_durable(&store), []);
+        assert_eq!(audit(&FaultyDisk::new()).not_durable(&store), [id]);
+    }
+
     #[tokio::test]
     async fn an_audit_reads_what_is_durable_and_tells_what_is_missing_or_wrong() {
         let disk = FaultyDisk::new();
@@ -98,8 +110,6 @@ mod tests {
         assert_eq!(audit(&disk).read(ids[0]).unwrap(), small, "from the journal");
         assert_eq!(audit(&disk).in_journal(), [ids[0]]);
         assert_eq!(audit(&disk).read(ids[1]).unwrap(), large, "from its file");
-        assert_eq!(audit(&disk).not_durable(&store), []);
-        assert_eq!(audit(&FaultyDisk::new()).not_durable(&store), [ids[0]]);
         store.flush().await.unwrap();
         drop(store);
         disk.remove_at_rest("journal");

@@ -107,7 +107,7 @@ pub fn read(disk: &dyn Disk, path: &str) -> Result<Option<Vec<u8>>, DiskError> {
         Err(error) if error.kind == DiskErrorKind::NotFound => return Ok(None),
         Err(error) => return Err(error),
     };
-    let length = file.len()?.min(BYTES_MAX + 1 + CHECKSUM_BYTES as u64);
+    let length = file.len()?.min(BYTES_MAX + 2 + CHECKSUM_BYTES as u64);
     let mut bytes = vec![0; usize::try_from(length).unwrap_or(0)];
     file.read_exact_at(0, &mut bytes)?;
     Ok(Some(bytes))
@@ -171,7 +171,7 @@ const VERSION: u8 = 1;
 /// them.
 const CHECKSUMMED: u8 = 2;
 const CHECKSUM_BYTES: usize = 4;
-/// The largest encoded value. Its file also has the marker and the checksum.
+/// The largest encoded value. Its file also has the marker, the checksum and the version.
 const BYTES_MAX: u64 = 1 << 20;
 
 #[cfg(test)]
