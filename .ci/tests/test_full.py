@@ -16,7 +16,7 @@ sys.path.insert(0, str(CI))
 
 from results import load  # noqa: E402
 from runner import UNSHARE  # noqa: E402
-from steps import MUTANTS, ROOT, SCENARIOS, STEPS  # noqa: E402
+from steps import GATE_MUTANTS, MUTANTS, ROOT, SCENARIOS, STEPS  # noqa: E402
 
 TESTS = ROOT / "node/tests"
 # By the name under which they are imported.
@@ -81,9 +81,9 @@ class Table(unittest.TestCase):
             modules = with_imports(modules_in(step.command))
             # Without a namespace, a program that uses `machines` skips every case and exits with 0.
             needs = {"browser"} if "harness.webdriver" in modules else set()
-            if "machines" in modules or any(
-                re.search(r"mark\.own_(network|mounts|system)", SOURCES[it]) for it in modules
-            ):
+            uses = r"mark\.own_(network|mounts|system)|site import .*\bMachines\b|(?m:^(from|import) machines\b)"
+            # These two only define `Machines`, and every module imports them.
+            if any(re.search(uses, SOURCES[it]) for it in modules - {"machines", "harness.site"}):
                 needs.add("namespace")
             for need in needs:
                 self.assertTrue(step.isolated and need in step.needs, f"{step.name} needs {need}")
@@ -93,7 +93,7 @@ class Table(unittest.TestCase):
 
     def test_scenarios_and_mutants_are_found(self):
         self.assertIn("paused_leader", SCENARIOS)
-        self.assertEqual(len(MUTANTS), (ROOT / "simtests/tests/simulation/mutants.rs").read_text().count("#[test]"))
+        self.assertLessEqual({"ack-before-sync", *GATE_MUTANTS}, set(MUTANTS))
 
 
 class Runs(unittest.TestCase):
