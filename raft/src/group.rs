@@ -372,21 +372,24 @@ impl Group {
         // An error says that the replica has stopped; its status tells why.
         let _ = self.inner.raft.trigger().snapshot().await;
     }
-}
 
-impl Group {
-    /// A step towards a log without entries: lets go of those that are in the snapshot; where they are gone, has a new one made if entries were
-    /// applied since. Not both at once: a purge may have to wait for whoever reads the log, and openraft does not bear (debug builds panic) that
-    /// a snapshot ends meanwhile, after which it would keep more.
+    /// Takes one step towards an empty log: purges the entries that the snapshot covers, or else starts a snapshot.
     pub async fn release_log(&self) {
         let status = self.status();
-        match status.snapshot {
-            Some(snapshot) if status.purged < status.snapshot => {
-                // An error says that the replica has stopped; its status tells why.
-                let _ = self.inner.raft.trigger().purge_log(snapshot).await;
-            }
-            snapshot if snapshot < status.applied => self.trigger_snapshot().await,
-            _ => {}
+        if status.purged < status.snapshot {
+            self.purge_log(0).await;
+        } else if status.snapshot < status.applied {
+            self.trigger_snapshot().await;
+        }
+    }
+
+    /// Purges the entries that the snapshot covers, except for the last `kept`, once no follower reads them.
+    pub(crate) async fn purge_log(&self, kept: u64) {
+        let status = self.status();
+        let target = status.snapshot.and_then(|snapshot| snapshot.checked_sub(kept));
+        if let Some(target) = target.filter(|target| status.purged < Some(*target)) {
+            // An error says that the replica has stopped; its status tells why.
+            let _ = self.inner.raft.trigger().purge_log(target).await;
         }
     }
 }

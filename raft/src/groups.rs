@@ -790,7 +790,8 @@ fn openraft_config(
         enable_elect: may_elect,
         // See `compaction`.
         snapshot_policy: SnapshotPolicy::Never,
-        max_in_snapshot_log_to_keep: config.log_entries_kept,
+        // See `Group::purge_log`. openraft's own policy would move the target of a pending purge backwards.
+        max_in_snapshot_log_to_keep: u64::MAX,
         replication_lag_threshold: config.snapshot_entries.max(config.log_entries_kept),
         ..openraft::Config::default()
     };

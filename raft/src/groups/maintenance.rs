@@ -149,6 +149,7 @@ pub(super) async fn maintain(inner: Weak<Inner>) {
             if is_corrupt || replica.is_snapshot_due() {
                 group.trigger_snapshot().await;
             }
+            group.purge_log(config.log_entries_kept).await;
         }
         inner.dependencies.log.release_filed_blobs();
         bound_log(&inner, &groups).await;
