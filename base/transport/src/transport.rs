@@ -321,6 +321,21 @@ impl Transport {
         peers.iter().map(|peer| status::of_peer(&self.inner, peer)).collect()
     }
 
+    /// The peers with a usable connection. Cheaper than [`Self::peers_status`], for callers that poll.
+    #[must_use]
+    pub fn connected_peers(&self) -> Vec<NodeId> {
+        let is_connected = |peer: &Arc<Peer>| peer.link(self.inner.node).is_some_and(|link| link.is_usable());
+        let peers = self.inner.all_peers().into_iter();
+        peers.filter(is_connected).map(|peer| peer.node).collect()
+    }
+
+    /// The number of peers that refuse this node as no member of their cluster.
+    #[must_use]
+    pub fn refusing_peers(&self) -> usize {
+        let peers = self.inner.all_peers();
+        peers.iter().filter(|peer| peer.dial().is_stranger()).count()
+    }
+
     /// Takes no further requests, lets those under way end for at most half a second, and closes all connections, so
     /// that the peers know at once.
     pub async fn shutdown(&self) {

@@ -31,8 +31,7 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
     let follow = async {
         for pass in 0_u64.. {
             let run = worker.start();
-            let peers = cluster.transport.peers_status();
-            let is_non_member = peers.iter().any(|peer| peer.refuses_as_stranger);
+            let is_non_member = cluster.transport.refusing_peers() > 0;
             sender.send_modify(|settings| settings.is_non_member = is_non_member);
             let read = cluster.setting(SURVIVOR_AFTER.name);
             // While the directory cannot be read, the last value stays in force.

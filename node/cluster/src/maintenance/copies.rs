@@ -326,13 +326,7 @@ fn replica_state(cluster: &Cluster) -> ReplicaState {
         .iter()
         .map(|group| (group.group(), group.membership_index()))
         .collect();
-    let connected = cluster
-        .transport
-        .peers_status()
-        .into_iter()
-        .filter(|peer| peer.connected)
-        .map(|peer| peer.node);
-    (memberships, connected.collect())
+    (memberships, cluster.transport.connected_peers())
 }
 
 /// Wakes the repair tasks when a group, a membership or a connection changes, so that copies and `CaughtUp` follow

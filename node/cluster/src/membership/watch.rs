@@ -75,9 +75,8 @@ pub(crate) async fn watch_membership(cluster: Arc<Cluster>) {
         let _run = worker.start();
         let this = cluster.identity.node();
         let others = cluster.peers().len();
-        let peers = cluster.transport.peers_status();
-        let refusing = peers.iter().filter(|peer| peer.refuses_as_stranger).count();
-        if others == 0 || refusing * 2 <= others || peers.iter().any(|peer| peer.connected) {
+        let refusing = cluster.transport.refusing_peers();
+        if others == 0 || refusing * 2 <= others || !cluster.transport.connected_peers().is_empty() {
             since = None;
             continue;
         }
