@@ -485,3 +485,12 @@ impl Cluster {
         assert!(states.windows(2).all(|pair| pair[0] == pair[1]), "states differ");
     }
 }
+
+/// Asserts that a node's replica needs a repair, and returns the reason.
+async fn refused(cluster: &Cluster, node: u64) -> String {
+    let opened = cluster.running[&node].open_group(GROUP, LIFE, MachineKind::Directory);
+    match opened.await {
+        Err(crate::OpenError::NeedsRepair { reason, .. }) => reason,
+        other => panic!("{other:?}"),
+    }
+}

@@ -502,18 +502,17 @@ async fn a_wrong_copy_is_fetched_again() {
     assert_eq!(cluster.store(2).status().corrupt, 2);
 }
 
+async fn ask(service: &BlobService, request: Request) -> Response {
+    let request = BlobProtocol::encode_request(&request).unwrap();
+    BlobProtocol::decode_response(&service.serve(NodeId(1), request).await.unwrap()).unwrap()
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_frame_or_a_commit_that_comes_twice_changes_nothing() {
     let cluster = Cluster::new(2).await;
     let sealed = seal(cluster.store(1), &message(2 * MIB, 1)).await.unwrap();
     let service = BlobService::new(cluster.store(2).clone());
-    let serve = async |request: Request| {
-        let answer = service
-            .serve(NodeId(1), BlobProtocol::encode_request(&request).unwrap())
-            .await
-            .unwrap();
-        BlobProtocol::decode_response(&answer).unwrap()
-    };
+    let serve = |request| ask(&service, request);
     let (id, outline) = (sealed.id(), sealed.stored().table.outline());
     let frame = |index: u32| Request::Frame {
         transfer: 5,
@@ -541,17 +540,9 @@ async fn the_limit_of_ids_in_one_request_is_exact() {
     let service = BlobService::new(cluster.store(1).clone());
     let limit = core_types::limits::BLOB_PAGE_MAX;
     for (count, fits) in [(limit - 1, true), (limit, true), (limit + 1, false)] {
-        let request = Request::Has {
-            ids: vec![BlobId([1; 32]); count],
-        };
-        let answer = service
-            .serve(NodeId(2), BlobProtocol::encode_request(&request).unwrap())
-            .await
-            .unwrap();
-        assert_eq!(
-            matches!(BlobProtocol::decode_response(&answer).unwrap(), Response::Has(has) if has.len() == count),
-            fits
-        );
+        let ids = vec![BlobId([1; 32]); count];
+        let answer = ask(&service, Request::Has { ids }).await;
+        assert_eq!(matches!(answer, Response::Has(has) if has.len() == count), fits);
     }
 }
 
@@ -561,13 +552,7 @@ async fn a_transfer_that_is_cut_or_has_gaps_leaves_nothing() {
     let cluster = Cluster::new(2).await;
     let sealed = seal(cluster.store(1), &message(3 * MIB, 1)).await.unwrap();
     let service = BlobService::new(cluster.store(2).clone());
-    let serve = async |request: Request| {
-        let answer = service
-            .serve(NodeId(1), BlobProtocol::encode_request(&request).unwrap())
-            .await
-            .unwrap();
-        BlobProtocol::decode_response(&answer).unwrap()
-    };
+    let serve = |request| ask(&service, request);
     let (id, outline) = (sealed.id(), sealed.stored().table.outline());
     let frame = |transfer, index: u32| Request::Frame {
         transfer,

@@ -43,17 +43,6 @@ async fn ask(cluster: &Cluster, from: u64, to: u64, request: Request) -> Reply {
     frame::decode(&answer).unwrap()
 }
 
-/// The reason for which the replica of a node is not opened.
-async fn refused(cluster: &Cluster, node: u64) -> String {
-    match cluster.running[&node]
-        .open_group(GROUP, LIFE, MachineKind::Directory)
-        .await
-    {
-        Err(OpenError::NeedsRepair { reason, .. }) => reason,
-        other => panic!("{other:?}"),
-    }
-}
-
 /// What the placement does once a node is a member no more: learner, caught up, voter.
 async fn add_again(cluster: &Cluster, at: u64, node: u64) {
     cluster.group(at).add_learner(NodeId(node)).await.unwrap();

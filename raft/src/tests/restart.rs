@@ -262,36 +262,42 @@ async fn three_nodes_on_real_directories_come_back_with_everything() {
     cluster.set(2, "after", "x").await.unwrap();
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_quiet_group_does_not_keep_the_log_of_the_busy_ones() {
+async fn open_second_group(cluster: &Cluster) -> crate::Group {
+    let opened = cluster.running[&1].open_group(GroupId(1), LIFE, MachineKind::Directory);
+    opened.await.unwrap()
+}
+
+/// One node that keeps three log segments, and a second group with one setting, `quiet`.
+async fn with_a_quiet_group() -> (Cluster, crate::Group) {
     let mut cluster = Cluster::start_with(1, 1, |config| {
         config.snapshot_entries = 20;
         config.log_entries_kept = 2;
         config.log_segments_kept = 3;
     })
     .await;
-    let quiet = cluster.running[&1]
-        .open_group(GroupId(1), LIFE, MachineKind::Directory)
-        .await
-        .unwrap();
+    let quiet = open_second_group(&cluster).await;
     quiet.initialize(&[NodeId(1)].into()).await.unwrap();
-    let command = cluster.command("quiet", "x");
-    quiet.propose(&command, TIMEOUT).await.unwrap();
+    quiet.propose(&cluster.command("quiet", "x"), TIMEOUT).await.unwrap();
+    (cluster, quiet)
+}
+
+async fn fill_log(cluster: &mut Cluster) {
+    let value = "x".repeat(100_000);
     for round in 0..100 {
-        cluster
-            .set(1, &format!("n{}", round % 5), &"x".repeat(100_000))
-            .await
-            .unwrap();
+        cluster.set(1, &format!("n{}", round % 5), &value).await.unwrap();
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_quiet_group_does_not_keep_the_log_of_the_busy_ones() {
+    let (mut cluster, quiet) = with_a_quiet_group().await;
+    fill_log(&mut cluster).await;
     let log = cluster.log(1);
     cluster.until("the log is let go", |_| log.segment_count() <= 4).await;
     assert!(quiet.status().purged.is_some());
     cluster.crash(1).await;
     cluster.boot(1).await;
-    let quiet = cluster.running[&1]
-        .open_group(GroupId(1), LIFE, MachineKind::Directory)
-        .await
-        .unwrap();
+    let quiet = open_second_group(&cluster).await;
     quiet.read_barrier(TIMEOUT).await.unwrap();
     let mut seen = None;
     quiet
@@ -303,27 +309,10 @@ async fn a_quiet_group_does_not_keep_the_log_of_the_busy_ones() {
 
 #[tokio::test(start_paused = true)]
 async fn a_closed_replica_that_keeps_the_log_growing_is_named() {
-    let mut cluster = Cluster::start_with(1, 1, |config| {
-        config.snapshot_entries = 20;
-        config.log_entries_kept = 2;
-        config.log_segments_kept = 3;
-    })
-    .await;
-    let closed = cluster.running[&1]
-        .open_group(GroupId(1), LIFE, MachineKind::Directory)
-        .await
-        .unwrap();
-    closed.initialize(&[NodeId(1)].into()).await.unwrap();
-    let command = cluster.command("closed", "x");
-    closed.propose(&command, TIMEOUT).await.unwrap();
+    let (mut cluster, closed) = with_a_quiet_group().await;
     closed.inner.replica.close_for_repair("for a test");
     assert_eq!(cluster.running[&1].holding_log(), None);
-    for round in 0..100 {
-        cluster
-            .set(1, &format!("n{}", round % 5), &"x".repeat(100_000))
-            .await
-            .unwrap();
-    }
+    fill_log(&mut cluster).await;
     cluster
         .until("it alone is named", |cluster| {
             let held = cluster.running[&1].holding_log();
@@ -399,11 +388,7 @@ async fn a_replica_whose_log_is_lost_does_not_begin_anew() {
         cluster.stop(1).await;
         cluster.machines[&1].disk.remove_dir_all("log").unwrap();
         let groups = cluster.boot_without_group(1);
-        let refused = groups.open_group(GROUP, LIFE, MachineKind::Directory).await;
-        assert!(
-            matches!(refused, Err(crate::OpenError::NeedsRepair { .. })),
-            "{refused:?}"
-        );
+        refused(&cluster, 1).await;
         groups.shutdown().await;
         cluster.running.clear();
     }
@@ -422,11 +407,7 @@ async fn a_replica_of_which_the_damaged_log_knows_nothing_does_not_begin_anew() 
     assert!(snapshots(&cluster, 1).is_empty());
     for _ in 0..2 {
         let groups = cluster.boot_without_group(1);
-        let refused = groups.open_group(GROUP, LIFE, MachineKind::Directory).await;
-        assert!(
-            matches!(refused, Err(crate::OpenError::NeedsRepair { .. })),
-            "{refused:?}"
-        );
+        refused(&cluster, 1).await;
         groups.shutdown().await;
         cluster.running.clear();
     }

@@ -377,11 +377,7 @@ async fn the_odd_one_of_three_states_stops() {
     // A restart does not open the wrong state again; a removed replica can be added anew.
     cluster.crash(odd).await;
     let groups = cluster.boot_without_group(odd);
-    let refused = groups.open_group(GROUP, LIFE, MachineKind::Directory).await;
-    assert!(
-        matches!(refused, Err(crate::OpenError::NeedsRepair { .. })),
-        "{refused:?}"
-    );
+    refused(&cluster, odd).await;
     groups.remove_group(GROUP, LIFE).await.unwrap();
     groups.open_group(GROUP, LIFE, MachineKind::Directory).await.unwrap();
 }

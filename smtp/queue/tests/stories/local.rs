@@ -260,19 +260,18 @@ async fn a_late_delivery_is_reported_with_the_header_whatever_was_asked_for() {
     assert!(reports[0].contains("text/rfc822-headers") && !reports[0].contains("message/rfc822\r\n"));
 }
 
+async fn queued_for_a_removed_account() -> TestStore {
+    let test = TestStore::new(2).await;
+    let (account, sender) = (&test.accounts[0], from(Some("user2@example.test")));
+    queued(&test, account, sender, QueuedRecipient::NOTIFY_FAILURE).await;
+    let removal = DirectoryOp::RemoveAccount { account: account.id };
+    test.directory_op(removal).await;
+    test
+}
+
 #[tokio::test(start_paused = true)]
 async fn an_account_that_was_removed_meanwhile_is_reported_at_once() {
-    let test = TestStore::new(2).await;
-    let account = &test.accounts[0];
-    queued(
-        &test,
-        account,
-        from(Some("user2@example.test")),
-        QueuedRecipient::NOTIFY_FAILURE,
-    )
-    .await;
-    test.directory_op(DirectoryOp::RemoveAccount { account: account.id })
-        .await;
+    let test = queued_for_a_removed_account().await;
     start(worker(&test, 1));
     pass(&test, Duration::from_secs(10)).await;
     let reports = inbox(&test, &test.accounts[1]).await;
@@ -283,17 +282,7 @@ async fn an_account_that_was_removed_meanwhile_is_reported_at_once() {
 
 #[tokio::test(start_paused = true)]
 async fn without_the_directory_nothing_is_given_up() {
-    let test = TestStore::new(2).await;
-    let account = &test.accounts[0];
-    queued(
-        &test,
-        account,
-        from(Some("user2@example.test")),
-        QueuedRecipient::NOTIFY_FAILURE,
-    )
-    .await;
-    test.directory_op(DirectoryOp::RemoveAccount { account: account.id })
-        .await;
+    let test = queued_for_a_removed_account().await;
     test.set_available(GroupId::DIRECTORY, false);
     start(worker(&test, 1));
     pass(&test, Duration::from_secs(60)).await;
