@@ -432,9 +432,6 @@ impl Run {
     }
 
     fn step(&self, sim: &mut turmoil::Sim<'_>) -> Result<(), String> {
-        if sim.elapsed().as_millis().is_multiple_of(TOLD_EVERY.as_millis()) {
-            tracing::debug!(at = ?sim.elapsed(), traffic = ?self.weather.traffic(), "the run goes on");
-        }
         self.weather.deliver(sim.elapsed());
         sim.step().map_err(|error| error.to_string())?;
         self.inspect(|inspect| inspect.look(sim.elapsed()));
@@ -470,8 +467,6 @@ impl Run {
 const TICK_MILLIS_MAX: u64 = 4;
 /// The same with more than two sites: what a step costs grows with the cube of the number of hosts.
 const WIDE_TICK_MILLIS: u64 = 10;
-/// Between two lines in the log that say how far a run is.
-const TOLD_EVERY: Duration = Duration::from_secs(5);
 /// Between two looks whether a node has to be started again.
 const SUPERVISED_EVERY: Duration = Duration::from_millis(500);
 /// Between two images of the disks.

@@ -11,6 +11,8 @@ use crate::trace::Trace;
 
 /// Between two looks.
 const EVERY: Duration = Duration::from_millis(20);
+/// Islands are looked for at every look, because the oracle must know them. Replicas only feed counters.
+const LOOKS_PER_REPLICA_LOOK: u32 = 5;
 /// So long after a message's bytes became durable somewhere its delivery counts as under way.
 const DELIVERY: Duration = Duration::from_millis(100);
 
@@ -18,6 +20,7 @@ const DELIVERY: Duration = Duration::from_millis(100);
 #[derive(Debug, Default)]
 pub(super) struct Watch {
     next: Duration,
+    looks: u32,
     /// By group: the newest term with a leader, and who that is.
     leaders: BTreeMap<Life, (u64, u64)>,
     /// By group: the entry of the last change of the members.
@@ -45,6 +48,7 @@ impl Watch {
             return;
         }
         self.next = now + EVERY;
+        self.looks += 1;
         let receipts: u64 = hosts.iter().map(Host::receipts).sum();
         if receipts > self.receipts {
             self.receipts = receipts;
@@ -60,6 +64,9 @@ impl Watch {
                 if self.alone.insert((host.number(), other.group)) {
                     self.parted.push(other.group);
                 }
+            }
+            if !self.looks.is_multiple_of(LOOKS_PER_REPLICA_LOOK) {
+                continue;
             }
             for group in running.groups.list() {
                 let status = group.status();

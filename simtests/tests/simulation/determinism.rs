@@ -14,11 +14,7 @@ fn history(seed: u64) -> Report {
     })
 }
 
-/// The seed in another process, whose addresses in memory, keys of hash maps and clocks are others.
-fn history_elsewhere(seed: u64, surroundings: u64) -> Report {
-    elsewhere(&Job::of_seed(seed, SECONDS, Family::Faults), surroundings)
-}
-
+/// The job in another process, whose addresses in memory, keys of hash maps and clocks are others.
 fn elsewhere(job: &Job, surroundings: u64) -> Report {
     let output = Command::new(env!("CARGO_BIN_EXE_sim"))
         .args(["--child", "--surroundings", &surroundings.to_string()])
@@ -43,15 +39,10 @@ fn one_seed_is_one_history() {
 }
 
 #[test]
-fn one_seed_is_one_history_in_any_process() {
-    let (one, other) = (history(7), history_elsewhere(7, 0));
-    assert_eq!((&one.hash, one.events), (&other.hash, other.events));
-}
-
-#[test]
-fn no_history_depends_on_the_order_of_a_hash_map_or_on_the_time_of_day() {
+fn no_history_depends_on_the_process_the_order_of_a_hash_map_or_the_time_of_day() {
     for (seed, surroundings) in [(7, 1), (11, 2)] {
-        let (one, other) = (history(seed), history_elsewhere(seed, surroundings));
+        let one = history(seed);
+        let other = elsewhere(&Job::of_seed(seed, SECONDS, Family::Faults), surroundings);
         assert_eq!((&one.hash, one.events), (&other.hash, other.events), "seed {seed}");
     }
 }
