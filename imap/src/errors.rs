@@ -149,7 +149,7 @@ fn refusal_answer(refusal: &Refusal) -> Answer {
         Refusal::BadName(_) => Answer::no(Code::Cannot, "A name would be too long or too deep"),
         Refusal::OverQuota => Answer::no(Code::OverQuota, "Over quota"),
         Refusal::Limit(_) => Answer::no(Code::Limit, "A limit would be passed"),
-        Refusal::InUse(_) | Refusal::RecordConflict(_) => Answer::no(Code::InUse, "In use"),
+        Refusal::InUse(_) | Refusal::RecordConflict(_) | Refusal::StateChanged => Answer::no(Code::InUse, "In use"),
         Refusal::NeedsMajority => Answer::no(Code::Unavailable, "That has to wait for the other servers"),
         Refusal::NeedsLevel(_) => Answer::no(
             Code::Cannot,

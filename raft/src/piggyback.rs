@@ -158,17 +158,14 @@ pub(crate) fn commands(entries: &[Entry]) -> impl Iterator<Item = (&Entry, &Enco
 
 /// The blob that an op may carry. These ops name their messages by GUID, so they can be repeated under a new op id.
 pub(crate) fn blob_of(op: &Op) -> Option<BlobId> {
-    match op {
-        Op::Mailbox(
-            MailboxOp::Deliver(delivery)
-            | MailboxOp::DeliverAddressed { delivery, .. }
-            | MailboxOp::DeliverNamed(delivery, _),
-        ) => Some(delivery.message.blob),
-        Op::Mailbox(
-            MailboxOp::EnqueueAll(entries)
-            | MailboxOp::EnqueueShared(entries)
-            | MailboxOp::Submit(Submit { entries, .. }),
-        ) => {
+    let Op::Mailbox(op) = op else { return None };
+    match op.unconditional() {
+        MailboxOp::Deliver(delivery)
+        | MailboxOp::DeliverAddressed { delivery, .. }
+        | MailboxOp::DeliverNamed(delivery, _) => Some(delivery.message.blob),
+        MailboxOp::EnqueueAll(entries)
+        | MailboxOp::EnqueueShared(entries)
+        | MailboxOp::Submit(Submit { entries, .. }) => {
             let blob = entries.first()?.blob;
             entries.iter().all(|entry| entry.blob == blob).then_some(blob)
         }

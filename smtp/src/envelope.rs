@@ -65,11 +65,10 @@ pub(crate) enum Purpose {
     },
 }
 
-/// The envelopes of a transaction; `recipients` are its own, looked up.
-pub(crate) fn envelopes(from: &EnvelopeFrom, transaction: &Transaction, recipients: &[Resolved]) -> Vec<Envelope> {
+/// The envelopes of a transaction; `recipients` are those `named`, looked up.
+pub(crate) fn envelopes(from: &EnvelopeFrom, named: Vec<Named>, recipients: &[Resolved]) -> Vec<Envelope> {
     let (mut to, mut indexes) = (Vec::new(), Vec::new());
     let mut lists: Vec<(&List, Vec<usize>)> = Vec::new();
-    let named = named(transaction, recipients);
     for (index, (resolved, named)) in recipients.iter().zip(named).enumerate() {
         if !named.is_list {
             indexes.push(index);

@@ -65,7 +65,7 @@ pub(crate) async fn finish_data(
         )),
         ..envelope::envelope_from(&message.transaction, submitter, cleared.clearance)
     };
-    let envelopes = envelope::envelopes(&from, &message.transaction, &message.recipients);
+    let envelopes = envelope::envelopes(&from, recipients.clone(), &message.recipients);
     let (ingested, remote, kept) = (accepted.message, accepted.remote, accepted.kept);
     let lines = MessageLog::new(context, peer, &id, &from, &ingested).await;
     if let Some(results) = &authentication {

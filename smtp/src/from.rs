@@ -52,6 +52,10 @@ impl FromFields {
         }
     }
 
+    pub(crate) fn is_in_body(&self) -> bool {
+        self.is_in_body
+    }
+
     fn end_field(&mut self) {
         let size = self.field.len();
         if size > FROM_BYTES_MAX {

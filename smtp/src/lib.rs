@@ -28,6 +28,7 @@ mod log;
 mod message;
 mod policy;
 mod posting;
+mod revision;
 mod routed;
 mod sending;
 pub mod sendmail;

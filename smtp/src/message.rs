@@ -72,7 +72,15 @@ impl Message {
         }));
         let return_path = envelope::return_path(&transaction, &recipients);
         let stays_here = recipients.iter().all(|it| it.foreign.is_empty() && it.lists.is_empty());
-        let mut trace = trace_fields(&transaction, stays_here, &return_path, peer, &hostname, &id, now);
+        let mut trace = trace_fields(
+            &transaction,
+            stays_here,
+            &return_path,
+            submitter.is_none().then_some(peer),
+            &hostname,
+            &id,
+            now,
+        );
         let rules = ClientRules::of(context, peer).await;
         // A gateway that only hands in mail for our own addresses does not vouch for it.
         if rules.is_trusted && (context.role == Role::Submission || recipients.iter().any(Resolved::is_external)) {
@@ -209,21 +217,23 @@ fn ascii_hostname(hostname: &str) -> String {
 }
 
 /// Return-Path, Delivered-To and Received. All recipients share the stored message, so one is named only where it is
-/// the only one.
+/// the only one. `peer` is `None` after a login.
 fn trace_fields(
     transaction: &Transaction,
     stays_here: bool,
     return_path: &str,
-    peer: IpAddr,
+    peer: Option<IpAddr>,
     hostname: &str,
     id: &str,
     now: UnixMillis,
 ) -> String {
-    let peer = match peer.to_canonical() {
+    let peer = peer.map(|peer| match peer.to_canonical() {
         IpAddr::V4(address) => format!("[{address}]"),
         IpAddr::V6(address) => format!("[IPv6:{address}]"),
-    };
+    });
     let hello: String = transaction.hello.chars().map(hello_char).collect();
+    // RFC 5321 7.6: recipients need not learn where a user is. The message trace has the address.
+    let client = peer.map_or_else(|| "authenticated-user".to_owned(), |peer| format!("{hello} ({peer})"));
     let for_one = match transaction.recipients.as_slice() {
         [only] => match &only.forward_path {
             // RFC 6531 3.7.3: UTF-8 here would make a 7-bit message need SMTPUTF8 at the next server.
@@ -239,7 +249,7 @@ fn trace_fields(
         .unwrap_or_default();
     let for_one = for_one.map(|path| format!("\r\n\tfor <{path}>")).unwrap_or_default();
     format!(
-        "Return-Path: <{return_path}>\r\n{delivered_to}Received: from {hello} ({peer})\r\n\
+        "Return-Path: <{return_path}>\r\n{delivered_to}Received: from {client}\r\n\
          \tby {hostname} with {} id {id}{for_one};\r\n\t{}\r\n",
         transaction.with,
         mime::format_date(now),
@@ -304,7 +314,7 @@ mod tests {
             &transaction("client.example"),
             true,
             "a@b.example",
-            "192.0.2.1".parse().unwrap(),
+            "192.0.2.1".parse().ok(),
             "mx.example",
             "00ff",
             UnixMillis(1_000_000_000_000),
@@ -325,7 +335,7 @@ mod tests {
             &transaction,
             true,
             "",
-            "2001:db8::1".parse().unwrap(),
+            "2001:db8::1".parse().ok(),
             "mx",
             "0",
             UnixMillis(0),

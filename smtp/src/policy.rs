@@ -41,7 +41,7 @@ pub(crate) struct Resolved {
 
 impl Resolved {
     /// An address that goes on as it is.
-    fn remote(address: &Address, is_external: bool) -> Self {
+    pub(crate) fn remote(address: &Address, is_external: bool) -> Self {
         Self {
             address: address.clone(),
             accounts: Vec::new(),
@@ -288,7 +288,7 @@ async fn look_up_for_user(context: &Context, address: &Address) -> Result<Recipi
 }
 
 /// Who is behind an address of ours.
-fn known(address: Address, found: Recipient) -> Result<Resolved, Reply> {
+pub(crate) fn known(address: Address, found: Recipient) -> Result<Resolved, Reply> {
     match found {
         Recipient::Known {
             accounts,

@@ -1,11 +1,8 @@
 //! The lease that lets one node order at a time.
-//!
-//! Its holder rewrites the record every few seconds. Another node takes over once it has seen the record unchanged for
-//! [`LEASE_TIME`] on its own timer, so no clocks are compared. The holder's writes are conditional on the record, so one
-//! that was only slow changes nothing.
 
 use std::time::Duration;
 
+use directory::lease::{self, LeaseError};
 use directory::{Directory, RecordError, RecordType, Typed};
 use serde::{Deserialize, Serialize};
 use state::records::{MergePolicy, Scope};
@@ -24,6 +21,12 @@ pub struct LeaseRecord {
 impl RecordType for LeaseRecord {
     const KIND: &'static str = "acme-lease";
     const POLICY: MergePolicy = MergePolicy::NeedsQuorum;
+}
+
+impl lease::LeaseRecord for LeaseRecord {
+    fn holder(&self) -> Option<u64> {
+        self.holder.as_ref().map(|holder| holder.id)
+    }
 }
 
 /// The order in progress.
@@ -66,19 +69,10 @@ impl LeaseRecord {
     }
 }
 
-/// Why the holder could not write.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum LeaseError {
-    #[error("another node has taken over the order")]
-    Lost,
-    #[error(transparent)]
-    Record(#[from] RecordError),
-}
-
 /// The lease, while this node holds it.
 pub(crate) struct Lease {
     directory: Directory,
-    id: u64,
+    held: lease::Lease<LeaseRecord>,
 }
 
 /// A change to the certificate that is being ordered.
@@ -92,13 +86,12 @@ impl Lease {
         holder: Holder,
         now: u64,
     ) -> Result<Self, RecordError> {
-        let id = holder.id;
         seen.value.holder = Some(holder);
         seen.value.orders.retain(|began| began.abs_diff(now) < HOUR);
         seen.value.orders.push(now);
-        directory.save(&Scope::Cluster, seen).await?;
+        let held = lease::Lease::acquire(directory, seen).await?;
         let directory = directory.clone();
-        Ok(Self { directory, id })
+        Ok(Self { directory, held })
     }
 
     /// Keeps the lease, and returns when it is lost.
@@ -121,43 +114,27 @@ impl Lease {
         self.write(None, Some(update)).await
     }
 
-    /// Retries, as a heartbeat or a command may write at the same time, and an election may intervene.
     async fn write(&self, challenge: Option<&Challenge>, update: Option<Update<'_>>) -> Result<(), LeaseError> {
-        for _ in 1..WRITE_ATTEMPTS {
-            match self.try_write(challenge, update).await {
-                Err(LeaseError::Record(_)) => tokio::time::sleep(WRITE_PAUSE).await,
-                settled => return settled,
-            }
-        }
-        self.try_write(challenge, update).await
-    }
-
-    async fn try_write(&self, challenge: Option<&Challenge>, update: Option<Update<'_>>) -> Result<(), LeaseError> {
-        self.directory.confirm().await.map_err(RecordError::from)?;
-        let mut lease = LeaseRecord::load(&self.directory).await?;
-        let holder = lease.value.holder.take().filter(|holder| holder.id == self.id);
-        let mut holder = holder.ok_or(LeaseError::Lost)?;
-        let mut changes = Vec::new();
-        if let Some(update) = update {
-            let id = holder.certificate();
-            let mut certificate = id.load(&self.directory).await?;
-            update(&mut certificate.value);
-            changes.push(id.address(put(&certificate)?));
-        } else {
-            holder.heartbeats += 1;
-            holder.challenge = challenge.cloned().or(holder.challenge);
-            lease.value.holder = Some(holder);
-        }
-        changes.push(put(&lease)?);
-        self.directory.change_records(changes).await?;
-        Ok(())
+        let edit = |mut lease: Typed<LeaseRecord>| -> lease::LeaseEdit<'_, LeaseRecord> {
+            Box::pin(async move {
+                let (mut holder, mut changes) = (lease.value.holder.take().unwrap_or_default(), Vec::new());
+                if let Some(update) = update {
+                    let id = holder.certificate();
+                    let mut certificate = id.load(&self.directory).await?;
+                    update(&mut certificate.value);
+                    changes.push(id.address(put(&certificate)?));
+                } else {
+                    holder.heartbeats += 1;
+                    holder.challenge = challenge.cloned().or(holder.challenge);
+                    lease.value.holder = Some(holder);
+                }
+                Ok((lease, changes))
+            })
+        };
+        self.held.write(edit).await
     }
 }
 
-/// How long an unchanged lease counts as held. It outlasts an election.
-pub(crate) const LEASE_TIME: Duration = Duration::from_secs(20);
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(5);
-const WRITE_ATTEMPTS: u32 = 5;
-const WRITE_PAUSE: Duration = Duration::from_millis(500);
 /// Orders of the whole cluster. Let's Encrypt allows an account 300 in three hours.
 pub(crate) const ORDERS_PER_HOUR_MAX: usize = 90;

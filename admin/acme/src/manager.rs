@@ -5,19 +5,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use core_types::{BoxFuture, Clock, Entropy, NodeId};
+use directory::Conflict;
+use directory::lease::{LeaseError, LeaseWatch};
 use directory::{Directory, RecordError, RecordType, Typed};
 use listener::{ServerCertificate, ServerTls};
 use rcgen::{KeyPair, PKCS_ECDSA_P256_SHA256};
 use state::Refusal;
 use state::records::{Scope, Version};
-use tokio::time::Instant;
 use worker::Worker;
 
-use crate::lease::{Holder, LEASE_TIME, Lease, LeaseError, LeaseRecord};
+use crate::lease::{Holder, Lease, LeaseRecord};
 use crate::plan::Plan;
-use crate::records::{
-    self, Certificate, CertificateId, Failure, Key, RETRY_MAX, Report, Revocation, backoff, is_conflict,
-};
+use crate::records::{self, Certificate, CertificateId, Failure, Key, RETRY_MAX, Report, Revocation, backoff};
 use crate::renewal::Schedule;
 use crate::{Authority, HOUR, Health, InfoError, MINUTE, Order, OrderError};
 
@@ -63,7 +62,7 @@ pub struct Manager {
     version: Option<Version>,
     stored: BTreeMap<CertificateId, Stored>,
     /// The version of the lease, and since when this node has seen it.
-    lease_seen: (Option<Version>, Instant),
+    lease_seen: LeaseWatch,
 }
 
 struct Stored {
@@ -89,7 +88,7 @@ impl Manager {
             parts,
             version: None,
             stored: BTreeMap::new(),
-            lease_seen: (None, Instant::now()),
+            lease_seen: LeaseWatch::default(),
         }
     }
 
@@ -113,7 +112,7 @@ impl Manager {
                 match result {
                     Ok(true) => continue,
                     Ok(false) => {}
-                    Err(LeaseError::Record(error)) if is_conflict(&error) => {}
+                    Err(LeaseError::Record(error)) if error.is_conflict() => {}
                     Err(error) => run.fail(&error),
                 }
                 run.finish();
@@ -143,11 +142,8 @@ impl Manager {
             return Ok(false);
         }
         self.prune(&plan, now).await?;
-        if self.lease_seen.0 != lease.version() {
-            self.lease_seen = (lease.version(), Instant::now());
-        }
         let is_held = lease.value.holder.is_some();
-        if self.parts.front.is_none() || (is_held && self.lease_seen.1.elapsed() < LEASE_TIME) {
+        if !self.lease_seen.is_available(&lease) || self.parts.front.is_none() {
             return Ok(false);
         }
         if self.replace_next_key(&lease).await? {

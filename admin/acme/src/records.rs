@@ -295,8 +295,3 @@ pub(crate) fn delete<T: RecordType>(record: &Typed<T>) -> DirectoryChange {
         value: None,
     }
 }
-
-/// Whether another writer was first.
-pub(crate) fn is_conflict(error: &RecordError) -> bool {
-    matches!(error, RecordError::Refused(state::Refusal::RecordConflict(_)))
-}

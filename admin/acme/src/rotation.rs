@@ -9,7 +9,7 @@ use state::records::Scope;
 
 use crate::RenewError;
 use crate::plan::Plan;
-use crate::records::{self, Account, CertificateId, is_conflict};
+use crate::records::{self, Account, CertificateId};
 
 /// The key of the account or of a certificate.
 #[derive(Debug)]
@@ -77,12 +77,7 @@ pub fn request_rotation(directory: &Directory, revoke: bool) -> BoxFuture<'_, Re
         }
         // An unused certificate too, so that its keys do not return with its name.
         for id in records::certificates(directory).await?.into_keys() {
-            while let Err(error) = request(directory, &id, revoke).await {
-                if !is_conflict(&error) {
-                    return Err(error.into());
-                }
-                directory.confirm().await.map_err(RecordError::from)?;
-            }
+            directory.retry(|| request(directory, &id, revoke)).await?;
         }
         Ok(())
     })

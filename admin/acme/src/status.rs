@@ -12,7 +12,7 @@ use parking_lot::{Mutex, MutexGuard};
 
 use crate::lease::LeaseRecord;
 use crate::plan::Plan;
-use crate::records::{self, Certificate, CertificateId, is_conflict, last_part};
+use crate::records::{self, Certificate, CertificateId, last_part};
 
 /// The health checks of a node's [`crate::Manager`], as of its last pass.
 #[derive(Debug, Default)]
@@ -199,12 +199,7 @@ pub fn request_renewal<'a>(
             }
         }
         for id in &wanted {
-            while let Err(error) = request(directory, id, new_key).await {
-                if !is_conflict(&error) {
-                    return Err(error.into());
-                }
-                directory.confirm().await.map_err(RecordError::from)?;
-            }
+            directory.retry(|| request(directory, id, new_key)).await?;
         }
         Ok(wanted.into_iter().filter(|id| !id.is_rsa).map(|id| id.name).collect())
     })

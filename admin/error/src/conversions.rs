@@ -21,7 +21,7 @@ impl From<Refusal> for AdminError {
             Refusal::IntoItself | Refusal::BadName(_) | Refusal::Invalid(_) => Kind::Usage,
             Refusal::OpIdReused | Refusal::AlreadySettled => Kind::Failed,
             Refusal::NeedsMajority => Kind::Unreachable,
-            Refusal::Held(_) | Refusal::Moved(_) | Refusal::RecordConflict(_) => Kind::TryAgain,
+            Refusal::Held(_) | Refusal::Moved(_) | Refusal::RecordConflict(_) | Refusal::StateChanged => Kind::TryAgain,
         };
         Self::new(kind, refusal.to_string())
     }

@@ -2,9 +2,8 @@
 
 use admin_api::ldap::{LdapLink, LdapReport, LdapSource, LdapSync};
 use core_types::limits::RECORDS_PER_PAGE_MAX;
-use directory::{Directory, RecordError, RecordType, Typed};
+use directory::{Directory, RecordType, Typed};
 use serde::{Deserialize, Serialize};
-use state::Refusal;
 use state::records::{DirectoryChange, Expected, MergePolicy, RecordKey, Scope, Value};
 
 use crate::Error;
@@ -50,17 +49,11 @@ impl Progress {
         name: &str,
         edit: &(dyn Fn(&mut Self) + Sync),
     ) -> Result<(), Error> {
-        let mut attempts = 0;
-        loop {
-            directory.confirm().await?;
-            let mut record = directory.load::<Self>(&Scope::Cluster, name).await?;
+        let edit = |record: &mut Typed<Self>| {
             edit(&mut record.value);
-            attempts += 1;
-            match directory.save(&Scope::Cluster, record).await {
-                Err(RecordError::Refused(Refusal::RecordConflict(_))) if attempts < ATTEMPTS_MAX => {}
-                result => return Ok(result?),
-            }
-        }
+            Ok(true)
+        };
+        directory.update(&Scope::Cluster, name, edit).await.map(drop)
     }
 }
 
@@ -137,6 +130,3 @@ pub(crate) fn deletion(scope: Scope, kind: &str, name: &str) -> DirectoryChange 
         value: None,
     }
 }
-
-/// Attempts at one compare-and-set.
-const ATTEMPTS_MAX: u32 = 8;

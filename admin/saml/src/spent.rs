@@ -7,11 +7,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use core_types::{BoxFuture, Entropy, hex};
-use directory::{RecordError, RecordType, Typed};
+use directory::{RecordType, Typed};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use sso::{Error, require};
-use state::Refusal;
 use state::records::{MergePolicy, Scope};
 use tokio::time::timeout;
 
@@ -83,17 +82,9 @@ impl Saml {
                     USED,
                 );
             }
-            // Each conflict means that another assertion was spent.
-            for _ in 0..SPENT_MAX {
-                self.directory.confirm().await?;
-                let mut record: Typed<SpentAssertions> = self.directory.load(scope, name).await?;
-                require(record.value.insert(entry.clone()), USED)?;
-                match self.directory.save(scope, record).await {
-                    Err(RecordError::Refused(Refusal::RecordConflict(_))) => {}
-                    saved => return Ok(saved?),
-                }
-            }
-            Err(Error::Unavailable("too many logins at once: try again".to_owned()))
+            let spend =
+                |record: &mut Typed<SpentAssertions>| require(record.value.insert(entry.clone()), USED).map(|()| true);
+            self.directory.update(scope, name, spend).await.map(drop)
         })
     }
 }

@@ -1,12 +1,12 @@
 //! Lists and loads an account's files, for backup, restore and export. Their blobs are read like messages.
 
-use admin_api::system_state::SystemCursor;
+use admin_api::system_state::{RecordValue, SystemCursor};
 use admin_api::transfer::{FilePage, LoadFiles};
 use axum::Json;
 use axum::extract::{Path, State};
 use core_types::limits::RECORDS_PER_PAGE_MAX;
 use core_types::{GroupId, UnixMillis, feature_level};
-use files::backup::Load;
+use files::backup::{Export, Load, Loaded};
 use files::records::ENTRY;
 use mailstore::StoreError;
 
@@ -18,7 +18,7 @@ use crate::backup::transfer::{LOAD_BODY_BYTES_MAX, split_load};
 use crate::error::invalid;
 use crate::request::account::{login_of, mail_of};
 use crate::request::context::Context;
-use crate::request::drive::{files_of, from_files};
+use crate::request::drive::{files_of, from_files, warn_of_diversion};
 use crate::request::json::{Answer, Body};
 
 /// The cursor is the name of the last record.
@@ -30,7 +30,14 @@ pub(crate) async fn list(
     let mail = mail_of(&context, &address).await?;
     mail.sync().await.map_err(failed)?;
     let listed = mail.records(ENTRY, "", cursor.after.as_deref(), usize::MAX).await;
-    Ok(Json(file_page(ENTRY, listed.map_err(failed)?.records)))
+    let mut page = file_page(ENTRY, listed.map_err(failed)?.records);
+    let mut export = Export::new(files_of(&context).unchecked(mail.account()));
+    for record in &mut page.records {
+        let value = record.value.bytes().unwrap_or_default();
+        let (name, value) = export.record(&record.name, &value).await.map_err(from_files)?;
+        (record.name, record.value) = (name, RecordValue::new(value));
+    }
+    Ok(Json(page))
 }
 
 pub(crate) async fn load(
@@ -64,5 +71,9 @@ pub(crate) async fn load(
         load.stage(&blobs).await.map_err(from_files)?;
     }
     let records = decode_records(request.records)?;
-    load.add(&records, request.dry_run).await.map(Json).map_err(from_files)
+    let results = load.add(&records, request.dry_run).await.map_err(from_files)?;
+    if results.contains(&Loaded::Diverted) {
+        warn_of_diversion(&owner);
+    }
+    Ok(Json(results.into_iter().map(|it| it != Loaded::Present).collect()))
 }

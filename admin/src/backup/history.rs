@@ -10,9 +10,8 @@ use admin_error::{AdminError, Kind};
 use axum::Json;
 use axum::extract::State;
 use core_types::BoxFuture;
-use directory::{Directory, RecordError, RecordType, Typed};
+use directory::{Directory, RecordType, Typed};
 use serde::{Deserialize, Serialize};
-use state::Refusal;
 use state::records::{MergePolicy, Scope};
 
 use crate::backend::Node;
@@ -33,6 +32,16 @@ impl RecordType for History {
 }
 
 impl History {
+    fn add_all(&mut self, reports: &[(u64, BackupReport)], scheduled: Option<&str>, now: u64) {
+        for (time, report) in reports {
+            // A time from a clock that was ahead must not outrank every later result.
+            for status in &mut self.targets {
+                (status.last, status.verified) = (status.last.min(Some(now)), status.verified.min(Some(now)));
+            }
+            self.add(*time, report, scheduled);
+        }
+    }
+
     /// Adds a result. One that has waited for a quorum does not replace a newer one.
     fn add(&mut self, time: u64, report: &BackupReport, scheduled: Option<&str>) {
         let (targets, target) = (&mut self.targets, shorten(target_name(&report.target)));
@@ -109,43 +118,22 @@ pub fn save_backup_reports<'a>(
 }
 
 async fn save(directory: &Directory, reports: &[(u64, BackupReport)], now: u64) -> Result<(), AdminError> {
-    let mut attempts = 0;
-    loop {
-        directory.confirm().await?;
-        match directory
-            .save(&Scope::Cluster, load_with(directory, reports, now).await?)
-            .await
-        {
-            Err(RecordError::Refused(Refusal::RecordConflict(_))) if attempts < ATTEMPTS_MAX => attempts += 1,
-            result => return Ok(result?),
-        }
-    }
-}
-
-async fn load_with(
-    directory: &Directory,
-    reports: &[(u64, BackupReport)],
-    now: u64,
-) -> Result<Typed<History>, AdminError> {
+    directory.confirm().await?;
     let scheduled = setting(directory, backup::TARGET.name).await?;
-    let mut history = directory.load::<History>(&Scope::Cluster, NAME).await?;
-    for (time, report) in reports {
-        // A time from a clock that was ahead must not outrank every later result.
-        for status in &mut history.value.targets {
-            (status.last, status.verified) = (status.last.min(Some(now)), status.verified.min(Some(now)));
-        }
-        history.value.add(*time, report, scheduled.as_deref());
-    }
-    Ok(history)
+    let add = |history: &mut Typed<History>| {
+        history.value.add_all(reports, scheduled.as_deref(), now);
+        Ok(true)
+    };
+    directory.update(&Scope::Cluster, NAME, add).await.map(drop)
 }
 
 /// The targets that backups were recently written to.
 async fn targets(node: &dyn Node, directory: &Directory, now: u64) -> Result<Vec<BackupStatus>, AdminError> {
     let unsaved = node.operations().map(|it| it.unsaved_reports().lock().clone());
-    Ok(load_with(directory, &unsaved.unwrap_or_default(), now)
-        .await?
-        .value
-        .targets)
+    let scheduled = setting(directory, backup::TARGET.name).await?;
+    let mut history = directory.load::<History>(&Scope::Cluster, NAME).await?.value;
+    history.add_all(&unsaved.unwrap_or_default(), scheduled.as_deref(), now);
+    Ok(history.targets)
 }
 
 /// The scheduled target, or else the one with the newest backup, and its failed checks. Nothing if there is neither,
@@ -200,7 +188,6 @@ fn shorten(text: &str) -> String {
 }
 
 const NAME: &str = "history";
-const ATTEMPTS_MAX: u32 = 5;
 /// Together these keep the record within its size limit.
 const TARGETS_MAX: usize = 10;
 const TEXT_BYTES_MAX: usize = 1000;

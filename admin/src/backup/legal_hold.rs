@@ -176,7 +176,19 @@ impl GroupRequest for ExportHeldFiles {
         });
         let (kind, mut records) = read.await.map_err(StoreError::from)?;
         fit_response(&mut records);
-        let page = file_page(kind, records);
+        let mut page = file_page(kind, records);
+        let by_path = context.store.groups().query(group, |view| {
+            for record in page.records.iter_mut().filter(|record| record.kind == ENTRY) {
+                let (reader, value) = (
+                    Reader::new(view, self.account),
+                    record.value.bytes().unwrap_or_default(),
+                );
+                let (name, value) = files::backup::removed_record(reader, &record.name, &value)?;
+                (record.name, record.value) = (name, RecordValue::new(value));
+            }
+            Ok(())
+        });
+        by_path.await.map_err(StoreError::from)?;
         Ok(HeldPage {
             files: page.records,
             next: page.next.map(|name| format!("{FILES}{kind}/{name}")),

@@ -12,11 +12,13 @@ use admin_api::objects::{ObjectKind, ObjectName, ObjectVersion};
 use admin_error::{AdminError, Kind};
 use axum::Json;
 use axum::extract::State;
-use directory::{Directory, RecordError};
+use directory::lease::{Lease, LeaseRecord, LeaseWatch};
+use directory::{Conflict, RecordError, RecordType};
 use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use state::Refusal;
-use state::records::{self, DirectoryChange, Expected, RecordKey, Scope, Version};
+use state::records::{MergePolicy, Scope};
 use tokio::sync::{Mutex as AsyncMutex, OwnedMutexGuard};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -24,7 +26,7 @@ use crate::changes::objects::{self, Object};
 use crate::request::context::Context;
 use crate::request::json::{Answer, Body};
 
-/// The kind of the cluster's records that are leases. The value is the time at which one was taken.
+/// The kind of the cluster's records that are leases.
 pub(crate) const LEASE_KIND: &str = "edit-lease";
 
 pub(crate) async fn show(State(context): State<Context>, Body(request): Body<ObjectName>) -> Answer<ObjectVersion> {
@@ -53,13 +55,16 @@ fn of(value: &Value) -> String {
 
 /// This node's lock for each object that is being changed.
 #[derive(Clone, Default)]
-pub(crate) struct Locks(Arc<Mutex<BTreeMap<String, Weak<AsyncMutex<()>>>>>);
+pub(crate) struct Locks {
+    local: Arc<Mutex<BTreeMap<String, Weak<AsyncMutex<()>>>>>,
+    leases: Arc<Mutex<LeaseWatch>>,
+}
 
 impl Locks {
     /// Waits for the changes of this object that are under way, but not for one that hangs.
     pub(crate) async fn lock(&self, object: &Object) -> Option<OwnedMutexGuard<()>> {
         let lock = {
-            let mut locks = self.0.lock();
+            let mut locks = self.local.lock();
             locks.retain(|_, lock| lock.strong_count() > 0);
             let slot = locks.entry(key_of(object)).or_default();
             let lock = slot.upgrade().unwrap_or_default();
@@ -70,73 +75,52 @@ impl Locks {
     }
 }
 
-/// The cluster's lock for an object.
-pub(crate) struct Lease {
-    key: RecordKey,
-    version: Version,
+/// The cluster's lock for an object. Its value is the time at which it was taken, or 0.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(transparent)]
+pub(crate) struct EditLease(u64);
+
+impl RecordType for EditLease {
+    const KIND: &'static str = LEASE_KIND;
+    const POLICY: MergePolicy = MergePolicy::NeedsQuorum;
 }
 
-impl Lease {
-    /// Takes the lease. `None` if the directory cannot be written.
-    pub(crate) async fn take(context: &Context, object: &Object) -> Result<Option<Self>, AdminError> {
-        let (directory, deadline) = (context.store.directory(), Instant::now() + WAIT_TIME);
-        let key = RecordKey::new(LEASE_KIND, &key_of(object));
-        while Instant::now() < deadline {
-            if !object.is_in_mailbox_group() && !matches!(object.kind, ObjectKind::Access) {
-                directory.confirm().await?;
-            } else if !objects::catch_up(context).await {
-                return Ok(None);
-            }
-            let now = context.store.clock().now().0;
-            let expected = match directory.record(&Scope::Cluster, &key).await? {
-                None => Expected::Absent,
-                Some(held) if taken_at(&held.value).abs_diff(now) > LEASE_MILLIS => Expected::Version(held.version),
-                Some(_) => {
-                    sleep(POLL_TIME).await;
-                    continue;
-                }
-            };
-            match write(directory, key.clone(), expected, Some(now.to_string().into())).await {
-                Err(RecordError::Refused(Refusal::RecordConflict(_))) => {}
-                Err(RecordError::Refused(Refusal::NeedsLevel(_))) => return Ok(None),
-                written => return Ok(written?.map(|version| Self { key, version })),
-            }
-        }
-        Err(busy())
-    }
+impl LeaseRecord for EditLease {
+    /// Its holder does not renew it.
+    const DURATION: Duration = Duration::from_secs(60);
 
-    /// If this fails, the lease expires.
-    pub(crate) async fn release(self, directory: &Directory) {
-        let _ = write(directory, self.key, Expected::Version(self.version), None).await;
+    fn holder(&self) -> Option<u64> {
+        (self.0 > 0).then_some(self.0)
     }
+}
+
+/// Takes an object's lease. `None` if the directory cannot be written.
+pub(crate) async fn lease(context: &Context, object: &Object) -> Result<Option<Lease<EditLease>>, AdminError> {
+    let (directory, deadline) = (context.store.directory(), Instant::now() + WAIT_TIME);
+    while Instant::now() < deadline {
+        if !object.is_in_mailbox_group() && !matches!(object.kind, ObjectKind::Access) {
+            directory.confirm().await?;
+        } else if !objects::catch_up(context).await {
+            return Ok(None);
+        }
+        let mut record = directory.load::<EditLease>(&Scope::Cluster, &key_of(object)).await?;
+        if !context.locks.leases.lock().is_available(&record) {
+            sleep(POLL_TIME).await;
+            continue;
+        }
+        record.value = EditLease(context.store.clock().now().0.max(record.value.0 + 1));
+        match Lease::acquire(directory, record).await {
+            Err(error) if error.is_conflict() => {}
+            Err(RecordError::Refused(Refusal::NeedsLevel(_))) => return Ok(None),
+            lease => return Ok(Some(lease?)),
+        }
+    }
+    Err(busy())
 }
 
 pub(crate) fn busy() -> AdminError {
     let text = "someone else is changing this right now, so nothing was saved: load it again in a minute";
     AdminError::new(Kind::Conflict, text)
-}
-
-async fn write(
-    directory: &Directory,
-    key: RecordKey,
-    expected: Expected,
-    value: Option<Vec<u8>>,
-) -> Result<Option<Version>, RecordError> {
-    let scope = Scope::Cluster;
-    let change = DirectoryChange {
-        scope,
-        key,
-        expected,
-        value,
-    };
-    Ok(directory.change_records(vec![change]).await?.pop().flatten())
-}
-
-fn taken_at(value: &records::Value) -> u64 {
-    match value {
-        records::Value::Bytes(bytes) => serde_json::from_slice(bytes).unwrap_or_default(),
-        records::Value::Blob { .. } => 0,
-    }
 }
 
 fn key_of(object: &Object) -> String {
@@ -146,5 +130,3 @@ fn key_of(object: &Object) -> String {
 /// How long a change waits for another of the same object.
 const WAIT_TIME: Duration = Duration::from_secs(5);
 const POLL_TIME: Duration = Duration::from_millis(50);
-/// The age at which the lease of a node that has crashed is taken over.
-const LEASE_MILLIS: u64 = 60_000;

@@ -5,9 +5,7 @@ use admin_error::{AdminError, Kind};
 use axum::Json;
 use axum::extract::{Path, State};
 use core_types::{GroupId, feature_level};
-use directory::RecordError;
 use filter::policy::{self, Overrides, PolicyRecord, Switches};
-use state::Refusal;
 use state::records::Scope;
 
 use crate::request::account::{find_account, login_of, stored_address};
@@ -51,8 +49,7 @@ pub(crate) async fn change(State(context): State<Context>, Body(change): Body<Fi
     let (scopes, _) = scopes(&context, &FilterScope { domain, account }).await?;
     let scope = scopes.last().unwrap_or(&Scope::Cluster);
     let overrides = directory.query(|reader| Overrides::read(reader, &scopes)).await?;
-    for attempts_left in (0..ATTEMPTS).rev() {
-        let mut record = directory.load::<PolicyRecord>(scope, "").await?;
+    let edit = |record: &mut directory::Typed<PolicyRecord>| {
         for (key, new) in &entries {
             let tenant_key = directory::sending::keys::of_tenant(key);
             let stored_key = tenant_key
@@ -70,14 +67,9 @@ pub(crate) async fn change(State(context): State<Context>, Body(change): Body<Fi
                 false => record.value.values.insert(stored_key.to_owned(), new.clone()),
             };
         }
-        let saved = directory.save(scope, record).await;
-        if attempts_left > 0 && matches!(saved, Err(RecordError::Refused(Refusal::RecordConflict(_)))) {
-            directory.confirm().await?;
-            continue;
-        }
-        saved?;
-        break;
-    }
+        Ok(true)
+    };
+    directory.update(scope, "", edit).await?;
     for (key, new) in &entries {
         tracing::info!(?scope, key, value = new.join(" "), "filter policy changed");
     }
@@ -140,9 +132,6 @@ async fn values(context: &Context, scopes: &[Scope]) -> Result<(Switches, Vec<Fi
     });
     Ok(read.await?)
 }
-
-/// Writes of one request.
-const ATTEMPTS: u32 = 5;
 
 #[cfg(test)]
 mod tests {

@@ -114,8 +114,14 @@ async fn begin(context: &Context, mut options: NewMigration) -> Result<(), Admin
         notes::add_warning(Some(text.to_owned()));
     }
     let enrol = |record: &mut Typed<Member>| {
-        let login = logins.get(&record.key().name).cloned().unwrap_or_default();
+        let (login, account) = logins.get(&record.key().name).cloned().unwrap_or_default();
         let member = &mut record.value;
+        // A repeated start does not give the old mailbox to a new holder of the address.
+        member.account = member
+            .account
+            .take()
+            .filter(|_| member.migration == started)
+            .or(account);
         member.status.address.clone_from(&login.address);
         (member.migration, member.login, member.requested) = (started, login, member.requested + 1);
         true
@@ -172,13 +178,13 @@ async fn old_server(context: &Context, options: &mut NewMigration) -> Result<Loc
     }))
 }
 
-/// Takes the accounts out of the options. They are returned by the names of their records.
+/// Takes the accounts out of the options. They are returned by the names of their records, each with its id.
 async fn logins(
     context: &Context,
     domain: &Domain,
     options: &mut NewMigration,
     excepted: &BTreeSet<String>,
-) -> Result<BTreeMap<String, MigrationLogin>, AdminError> {
+) -> Result<BTreeMap<String, (MigrationLogin, Option<String>)>, AdminError> {
     let mut given = std::mem::take(&mut options.accounts);
     if given.is_empty() {
         let mut add = |local_part: &str, _| {
@@ -217,12 +223,14 @@ async fn logins(
             return Err(usage(format!(
                 "the login or password of {address} is longer than {MIGRATION_LOGIN_BYTES_MAX} bytes"
             )));
-        } else if !options.dry_run {
-            find_account(context, &address).await?;
         }
+        let account = match options.dry_run {
+            true => None,
+            false => Some(find_account(context, &address).await?.account.to_string()),
+        };
         let is_needed = options.master_user.is_none() && options.oauth.is_none();
         login.password = login.password.filter(|_| is_needed);
-        logins.insert(name, login);
+        logins.insert(name, (login, account));
     }
     match logins.is_empty() {
         true => Err(usage(format!("{domain} has no accounts to migrate: import them first"))),

@@ -8,9 +8,8 @@ use admin_error::{AdminError, Kind};
 use axum::Json;
 use axum::extract::{Path, State};
 use core_types::NodeId;
-use directory::{Directory, RecordError, RecordType};
+use directory::{Directory, RecordType};
 use serde::{Deserialize, Serialize};
-use state::Refusal;
 use state::records::{MergePolicy, Scope};
 use state::rows::NodeDuty;
 
@@ -193,20 +192,12 @@ async fn usable(directory: &Directory, tenant: Option<&str>) -> Result<Vec<JobTa
 
 /// Returns whether the edit changed anything.
 pub(super) async fn change(context: &Context, edit: &(dyn Fn(&mut Vec<JobTarget>) + Sync)) -> Result<bool, AdminError> {
-    let (directory, mut attempts) = (context.store.directory(), 0);
-    loop {
-        directory.confirm().await?;
-        let mut record = directory.load::<Targets>(&Scope::Cluster, NAME).await?;
+    let edit = |record: &mut directory::Typed<Targets>| {
         let before = record.value.targets.clone();
         edit(&mut record.value.targets);
-        if record.value.targets == before {
-            return Ok(false);
-        }
-        match directory.save(&Scope::Cluster, record).await {
-            Err(RecordError::Refused(Refusal::RecordConflict(_))) if attempts < ATTEMPTS_MAX => attempts += 1,
-            result => return Ok(result.map(|()| true)?),
-        }
-    }
+        Ok(record.value.targets != before)
+    };
+    context.store.directory().update(&Scope::Cluster, NAME, edit).await
 }
 
 fn missing() -> AdminError {
@@ -219,4 +210,3 @@ fn missing() -> AdminError {
 const NAME: &str = "all";
 /// A name fits a menu.
 const NAME_CHARS_MAX: usize = 64;
-const ATTEMPTS_MAX: u32 = 5;

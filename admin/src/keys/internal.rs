@@ -13,7 +13,7 @@ use mailstore::StoreError;
 use state::directory::Reader;
 use state::records::{DirectoryChange, Expected, RecordKey, Scope};
 use state::rows::Secret;
-use state::{DirectoryOp, ReadError, Refusal};
+use state::{DirectoryOp, ReadError};
 use tokio::time::{Instant, sleep};
 use transport::{Authority, KEY_PROOF_TIMEOUT, Validity};
 
@@ -141,17 +141,16 @@ async fn prepare(context: &Context) -> Result<(), AdminError> {
 }
 
 async fn request_new_key(context: &Context, node: NodeId) -> Result<(), RecordError> {
-    let (directory, mut attempts) = (context.store.directory(), 1);
-    loop {
-        let mut record = directory.load::<MemberKey>(&Scope::Cluster, &node.to_string()).await?;
+    let edit = |record: &mut directory::Typed<MemberKey>| {
         record.value.is_due = true;
-        match directory.save(&Scope::Cluster, record).await {
-            // The node has just finished an earlier rotation.
-            Err(RecordError::Refused(Refusal::RecordConflict(_))) if attempts < ATTEMPTS_MAX => attempts += 1,
-            result => return result,
-        }
-        directory.confirm().await?;
-    }
+        Ok(true)
+    };
+    context
+        .store
+        .directory()
+        .update(&Scope::Cluster, &node.to_string(), edit)
+        .await
+        .map(drop)
 }
 
 /// Gives the reachable nodes time to do their part. The list of keys names those that have not.
@@ -209,4 +208,3 @@ const NODES_WAIT: Duration = Duration::from_secs(20);
 /// How much later than this node a connected one normally learns of a change.
 const FOLLOWER_LAG: Duration = Duration::from_secs(1);
 const POLL: Duration = Duration::from_millis(100);
-const ATTEMPTS_MAX: u32 = 5;

@@ -8,8 +8,7 @@ use admin_error::{AdminError, Kind};
 use axum::Json;
 use axum::extract::{Path, State};
 use core_types::{GroupId, feature_level};
-use directory::{Access, LoginEdit, RecordError, RecordType, SendAs};
-use state::Refusal;
+use directory::{Access, LoginEdit, RecordType, SendAs};
 use state::records::Scope;
 use state::rows::DirectoryAccountRow;
 
@@ -178,19 +177,13 @@ async fn update<T: RecordType>(
     edit: impl Fn(&mut T) -> Result<(), AdminError>,
 ) -> Result<(), AdminError> {
     let directory = context.store.directory();
-    let mut attempts_left = ATTEMPTS;
-    loop {
-        directory.confirm().await?;
-        let scope = scope_of(context, address).await?;
-        check_level(context).await?;
-        let mut record = directory.load::<T>(&scope, "").await?;
-        edit(&mut record.value)?;
-        attempts_left -= 1;
-        match directory.save(&scope, record).await {
-            Err(RecordError::Refused(Refusal::RecordConflict(_))) if attempts_left > 0 => {}
-            result => return Ok(result?),
-        }
-    }
+    directory.confirm().await?;
+    let scope = scope_of(context, address).await?;
+    check_level(context).await?;
+    directory
+        .update(&scope, "", |record| edit(&mut record.value).map(|()| true))
+        .await
+        .map(drop)
 }
 
 /// Refuses while the cluster may have nodes that do not enforce access rules.
@@ -206,8 +199,6 @@ pub(crate) async fn check_level(context: &Context) -> Result<(), AdminError> {
 
 /// How long a login change waits for a quorum: longer than an election takes.
 const QUORUM_WAIT: Duration = Duration::from_secs(3);
-/// Writes of one request.
-const ATTEMPTS: u32 = 5;
 /// Send-as rights of one account. They are read for each of its messages.
 const SEND_AS_MAX: usize = 1000;
 

@@ -19,7 +19,7 @@ use tokio::time::timeout;
 
 use self::listings::READ_TIME;
 use crate::changes::objects::{self, Object};
-use crate::changes::versions::{self, Lease};
+use crate::changes::versions;
 use crate::changes::{audit_log, values};
 use crate::pipeline::call::{Call, error_response, is_success};
 use crate::request::context::Context;
@@ -127,12 +127,12 @@ impl<'a> Act<'a> {
         let lock = context.locks.lock(&object).await;
         let lease = match version {
             Some(_) if lock.is_none() => return Err(versions::busy()),
-            Some(_) => Lease::take(context, &object).await?,
+            Some(_) => versions::lease(context, &object).await?,
             None => None,
         };
         let response = self.edit(&object, version).await;
         if let Some(lease) = lease {
-            lease.release(context.store.directory()).await;
+            lease.delete().await;
         }
         response
     }

@@ -27,3 +27,12 @@ pub(crate) fn from_files(error: Error) -> AdminError {
     };
     AdminError::new(kind, error.to_string())
 }
+
+/// Tells the caller of a restore why files are not at their old paths.
+pub(crate) fn warn_of_diversion(owner: &directory::Account) {
+    super::notes::add_warning(Some(format!(
+        "some files of {} go to the folder {}, because their own folder now has shares or links that it lacked then",
+        owner.address,
+        files::RESTORED
+    )));
+}

@@ -10,7 +10,7 @@ use mailstore::retention::deletion_time;
 
 use crate::error::invalid;
 use crate::request::context::Context;
-use crate::request::drive::{files_of, from_files};
+use crate::request::drive::{files_of, from_files, warn_of_diversion};
 
 pub(super) const FOLDER: &str = "Files";
 /// Follows [`OBJECT_PREFIX`] in ids and cursors.
@@ -94,7 +94,12 @@ pub(super) async fn undelete(context: &Context, owner: &Account, ids: &[String])
     let mut count = 0;
     for id in ids {
         match drive.restore(id).await {
-            Ok(_) => count += 1,
+            Ok(restored) => {
+                count += 1;
+                if restored.is_diverted {
+                    warn_of_diversion(owner);
+                }
+            }
             Err(Error::NotFound) => {}
             Err(error) => return Err(from_files(error)),
         }

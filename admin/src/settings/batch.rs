@@ -9,11 +9,12 @@ use audit::Event;
 use axum::Json;
 use axum::extract::State;
 use core_types::{GroupId, feature_level};
+use directory::lease::Lease;
 use serde_json::Value;
 use state::DirectoryOp;
 
 use crate::changes::objects::Object;
-use crate::changes::versions::{self, Lease};
+use crate::changes::versions::{self, EditLease};
 use crate::changes::{audit_log, values};
 use crate::delivery::routes;
 use crate::logins::scram;
@@ -24,7 +25,7 @@ use crate::request::proposal::change;
 pub(crate) async fn set(State(context): State<Context>, Body(request): Body<SettingChanges>) -> Answer<()> {
     let mut leases = Vec::new();
     let result = check_and_store(&context, request.changes, &mut leases).await;
-    let releases = leases.into_iter().map(|lease| lease.release(context.store.directory()));
+    let releases = leases.into_iter().map(Lease::delete);
     futures_util::future::join_all(releases).await;
     result.map(Json)
 }
@@ -32,7 +33,7 @@ pub(crate) async fn set(State(context): State<Context>, Body(request): Body<Sett
 async fn check_and_store(
     context: &Context,
     changes: Vec<SettingChange>,
-    leases: &mut Vec<Lease>,
+    leases: &mut Vec<Lease<EditLease>>,
 ) -> Result<(), AdminError> {
     let names = BTreeSet::from_iter(changes.iter().map(|it| it.name.as_str()));
     if changes.len() > names.len().min(CHANGES_MAX) {
@@ -47,7 +48,7 @@ async fn check_and_store(
     let mut locks = Vec::new();
     for name in names {
         locks.push(context.locks.lock(&object(name)).await.ok_or_else(versions::busy)?);
-        leases.extend(Lease::take(context, &object(name)).await?);
+        leases.extend(versions::lease(context, &object(name)).await?);
     }
     let mut checked = Vec::new();
     for SettingChange { name, value, version } in changes {

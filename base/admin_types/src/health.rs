@@ -162,10 +162,19 @@ health_codes! {
     CertificateUnusable = "CERTIFICATE_UNUSABLE", Warning,
         "Check the files named under `[tls]` in the node's configuration; they are reloaded every minute.";
 
-    /// Two nodes' clocks differ by more than a minute, or a node refuses another's certificate as not valid yet or
-    /// expired. See [Clocks](../operations/monitoring.md#clocks).
+    /// Two nodes' clocks differ by more than a minute, or a node of version 0.12 refuses another's certificate for its
+    /// dates. See [Clocks](../operations/monitoring.md#clocks).
     ClockSkew = "CLOCK_SKEW", Warning,
         "Compare `date -u` on the nodes, and enable time synchronization: `timedatectl set-ntp true`.";
+
+    /// A second process has tried to connect as a node that is running. It was refused, and has stopped.
+    NodeCloned = "NODE_CLONED", Warning,
+        "Delete the copy's data directory. If the wrong one is connected, stop that one, and start the other.";
+
+    /// This node has a new cluster address, and does not reach enough nodes to tell them. See
+    /// [A new subnet](../operations/nodes.md#a-new-subnet).
+    AddressUnpublished = "ADDRESS_UNPUBLISHED", Warning,
+        "If the other nodes have new addresses too, list these in `listen.cluster_peers` here, and restart this node.";
 
     /// A node has less than 512 MiB free, or fewer than 32,768 inodes (on a small file system, half of its inodes). It
     /// is a warning earlier: below 10%, or if the disk will be full within 14 days. Every node reports it. See
@@ -325,6 +334,11 @@ health_codes! {
     /// time limit.
     JournalFailing = "MAIL_JOURNAL_FAILING", Warning,
         "Fix the archive, or name another with `everpost journal set`. Then run `everpost queue retry --all`.";
+
+    /// A smart host has refused a bounce or an automatic reply within the last day, and has taken none since. Mail
+    /// whose bounce is refused goes to the postmaster.
+    ReportsRefused = "MAIL_REPORTS_REFUSED", Warning,
+        "Allow the empty sender at the smart host, or choose another. Look into the postmaster's mailbox.";
 
     /// Mail for local mailboxes has waited over 15 minutes.
     MailWaitsHere = "MAIL_WAITS_HERE", Warning,

@@ -170,3 +170,11 @@ pub const DNS_PROVIDERS: u32 = 8;
 pub const METERED_IDLE: u32 = 8;
 /// The fallback relay, which older nodes would ignore.
 pub const FALLBACK_RELAY: u32 = 8;
+/// Every node verifies imported bcrypt-sha256 hashes.
+pub const BCRYPT_SHA256: u32 = 8;
+/// Ops that depend on an account's state, on an empty mailbox, or on a record's value.
+pub const CONDITIONAL_WRITES: u32 = 8;
+/// Folders whose members are stored under an id. Older nodes would look for them under the folder's path.
+pub const FOLDER_IDS: u32 = 8;
+/// A failed message waits for the delivery of its bounce. Older nodes would leave it in the queue.
+pub const BOUNCE_KEEPER: u32 = 8;

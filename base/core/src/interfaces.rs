@@ -35,6 +35,11 @@ impl fmt::Display for UnixMillis {
 pub trait Clock: Send + Sync + 'static {
     /// The time now. May jump in both directions.
     fn now(&self) -> UnixMillis;
+
+    /// A time that has come even if [`Self::now`] is far ahead. Whatever erases history goes by it.
+    fn confirmed(&self) -> UnixMillis {
+        self.now()
+    }
 }
 
 /// Where randomness comes from.

@@ -138,6 +138,9 @@ impl admin::Node for Backend {
         checks.extend(health::few_voters(&planned, &sites));
         checks.extend(crate::waits::checks(cluster, &mut queue).await);
         checks.extend(health::queue::all(&queue, &routes, &cluster.config.hostname));
+        let refusal = self.queue_counters.refused_report();
+        let refusal = refusal.map(|reply| format!("a smart host has refused a bounce or an automatic reply: {reply}."));
+        checks.extend(refusal.map(|message| admin_api::HealthCode::ReportsRefused.check(message)));
         checks.extend(cluster.health.mirrors.checks());
         checks.extend(health::addresses::all(cluster).await);
         checks.extend(uplinks::checks(cluster).await);

@@ -262,13 +262,13 @@ async fn three_nodes_on_real_directories_come_back_with_everything() {
     cluster.set(2, "after", "x").await.unwrap();
 }
 
-async fn open_second_group(cluster: &Cluster) -> crate::Group {
+async fn open_second_group(cluster: &Cluster) -> Group {
     let opened = cluster.running[&1].open_group(GroupId(1), LIFE, MachineKind::Directory);
     opened.await.unwrap()
 }
 
 /// One node that keeps three log segments, and a second group with one setting, `quiet`.
-async fn with_a_quiet_group() -> (Cluster, crate::Group) {
+async fn with_a_quiet_group() -> (Cluster, Group) {
     let mut cluster = Cluster::start_with(1, 1, |config| {
         config.snapshot_entries = 20;
         config.log_entries_kept = 2;

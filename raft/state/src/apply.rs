@@ -8,6 +8,7 @@
 mod account;
 mod append;
 mod blobs;
+mod conditional;
 mod copy;
 mod deliver;
 mod expunge;
@@ -345,6 +346,8 @@ fn apply_mailbox_op(tx: &mut Tx<'_>, op: &MailboxOp) -> Result<Outcome, Halt> {
             mailboxes::check_name(tx, *account, *mailbox, name)?;
             mailboxes::apply_delete(tx, *account, *mailbox)
         }
+        MailboxOp::DeleteEmpty { account, mailbox } => mailboxes::apply_delete_empty(tx, *account, *mailbox),
+        MailboxOp::Conditional(conditional) => conditional::apply(tx, conditional),
         MailboxOp::RenameNamed {
             account,
             mailbox,

@@ -13,6 +13,7 @@ pub mod command;
 pub mod delivered_to;
 pub mod digest;
 pub mod directory;
+pub mod fingerprint;
 #[cfg(test)]
 mod format_tests;
 pub mod fuzzing;

@@ -12,6 +12,7 @@ use core_types::{
 use serde::{Deserialize, Serialize};
 
 use crate::digest::Digest;
+use crate::fingerprint::{self, Coverage, Fingerprint};
 use crate::keys::{self, Space};
 use crate::ranges::Resolved;
 use crate::rows::{
@@ -118,6 +119,11 @@ impl<'a> Reader<'a> {
     pub fn mailboxes(&self, account: AccountId) -> Result<Vec<MailboxRow>, ReadError> {
         let named: Vec<MailboxGuid> = store::list(self.view, &Space::MailboxName.range(&[&account.0]), usize::MAX)?;
         named.into_iter().map(|guid| self.named(guid)).collect()
+    }
+
+    /// The fingerprint of some of the account's data.
+    pub fn fingerprint(&self, account: AccountId, coverage: &Coverage) -> Result<Fingerprint, ReadError> {
+        fingerprint::read(self.view, account, coverage)
     }
 
     /// The names the account is subscribed to, in the order of their octets; not all need exist.

@@ -3,6 +3,7 @@
 use core_types::{AccountId, BlobId, GroupId, MailboxGuid, MessageGuid, ModSeq, NodeId, Uid, UidValidity};
 use serde::{Deserialize, Serialize};
 
+use crate::fingerprint::Fingerprint;
 use crate::records::Version;
 use crate::rows::AccountRow;
 
@@ -82,6 +83,15 @@ pub enum Outcome {
     },
     /// Of `ChangeRecords`: the new version for each change, or `None` for a deletion.
     RecordsChanged(Vec<Option<Version>>),
+    /// Of `Conditional`.
+    Conditional {
+        /// The account's fingerprint before the op.
+        before: Fingerprint,
+        /// Its fingerprint after the op.
+        after: Fingerprint,
+        /// The outcome of the op within.
+        outcome: Box<Self>,
+    },
 }
 
 /// The result of a merge: how often each rule of `docs/design/survivor-mode.md` applied.
@@ -231,6 +241,9 @@ pub enum Refusal {
     /// The condition of the change at this index of a `ChangeRecords` does not hold.
     #[error("the record was changed meanwhile; read it again and retry")]
     RecordConflict(u32),
+    /// The condition of a `Conditional` does not hold.
+    #[error("the account was changed meanwhile; read it again and retry")]
+    StateChanged,
 }
 
 /// What changed, for those who watch. Not part of the state.

@@ -162,6 +162,8 @@ pub enum Expected {
     Absent,
     /// The record must exist with this version.
     Version(Version),
+    /// An account's record must have the value that the change writes. Several such writers do not conflict.
+    SameValue,
 }
 
 impl Expected {
@@ -170,6 +172,7 @@ impl Expected {
         let is_met = match self {
             Self::Any => true,
             Self::Absent => current.is_none(),
+            Self::SameValue => false,
             Self::Version(version) => current == Some(version),
         };
         is_met.then_some(()).ok_or(Refusal::RecordConflict(index))

@@ -91,16 +91,18 @@ impl Classifier {
     }
 }
 
+impl directory::Conflict for TrainingError {
+    fn is_conflict(&self) -> bool {
+        matches!(self.refusal(), Some(Refusal::RecordConflict(_)))
+    }
+}
+
 impl TrainingError {
     fn refusal(&self) -> Option<&Refusal> {
         match self {
             Self::Store(StoreError::Refused(refusal)) | Self::Directory(RecordError::Refused(refusal)) => Some(refusal),
             _ => None,
         }
-    }
-
-    fn is_conflict(&self) -> bool {
-        matches!(self.refusal(), Some(Refusal::RecordConflict(_)))
     }
 
     fn is_temporary(&self) -> bool {
@@ -122,6 +124,3 @@ impl From<LookupError> for TrainingError {
         Self::Directory(error.into())
     }
 }
-
-/// Tries of a write that conflicts with those of other nodes.
-const ATTEMPTS: u32 = 5;

@@ -9,7 +9,6 @@ use core_types::{AccountId, BoxFuture};
 use directory::Account;
 use mailstore::{AccountMail, StoreError};
 use parking_lot::{Mutex, MutexGuard};
-use state::Refusal;
 use state::records::{Expected, MergePolicy, Record, RecordChange, RecordKey};
 use tokio::time::{Duration, Instant, timeout};
 
@@ -28,9 +27,8 @@ impl Outbox {
         Box::pin(async move {
             let mail = self.store.account(account);
             let history = History(mail.clone());
-            // Each conflict is a step of the message through its few stages.
-            loop {
-                mail.sync().await?;
+            mail.sync().await?;
+            let attempt = || async {
                 let Some(record) = mail.record(&RecordKey::new(PROGRESS, id)).await? else {
                     let found = history.find(id).await?;
                     return Ok(found.is_some_and(|(_, status)| status.undo == UndoStatus::Canceled));
@@ -43,7 +41,6 @@ impl Outbox {
                 changes.extend(filing::removal(id));
                 changes.extend(history.update(id, |status| status.undo = UndoStatus::Canceled).await?);
                 match self.decide(&mail, id, changes).await {
-                    Err(StoreError::Refused(Refusal::RecordConflict(_))) => continue,
                     Err(StoreError::Unavailable(_)) if self.alone_since(account).is_some() => return Ok(false),
                     result => result?,
                 }
@@ -51,8 +48,9 @@ impl Outbox {
                     let (user, reason) = (account.address.to_string(), "canceled by its sender");
                     tracing::info!(event = "dropped", user, reason, %blob, "message canceled");
                 }
-                return Ok(true);
-            }
+                Ok(true)
+            };
+            mail.retry(attempt).await
         })
     }
 
@@ -73,7 +71,24 @@ impl Outbox {
             to_json(&progress)?,
         )];
         changes.extend(history.update(id, |status| status.undo = UndoStatus::Final).await?);
+        changes.extend(self.revise(mail, id).await?);
         self.decide(mail, id, changes).await
+    }
+
+    /// The changes that give a message the rights and routes of now. They commit with the decision, so that every node
+    /// queues the same entries.
+    async fn revise(&self, mail: &AccountMail, id: &str) -> Result<Vec<RecordChange>, StoreError> {
+        let message = mail.record(&RecordKey::new(MESSAGE, id)).await?;
+        let mut parts = records::load_parts(mail, id).await?;
+        match message.and_then(|message| message.value.blob()) {
+            Some(blob) if self.submitter.revise(mail, blob, &mut parts).await? => {
+                crate::deposit::number_entries(mail, id, &mut parts);
+                let mut changes = records::delete_parts(mail, id).await?;
+                changes.extend(records::put_parts(mail, id, &parts).await?);
+                Ok(changes)
+            }
+            _ => Ok(Vec::new()),
+        }
     }
 
     /// Notes a new message as this survivor's alone. False if this node is not the survivor, or another node may get

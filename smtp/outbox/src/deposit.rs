@@ -87,19 +87,10 @@ impl Deposit {
 
     /// Stores the message durably, and returns the id that it will have in the queue.
     pub async fn commit(&mut self, message: &Ingested, mut parts: Vec<Part>) -> Result<QueueId, StoreError> {
-        let BlobId(hash) = BlobId::of(format!("outbox {} {}", self.mail.account().id, self.id).as_bytes());
-        let seed = hash.first_chunk().copied().unwrap_or_default();
-        // Far fewer entries fit into the op than there are numbers.
-        for (number, entry) in (0..=u16::MAX).zip(parts.iter_mut().flat_map(|part| &mut part.entries)) {
-            entry.id = QueueId::of_message(seed, number);
-            if entry.plan().is_none() {
-                // Delivery computes it from the blob.
-                entry.structure.clear();
-            }
-        }
+        let first = number_entries(&self.mail, &self.id, &mut parts);
         let result = self.write(message, &parts).await;
         self.result = Some(result.clone());
-        result.map(|_| QueueId::of_message(seed, 0))
+        result.map(|_| first)
     }
 
     async fn check_count(&self) -> Result<(), StoreError> {
@@ -154,4 +145,19 @@ impl Deposit {
         }
         Ok((changes, undo))
     }
+}
+
+/// Gives the entries of a submission the ids by which a queue accepts each once. Returns the first.
+pub(crate) fn number_entries(mail: &AccountMail, id: &str, parts: &mut [Part]) -> QueueId {
+    let BlobId(hash) = BlobId::of(format!("outbox {} {id}", mail.account().id).as_bytes());
+    let seed = hash.first_chunk().copied().unwrap_or_default();
+    // Far fewer entries fit into the op than there are numbers.
+    for (number, entry) in (0..=u16::MAX).zip(parts.iter_mut().flat_map(|part| &mut part.entries)) {
+        entry.id = QueueId::of_message(seed, number);
+        if entry.plan().is_none() {
+            // Delivery computes it from the blob.
+            entry.structure.clear();
+        }
+    }
+    QueueId::of_message(seed, 0)
 }

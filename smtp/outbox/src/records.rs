@@ -119,10 +119,16 @@ pub(crate) async fn removal(mail: &AccountMail, progress: &Record) -> Result<Vec
         delete(PROGRESS, id, Expected::Version(progress.version)),
         delete(MESSAGE, id, Expected::Any),
     ];
-    for piece in list(mail, ENTRIES, &format!("{id}/")).await? {
-        changes.push(delete(ENTRIES, &piece.name, Expected::Any));
-    }
+    changes.extend(delete_parts(mail, id).await?);
     Ok(changes)
+}
+
+pub(crate) async fn delete_parts(mail: &AccountMail, id: &str) -> Result<Vec<RecordChange>, StoreError> {
+    let pieces = list(mail, ENTRIES, &format!("{id}/")).await?;
+    Ok(pieces
+        .iter()
+        .map(|piece| delete(ENTRIES, &piece.name, Expected::Any))
+        .collect())
 }
 
 fn inline(record: &Record) -> &[u8] {

@@ -88,7 +88,7 @@ pub(crate) fn set_release_time(entry: &mut QueueEntry, time: UnixMillis) {
     (entry.created, entry.next_attempt) = (time, time);
 }
 
-/// `None` if the account may no longer send. The recipients were checked when the message was accepted.
+/// `None` if the account may no longer send. The recipients were checked with the decision to send.
 async fn clearance(mail: &AccountMail, message: &Ingested) -> Result<Option<Clearance>, StoreError> {
     let outgoing = Outgoing {
         sender: Some(Sender::user(mail.account(), Door::Release)),

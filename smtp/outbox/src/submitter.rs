@@ -4,18 +4,24 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use async_trait::async_trait;
+use core_types::BlobId;
 use directory::Login;
-use mailstore::{MessageBytes, StoreError};
+use mailstore::{AccountMail, MessageBytes, StoreError};
 use serde::{Deserialize, Serialize};
 use smtp_proto::Reply;
 
-use crate::Deposit;
+use crate::{Deposit, Part};
 
 /// Runs a transaction of SMTP submission without a connection.
 #[async_trait]
 pub trait Submitter: Send + Sync {
     /// Checks the transaction, and calls [`Deposit::commit`] in place of delivery. A refused recipient refuses it all.
     async fn submit(&self, transaction: Transaction<'_>, deposit: &mut Deposit) -> Result<(), Rejection>;
+
+    /// Brings a delayed message's entries up to date with today's rights and routes. Returns whether that changed them.
+    async fn revise(&self, _mail: &AccountMail, _blob: BlobId, _parts: &mut Vec<Part>) -> Result<bool, StoreError> {
+        Ok(false)
+    }
 }
 
 /// What an SMTP client would send.

@@ -291,14 +291,19 @@ impl Attempt<'_> {
             .zip(outcomes.iter())
             .filter(|(_, outcome)| outcome.fate == Fate::Never)
             .collect();
-        if reported.is_empty() && failed.iter().all(|(to, _)| forwarder(self.entry, to).is_none()) {
-            return None;
-        }
         let is_delay = reported.iter().any(|each| each.action == Action::Delayed);
-        let written = Box::pin(self.write_report(&reported, &failed)).await;
-        match written {
-            Ok(messages) if messages.is_empty() => None,
-            Ok(messages) => Some(AttemptReport {
+        let written = async {
+            let released = self.failures(false).release(self.start.entry.group, outcomes).await?;
+            let (keeper, mut messages) = released.map_or((None, Vec::new()), |(id, messages)| (Some(id), messages));
+            if !reported.is_empty() || failed.iter().any(|(to, _)| forwarder(self.entry, to).is_some()) {
+                messages.extend(Box::pin(self.write_report(&reported, &failed)).await?);
+            }
+            Ok::<_, StoreError>((keeper, messages))
+        };
+        match Box::pin(written).await {
+            Ok((None, messages)) if messages.is_empty() => None,
+            Ok((keeper, messages)) => Some(AttemptReport {
+                keeper,
                 messages: messages.into(),
                 is_delay,
                 is_of_success: !self.is_here && reported.iter().any(|each| each.action == Action::Relayed),
@@ -344,20 +349,12 @@ impl Attempt<'_> {
             return Err(StoreError::Unavailable("the others may report it".to_owned()));
         }
         let unauthenticated = self.unauthenticated_sender().await?;
-        let failures = Failures {
-            worker,
-            entry: self.entry,
-            survivor: self.survivor(),
-            is_unreported: unauthenticated.is_some(),
-            is_local: self.is_here,
-        };
-        let mut messages = failures.keep(failed).await?;
         if let Some(sender) = unauthenticated {
             if !failed.is_empty() {
                 let (recipient, reason) = (sender.to_string(), "the sender is not authenticated");
                 tracing::info!(event = "unreported", recipient, reason, blob = %self.entry.blob, "no DSN sent");
             }
-            return Ok(messages);
+            return self.failures(true).keep(failed).await;
         }
         let reporter = Reporter {
             store: &worker.store,
@@ -368,8 +365,33 @@ impl Attempt<'_> {
         let elsewhere = if is_due { Elsewhere::Send } else { Elsewhere::Omit };
         let name = self.name_of(reported);
         let origin = Origin::from(self.entry);
-        messages.extend(reporter.to_queue(&origin, reported, elsewhere, name).await?);
+        let dsn = reporter.to_queue(&origin, reported, elsewhere, name).await?;
+        // Our own reports and replies end here, and a user has a copy of what they sent.
+        let is_from_outside = !failed.is_empty() && self.is_from_outside().await;
+        let failures = self.failures(dsn.is_empty() && is_from_outside && !self.is_here);
+        let mut messages = failures.keep(failed).await?;
+        if let Some(last) = dsn.last().filter(|_| is_from_outside) {
+            messages.extend(failures.keeper(last, failed).await?);
+        }
+        messages.extend(dsn);
         Ok(messages)
+    }
+
+    fn failures(&self, is_unreported: bool) -> Failures<'_> {
+        Failures {
+            worker: self.worker,
+            entry: self.entry,
+            survivor: self.survivor(),
+            is_unreported,
+            is_local: self.is_here,
+        }
+    }
+
+    async fn is_from_outside(&self) -> bool {
+        self.entry.submitter.is_none()
+            && QueuedBody::open(&self.worker.store, self.entry.blob)
+                .await
+                .is_ok_and(|(_, header)| mailauth::Origin::of(None, &header) != mailauth::Origin::Server)
     }
 
     /// The sender, if a DSN to it could be backscatter. A message that cannot be read cannot be kept, so its sender is told.

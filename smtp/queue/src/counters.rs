@@ -1,8 +1,10 @@
 //! What the queue did since the node began, for whoever watches it.
 
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use tokio::sync::Notify;
+use tokio::time::Instant;
 
 /// Counts as they go. Recipients, where nothing else is said.
 #[derive(Debug, Default)]
@@ -15,6 +17,8 @@ pub struct Counters {
     pub(crate) damaged: AtomicU64,
     /// Fires when the deferral of local mail whose group did not answer has been committed.
     pub(crate) group_unavailable: Notify,
+    /// When a smart host last refused mail with the null sender, and its reply, unless it has taken such mail since.
+    pub(crate) refused_report: parking_lot::Mutex<Option<(Instant, String)>>,
 }
 
 /// [`Counters`] at one moment.
@@ -35,6 +39,15 @@ pub struct Counts {
 }
 
 impl Counters {
+    /// The reply of a smart host that has refused a bounce or an automatic reply within a day.
+    #[must_use]
+    pub fn refused_report(&self) -> Option<String> {
+        let refusal = self.refused_report.lock().clone();
+        refusal
+            .filter(|(at, _)| at.elapsed() < Duration::from_secs(24 * 3600))
+            .map(|(_, reply)| reply)
+    }
+
     /// The counts now.
     #[must_use]
     pub fn counts(&self) -> Counts {

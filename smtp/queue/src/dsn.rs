@@ -93,6 +93,28 @@ impl<'a> Reported<'a> {
             retry_until: None,
         }
     }
+
+    /// The address that the sender wrote to, if an alias, a forwarding or a rule has replaced it.
+    pub(crate) fn written_to(&self) -> Option<Address> {
+        let (_, original) = self.original?.split_once(';')?;
+        Address::parse(original)
+            .ok()
+            .filter(|it| it.folded() != self.address.folded())
+    }
+
+    /// The same news without the private target and its server (RFC 3464 4.2). A reply often quotes the target.
+    pub(crate) fn hiding_target(&self, written_to: &'a Address) -> Self {
+        let reason = match self.status {
+            Status(_, 2, 2) => "the mailbox is full",
+            _ => "it was passed on to another address, which did not accept it",
+        };
+        Self {
+            address: written_to,
+            reason,
+            remote: None,
+            ..*self
+        }
+    }
 }
 
 /// What of the message a report returns (RFC 3461 4.3).

@@ -38,6 +38,8 @@ pub(crate) struct Finished {
 pub(crate) struct AttemptReport {
     /// What is not known to be queued yet: the sender's DSN, and undeliverable mail with its notices.
     pub(crate) messages: VecDeque<ToQueue>,
+    /// The failed message that has waited for this entry, its DSN. It is dropped after the messages are queued.
+    pub(crate) keeper: Option<QueueId>,
     /// It says that the entry is delayed.
     pub(crate) is_delay: bool,
     /// It says that another server has the message, which no later attempt will say.
@@ -90,6 +92,16 @@ impl Finished {
                         }
                         return self.propose_without(store, group, now, &error.to_string()).await;
                     }
+                }
+            }
+            if let Some(entry) = report.keeper {
+                let action = state::command::QueueAction::Drop;
+                match store
+                    .propose_queue_op(group, MailboxOp::QueueControl { entry, action }, now)
+                    .await
+                {
+                    Ok(_) | Err(StoreError::Refused(_)) => report.keeper = None,
+                    Err(error) => return Err(error),
                 }
             }
             if report.is_delay {

@@ -19,6 +19,7 @@ mod due;
 mod fallback;
 mod finish;
 mod identity;
+mod keeper;
 mod lease;
 pub mod lists;
 mod local;

@@ -118,7 +118,16 @@ impl Reporter<'_> {
             return_full: origin.return_full && !accounts.is_empty(),
             ..*origin
         };
-        let message = self.write(&origin, recipients).await?;
+        let named = Vec::from_iter(
+            recipients
+                .iter()
+                .map(|it| it.written_to().filter(|_| accounts.is_empty())),
+        );
+        let shown = recipients
+            .iter()
+            .zip(&named)
+            .map(|(it, named)| named.as_ref().map_or(*it, |named| it.hiding_target(named)));
+        let message = self.write(&origin, &Vec::from_iter(shown)).await?;
         log_created(&message, &origin, sender, recipients);
         let mut to = DeliverTo {
             address: sender.clone(),

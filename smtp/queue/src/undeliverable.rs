@@ -46,7 +46,7 @@ pub(crate) struct Failures<'a> {
     pub(crate) entry: &'a QueueEntry,
     /// This node, in survivor mode. A merge takes two entries of one id for one message.
     pub(crate) survivor: Option<NodeId>,
-    /// The sender is not authenticated, and gets no DSN.
+    /// The sender gets no DSN: it is null, unknown or not authenticated, or the DSN has failed.
     pub(crate) is_unreported: bool,
     /// The mail is for local users, so it is not the postmaster's to read.
     pub(crate) is_local: bool,
@@ -140,7 +140,7 @@ impl Failures<'_> {
             ),
             false => (
                 "delivered",
-                "You get it as the postmaster, because its sender is not authenticated.",
+                "You get it as the postmaster, because its sender cannot be told.",
             ),
         };
         let subject = format!("A message could not be {verb} to {}", recipient.address);

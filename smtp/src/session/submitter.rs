@@ -5,10 +5,10 @@
 use std::collections::VecDeque;
 
 use async_trait::async_trait;
-use core_types::Address;
 use core_types::limits::{MESSAGE_BYTES_MAX, SMTP_READ_BYTES_MAX};
-use mailstore::StoreError;
-use outbox::{Deposit, EnvelopeAddress, Rejection, Submitter, Transaction};
+use core_types::{Address, BlobId};
+use mailstore::{AccountMail, StoreError};
+use outbox::{Deposit, EnvelopeAddress, Part, Rejection, Submitter, Transaction};
 use smtp_proto::{Action, Config, Enhanced, Input, Machine, Phase, Reply, Role, Tls, Verdict, encode_xtext};
 
 use super::{Context, Session};
@@ -44,6 +44,10 @@ impl Submitter for Context {
             }
         }
         Ok(())
+    }
+
+    async fn revise(&self, mail: &AccountMail, blob: BlobId, parts: &mut Vec<Part>) -> Result<bool, StoreError> {
+        crate::revision::revise(self, mail, blob, parts).await
     }
 }
 

@@ -7,7 +7,7 @@
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
-use state::records::{Expected, MergePolicy, RecordKey, Version};
+use state::records::{DirectoryChange, Expected, MergePolicy, RecordKey, Scope, Version};
 
 /// A struct that is stored as the records of one kind. Structs nested in it need `#[serde(default)]`.
 pub trait RecordType: Serialize + DeserializeOwned + Default {
@@ -71,6 +71,19 @@ impl<T: RecordType> Typed<T> {
         Ok(patched(self.stored.clone(), &self.known, changed)
             .to_string()
             .into_bytes())
+    }
+
+    /// The change that stores a directory record, unless it was written since it was loaded.
+    ///
+    /// # Errors
+    /// [`JsonError`].
+    pub fn change(&self, scope: Scope) -> Result<DirectoryChange, JsonError> {
+        Ok(DirectoryChange {
+            scope,
+            key: self.key.clone(),
+            expected: self.expected(),
+            value: Some(self.encode()?),
+        })
     }
 
     /// The record's key.

@@ -19,6 +19,7 @@ mod host_names;
 mod imported;
 mod json;
 mod known;
+pub mod lease;
 mod login;
 mod login_cache;
 mod login_changes;
@@ -37,6 +38,7 @@ pub mod sending;
 mod session_count;
 mod sessions;
 mod throttle;
+mod update;
 mod web_login;
 
 pub use access::{Access, CHECK_FROM_SETTING, SendAs};
@@ -69,6 +71,7 @@ pub use scram::SCRAM_SETTING;
 pub use session_count::{Admitted, SessionCount};
 pub use sessions::{Revocation, Revoked};
 pub use throttle::Ban;
+pub use update::{Backoff, Conflict};
 pub use web_login::{WebAccount, second_factor_change};
 
 use std::sync::Arc;

@@ -75,12 +75,7 @@ impl Directory {
 
     /// Stores a typed record, unless it was written since it was loaded ([`Refusal::RecordConflict`]).
     pub async fn save<T: RecordType>(&self, scope: &Scope, record: Typed<T>) -> Result<(), RecordError> {
-        let change = DirectoryChange {
-            scope: scope.clone(),
-            key: record.key().clone(),
-            expected: record.expected(),
-            value: Some(record.encode()?),
-        };
+        let change = record.change(scope.clone())?;
         self.change_records(vec![change]).await.map(drop)
     }
 }

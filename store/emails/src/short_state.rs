@@ -106,6 +106,7 @@ async fn find_short(
     if level < feature_level::SHORT_STATES {
         return Err(StoreError::Unavailable("older nodes cannot expand states".to_owned()));
     }
+    let mut backoff = own.store().directory().backoff();
     loop {
         let (head, now) = (Head::read(own, series).await?, own.store().clock().now().0);
         if let Some((hash, _)) = head.baselines.last() {
@@ -120,7 +121,7 @@ async fn find_short(
         let hash = hash.as_bytes().first_chunk().copied().unwrap_or_default();
         match own.change_records(head.changes(series, hash, bytes, now)).await {
             // Another request was first, perhaps at another node.
-            Err(StoreError::Refused(Refusal::RecordConflict(_))) => own.sync().await?,
+            Err(StoreError::Refused(Refusal::RecordConflict(_))) if backoff.wait().await => own.sync().await?,
             written => return written.map(|_| *short = compress(hash, bytes, bytes)),
         }
     }

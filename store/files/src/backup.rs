@@ -1,24 +1,38 @@
 //! What a backup holds of files, and how it is loaded again.
 //!
-//! It holds the records that describe files, and the blobs that they name. The records that refer to blobs follow from
-//! these. As in an upload, blobs are staged first, and one op makes a file visible.
+//! It holds the records that describe files, named by path, and their blobs. The other records follow from these. As in
+//! an upload, blobs are staged first, and one op makes a file visible.
+
+use std::collections::BTreeMap;
 
 use core_types::{BlobId, UnixMillis};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use mailstore::retention::deletion_stamp;
-use state::records::{Expected, Record, RecordKey, Value};
+use state::ReadError;
+use state::records::{Expected, Reader, Record, RecordKey, Value};
 
 use crate::batch::Batch;
 use crate::records::{
-    CHUNK, DELETED, DELETED_ITEM, DeletedItem, ENTRY, FENCE, FILE, FOLDER, LOCKS, UPLOAD, parse_name,
+    CHUNK, DELETED, DELETED_ITEM, DeletedItem, ENTRY, FENCE, FILE, FOLDER, LOCATION, LOCKS, Origin, PLACE, Place,
+    SAVES, UPLOAD, decode, parse_name,
 };
-use crate::{Boxed, Drive, Entry, Error, Result};
+use crate::{Boxed, Drive, Entry, Error, Path, Result};
 
 /// A file or folder in a backup.
 pub type Saved = DeletedItem;
 
-/// The kinds that must not be read or written with an account's other records: they are large, or temporary.
-pub const SEPARATE_KINDS: [&str; 6] = [ENTRY, CHUNK, DELETED, DELETED_ITEM, UPLOAD, LOCKS];
+/// The kinds that must not be read or written with an account's other records: they are large, temporary or derived.
+pub const SEPARATE_KINDS: [&str; 9] = [
+    ENTRY,
+    CHUNK,
+    DELETED,
+    DELETED_ITEM,
+    UPLOAD,
+    LOCKS,
+    LOCATION,
+    PLACE,
+    SAVES,
+];
 
 /// Whether a backup holds a record of the kind [`ENTRY`], [`DELETED`] or [`DELETED_ITEM`].
 #[must_use]
@@ -33,8 +47,11 @@ pub fn parse(kind: &str, name: &str, value: &[u8]) -> Option<Saved> {
     if kind == DELETED_ITEM {
         return serde_json::from_slice(value).ok();
     }
-    let (path, role) = parse_name(name).filter(|_| kind == ENTRY)?;
-    let entry = if role == FOLDER {
+    let (place, role) = parse_name(name);
+    let path = Path::parse(&String::from(place))
+        .ok()
+        .filter(|path| kind == ENTRY && *path != Path::ROOT)?;
+    let entry = if role == FOLDER && value.is_empty() {
         Entry::default()
     } else {
         serde_json::from_slice(value).ok()?
@@ -51,13 +68,127 @@ pub fn parse(kind: &str, name: &str, value: &[u8]) -> Option<Saved> {
     })
 }
 
+/// Turns the [`ENTRY`] records of an account into those of a backup.
+pub struct Export {
+    drive: Drive,
+    folders: BTreeMap<String, (Path, Origin)>,
+}
+
+impl Export {
+    /// For one page of records.
+    #[must_use]
+    pub fn new(drive: Drive) -> Self {
+        let folders = BTreeMap::new();
+        Self { drive, folders }
+    }
+
+    /// The name and value in a backup.
+    pub fn record<'a>(&'a mut self, name: &'a str, value: &'a [u8]) -> Boxed<'a, (String, Vec<u8>)> {
+        Box::pin(async move {
+            let (place, role) = parse_name(name);
+            let Some(mut entry) = stored_entry(&place, role, value) else {
+                return Ok((name.to_owned(), value.to_vec()));
+            };
+            entry.share_ids = self.drive.located_at(&place, entry.share_ids).await?;
+            if !self.folders.contains_key(&place.folder) {
+                let folder = self.find(&place.folder).await?;
+                self.folders.insert(place.folder.clone(), folder);
+            }
+            let (folder, origin) = self.folders.get(&place.folder).cloned().unwrap_or_default();
+            entry.origin = Some(origin);
+            Ok(saved_record(&folder, &place, role, &entry))
+        })
+    }
+
+    async fn find(&self, id: &str) -> Result<(Path, Origin)> {
+        let drive = &self.drive;
+        if drive.folder_path(id).await?.is_none() {
+            // Reading all folders repairs what a merge has left.
+            crate::transfer::measure(drive, &drive.existing(&Path::ROOT).await?, None).await?;
+            drive.invalidate();
+        }
+        let path = drive.folder_path(id).await?.unwrap_or_else(|| lost_and_found(id));
+        let (folder, _) = drive.nearest_folder(&path).await?;
+        let audience = drive.origin(&folder).await?.audience;
+        let folder = id.to_owned();
+        Ok((path, Origin { folder, audience }))
+    }
+}
+
+/// [`Export::record`] for a removed account.
+///
+/// # Errors
+/// [`ReadError`].
+pub fn removed_record(
+    reader: Reader<'_>,
+    name: &str,
+    value: &[u8],
+) -> std::result::Result<(String, Vec<u8>), ReadError> {
+    let (place, role) = parse_name(name);
+    let Some(entry) = stored_entry(&place, role, value) else {
+        return Ok((name.to_owned(), value.to_vec()));
+    };
+    let (mut id, mut names) = (place.folder.clone(), Vec::new());
+    while !id.is_empty() && names.len() < 2 * core_types::limits::FILE_DEPTH_MAX {
+        let stored = reader.get_retained(&RecordKey::new(PLACE, &id))?;
+        let place: Place = stored
+            .and_then(|it| decode(&it).ok())
+            .unwrap_or_else(|| id.clone().into());
+        if place.name.is_empty() {
+            break;
+        }
+        names.push(place.name);
+        id = place.folder;
+    }
+    let folder = names.iter().rev().try_fold(Path::ROOT, |path, name| path.join(name));
+    let folder = folder
+        .ok()
+        .filter(|_| id.is_empty())
+        .unwrap_or_else(|| lost_and_found(&place.folder));
+    Ok(saved_record(&folder, &place, role, &entry))
+}
+
+/// In a backup, a folder's entry has its id even if that is its place.
+fn stored_entry(place: &Place, role: &str, value: &[u8]) -> Option<Entry> {
+    let mut entry = Entry::default();
+    match role {
+        FOLDER => entry.id = str::from_utf8(value).ok()?.to_owned(),
+        _ => entry = serde_json::from_slice(value).ok()?,
+    }
+    if !role.starts_with(FILE) {
+        entry.id = place.folder_id(&entry.id);
+    }
+    Some(entry)
+}
+
+fn saved_record(folder: &Path, place: &Place, role: &str, entry: &Entry) -> (String, Vec<u8>) {
+    let name = format!("{}//{}/{role}", folder.as_str(), place.name);
+    (name, serde_json::to_vec(entry).unwrap_or_default())
+}
+
+/// The path in a backup of a folder that cannot be reached.
+fn lost_and_found(id: &str) -> Path {
+    Path::parse(&format!("lost+found/{id}")).unwrap_or_default()
+}
+
+/// What a load does with one record.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Loaded {
+    /// Nothing, because the account has the file or folder, or another at its path.
+    Present,
+    /// It comes back to its folder.
+    Added,
+    /// It goes to [`crate::RESTORED`], because more people than before could read it in its folder.
+    Diverted,
+}
+
 /// One run that loads files into an account. It ignores the quota, and every step can be repeated.
 pub struct Load {
     /// The account's files.
     pub drive: Drive,
     /// When it began.
     pub started: UnixMillis,
-    /// Whether the account's shares and links are restored too.
+    /// Whether the restore has created the account, so that its shares and links are restored too.
     pub keeps_shares: bool,
 }
 
@@ -68,32 +199,22 @@ impl Load {
         Box::pin(stream::iter(writes).buffer_unordered(AT_ONCE).try_collect())
     }
 
-    /// Adds the records that the account lacks, and returns which these are. It replaces no file.
-    pub fn add<'a>(&'a self, records: &'a [(RecordKey, Vec<u8>)], dry_run: bool) -> Boxed<'a, Vec<bool>> {
+    /// Adds the records that the account lacks, and returns what became of each. It replaces no file.
+    pub fn add<'a>(&'a self, records: &'a [(RecordKey, Vec<u8>)], dry_run: bool) -> Boxed<'a, Vec<Loaded>> {
         self.drive.retry(move || Box::pin(self.try_add(records, dry_run)))
     }
 
-    async fn try_add(&self, records: &[(RecordKey, Vec<u8>)], dry_run: bool) -> Result<Vec<bool>> {
+    async fn try_add(&self, records: &[(RecordKey, Vec<u8>)], dry_run: bool) -> Result<Vec<Loaded>> {
         self.drive.barrier().await?;
         let reads = Vec::from_iter(records.iter().map(|(key, value)| self.compare(key, value)));
         let found: Vec<_> = stream::iter(reads).buffered(AT_ONCE).try_collect().await?;
-        let missing = found.iter().map(|(_, is_missing)| *is_missing).collect();
+        let results = found.iter().map(|(_, loaded)| *loaded).collect();
         if dry_run {
-            return Ok(missing);
+            return Ok(results);
         }
         let mut batch = Batch::new(&self.drive);
-        for (
-            (key, value),
-            (
-                Saved {
-                    path,
-                    is_folder,
-                    mut entry,
-                },
-                is_missing,
-            ),
-        ) in records.iter().zip(found)
-        {
+        for ((key, value), (saved, loaded)) in records.iter().zip(found) {
+            let mut entry = saved.entry;
             batch.make_room(entry.blobs.len()).await?;
             for (blob, _) in entry.chunks() {
                 batch.delete(self.staged(blob), Expected::Any);
@@ -103,38 +224,62 @@ impl Load {
                 for (key, value) in entry.chunk_records(DELETED_ITEM, &key.name) {
                     batch.put(key, Expected::Any, value);
                 }
-            } else if is_missing {
+            } else if loaded != Loaded::Present {
                 entry.share_ids.retain(|_| self.keeps_shares);
-                batch.add(&path, is_folder, entry);
+                entry.is_placed |= loaded == Loaded::Diverted && !saved.is_folder;
+                batch.add(&saved.path, saved.is_folder, entry).await?;
             }
         }
-        batch.commit().await.map(|()| missing)
+        batch.commit().await.map(|()| results)
     }
 
-    /// What a record describes, and whether the account lacks it.
-    async fn compare(&self, key: &RecordKey, value: &[u8]) -> Result<(Saved, bool)> {
+    /// What a record describes, with the path that it gets.
+    async fn compare(&self, key: &RecordKey, value: &[u8]) -> Result<(Saved, Loaded)> {
         if key.kind == DELETED {
-            return Ok((Saved::default(), true));
+            return Ok((Saved::default(), Loaded::Added));
         }
         let is_whole = |it: &Saved| it.entry.chunks().map(|(_, size)| size).sum::<u64>() == it.entry.size;
-        let saved = parse(&key.kind, &key.name, value)
+        let mut saved = parse(&key.kind, &key.name, value)
             .filter(is_whole)
             .ok_or(Error::Incomplete)?;
         if key.kind != ENTRY {
-            return Ok((saved, true));
+            return Ok((saved, Loaded::Added));
         }
-        let is_missing = match self.drive.item(&saved.path).await? {
+        let (drive, mut loaded) = (&self.drive, Loaded::Added);
+        if !self.keeps_shares {
+            saved.path = self.current_path(&saved).await?;
+            if drive.item(&saved.path).await?.is_none() {
+                let audience = saved.entry.origin.clone().unwrap_or_default().audience;
+                let private = drive.private_path(&saved.path, &audience).await?;
+                if private != saved.path {
+                    (saved.path, loaded) = (private, Loaded::Diverted);
+                }
+            }
+        }
+        let is_missing = match drive.item(&saved.path).await? {
             None => true,
             Some(current) if !current.is_folder => false,
-            // A folder without an entry has come back with its members.
-            Some(current) if saved.is_folder => current.entry == Entry::default() && saved.entry != current.entry,
+            Some(current) if saved.is_folder => current.entry.is_blank() && !saved.entry.is_blank(),
             Some(_) => {
-                let copy = conflict_copy(saved);
-                let is_missing = self.drive.item(&copy.path).await?.is_none();
-                return Ok((copy, is_missing));
+                saved = conflict_copy(saved);
+                drive.item(&saved.path).await?.is_none()
             }
         };
-        Ok((saved, is_missing))
+        Ok((saved, if is_missing { loaded } else { Loaded::Present }))
+    }
+
+    /// Where a file or folder is now, or else where it would be. A backup without ids is from when they were paths.
+    async fn current_path(&self, saved: &Saved) -> Result<Path> {
+        let Saved { path, entry, .. } = saved;
+        let found = match saved.is_folder {
+            true if entry.id.is_empty() => self.drive.folder_path(path.as_str()).await?,
+            true => self.drive.folder_path(&entry.id).await?,
+            false => self.drive.placed_file(entry.file_id()).await?.map(|file| file.path),
+        };
+        match found {
+            Some(path) => Ok(path),
+            None => self.drive.follow_folder(path, entry.origin.as_ref()).await,
+        }
     }
 
     async fn stage_one(&self, bytes: &[u8]) -> Result<()> {
@@ -158,7 +303,10 @@ fn conflict_copy(mut saved: Saved) -> Saved {
     saved.path = saved
         .path
         .with_remark(&format!("conflict copy {:.8}", saved.entry.holder));
-    saved.entry.share_ids.clear();
+    saved.entry = Entry {
+        origin: saved.entry.origin.take(),
+        ..saved.entry.copy()
+    };
     saved
 }
 

@@ -4,15 +4,18 @@
 //! the file needs: its blobs, under a holder of their own, and every folder above it. Whatever the other side has
 //! deleted or moved meanwhile, a file that survives is whole and can be reached.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
+use std::sync::Arc;
 
 use core_types::limits::{ENTRY_BYTES_MAX, FILE_DEPTH_MAX, RECORDS_PER_OP_MAX};
 use mailstore::{Ingested, audited};
 use state::records::{Expected, MergePolicy, RecordChange, RecordKey, Value};
 
+use crate::folder::Folder;
 use crate::records::{
-    CHUNK, DELETED, DELETED_ITEM, DeletedItem, ENTRY, FENCE, FILE, FOLDER, FOLDER_ENTRY, LOCATION, encode, entry_key,
+    CHUNK, DELETED, DELETED_ITEM, DeletedItem, ENTRY, FENCE, FILE, FOLDER, FOLDER_ENTRY, LOCATION, Origin, PLACE,
+    Place, encode,
 };
 use crate::{Boxed, Deleted, Drive, Entry, Item, Path, Result};
 
@@ -23,8 +26,10 @@ pub(crate) struct Batch<'a> {
     bytes: usize,
     /// This op's entries for the audit log: action, old value and new value.
     pub(crate) audit: Vec<(&'static str, serde_json::Value, serde_json::Value)>,
-    /// The folders that this op writes already.
-    folders: BTreeSet<Path>,
+    /// The ids of the folders that this op writes already.
+    kept: BTreeSet<String>,
+    /// The folders that [`Self::enter`] has created.
+    created: BTreeMap<Path, Arc<Folder>>,
     /// The deletion that [`Self::retain`] adds to, with its id.
     pub(crate) deletion: Option<(String, Deleted)>,
 }
@@ -37,7 +42,8 @@ impl<'a> Batch<'a> {
             changes: Vec::new(),
             bytes: 0,
             audit: Vec::new(),
-            folders: BTreeSet::new(),
+            kept: BTreeSet::new(),
+            created: BTreeMap::new(),
             deletion: None,
         }
     }
@@ -49,35 +55,124 @@ impl<'a> Batch<'a> {
         }
     }
 
-    /// Creates a file where there is none, or creates or updates a folder.
-    pub(crate) fn add(&mut self, path: &Path, is_folder: bool, mut entry: Entry) {
-        let mut next = if is_folder { Some(path.clone()) } else { path.parent() };
-        while let Some(folder) = next.filter(|it| *it != Path::ROOT && self.folders.insert(it.clone())) {
-            self.put(entry_key(&folder, FOLDER), Expected::Any, Value::Bytes(Vec::new()));
-            next = folder.parent();
-        }
-        for id in &entry.share_ids {
-            self.put(RecordKey::new(LOCATION, id), Expected::Any, encode(path));
-        }
+    /// Creates a file where there is none, or creates or updates a folder, with the folders that lead to it.
+    pub(crate) async fn add(&mut self, path: &Path, is_folder: bool, mut entry: Entry) -> Result<()> {
+        let former_parent = entry.origin.take().unwrap_or_default().folder;
+        let parent = self.enter(&path.parent().unwrap_or_default(), &former_parent).await?;
         if is_folder {
-            return self.put(entry_key(path, FOLDER_ENTRY), Expected::Any, encode(&entry));
+            let folder = self.enter(path, &entry.id).await?;
+            self.set_entry(&folder, entry);
+        } else {
+            self.add_file(&parent, path.name(), entry);
         }
-        entry.holder = self.drive.random_id();
+        Ok(())
+    }
+
+    /// The folder at a path, which is created if it is missing. It then gets its former id, if that is free.
+    async fn enter(&mut self, path: &Path, former_id: &str) -> Result<Arc<Folder>> {
+        if let Some(created) = self.created.get(path) {
+            return Ok(Arc::clone(created));
+        }
+        let drive = self.drive;
+        let (mut folder, mut found) = drive.nearest_folder(path).await?;
+        for name in Vec::from_iter(path.names().skip(found.names().count())) {
+            found = found.join(name)?;
+            if let Some(created) = self.created.get(&found) {
+                folder = Arc::clone(created);
+                continue;
+            }
+            self.make_room(0).await?;
+            let is_own_id = drive.has_ids() && !former_id.is_empty() && !former_id.contains('/');
+            folder = match found == *path && is_own_id && !self.kept.contains(former_id) {
+                true if drive.place(PLACE, former_id).await?.is_none() => self.place_folder(&folder, name, former_id),
+                _ => self.add_folder(&folder, name),
+            };
+            self.created.insert(found.clone(), Arc::clone(&folder));
+        }
+        Ok(folder)
+    }
+
+    /// Creates a file where there is none.
+    pub(crate) fn add_file(&mut self, parent: &Folder, name: &str, mut entry: Entry) {
+        let (place, holder) = (parent.place_of(name), self.drive.random_id());
+        self.keep(parent);
+        self.locate_shares(&entry, &place);
+        entry.id = entry.file_id().to_owned();
+        entry.holder = holder;
+        entry.is_placed &= self.drive.has_ids();
+        if entry.is_placed {
+            self.put(RecordKey::new(PLACE, entry.file_id()), Expected::Any, encode(&place));
+        }
         for (key, value) in entry.chunk_records(CHUNK, &entry.holder) {
             self.put(key, Expected::Absent, value);
         }
-        self.put(entry_key(path, FILE), Expected::Absent, encode(&entry));
+        self.put(place.key(FILE), Expected::Absent, encode(&entry));
+    }
+
+    /// Creates an empty folder where there is none.
+    pub(crate) fn add_folder(&mut self, parent: &Arc<Folder>, name: &str) -> Arc<Folder> {
+        let id = if self.drive.has_ids() {
+            self.drive.random_id()
+        } else {
+            String::new()
+        };
+        self.place_folder(parent, name, &id)
+    }
+
+    /// Gives a free name to the folder with an id. Without one, its place is its id.
+    pub(crate) fn place_folder(&mut self, parent: &Arc<Folder>, name: &str, id: &str) -> Arc<Folder> {
+        let folder = Folder::new(parent, name, id, BTreeSet::new());
+        self.keep(parent);
+        self.kept.insert(folder.id.clone());
+        self.put(folder.place.key(FOLDER), Expected::Absent, Value::Bytes(id.into()));
+        if !id.is_empty() {
+            self.put(RecordKey::new(PLACE, id), Expected::Any, encode(&folder.place));
+        }
+        folder
+    }
+
+    pub(crate) fn set_entry(&mut self, folder: &Folder, mut entry: Entry) {
+        self.keep(folder);
+        self.locate_shares(&entry, &folder.place);
+        entry.id.clone_from(&folder.marker);
+        self.put(folder.place.key(FOLDER_ENTRY), Expected::Any, encode(&entry));
+    }
+
+    /// Makes the op fail if a name has got a record of this role, so that a file and a folder never both get it.
+    pub(crate) fn expect_no(&mut self, role: &str, place: &Place) {
+        self.delete(place.key(role), Expected::Absent);
+    }
+
+    /// Moves a file, or a folder with all that it contains, to a free name.
+    pub(crate) fn rename(&mut self, item: &Item, parent: &Arc<Folder>, name: &str, mut entry: Entry) {
+        let Some(folder) = &item.folder else {
+            self.remove(item);
+            self.expect_no(FOLDER, &parent.place_of(name));
+            entry.is_placed = true;
+            return self.add_file(parent, name, entry);
+        };
+        // Not by version, which every upload into the folder changes.
+        let (key, marker) = (folder.place.key(FOLDER), Value::Bytes(folder.marker.clone().into()));
+        self.put(key.clone(), Expected::SameValue, marker);
+        self.delete(key, Expected::Any);
+        self.delete(folder.place.key(FOLDER_ENTRY), item.expected(FOLDER_ENTRY));
+        self.expect_no(FILE, &parent.place_of(name));
+        let moved = self.place_folder(parent, name, &folder.id);
+        self.set_entry(&moved, entry);
     }
 
     /// Removes a file or an emptied folder. The op fails if it has changed, or anything was added below it.
     pub(crate) fn remove(&mut self, item: &Item) {
-        let roles = if item.is_folder {
-            [FOLDER, FOLDER_ENTRY]
-        } else {
-            [FILE, FENCE]
+        let (roles, id) = match &item.folder {
+            Some(folder) => ([FOLDER, FOLDER_ENTRY], folder.marker.as_str()),
+            None if item.entry.is_placed => ([FILE, FENCE], item.entry.file_id()),
+            None => ([FILE, FENCE], ""),
         };
         for role in roles {
-            self.delete(entry_key(&item.path, role), item.expected(role));
+            self.delete(item.place().key(role), item.expected(role));
+        }
+        if !id.is_empty() {
+            self.delete(RecordKey::new(PLACE, id), Expected::Any);
         }
         for (key, _) in item.entry.chunk_records(CHUNK, &item.entry.holder) {
             self.delete(key, Expected::Any);
@@ -85,16 +180,55 @@ impl<'a> Batch<'a> {
     }
 
     pub(crate) fn replace(&mut self, item: &Item, entry: Entry) {
-        match item.is_folder {
-            true => self.delete(entry_key(&item.path, FOLDER_ENTRY), item.expected(FOLDER_ENTRY)),
-            false => self.remove(item),
+        match &item.folder {
+            Some(folder) => {
+                self.delete(folder.place.key(FOLDER_ENTRY), item.expected(FOLDER_ENTRY));
+                self.set_entry(folder, entry);
+            }
+            None => {
+                self.remove(item);
+                self.add_file(&item.parent, item.path.name(), entry);
+            }
         }
-        self.add(&item.path, item.is_folder, entry);
     }
 
-    /// Begins the deletion of `top`, or its replacement by a newer file.
-    pub(crate) fn begin_deletion(&mut self, top: &Item, is_version: bool) {
-        self.deletion = Some((self.drive.timed_id(), Deleted::of(top, is_version)));
+    /// Rewrites a folder and those above it. The op fails if one of them was moved or deleted since it was read, which
+    /// also keeps two moves from putting folders into each other.
+    fn keep(&mut self, folder: &Folder) {
+        let expected = if self.drive.has_ids() {
+            Expected::SameValue
+        } else {
+            Expected::Any
+        };
+        for folder in folder.chain() {
+            if self.kept.insert(folder.id.clone()) {
+                self.put(
+                    folder.place.key(FOLDER),
+                    expected,
+                    Value::Bytes(folder.marker.clone().into()),
+                );
+            }
+        }
+    }
+
+    fn locate_shares(&mut self, entry: &Entry, place: &Place) {
+        for id in &entry.share_ids {
+            self.put(RecordKey::new(LOCATION, id), Expected::Any, encode(place));
+        }
+    }
+
+    /// Begins the deletion of `top`, or its replacement by the file with the id `successor`.
+    pub(crate) async fn begin_deletion(&mut self, top: &Item, successor: Option<&str>) -> Result<()> {
+        let deleted = Deleted {
+            path: top.path.clone(),
+            is_folder: top.is_folder,
+            is_version: successor.is_some(),
+            file: successor.map(str::to_owned),
+            origin: Some(self.drive.origin(&top.parent).await?),
+            ..Deleted::default()
+        };
+        self.deletion = Some((self.drive.timed_id(), deleted));
+        Ok(())
     }
 
     /// Keeps an item as a part of that deletion.
@@ -109,6 +243,10 @@ impl<'a> Batch<'a> {
             is_folder: item.is_folder,
             entry: item.entry.clone(),
         };
+        kept.entry.origin = Some(Origin {
+            folder: item.parent.id.clone(),
+            ..Origin::default()
+        });
         (kept.entry.share_ids, kept.entry.source, kept.entry.moved_from) = Default::default();
         self.put(RecordKey::new(DELETED_ITEM, &name), Expected::Any, encode(&kept));
         for (key, value) in item.entry.chunk_records(DELETED_ITEM, &name) {
@@ -117,13 +255,18 @@ impl<'a> Batch<'a> {
     }
 
     /// Replaces a file's content, and keeps the old one. Its links stay. Windows and macOS first write an empty file.
-    pub(crate) fn supersede(&mut self, old: &Item, mut new: Entry) {
+    pub(crate) async fn supersede(&mut self, old: &Item, mut new: Entry) -> Result<()> {
+        if new.file_id().is_empty() {
+            (new.id, new.is_placed) = (old.entry.file_id().to_owned(), old.entry.is_placed);
+        }
         if old.entry.size > 0 && old.entry.blobs != new.blobs {
-            self.begin_deletion(old, true);
+            self.begin_deletion(old, Some(new.file_id())).await?;
             self.retain(old);
+            new.is_placed = true;
         }
         new.share_ids.extend(old.entry.share_ids.iter().cloned());
         self.replace(old, new);
+        Ok(())
     }
 
     pub(crate) fn put(&mut self, key: RecordKey, expected: Expected, value: Value) {
@@ -168,7 +311,7 @@ impl<'a> Batch<'a> {
                 self.put(RecordKey::new(DELETED, id), Expected::Any, encode(deleted));
             }
             let changes = take(&mut self.changes);
-            (self.bytes, self.folders) = Default::default();
+            (self.bytes, self.kept) = Default::default();
             let Some(blob) = blob else {
                 let mut pending = self.drive.mail.store().directory().pending_changes(self.drive.owner());
                 for (action, old, new) in take(&mut self.audit) {
@@ -201,6 +344,6 @@ impl<'a> Batch<'a> {
 }
 
 /// More than one file's changes besides those of its blobs and folders.
-const OTHER_CHANGES: usize = 16;
+const OTHER_CHANGES: usize = 24;
 /// More than the encoding of a change without its name and inline value.
 const CHANGE_BYTES: usize = 128;

@@ -1,23 +1,21 @@
-//! Deletes files and folders, and restores or drops what is retained. `mailstore` expires it with deleted mail.
+//! Deletes files and folders, and restores or drops what is retained.
 
-use core_types::limits::{FILE_RETAINED_MAX, FILE_VERSIONS_BYTES_DEFAULT};
 use state::records::{Expected, Record, RecordKey};
 
 use crate::batch::Batch;
 use crate::drive::{allow_if, detach};
 use crate::records::{DELETED, DELETED_ITEM, DeletedItem, decode};
+use crate::saves::{SAVE_MILLIS_MAX, is_temporary};
 use crate::transfer::Destination;
 use crate::{Boxed, Condition, Deleted, Drive, Error, Item, Path, Result};
 
-impl Deleted {
-    pub(crate) fn of(top: &Item, is_version: bool) -> Self {
-        Self {
-            path: top.path.clone(),
-            is_folder: top.is_folder,
-            is_version,
-            ..Self::default()
-        }
-    }
+/// Where a deletion or an earlier version has come back.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Restored {
+    /// Its path.
+    pub path: Path,
+    /// Whether some of it went to [`crate::RESTORED`], because more people than before could read it at its place.
+    pub is_diverted: bool,
 }
 
 impl Drive {
@@ -35,12 +33,22 @@ impl Drive {
 
     /// Up to 1,000 deletions and earlier versions that follow the id `after`, from the newest, and whether there are
     /// more. [`mailstore::retention::deletion_time`] reads the time from an id. Only the owner sees them.
+    /// Their paths follow the file and the folder that they were in.
     pub fn deleted<'a>(&'a self, after: Option<&'a str>) -> Boxed<'a, (Vec<(String, Deleted)>, bool)> {
         Box::pin(async move {
             self.require_owner()?;
             let page = self.page(DELETED, "", after).await?;
-            let read = |record: &Record| Ok((record.name.clone(), decode(record)?));
-            Ok((page.records.iter().map(read).collect::<Result<_>>()?, page.more))
+            let (mut found, mut files) = (Vec::new(), std::collections::BTreeMap::new());
+            for record in page.records {
+                let mut deleted: Deleted = decode(&record)?;
+                deleted.path = match deleted.file.as_ref().and_then(|id| files.get(id)) {
+                    Some(known) => Path::clone(known),
+                    None => self.current_path(&deleted).await?,
+                };
+                files.extend(deleted.file.clone().map(|id| (id, deleted.path.clone())));
+                found.push((record.name, deleted));
+            }
+            Ok((found, page.more))
         })
     }
 
@@ -48,7 +56,8 @@ impl Drive {
     pub fn deletion_contains<'a>(&'a self, id: &'a str, path: &'a Path) -> Boxed<'a, bool> {
         Box::pin(async move {
             self.require_owner()?;
-            let mut is_found = false;
+            let (_, deleted) = self.deletion(id).await?;
+            let (path, mut is_found) = (&path.rebase(&self.current_path(&deleted).await?, &deleted.path), false);
             let mut compare = |record: Record| {
                 is_found |= record.value.blob().is_none() && decode::<DeletedItem>(&record)?.path == *path;
                 Ok(())
@@ -58,16 +67,16 @@ impl Drive {
         })
     }
 
-    /// Puts a deletion or an earlier version back, and returns its path. It replaces nothing: a file whose name is
-    /// taken gets another. Only the server may exceed the quota.
-    pub fn restore(&self, id: &str) -> Boxed<'static, Path> {
+    /// Puts a deletion or an earlier version back. It replaces nothing: a file whose name is taken gets another.
+    /// Only the server may exceed the quota.
+    pub fn restore(&self, id: &str) -> Boxed<'static, Restored> {
         let (drive, id) = (self.clone(), id.to_owned());
         Box::pin(detach(Box::pin(async move {
             drive.require_owner()?;
             allow_if(!drive.access.read_only)?;
-            let path = drive.retry(|| Box::pin(drive.try_restore(&id))).await?;
-            drive.log("restore", &path, None);
-            Ok(path)
+            let restored = drive.retry(|| Box::pin(drive.try_restore(&id))).await?;
+            drive.log("restore", &restored.path, None);
+            Ok(restored)
         })))
     }
 
@@ -93,40 +102,6 @@ impl Drive {
         })
     }
 
-    /// Drops the oldest of what exceeds the limits. Versions and deletions have separate limits, so that a client that
-    /// saves in a loop displaces nothing that was deleted.
-    ///
-    /// A check reads all of them, so it follows a write by chance: on average once for every 16 MiB or 1,000 files.
-    pub(crate) fn trim_after<'a>(&'a self, latest: &'a Deleted) -> Boxed<'a, ()> {
-        Box::pin(async move {
-            let store = self.mail.store();
-            let threshold = u64::from_le_bytes(store.entropy().bytes()) % (16 << 20);
-            if latest.size + latest.count * (16 << 10) <= threshold || store.must_preserve(self.owner()).await? {
-                return Ok(());
-            }
-            let quota = self.mail.quota().await?.limit_bytes;
-            let (mut versions, mut deletions, mut excess) = ((0, 0), (0, 0), Vec::new());
-            let mut weigh = |record: Record| {
-                let deleted: Deleted = decode(&record)?;
-                let ((bytes, count), default) = match deleted.is_version {
-                    true => (&mut versions, FILE_VERSIONS_BYTES_DEFAULT),
-                    false => (&mut deletions, u64::MAX),
-                };
-                // The one that crosses a limit stays, so the newest can always be restored.
-                if *bytes > quota.unwrap_or(default) || *count >= FILE_RETAINED_MAX {
-                    excess.push(record.name);
-                }
-                (*bytes, *count) = (*bytes + deleted.size, *count + deleted.count);
-                Ok(())
-            };
-            self.scan(DELETED, "", &mut weigh).await?;
-            if !excess.is_empty() && store.is_surely_not_held(self.owner().id).await? {
-                self.forget(&excess).await?;
-            }
-            Ok(())
-        })
-    }
-
     /// Every attempt adds to the deletion `id`, so that a folder is restored as one.
     pub(crate) fn try_delete<'a>(
         &'a self,
@@ -141,12 +116,17 @@ impl Drive {
             self.check_removal(path).await?;
             condition.check(Some(&item))?;
             if let Some(successor) = self.successor(&item).await?.filter(|_| copy.is_none()) {
-                batch.retire(item, &successor);
+                batch.retire(item, &successor).await?;
                 return batch.commit().await;
             }
             let begun = self.mail.record(&RecordKey::new(DELETED, id)).await?;
+            batch.begin_deletion(&item, None).await?;
             let deleted = begun.as_ref().map(decode).transpose()?;
-            batch.deletion = Some((id.to_owned(), deleted.unwrap_or_else(|| Deleted::of(&item, false))));
+            batch.deletion = batch
+                .deletion
+                .take()
+                .map(|(_, new)| (id.to_owned(), deleted.unwrap_or(new)));
+            batch.vacate(&item, None).await?;
             batch.delete_item(&item, copy).await?;
             batch.commit().await
         })
@@ -157,7 +137,9 @@ impl Drive {
     async fn successor(&self, item: &Item) -> Result<Option<Item>> {
         match &item.entry.moved_from {
             Some((former, time))
-                if self.now().0.abs_diff(*time) < SAVE_MILLIS_MAX && *former != item.path && self.may_write(former) =>
+                if self.now().0.abs_diff(*time) < SAVE_MILLIS_MAX
+                    && is_temporary(&item.path, former)
+                    && self.may_write(former) =>
             {
                 Ok(self.item(former).await?.filter(|successor| !successor.is_folder))
             }
@@ -165,49 +147,97 @@ impl Drive {
         }
     }
 
-    async fn try_restore(&self, id: &str) -> Result<Path> {
+    async fn deletion(&self, id: &str) -> Result<(Record, Deleted)> {
         self.barrier().await?;
-        let key = RecordKey::new(DELETED, id);
-        let record = self.mail.record(&key).await?.ok_or(Error::NotFound)?;
-        let mut deleted: Deleted = decode(&record)?;
+        let record = self
+            .mail
+            .record(&RecordKey::new(DELETED, id))
+            .await?
+            .ok_or(Error::NotFound)?;
+        let deleted = decode(&record)?;
+        Ok((record, deleted))
+    }
+
+    /// Where it would be now, had it stayed.
+    async fn current_path(&self, deleted: &Deleted) -> Result<Path> {
+        if let Some(id) = &deleted.file
+            && let Some(file) = self.placed_file(id).await?
+        {
+            return Ok(file.path);
+        }
+        self.follow_folder(&deleted.path, deleted.origin.as_ref()).await
+    }
+
+    /// A former path, after all moves of its folder. Without an origin, that folder had its path as its id.
+    pub(crate) async fn follow_folder(&self, path: &Path, origin: Option<&crate::records::Origin>) -> Result<Path> {
+        let parent = path.parent().unwrap_or_default();
+        match self
+            .folder_path(origin.map_or(parent.as_str(), |it| &it.folder))
+            .await?
+        {
+            Some(folder) => folder.join(path.name()),
+            None => Ok(path.clone()),
+        }
+    }
+
+    async fn try_restore(&self, id: &str) -> Result<Restored> {
+        let (record, deleted) = self.deletion(id).await?;
+        let (top, audience) = (
+            self.current_path(&deleted).await?,
+            deleted.origin.unwrap_or_default().audience,
+        );
         let mut batch = if self.user.is_some() {
             Batch::within_quota(self)
         } else {
             Batch::new(self)
+        };
+        let mut restored = Restored {
+            path: top.clone(),
+            is_diverted: false,
         };
         let (prefix, mut after, mut more) = (format!("{id}/"), None::<String>, true);
         while more {
             let page = self.page(DELETED_ITEM, &prefix, after.as_deref()).await?;
             (after, more) = (page.records.last().map(|last| last.name.clone()), page.more);
             for record in page.records.iter().filter(|record| record.value.blob().is_none()) {
-                let path = batch.restore(record).await?;
-                if !deleted.is_folder {
-                    deleted.path = path;
+                let mut item: DeletedItem = decode(record)?;
+                let place = item.path.rebase(&deleted.path, &top);
+                item.path = self.private_path(&place, &audience).await?;
+                restored.is_diverted |= item.path != place;
+                if deleted.is_version {
+                    item.entry = item.entry.copy();
+                }
+                let path = batch.restore(record, item).await?;
+                if place == top {
+                    restored.path = path;
                 }
             }
         }
-        batch.delete(key, Expected::Version(record.version));
-        batch.commit().await?;
-        Ok(deleted.path)
+        batch.delete(RecordKey::new(DELETED, id), Expected::Version(record.version));
+        batch.commit().await.map(|()| restored)
     }
 }
 
 impl Batch<'_> {
     pub(crate) async fn delete_tree(&mut self, top: &Item) -> Result<()> {
         allow_if(!self.drive.access.no_delete)?;
-        self.begin_deletion(top, false);
+        self.begin_deletion(top, None).await?;
         self.delete_item(top, None).await
     }
 
-    /// Makes a file an earlier version of its successor, which gets its links.
-    fn retire(&mut self, mut item: Item, successor: &Item) {
+    /// Makes a file an earlier version of its successor, which continues its history.
+    async fn retire(&mut self, mut item: Item, successor: &Item) -> Result<()> {
         self.remove(&item);
+        for id in &item.entry.share_ids {
+            self.unshare(&item, id).await?;
+        }
         let mut entry = successor.entry.clone();
-        entry.share_ids.append(&mut item.entry.share_ids);
+        (entry.id, entry.is_placed) = (item.entry.file_id().to_owned(), true);
+        self.begin_deletion(successor, Some(&entry.id)).await?;
         self.replace(successor, entry);
         item.path = successor.path.clone();
-        self.begin_deletion(&item, true);
         self.retain(&item);
+        Ok(())
     }
 
     /// A folder goes last, so that every op leaves a tree. Stops at anything that `copy` lacks.
@@ -218,10 +248,8 @@ impl Batch<'_> {
             {
                 return Err(Error::PreconditionFailed);
             }
-            let mut members = self.drive.list(&item.path);
-            while item.is_folder
-                && let Some(page) = members.next_page().await?
-            {
+            let mut members = self.drive.members(item);
+            while let Some(page) = members.next_page().await? {
                 for member in &page {
                     self.delete_item(member, copy).await?;
                 }
@@ -236,12 +264,12 @@ impl Batch<'_> {
         })
     }
 
-    async fn restore(&mut self, record: &Record) -> Result<Path> {
+    async fn restore(&mut self, record: &Record, item: DeletedItem) -> Result<Path> {
         let DeletedItem {
             mut path,
             is_folder,
             entry,
-        } = decode(record)?;
+        } = item;
         self.make_room(entry.blobs.len()).await?;
         self.delete(
             RecordKey::new(DELETED_ITEM, &record.name),
@@ -252,14 +280,10 @@ impl Batch<'_> {
         }
         match self.drive.item(&path).await? {
             // A folder without an entry may have come back with its members.
-            Some(current) if is_folder && current.is_folder && current.entry != Default::default() => return Ok(path),
+            Some(current) if is_folder && current.is_folder && !current.entry.is_blank() => return Ok(path),
             Some(_) if !is_folder => path = path.with_remark(&format!("restored {:.4}", self.drive.random_id())),
             _ => {}
         }
-        self.add(&path, is_folder, entry);
-        Ok(path)
+        self.add(&path, is_folder, entry).await.map(|()| path)
     }
 }
-
-/// How long a program may take from moving a file aside to deleting it.
-const SAVE_MILLIS_MAX: u64 = 60_000;

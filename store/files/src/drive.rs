@@ -5,17 +5,19 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use core_types::limits::FILE_PROPERTIES_BYTES_MAX;
-use core_types::{UnixMillis, hex};
+use core_types::{UnixMillis, feature_level, hex};
 use directory::{Access, Account};
 use mailstore::retention::deletion_stamp;
 use mailstore::{AccountMail, StoreError};
+use parking_lot::Mutex;
 use state::mailbox::Quota;
 use state::records::{Record, RecordChange, RecordPage};
 use tokio::time::Instant;
 
 use crate::batch::Batch;
+use crate::folder::{Folder, Known};
 use crate::locks::Change;
-use crate::records::encode;
+use crate::records::{FILE, encode};
 use crate::{Boxed, Entry, Error, Files, Item, Path, Result, Rights};
 
 /// An account's files. It sees what was acknowledged before it was opened, and its own writes.
@@ -30,7 +32,9 @@ pub struct Drive {
     /// Each applies to all that is below its path.
     pub(crate) grants: Vec<(Path, Rights)>,
     pub(crate) lock_tokens: Vec<String>,
+    pub(crate) known: Arc<Mutex<Known>>,
     needs_barrier: Arc<AtomicBool>,
+    has_ids: Arc<AtomicBool>,
     opened: Instant,
 }
 
@@ -66,6 +70,8 @@ impl Drive {
             access,
             grants: vec![(Path::ROOT, Rights::Owner)],
             lock_tokens: Vec::new(),
+            known: Arc::default(),
+            has_ids: Arc::default(),
             needs_barrier: Arc::new(AtomicBool::new(true)),
             opened: Instant::now(),
         }
@@ -112,9 +118,10 @@ impl Drive {
                 if self.item(path).await?.is_some() {
                     return Err(Error::Exists);
                 }
-                self.check_new(path).await?;
-                let mut batch = Batch::within_quota(self);
-                batch.add(path, true, self.new_entry());
+                let (parent, mut batch) = (self.check_new(path).await?, Batch::within_quota(self));
+                batch.expect_no(FILE, &parent.place_of(path.name()));
+                let folder = batch.add_folder(&parent, path.name());
+                batch.set_entry(&folder, self.new_entry());
                 batch.commit().await
             })
         })
@@ -139,15 +146,13 @@ impl Drive {
         })
     }
 
-    /// Whether the user may create something at a path that is free.
-    pub(crate) async fn check_new(&self, path: &Path) -> Result<()> {
+    /// Whether the user may create something at a path that is free. Returns its folder.
+    pub(crate) async fn check_new(&self, path: &Path) -> Result<Arc<Folder>> {
         let parent = path.parent().ok_or(Error::Denied)?;
         allow_if(self.may_write(&parent))?;
         path.check_limits()?;
-        if !self.item(&parent).await?.is_some_and(|parent| parent.is_folder) {
-            return Err(Error::NoParent);
-        }
-        self.check_locks(path, Change::Name).await
+        let folder = self.folder(&parent).await?.ok_or(Error::NoParent)?;
+        self.check_locks(path, Change::Name).await.map(|()| folder)
     }
 
     /// Whether the user may take something out of its folder.
@@ -209,11 +214,20 @@ impl Drive {
     /// Makes the next read see all that is acknowledged by then.
     pub(crate) fn invalidate(&self) {
         self.needs_barrier.store(true, Ordering::SeqCst);
+        *self.known.lock() = Known::default();
+    }
+
+    /// Whether new folders get ids, as of the last read.
+    pub(crate) fn has_ids(&self) -> bool {
+        self.has_ids.load(Ordering::SeqCst)
     }
 
     pub(crate) async fn barrier(&self) -> Result<()> {
         if self.needs_barrier.swap(false, Ordering::SeqCst) {
             Box::pin(self.mail.sync()).await.inspect_err(|_| self.invalidate())?;
+        }
+        if !self.has_ids() && self.mail.store().directory().level().await? >= feature_level::FOLDER_IDS {
+            self.has_ids.store(true, Ordering::SeqCst);
         }
         Ok(())
     }
@@ -262,15 +276,7 @@ impl Drive {
 
     /// Repeats a compare-and-set while other writers come first.
     pub(crate) fn retry<'a, T: Send + 'a>(&'a self, attempt: impl Fn() -> Boxed<'a, T> + Send + 'a) -> Boxed<'a, T> {
-        Box::pin(async move {
-            let mut round = 0;
-            loop {
-                match attempt().await {
-                    Err(Error::Store(error)) if error.is_race() => self.mail.back_off(&mut round).await?,
-                    result => return result,
-                }
-            }
-        })
+        Box::pin(self.mail.retry(attempt))
     }
 }
 

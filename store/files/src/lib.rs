@@ -3,17 +3,22 @@
 //! Rights and locks are enforced here, and a change is durable before its call returns. A node keeps no state.
 //! Not here: WebDAV (`dav`), and the pages for users and links (`webmail`).
 
+mod audience;
 pub mod backup;
 mod batch;
 mod content;
 mod deleted;
 mod drive;
 mod error;
+mod folder;
 mod links;
 mod listing;
 mod locks;
+mod merges;
 mod path;
 pub mod records;
+mod retention;
+mod saves;
 mod sharing;
 #[cfg(test)]
 mod tests;
@@ -29,7 +34,9 @@ use groupware::Groupware;
 pub use groupware::Rights;
 use mailstore::MailStore;
 
+pub use self::audience::RESTORED;
 pub use self::content::Content;
+pub use self::deleted::Restored;
 pub use self::drive::{Condition, Drive};
 pub use self::error::{Error, Result};
 pub use self::links::{Link, OpenLink};
@@ -47,6 +54,7 @@ pub mod record_types {
     pub use crate::links::Link;
     pub use crate::locks::Locks;
     pub use crate::records::{Deleted, DeletedItem, Entry};
+    pub use crate::saves::Saves;
     pub use crate::sharing::Grant;
 }
 

@@ -1,12 +1,14 @@
-//! Reads files and folders, and gives names to the conflict copies that a merge has left.
+//! Reads files and folders.
 
 use std::collections::BTreeSet;
 use std::mem::take;
+use std::sync::Arc;
 
-use state::records::{Expected, Record, RecordKey, Version};
+use futures_util::{StreamExt, TryStreamExt, stream};
+use state::records::{Expected, Record, Version};
 
-use crate::batch::Batch;
-use crate::records::{CHUNK, ENTRY, FILE, FOLDER, FOLDER_ENTRY, decode, entry_key, parse_name};
+use crate::folder::Folder;
+use crate::records::{ENTRY, FILE, FOLDER, FOLDER_ENTRY, LOCATION, Place, decode, marker, parse_name, role};
 use crate::{Boxed, Drive, Entry, Error, Path, Result};
 
 /// A file or folder as it was read.
@@ -18,38 +20,31 @@ pub struct Item {
     pub is_folder: bool,
     /// What is stored about it.
     pub entry: Entry,
+    /// The folder that it is in.
+    pub(crate) parent: Arc<Folder>,
+    /// The folder that it is.
+    pub(crate) folder: Option<Arc<Folder>>,
     /// The versions of its records, by role.
     versions: Vec<(String, Version)>,
 }
 
 impl Item {
+    pub(crate) fn place(&self) -> Place {
+        self.parent.place_of(self.path.name())
+    }
+
     /// The condition that its record of this role is unchanged.
     pub(crate) fn expected(&self, role: &str) -> Expected {
         let found = self.versions.iter().find(|(other, _)| other == role);
         found.map_or(Expected::Absent, |(_, version)| Expected::Version(*version))
     }
-
-    /// Reads the records of one name. If a merge has left both a folder and a file there, it is the folder.
-    fn read(records: &[Record]) -> Result<Option<Self>> {
-        let find = |wanted: &str| records.iter().find(|record| split(record).1 == wanted);
-        let Some((path, role)) = find(FOLDER).or_else(|| find(FILE)).and_then(|it| parse_name(&it.name)) else {
-            return Ok(None);
-        };
-        let is_folder = role == FOLDER;
-        let entry = find(if is_folder { FOLDER_ENTRY } else { FILE }).map(decode);
-        Ok(Some(Self {
-            path,
-            is_folder,
-            entry: entry.transpose()?.unwrap_or_default(),
-            versions: records.iter().map(|it| (split(it).1.to_owned(), it.version)).collect(),
-        }))
-    }
 }
 
-/// The members of a folder, page by page.
+/// The members of a folder, page by page. It follows the folder if that is moved meanwhile.
 pub struct Listing<'a> {
     drive: &'a Drive,
-    prefix: String,
+    path: Path,
+    folder: Option<Arc<Folder>>,
     after: Option<String>,
     more: bool,
 }
@@ -58,37 +53,43 @@ impl Listing<'_> {
     /// Up to 1,000 members that the user may see; `None` after the last.
     pub fn next_page(&mut self) -> Boxed<'_, Option<Vec<Item>>> {
         Box::pin(async move {
-            if !self.more {
-                return Ok(None);
+            if self.more && self.folder.is_none() {
+                self.folder = self.drive.folder(&self.path).await?;
             }
+            let Some(folder) = self.folder.as_ref().filter(|_| self.more) else {
+                return Ok(None);
+            };
             let items;
-            (items, self.after) = self.drive.retry(|| Box::pin(self.read())).await?;
+            (items, self.after) = self.drive.retry(|| Box::pin(self.read(folder))).await?;
             self.more = self.after.is_some();
             Ok(Some(items))
         })
     }
 
-    async fn read(&self) -> Result<(Vec<Item>, Option<String>)> {
+    async fn read(&self, folder: &Arc<Folder>) -> Result<(Vec<Item>, Option<String>)> {
+        let (drive, prefix) = (self.drive, format!("{}//", folder.id));
         loop {
-            let page = self.drive.page(ENTRY, &self.prefix, self.after.as_deref()).await?;
-            let mut names = Vec::from_iter(page.records.chunk_by(|one, other| split(one).0 == split(other).0));
+            let page = drive.page(ENTRY, &prefix, self.after.as_deref()).await?;
+            let name_of = |record: &Record| parse_name(&record.name).0.name;
+            let mut names = Vec::from_iter(page.records.chunk_by(|one, other| name_of(one) == name_of(other)));
             if page.more && names.len() > 1 {
                 // The last name may have further records on the next page.
                 names.pop();
             }
-            let (mut items, mut has_changed) = (Vec::new(), false);
+            let mut reads = Vec::new();
             for records in &names {
-                let item = self.drive.read_item(records).await?;
-                let is_folder = item.as_ref().is_some_and(|item| item.is_folder);
-                for record in *records {
-                    let (_, role) = split(record);
-                    if role.contains('~') || (is_folder && role == FILE) {
-                        self.drive.resolve_conflict(record, item.as_ref()).await?;
-                        has_changed = true;
-                        break;
-                    }
-                }
-                items.extend(item.filter(|item| self.drive.is_visible(&item.path)));
+                let path = self.path.join(&records.first().map(name_of).unwrap_or_default())?;
+                reads.push(drive.read_name(folder, path, records));
+            }
+            // Each folder and each share id takes a read, which may go to another site.
+            let found: Vec<_> = stream::iter(reads).buffered(READS_AT_ONCE).try_collect().await?;
+            let (mut items, mut has_changed) = (Vec::new(), false);
+            for (records, (path, item, is_settled)) in names.iter().zip(found) {
+                has_changed |= match is_settled {
+                    true => drive.resolve_conflicts(folder, &path, records, item.as_ref()).await?,
+                    false => drive.settle_folders(folder, &path, records).await.map(|()| true)?,
+                };
+                items.extend(item.filter(|item| drive.is_visible(&item.path)));
             }
             if !has_changed {
                 let last = names.last().and_then(|records| records.last());
@@ -102,16 +103,19 @@ impl Drive {
     /// The file or folder at a path, if the user may see it.
     pub fn item<'a>(&'a self, path: &'a Path) -> Boxed<'a, Option<Item>> {
         Box::pin(async move {
-            if *path == Path::ROOT {
+            let Some(parent) = path.parent() else {
                 return Ok(Some(Item {
                     is_folder: true,
+                    folder: Some(Arc::default()),
                     ..Item::default()
                 }));
+            };
+            if self.is_visible(path)
+                && let Some(parent) = self.folder(&parent).await?
+            {
+                return self.member(&parent, path).await;
             }
-            match self.is_visible(path) {
-                true => self.read_item(&self.all(ENTRY, &entry_key(path, "").name).await?).await,
-                false => Ok(None),
-            }
+            Ok(None)
         })
     }
 
@@ -125,10 +129,35 @@ impl Drive {
     pub fn list(&self, folder: &Path) -> Listing<'_> {
         Listing {
             drive: self,
-            prefix: format!("{}//", folder.as_str()),
+            path: folder.clone(),
+            folder: None,
             after: None,
             more: true,
         }
+    }
+
+    /// The members of an item that was read. A file has none.
+    pub(crate) fn members(&self, item: &Item) -> Listing<'_> {
+        Listing {
+            folder: item.folder.clone(),
+            more: item.is_folder,
+            ..self.list(&item.path)
+        }
+    }
+
+    /// What has the last name of `path` in a folder.
+    pub(crate) fn member<'a>(&'a self, parent: &'a Arc<Folder>, path: &'a Path) -> Boxed<'a, Option<Item>> {
+        self.retry(move || {
+            Box::pin(async move {
+                loop {
+                    let records = self.all(ENTRY, &parent.place_of(path.name()).key("").name).await?;
+                    if let (_, item, true) = self.read_name(parent, path.clone(), &records).await? {
+                        return Ok(item);
+                    }
+                    self.settle_folders(parent, path, &records).await?;
+                }
+            })
+        })
     }
 
     /// A grantee also sees the folders that lead to a shared one, because clients walk down to it.
@@ -136,63 +165,63 @@ impl Drive {
         (self.grants.iter()).any(|(granted, _)| granted.contains(path) || path.contains(granted))
     }
 
-    /// A merge can leave a share id on a record that has lost its name, or on two paths. Its location decides.
-    async fn read_item(&self, records: &[Record]) -> Result<Option<Item>> {
-        let Some(mut item) = Item::read(records)? else {
-            return Ok(None);
-        };
-        let (role, mut ids) = (
-            if item.is_folder { FOLDER_ENTRY } else { FILE },
-            take(&mut item.entry.share_ids),
-        );
-        for loser in records
-            .iter()
-            .filter(|it| split(it).1.split_once('~').is_some_and(|(of, _)| of == role))
-        {
-            ids.extend(decode::<Entry>(loser)?.share_ids);
-        }
-        item.entry.share_ids = self.located_at(&item.path, ids).await?;
-        Ok(Some(item))
+    /// Reads the records of one name, and whether its folders are settled. If a merge has left both a folder and a file
+    /// there, it is the folder.
+    fn read_name<'a>(
+        &'a self,
+        parent: &'a Arc<Folder>,
+        path: Path,
+        records: &'a [Record],
+    ) -> Boxed<'a, (Path, Option<Item>, bool)> {
+        Box::pin(async move {
+            let place = parent.place_of(path.name());
+            if !self.is_settled(&place, records).await? {
+                return Ok((path, None, false));
+            }
+            let find = |wanted: &str| records.iter().find(|record| role(record) == (wanted, false));
+            let marker = find(FOLDER).map(marker);
+            if marker.is_none() && find(FILE).is_none() {
+                return Ok((path, None, true));
+            }
+            let mut entry = entry_of(records, marker)?;
+            entry.share_ids = self.located_at(&place, take(&mut entry.share_ids)).await?;
+            let winners = records.iter().filter(|record| !role(record).1);
+            let item = Item {
+                is_folder: marker.is_some(),
+                folder: marker.map(|marker| Folder::new(parent, path.name(), marker, entry.share_ids.clone())),
+                parent: Arc::clone(parent),
+                versions: winners.map(|it| (role(it).0.to_owned(), it.version)).collect(),
+                path: path.clone(),
+                entry,
+            };
+            Ok((path, Some(item), true))
+        })
     }
 
-    async fn located_at(&self, path: &Path, ids: BTreeSet<String>) -> Result<BTreeSet<String>> {
+    /// A merge can leave a share id on two places. Its location decides.
+    pub(crate) async fn located_at(&self, place: &Place, ids: BTreeSet<String>) -> Result<BTreeSet<String>> {
         let mut located = BTreeSet::new();
         for id in ids {
-            if self.location(&id).await?.as_ref() == Some(path) {
+            if self.place(LOCATION, &id).await?.as_ref() == Some(place) {
                 located.insert(id);
             }
         }
         Ok(located)
     }
+}
 
-    /// Turns the record that lost its name to `winner` into a file of its own, unless it adds nothing.
-    async fn resolve_conflict(&self, loser: &Record, winner: Option<&Item>) -> Result<()> {
-        let mut batch = Batch::new(self);
-        batch.delete(RecordKey::new(ENTRY, &loser.name), Expected::Version(loser.version));
-        if let Some(winner) = winner.filter(|winner| !winner.entry.share_ids.is_empty()) {
-            // It has taken the loser's share ids.
-            batch.replace(winner, winner.entry.clone());
+/// The entry of a name's file, or of its folder with this marker. It gets the share ids of those that lost to it.
+pub(crate) fn entry_of(records: &[Record], marker: Option<&str>) -> Result<Entry> {
+    let (wanted, mut found) = (if marker.is_some() { FOLDER_ENTRY } else { FILE }, None::<Entry>);
+    for record in records.iter().filter(|record| role(record).0 == wanted) {
+        let entry: Entry = decode(record)?;
+        match &mut found {
+            _ if marker.is_some_and(|marker| marker != entry.id) => {}
+            Some(first) => first.share_ids.extend(entry.share_ids),
+            None => found = Some(entry),
         }
-        if let Some((path, _)) = parse_name(&loser.name).filter(|(_, role)| role.starts_with(FILE)) {
-            let mut entry: Entry = decode(loser)?;
-            // The merge may have renamed these too.
-            for chunk in self.all(CHUNK, &format!("{}/", entry.holder)).await? {
-                batch.delete(RecordKey::new(CHUNK, &chunk.name), Expected::Any);
-            }
-            let (kept, ids) = (winner.filter(|winner| !winner.is_folder), take(&mut entry.share_ids));
-            if kept.is_none() {
-                entry.share_ids = self.located_at(&path, ids).await?;
-            }
-            if kept.is_none_or(|kept| kept.entry.blobs != entry.blobs) {
-                let remark = format!("conflict copy {:.4}", self.random_id());
-                batch.add(&path.with_remark(&remark), false, entry);
-            }
-        }
-        batch.commit().await
     }
+    Ok(found.unwrap_or_default())
 }
 
-/// A record's name without its role, and the role.
-fn split(record: &Record) -> (&str, &str) {
-    record.name.rsplit_once('/').unwrap_or_default()
-}
+const READS_AT_ONCE: usize = 32;

@@ -1,5 +1,8 @@
 //! Write locks (RFC 4918 6 and 7). One record has all locks of an account, so they hold on every node.
 
+use std::collections::{BTreeMap, btree_map};
+
+use core_types::AccountId;
 use core_types::limits::{FILE_LOCK_SECONDS_MAX, FILE_LOCKS_MAX};
 use directory::RecordType;
 use futures_util::stream;
@@ -8,7 +11,7 @@ use state::records::{Expected, MergePolicy, Value};
 
 use crate::batch::Batch;
 use crate::drive::allow_if;
-use crate::records::{FENCE, LOCKS, entry_key};
+use crate::records::{FENCE, LOCKS};
 use crate::{Boxed, Condition, Drive, Error, Path, Result, Upload};
 
 /// A lock on a path.
@@ -87,6 +90,7 @@ impl Drive {
     pub fn lock(&self, mut lock: Lock, seconds: u64) -> Boxed<'_, (Lock, bool)> {
         Box::pin(async move {
             allow_if(self.may_write(&lock.path))?;
+            self.end_void_locks(&lock.path).await?;
             (lock.token, lock.user, lock.expires) = (self.new_token(), self.user_id(), self.expiry(seconds));
             self.edit_locks(&|locks| {
                 let overlaps = |other: &&Lock| other.covers(&lock.path) || lock.covers(&other.path);
@@ -155,6 +159,53 @@ impl Drive {
 
     /// Fails unless the request has a token for all that the change touches. Read the item first: see [`FENCE`].
     pub(crate) async fn check_locks(&self, path: &Path, change: Change) -> Result<()> {
+        match self.check_tokens(path, change).await {
+            Err(Error::Locked) if self.end_void_locks(&path.parent().unwrap_or_default()).await? => {
+                self.check_tokens(path, change).await
+            }
+            checked => checked,
+        }
+    }
+
+    /// Ends the locks above and below a path whose holders may no longer write there. Returns whether there were any.
+    pub(crate) fn end_void_locks<'a>(&'a self, path: &'a Path) -> Boxed<'a, bool> {
+        Box::pin(async move {
+            let (mut void, mut drives) = (Vec::new(), BTreeMap::new());
+            for lock in self.locks().await? {
+                let holder = AccountId::parse_hex(&lock.user).filter(|holder| *holder != self.owner().id);
+                let Some(holder) = holder.filter(|_| lock.covers(path) || path.contains(&lock.path)) else {
+                    continue;
+                };
+                if let btree_map::Entry::Vacant(slot) = drives.entry(holder) {
+                    slot.insert(self.drive_of(holder).await?);
+                }
+                if !matches!(drives.get(&holder), Some(Some(drive)) if drive.may_write(&lock.path)) {
+                    void.push(lock.token);
+                }
+            }
+            let end = |locks: &mut Vec<Lock>| {
+                locks.retain(|lock| !void.contains(&lock.token));
+                Ok(())
+            };
+            if !void.is_empty() {
+                self.edit_locks(&end).await?;
+            }
+            Ok(!void.is_empty())
+        })
+    }
+
+    /// These files as another user sees them now, if at all.
+    async fn drive_of(&self, user: AccountId) -> Result<Option<Self>> {
+        let Some(user) = self.files.groupware.account(user).await? else {
+            return Ok(None);
+        };
+        match self.files.drive(&user, self.owner()).await {
+            Err(Error::NotFound | Error::Denied) => Ok(None),
+            drive => Ok(Some(drive?).filter(|drive| !drive.access.disabled)),
+        }
+    }
+
+    async fn check_tokens(&self, path: &Path, change: Change) -> Result<()> {
         let (locks, parent) = (self.locks().await?, path.parent());
         let held = Vec::from_iter(locks.iter().filter(|lock| self.holds(lock)));
         for lock in &locks {
@@ -174,22 +225,22 @@ impl Drive {
 
     /// Makes writes fail that began before a lock. Creates the file if there is none (RFC 4918 7.3), and says so.
     async fn fence(&self, path: &Path) -> Result<bool> {
-        match self.item(path).await? {
+        let item = match self.item(path).await? {
             Some(item) if item.is_folder => return Ok(false),
-            Some(_) => {}
+            Some(item) => item,
             None => {
                 let upload = Upload {
                     condition: Condition::Absent,
                     ..Upload::default()
                 };
                 match self.put(path, upload, Box::pin(stream::empty())).await {
-                    Err(Error::PreconditionFailed) => {}
+                    Err(Error::PreconditionFailed) => self.existing(path).await?,
                     created => return created.map(|_| true),
                 }
             }
-        }
+        };
         let mut batch = Batch::new(self);
-        batch.put(entry_key(path, FENCE), Expected::Any, Value::Bytes(Vec::new()));
+        batch.put(item.place().key(FENCE), Expected::Any, Value::Bytes(Vec::new()));
         batch.commit().await.map(|()| false)
     }
 

@@ -1,8 +1,8 @@
-//! The path of a file or folder within an account. It names records, and never reaches a node's file system.
+//! The path of a file or folder within an account. It never reaches a node's file system.
 
 use std::fmt;
 
-use core_types::limits::{FILE_DEPTH_MAX, FILE_NAME_CHARS_MAX, FILE_PATH_BYTES_MAX, RECORD_NAME_BYTES_MAX};
+use core_types::limits::{FILE_DEPTH_MAX, FILE_NAME_CHARS_MAX, FILE_PATH_BYTES_MAX};
 use serde::{Deserialize, Serialize};
 use unicode_normalization::UnicodeNormalization;
 
@@ -33,7 +33,7 @@ impl Path {
             return Err(Error::InvalidName);
         }
         let path = format!("{}/{}", self.0, name.nfc());
-        match path.len() <= RECORD_NAME_BYTES_MAX {
+        match path.len() <= EXISTING_BYTES_MAX && self.names().count() < 4 * FILE_DEPTH_MAX {
             true => Ok(Self(path)),
             false => Err(Error::PathTooLong),
         }
@@ -80,7 +80,7 @@ impl Path {
         Self(to.0.clone() + self.0.strip_prefix(&from.0).unwrap_or_default())
     }
 
-    /// The limits apply only to new paths, because that of a conflict copy may exceed them.
+    /// The limits apply only to new paths, because a conflict copy or a renamed folder may exceed them.
     pub(crate) fn check_limits(&self) -> Result<()> {
         let fits = self.0.len() <= FILE_PATH_BYTES_MAX
             && self.names().count() <= FILE_DEPTH_MAX
@@ -107,3 +107,6 @@ impl fmt::Display for Path {
         formatter.write_str(if self.0.is_empty() { "/" } else { &self.0 })
     }
 }
+
+/// The bound on any path, which leaves room for folders that are renamed.
+const EXISTING_BYTES_MAX: usize = 32 << 10;

@@ -12,22 +12,27 @@ pub use state::records::{
 };
 use state::records::{Record, RecordKey, Value};
 
+use crate::audience::Audience;
 use crate::{Path, Result};
 
 /// `HOLDER/NUMBER`: a blob of a file. The record keeps the blob alive and charges it to the quota.
 pub const CHUNK: &str = "file-chunk";
 /// The one record with all locks of an account.
 pub const LOCKS: &str = "file-locks";
-/// `SHARE-ID`: the path of the file or folder that has this id.
+/// The one record with the linked files that are being saved.
+pub const SAVES: &str = "file-saves";
+/// `SHARE-ID`: the place of the file or folder that has this share id.
 pub const LOCATION: &str = "file-location";
+/// `ID`: the place of a folder, or of a file that was moved or has earlier versions.
+pub const PLACE: &str = "file-place";
 /// `GRANTEE/SHARE-ID`: the rights of an account id or of `@DOMAIN`.
 pub const GRANT: &str = "file-grant";
 /// `SHARE-ID/LINK-ID`: a link for outsiders.
 pub const LINK: &str = "file-link";
 
-/// The role of a file's [`Entry`]. The records of the kind [`ENTRY`] are named `FOLDER//NAME/ROLE`.
+/// The role of a file's [`Entry`]. The records of the kind [`ENTRY`] are named `FOLDER-ID//NAME/ROLE`.
 pub const FILE: &str = "f";
-/// The role of the empty record by which a folder exists.
+/// The role of the record by which a folder exists. Its value is the folder's id, or empty if that is its place.
 pub const FOLDER: &str = "d";
 /// The role of a folder's [`Entry`], which may be missing.
 pub const FOLDER_ENTRY: &str = "m";
@@ -57,12 +62,80 @@ pub struct Entry {
     /// The owner's id and the path of the source of a copy or move into this folder that has not ended.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) source: Option<String>,
-    /// A file's path before its last move, and the time of the move in milliseconds since 1970.
+    /// A file's path before it was moved to a temporary name, and the time of that in milliseconds since 1970.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) moved_from: Option<(Path, u64)>,
+    /// See [`Self::file_id`]. For a folder it is the value of its [`FOLDER`] record.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub(crate) id: String,
+    /// Whether a file has a [`PLACE`] record.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_placed: bool,
+    /// Only in a backup: the folder that it was in.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) origin: Option<Origin>,
+}
+
+/// The folder that something was in, when it was deleted or backed up.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Origin {
+    /// Its id.
+    pub(crate) folder: String,
+    /// Who could read it.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) audience: Audience,
+}
+
+/// A name in a folder. Its text is `FOLDER-ID/NAME`, which is its path while no folder above it has an id of its own.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "String", into = "String")]
+pub(crate) struct Place {
+    pub(crate) folder: String,
+    pub(crate) name: String,
+}
+
+impl Place {
+    /// The double slash keeps a folder's members apart from those of a subfolder whose id is its place.
+    pub(crate) fn key(&self, role: &str) -> RecordKey {
+        RecordKey::new(ENTRY, &format!("{}//{}/{role}", self.folder, self.name))
+    }
+
+    /// The id of the folder whose [`FOLDER`] record is here and has this value.
+    pub(crate) fn folder_id(&self, marker: &str) -> String {
+        match marker {
+            "" => self.clone().into(),
+            id => id.to_owned(),
+        }
+    }
+}
+
+impl From<String> for Place {
+    fn from(text: String) -> Self {
+        let (folder, name) = text.rsplit_once('/').unwrap_or_default();
+        let (folder, name) = (folder.to_owned(), name.to_owned());
+        Self { folder, name }
+    }
+}
+
+impl From<Place> for String {
+    fn from(place: Place) -> Self {
+        format!("{}/{}", place.folder, place.name)
+    }
 }
 
 impl Entry {
+    /// The id that a file keeps when it is saved, moved or restored. One from before ids has that of its holder.
+    #[must_use]
+    pub fn file_id(&self) -> &str {
+        if self.id.is_empty() { &self.holder } else { &self.id }
+    }
+
+    /// Whether a folder has only come back with its members, and lacks its own times and properties.
+    pub(crate) fn is_blank(&self) -> bool {
+        self.created == 0 && self.properties.is_empty() && self.share_ids.is_empty()
+    }
+
     /// A hash of a file's content, without quotes.
     #[must_use]
     pub fn etag(&self) -> String {
@@ -100,6 +173,11 @@ pub struct Deleted {
     pub size: u64,
     /// The number of its files and folders.
     pub count: u64,
+    /// For a version: the id of the file that took its place.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) file: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) origin: Option<Origin>,
 }
 
 /// A file or folder of a deletion, under `DELETION-ID/ID`. Its blobs follow as `DELETION-ID/ID/NUMBER`.
@@ -114,17 +192,26 @@ pub struct DeletedItem {
     pub entry: Entry,
 }
 
-/// The path and role in the name of an [`ENTRY`] record. A merge may have added `~conflict-VERSION` to the role.
-#[must_use]
-pub fn parse_name(name: &str) -> Option<(Path, &str)> {
-    let (path, role) = name.rsplit_once('/')?;
-    Some((Path::parse(path).ok()?, role))
+/// The place and role in the name of an [`ENTRY`] record. A merge may have added `~conflict-VERSION` to the role.
+pub(crate) fn parse_name(name: &str) -> (Place, &str) {
+    let (place, role) = name.rsplit_once('/').unwrap_or_default();
+    let (folder, name) = place.rsplit_once("//").unwrap_or_default();
+    let (folder, name) = (folder.to_owned(), name.to_owned());
+    (Place { folder, name }, role)
 }
 
-/// The double slash keeps a folder's members together, apart from those of its subfolders.
-pub(crate) fn entry_key(path: &Path, role: &str) -> RecordKey {
-    let parent = path.parent().unwrap_or_default();
-    RecordKey::new(ENTRY, &format!("{}//{}/{role}", parent.as_str(), path.name()))
+/// The role of an [`ENTRY`] record, and whether a merge has given its name to another record.
+pub(crate) fn role(record: &Record) -> (&str, bool) {
+    let role = record.name.rsplit('/').next().unwrap_or_default();
+    role.split_once('~').map_or((role, false), |(role, _)| (role, true))
+}
+
+/// The value of a [`FOLDER`] record.
+pub(crate) fn marker(record: &Record) -> &str {
+    match &record.value {
+        Value::Bytes(bytes) => str::from_utf8(bytes).unwrap_or_default(),
+        Value::Blob { .. } => "",
+    }
 }
 
 pub(crate) fn chunk_key(kind: &str, holder: &str, number: usize) -> RecordKey {

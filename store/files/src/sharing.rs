@@ -18,7 +18,7 @@ use tokio::time::timeout;
 use crate::batch::Batch;
 use crate::drive::allow_if;
 use crate::links::describe;
-use crate::records::{GRANT, LINK, LOCATION, decode, encode};
+use crate::records::{GRANT, LINK, LOCATION, SAVES, decode, encode};
 use crate::{Boxed, Drive, Error, Files, Item, Path, Result, Rights};
 
 /// The rights of one grantee on one folder.
@@ -136,7 +136,10 @@ impl Drive {
             let grantee = self.grantee_name(&name).await?;
             let state = |rights| json!({"folder": path, "grantee": grantee, "rights": rights});
             let pending = self.mail.pending_change("share.set", state(old), state(rights));
-            Ok(audited(pending, self.write(changes).await).await?)
+            audited(pending, self.write(changes).await).await?;
+            // If this fails, the next write that meets such a lock ends it.
+            _ = self.end_void_locks(path).await;
+            Ok(())
         })
     }
 
@@ -145,6 +148,7 @@ impl Drive {
         Box::pin(async move {
             self.require_owner()?;
             let mut batch = Batch::new(self);
+            batch.delete(RecordKey::new(SAVES, ""), Expected::Any);
             for kind in [GRANT, LINK] {
                 for record in self.all(kind, "").await? {
                     let (first, second) = record.name.split_once('/').unwrap_or_default();
@@ -177,21 +181,9 @@ impl Drive {
     /// The file or folder with a share id.
     pub(crate) fn locate<'a>(&'a self, id: &'a str) -> Boxed<'a, Option<Item>> {
         Box::pin(async move {
-            self.barrier().await?;
-            let Some(path) = self.location(id).await? else {
-                return Ok(None);
-            };
-            Ok(self.item(&path).await?.filter(|item| item.entry.share_ids.contains(id)))
+            let item = self.item_by(LOCATION, id).await?;
+            Ok(item.filter(|item| item.entry.share_ids.contains(id)))
         })
-    }
-
-    pub(crate) async fn location(&self, id: &str) -> Result<Option<Path>> {
-        self.mail
-            .record(&RecordKey::new(LOCATION, id))
-            .await?
-            .as_ref()
-            .map(decode)
-            .transpose()
     }
 
     async fn grantee_name(&self, key: &str) -> Result<Option<String>> {

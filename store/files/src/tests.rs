@@ -1,5 +1,6 @@
 //! Three users on one node.
 
+mod identity;
 mod restores;
 mod rights;
 mod trees;

@@ -1,13 +1,15 @@
 //! Copies and moves files and folders. Within an account no bytes are copied.
 //!
-//! A large folder takes several ops, and each file is in one place after each. Until the last op the destination names
-//! its source, so that a repeated request goes on instead of replacing what has arrived.
+//! A move within an account is one op. A copy of a large folder takes several, and so does a move below feature level
+//! 8. Until the last op the destination names its source, so that a repeated request goes on instead of replacing what
+//! has arrived.
 
-use state::records::Record;
+use std::sync::Arc;
 
 use crate::batch::Batch;
 use crate::drive::{allow_if, detach};
-use crate::records::{ENTRY, FILE, decode, parse_name};
+use crate::folder::Folder;
+use crate::saves::is_temporary;
 use crate::{Boxed, Condition, Drive, Entry, Error, Item, Path, Result, Upload};
 
 /// A copy or move.
@@ -57,55 +59,92 @@ impl Transfer {
         } else {
             Batch::within_quota(drive)
         };
+        let parent = drive.check_new(&self.to).await?;
         let is_resumed = replaced.as_ref().is_some_and(|it| self.has_begun(drive, &source, it));
+        let mut entry = self.entry_for(drive, &source);
+        if self.is_move
+            && !source.is_folder
+            && replaced.is_none()
+            && batch.inherit_links(&self.to, Some(&source), &mut entry).await?
+        {
+            entry.moved_from = None;
+        } else if entry.moved_from.is_some() {
+            batch.vacate(&source, Some(&self.to)).await?;
+        }
         match &replaced {
             Some(old) if !old.is_folder && !source.is_folder => {
-                batch.supersede(old, self.entry_for(drive, &source));
                 if self.is_move {
                     batch.remove(&source);
+                    entry.is_placed = true;
                 }
+                if is_temporary(&self.from, &self.to) {
+                    entry.id = old.entry.file_id().to_owned();
+                }
+                batch.supersede(old, entry).await?;
                 return batch.commit().await.map(|()| false);
             }
             Some(old) if !is_resumed => batch.delete_tree(old).await?,
             _ => {}
         }
-        if source.is_folder {
-            let mut unfinished = drive.new_entry();
-            unfinished.source = Some(self.origin(drive));
-            batch.make_room(0).await?;
-            batch.add(&self.to, true, unfinished);
+        if self.is_move && !is_resumed && (drive.has_ids() || !source.is_folder) {
+            batch.make_room(source.entry.blobs.len()).await?;
+            batch.rename(&source, &parent, self.to.name(), entry);
+        } else {
+            self.add(&mut batch, &source, &parent, is_resumed).await?;
         }
-        self.add(&mut batch, &source, is_resumed).await?;
         batch.commit().await?;
         Ok(replaced.is_none() || is_resumed)
     }
 
-    fn add<'a>(&'a self, batch: &'a mut Batch<'_>, item: &'a Item, is_resumed: bool) -> Boxed<'a, ()> {
+    /// Copies or moves member by member.
+    fn add<'a>(
+        &'a self,
+        batch: &'a mut Batch<'_>,
+        item: &'a Item,
+        parent: &'a Arc<Folder>,
+        is_resumed: bool,
+    ) -> Boxed<'a, ()> {
         Box::pin(async move {
             let (drive, mut to) = (batch.drive, item.path.rebase(&self.from, &self.to));
-            let mut members = drive.list(&item.path);
-            while item.is_folder
-                && (self.is_move || !self.is_shallow)
+            let arrived = if is_resumed {
+                drive.member(parent, &to).await?
+            } else {
+                None
+            };
+            batch.make_room(item.entry.blobs.len()).await?;
+            if !item.is_folder {
+                if self.is_move {
+                    batch.remove(item);
+                }
+                match arrived {
+                    Some(arrived) if !arrived.is_folder && arrived.entry.blobs == item.entry.blobs => return Ok(()),
+                    Some(_) => to = drive.conflict_path(&to),
+                    None => {}
+                }
+                batch.add_file(parent, to.name(), self.entry_for(drive, item));
+                return Ok(());
+            }
+            let folder = arrived
+                .and_then(|it| it.folder)
+                .unwrap_or_else(|| batch.add_folder(parent, to.name()));
+            if item.path == self.from {
+                let mut unfinished = drive.new_entry();
+                unfinished.source = Some(self.origin(drive));
+                batch.set_entry(&folder, unfinished);
+            }
+            let mut members = drive.members(item);
+            while (self.is_move || !self.is_shallow)
                 && let Some(page) = members.next_page().await?
             {
                 for member in &page {
-                    self.add(batch, member, is_resumed).await?;
+                    self.add(batch, member, &folder, is_resumed).await?;
                 }
             }
-            batch.make_room(item.entry.blobs.len()).await?;
+            batch.make_room(0).await?;
             if self.is_move {
                 batch.remove(item);
             }
-            if is_resumed
-                && !item.is_folder
-                && let Some(arrived) = drive.item(&to).await?
-            {
-                if !arrived.is_folder && arrived.entry.blobs == item.entry.blobs {
-                    return Ok(());
-                }
-                to = to.with_remark(&format!("conflict copy {:.4}", drive.random_id()));
-            }
-            batch.add(&to, item.is_folder, self.entry_for(drive, item));
+            batch.set_entry(&folder, self.entry_for(drive, item));
             Ok(())
         })
     }
@@ -154,11 +193,14 @@ impl Transfer {
             if !self.overwrites && replaced.as_ref().is_some_and(|it| !self.has_begun(drive, &source, it)) {
                 return Err(Error::Exists);
             }
-            let mut size = match self.is_shallow {
+            let is_copied = !self.is_move || drive.owner().id != target.owner().id;
+            // Paths may get longer by a rename, but the depth bounds every walk and every op.
+            let is_deeper = self.to.names().count() > self.from.names().count();
+            let mut size = match self.is_shallow || !(is_copied || is_deeper || !drive.has_ids()) {
                 true => source.entry.size,
                 false => measure(drive, &source, Some(&self.to)).await?,
             };
-            if !self.is_move || drive.owner().id != target.owner().id {
+            if is_copied {
                 if let Some(old) = &replaced {
                     size = size.saturating_sub(measure(target, old, None).await?);
                 }
@@ -178,14 +220,15 @@ impl Transfer {
 
     /// Shares and links follow a move, but not a copy.
     fn entry_for(&self, drive: &Drive, item: &Item) -> Entry {
-        let (mut entry, is_renamed_file) = (
-            item.entry.clone(),
-            self.is_move && !item.is_folder && item.path == self.from,
-        );
-        entry.share_ids.retain(|_| self.is_move);
-        entry.moved_from = is_renamed_file.then(|| (item.path.clone(), drive.now().0));
-        entry.source = None;
-        entry
+        if !self.is_move {
+            return item.entry.copy();
+        }
+        let is_aside = !item.is_folder && item.path == self.from && is_temporary(&self.to, &self.from);
+        Entry {
+            moved_from: is_aside.then(|| (item.path.clone(), drive.now().0)),
+            source: None,
+            ..item.entry.clone()
+        }
     }
 }
 
@@ -207,9 +250,8 @@ impl Destination<'_> {
             if !self.has(item).await? {
                 self.create(drive, item).await?;
             }
-            let mut members = drive.list(&item.path);
-            while item.is_folder
-                && (self.transfer.is_move || !self.transfer.is_shallow)
+            let mut members = drive.members(item);
+            while (self.transfer.is_move || !self.transfer.is_shallow)
                 && let Some(page) = members.next_page().await?
             {
                 for member in &page {
@@ -250,19 +292,17 @@ impl Destination<'_> {
 }
 
 /// The bytes of a file or of all below a folder. Fails if a path would be too long once the folder has become `to`.
-async fn measure(drive: &Drive, top: &Item, to: Option<&Path>) -> Result<u64> {
-    let mut size = top.entry.size;
-    let mut add = |record: Record| {
-        let Some((path, role)) = parse_name(&record.name) else {
-            return Ok(());
-        };
-        if role == FILE {
-            size += decode::<Entry>(&record)?.size;
+pub(crate) async fn measure(drive: &Drive, top: &Item, to: Option<&Path>) -> Result<u64> {
+    let (mut size, mut folders) = (top.entry.size, vec![top.clone()]);
+    while let Some(folder) = folders.pop() {
+        let mut members = drive.members(&folder);
+        while let Some(page) = members.next_page().await? {
+            for item in page {
+                size += item.entry.size;
+                to.map_or(Ok(()), |to| item.path.rebase(&top.path, to).check_limits())?;
+                folders.extend(item.is_folder.then_some(item));
+            }
         }
-        to.map_or(Ok(()), |to| path.rebase(&top.path, to).check_limits())
-    };
-    if top.is_folder {
-        drive.scan(ENTRY, &format!("{}/", top.path.as_str()), &mut add).await?;
     }
     Ok(size)
 }

@@ -14,7 +14,7 @@ use state::records::{Expected, Record, RecordKey, Value};
 use crate::batch::Batch;
 use crate::drive::allow_if;
 use crate::locks::Change;
-use crate::records::{UPLOAD, chunk_key};
+use crate::records::{FOLDER, UPLOAD, chunk_key};
 use crate::{Boxed, Condition, Drive, Entry, Error, Item, Path, Result};
 
 /// The bytes of a file. One that breaks off ends with an error, such as [`Error::Incomplete`].
@@ -70,7 +70,7 @@ impl Drive {
     async fn check_put(&self, path: &Path, condition: &Condition) -> Result<Option<Item>> {
         let current = self.item(path).await?;
         match &current {
-            None => self.check_new(path).await?,
+            None => drop(self.check_new(path).await?),
             Some(item) if item.is_folder => return Err(Error::Exists),
             Some(_) => {
                 allow_if(self.may_write(path))?;
@@ -94,9 +94,17 @@ impl Drive {
             match &current {
                 Some(old) => {
                     (entry.created, entry.properties) = (old.entry.created, old.entry.properties.clone());
-                    batch.supersede(old, entry);
+                    batch.supersede(old, entry).await?;
                 }
-                None => batch.add(path, false, entry),
+                None => {
+                    let parent = self
+                        .folder(&path.parent().unwrap_or_default())
+                        .await?
+                        .ok_or(Error::NoParent)?;
+                    batch.inherit_links(path, None, &mut entry).await?;
+                    batch.expect_no(FOLDER, &parent.place_of(path.name()));
+                    batch.add_file(&parent, path.name(), entry);
+                }
             }
             batch.commit_with(tail).await?;
             Ok(current.is_none())

@@ -4,6 +4,7 @@
 
 use std::sync::Arc;
 
+use directory::Conflict;
 use state::records::{RecordChange, Version};
 use vobject::{Component, Property};
 
@@ -45,7 +46,7 @@ impl Home {
             Result::Ok(())
         };
         if let Err(error) = Box::pin(resolve).await
-            && !error.is_race()
+            && !error.is_conflict()
         {
             let account = self.owner().address.to_string();
             tracing::warn!(account, %error, "cannot store the conflict copies of a calendar or address book now");

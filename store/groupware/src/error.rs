@@ -53,10 +53,9 @@ pub enum Error {
 
 pub(crate) type Result<T> = std::result::Result<T, Error>;
 
-impl Error {
-    /// Whether another writer came first.
-    pub(crate) fn is_race(&self) -> bool {
-        matches!(self, Self::Store(error) if error.is_race())
+impl directory::Conflict for Error {
+    fn is_conflict(&self) -> bool {
+        matches!(self, Self::Store(error) if error.is_conflict())
     }
 }
 

@@ -6,6 +6,7 @@ use std::sync::{Arc, OnceLock};
 
 use core_types::limits::GROUPWARE_COLLECTIONS_MAX;
 use core_types::{AccountId, BoxFuture, GroupId};
+use directory::Conflict;
 use directory::{Access, Account};
 use mailstore::{AccountMail, StoreError};
 use state::mailbox::Quota;
@@ -173,7 +174,7 @@ impl Home {
             ..put_collection(path, value)
         };
         let created = self.commit(vec![create, unshare(path)]).await;
-        created.map_err(|error| if error.is_race() { Error::Exists } else { error })
+        created.map_err(|error| if error.is_conflict() { Error::Exists } else { error })
     }
 
     pub(crate) fn is_own(&self) -> bool {
@@ -304,13 +305,7 @@ impl Home {
 
     /// Repeats a compare-and-set while other writers come first.
     pub(crate) async fn retry<T, F: Future<Output = Result<T>>>(&self, attempt: impl Fn() -> F) -> Result<T> {
-        let mut round = 0;
-        loop {
-            match Box::pin(attempt()).await {
-                Err(error) if error.is_race() => self.0.mail.back_off(&mut round).await?,
-                result => return result,
-            }
-        }
+        self.0.mail.retry(|| Box::pin(attempt())).await
     }
 }
 

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use core_types::limits::{GROUPWARE_SUBSCRIPTIONS_MAX, SUBSCRIPTION_BYTES_MAX};
 use core_types::{BoxFuture, Leads, UnixMillis, feature_level};
+use directory::Conflict;
 use directory::{Account, RecordType, Typed};
 use futures_util::future::join_all;
 use outbound::https::Client;
@@ -190,7 +191,7 @@ impl Groupware {
             }
             status.value.attempted = now.0;
             match mail.save(status).await.map_err(Error::from) {
-                Err(error) if error.is_race() => return Ok(()),
+                Err(error) if error.is_conflict() => return Ok(()),
                 claimed => claimed?,
             };
             let _permit = downloads.permits.acquire().await;

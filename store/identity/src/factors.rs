@@ -5,8 +5,7 @@ use std::collections::BTreeMap;
 use core_types::{BoxFuture, Entropy, UnixMillis};
 use directory::{Directory, RecordError, RecordType, Typed};
 use serde::{Deserialize, Serialize};
-use state::Refusal;
-use state::records::{DirectoryChange, MergePolicy, Scope};
+use state::records::{MergePolicy, Scope};
 use totp_rs::{Builder, Secret};
 
 use crate::sessions::{PENDING_MAX, SESSION_MILLIS, Subject, Token};
@@ -140,29 +139,20 @@ pub(crate) async fn update(
     subject: &Subject,
     edit: &(dyn Fn(&mut Factors) + Sync),
 ) -> Result<(), RecordError> {
-    let mut attempts_left = ATTEMPTS;
-    loop {
-        directory.confirm().await?;
+    directory.confirm().await?;
+    let attempt = || async {
         let mut record = load(directory, subject).await?;
         let was_on = record.value.is_on();
         edit(&mut record.value);
-        let mut changes = vec![DirectoryChange {
-            scope: place(subject).0,
-            key: record.key().clone(),
-            expected: record.expected(),
-            value: Some(record.encode()?),
-        }];
+        let mut changes = vec![record.change(place(subject).0)?];
         if let Subject::User(account) = subject
             && was_on != record.value.is_on()
         {
             changes.push(directory::second_factor_change(*account, !was_on));
         }
-        attempts_left -= 1;
-        match directory.change_records(changes).await {
-            Err(RecordError::Refused(Refusal::RecordConflict(_))) if attempts_left > 0 => {}
-            result => return result.map(drop),
-        }
-    }
+        directory.change_records(changes).await.map(drop)
+    };
+    directory.retry(attempt).await
 }
 
 /// A TOTP secret of 160 bits (RFC 4226 4) from random bytes, in base32.
@@ -214,5 +204,3 @@ pub fn place(subject: &Subject) -> (Scope, &str) {
 const RECOVERY_COUNT: usize = 10;
 /// Ended tokens that are listed, at 50 bytes each. Beyond it, the person's oldest sessions end early.
 const ENDED_MAX: usize = 200;
-/// Tries of a write that conflicts with others.
-const ATTEMPTS: u32 = 5;

@@ -353,17 +353,29 @@ impl AccountMail {
 
     /// Deletes a mailbox with its messages, unless it has another name by now than the one by which it was found.
     pub fn delete<'a>(&'a self, found: &'a MailboxRow) -> BoxFuture<'a, Result<(), StoreError>> {
+        let (account, mailbox, name) = (self.account.id, found.guid, found.name.clone());
+        Box::pin(self.delete_by(MailboxOp::DeleteNamed { account, mailbox, name }, mailbox))
+    }
+
+    /// Deletes a mailbox that was found empty. Fails with [`Refusal::InUse`] if a message has arrived since.
+    pub fn delete_empty<'a>(&'a self, found: &'a MailboxRow) -> BoxFuture<'a, Result<(), StoreError>> {
         Box::pin(async move {
-            self.propose(MailboxOp::DeleteNamed {
-                account: self.account.id,
-                mailbox: found.guid,
-                name: found.name.clone(),
-            })
-            .await?;
-            Box::pin(self.forget_acl(found.guid)).await;
-            Box::pin(self.forget_metadata(found.guid)).await;
-            Ok(())
+            let (account, mailbox) = (self.account.id, found.guid);
+            match self
+                .delete_by(MailboxOp::DeleteEmpty { account, mailbox }, mailbox)
+                .await
+            {
+                Err(StoreError::Refused(Refusal::NeedsLevel(_))) => self.delete(found).await,
+                deleted => deleted,
+            }
         })
+    }
+
+    async fn delete_by(&self, op: MailboxOp, mailbox: MailboxGuid) -> Result<(), StoreError> {
+        self.propose(op).await?;
+        Box::pin(self.forget_acl(mailbox)).await;
+        Box::pin(self.forget_metadata(mailbox)).await;
+        Ok(())
     }
 
     /// Renames a mailbox and all below it, unless it has another name by now than the one by which it was found.

@@ -281,9 +281,9 @@ impl AccountMail {
             MailboxOp::Expunge {
                 mailbox, only_deleted, ..
             } => permissions.require(*mailbox, if *only_deleted { Rights::EXPUNGE } else { Rights::DELETE }),
-            MailboxOp::DeleteMailbox { mailbox, .. } | MailboxOp::DeleteNamed { mailbox, .. } => {
-                permissions.require(*mailbox, Rights::DELETE_MAILBOX)
-            }
+            MailboxOp::DeleteMailbox { mailbox, .. }
+            | MailboxOp::DeleteNamed { mailbox, .. }
+            | MailboxOp::DeleteEmpty { mailbox, .. } => permissions.require(*mailbox, Rights::DELETE_MAILBOX),
             MailboxOp::CreateMailbox { name, special_use, .. } if self.is_shared() => {
                 allow_if(special_use.is_none())?;
                 permissions.require_create(&self.all_mailboxes().await?, name)

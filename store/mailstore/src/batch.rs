@@ -267,10 +267,11 @@ impl AccountMail {
                 op_id: ticket.op_id(),
                 settled_below: ticket.settled_below(),
                 time: store.inner.clock.now(),
-                op: Op::Mailbox(op),
+                op: Op::Mailbox(crate::conditional::wrap(op)),
             };
             let left = deadline.saturating_duration_since(Instant::now()).max(PROPOSE_LEAST);
-            let error = match store.propose_with_receipts(group, command, left).await {
+            let proposed = store.propose_with_receipts(group, command, left).await;
+            let error = match proposed.map(|outcome| crate::conditional::unwrap(outcome, may_be_done)) {
                 Ok(Outcome::Refused(refusal)) => return Err(unless_doubted(may_be_done, refusal.into())),
                 Ok(outcome) => return Ok(outcome),
                 Err(error) => error,

@@ -356,8 +356,8 @@ impl MailStore {
     ) -> Result<Vec<Result<Placed, Refusal>>, StoreError> {
         let is_direct = self.writes_directly(group).await;
         let addresses = self.addresses_of(message, &targets).await;
-        // A forwarded delivery cannot name its email id or addresses.
-        if !is_direct && terms.email_id.is_none() && addresses.is_empty() {
+        // A forwarded delivery cannot name its email id, addresses or condition.
+        if !is_direct && terms.email_id.is_none() && addresses.is_empty() && !crate::conditional::is_guarded() {
             return self.forward_delivery(group, message, targets, terms).await;
         }
         let email_id = targets

@@ -113,15 +113,21 @@ impl From<BlobError> for StoreError {
     }
 }
 
-impl StoreError {
-    /// Whether a change of records failed because another writer came first.
-    #[must_use]
-    pub fn is_race(&self) -> bool {
+impl directory::Conflict for StoreError {
+    fn is_conflict(&self) -> bool {
         // A blob is gone once its record is replaced, and that is checked before the record's version.
         matches!(
             self,
             Self::Refused(Refusal::RecordConflict(_) | Refusal::NoSuchObject(_))
         )
+    }
+}
+
+impl StoreError {
+    /// A write has lost every race until its deadline.
+    #[must_use]
+    pub fn contended() -> Self {
+        Self::Unavailable("too many clients write at once".to_owned())
     }
 
     /// An outcome that does not belong to the op that was proposed: a defect here, not the client's.

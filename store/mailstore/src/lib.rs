@@ -18,6 +18,7 @@ mod batch;
 mod cache;
 mod calendar_mail;
 pub mod columns;
+pub mod conditional;
 mod deliver;
 mod delivered_to;
 mod durability;
@@ -339,7 +340,10 @@ impl MailStore {
     /// # Errors
     /// [`StoreError`].
     pub fn propose(&self, group: GroupId, op: MailboxOp) -> BoxFuture<'_, Result<Outcome, StoreError>> {
-        Box::pin(async move { self.propose_at(group, Op::Mailbox(op), self.inner.clock.now()).await })
+        Box::pin(async move {
+            let op = Op::Mailbox(conditional::wrap(op));
+            self.propose_at(group, op, self.inner.clock.now()).await
+        })
     }
 
     /// Whether the cluster has been upgraded to a feature level.
@@ -373,7 +377,7 @@ impl MailStore {
             time,
             op,
         };
-        match self.commit(group, command, timeout).await? {
+        match conditional::unwrap(self.commit(group, command, timeout).await?, false) {
             Outcome::Refused(refusal) => Err(refusal.into()),
             outcome => Ok(outcome),
         }

@@ -4,7 +4,6 @@ use core_types::limits::PREFERENCES_BYTES_MAX;
 use directory::RecordType;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use state::Refusal;
 use state::records::MergePolicy;
 
 use crate::{AccountMail, StoreError};
@@ -61,20 +60,17 @@ impl AccountMail {
         if depth(&patch) > DEPTH_MAX {
             return Err(StoreError::TooLarge("the nesting of the preferences"));
         }
-        for _ in 0..ATTEMPTS_MAX {
-            self.sync().await?;
+        self.sync().await?;
+        let attempt = || async {
             let mut record = self.load::<Preferences>("").await?;
             merge(&mut record.value.values, &patch);
             let values = record.value.values.clone();
             if values.to_string().len() > PREFERENCES_BYTES_MAX {
                 return Err(StoreError::TooLarge("the preferences"));
             }
-            match self.save(record).await {
-                Err(StoreError::Refused(Refusal::RecordConflict(_))) => {}
-                result => return result.map(|_| Preferences { values }),
-            }
-        }
-        Err(StoreError::Unavailable("the preferences keep changing".to_owned()))
+            self.save(record).await.map(|_| Preferences { values })
+        };
+        self.retry(attempt).await
     }
 }
 
@@ -108,4 +104,3 @@ fn depth(value: &Value) -> usize {
 
 /// Far below the depth at which the JSON parser would refuse the stored record.
 const DEPTH_MAX: usize = 16;
-const ATTEMPTS_MAX: usize = 32;

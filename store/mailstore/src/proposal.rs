@@ -10,7 +10,7 @@ use state::command::Receipts;
 use state::{Command, MailboxOp, Op, Outcome};
 use tokio::time::Instant;
 
-use crate::{Ingested, MailStore, StoreError};
+use crate::{Ingested, MailStore, StoreError, conditional};
 
 /// Makes the op from its receipts, and from whether an earlier attempt may have been committed.
 pub(crate) type MakeOp<'a> = &'a (dyn Fn(Receipts, bool) -> MailboxOp + Send + Sync);
@@ -72,18 +72,19 @@ impl MailStore {
             op_id: ticket.op_id(),
             settled_below: ticket.settled_below(),
             time: self.inner.clock.now(),
-            op: Op::Mailbox(op(receipts, false)),
+            op: Op::Mailbox(conditional::wrap(op(receipts, false))),
         };
         let result = groups
             .propose_piggybacked(group, &command, piggyback.blob.clone())
             .await;
-        if let Piggybacked::Committed {
-            is_replicated: true, ..
-        } = result
-        {
+        let Piggybacked::Committed { outcome, is_replicated } = result else {
+            return result;
+        };
+        if is_replicated {
             piggyback.confirm(&membership.voters);
         }
-        result
+        let outcome = conditional::unwrap(outcome, false);
+        Piggybacked::Committed { outcome, is_replicated }
     }
 
     /// Stores the blob of a committed op on the voters that take it, which have to be as many as a leader would require.
@@ -116,11 +117,12 @@ impl MailStore {
                 op_id: ticket.op_id(),
                 settled_below: ticket.settled_below(),
                 time: self.inner.clock.now(),
-                op: Op::Mailbox(op(receipts, may_be_done)),
+                op: Op::Mailbox(conditional::wrap(op(receipts, may_be_done))),
             };
             // Copying a large message may have taken all of the time. The group is asked all the same: it would be copied again for nothing.
             let left = deadline.saturating_duration_since(Instant::now()).max(PROPOSE_LEAST);
-            let error = match self.propose_with_receipts(group, command, left).await {
+            let proposed = self.propose_with_receipts(group, command, left).await;
+            let error = match proposed.map(|outcome| conditional::unwrap(outcome, may_be_done)) {
                 Ok(Outcome::Refused(refusal)) => return Err(unless_doubted(may_be_done, refusal.into())),
                 Ok(outcome) => return Ok(outcome),
                 Err(error) => error,

@@ -3,11 +3,9 @@
 //! Reads are as fresh as those of mail: call [`AccountMail::sync`] first. Below feature level 2 there are no records,
 //! and a write is refused with [`state::Refusal::NeedsLevel`].
 
-use std::time::Duration;
-
 use core_types::limits::RECORD_INLINE_BYTES_MAX;
 use core_types::{BlobId, BoxFuture, GroupId, feature_level};
-use directory::{RecordType, Typed};
+use directory::{Conflict, RecordType, Typed};
 use serde::de::DeserializeOwned;
 use state::command::Receipts;
 use state::records::{
@@ -128,18 +126,42 @@ impl AccountMail {
         })
     }
 
-    /// Prepares the next round of a compare-and-set that has lost a race: waits a random time, and passes the read
-    /// barrier. Fails after too many rounds.
-    pub fn back_off<'a>(&'a self, round: &'a mut u64) -> BoxFuture<'a, Result<(), StoreError>> {
-        Box::pin(async move {
-            let [jitter] = self.store().entropy().bytes();
-            tokio::time::sleep(Duration::from_micros(40 * *round * u64::from(jitter))).await;
-            *round += 1;
-            match *round < ROUNDS_MAX {
-                true => self.sync().await,
-                false => Err(StoreError::Unavailable("too many clients write at once".to_owned())),
+    /// Repeats an attempt that reads and then writes with conditions, while other writers come first. Each repetition
+    /// sees all that was acknowledged before it.
+    pub async fn retry<T, E, F>(&self, mut attempt: impl FnMut() -> F) -> Result<T, E>
+    where
+        E: Conflict + From<StoreError>,
+        F: Future<Output = Result<T, E>>,
+    {
+        let mut backoff = self.store().directory().backoff();
+        loop {
+            match attempt().await {
+                Err(error) if error.is_conflict() => {}
+                result => return result,
             }
-        })
+            if !backoff.wait().await {
+                return Err(StoreError::contended().into());
+            }
+            self.sync().await?;
+        }
+    }
+
+    /// Edits the current value of a record. `edit` may run several times, and returns whether to save, as this does.
+    pub async fn update<T: RecordType, E: From<StoreError>>(
+        &self,
+        name: &str,
+        edit: impl Fn(&mut Typed<T>) -> Result<bool, E>,
+    ) -> Result<bool, E> {
+        self.sync().await?;
+        let attempt = || async {
+            let mut record = self.load(name).await?;
+            match edit(&mut record) {
+                Ok(true) => {}
+                unsaved => return Ok(unsaved),
+            }
+            self.save(record).await.map(|_| Ok(true))
+        };
+        self.retry::<_, StoreError, _>(attempt).await?
     }
 
     /// Creates or replaces one record. Content above [`RECORD_INLINE_BYTES_MAX`] becomes a blob.
@@ -266,5 +288,3 @@ fn versions(outcome: Outcome) -> Result<Vec<Option<Version>>, StoreError> {
         outcome => Err(StoreError::unexpected(&outcome)),
     }
 }
-
-const ROUNDS_MAX: u64 = 30;

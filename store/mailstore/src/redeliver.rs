@@ -14,8 +14,10 @@ use crate::{DeliverTo, EnvelopeFrom, Ingested, MailStore, StoreError};
 /// A message that is to come into a group's queue, with its entries there.
 #[derive(Clone)]
 pub struct ToQueue {
-    pub(crate) message: Ingested,
-    pub(crate) entries: Vec<QueueEntry>,
+    /// The message.
+    pub message: Ingested,
+    /// One entry for each destination.
+    pub entries: Vec<QueueEntry>,
 }
 
 impl MailStore {

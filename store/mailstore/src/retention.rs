@@ -60,6 +60,16 @@ impl MailStore {
     ) -> BoxFuture<'_, Result<Outcome, StoreError>> {
         Box::pin(async move {
             let held = self.held_accounts().await?;
+            // The op goes by the group's time, which a wrong clock may have moved ahead or may move now.
+            let time = self.group_time(group).await?.max(self.clock().now());
+            let lead = Duration::from_millis(time.0.saturating_sub(self.clock().confirmed().0));
+            let keep = keep.map(|keep| {
+                if lead > LEAD_IGNORED {
+                    keep.saturating_add(lead)
+                } else {
+                    keep
+                }
+            });
             if held.is_empty() && keep.is_some_and(|keep| keep <= RETENTION) {
                 return self.propose(group, MailboxOp::Prune { limit }).await;
             }
@@ -80,7 +90,7 @@ impl MailStore {
     pub fn expire_deleted(&self, group: GroupId, keep: Duration) -> BoxFuture<'_, Result<(), StoreError>> {
         Box::pin(async move {
             let mut removed = self.removed_accounts(None).await?;
-            let by_clock = self.clock().now().0.saturating_sub(millis(keep));
+            let by_clock = self.clock().confirmed().0.saturating_sub(millis(keep));
             removed.retain(|removed| removed.row.group == group && removed.removed < by_clock);
             let with_objects = self.with_expired_objects(group, by_clock).await?;
             if keep == RETENTION && removed.is_empty() && with_objects.is_empty() {
@@ -226,3 +236,6 @@ impl MailStore {
 fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
+
+/// The clocks of nodes differ a little.
+const LEAD_IGNORED: Duration = Duration::from_secs(60);

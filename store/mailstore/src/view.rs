@@ -122,7 +122,7 @@ impl AccountMail {
             None => {
                 // One session does the work for all that wait, unless it is stuck.
                 let _turn = tokio::time::timeout(TURN_TIMEOUT, open.turn.lock()).await;
-                let version = Box::pin(self.update(&mut row, open.latest())).await?;
+                let version = Box::pin(self.update_view(&mut row, open.latest())).await?;
                 open.publish(version.clone());
                 version.list
             }
@@ -135,7 +135,11 @@ impl AccountMail {
     }
 
     /// The list that belongs to `row`, which may become a newer one.
-    pub(crate) async fn update(&self, row: &mut MailboxRow, mut known: Option<Version>) -> Result<Version, StoreError> {
+    pub(crate) async fn update_view(
+        &self,
+        row: &mut MailboxRow,
+        mut known: Option<Version>,
+    ) -> Result<Version, StoreError> {
         if known.is_none() {
             known = self.stored_view(row).await;
         }

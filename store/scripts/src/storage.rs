@@ -31,8 +31,6 @@ pub(crate) const ACTIVE: &str = "active";
 /// The vacation setting.
 pub(crate) const VACATION: &str = "vacation";
 const GUARD: &str = "guard";
-/// How often an operation starts again after a concurrent change.
-const ATTEMPTS_MAX: usize = 8;
 
 /// The limits of the storage that a front end announces, beside [`sieve::CAPABILITIES`].
 #[derive(Clone, Copy, Debug)]
@@ -250,8 +248,8 @@ impl Scripts {
     }
 
     async fn change(&self, change: Change<'_>) -> Result<(), ScriptError> {
-        for _ in 0..ATTEMPTS_MAX {
-            self.mail.sync().await?;
+        self.mail.sync().await?;
+        let attempt = || async {
             // The guard is read first, so its version covers all that is read after it.
             let guard = self.mail.record(&RecordKey::new(STATE_KIND, GUARD)).await?;
             let expected = guard.map_or(Expected::Absent, |guard| Expected::Version(guard.version));
@@ -271,12 +269,9 @@ impl Scripts {
                 Change::Rename(old, new) => ("sieve.rename", json!({"name": old}), json!({"name": new})),
             };
             let pending = self.mail.pending_change(action, old, new);
-            match mailstore::audited(pending, self.mail.change_records(changes).await.map(drop)).await {
-                Err(StoreError::Refused(Refusal::RecordConflict(_))) => {}
-                result => return Ok(result?),
-            }
-        }
-        Err(unavailable("another client keeps changing the scripts").into())
+            Ok(mailstore::audited(pending, self.mail.change_records(changes).await.map(drop)).await?)
+        };
+        self.mail.retry(attempt).await
     }
 
     async fn changes(&self, change: Change<'_>) -> Result<Vec<RecordChange>, ScriptError> {
@@ -385,4 +380,10 @@ pub(crate) async fn on_pool<T: Send + 'static>(
 
 pub(crate) fn unavailable(reason: impl std::fmt::Display) -> StoreError {
     StoreError::Unavailable(reason.to_string())
+}
+
+impl directory::Conflict for ScriptError {
+    fn is_conflict(&self) -> bool {
+        matches!(self, Self::Store(error) if error.is_conflict())
+    }
 }

@@ -107,11 +107,14 @@ impl Scripts {
                 }
                 self.check(vacation.to_script().as_bytes()).await?;
                 self.mail.sync().await?;
-                let mut record = self.mail.load::<Vacation>(VACATION).await?;
-                let old = json!(record.version().map(|_| &record.value));
-                let pending = self.mail.pending_change("account.vacation", old, json!(vacation));
-                record.value = vacation;
-                mailstore::audited(pending, self.mail.save(record).await.map(drop)).await?;
+                let attempt = || async {
+                    let mut record = self.mail.load::<Vacation>(VACATION).await?;
+                    let old = json!(record.version().map(|_| &record.value));
+                    let pending = self.mail.pending_change("account.vacation", old, json!(vacation));
+                    record.value = vacation.clone();
+                    mailstore::audited(pending, self.mail.save(record).await.map(drop)).await
+                };
+                self.mail.retry(attempt).await?;
             } else {
                 let delete =
                     RecordChange::delete(RecordKey::new(STATE_KIND, VACATION), Expected::Any, Vacation::POLICY);

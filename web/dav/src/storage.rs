@@ -29,7 +29,18 @@ pub(crate) async fn serve(
     request: axum::extract::Request,
 ) -> Response {
     let is_options = request.method() == Method::OPTIONS;
-    let mut response = dispatch(context, peer, request).boxed().await.into_response();
+    let (is_lock, url) = (request.method() == "LOCK", request.uri().path().to_owned());
+    // RFC 4918 16.
+    let name_lock = |error: Error| match error.status {
+        StatusCode::LOCKED if is_lock => error.with("D:no-conflicting-lock", ""),
+        StatusCode::LOCKED => error.with("D:lock-token-submitted", &crate::xml::href(&url)),
+        _ => error,
+    };
+    let mut response = dispatch(context, peer, request)
+        .boxed()
+        .await
+        .map_err(name_lock)
+        .into_response();
     let for_status = match response.status() {
         StatusCode::UNAUTHORIZED => Some(("www-authenticate", r#"Basic realm="Files", charset="UTF-8""#)),
         status if is_options || status == StatusCode::METHOD_NOT_ALLOWED => Some(("allow", METHODS)),
@@ -160,6 +171,12 @@ async fn delete(target: &Target, condition: Condition) -> Result<Response> {
 async fn transfer(request: &Request, source: &Target, is_move: bool, condition: Condition) -> Result<Response> {
     let url = request.header("destination");
     let url = url.ok_or_else(|| Error::bad_request("the Destination field is missing"))?;
+    if is_other_host(request, url) {
+        return Err(Error::new(
+            StatusCode::BAD_GATEWAY,
+            "the destination is on another server",
+        ));
+    }
     let destination = Target::find(request, url).await.map_err(Error::of_parent)?;
     let destination = destination.ok_or(files::Error::Denied)?;
     let transfer = Transfer {
@@ -174,6 +191,17 @@ async fn transfer(request: &Request, source: &Target, is_move: bool, condition: 
         Err(error @ files::Error::Exists) => Err(Error::new(StatusCode::PRECONDITION_FAILED, error)),
         is_new => Ok(written(is_new?).into_response()),
     }
+}
+
+/// RFC 4918 9.8.5. The port is not compared, because a router may forward another one.
+fn is_other_host(request: &Request, url: &str) -> bool {
+    let host = |text: &str| Some(text.parse::<axum::http::Uri>().ok()?.host()?.to_ascii_lowercase());
+    let origin = url
+        .split_once("://")
+        .and_then(|(_, rest)| host(rest.split('/').next()?));
+    origin
+        .zip(request.header("host").and_then(host))
+        .is_some_and(|(theirs, ours)| theirs != ours)
 }
 
 fn written(is_new: bool) -> StatusCode {

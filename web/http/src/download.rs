@@ -47,7 +47,7 @@ impl Attachment<'_> {
 
     fn head(&self, method: &Method, fields: &HeaderMap) -> (Response, Range<u64>) {
         let (tag, size) = (format!("\"{}\"", self.etag), self.size);
-        if let Some(status) = failed_condition(fields, &tag) {
+        if let Some(status) = failed_condition(fields, &tag, Some(self.modified)) {
             return ((status, [(header::ETAG, tag)], ()).into_response(), 0..0);
         }
         let (status, content_range, range) = Wanted::select(Wanted::of(method, fields, &tag), size);

@@ -18,7 +18,7 @@ pub(crate) struct Call {
     created_ids: BTreeMap<String, String>,
     /// Failures are kept too, so that a request waits only once for a group that does not answer.
     accounts: Mutex<BTreeMap<String, Result<AccountMail, Error>>>,
-    implicit: Vec<(String, Reply)>,
+    pub(crate) implicit: Vec<(String, Reply)>,
 }
 
 impl Call {

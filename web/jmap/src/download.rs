@@ -61,7 +61,7 @@ pub(crate) async fn serve(
     let (blob, encoding) = found.ok_or_else(|| Problem::new(StatusCode::NOT_FOUND, "no such blob"))?;
     // A browser's cache would outlast the logout.
     let caching = user.session.is_none().then_some([(header::CACHE_CONTROL, IMMUTABLE)]);
-    if let Some(status) = failed_condition(&fields, &tag) {
+    if let Some(status) = failed_condition(&fields, &tag, None) {
         let caching = caching.filter(|_| status == StatusCode::NOT_MODIFIED);
         return Ok((status, [(header::ETAG, tag)], caching, ()).into_response());
     }

@@ -30,7 +30,11 @@ impl From<StoreError> for Error {
             | StoreError::Full
             | StoreError::BlobMissing(_)
             | StoreError::Refused(
-                Refusal::NeedsMajority | Refusal::Held(_) | Refusal::Moved(_) | Refusal::RecordConflict(_),
+                Refusal::NeedsMajority
+                | Refusal::Held(_)
+                | Refusal::Moved(_)
+                | Refusal::RecordConflict(_)
+                | Refusal::StateChanged,
             ) => "serverUnavailable",
             StoreError::Unknown => "serverPartialFail",
             StoreError::TooLarge(_) => "requestTooLarge",

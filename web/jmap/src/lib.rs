@@ -9,6 +9,7 @@ mod blob;
 mod call;
 mod capabilities;
 mod concurrency;
+mod conditional;
 mod context;
 mod display;
 mod download;

@@ -5,13 +5,25 @@ use jmap_proto::Object;
 use jmap_proto::capability::*;
 use serde_json::Value;
 
+use crate::conditional::{self, DataType};
 use crate::{Call, Reply};
 
-type Handler = for<'a> fn(&'a mut Call, Object) -> BoxFuture<'a, Reply>;
+pub(crate) type Handler = for<'a> fn(&'a mut Call, Object) -> BoxFuture<'a, Reply>;
 
 macro_rules! handler {
     ($function:path) => {{
         let handler: Handler = |call, arguments| Box::pin($function(call, arguments));
+        handler
+    }};
+    ($function:path, $data_type:ident) => {{
+        let handler: Handler = |call, arguments| {
+            Box::pin(conditional::run(
+                call,
+                DataType::$data_type,
+                handler!($function),
+                arguments,
+            ))
+        };
         handler
     }};
 }
@@ -25,7 +37,7 @@ pub(crate) fn find(name: &str) -> Option<(&'static str, Handler)> {
         "PushSubscription/set" => (CORE, handler!(crate::push::subscription::set)),
         "Identity/get" => (SUBMISSION, handler!(crate::sending::identity::get)),
         "Identity/changes" => (SUBMISSION, handler!(crate::sending::identity::changes)),
-        "Identity/set" => (SUBMISSION, handler!(crate::sending::identity::set)),
+        "Identity/set" => (SUBMISSION, handler!(crate::sending::identity::set, Identity)),
         "EmailSubmission/get" => (SUBMISSION, handler!(crate::sending::submission::get)),
         "EmailSubmission/changes" => (SUBMISSION, handler!(crate::sending::submission::changes)),
         "EmailSubmission/query" => (SUBMISSION, handler!(crate::sending::submission::query)),
@@ -34,18 +46,18 @@ pub(crate) fn find(name: &str) -> Option<(&'static str, Handler)> {
         "MDN/send" => (MDN, handler!(crate::sending::mdn::send)),
         "MDN/parse" => (MDN, handler!(crate::sending::mdn::parse)),
         "VacationResponse/get" => (VACATION, handler!(crate::sending::vacation::get)),
-        "VacationResponse/set" => (VACATION, handler!(crate::sending::vacation::set)),
+        "VacationResponse/set" => (VACATION, handler!(crate::sending::vacation::set, VacationResponse)),
         "SieveScript/get" => (SIEVE, handler!(crate::sending::sieve_script::get)),
         "SieveScript/changes" => (SIEVE, handler!(crate::sending::sieve_script::changes)),
         "SieveScript/query" => (SIEVE, handler!(crate::sending::sieve_script::query)),
         "SieveScript/queryChanges" => (SIEVE, handler!(crate::sending::sieve_script::query_changes)),
-        "SieveScript/set" => (SIEVE, handler!(crate::sending::sieve_script::set)),
+        "SieveScript/set" => (SIEVE, handler!(crate::sending::sieve_script::set, SieveScript)),
         "SieveScript/validate" => (SIEVE, handler!(crate::sending::sieve_script::validate)),
         "Mailbox/get" => (MAIL, handler!(crate::mailbox::get)),
         "Mailbox/changes" => (MAIL, handler!(crate::mailbox::changes)),
         "Mailbox/query" => (MAIL, handler!(crate::mailbox::query)),
         "Mailbox/queryChanges" => (MAIL, handler!(crate::mailbox::query_changes)),
-        "Mailbox/set" => (MAIL, handler!(crate::mailbox::set)),
+        "Mailbox/set" => (MAIL, handler!(crate::mailbox::set, Mailbox)),
         "SearchSnippet/get" => (MAIL, handler!(crate::snippet::get)),
         "Quota/get" => (QUOTA, handler!(crate::quota::get)),
         "Quota/changes" => (QUOTA, handler!(crate::quota::changes)),
@@ -56,8 +68,8 @@ pub(crate) fn find(name: &str) -> Option<(&'static str, Handler)> {
         "Email/get" => (MAIL, handler!(crate::email::get)),
         "Email/parse" => (MAIL, handler!(crate::email::parse)),
         "Email/set" => (MAIL, handler!(crate::email::set)),
-        "Email/copy" => (MAIL, handler!(crate::email::copy)),
-        "Email/import" => (MAIL, handler!(crate::email::import)),
+        "Email/copy" => (MAIL, handler!(crate::email::copy, Email)),
+        "Email/import" => (MAIL, handler!(crate::email::import, Email)),
         "Email/changes" => (MAIL, handler!(crate::email_changes::of_emails)),
         "Email/query" => (MAIL, handler!(crate::email_query::query)),
         "Email/queryChanges" => (MAIL, handler!(crate::email_query::query_changes)),

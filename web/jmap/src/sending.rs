@@ -67,3 +67,19 @@ async fn invoke(call: &mut Call, method: &str, arguments: Value) -> Reply {
         _ => Err(MethodError::new("unknownMethod").into()),
     }
 }
+
+/// [`AccountMail::update`] with the errors of a `/set` method.
+async fn update<T: directory::RecordType>(
+    mail: &AccountMail,
+    name: &str,
+    edit: impl Fn(&mut directory::Typed<T>) -> Result<bool, jmap_proto::SetError>,
+) -> Result<(), jmap_proto::SetError> {
+    struct Failure(jmap_proto::SetError);
+    impl From<StoreError> for Failure {
+        fn from(error: StoreError) -> Self {
+            Self(crate::set_error(error))
+        }
+    }
+    let updated = mail.update(name, |record| edit(record).map_err(Failure)).await;
+    updated.map(drop).map_err(|Failure(error)| error)
+}

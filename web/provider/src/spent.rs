@@ -5,9 +5,8 @@
 use std::collections::BTreeSet;
 
 use directory::RecordType;
-use mailstore::{AccountMail, StoreError};
+use mailstore::AccountMail;
 use serde::{Deserialize, Serialize};
-use state::Refusal;
 use state::records::MergePolicy;
 
 use crate::failure::Failure;
@@ -35,19 +34,12 @@ impl SpentCodes {
 
 /// Marks a code as used, durably. Fails if it was.
 pub(crate) async fn spend(mail: &AccountMail, grant: &Grant) -> Result<(), Failure> {
-    // Each conflict means that another code was spent.
-    for _ in 0..CODES_MAX {
-        mail.sync().await?;
-        let mut record = mail.load::<SpentCodes>("").await?;
-        if !record.value.insert((grant.issued, grant.id.clone())) {
-            return Err(Failure::InvalidGrant("the code was already used"));
-        }
-        match mail.save(record).await {
-            Err(StoreError::Refused(Refusal::RecordConflict(_))) => {}
-            saved => return Ok(saved.map(drop)?),
-        }
-    }
-    Err(Failure::Unavailable)
+    let spend = |record: &mut directory::Typed<SpentCodes>| match record.value.insert((grant.issued, grant.id.clone()))
+    {
+        true => Ok(true),
+        false => Err(Failure::InvalidGrant("the code was already used")),
+    };
+    mail.update("", spend).await.map(drop)
 }
 
 /// Codes that an account remembers, at 50 bytes each. So many later logins may overtake one that is under way.

@@ -3,7 +3,6 @@
 use core_types::BoxFuture;
 use groupware::records::OBJECT;
 use mailstore::{AccountMail, StoreError};
-use state::Refusal;
 use state::records::Version;
 
 use crate::schedule::{Schedule, is_timely};
@@ -30,23 +29,17 @@ pub fn note_pushed<'a>(
     reminder: &'a str,
 ) -> BoxFuture<'a, Result<(), StoreError>> {
     Box::pin(async move {
-        // Each conflict is the success of another subscription or of the worker.
-        loop {
-            mail.sync().await?;
-            let mut record = mail.load::<Schedule>("").await?;
+        let note = |record: &mut directory::Typed<Schedule>| {
             let schedule = &mut record.value;
             if schedule.last_shown.as_deref() != Some(reminder) || schedule.pushed.contains(subscription) {
-                return Ok(());
+                return Ok(false);
             }
             if schedule.pushed.len() >= PUSHED_MAX {
                 schedule.pushed.pop_first();
             }
-            schedule.pushed.insert(subscription.to_owned());
-            match mail.save(record).await {
-                Err(StoreError::Refused(Refusal::RecordConflict(_))) => {}
-                saved => return saved.map(drop),
-            }
-        }
+            Ok(schedule.pushed.insert(subscription.to_owned()))
+        };
+        mail.update("", note).await.map(drop)
     })
 }
 

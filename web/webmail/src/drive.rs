@@ -183,7 +183,7 @@ async fn deleted(Target { drive, path, cx }: Target) -> Answer {
 }
 
 async fn restore(Target { drive, cx, .. }: Target) -> Answer {
-    Ok(Json(json!({"path": drive.restore(cx.raw("id")).await?})))
+    Ok(Json(json!({"path": drive.restore(cx.raw("id")).await?.path})))
 }
 
 async fn unlock(Target { drive, path, .. }: Target) -> Answer {

@@ -485,3 +485,5 @@ async fn a_rotation_replaces_the_next_key_too_and_then_revokes_the_old_certifica
         assert_eq!(keys[0].next_step.is_some(), attempts < 2);
     }
 }
+
+const LEASE_TIME: Duration = <LeaseRecord as directory::lease::LeaseRecord>::DURATION;

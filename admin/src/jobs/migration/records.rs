@@ -3,13 +3,14 @@
 use admin_api::migration::{MigrationAccount, MigrationLogin, NewMigration, Side, Stage, Work};
 use admin_api::{Check, HealthCode};
 use admin_error::AdminError;
-use core_types::BoxFuture;
 use core_types::limits::{RECORDS_PER_OP_MAX, RECORDS_PER_PAGE_MAX};
+use core_types::{AccountId, BoxFuture};
 use directory::{Directory, RecordError, RecordType, Typed};
 use serde::{Deserialize, Serialize};
+use state::DirectoryOp;
 use state::directory::routed_change;
 use state::records::{DirectoryChange, Expected, MergePolicy, RecordKey, Scope, Value};
-use state::{DirectoryOp, Refusal};
+use state::rows::DirectoryAccountRow;
 
 use crate::delivery::routes::setting_of;
 use crate::request::names::parse_address;
@@ -43,6 +44,8 @@ pub struct Member {
     /// [`Settings::started`].
     pub(super) migration: u64,
     pub(super) login: MigrationLogin,
+    /// The id of the account that gets the mail, whatever its address becomes. A plan has none.
+    pub(super) account: Option<String>,
     /// Its `pending` is not stored, but follows from the two counts.
     pub(super) status: MigrationAccount,
     /// Counts the steps that were asked for.
@@ -96,6 +99,12 @@ impl RecordType for Lease {
     const POLICY: MergePolicy = MergePolicy::NeedsQuorum;
 }
 
+impl directory::lease::LeaseRecord for Lease {
+    fn holder(&self) -> Option<u64> {
+        self.node
+    }
+}
+
 /// The records of a kind whose names start with `prefix`.
 pub(super) async fn all<T: RecordType>(directory: &Directory, prefix: &str) -> Result<Vec<Typed<T>>, RecordError> {
     let mut found: Vec<Typed<T>> = Vec::new();
@@ -123,16 +132,6 @@ pub(super) async fn members(directory: &Directory, domain: &str) -> Result<Vec<T
     all(directory, &member_name(domain, "")).await
 }
 
-/// Writes a record, unless it was written since it was loaded.
-pub(super) fn put<T: RecordType>(record: &Typed<T>) -> Result<DirectoryChange, RecordError> {
-    Ok(DirectoryChange {
-        scope: Scope::Cluster,
-        key: record.key().clone(),
-        expected: record.expected(),
-        value: Some(record.encode()?),
-    })
-}
-
 pub(super) fn deletion(key: RecordKey) -> DirectoryChange {
     DirectoryChange {
         scope: Scope::Cluster,
@@ -148,25 +147,22 @@ pub(super) async fn edit<T: RecordType>(
     names: &[String],
     change: &(dyn Fn(&mut Typed<T>) -> bool + Sync),
 ) -> Result<(), RecordError> {
+    directory.confirm().await?;
     for names in names.chunks(RECORDS_PER_WRITE) {
-        for attempt in 1.. {
-            directory.confirm().await?;
+        let attempt = || async {
             let mut changes = Vec::new();
             for name in names {
                 let mut record = directory.load::<T>(&Scope::Cluster, name).await?;
                 if change(&mut record) {
-                    changes.push(put(&record)?);
+                    changes.push(record.change(Scope::Cluster)?);
                 }
             }
-            if changes.is_empty() {
-                break;
+            match changes.is_empty() {
+                true => Ok(()),
+                false => directory.change_records(changes).await.map(drop),
             }
-            match directory.change_records(changes).await {
-                Err(RecordError::Refused(Refusal::RecordConflict(_))) if attempt < ATTEMPTS_MAX => {}
-                Err(error) => return Err(error),
-                Ok(_) => break,
-            }
-        }
+        };
+        directory.retry(attempt).await?;
     }
     Ok(())
 }
@@ -205,11 +201,22 @@ pub(super) async fn routing(
     member: &Member,
     to_old_server: bool,
 ) -> Result<Option<DirectoryChange>, RecordError> {
+    let row = account_of(directory, member).await?;
+    Ok(row.map(|row| routed_change(row.account, to_old_server)))
+}
+
+/// The member's account, unless it was removed. The address decides only until the member has an id.
+pub(super) async fn account_of(
+    directory: &Directory,
+    member: &Member,
+) -> Result<Option<DirectoryAccountRow>, RecordError> {
+    if let Some(id) = member.account.as_deref().and_then(AccountId::parse_hex) {
+        return Ok(directory.query(|reader| reader.account(id)).await?);
+    }
     let Ok(address) = parse_address(&member.login.address) else {
         return Ok(None);
     };
-    let row = directory.account(&directory.current_address(address).await?).await?;
-    Ok(row.map(|row| routed_change(row.account, to_old_server)))
+    Ok(directory.account(&directory.current_address(address).await?).await?)
 }
 
 pub(super) async fn route(
@@ -304,4 +311,3 @@ async fn problem_of(directory: &Directory, domain: &str, now: u64) -> Result<Opt
 const PASS_DELAY_MILLIS_MAX: u64 = 15 * 60 * 1000;
 /// With their warnings, so many accounts still fit a log entry.
 pub(super) const RECORDS_PER_WRITE: usize = 50;
-const ATTEMPTS_MAX: u32 = 8;

@@ -1,8 +1,7 @@
 //! Carries out migrations, each on one node at a time.
 //!
 //! The node that has a migration's [`Lease`] rewrites it with every result, and at least every few seconds. It stops
-//! when it has not succeeded for [`HOLD_TIME`]. Another node takes over only after it has seen the lease unchanged for
-//! the longer [`LEASE_TIME`] on its own timer, so no clocks are compared.
+//! when it has not succeeded for [`HOLD_TIME`], which is before another node may take the lease.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -14,17 +13,17 @@ use admin_api::migration::{Assignment, Findings, Side, Stage, Work};
 use admin_error::{AdminError, Kind};
 use core_types::limits::MIGRATION_ACCOUNTS_AT_ONCE;
 use core_types::{BoxFuture, NodeId};
-use directory::{RecordError, Typed};
+use directory::Typed;
+use directory::lease::{self, LeaseEdit, LeaseError, LeaseWatch};
 use mailstore::MailStore;
-use state::records::{Scope, Version};
+use state::records::Scope;
 use tokio::sync::Semaphore;
 use tokio::task::{AbortHandle, Id, JoinSet};
-use tokio::time::{Instant, sleep, timeout, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 use worker::Worker;
 
 use super::records::{self, Lease, Member, Settings};
 use crate::jobs::targets;
-use crate::request::names::parse_address;
 
 /// One node's part in the migrations.
 pub struct MigrationRunner {
@@ -49,9 +48,6 @@ struct Shared {
     tenants_slots: Semaphore,
 }
 
-/// By domain: the version of another node's lease, and since when this node has seen it.
-type Seen = BTreeMap<String, (Option<Version>, Instant)>;
-
 impl MigrationRunner {
     /// Runs until it is dropped.
     pub fn run(self) -> BoxFuture<'static, ()> {
@@ -61,7 +57,7 @@ impl MigrationRunner {
                 owners_slots: Semaphore::new(MIGRATION_ACCOUNTS_AT_ONCE),
                 tenants_slots: Semaphore::new(MIGRATION_ACCOUNTS_AT_ONCE),
             });
-            let (this, mut seen) = (&shared.runner, Seen::new());
+            let (this, mut seen) = (&shared.runner, LeaseWatch::default());
             let (mut tasks, mut running) = (JoinSet::new(), BTreeMap::<String, AbortHandle>::new());
             loop {
                 this.worker.tick(POLL_INTERVAL).await;
@@ -81,26 +77,19 @@ impl MigrationRunner {
     }
 
     /// The lease of a migration that has work, if this node may take it.
-    async fn free_lease(&self, settings: &Settings, seen: &mut Seen) -> Option<Typed<Lease>> {
+    async fn free_lease(&self, settings: &Settings, seen: &mut LeaseWatch) -> Option<Typed<Lease>> {
         let (directory, domain) = (self.store.directory(), &settings.options.domain);
         if settings.stage == Stage::Finished {
             return None;
         }
         let record = directory.load::<Lease>(&Scope::Cluster, domain).await.ok()?;
-        let (lease, earlier) = (&record.value, seen.remove(domain));
+        let (lease, is_available) = (&record.value, seen.is_available(&record));
         match lease.node {
             // This node has restarted.
             Some(node) if node == self.node.0 => return Some(record),
-            Some(_) => {
-                let unchanged = earlier.filter(|(version, _)| *version == record.version());
-                let since = unchanged.map_or_else(Instant::now, |(_, since)| since);
-                seen.insert(domain.clone(), (record.version(), since));
-                if since.elapsed() < LEASE_TIME {
-                    return None;
-                }
-            }
+            _ if !is_available => return None,
             None if lease.served == settings.changed && !self.is_pass_due(settings, lease) => return None,
-            None => {}
+            _ => {}
         }
         let is_chosen = match self.location(settings).await.ok().and_then(|location| location.node) {
             Some(node) => node == self.node.0.to_string(),
@@ -131,6 +120,8 @@ impl MigrationRunner {
 struct Run {
     shared: Arc<Shared>,
     settings: Settings,
+    held: lease::Lease<Lease>,
+    /// What the next write stores.
     lease: Lease,
     /// When the copying began.
     began: Instant,
@@ -161,13 +152,14 @@ impl Run {
         seen.value.node = Some(this.node.0);
         seen.value.heartbeats += 1;
         let lease = seen.value.clone();
-        if this.store.directory().save(&Scope::Cluster, seen).await.is_err() {
+        let Ok(held) = lease::Lease::acquire(this.store.directory(), seen).await else {
             return;
-        }
+        };
         let report = this.worker.start();
         let mut run = Self {
             shared: Arc::clone(&shared),
             settings,
+            held,
             lease,
             began,
             renewed: began,
@@ -264,19 +256,30 @@ impl Run {
             // The request may have been interrupted before it did this.
             records::route(directory, std::slice::from_ref(&record), true).await?;
         }
+        let (account, mut before) = (records::account_of(directory, &record.value).await?, record.value);
+        let is_removed = account.is_none() && settings.stage != Stage::Plan;
+        if settings.stage != Stage::Plan {
+            before.account = account.as_ref().map(|row| row.account.to_string()).or(before.account);
+        }
         let attempt = Attempt {
             name,
             work,
-            before: record.value,
+            before,
             pass: self.lease.pass,
             progress: Arc::default(),
         };
         let (mut member, progress) = (attempt.before.clone(), Arc::clone(&attempt.progress));
         // An account that is renamed here keeps its login at the old server.
-        let current = directory.current_address(parse_address(&member.login.address)?).await?;
-        let former = std::mem::replace(&mut member.login.address, current.to_string());
-        member.login.user.get_or_insert(former);
+        member.login.user.get_or_insert_with(|| member.login.address.clone());
+        if let Some(row) = account {
+            member.login.address = row.address.to_string();
+        }
         let task = self.tasks.spawn(async move {
+            if is_removed {
+                return Err(
+                    "the account was removed: leave it out with `everpost migration start --except`".to_owned(),
+                );
+            }
             let slots = match settings.tenant {
                 Some(_) => &shared.tenants_slots,
                 None => &shared.owners_slots,
@@ -362,45 +365,38 @@ impl Run {
                 .sum::<u64>();
         self.lease.bytes_per_second = bytes / self.began.elapsed().as_secs().max(1);
         self.lease.heartbeats += 1;
-        loop {
-            let began = Instant::now();
-            match self.try_write(ended).await {
-                Ok(true) => {
-                    self.renewed = began;
-                    return Ok(());
-                }
-                Ok(false) => return Err(AdminError::new(Kind::Conflict, "another node has taken over")),
-                Err(_) => sleep(WRITE_PAUSE).await,
-            }
+        let began = Instant::now();
+        match self.held.write(|lease| self.changes(lease, ended)).await {
+            Ok(()) => self.renewed = began,
+            Err(LeaseError::Record(error)) => return Err(error.into()),
+            Err(lost) => return Err(AdminError::new(Kind::Conflict, lost.to_string())),
         }
+        Ok(())
     }
 
-    /// Returns whether this node still had the lease.
-    async fn try_write(&self, ended: Option<(&Attempt, &Outcome)>) -> Result<bool, RecordError> {
-        let (this, directory) = (&self.shared.runner, self.shared.runner.store.directory());
-        directory.confirm().await?;
-        let mut lease = directory
-            .load::<Lease>(&Scope::Cluster, &self.settings.options.domain)
-            .await?;
-        if lease.value.node != Some(this.node.0) {
-            return Ok(false);
-        }
-        lease.value = self.lease.clone();
-        let mut changes = vec![records::put(&lease)?];
-        let mut attempts = Vec::from_iter(ended.map(|(attempt, outcome)| (attempt, Some(outcome))));
-        attempts.extend(self.attempts.values().map(|attempt| (attempt, None)));
-        for (attempt, outcome) in attempts {
-            let mut record = directory.load::<Member>(&Scope::Cluster, &attempt.name).await?;
-            if record.value.migration == self.settings.started {
-                attempt.apply(&mut record.value, outcome, self.settings.stage, this.now());
-                changes.push(records::put(&record)?);
-                if attempt.is_cut_over() && record.value.status.side == Side::Here {
-                    changes.extend(records::routing(directory, &record.value, false).await?);
+    fn changes<'a>(
+        &'a self,
+        mut lease: Typed<Lease>,
+        ended: Option<(&'a Attempt, &'a Outcome)>,
+    ) -> LeaseEdit<'a, Lease> {
+        Box::pin(async move {
+            let (this, directory) = (&self.shared.runner, self.shared.runner.store.directory());
+            lease.value = self.lease.clone();
+            let mut changes = Vec::new();
+            let mut attempts = Vec::from_iter(ended.map(|(attempt, outcome)| (attempt, Some(outcome))));
+            attempts.extend(self.attempts.values().map(|attempt| (attempt, None)));
+            for (attempt, outcome) in attempts {
+                let mut record = directory.load::<Member>(&Scope::Cluster, &attempt.name).await?;
+                if record.value.migration == self.settings.started {
+                    attempt.apply(&mut record.value, outcome, self.settings.stage, this.now());
+                    changes.push(record.change(Scope::Cluster)?);
+                    if attempt.is_cut_over() && record.value.status.side == Side::Here {
+                        changes.extend(records::routing(directory, &record.value, false).await?);
+                    }
                 }
             }
-        }
-        directory.change_records(changes).await?;
-        Ok(true)
+            Ok((lease, changes))
+        })
     }
 }
 
@@ -411,6 +407,7 @@ impl Attempt {
 
     /// Notes the progress, and the outcome if there is one. Doing so twice does no harm.
     fn apply(&self, member: &mut Member, outcome: Option<&Outcome>, stage: Stage, now: u64) {
+        member.account = member.account.take().or_else(|| self.before.account.clone());
         let (status, is_current) = (&mut member.status, member.requested == self.before.requested);
         let stored = self.progress.load(Ordering::Relaxed);
         status.copied_bytes = self.before.status.copied_bytes.saturating_add(stored);
@@ -426,6 +423,8 @@ impl Attempt {
                 (findings.size.or(status.size), findings.comparison.or(status.comparison));
             if self.work != Work::Measure {
                 (status.synced, status.copied_bytes) = (Some(now), status.size.unwrap_or_default().bytes);
+            }
+            if self.work != Work::Measure || status.synced.is_none() {
                 status.skipped.clone_from(&findings.skipped);
             }
         }
@@ -465,10 +464,8 @@ fn cleaned(line: &str, settings: &Settings, location: &Location) -> String {
 const INTERVAL_SECONDS: u64 = 300;
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(3);
-const WRITE_PAUSE: Duration = Duration::from_millis(250);
 /// It outlasts an election.
 pub(super) const HOLD_TIME: Duration = Duration::from_secs(15);
-pub(super) const LEASE_TIME: Duration = Duration::from_secs(20);
 /// The warnings, and the skipped items, that an account's record keeps.
 const LINES_MAX: usize = 10;
 const LINE_BYTES_MAX: usize = 400;

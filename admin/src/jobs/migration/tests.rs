@@ -15,7 +15,7 @@ use tokio::task::JoinHandle;
 use tokio::time::sleep;
 use worker::Workers;
 
-use super::runner::{HOLD_TIME, LEASE_TIME, MigrationRunner};
+use super::runner::{HOLD_TIME, MigrationRunner};
 use super::*;
 use crate::request::reach::{Extent, Reach};
 
@@ -421,3 +421,5 @@ async fn a_tenant_reaches_only_its_targets_and_sees_no_host() {
     assert_eq!(find(&acme, DOMAIN).await.err().unwrap().kind, Kind::NoSuchObject);
     assert_eq!(begin(&acme, with_target).await.unwrap_err().kind, Kind::Exists);
 }
+
+const LEASE_TIME: Duration = <Lease as directory::lease::LeaseRecord>::DURATION;

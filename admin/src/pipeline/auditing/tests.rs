@@ -45,12 +45,17 @@ async fn admin_stale_write() {
 
 #[tokio::test(start_paused = true)]
 async fn the_lease_of_a_crashed_node_expires() {
-    let (test, context, _) = site().await;
+    let (_test, context, _) = site().await;
     let (anna, kind, name) = (client(&context), ObjectKind::Quota, USER.to_owned());
     let version = anna.version(kind, USER).await.unwrap();
-    assert!(Lease::take(&context, &Object { kind, name }).await.unwrap().is_some());
+    assert!(
+        versions::lease(&context, &Object { kind, name })
+            .await
+            .unwrap()
+            .is_some()
+    );
     assert_eq!(set_quota(&anna, &version, 1000).await.unwrap_err(), "conflict");
-    test.clock.advance(61_000);
+    tokio::time::sleep(std::time::Duration::from_secs(61)).await;
     set_quota(&anna, &version, 1000).await.unwrap();
 }
 

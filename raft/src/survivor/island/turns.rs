@@ -36,22 +36,6 @@ impl Turns {
             _ => return Ok(None),
         };
         let accounts = match op {
-            MailboxOp::StoreFlags { account, .. }
-            | MailboxOp::Copy { account, .. }
-            | MailboxOp::Move { account, .. }
-            | MailboxOp::Expunge { account, .. }
-            | MailboxOp::CreateMailbox { account, .. }
-            | MailboxOp::DeleteMailbox { account, .. }
-            | MailboxOp::DeleteNamed { account, .. }
-            | MailboxOp::RenameMailbox { account, .. }
-            | MailboxOp::RenameNamed { account, .. }
-            | MailboxOp::Subscribe { account, .. }
-            | MailboxOp::DropKeywords { account, .. } => vec![*account],
-            MailboxOp::Append(append) => vec![append.account],
-            MailboxOp::ChangeRecords(batch) => vec![batch.account],
-            MailboxOp::Deliver(delivery)
-            | MailboxOp::DeliverAddressed { delivery, .. }
-            | MailboxOp::DeliverNamed(delivery, _) => delivery.targets.iter().map(|target| target.account).collect(),
             MailboxOp::Show { mailboxes } => {
                 let rows = mailboxes
                     .iter()
@@ -62,7 +46,10 @@ impl Turns {
             MailboxOp::Enqueue(_) | MailboxOp::EnqueueAll(_) | MailboxOp::EnqueueShared(_) | MailboxOp::Submit(_) => {
                 return Ok(Some(Sharing::Shared));
             }
-            _ => return Ok(None),
+            op => match op.unconditional().changed_accounts() {
+                accounts if accounts.is_empty() => return Ok(None),
+                accounts => accounts,
+            },
         };
         Ok((!accounts.iter().any(|account| self.frozen.contains_key(account))).then_some(sharing))
     }

@@ -52,6 +52,14 @@ pub(crate) fn apply_delete(tx: &mut Tx<'_>, account: AccountId, mailbox: Mailbox
     Ok(Outcome::Done)
 }
 
+pub(crate) fn apply_delete_empty(tx: &mut Tx<'_>, account: AccountId, mailbox: MailboxGuid) -> Result<Outcome, Halt> {
+    let row = tx.mailbox(account, mailbox)?;
+    if row.message_count > row.deleted_count {
+        return refuse(Refusal::InUse("the mailbox has messages".to_owned()));
+    }
+    apply_delete(tx, account, mailbox)
+}
+
 pub(crate) fn apply_rename(
     tx: &mut Tx<'_>,
     account: AccountId,

@@ -11,7 +11,7 @@ use crate::apply::tx::{Halt, Tx, encoded, refuse};
 use crate::apply::{blobs, millis};
 use crate::keys::{self, Space};
 use crate::outcome::{Outcome, Refusal};
-use crate::records::{self, MergePolicy, RecordBatch, RecordChange, RecordKey, Value, Version};
+use crate::records::{self, Expected, MergePolicy, RecordBatch, RecordChange, RecordKey, Value, Version};
 use crate::rows::{Prunable, RecordHeadRow, RecordRow};
 use crate::{lanes, relocation};
 
@@ -75,7 +75,9 @@ fn apply_change(
     index: u32,
 ) -> Result<Option<Version>, Halt> {
     let current = writer.row(tx, &change.key)?.filter(|row| row.value.is_some());
-    change.expected.check(current.as_ref().map(|row| row.version), index)?;
+    if change.expected != Expected::SameValue || current.as_ref().is_none_or(|row| row.value != change.value) {
+        change.expected.check(current.as_ref().map(|row| row.version), index)?;
+    }
     match (&current, &change.value) {
         (None, None) => return Ok(None),
         // Only here, because a merge may create a longer name.

@@ -40,6 +40,7 @@ fn refusals(outcome: &mut Outcome) -> Vec<Option<&mut Refusal>> {
     match outcome {
         Outcome::Refused(refusal) => vec![Some(refusal)],
         Outcome::Delivered(results) => results.iter_mut().map(|result| result.as_mut().err()).collect(),
+        Outcome::Conditional { outcome, .. } => refusals(outcome),
         _ => Vec::new(),
     }
 }

@@ -659,3 +659,28 @@ fn one_target_that_is_refused_does_not_touch_the_others() {
     assert_eq!(applied.effects.iter().filter(|effect| **effect == added).count(), 1);
     assert_eq!(group.reader().structure(INBOX, Uid(1)).unwrap(), Some(vec![1]));
 }
+
+#[test]
+fn a_conditional_op_is_refused_after_another_change() {
+    use crate::fingerprint::{Conditional, Coverage};
+
+    let mut group = Group::with_ann().at_level(core_types::feature_level::CONDITIONAL_WRITES);
+    group.deliver(1);
+    let coverage = Coverage {
+        mailboxes: true,
+        subscriptions: false,
+        record_kinds: Vec::new(),
+    };
+    let read = group.reader().fingerprint(ANN, &coverage).unwrap();
+    let mut set = |keyword: &str| {
+        let (coverage, op) = (coverage.clone(), store_keyword(1, keyword));
+        group.ask(MailboxOp::Conditional(Box::new(Conditional {
+            account: ANN,
+            coverage,
+            expected: Some(read),
+            op,
+        })))
+    };
+    assert!(matches!(set("first"), Outcome::Conditional { before, after, .. } if before == read && after != read));
+    assert_eq!(set("second"), Outcome::Refused(Refusal::StateChanged));
+}

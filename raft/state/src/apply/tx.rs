@@ -400,6 +400,15 @@ impl<'a> Tx<'a> {
         }
     }
 
+    /// Brings the mailbox rows in the view up to date.
+    pub(super) fn write_mailboxes(&mut self) -> Result<(), ApplyError> {
+        let rows = Vec::from_iter(self.mailboxes.values().map(|edited| edited.row.clone()));
+        for row in rows {
+            self.put_if_new(keys::mailbox(row.guid), &row)?;
+        }
+        Ok(())
+    }
+
     /// All changes, and what they cause.
     pub(crate) fn finish(mut self) -> Result<(core_types::Batch, Vec<Effect>), ApplyError> {
         for (account, row) in std::mem::take(&mut self.accounts) {

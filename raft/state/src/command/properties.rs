@@ -7,7 +7,7 @@ use std::slice;
 use core_types::{Flags, MailboxName, feature_level};
 
 use super::{DirectoryOp, GroupOp, MailboxOp, Op, Receipts, SiteOp};
-use crate::records::MergePolicy;
+use crate::records::{Expected, MergePolicy};
 use crate::relocation::Step;
 use crate::retention::Retention;
 use crate::rows::{QueueEntry, SpecialUse};
@@ -190,6 +190,11 @@ impl MailboxOp {
                 allowed_on_full_disk: true,
                 ..island.at_level(name.feature_level())
             },
+            Self::DeleteEmpty { .. } => frees_space.at_level(feature_level::CONDITIONAL_WRITES),
+            Self::Conditional(conditional) => {
+                let within = conditional.op.properties();
+                within.at_level(within.level.max(feature_level::CONDITIONAL_WRITES))
+            }
             Self::DropKeywords { .. } => island.at_level(feature_level::DROP_KEYWORDS),
             Self::LinkThreads(_) => quorum.at_level(feature_level::STORED_THREADS),
             Self::SetSpecialUse(..) => island.at_level(feature_level::SET_SPECIAL_USE),
@@ -241,8 +246,13 @@ impl MailboxOp {
 }
 
 fn records(batch: &crate::records::RecordBatch) -> Properties<'_> {
+    let compares_values = batch
+        .changes
+        .iter()
+        .any(|change| change.expected == Expected::SameValue);
     Properties {
         level: match batch.changes.iter().any(|change| change.key.is_exempt_from_quota()) {
+            _ if compares_values => feature_level::CONDITIONAL_WRITES,
             true => feature_level::QUOTA_EXEMPT_RECORDS,
             false if batch.changes.iter().any(|it| it.key.kind == crate::records::FILE_ENTRY) => feature_level::FILES,
             false => feature_level::RECORDS,

@@ -34,6 +34,11 @@ impl<'a> Reader<'a> {
         if !self.account_exists()? {
             return Ok(None);
         }
+        self.get_retained(key)
+    }
+
+    /// [`Self::get`] for a removed account, whose records are retained.
+    pub fn get_retained(&self, key: &RecordKey) -> Result<Option<Record>, ReadError> {
         let row = store::load(self.view, &keys::record(self.account, key))?;
         Ok(row.and_then(|row| live(&key.name, row)))
     }

@@ -16,9 +16,9 @@ use mailauth::Results;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use spam::{Suffixes, registered_domain};
+use state::ReadError;
 use state::directory::Reader;
 use state::records::{DirectoryChange, Expected, MergePolicy, Record, RecordKey, Scope, Value};
-use state::{ReadError, Refusal};
 
 use super::Client;
 use super::identity::{ancestors, is_plausible, is_proven, proven_domains};
@@ -27,8 +27,6 @@ use super::identity::{ancestors, is_plausible, is_proven, proven_domains};
 const ENTRIES_MAX: usize = 10_000;
 /// Entries of one change, which is one op.
 const CHANGED_ENTRIES_MAX: usize = 500;
-/// How often a change is tried while others write the same list.
-const ATTEMPTS: usize = 8;
 const ENTRY_KIND: &str = "sender";
 
 /// Whom an entry is about, in its stored form: an address, a domain with its subdomains, or a network.
@@ -195,13 +193,13 @@ pub async fn change(directory: &Directory, scope: &Scope, change: &Change) -> Re
     if change.entries.len() > CHANGED_ENTRIES_MAX {
         return Err(ChangeError::TooMany);
     }
-    for _ in 1..ATTEMPTS {
-        match try_change(directory, scope, change).await {
-            Err(ChangeError::Record(RecordError::Refused(Refusal::RecordConflict(_)))) => {}
-            result => return result,
-        }
+    directory.retry(|| try_change(directory, scope, change)).await
+}
+
+impl directory::Conflict for ChangeError {
+    fn is_conflict(&self) -> bool {
+        matches!(self, Self::Record(error) if error.is_conflict())
     }
-    try_change(directory, scope, change).await
 }
 
 async fn try_change(directory: &Directory, scope: &Scope, change: &Change) -> Result<Senders, ChangeError> {
@@ -229,12 +227,7 @@ async fn try_change(directory: &Directory, scope: &Scope, change: &Change) -> Re
     if summary.entry_count > ENTRIES_MAX {
         return Err(ChangeError::TooMany);
     }
-    writes.push(DirectoryChange {
-        scope: scope.clone(),
-        key: record.key().clone(),
-        expected: record.expected(),
-        value: Some(record.encode().map_err(RecordError::from)?),
-    });
+    writes.push(record.change(scope.clone()).map_err(RecordError::from)?);
     directory.change_records(writes).await?;
     Ok(Senders {
         entries,

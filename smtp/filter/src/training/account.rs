@@ -12,7 +12,7 @@ use state::records::{DirectoryChange, Expected, MergePolicy, Record, RecordChang
 
 use super::lessons::{Example, History, Lesson};
 use super::stored::Stored;
-use super::{ATTEMPTS, Classifier, TrainingError};
+use super::{Classifier, TrainingError};
 
 /// The version of the model that the directory announces; `None` if the account has none.
 pub(super) fn announced(reader: &Reader<'_>, account: AccountId) -> Result<Option<Version>, ReadError> {
@@ -66,13 +66,7 @@ pub(super) async fn delete(mail: &AccountMail) -> Result<(), TrainingError> {
 impl Classifier {
     /// Teaches the account's model, and offers what it learned to the shared one. A repeat learns nothing twice.
     pub(super) async fn teach(&self, mail: &AccountMail, lessons: &[Lesson]) -> Result<Vec<Example>, TrainingError> {
-        let mut attempt = 1;
-        loop {
-            match self.try_teach(mail, lessons).await {
-                Err(error) if error.is_conflict() && attempt < ATTEMPTS => attempt += 1,
-                result => return result,
-            }
-        }
+        mail.retry(|| self.try_teach(mail, lessons)).await
     }
 
     async fn try_teach(&self, mail: &AccountMail, lessons: &[Lesson]) -> Result<Vec<Example>, TrainingError> {

@@ -16,7 +16,7 @@ use state::records::{DirectoryChange, Expected, Record, RecordKey, Scope, Value,
 
 use super::lessons::Example;
 use super::stored::Stored;
-use super::{ATTEMPTS, Classifier, TrainingError};
+use super::{Classifier, TrainingError};
 
 /// What accounts offer to the shared model.
 pub(super) type Offers = BTreeMap<AccountId, Vec<Example>>;
@@ -160,13 +160,11 @@ impl Cached {
 impl Classifier {
     /// Teaches the shared model the `approved` examples, and as many of the offers as each account may contribute.
     pub(super) async fn teach_shared(&self, offers: &Offers, approved: &[Example]) -> Result<(), TrainingError> {
-        let mut attempt = 1;
-        loop {
-            match self.try_teach_shared(offers, approved).await {
-                Err(error) if error.is_conflict() && attempt < ATTEMPTS => attempt += 1,
-                result => return result,
-            }
-        }
+        self.0
+            .store
+            .directory()
+            .retry(|| self.try_teach_shared(offers, approved))
+            .await
     }
 
     async fn try_teach_shared(&self, offers: &Offers, approved: &[Example]) -> Result<(), TrainingError> {

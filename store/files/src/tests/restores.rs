@@ -4,7 +4,7 @@ use core_types::BlobId;
 use state::records::RecordKey;
 
 use super::*;
-use crate::backup::Load;
+use crate::backup::{Load, Loaded};
 
 fn load_into(drive: &Drive) -> Load {
     Load {
@@ -25,10 +25,10 @@ async fn what_a_merge_has_left_is_restored_once_under_names_of_its_own() {
     let (_office, drive) = Office::new().await;
     create(&drive, "b/").await;
     let all = [saved("//a/f", "x"), saved("//a/f~conflict-1", "y"), saved("//b/f", "z")];
-    for is_missing in [true, false] {
+    for loaded in [Loaded::Added, Loaded::Present] {
         let load = load_into(&drive);
         load.stage(&[b"x", b"y", b"z"]).await.unwrap();
-        assert_eq!(load.add(&all, false).await.unwrap(), [is_missing; 3]);
+        assert_eq!(load.add(&all, false).await.unwrap(), [loaded; 3]);
         assert_eq!(tree(&drive).await, "a (conflict copy y)=y a=x b (conflict copy z)=z b/");
         assert!(drive.all(records::UPLOAD, "").await.unwrap().is_empty());
     }

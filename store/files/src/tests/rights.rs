@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::batch::Batch;
+use directory::Conflict;
 
 async fn share(drive: &Drive, name: &str, rights: Option<Rights>) {
     drive.share(&path(name), "user2@example.test", rights).await.unwrap();
@@ -115,7 +116,7 @@ async fn a_lock_yields_only_to_its_token_from_its_user_and_stops_a_write_in_flig
         )
         .await
         .unwrap();
-    assert!(matches!(in_flight.commit().await, Err(Error::Store(error)) if error.is_race()));
+    assert!(matches!(in_flight.commit().await, Err(Error::Store(error)) if error.is_conflict()));
 
     let with_token = |drive: &Drive| drive.clone().with_lock_tokens(vec![lock.token.clone()]);
     assert!(matches!(
@@ -151,7 +152,10 @@ async fn of_two_folders_that_a_merge_left_with_one_share_only_one_has_it() {
     create(&drive, "a/").await;
     share(&drive, "a", Some(Rights::Read)).await;
     let mut batch = Batch::new(&drive);
-    batch.add(&path("b"), true, drive.existing(&path("a")).await.unwrap().entry);
+    batch
+        .add(&path("b"), true, drive.existing(&path("a")).await.unwrap().entry)
+        .await
+        .unwrap();
     batch.commit().await.unwrap();
     drive.transfer(&drive, moving("a", "c")).await.unwrap();
     assert_eq!(tree(&office.drive(2).await.unwrap()).await, "b/");
@@ -169,7 +173,7 @@ async fn a_folder_that_both_sides_have_shared_keeps_both_shares() {
     drive.update(&name, &|entry| *entry = Entry::default()).await.unwrap();
     let token = drive.add_link(&name, None, None).await.unwrap();
     batch.put(
-        records::entry_key(&name, "m~conflict-0-1"),
+        folder::Folder::default().place_of("a").key("m~conflict-0-1"),
         state::records::Expected::Any,
         loser,
     );

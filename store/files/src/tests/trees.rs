@@ -3,6 +3,7 @@
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use core_types::limits::{FILE_DEPTH_MAX, FILE_NAME_CHARS_MAX};
+use directory::Conflict;
 
 use super::*;
 use crate::batch::Batch;
@@ -34,8 +35,14 @@ async fn a_folder_of_many_pages_is_moved_copied_deleted_and_restored() {
     let mut batch = Batch::new(&drive);
     for number in 0..700 {
         batch.make_room(1).await.unwrap();
-        batch.add(&path(&format!("top/{number}")), true, drive.new_entry());
-        batch.add(&path(&format!("top/{number}.txt")), false, file.clone());
+        batch
+            .add(&path(&format!("top/{number}")), true, drive.new_entry())
+            .await
+            .unwrap();
+        batch
+            .add(&path(&format!("top/{number}.txt")), false, file.clone())
+            .await
+            .unwrap();
     }
     batch.commit().await.unwrap();
     let (before, used) = (tree(&drive).await, drive.quota().await.unwrap().used_bytes);
@@ -74,7 +81,10 @@ async fn a_move_that_was_interrupted_goes_on_when_it_is_repeated() {
 async fn a_move_that_cannot_end_does_not_begin() {
     let (_office, drive) = Office::new().await;
     let mut batch = Batch::new(&drive);
-    batch.add(&path(&"a/".repeat(FILE_DEPTH_MAX)), true, drive.new_entry());
+    batch
+        .add(&path(&"a/".repeat(FILE_DEPTH_MAX)), true, drive.new_entry())
+        .await
+        .unwrap();
     batch.commit().await.unwrap();
     create(&drive, "b/").await;
     let before = tree(&drive).await;
@@ -102,7 +112,7 @@ async fn a_folder_stays_if_a_file_has_arrived_below_it_since_it_was_read() {
         .await
         .unwrap();
     create(&drive, "a/new=1").await;
-    assert!(matches!(batch.commit().await, Err(Error::Store(error)) if error.is_race()));
+    assert!(matches!(batch.commit().await, Err(Error::Store(error)) if error.is_conflict()));
     assert_eq!(tree(&drive).await, "a/ a/new=1");
 }
 
@@ -113,7 +123,7 @@ async fn an_earlier_version_is_restored_beside_the_file() {
     drive.transfer(&drive, moving("temporary", "a.txt")).await.unwrap();
     let (versions, _) = drive.deleted(None).await.unwrap();
     assert!(versions.len() == 1 && versions[0].1.is_version);
-    let restored = drive.restore(&versions[0].0).await.unwrap();
+    let restored = drive.restore(&versions[0].0).await.unwrap().path;
     assert!(restored.name().starts_with("a (restored ") && restored.name().ends_with(").txt"));
     assert_eq!(tree(&drive).await, format!("{}=1 a.txt=2", restored.name()));
     assert!(matches!(drive.restore(&versions[0].0).await, Err(Error::NotFound)));

@@ -360,14 +360,10 @@ impl AccountMail {
 
     /// Edits one grantee's share or all, again if someone else wrote in between. An edit must be idempotent.
     async fn edit_shares(&self, only: Option<&Grantee>, edit: Edit<'_>) -> Result<(), StoreError> {
-        let mut attempts_left = ATTEMPTS;
-        loop {
-            attempts_left -= 1;
-            match Box::pin(self.try_edit_shares(only, edit)).await {
-                Err(StoreError::Refused(Refusal::RecordConflict(_))) if attempts_left > 0 => {}
-                result => return result,
-            }
-        }
+        self.store()
+            .directory()
+            .retry(|| Box::pin(self.try_edit_shares(only, edit)))
+            .await
     }
 
     async fn try_edit_shares(&self, only: Option<&Grantee>, edit: Edit<'_>) -> Result<(), StoreError> {
@@ -633,5 +629,3 @@ const OWNERS_MAX: usize = 1000;
 const SHARES_PER_OP: usize = 8;
 const NAMES_TIMEOUT: Duration = Duration::from_secs(1);
 const METADATA_TIMEOUT: Duration = Duration::from_secs(1);
-/// Writes of one change that others may overtake.
-const ATTEMPTS: u32 = 5;

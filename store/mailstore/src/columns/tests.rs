@@ -227,11 +227,11 @@ async fn a_first_view_reads_only_the_rows_that_changed_since_its_file() {
     }
     folder.test.groups.damage(folder.mail.group(), &damage).unwrap();
     let mut row = folder.mail.mailbox(folder.guid).await.unwrap().unwrap();
-    let first = folder.mail.update(&mut row, None).await.unwrap();
+    let first = folder.mail.update_view(&mut row, None).await.unwrap();
     assert!(first.list.iter().map(|message| message.row()).eq(rows));
 
     folder.test.disk.remove(&block::view_path(folder.guid)).unwrap();
-    assert!(folder.mail.update(&mut row, None).await.is_err());
+    assert!(folder.mail.update_view(&mut row, None).await.is_err());
 }
 
 #[tokio::test(start_paused = true)]
@@ -245,7 +245,7 @@ async fn the_file_of_another_history_gives_way_to_the_rows() {
     let path = block::view_path(folder.guid);
     block::replace(&folder.test.disk, &path, |file| other.write(file)).unwrap();
     assert_eq!(folder.view_lag().await, Some(1));
-    let served = folder.mail.update(&mut row, None).await.unwrap();
+    let served = folder.mail.update_view(&mut row, None).await.unwrap();
     assert_eq!(served.list.diff(&folder.view().await.messages).count(), 0);
 }
 

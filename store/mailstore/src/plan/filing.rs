@@ -13,6 +13,7 @@ use state::command::DeliveryTarget;
 use state::outcome::Placed;
 use state::rows::MailboxRow;
 
+use super::Verdict;
 use super::shared::SharedCopy;
 use super::{DeliveryPlan, Filing, HeaderEdit, Plans, derive};
 use crate::acl::Namespace;
@@ -36,7 +37,8 @@ pub(super) struct Versions<'a> {
 }
 
 impl MailStore {
-    /// Carries out the plans of these accounts that need no queue. The other accounts have no result.
+    /// Carries out the plans of these accounts that need no queue. The other accounts have no result, unless their
+    /// quota refuses the message.
     pub(crate) async fn store_planned(
         &self,
         message: &Ingested,
@@ -46,9 +48,22 @@ impl MailStore {
     ) -> BTreeMap<AccountId, Result<(), StoreError>> {
         let mut immediate: Vec<(&Account, MessageGuid, &DeliveryPlan)> = Vec::new();
         let mut edited: BTreeMap<&[HeaderEdit], Result<Ingested, StoreError>> = BTreeMap::new();
+        let mut refused = BTreeMap::new();
         for (account, verdict) in plans.values() {
-            let (Some((_, guid)), Some(plan)) = (guids.get(&account.id), verdict.immediate()) else {
+            let Some((_, guid)) = guids.get(&account.id) else {
                 continue;
+            };
+            let plan = match verdict {
+                Verdict::Ready(plan) if !plan.needs_queue() => plan,
+                // The queue stores whatever the quota. So the copies are stored now, and it finds them by their GUIDs.
+                Verdict::Ready(plan) if enforce_quota && plan.hold.is_none() => plan,
+                Verdict::Deferred { .. } if enforce_quota => {
+                    if matches!(self.account(account).has_room_for(message.size()).await, Ok(false)) {
+                        refused.insert(account.id, Err(Refusal::OverQuota.into()));
+                    }
+                    continue;
+                }
+                _ => continue,
             };
             // One at a time, because each holds the header in memory.
             let edits = edits_of_copies(plan);
@@ -69,16 +84,25 @@ impl MailStore {
                         edited,
                     };
                     let stored = self.store_copies(account, guid, versions, plan, stage).await;
+                    if plan.needs_queue() {
+                        let is_full = matches!(stored, Err(StoreError::Refused(Refusal::OverQuota)));
+                        return is_full.then_some((account.id, stored));
+                    }
                     // Not before: the client's retry of a failed delivery must not look like a duplicate.
                     if stored.is_ok() {
                         self.record_duplicates(account, &plan.extras.duplicates, guid).await;
                         self.store_notices(account, guid, message, &plan.extras.replies).await;
                     }
-                    (account.id, stored)
+                    Some((account.id, stored))
                 });
             }
         }
-        join_all(deliveries).await.into_iter().collect()
+        join_all(deliveries)
+            .await
+            .into_iter()
+            .flatten()
+            .chain(refused)
+            .collect()
     }
 
     /// The message with the first `count` header edits of a plan, or with all of them.

@@ -18,8 +18,6 @@ use crate::{MailStore, StoreError};
 
 /// Ids of one sort in one record. An account has at most 256 times as many.
 const IDS_PER_RECORD_MAX: usize = 32;
-/// How often a write starts again after a concurrent one.
-const ATTEMPTS_MAX: usize = 8;
 /// How long a finished delivery waits for its `duplicate` ids to be recorded.
 const RECORD_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -106,22 +104,17 @@ impl MailStore {
         change: impl Fn(&mut Bucket, &str) -> Option<bool> + Send + Sync,
     ) -> Result<bool, StoreError> {
         let (mail, (name, key)) = (self.account(account), names(id));
-        for _ in 0..ATTEMPTS_MAX {
-            mail.sync().await?;
+        mail.sync().await?;
+        let attempt = || async {
             let (mut bucket, now) = (mail.load::<Bucket>(&name).await?, self.clock().now());
             bucket.value.duplicates.retain(|_, entry| entry.expires > now);
             bucket.value.replies.retain(|_, entry| entry.expires > now);
             if let Some(result) = change(&mut bucket.value, &key) {
                 return Ok(result);
             }
-            match mail.save(bucket).await {
-                Err(StoreError::Refused(Refusal::RecordConflict(_))) => {}
-                saved => return saved.map(|_| true),
-            }
-        }
-        Err(StoreError::Unavailable(
-            "other deliveries keep changing the account's ids".to_owned(),
-        ))
+            mail.save(bucket).await.map(|_| true)
+        };
+        mail.retry(attempt).await
     }
 }
 

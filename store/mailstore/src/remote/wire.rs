@@ -174,6 +174,8 @@ pub(crate) enum Query {
     JoinedThreads(Vec<core_types::EmailId>),
     /// The thread that these keys lead to.
     RelativeThread(Vec<u64>),
+    /// Needs feature level 8.
+    Fingerprint(state::fingerprint::Coverage),
 }
 
 /// Messages of one moment.

@@ -12,7 +12,6 @@ use directory::{Account, RecordType};
 use futures_util::future::join_all;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
-use state::Refusal;
 use state::records::MergePolicy;
 use tokio::time::timeout;
 
@@ -226,7 +225,7 @@ impl Reservation {
     }
 
     async fn save(&self) -> Result<(), StoreError> {
-        for _ in 0..ATTEMPTS_MAX {
+        let attempt = || async {
             let mut record = self.mail.load::<DailyCount>(self.name()).await?;
             record.value.hours = self.with_tally(|tally, now| {
                 tally.merge(&record.value, now);
@@ -239,14 +238,9 @@ impl Reservation {
                     })
                     .collect()
             });
-            match self.mail.save(record).await {
-                Err(StoreError::Refused(Refusal::RecordConflict(_))) => self.mail.sync().await?,
-                saved => return saved.map(drop),
-            }
-        }
-        Err(StoreError::Unavailable(
-            "other nodes keep changing the count".to_owned(),
-        ))
+            self.mail.save(record).await.map(drop)
+        };
+        self.mail.retry(attempt).await
     }
 
     fn name(&self) -> &'static str {
@@ -288,7 +282,6 @@ const HOURS: u64 = 24;
 const HOUR_MILLIS: u64 = 3_600_000;
 /// How long a message waits for each read or write of the count.
 const GROUP_WAIT: Duration = Duration::from_secs(1);
-const ATTEMPTS_MAX: usize = 4;
 
 #[cfg(test)]
 mod tests {

@@ -1,7 +1,8 @@
 //! Conditional and partial downloads (RFC 9110 13 and 14).
 //!
-//! Content has a strong entity tag. A date, which a client can set, proves nothing, so conditions on dates do not apply.
+//! Content has a strong entity tag. A client can set a file's date, so a date never validates a range.
 
+use std::cmp::Ordering;
 use std::ops::Range;
 
 use axum::http::{HeaderMap, HeaderName, Method, StatusCode, header};
@@ -41,14 +42,21 @@ impl Wanted {
     }
 }
 
-/// The status for a condition that is false (RFC 9110 13.2.2).
-pub fn failed_condition(fields: &HeaderMap, tag: &str) -> Option<StatusCode> {
+/// The status for a condition that is false (RFC 9110 13.2.2). `modified` is in seconds since 1970.
+pub fn failed_condition(fields: &HeaderMap, tag: &str, modified: Option<i64>) -> Option<StatusCode> {
     let lists = |name: HeaderName, weak_prefix: &str| {
         let mut tags = fields.get(name)?.to_str().ok()?.split(',').map(str::trim);
         Some(tags.any(|known| known == "*" || known.strip_prefix(weak_prefix).unwrap_or(known) == tag))
     };
-    if lists(header::IF_MATCH, "") == Some(false) {
+    let compare = |name: HeaderName| {
+        let date = httpdate::parse_http_date(fields.get(name)?.to_str().ok()?).ok()?;
+        let seconds = i64::try_from(date.duration_since(std::time::UNIX_EPOCH).ok()?.as_secs()).ok()?;
+        Some(modified?.cmp(&seconds))
+    };
+    let is_unmodified = || compare(header::IF_UNMODIFIED_SINCE).map(Ordering::is_le);
+    if lists(header::IF_MATCH, "").or_else(is_unmodified) == Some(false) {
         return Some(StatusCode::PRECONDITION_FAILED);
     }
-    (lists(header::IF_NONE_MATCH, "W/") == Some(true)).then_some(StatusCode::NOT_MODIFIED)
+    let is_known = || compare(header::IF_MODIFIED_SINCE).map(Ordering::is_le);
+    (lists(header::IF_NONE_MATCH, "W/").or_else(is_known) == Some(true)).then_some(StatusCode::NOT_MODIFIED)
 }

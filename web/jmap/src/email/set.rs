@@ -14,13 +14,17 @@ use super::snooze;
 use super::target::Target;
 use super::unchanged;
 use super::update::{self, Change};
+use crate::conditional::{self, DataType};
+use crate::methods::Handler;
 use crate::{Call, Reply, set_error};
 
 pub(crate) async fn set(call: &mut Call, arguments: Object) -> Reply {
-    run(call, SetArguments::parse(arguments)?).await
+    let handler: Handler = |call, arguments| Box::pin(try_set(call, arguments));
+    conditional::run(call, DataType::Email, handler, arguments).await
 }
 
-async fn run(call: &Call, arguments: SetArguments) -> Reply {
+async fn try_set(call: &Call, arguments: Object) -> Reply {
+    let arguments = SetArguments::parse(arguments)?;
     let target = Target::open(call, &arguments.account_id, arguments.if_in_state.as_deref()).await?;
     let mut response = create::all(&target, Source::Properties, arguments.create).await;
     let resolve = |id: &str| {
@@ -85,14 +89,12 @@ pub(crate) async fn copy(call: &mut Call, arguments: Object) -> Reply {
             .created
             .keys()
             .filter_map(|creation| arguments.create.get(creation)?.get("id")?.as_str());
-        let implicit = SetArguments {
-            account_id: arguments.from_account_id.clone(),
-            if_in_state: arguments.destroy_from_if_in_state,
-            create: BTreeMap::new(),
-            update: BTreeMap::new(),
-            destroy: originals.map(str::to_owned).collect(),
-        };
-        let reply = Box::pin(run(call, implicit)).await;
+        let implicit = Object::from_iter([
+            ("accountId".to_owned(), json!(arguments.from_account_id)),
+            ("ifInState".to_owned(), json!(arguments.destroy_from_if_in_state)),
+            ("destroy".to_owned(), originals.collect()),
+        ]);
+        let reply = Box::pin(set(call, implicit)).await;
         call.respond_also("Email/set", reply);
     }
     let response = CopyResponse {

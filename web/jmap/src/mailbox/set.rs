@@ -234,7 +234,13 @@ impl Editor<'_> {
         if row.message_count > row.deleted_count && !self.removes_emails {
             return Err(SetError::new("mailboxHasEmail"));
         }
-        let deleted = self.tree.mail.delete(row).await;
+        let deleted = match self.removes_emails {
+            true => self.tree.mail.delete(row).await,
+            false => self.tree.mail.delete_empty(row).await,
+        };
+        if matches!(deleted, Err(StoreError::Refused(Refusal::InUse(_)))) {
+            return Err(SetError::new("mailboxHasEmail"));
+        }
         if matches!(deleted, Ok(()) | Err(StoreError::Unknown)) {
             let (client, user) = (self.call.user.peer, self.call.user.account.address.to_string());
             let name = self.tree.imap_name(&row.name);

@@ -150,25 +150,18 @@ impl Tree {
     }
 
     /// Also drops the sort orders of mailboxes that are gone.
-    pub(super) async fn save_sort_order(&mut self, guid: MailboxGuid, sort_order: u32) -> Result<(), StoreError> {
-        let mut attempts = 1..SAVE_ATTEMPTS_MAX;
-        loop {
+    pub(super) async fn save_sort_order(&self, guid: MailboxGuid, sort_order: u32) -> Result<(), StoreError> {
+        let attempt = || async {
             let mut record = self.own.load::<Settings>(&account_id(self.mail.account())).await?;
             // The mailboxes must be at least as new as the record.
             self.mail.sync().await?;
-            self.reload().await?;
-            record.value.sort_orders.insert(mailbox_id(guid), sort_order);
-            record
-                .value
-                .sort_orders
-                .retain(|id, order| *order != 0 && self.find(id).is_some());
-            match self.own.save(record).await {
-                Err(StoreError::Refused(Refusal::RecordConflict(_))) if attempts.next().is_some() => {
-                    self.own.sync().await?
-                }
-                saved => return saved.map(drop),
-            }
-        }
+            let tree = Self::read(&self.own, &self.mail).await?;
+            let orders = &mut record.value.sort_orders;
+            orders.insert(mailbox_id(guid), sort_order);
+            orders.retain(|id, order| *order != 0 && tree.find(id).is_some());
+            self.own.save(record).await.map(drop)
+        };
+        self.own.retry(attempt).await
     }
 }
 
@@ -248,5 +241,3 @@ pub(super) const ROLES: [(&str, SpecialUse); 7] = [
     ("snoozed", SpecialUse::Snoozed),
     ("scheduled", SpecialUse::Scheduled),
 ];
-/// One for each of the user's concurrent requests.
-const SAVE_ATTEMPTS_MAX: usize = crate::concurrency::REQUESTS.max;

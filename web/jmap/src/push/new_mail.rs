@@ -9,7 +9,6 @@ use core_types::{EmailId, Flags, MailboxName, Uid, UidValidity, UnixMillis};
 use directory::RecordType;
 use mailstore::{AccountMail, StoreError};
 use serde::{Deserialize, Serialize};
-use state::Refusal;
 use state::records::MergePolicy;
 use state::rows::MessageRow;
 
@@ -76,17 +75,13 @@ impl Arrivals {
             position: self.position,
             emails: by_time.iter().rev().take(SAVED_EMAILS_MAX).map(|it| it.1).collect(),
         };
-        // Each conflict is the success of another subscription.
-        loop {
-            let mut record = mail.load::<PushedMail>("").await?;
+        let note = |record: &mut directory::Typed<PushedMail>| {
             let by_id = &mut record.value.by_id;
             by_id.retain(|_, it| checkpoint.time.0.saturating_sub(it.time.0) < RECENT_MILLIS);
             by_id.insert(id.to_owned(), checkpoint.clone());
-            match mail.save(record).await {
-                Err(StoreError::Refused(Refusal::RecordConflict(_))) => mail.sync().await?,
-                saved => return saved.map(drop),
-            }
-        }
+            Ok(true)
+        };
+        mail.update("", note).await.map(drop)
     }
 
     /// Reads on, and returns the last message that deserves a notification.

@@ -43,7 +43,7 @@ pub(crate) async fn set(call: &mut Call, arguments: Object) -> Reply {
         return Err(MethodError::invalid_arguments("push subscriptions have no state").into());
     }
     let (mail, context) = (call.account(&arguments.account_id).await?, call.context.clone());
-    let mut attempts = 1..crate::concurrency::REQUESTS.max;
+    let mut backoff = context.store.directory().backoff();
     loop {
         let mut record = mail.load::<Subscriptions>("").await?;
         let mut editor = Editor {
@@ -58,7 +58,7 @@ pub(crate) async fn set(call: &mut Call, arguments: Object) -> Reply {
         let old = std::mem::replace(&mut record.value, editor.all.clone());
         if old != editor.all {
             match mail.save(record).await {
-                Err(StoreError::Refused(Refusal::RecordConflict(_))) if attempts.next().is_some() => {
+                Err(StoreError::Refused(Refusal::RecordConflict(_))) if backoff.wait().await => {
                     mail.sync().await?;
                     continue;
                 }

@@ -12,7 +12,6 @@ use jmap_proto::{ChangesArguments, GetArguments, Object, SetArguments, SetError,
 use mailstore::{AccountMail, StoreError};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use state::Refusal;
 use state::records::{Expected, MergePolicy, RecordChange, RecordKey, Scope};
 
 use super::derived_id;
@@ -199,25 +198,22 @@ async fn create(
 
 async fn update(mail: &AccountMail, id: &str, known: Option<&Identity>, patch: &Object) -> Result<Value, SetError> {
     let known = known.ok_or_else(SetError::not_found)?;
-    loop {
-        let mut record = mail.load::<Identity>(id).await.map_err(set_error)?;
+    let edit = |record: &mut Typed<Identity>| {
         match record.version() {
             None if known.may_delete => return Err(SetError::not_found()),
             None => record.value = known.clone(),
             Some(_) => {}
         }
         let properties = Properties::patched(&record.value.to_json(id), patch, &["id", "email", "mayDelete"])?;
-        record.value.read_settings(properties)?;
-        let name = record.value.name.clone();
-        match mail.save(record).await {
-            Ok(_) if id == derived_id('I', mail.account().address.to_string()) => {
-                publish_name(mail, &name).await;
-                return Ok(Value::Null);
-            }
-            Err(StoreError::Refused(Refusal::RecordConflict(_))) => mail.sync().await.map_err(set_error)?,
-            result => return result.map(|_| Value::Null).map_err(set_error),
-        }
+        record.value.read_settings(properties).map(|()| true)
+    };
+    super::update(mail, id, edit).await?;
+    if id == derived_id('I', mail.account().address.to_string())
+        && let Ok(saved) = mail.load::<Identity>(id).await
+    {
+        publish_name(mail, &saved.value.name).await;
     }
+    Ok(Value::Null)
 }
 
 /// Copies the main identity's name for the global address book. A failure is made up for by the next `Identity/get`.

@@ -34,7 +34,7 @@ const TEXT_DEFAULT: &str = "I am away, and will read your message when I am back
 const RESPONSE_BYTES_MAX: usize = 32 * 1024;
 
 /// The vacation response as a client wrote it.
-#[derive(Default, Serialize, Deserialize)]
+#[derive(Clone, Default, Serialize, Deserialize)]
 pub struct Response {
     from: Option<UnixMillis>,
     until: Option<UnixMillis>,
@@ -167,5 +167,9 @@ async fn update(call: &Call, mail: &AccountMail, patch: &Object) -> Result<Value
         Err(scripts::ScriptError::Invalid(error)) => return Err(SetError::invalid_property("textBody", error)),
         result => result.map_err(script_error)?,
     }
-    mail.save(record).await.map(|_| Value::Null).map_err(set_error)
+    let replace = |stored: &mut directory::Typed<Response>| {
+        stored.value = record.value.clone();
+        Ok(true)
+    };
+    super::update(mail, RECORD_NAME, replace).await.map(|()| Value::Null)
 }

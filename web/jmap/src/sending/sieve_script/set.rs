@@ -2,14 +2,15 @@
 
 use std::collections::BTreeMap;
 
+use directory::Typed;
 use jmap_proto::{MethodError, Object, SetArguments, SetError, SetResponse, check_state, take};
 use mailstore::{AccountMail, StoreError};
 use scripts::{ScriptError, ScriptInfo, Scripts};
 use serde_json::{Value, json};
 
 use super::{IDS_RECORD, ScriptIds, all, checked_source, objects, script_error, to_json};
-use crate::sending::derived_id;
 use crate::sending::properties::{Properties, server_set};
+use crate::sending::{derived_id, update};
 use crate::{Call, Error, Reply, set_error, small_state};
 
 type Known = BTreeMap<String, ScriptInfo>;
@@ -139,10 +140,17 @@ impl Editor {
     }
 
     async fn save_ids(&self, extra: Option<(String, String)>) -> Result<(), SetError> {
-        let mut record = self.mail.load::<ScriptIds>(IDS_RECORD).await.map_err(set_error)?;
-        let ids = self.known().await?.into_iter().map(|(id, script)| (script.name, id));
-        record.value.by_name = ids.chain(extra).collect();
-        self.mail.save(record).await.map(drop).map_err(set_error)
+        let known = self.known().await?;
+        let edit = |record: &mut Typed<ScriptIds>| {
+            // Until it has renamed its script, a request leaves the second names of other requests alone.
+            if extra.is_none() {
+                record.value.by_name.clear();
+            }
+            let ids = known.iter().map(|(id, script)| (script.name.clone(), id.clone()));
+            record.value.by_name.extend(ids.chain(extra.clone()));
+            Ok(true)
+        };
+        update(&self.mail, IDS_RECORD, edit).await
     }
 
     /// ManageSieve needs a name, so a script without one gets one.

@@ -1,0 +1,116 @@
+//! Leases: directory records by which one node at a time does some work.
+//!
+//! A holder that works for long rewrites its record every few seconds. Another node takes over once it has seen the
+//! record unchanged for long enough on its own timer, so no clocks are compared. The holder's writes are conditional on
+//! the record, so a holder that was only slow changes nothing.
+
+use std::collections::BTreeMap;
+use std::marker::PhantomData;
+use std::time::Duration;
+
+use core_types::BoxFuture;
+use state::records::{DirectoryChange, RecordKey, Scope, Version};
+use tokio::time::Instant;
+
+use crate::{Directory, RecordError, RecordType, Typed};
+
+/// A record in the cluster's scope that is a lease.
+pub trait LeaseRecord: RecordType + Send + Sync {
+    /// How long an unchanged lease counts as held. It must outlast an election.
+    const DURATION: Duration = Duration::from_secs(20);
+
+    /// Tells the holder from all others. `None` while the lease is free.
+    fn holder(&self) -> Option<u64>;
+}
+
+/// Remembers since when this node has seen each held lease unchanged.
+#[derive(Default)]
+pub struct LeaseWatch(BTreeMap<RecordKey, (Option<Version>, Instant)>);
+
+impl LeaseWatch {
+    /// Whether a lease that was just read is free or has expired.
+    pub fn is_available<T: LeaseRecord>(&mut self, record: &Typed<T>) -> bool {
+        let earlier = self.0.remove(record.key());
+        if record.value.holder().is_none() {
+            return true;
+        }
+        let unchanged = earlier.filter(|(version, _)| *version == record.version());
+        let since = unchanged.map_or_else(Instant::now, |(_, since)| since);
+        self.0.insert(record.key().clone(), (record.version(), since));
+        since.elapsed() >= T::DURATION
+    }
+}
+
+/// Why a holder could not write.
+#[derive(Debug, thiserror::Error)]
+pub enum LeaseError {
+    /// The lease has another holder, or none.
+    #[error("another node has taken over")]
+    Lost,
+    /// The directory took no write in time.
+    #[error(transparent)]
+    Record(#[from] RecordError),
+}
+
+/// Edits the lease's record, and returns the changes to commit with it.
+pub type LeaseEdit<'a, T> = BoxFuture<'a, Result<(Typed<T>, Vec<DirectoryChange>), RecordError>>;
+
+/// A lease that this node has taken.
+pub struct Lease<T> {
+    directory: Directory,
+    name: String,
+    holder: Option<u64>,
+    record: PhantomData<T>,
+}
+
+impl<T: LeaseRecord> Lease<T> {
+    /// Takes a lease by saving its record with the new holder. Fails if the record was written since it was read.
+    pub async fn acquire(directory: &Directory, record: Typed<T>) -> Result<Self, RecordError> {
+        let (name, holder) = (record.key().name.clone(), record.value.holder());
+        debug_assert!(holder.is_some(), "a lease is taken by a holder");
+        directory.save(&Scope::Cluster, record).await?;
+        Ok(Self {
+            directory: directory.clone(),
+            name,
+            holder,
+            record: PhantomData,
+        })
+    }
+
+    /// Commits an edit of the record with other changes, all or none, while this node has the lease. An edit that
+    /// clears the holder releases it. The edit may run several times.
+    pub async fn write<'a>(&self, edit: impl Fn(Typed<T>) -> LeaseEdit<'a, T>) -> Result<(), LeaseError> {
+        let mut backoff = self.directory.backoff();
+        loop {
+            let attempt = async {
+                let (record, mut changes) = edit(self.current().await?).await?;
+                changes.push(record.change(Scope::Cluster).map_err(RecordError::from)?);
+                Ok(self.directory.change_records(changes).await.map(drop)?)
+            };
+            match attempt.await {
+                // An election may intervene, so every error is retried.
+                Err(LeaseError::Record(_)) if backoff.wait().await => {}
+                result => return result,
+            }
+        }
+    }
+
+    /// Releases the lease by deleting its record. If that fails, the lease expires.
+    pub async fn delete(self) {
+        if let Ok(record) = self.current().await
+            && let Ok(change) = record.change(Scope::Cluster)
+        {
+            let deletion = DirectoryChange { value: None, ..change };
+            _ = self.directory.change_records(vec![deletion]).await;
+        }
+    }
+
+    async fn current(&self) -> Result<Typed<T>, LeaseError> {
+        self.directory.confirm().await.map_err(RecordError::from)?;
+        let record = self.directory.load::<T>(&Scope::Cluster, &self.name).await?;
+        match record.value.holder() == self.holder {
+            true => Ok(record),
+            false => Err(LeaseError::Lost),
+        }
+    }
+}
