@@ -17,6 +17,7 @@ use percent_encoding::percent_decode_str;
 
 use self::call::{Call, error_response};
 use crate::backend::Node;
+use crate::request::account::check_account_id;
 use crate::request::context::Context;
 use crate::router;
 
@@ -55,6 +56,9 @@ impl Api {
                 return Err(error);
             }
         };
+        if let Some((address, id)) = call.parameter.as_deref().zip(request.account_id) {
+            check_account_id(&call.context, address, &id).await?;
+        }
         Ok(auditing::run(&call).await)
     }
 }

@@ -21,6 +21,13 @@ pub struct Request {
     pub body: Vec<u8>,
     /// The version that the object must still have (`If-Match`).
     pub version: Option<String>,
+    /// The id that the account in the path must still have.
+    pub account_id: Option<String>,
+}
+
+impl Request {
+    /// The header with [`Self::account_id`].
+    pub const ACCOUNT_ID_HEADER: &'static str = "everpost-account-id";
 }
 
 /// The response to a [`Request`].
@@ -142,6 +149,7 @@ impl Client {
                 path: path.into_owned(),
                 body: body.map_err(failed)?,
                 version: self.version.clone(),
+                account_id: None,
             };
             let response = self.service.handle(self.caller.clone(), request).await;
             match response.status {

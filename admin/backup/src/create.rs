@@ -104,7 +104,7 @@ pub(crate) async fn create(
     let result = async {
         let backup = Backup {
             client,
-            transfer: Transfer::new(client.clone()),
+            transfer: Transfer::new(client),
             repository,
             writer: Writer::new(repository, options.full),
             options,

@@ -126,6 +126,7 @@ impl Task {
             into: request.into.clone(),
             at: request.at.clone(),
             skip_corrupt: request.force,
+            same_person: false,
             only_mail: self.is_for_tenant,
             consent: self.consent(),
         };

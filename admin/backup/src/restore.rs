@@ -7,6 +7,8 @@ mod choice;
 mod credentials;
 pub(crate) mod directory;
 mod files;
+mod grants;
+mod identity;
 mod legal_hold;
 mod mail;
 mod missing;
@@ -43,6 +45,8 @@ pub struct RestoreOptions {
     pub id: Option<String>,
     /// Leave out the messages that are missing or corrupt in the backup.
     pub skip_corrupt: bool,
+    /// The account that has the address now belongs to the same person as the backup's.
+    pub same_person: bool,
     /// Only the mail of accounts that still exist. A tenant's job sets it.
     pub only_mail: bool,
     /// Whether to proceed.
@@ -84,10 +88,10 @@ struct Report {
 pub fn run(node: &Location, source: Target, options: RestoreOptions, json: bool) -> Pending<'_, ()> {
     Box::pin(async move {
         let (repository, _) = commands::open(node, source).await?;
-        let client = node.client().await?;
+        let client = node.client().await?.for_job();
         let job = Job {
             repository,
-            transfer: Transfer::new(client.clone()),
+            transfer: Transfer::new(&client),
             client,
         };
         let (mut plan, mut problems) = (Plan::new(&job, &options).await?, Vec::new());
@@ -137,6 +141,9 @@ pub fn run(node: &Location, source: Target, options: RestoreOptions, json: bool)
 
 async fn restore(job: &Job, plan: &Plan, corrupt: &BTreeSet<String>, report: &mut Report) -> Result<(), Failure> {
     let ids = directory::begin(job, plan).await?;
+    for account in ids.values() {
+        job.client.pin(&account.address, &account.id);
+    }
     (report.messages, report.objects, report.files) = (0, 0, 0);
     let mut loads = Vec::new();
     for account in &plan.accounts {

@@ -3,6 +3,7 @@
 mod remote;
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -56,9 +57,17 @@ impl Location {
     }
 }
 
+/// The address in the path of an account's endpoint.
+fn account_in(path: &str) -> Option<&str> {
+    path.strip_prefix("/v1/accounts/")?.split('/').next()
+}
+
 /// A node's admin API.
 #[derive(Clone)]
-pub struct Client(Transport, Arc<Effects>);
+pub struct Client(Transport, Arc<Effects>, Option<Arc<Pins>>);
+
+/// The ids of the accounts that a job works on, by their addresses as paths have them.
+type Pins = parking_lot::Mutex<BTreeMap<String, String>>;
 
 /// What the requests other than reads have done.
 #[derive(Default)]
@@ -86,7 +95,29 @@ impl fmt::Debug for Client {
 
 impl Client {
     fn new(transport: Transport) -> Self {
-        Self(transport, Arc::default())
+        Self(transport, Arc::default(), None)
+    }
+
+    /// A client for one job. Once the job has read an account, its requests for that address reach no other account.
+    #[must_use]
+    pub fn for_job(&self) -> Self {
+        Self(
+            self.0.clone(),
+            Arc::clone(&self.1),
+            Some(self.2.clone().unwrap_or_default()),
+        )
+    }
+
+    /// Binds an address to an account for the rest of the job.
+    pub fn pin(&self, address: &str, id: &str) {
+        let path = admin_api::endpoints::ACCOUNT_CONTENTS.at(address).path;
+        if let Some((pins, account)) = self.2.as_ref().zip(account_in(&path)) {
+            pins.lock().insert(account.to_owned(), id.to_owned());
+        }
+    }
+
+    fn pinned_id(&self, path: &str) -> Option<String> {
+        self.2.as_ref()?.lock().get(account_in(path)?).cloned()
     }
 
     /// Records that a change was requested, but not sent because it has nothing to do.
@@ -256,7 +287,11 @@ impl Client {
 
     async fn exchange(&self, method: Method, path: &str, content_type: &str, body: Bytes) -> Result<Bytes, Failure> {
         let lost = |error: String| Failure::new(Exit::Unreachable, format!("{self:?}: {error}"));
-        let request = Request::builder().method(method.as_str()).uri(path);
+        let mut request = Request::builder().method(method.as_str()).uri(path);
+        let account_id = self.pinned_id(path);
+        if let Some(id) = &account_id {
+            request = request.header(local::Request::ACCOUNT_ID_HEADER, id);
+        }
         let (stream, request) = match &self.0 {
             Transport::Socket(socket) => {
                 let stream = UnixStream::connect(socket).await;
@@ -273,6 +308,7 @@ impl Client {
                     path: path.to_owned(),
                     body: body.into(),
                     version: None,
+                    account_id,
                 };
                 let response = service.handle(Caller::clone(caller), request).await;
                 self.take_notes(method, path, response.notes);

@@ -30,19 +30,21 @@ pub struct Transfer {
 impl Transfer {
     /// Uses the node of this client.
     #[must_use]
-    pub const fn new(client: Client) -> Self {
-        Self { client }
+    pub fn new(client: &Client) -> Self {
+        Self {
+            client: client.for_job(),
+        }
     }
 
-    /// An account's mailboxes and subscriptions.
+    /// An account's mailboxes and subscriptions. Later calls with this address reach this account or fail.
     pub fn contents<'a>(&'a self, address: &'a str) -> Pending<'a, AccountContents> {
         Box::pin(async move {
-            decode(
-                &self
-                    .client
-                    .send_bytes(endpoints::ACCOUNT_CONTENTS.at(address), Vec::new())
-                    .await?,
-            )
+            let body = self
+                .client
+                .send_bytes(endpoints::ACCOUNT_CONTENTS.at(address), Vec::new());
+            let contents: AccountContents = decode(&body.await?)?;
+            self.client.pin(address, &contents.id);
+            Ok(contents)
         })
     }
 

@@ -27,7 +27,7 @@ use crate::source::batches;
 pub(crate) async fn run(node: &Location, format: Format, options: &ExportOptions) -> Result<Report, Failure> {
     let client = node.client().await?;
     let addresses = addresses(&client, options).await?;
-    let transfer = Transfer::new(client);
+    let transfer = Transfer::new(&client);
     let mut report = Report::default();
     for address in addresses {
         let mut account = AccountReport::new(&address);

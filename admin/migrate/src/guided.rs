@@ -23,7 +23,7 @@ pub fn perform(client: Client, assignment: Assignment) -> BoxFuture<'static, Res
         let outcome = admin_client::on_thread(move || {
             Box::pin(async move {
                 admin_client::output::capture(Box::new(|_| {}));
-                Account::new(client, assignment)?.perform().await
+                Account::new(&client, assignment)?.perform().await
             })
         });
         let outcome = outcome.await.map_err(|error| error.to_string())?;
@@ -42,7 +42,7 @@ struct Account {
 }
 
 impl Account {
-    fn new(client: Client, assignment: Assignment) -> Result<Self, Failure> {
+    fn new(client: &Client, assignment: Assignment) -> Result<Self, Failure> {
         let (location, options, login) = (&assignment.location, &assignment.options, &assignment.login);
         let tls = location.tls.as_ref().and_then(|name| parse_kind(name).ok());
         let oauth = options.oauth.clone().unwrap_or_default();
@@ -68,7 +68,7 @@ impl Account {
         let sieve = location.sieve.as_ref();
         let sieve = sieve.map(|server| SieveServer::new(server, tls, servers.connector.clone()));
         Ok(Self {
-            client,
+            client: client.for_job(),
             options: SyncOptions {
                 exclude: options.exclude.clone(),
                 before_cut_over: !assignment.is_cut_over,
@@ -145,7 +145,8 @@ impl Account {
     }
 
     async fn measure(&self) -> Result<Findings, Failure> {
-        let mail = sync::measure(self.open().await?, &self.options.exclude).await?;
+        let mut report = AccountReport::new(self.address());
+        let mail = sync::measure(self.open().await?, &self.options.exclude, &mut report).await?;
         let objects = match &self.dav {
             Some(server) => groupware::count_dav(server, self.address(), &self.login).await?,
             None => 0,
@@ -158,6 +159,7 @@ impl Account {
         };
         Ok(Findings {
             size: Some(size),
+            skipped: Vec::from_iter(report.skipped.iter().map(ToString::to_string)),
             ..Findings::default()
         })
     }
@@ -168,8 +170,7 @@ impl Account {
         let before = stored.load(Ordering::Relaxed);
         let progress = |progress: Progress| stored.store(before + progress.bytes, Ordering::Relaxed);
         self.mail().sync(self.open().await?, &mut report, &progress).await?;
-        let skipped = report.skipped.iter().map(|it| format!("{}: {}", it.item, it.reason));
-        findings.skipped = skipped.collect();
+        findings.skipped = Vec::from_iter(report.skipped.iter().map(ToString::to_string));
         let sum = |count: fn(&MailboxReport) -> usize| report.mailboxes.iter().map(count).sum::<usize>() as u64;
         let mut carried = Comparison {
             old_messages: sum(|it| it.messages),

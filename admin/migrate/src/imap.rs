@@ -4,6 +4,7 @@
 
 mod changes;
 pub(crate) mod oauth;
+mod providers;
 mod retry;
 mod scan;
 mod session;
@@ -90,6 +91,11 @@ pub(crate) struct Imap<'a> {
     selected: Option<PathBuf>,
     /// Whether folders are opened with SELECT. An import never does so.
     is_writable: bool,
+    /// The most messages that an opened folder had.
+    largest: usize,
+    has_all_mail: bool,
+    /// The last command was given up because the server stayed unavailable.
+    is_unavailable: bool,
     /// Why no more commands are sent.
     failure: Option<String>,
 }
@@ -150,6 +156,9 @@ impl<'a> Imap<'a> {
             listed: BTreeMap::new(),
             selected: None,
             is_writable: false,
+            largest: 0,
+            has_all_mail: false,
+            is_unavailable: false,
             failure: None,
         })
     }
@@ -163,7 +172,7 @@ impl<'a> Imap<'a> {
         command: Command,
         take: &mut dyn FnMut(Vec<Token>),
     ) -> io::Result<()> {
-        let mut retry = Retry::default();
+        let mut retry = Retry::new(std::mem::take(&mut self.is_unavailable));
         loop {
             if let Some(reason) = &self.failure {
                 return Err(io::Error::other(reason.clone()));
@@ -178,8 +187,11 @@ impl<'a> Imap<'a> {
             match retry.after(&error, self.session.is_broken, &self.login.user).await {
                 Next::Repeat => {}
                 Next::Reconnect => self.session.is_broken = true,
-                Next::Fail if is_ready => return Err(error),
-                Next::Fail | Next::Later => self.failure = Some(error.to_string()),
+                next @ (Next::Fail | Next::Skip) if is_ready => {
+                    self.is_unavailable = next == Next::Skip;
+                    return Err(error);
+                }
+                Next::Fail | Next::Skip | Next::Later => self.failure = Some(error.to_string()),
             }
         }
     }
@@ -268,7 +280,24 @@ impl<'a> Imap<'a> {
         self.run(None, "EXAMINE", command, &mut |tokens| opened.take(&tokens))
             .await?;
         self.selected = Some(folder.place.clone());
+        self.largest = self.largest.max(opened.exists.unwrap_or(0));
         Ok(opened)
+    }
+
+    /// The storage that the server counts for the account (RFC 9208 4.1.2).
+    async fn used_bytes(&mut self) -> Option<u64> {
+        let mut used = None;
+        let mut take = |tokens: Vec<Token>| {
+            let mut values = tokens.iter().skip_while(|token| !token.is("STORAGE")).skip(1);
+            if tokens.first().is_some_and(|token| token.is("QUOTA")) {
+                used = used.or_else(|| values.next()?.number::<u64>());
+            }
+        };
+        if self.session.has("QUOTA") {
+            let command = Command::new("GETQUOTAROOT").string(b"INBOX");
+            self.run(None, "GETQUOTAROOT", command, &mut take).await.ok()?;
+        }
+        used.map(|kib| kib.saturating_mul(1024))
     }
 
     async fn update(&mut self, folder: &Folder, arguments: &str, scan: &mut Scan<'_>) -> io::Result<()> {
@@ -382,6 +411,13 @@ impl Source for Imap<'_> {
         self.failure.is_some()
     }
 
+    fn hidden(&self) -> Vec<String> {
+        match self.session.has("X-GM-EXT-1") {
+            true => providers::hidden_by_gmail(self.has_all_mail, self.largest),
+            false => Vec::new(),
+        }
+    }
+
     async fn folders(&mut self, report: &mut AccountReport) -> Result<Folders, String> {
         let server = &self.servers.imap;
         let namespaces = self.namespaces().await.map_err(|error| server.failed(error))?;
@@ -391,6 +427,10 @@ impl Source for Imap<'_> {
             .map_err(|error| server.failed(error))?;
         folders.sort_by(|a, b| a.place.as_os_str().cmp(b.place.as_os_str()));
         folders.dedup_by(|a, b| a.place.as_os_str() == b.place.as_os_str());
+        self.has_all_mail = folders
+            .iter()
+            .any(|folder| folder.is_virtual && folder.special_use.is_some());
+        report.source_bytes = self.used_bytes().await;
         if !folders.iter().any(Folder::is_inbox) {
             folders.push(Folder {
                 levels: vec!["INBOX".to_owned()],
@@ -477,6 +517,7 @@ impl Source for Imap<'_> {
             let content = found.remove(&entry.position).filter(|content| !is_stub(content));
             let content =
                 content.unwrap_or_else(|| Err("the server did not send it, and may have expunged it".to_owned()));
+            let content = content.and_then(|bytes| providers::exchange_notice(&bytes).map_or(Ok(bytes), Err));
             if let (Some(uidls), Ok(bytes), true) = (&mut self.uidls, &content, folder.is_inbox()) {
                 entry.uidl = uidls.take(bytes);
             }

@@ -21,7 +21,7 @@ pub(crate) async fn run(node: &Location, source: &MailSource, options: &ImportOp
         _ => None,
     };
     let jobs = jobs(source, options)?;
-    let client = node.client().await?;
+    let client = node.client().await?.for_job();
     let logins = jobs
         .iter()
         .map(|job| (job.user.as_ref().unwrap_or(&job.address).clone(), job.address.clone()));

@@ -22,6 +22,9 @@ pub(crate) struct AccountReport {
     pub(crate) objects: usize,
     /// The files that it copied.
     pub(crate) files: usize,
+    /// The storage that the source's server counts for the account, if it tells.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) source_bytes: Option<u64>,
     /// Messages and mailboxes that were not copied.
     pub(crate) skipped: Vec<Skipped>,
     /// What was copied with a change or a loss.
@@ -58,6 +61,12 @@ pub(crate) struct Skipped {
     pub(crate) reason: String,
 }
 
+impl std::fmt::Display for Skipped {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(formatter, "{}: {}", self.item, self.reason)
+    }
+}
+
 impl AccountReport {
     pub(crate) fn new(address: &str) -> Self {
         Self {
@@ -68,6 +77,20 @@ impl AccountReport {
 
     pub(crate) fn skip(&mut self, item: String, reason: String) {
         self.skipped.push(Skipped { item, reason });
+    }
+
+    /// Reports why a source may have more mail than it lists.
+    pub(crate) fn skip_hidden(&mut self, reasons: Vec<String>) {
+        let used = self
+            .source_bytes
+            .map(|bytes| format!(" ({} in use there)", output::octets(bytes)));
+        let item = format!("part of the account{}", used.unwrap_or_default());
+        // First, because a migration keeps only the first lines.
+        let skipped = reasons.into_iter().map(|reason| Skipped {
+            item: item.clone(),
+            reason,
+        });
+        self.skipped.splice(..0, skipped);
     }
 
     pub(crate) fn warn(&mut self, text: String) {
@@ -139,6 +162,21 @@ impl Report {
         let column = if self.dry_run { "TO COPY" } else { "COPIED" };
         let headings = ["ACCOUNT", "MAILBOX", "MESSAGES", "PRESENT", column, "SIZE", "UIDS"];
         output::table(&headings, &rows, "No mailboxes.");
+        for AccountReport {
+            address,
+            source_bytes,
+            mailboxes,
+            ..
+        } in &self.accounts
+        {
+            if let Some(used) = source_bytes.map(output::octets) {
+                let copied = output::octets(mailboxes.iter().map(|mailbox| mailbox.copied_bytes).sum());
+                let label = column.to_lowercase();
+                output::line(&format!(
+                    "{address}: {copied} {label} in this run; the old server counts {used} in all."
+                ));
+            }
+        }
         let objects: usize = self.accounts.iter().map(|account| account.objects).sum();
         if objects > 0 {
             output::line(&format!(

@@ -43,6 +43,11 @@ pub(crate) trait Source {
         Ok(None)
     }
 
+    /// Why it may have mail that it does not list, once every folder was opened.
+    fn hidden(&self) -> Vec<String> {
+        Vec::new()
+    }
+
     /// Whether it serves nothing more in this run.
     fn has_failed(&self) -> bool {
         false

@@ -73,6 +73,8 @@ struct Run<'a> {
     is_replaced: bool,
     /// Some folder was not listed in full, so a message that seems deleted may have been moved there.
     is_incomplete: bool,
+    /// The source may hide mail, so nothing that it no longer lists is known to be deleted.
+    hides_mail: bool,
     /// The account's mailboxes.
     existing: Vec<MailboxInfo>,
     /// The content ids of the folders' messages, if the source has a virtual folder.
@@ -147,7 +149,7 @@ impl Account<'_> {
     }
 
     fn transfer(self) -> Transfer {
-        Transfer::new(self.client.clone())
+        Transfer::new(self.client)
     }
 
     /// A change to a mailbox that the user has just deleted has nothing to do.
@@ -184,6 +186,7 @@ impl<'a> Run<'a> {
             source: hex::encode(&source),
             is_replaced: false,
             is_incomplete: false,
+            hides_mail: false,
             existing: account.mailboxes().await?,
             elsewhere: None,
             departed: BTreeMap::new(),
@@ -198,6 +201,9 @@ impl<'a> Run<'a> {
         let subscriptions;
         (*plans, subscriptions) = self.plan(source, false).await?;
         self.is_incomplete = self.report.skipped.len() > skipped;
+        let hidden = source.hidden();
+        self.hides_mail = !hidden.is_empty();
+        self.report.skip_hidden(hidden);
         self.collect_departed(plans);
         for entry in plans.iter().flat_map(|plan| &plan.entries) {
             if entry.stage == Stage::New {

@@ -15,6 +15,7 @@ use crate::request::account::stored_address;
 use crate::request::context::Context;
 use crate::request::json::{Answer, Body};
 use crate::request::names::parse_address;
+use crate::request::notes;
 use crate::request::proposal::change;
 
 pub(crate) async fn list_aliases(State(context): State<Context>) -> Answer<Vec<api::Alias>> {
@@ -61,6 +62,13 @@ pub(crate) async fn set_alias(State(context): State<Context>, Body(request): Bod
 fn check_no_wildcard(request: &api::Alias) -> Result<(), AdminError> {
     let domain_of = |text: &str| Some(text.trim().trim_start_matches('*').strip_prefix('@')?.to_owned());
     let Some(domain) = domain_of(&request.address) else {
+        // The wildcards of shells, SQL and regular expressions.
+        if request.address.contains(['*', '%', '?']) || request.address.trim().starts_with(['^', '/']) {
+            notes::add_warning(Some(format!(
+                "{} is one address and no pattern: use a catch-all, or subaddresses with +",
+                request.address.trim()
+            )));
+        }
         return Ok(());
     };
     let target = request.targets.first().map_or("ADDRESS", String::as_str);

@@ -1,15 +1,22 @@
 //! Removes accounts.
 
+use std::collections::BTreeSet;
+
+use admin_api::system_state::{GRANT_KINDS, grant_digest};
 use admin_error::{AdminError, Kind};
 use axum::Json;
 use axum::extract::{Path, State};
+use core_types::limits::RECORDS_PER_PAGE_MAX;
+use mailstore::{AccountMail, StoreError};
 use state::{DirectoryOp, MailboxOp};
 
 use crate::accounts::{aliases, lost_group};
-use crate::request::account::{find_account, stored_address};
+use crate::request::account::{find_account, login_of, stored_address};
 use crate::request::context::Context;
 use crate::request::json::Answer;
+use crate::request::notes;
 use crate::request::proposal::change;
+use crate::retention::journals;
 
 /// The mail first, then the entry: a command that failed half-way leaves the entry, and is finished by the same command.
 /// Mail that comes in between finds no mailboxes and is refused.
@@ -33,17 +40,44 @@ pub(crate) async fn remove_account(State(context): State<Context>, Path(address)
         }
         None => {}
     }
-    context.store.save_removed_account(&row).await?;
+    if journals::recipients(&context).await?.contains(&row.address.folded()) {
+        notes::add_warning(Some(format!(
+            "{address} kept a journal, whose reports now fail: see `everpost journal list`"
+        )));
+    }
+    let grants = match grant_digests(&context.store.account(&login_of(&row))).await {
+        // An interrupted removal has saved them.
+        Err(StoreError::Refused(state::Refusal::NoSuchAccount)) => BTreeSet::new(),
+        grants => grants?,
+    };
+    context.store.save_removed_account(&row, grants).await?;
     aliases::revoke_former_addresses(context.store.directory(), &row).await?;
     match context
         .store
         .propose(row.group, MailboxOp::RemoveAccount { account: row.account })
         .await
     {
-        Ok(_) | Err(mailstore::StoreError::Refused(state::Refusal::NoSuchAccount)) => {}
+        Ok(_) | Err(StoreError::Refused(state::Refusal::NoSuchAccount)) => {}
         Err(error) => return Err(error.into()),
     }
     change(&context, DirectoryOp::RemoveAccount { account: row.account }).await
+}
+
+async fn grant_digests(mail: &AccountMail) -> Result<BTreeSet<String>, StoreError> {
+    mail.sync().await?;
+    let mut digests = BTreeSet::new();
+    for kind in GRANT_KINDS {
+        let (mut after, mut more) = (None::<String>, true);
+        while more {
+            let page = mail.records(kind, "", after.as_deref(), RECORDS_PER_PAGE_MAX).await?;
+            more = page.more;
+            for record in page.records {
+                digests.insert(grant_digest(kind, &record.name, &mail.read_value(&record.value).await?));
+                after = Some(record.name);
+            }
+        }
+    }
+    Ok(digests)
 }
 
 /// The entry alone, of an account whose group is lost with its site: the address is free again, and the site can be removed.

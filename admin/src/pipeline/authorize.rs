@@ -8,9 +8,10 @@ mod mail;
 use std::sync::Arc;
 use std::time::Duration;
 
-use admin_api::Authority;
-use admin_api::policy::Target;
+use admin_api::audit_rule::AuditClass;
+use admin_api::policy::{self, Target};
 use admin_api::tenants::Holdings;
+use admin_api::{Authority, endpoints};
 use admin_error::AdminError;
 use directory::Access;
 use state::records::Scope;
@@ -21,6 +22,7 @@ use crate::pipeline::call::Call;
 use crate::request::account::{find_account, login_of, stored_address};
 use crate::request::context::Context;
 use crate::request::reach::{Extent, Reach};
+use crate::retention::journals;
 use crate::tenants::quota::Turn;
 
 /// Checks rights and tenant quotas, and sets the call's reach. It may narrow the request's body. The result must be
@@ -37,7 +39,13 @@ async fn check(call: &mut Call) -> Result<(), AdminError> {
     if !rule.allows(&call.context.caller.authority) {
         return Err(denied("your role does not allow this"));
     }
-    call.context.reach = Arc::new(reach_of(&call.context).await?);
+    let mut reach = reach_of(&call.context).await?;
+    let is_change =
+        matches!(rule.target, Target::Address | Target::Body) && call.endpoint.audit.class != AuditClass::Read;
+    if is_change && reach.user().is_none() && !policy::allows(&call.context.caller.authority, &endpoints::SET_JOURNAL) {
+        reach.journals = journals::recipients(&call.context).await?;
+    }
+    call.context.reach = Arc::new(reach);
     let (reach, parameter) = (&call.context.reach, call.parameter.as_deref().unwrap_or_default());
     match rule.target {
         Target::Domain => reach.check_domain(parameter)?,

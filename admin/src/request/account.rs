@@ -18,6 +18,20 @@ pub(crate) async fn find_account(context: &Context, address: &Address) -> Result
     })
 }
 
+/// Stops a job whose account has lost its address to another one.
+pub(crate) async fn check_account_id(context: &Context, address: &str, id: &str) -> Result<(), AdminError> {
+    let row = context
+        .store
+        .directory()
+        .account(&stored_address(context, address).await?)
+        .await?;
+    if row.is_some_and(|row| row.account.to_string() != id) {
+        let text = format!("{address} belongs to another account than when this command began, so the command stops");
+        return Err(AdminError::new(Kind::NotAllowed, text));
+    }
+    Ok(())
+}
+
 pub(crate) fn login_of(row: &DirectoryAccountRow) -> directory::Account {
     directory::Account {
         id: row.account,

@@ -14,6 +14,8 @@ use crate::request::names::{parse_address, parse_domain};
 pub(crate) struct Reach {
     extent: Extent,
     reads_mail: bool,
+    /// The folded addresses that get journal reports, if the caller may not change them.
+    pub(crate) journals: Vec<Address>,
 }
 
 pub(crate) enum Extent {
@@ -26,11 +28,16 @@ impl Reach {
     pub(crate) const EVERYTHING: Self = Self {
         extent: Extent::Cluster,
         reads_mail: true,
+        journals: Vec::new(),
     };
 
     pub(crate) fn new(extent: Extent, authority: &Authority) -> Self {
         let reads_mail = policy::reads_mail(authority);
-        Self { extent, reads_mail }
+        Self {
+            extent,
+            reads_mail,
+            journals: Vec::new(),
+        }
     }
 
     pub(crate) fn is_cluster(&self) -> bool {
@@ -109,7 +116,11 @@ impl Reach {
         require(
             self.is_cluster() || has(parse_address(text)?) && Address::parse(text).ok().is_none_or(has),
             "address",
-        )
+        )?;
+        match parse_address(text).is_ok_and(|address| self.journals.contains(&address.folded())) {
+            true => Err(denied("this address keeps a journal, so only an owner may change it")),
+            false => Ok(()),
+        }
     }
 
     /// With neither a domain nor an account, the cluster is meant.

@@ -4,7 +4,7 @@ use admin_api::retention as api;
 use admin_error::{AdminError, Kind};
 use axum::Json;
 use axum::extract::{Path, State};
-use core_types::{GroupId, feature_level, hex};
+use core_types::{Address, GroupId, feature_level, hex};
 use directory::Typed;
 use mailstore::StoreError;
 use mailstore::archive::Journal;
@@ -32,6 +32,21 @@ pub(crate) async fn list(State(context): State<Context>) -> Answer<Vec<api::Jour
         }
     }
     Ok(Json(journals))
+}
+
+/// The folded addresses that get reports: those of all journals, and where an alias of a renamed account leads.
+pub(crate) async fn recipients(context: &Context) -> Result<Vec<Address>, AdminError> {
+    catch_up_briefly(&context.store).await;
+    let (directory, mut addresses) = (context.store.directory(), Vec::new());
+    for row in directory.domains().await? {
+        let journal = directory.load::<Journal>(&Scope::Domain(row.domain), "").await?.value;
+        if let Ok(address) = Address::parse(&journal.address) {
+            let alias = directory.query(|reader| reader.alias(&address)).await?;
+            addresses.extend(alias.iter().flat_map(|alias| &alias.targets).map(Address::folded));
+            addresses.push(address.folded());
+        }
+    }
+    Ok(addresses)
 }
 
 pub(crate) async fn set(

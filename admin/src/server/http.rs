@@ -86,11 +86,13 @@ pub fn forward<'a>(
         };
         // RFC 9110 13.1.1.
         let version = head.headers.get(header::IF_MATCH).filter(|value| *value != "*");
+        let account_id = head.headers.get(local::Request::ACCOUNT_ID_HEADER);
         let request = local::Request {
             method: endpoint.method,
             path: head.uri.path().to_owned(),
             body,
             version: version.map(|value| String::from_utf8_lossy(value.as_bytes()).trim_matches('"').to_owned()),
+            account_id: account_id.map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned()),
         };
         let local::Response { status, body, notes } = api.handle(caller, request).await;
         let status = StatusCode::from_u16(status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);

@@ -45,6 +45,7 @@ pub(super) async fn run(node: &Location, command: Backup, json: bool) -> Result<
                 at: args.at,
                 id: args.id,
                 skip_corrupt: args.skip_corrupt,
+                same_person: args.same_person,
                 only_mail: false,
                 consent: args.consent.into(),
             };

@@ -1,13 +1,13 @@
-//! Keeps a partial restore from reviving credentials that were changed or revoked after the backup.
+//! Keeps a partial restore from reviving credentials and rights that were changed or revoked after the backup.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use admin_api::system_state::{AccountState, StoredRecord, SystemState};
 use serde::Deserialize;
 use state::directory::logins::{ACCESS_KIND, APP_PASSWORD_KIND, IMPORTED_KIND, SCRAM_KIND};
-use state::rows::{Credential, DirectoryAccountRow};
+use state::rows::{Credential, DirectoryAccountRow, Forwarding};
 
-use super::directory::OIDC_SUBJECT;
+use super::identity::first_id;
 
 /// What the cluster has kept of removed accounts, by their first ids. An address may have had other holders.
 pub(super) struct Removals(BTreeMap<String, Removal>);
@@ -16,6 +16,9 @@ pub(super) struct Removals(BTreeMap<String, Removal>);
 struct Removal {
     row: DirectoryAccountRow,
     removed: u64,
+    forwarding: Option<Forwarding>,
+    #[serde(default)]
+    grants: BTreeSet<String>,
     #[serde(skip)]
     records: Vec<StoredRecord>,
 }
@@ -47,40 +50,47 @@ impl Removals {
         Self(last)
     }
 
-    /// Gives an account that is to be created the login that it had at its removal. Returns notes for the plan.
-    pub(super) fn apply(&mut self, account: &mut AccountState, is_same_cluster: bool) -> Vec<String> {
+    /// Gives an account that is to be created the login and rights that it had at its removal. Returns the digests of
+    /// the grants that may come back, or `None` for all.
+    pub(super) fn apply(
+        &mut self,
+        account: &mut AccountState,
+        is_same_cluster: bool,
+        notes: &mut Vec<String>,
+    ) -> Option<BTreeSet<String>> {
         let address = &account.address;
-        let mut notes = vec![format!("The account {address} is created, with its old password.")];
-        if let Some(removal) = self
-            .0
-            .remove(&first_id(&account.records).unwrap_or_else(|| account.id.clone()))
-        {
-            let is_login = |record: &StoredRecord| LOGIN_KINDS.contains(&record.kind.as_str());
-            account.records.retain(|record| !is_login(record));
-            account.records.extend(removal.records.into_iter().filter(is_login));
+        notes.push(format!("The account {address} is created, with its old password."));
+        let id = first_id(&account.records).unwrap_or_else(|| account.id.clone());
+        let is_right = |record: &StoredRecord| RIGHT_KINDS.contains(&record.kind.as_str());
+        if let Some(removal) = self.0.remove(&id) {
+            let is_replaced = |record: &StoredRecord| LOGIN_KINDS.contains(&record.kind.as_str()) || is_right(record);
+            account.records.retain(|record| !is_replaced(record));
+            account.records.extend(removal.records.into_iter().filter(is_replaced));
             account.password_hash = match removal.row.credential {
                 Credential::Password(hash) => Some(hash),
                 Credential::None => None,
             };
+            account.keep_copy = removal.forwarding.as_ref().is_some_and(|it| it.keep_copy);
+            let targets = removal.forwarding.iter().flat_map(|it| &it.targets);
+            account.forward_to = targets.map(ToString::to_string).collect();
             notes.push(format!(
                 "{address} gets the passwords, second factors and restrictions that it had at its removal."
             ));
-        } else if is_same_cluster {
-            account.records.retain(|record| record.kind != APP_PASSWORD_KIND);
-            notes.push(format!(
-                "The last credentials of {address} are no longer known, so it gets no app passwords. If its password \
-                 was changed after the backup, change it again."
-            ));
+            return Some(removal.grants);
         }
-        notes
+        if !is_same_cluster {
+            return None;
+        }
+        account
+            .records
+            .retain(|record| record.kind != APP_PASSWORD_KIND && !is_right(record));
+        account.forward_to.clear();
+        notes.push(format!(
+            "The last credentials of {address} are no longer known, so it gets no app passwords, shares, send-as rights \
+             or forwarding. If its password was changed after the backup, change it again."
+        ));
+        Some(BTreeSet::new())
     }
-}
-
-/// The id that an account had before a partial restore gave it another.
-fn first_id(records: &[StoredRecord]) -> Option<String> {
-    let record = records.iter().find(|record| record.kind == OIDC_SUBJECT)?;
-    let value: serde_json::Value = serde_json::from_slice(&record.value.bytes()?).ok()?;
-    value.get("sub")?.as_str().map(str::to_owned)
 }
 
 /// The kinds of an account's records that decide who logs in.
@@ -95,3 +105,6 @@ const LOGIN_KINDS: &[&str] = &[
     "second-factor-on",
     "web-login",
 ];
+
+/// The kinds of an account's directory records that grant something to it or to others.
+const RIGHT_KINDS: &[&str] = &["forwarding-author", "send-as", "share"];

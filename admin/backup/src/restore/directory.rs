@@ -13,6 +13,8 @@ use groupware::records::{self, SHARING, Sharing, VIEW};
 use serde::{Deserialize, Serialize};
 
 use super::Job;
+use super::grants::drop_revoked;
+use super::identity::EARLIER_ACCOUNT;
 use super::plan::{AccountPlan, Identity, Plan};
 
 /// The accounts in the cluster, by their ids in the backup.
@@ -75,6 +77,10 @@ pub(super) async fn begin(job: &Job, plan: &Plan) -> Result<Identities, Failure>
     // After the domains: a node replaces the record of the first domain while that is missing.
     write_records(job, plan, RecordOwner::Cluster, state.records.clone()).await?;
     let mut identities = plan.existing.clone();
+    if let Some((old, live)) = plan.adopted.as_ref().and_then(|id| identities.get_key_value(id)) {
+        let owner = RecordOwner::Account(live.address.clone());
+        write_records(job, plan, owner, vec![record(EARLIER_ACCOUNT, old, b"{}".to_vec())]).await?;
+    }
     for account in plan.accounts.iter().filter(|account| account.is_new) {
         let mut state = account.state.clone();
         state.records.clear();
@@ -126,6 +132,9 @@ pub(super) async fn finish_account(
         Some(mail) => job.repository.records(mail).await?.records,
         None => Vec::new(),
     };
+    if let Some(kept) = &account.grants {
+        drop_revoked(&mut in_group, kept);
+    }
     if !plan.is_whole {
         // A share has a pointer at its grantee, who may be outside of the part.
         let id = identities.get(&account.state.id).map_or("", |it| it.id.as_str());

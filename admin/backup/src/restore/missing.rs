@@ -125,6 +125,7 @@ pub(super) async fn plan(
         state,
         mail,
         is_new,
+        grants: None,
         mailboxes,
         subscriptions,
         present: 0,

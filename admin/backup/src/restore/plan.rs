@@ -14,6 +14,8 @@ use core_types::{Address, Domain, MailboxName};
 use super::choice::{self, Wanted};
 use super::credentials::Removals;
 use super::directory::Progress;
+use super::grants::drop_revoked;
+use super::identity::{Accounts, Match};
 use super::missing::{self, Selection};
 use super::numbers;
 use super::{Job, RestoreOptions};
@@ -34,8 +36,10 @@ pub(super) struct Plan {
     pub(super) held: Vec<(HeldAccount, Account)>,
     /// The pages of the audit log.
     pub(super) audit: Vec<String>,
-    /// The accounts that the cluster has, by the id that their address has in the backup.
+    /// The accounts that the cluster has, by their ids in the backup.
     pub(super) existing: BTreeMap<String, Identity>,
+    /// The backup's account, if the administrator gives its data to a newer account with its address.
+    pub(super) adopted: Option<String>,
     /// What the administrator should know.
     pub(super) notes: Vec<String>,
 }
@@ -62,6 +66,8 @@ pub(super) struct AccountPlan {
     pub(super) files: Vec<String>,
     /// The number of selected messages that it has already.
     pub(super) present: u64,
+    /// The digests of the grants that a new account gets back. `None` for all.
+    pub(super) grants: Option<BTreeSet<String>>,
 }
 
 /// What to load into one mailbox.
@@ -102,8 +108,9 @@ impl Plan {
         let (snapshot, note) = choice::choose(&job.repository, wanted, &cluster).await?;
         let mut state = job.repository.system(&snapshot).await?;
         let mut notes: Vec<String> = note.into_iter().chain(omissions(&snapshot)).collect();
+        let live = Accounts::new(&cluster, &snapshot);
         let renamed = match &part {
-            Some(part) => follow_renames(&mut state, &cluster, part, &mut notes),
+            Some(part) => follow_renames(&mut state, &live, part, &mut notes),
             None => BTreeMap::new(),
         };
         // The address that the account had in the backup, unless another account has it now.
@@ -112,15 +119,35 @@ impl Plan {
             let found = renamed.iter().find(|(_, old)| is_free && same_name(old, &part));
             found.map_or(&part, |(new, _)| new).clone()
         });
-        let by_address = cluster.accounts.iter().map(|it| (it.address.to_lowercase(), it));
-        let by_address: BTreeMap<String, &AccountState> = by_address.collect();
-        let existing = state.accounts.iter().filter_map(|old| {
-            let live = by_address.get(&old.address.to_lowercase())?;
-            let (id, address) = (live.id.clone(), live.address.clone());
-            Some((old.id.clone(), Identity { id, address }))
-        });
+        let (mut existing, mut adopted, mut skipped) = (BTreeMap::new(), None, BTreeSet::new());
+        for old in &state.accounts {
+            let found = match (live.find(old), &part) {
+                (Match::Same(found), _) | (Match::Namesake(found), None) => found,
+                (Match::Namesake(found), Some(part)) if same_name(part, &old.address) && !options.only_mail => {
+                    notes.push(check_adoption(job, found, options.same_person).await?);
+                    adopted = Some(old.id.clone());
+                    found
+                }
+                (Match::Namesake(_), Some(part)) => {
+                    if same_name(part, domain_of(&old.address)) {
+                        notes.push(format!(
+                            "The removed account {} is left out: {}",
+                            old.address,
+                            namesake_advice(&old.address)
+                        ));
+                        skipped.insert(old.id.clone());
+                    }
+                    continue;
+                }
+                (Match::Missing, _) => continue,
+            };
+            let (id, address) = (found.id.clone(), found.address.clone());
+            existing.insert(old.id.clone(), Identity { id, address });
+        }
+        state.accounts.retain(|account| !skipped.contains(&account.id));
         let mut plan = Self {
-            existing: existing.collect(),
+            existing,
+            adopted,
             notes,
             held: Vec::new(),
             audit: Vec::new(),
@@ -135,7 +162,7 @@ impl Plan {
             Some(part) => plan.select_part(job, part, &selection, &cluster, &renamed).await?,
         }
         if options.only_mail {
-            plan.keep_only_mail()?;
+            plan.keep_only_mail(&live)?;
         }
         plan.check_addresses(&cluster)?;
         plan.select_held(job).await?;
@@ -159,9 +186,9 @@ impl Plan {
     }
 
     /// Creating addresses would bypass a tenant's limits, and an earlier account of an address may be another tenant's.
-    fn keep_only_mail(&mut self) -> Result<(), Failure> {
-        let is_same = |id: &String| self.existing.get(id).is_some_and(|live| live.id == *id);
-        self.accounts.retain(|account| is_same(&account.state.id));
+    fn keep_only_mail(&mut self, live: &Accounts<'_>) -> Result<(), Failure> {
+        let is_same = |old: &AccountState| live.by_identity(old).is_some();
+        self.accounts.retain(|account| is_same(&account.state));
         let text = "Only the mail of existing accounts is restored. The cluster's owner can restore the others.";
         (self.state, self.notes) = (SystemState::default(), vec![text.to_owned()]);
         match self.accounts.is_empty() {
@@ -221,6 +248,7 @@ impl Plan {
                 files: mail.iter().flat_map(|mail| mail.files.clone()).collect(),
                 is_new: true,
                 present: 0,
+                grants: None,
                 state,
                 mail,
             });
@@ -261,14 +289,7 @@ impl Plan {
     async fn check_empty(&self, job: &Job, cluster: &SystemState) -> Result<(), Failure> {
         let domains: BTreeSet<&str> = self.state.domains.iter().map(|it| it.name.as_str()).collect();
         for account in &cluster.accounts {
-            if !domains.contains(domain_of(&account.address)) {
-                continue;
-            }
-            let contents = job.transfer.contents(&account.address).await?;
-            if !contents.has_groupware
-                && !contents.has_files
-                && contents.mailboxes.iter().all(|mailbox| mailbox.messages == 0)
-            {
+            if !domains.contains(domain_of(&account.address)) || is_empty(job, account).await? {
                 continue;
             }
             let text = format!(
@@ -311,12 +332,20 @@ impl Plan {
             let mut mailboxes = mail.iter().flat_map(|mail| &mail.mailboxes);
             if selection.mailbox.is_none() || mailboxes.any(|it| selection.has(&it.info.name)) {
                 let is_new = !self.existing.contains_key(&state.id);
-                if is_new {
-                    self.notes
-                        .extend(removals.apply(&mut state, self.snapshot.cluster == cluster.cluster));
+                let is_same_cluster = self.snapshot.cluster == cluster.cluster;
+                let grants = is_new.then(|| removals.apply(&mut state, is_same_cluster, &mut self.notes));
+                let mut plan = missing::plan(job, state, mail, is_new, selection).await?;
+                plan.grants = grants.flatten();
+                if let Some((mail, kept)) = plan.mail.as_ref().zip(plan.grants.as_ref())
+                    && drop_revoked(&mut job.repository.records(mail).await?.records, kept)
+                {
+                    self.notes.push(format!(
+                        "{} may have changed shares of files or calendars, or a script, after the backup. Those \
+                         shares are left out, and its scripts may be inactive.",
+                        plan.state.address
+                    ));
                 }
-                self.accounts
-                    .push(missing::plan(job, state, mail, is_new, selection).await?);
+                self.accounts.push(plan);
             }
         }
         // A backup of one account does not list those that it shares mailboxes with.
@@ -396,14 +425,14 @@ impl Plan {
 /// ones. Returns the old addresses by the new ones.
 fn follow_renames(
     state: &mut SystemState,
-    cluster: &SystemState,
+    live: &Accounts<'_>,
     part: &str,
     notes: &mut Vec<String>,
 ) -> BTreeMap<String, String> {
-    let live: BTreeMap<_, _> = cluster.accounts.iter().map(|it| (&it.id, &it.address)).collect();
     let mut renamed = BTreeMap::new();
     for account in &mut state.accounts {
-        if let Some(&address) = live.get(&account.id).filter(|address| ***address != account.address) {
+        if let Some(AccountState { address, .. }) = live.by_identity(account).filter(|it| it.address != account.address)
+        {
             renamed.insert(
                 address.clone(),
                 std::mem::replace(&mut account.address, address.clone()),
@@ -412,7 +441,7 @@ fn follow_renames(
     }
     // A removed account whose address a renamed one has taken.
     let taken: BTreeSet<String> = renamed.keys().map(|address| address.to_lowercase()).collect();
-    let is_displaced = |it: &AccountState| !live.contains_key(&it.id) && taken.contains(&it.address.to_lowercase());
+    let is_displaced = |it: &AccountState| live.by_identity(it).is_none() && taken.contains(&it.address.to_lowercase());
     for AccountState { address, .. } in state.accounts.iter().filter(|it| is_displaced(it)) {
         if same_name(address, part) || same_name(domain_of(address), part) {
             notes.push(format!(
@@ -423,6 +452,32 @@ fn follow_renames(
     }
     state.accounts.retain(|account| !is_displaced(account));
     renamed
+}
+
+/// An account that was created again gets the old one's data while it is empty, or if the administrator says so.
+async fn check_adoption(job: &Job, namesake: &AccountState, is_same_person: bool) -> Result<String, Failure> {
+    let address = visible(&namesake.address);
+    if is_same_person || is_empty(job, namesake).await? {
+        return Ok(format!(
+            "{address} is a newer account than the backup's. Its user gets the earlier account's data."
+        ));
+    }
+    let text = format!(
+        "the backup has a removed account {address}, so nothing was restored: {}",
+        namesake_advice(&address)
+    );
+    Err(Failure::new(Exit::Exists, text))
+}
+
+fn namesake_advice(address: &str) -> String {
+    format!(
+        "another account has its address now. If both are one person's, restore with `--account {address} --same-person`."
+    )
+}
+
+async fn is_empty(job: &Job, account: &AccountState) -> Result<bool, Failure> {
+    let contents = job.transfer.contents(&account.address).await?;
+    Ok(!contents.has_groupware && !contents.has_files && contents.mailboxes.iter().all(|it| it.messages == 0))
 }
 
 /// What a backup lacks.

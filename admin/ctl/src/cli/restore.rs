@@ -38,6 +38,9 @@ pub struct Restore {
     /// Leave out messages that are missing or corrupt in the backup, instead of restoring nothing.
     #[arg(long)]
     pub skip_corrupt: bool,
+    /// Restore into the account that has the address now, although it is a newer one than the backup's.
+    #[arg(long, requires = "account", conflicts_with = "domain")]
+    pub same_person: bool,
     /// Confirmation options.
     #[command(flatten)]
     pub consent: Consent,

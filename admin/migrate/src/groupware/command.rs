@@ -40,7 +40,7 @@ pub(crate) async fn run(
 ) -> Result<(), Failure> {
     let connector = |login: &ImportServer| tls::connector(login.ca_file.as_deref(), None).map_err(usage);
     let invalid = |why: String| usage(format!("--server: {why}"));
-    let client = &node.client().await?;
+    let client = &node.client().await?.for_job();
     match source {
         GroupwareSource::Dav(login) => {
             if login.refresh_token_file.is_some() && accounts.account.is_none() {
@@ -174,7 +174,7 @@ async fn each<T>(
     sync: impl AsyncFn(Target<'_>, &T) -> Result<Outcome, Failure>,
     json: bool,
 ) -> Result<(), Failure> {
-    let (transfer, dry_run, count) = (Transfer::new(client.clone()), accounts.dry_run, sources.len());
+    let (transfer, dry_run, count) = (Transfer::new(client), accounts.dry_run, sources.len());
     let (mut report, mut exit) = (
         Report {
             dry_run,

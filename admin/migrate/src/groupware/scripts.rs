@@ -37,7 +37,7 @@ pub(super) async fn sync_sieve_files(target: Target<'_>, path: &Path) -> Result<
 }
 
 async fn store(target: Target<'_>, found: Found, is_complete: bool) -> Result<Outcome, Failure> {
-    let (transfer, mut outcome) = (Transfer::new(target.client.clone()), Outcome::default());
+    let (transfer, mut outcome) = (Transfer::new(target.client), Outcome::default());
     let (count, mut scripts, mut renamed) = (found.scripts.len(), BTreeMap::new(), BTreeSet::new());
     if count > 0 {
         let imported = MailboxNames::load(target.client, target.address).await?;

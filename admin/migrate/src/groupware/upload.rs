@@ -97,7 +97,7 @@ pub(super) async fn prune(
 }
 
 async fn send(target: Target<'_>, step: GroupwareStep) -> Result<ImportResult, Failure> {
-    let (transfer, dry_run) = (Transfer::new(target.client.clone()), target.dry_run);
+    let (transfer, dry_run) = (Transfer::new(target.client), target.dry_run);
     transfer
         .import_groupware(target.address, &GroupwareImport { step, dry_run })
         .await

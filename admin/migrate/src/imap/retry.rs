@@ -12,6 +12,8 @@ pub(super) enum Next {
     Reconnect,
     /// The server throttles for longer than a run waits.
     Later,
+    /// The server stays unavailable, perhaps only for this item.
+    Skip,
     Fail,
 }
 
@@ -20,9 +22,18 @@ pub(super) enum Next {
 pub(super) struct Retry {
     waited: Duration,
     has_reconnected: bool,
+    /// The previous command ended with [`Next::Skip`], so this one waits only briefly.
+    follows_skip: bool,
 }
 
 impl Retry {
+    pub(super) fn new(follows_skip: bool) -> Self {
+        Self {
+            follows_skip,
+            ..Self::default()
+        }
+    }
+
     /// Decides, and waits if the server throttles.
     pub(super) async fn after(&mut self, error: &io::Error, is_broken: bool, user: &str) -> Next {
         let (next, pause) = self.decide(&error.to_string().to_lowercase(), is_broken);
@@ -53,26 +64,54 @@ impl Retry {
                 false => (Next::Repeat, pause),
             };
         }
+        if has(&UNAVAILABLE) {
+            let pause = self.waited.max(Duration::from_secs(1));
+            (self.waited, self.has_reconnected) = (self.waited + pause, false);
+            let limit = if self.follows_skip {
+                Duration::from_secs(1)
+            } else {
+                UNAVAILABLE_WAIT_MAX
+            };
+            return match self.waited > limit {
+                true => (Next::Skip, Duration::ZERO),
+                false => (Next::Repeat, pause),
+            };
+        }
         let is_first = (is_broken || has(&SESSION_ENDED)) && !std::mem::replace(&mut self.has_reconnected, true);
         (if is_first { Next::Reconnect } else { Next::Fail }, Duration::ZERO)
     }
 }
 
-/// Whether an error says that the server throttles.
+/// Whether an error says that the server throttles or is unavailable for now.
 pub(crate) fn is_throttling(error: &str) -> bool {
     let text = error.to_lowercase();
-    DAILY_LIMIT.iter().chain(&THROTTLED).any(|phrase| text.contains(phrase))
+    DAILY_LIMIT
+        .iter()
+        .chain(&THROTTLED)
+        .chain(&UNAVAILABLE)
+        .any(|phrase| text.contains(phrase))
 }
 
 /// Gmail's limit lasts for up to a day.
 const DAILY_LIMIT: [&str; 2] = ["[overquota]", "exceeded command or bandwidth limits"];
-const THROTTLED: [&str; 5] = [
+const THROTTLED: [&str; 6] = [
+    "the endpoint answered 429",
     "request is throttled",
     "[throttled]",
     "server unavailable",
     "too many simultaneous connections",
     "maximum number of connections",
 ];
+/// The temporary failures of RFC 5530 3, of servers without its codes, and of a token endpoint.
+const UNAVAILABLE: [&str; 5] = [
+    "[unavailable]",
+    "[inuse]",
+    "temporar",
+    "try again later",
+    "the endpoint answered 5",
+];
+/// Some servers report a corrupt message as unavailable, so this is shorter than [`WAIT_MAX`].
+const UNAVAILABLE_WAIT_MAX: Duration = Duration::from_secs(128);
 /// Exchange, after an access token has expired.
 const SESSION_ENDED: [&str; 2] = ["accesstokenexpired", "authenticated but not connected"];
 /// All pauses of one command, if they double.
@@ -105,6 +144,19 @@ mod tests {
         assert_eq!(course("Server Unavailable. 15", true), (doubling, Next::Later));
         let daily = "[OVERQUOTA] Account exceeded command or bandwidth limits.";
         assert_eq!(course(daily, true), (vec![], Next::Later));
+    }
+
+    #[test]
+    fn an_unavailable_server_is_waited_for_once() {
+        let doubling = vec![1, 1, 2, 4, 8, 16, 32, 64];
+        assert_eq!(
+            course("[UNAVAILABLE] Backend down", false),
+            (doubling.clone(), Next::Skip)
+        );
+        assert_eq!(course("the endpoint answered 503", false), (doubling, Next::Skip));
+        let mut retry = Retry::new(true);
+        assert_eq!(retry.decide("[unavailable]", false).0, Next::Repeat);
+        assert_eq!(retry.decide("[unavailable]", false).0, Next::Skip);
     }
 
     #[test]

@@ -41,20 +41,25 @@ pub(crate) struct Size {
 }
 
 /// Lists a source. A message of a virtual folder counts if no other folder has one of its date and size.
-pub(crate) async fn measure(mut source: impl Source, exclude: &[String]) -> Result<Size, Failure> {
-    let (mut report, mut size, mut seen) = (AccountReport::default(), Size::default(), BTreeSet::new());
-    let folders = source.folders(&mut report).await.map_err(failed)?.folders;
-    let mut folders = Vec::from_iter(name_folders(folders, exclude, &mut report).into_values());
+pub(crate) async fn measure(
+    mut source: impl Source,
+    exclude: &[String],
+    report: &mut AccountReport,
+) -> Result<Size, Failure> {
+    let (mut size, mut seen) = (Size::default(), BTreeSet::new());
+    let folders = source.folders(report).await.map_err(failed)?.folders;
+    let mut folders = Vec::from_iter(name_folders(folders, exclude, report).into_values());
     folders.sort_by_key(|folder| folder.is_virtual);
     for folder in folders {
         size.mailboxes += 1;
-        for entry in source.list(&folder, &mut report).await.map_err(failed)?.entries {
+        for entry in source.list(&folder, report).await.map_err(failed)?.entries {
             if seen.insert((entry.date, entry.size)) || !folder.is_virtual {
                 size.messages += 1;
                 size.bytes = size.bytes.saturating_add(entry.size);
             }
         }
     }
+    report.skip_hidden(source.hidden());
     Ok(size)
 }
 

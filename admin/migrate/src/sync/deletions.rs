@@ -72,7 +72,7 @@ impl Run<'_> {
         let is_bare = plans.iter().all(|plan| plan.has_vanished || plan.folder.is_inbox());
         let is_bare = is_bare && plans.iter().filter(|plan| plan.has_vanished).count() > 1;
         let is_doubtful = remaining == 0 || is_bare || self.is_replaced || lost > remaining.max(MANY);
-        let is_postponed = self.is_incomplete && options.delete != ImportDelete::All;
+        let is_postponed = self.hides_mail || (self.is_incomplete && options.delete != ImportDelete::All);
         let (not_copied, condition) = match (options.dry_run, is_postponed) {
             (false, false) => (NotCopied::of(plans), "copy the skipped messages"),
             _ => (NotCopied::default(), "list all folders"),

@@ -17,7 +17,7 @@ pub(crate) struct MailboxNames(BTreeMap<String, String>);
 
 impl MailboxNames {
     pub(crate) async fn load(client: &Client, address: &str) -> Result<Self, Failure> {
-        let existing = Transfer::new(client.clone()).contents(address).await?.mailboxes;
+        let existing = Transfer::new(client).contents(address).await?.mailboxes;
         let mut names = BTreeMap::new();
         for mapping in state::mappings((client, address), "").await? {
             if let Some(mailbox) = existing.iter().find(|mailbox| mailbox.guid == mapping.mailbox) {

@@ -52,7 +52,7 @@ pub(super) async fn read(
     prefix: String,
     take: &mut dyn FnMut(&str, &str),
 ) -> Result<(), Failure> {
-    let (transfer, mut request) = (Transfer::new(client.clone()), ReadState { prefix, after: None });
+    let (transfer, mut request) = (Transfer::new(client), ReadState { prefix, after: None });
     loop {
         let mut page = transfer.import_state(address, &request).await?;
         page.records.iter().for_each(|(name, text)| take(name, text));

@@ -124,7 +124,7 @@ async fn a_hold_covers_an_account_that_was_looked_up_before_its_rename() {
     assert_eq!(store.legal_holds().await.unwrap(), [hold(NEW)]);
     assert!(store.must_preserve(&user).await.unwrap());
     // Saved under its old address, the removed account would escape the hold.
-    assert!(store.save_removed_account(&row).await.is_err());
+    assert!(store.save_removed_account(&row, Default::default()).await.is_err());
     let removed = removal::remove_account(State(context), Path(NEW.to_owned())).await;
     assert!(removed.is_ok());
     assert_eq!(store.held_accounts().await.unwrap(), [user.id].into());

@@ -1,6 +1,6 @@
 //! The cluster's directory records of legal holds, removed accounts and purges. Their values are JSON.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use core_types::limits::{PURGE_DELAY, RECORD_NAME_BYTES_MAX};
@@ -83,6 +83,9 @@ pub struct RemovedAccount {
     pub forwarding: Option<Forwarding>,
     /// When it was removed.
     pub removed: u64,
+    /// The digests of the grants that it had beside its mail. A restore revives no others.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub grants: BTreeSet<String>,
 }
 
 /// Blobs that every node must erase, unless other mail refers to them.
@@ -186,7 +189,11 @@ impl MailStore {
     }
 
     /// Saves the directory entry and records of an account that is about to be removed.
-    pub fn save_removed_account<'a>(&'a self, row: &'a DirectoryAccountRow) -> BoxFuture<'a, Result<(), StoreError>> {
+    pub fn save_removed_account<'a>(
+        &'a self,
+        row: &'a DirectoryAccountRow,
+        grants: BTreeSet<String>,
+    ) -> BoxFuture<'a, Result<(), StoreError>> {
         Box::pin(async move {
             let (id, mut row) = (row.account, row.clone());
             let account = directory::Account {
@@ -219,6 +226,7 @@ impl MailStore {
                 row,
                 forwarding,
                 removed: self.clock().now().0,
+                grants,
             };
             let mut changes = self.deletions_of_copies(&removed).await?;
             for record in records {
