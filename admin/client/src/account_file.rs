@@ -1,12 +1,14 @@
-//! Reads the accounts and aliases of another server: tables as CSV, Excel or JSON, Dovecot's passwd-file, and Postfix's
-//! alias files.
+//! Reads the accounts and aliases of another server: tables as CSV, Excel or JSON, Mailu's export, Dovecot's
+//! passwd-file, and Postfix's alias files.
 //!
 //! Not here: what is new to the cluster, and adding it ([`crate::import_plan`]).
 
 mod cells;
 mod columns;
+mod mailu;
 mod passwd;
 mod postfix;
+mod restrictions;
 mod table;
 #[cfg(test)]
 mod tests;
@@ -202,6 +204,9 @@ fn read_text(text: &str, options: &Options, lines_max: usize) -> Result<Contents
         let rows = json_rows(text, lines_max)?;
         return table::read(&rows, &Layout::find(&rows, options), options);
     }
+    if mailu::is_export(text) {
+        return mailu::read(text, options, lines_max);
+    }
     if text.lines().filter(|line| !line.is_empty()).count() > lines_max {
         return Err(too_many_lines(lines_max).into());
     }
@@ -275,6 +280,10 @@ fn rows(text: &str, delimiter: u8) -> Rows {
 fn json_rows(text: &str, lines_max: usize) -> Result<Rows, String> {
     let objects: Vec<serde_json::Map<String, Value>> =
         serde_json::from_str(trim(text)).map_err(|error| format!("it is not a JSON array of objects: {error}"))?;
+    object_rows(&objects, lines_max)
+}
+
+fn object_rows(objects: &[serde_json::Map<String, Value>], lines_max: usize) -> Result<Rows, String> {
     if objects.len() > lines_max {
         return Err(too_many_lines(lines_max));
     }
@@ -283,16 +292,23 @@ fn json_rows(text: &str, lines_max: usize) -> Result<Rows, String> {
         return Err("its objects have too many different keys: export fewer".to_owned());
     }
     let cell = |value: Option<&Value>| match value {
-        None | Some(Value::Null | Value::Object(_)) => String::new(),
+        None | Some(Value::Null) => String::new(),
         Some(Value::String(text)) => text.clone(),
         Some(Value::Array(items)) => items.iter().filter_map(Value::as_str).collect::<Vec<_>>().join(","),
         Some(other) => other.to_string(),
     };
     let mut rows: Rows = vec![(0, keys.iter().map(|key| key.as_str()).collect())];
-    for (number, object) in (1..).zip(&objects) {
-        rows.push((number, keys.iter().map(|key| cell(object.get(key.as_str()))).collect()));
+    for (number, object) in (1..).zip(objects) {
+        rows.push((number, keys.iter().map(|key| cell(value(object, key))).collect()));
     }
     Ok(rows)
+}
+
+/// Of nested objects, only mailcow's `attributes` are read.
+fn value<'a>(object: &'a serde_json::Map<String, Value>, key: &str) -> Option<&'a Value> {
+    object
+        .get(key)
+        .filter(|value| !value.is_object() || key == "attributes")
 }
 
 const DELIMITERS: [u8; 4] = *b",;\t|";

@@ -56,6 +56,7 @@ impl<'a> Schema<'a> {
     pub(crate) fn user_attributes(&self) -> Vec<&'a str> {
         let mut names = vec![self.mail, self.alias, self.quota, self.id, self.password_changed, "uid"];
         names.extend(["userAccountControl", "nsAccountLock", "pwdAccountLockedTime"]);
+        names.extend(DISABLED_BY.map(|(attribute, _)| attribute));
         names.extend(["displayName", "cn", "telephoneNumber", "mobile"]);
         names.extend([self.login_name, self.primary_group, self.group_id]);
         names.extend(self.expiry.iter().map(|expiry| expiry.attribute()));
@@ -176,8 +177,13 @@ fn is_locked(entry: &Entry) -> bool {
             .text("nsAccountLock")
             .is_some_and(|text| text.eq_ignore_ascii_case("true"))
         || entry.text("pwdAccountLockedTime") == Some(LOCKED_PERMANENTLY)
+        || DISABLED_BY
+            .iter()
+            .any(|(name, off)| entry.text(name).is_some_and(|text| text.eq_ignore_ascii_case(off)))
 }
 
+/// The switches of the mail schemas of postfix-book and iRedMail, each with its value for off.
+const DISABLED_BY: [(&str, &str); 2] = [("mailEnabled", "FALSE"), ("accountStatus", "disabled")];
 /// The flag in Active Directory's `userAccountControl`.
 const ACCOUNT_DISABLE: i64 = 2;
 /// See slapo-ppolicy(5).

@@ -8,12 +8,12 @@ use std::str::FromStr;
 use argon2::password_hash::phc::PasswordHash;
 use argon2::{Argon2, Params, PasswordVerifier};
 use base64::Engine;
-use base64::engine::general_purpose::STANDARD_NO_PAD;
+use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD};
 use core_types::limits::{
     ARGON2_MEMORY_KIB_MAX, ARGON2_PASSES_MAX, BCRYPT_COST_MAX, SHA_CRYPT_ROUNDS_MAX, YESCRYPT_BYTES_MAX,
 };
 use core_types::{feature_level, hex};
-use ring::digest;
+use ring::{digest, hmac};
 use sha_crypt::ShaCrypt;
 
 use self::pbkdf2::{Pbkdf2, Prf};
@@ -29,6 +29,11 @@ pub struct ForeignHash {
 enum Scheme {
     Argon2,
     Bcrypt,
+    /// Passlib's bcrypt of a SHA-256 digest. From its version 2 on, that is an HMAC with the salt as its key.
+    BcryptSha256 {
+        bcrypt: String,
+        key: Option<String>,
+    },
     ShaCrypt,
     /// The digest of password and salt, followed by the salt.
     Salted(&'static digest::Algorithm, Vec<u8>),
@@ -110,6 +115,7 @@ impl ForeignHash {
     pub fn level(&self) -> u32 {
         match self.scheme {
             Scheme::Argon2 | Scheme::Bcrypt | Scheme::ShaCrypt | Scheme::Salted(..) => feature_level::IMPORTED_HASHES,
+            Scheme::BcryptSha256 { .. } => feature_level::BCRYPT_SHA256,
             _ => feature_level::MORE_HASH_SCHEMES,
         }
     }
@@ -127,6 +133,15 @@ impl ForeignHash {
                 PasswordHash::new(text).is_ok_and(|hash| Argon2::default().verify_password(password, &hash).is_ok())
             }
             Scheme::Bcrypt => bcrypt::verify(password, text).unwrap_or(false),
+            Scheme::BcryptSha256 { bcrypt, key } => {
+                let digest = match key {
+                    Some(key) => {
+                        STANDARD.encode(hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, key.as_bytes()), password))
+                    }
+                    None => STANDARD.encode(digest::digest(&digest::SHA256, password)),
+                };
+                bcrypt::verify(digest, bcrypt).unwrap_or(false)
+            }
             Scheme::ShaCrypt => ShaCrypt::default().verify_password(password, text).is_ok(),
             Scheme::Salted(algorithm, bytes) => {
                 let (expected, salt) = bytes.split_at(algorithm.output_len());
@@ -177,6 +192,22 @@ fn crypt_scheme(value: &str) -> Result<Scheme, HashError> {
                 .get_cost();
             (Scheme::Bcrypt, cost <= BCRYPT_COST_MAX)
         }
+        ["", "bcrypt-sha256", parameters, salt, hash] => {
+            let keyed = parameters
+                .strip_prefix("v=2,t=")
+                .and_then(|rest| rest.split_once(",r="));
+            let (variant, cost) = keyed
+                .or_else(|| parameters.split_once(','))
+                .ok_or(HashError::Malformed)?;
+            let (bcrypt, key) = (
+                format!("${variant}${cost:0>2}${salt}{hash}"),
+                keyed.map(|_| (*salt).to_owned()),
+            );
+            if !matches!(crypt_scheme(&bcrypt)?, Scheme::Bcrypt) {
+                return Err(HashError::Malformed);
+            }
+            (Scheme::BcryptSha256 { bcrypt, key }, true)
+        }
         ["", id @ ("5" | "6"), rest @ ..] => {
             let (rounds, hash) = match rest {
                 [_salt, hash] => (Some(0), hash),
@@ -212,7 +243,7 @@ fn crypt_scheme(value: &str) -> Result<Scheme, HashError> {
             let is_affordable = cost.n().saturating_mul(128 * u64::from(cost.r())) <= YESCRYPT_BYTES_MAX;
             (Scheme::Yescrypt { cost, salt, expected }, is_affordable)
         }
-        ["", "1" | "y", ..] => return Err(HashError::Malformed),
+        ["", "1" | "y" | "bcrypt-sha256", ..] => return Err(HashError::Malformed),
         _ => return Err(HashError::Unsupported),
     };
     is_affordable.then_some(scheme).ok_or(HashError::TooExpensive)
@@ -224,7 +255,7 @@ const SALT_BYTES_MAX: usize = 256;
 mod tests {
     use super::*;
 
-    /// Hashes of `Grüße 1`, in the forms of `doveadm pw`, libxcrypt and OpenLDAP.
+    /// Hashes of `Grüße 1`, in the forms of `doveadm pw`, libxcrypt, OpenLDAP and Passlib.
     const HASHES: &[&str] = &[
         "{BLF-CRYPT}$2y$05$1Q/f9Ky.0pXDq.Opjx3fb.bpoCQgh4AQoJ7QkztjB44SYKP3dAIEK",
         "{SHA512-CRYPT}$6$2sLfRbhKhPyggOLF$A8B9.3cXO7U2xc2VKPAdPsnl7c35aZ89n5FVVZLNfS/ugs3Ultgn2g1m9Oy0MGSVEfxkOGLKBWa81brOWFHbS1",
@@ -246,6 +277,8 @@ mod tests {
         "{SCRAM-SHA-256}4096,UuAzqbJ7Nb5dsqFhEGfwLA==,JBe+oZehfMTuZdf3WmX/FUNITiVMdSZbwEwjvpEKm78=,DdPzanD7oL61Fwfu67svD55fCjUEXYuNOt4tLePow7Q=",
         "{SCRAM-SHA-1}4096,06BxDPEaITH06pRYIML8HA==,psF6rPMeF64Hhj4o459Bh556Z3s=,pVPVnBBgXk+bkjQemm5UUbCzXq0=",
         "$y$j9T$F5Jx5fExrKuPp53xLKQ..1$foPktjYz3DnP9U7g1vOSaYBzfd6FFqfFQe.dpnU5nQ6",
+        "$bcrypt-sha256$v=2,t=2b,r=5$kR47xWcnNOt7.ltPLveIsu$ZR8EFA1LH/Th70kKjaZlMzNB5GJFQVq",
+        "$bcrypt-sha256$2b,5$sq3CPv4zz.tegK4Ip0i2FO$Vokh9uU5T1JJmKhJNh/4izmy7J7t4HK",
     ];
 
     #[test]

@@ -60,9 +60,9 @@ const HEADINGS: &[(&str, &str)] = &[
     ("scheme", "passwordhashfunction"),
     (
         "change-password",
-        "changepasswordatnextsignin changepasswordatnextlogin forcechangepasswordnextsignin",
+        "changepasswordatnextsignin changepasswordatnextlogin forcechangepasswordnextsignin changepwnextlogin",
     ),
-    ("name", "displayname fullname realname anzeigename фио"),
+    ("name", "displayname displayedname fullname realname anzeigename фио"),
     ("first-name", "givenname vorname имя нэр"),
     ("last-name", "surname familyname nachname фамилия овог"),
     (
@@ -75,8 +75,11 @@ const HEADINGS: &[(&str, &str)] = &[
         "recoveryemail homesecondaryemail personalemail privateemail личнаяпочта резервнаяпочта",
     ),
     ("aliases", "alias proxyaddresses emailaddresses псевдонимы"),
-    ("forward", "forwardto forwarding forwardingsmtpaddress"),
-    ("keep-copy", "delivertomailboxandforward"),
+    (
+        "forward",
+        "forwardto forwarding forwardingsmtpaddress forwarddestination",
+    ),
+    ("keep-copy", "delivertomailboxandforward forwardkeep"),
     ("targets", "goto destination"),
     ("quota", "quotabytes prohibitsendreceivequota квота квот"),
     ("quota-mb", "квотамб квотаmb квотмб квотmb"),
@@ -144,6 +147,7 @@ impl Layout {
         let addresses = count(&["address", "user"]);
         let mut words = self.headings.iter().map(|heading| word(heading));
         let is_exchange = words.any(|word| word == "primarysmtpaddress" || word == "userprincipalname");
+        let is_iredmail = self.headings.iter().any(|heading| word(heading) == "destdomain");
         for (at, (heading, meaning)) in self.headings.iter().zip(meanings).enumerate() {
             let has_at = || {
                 rows.iter()
@@ -154,6 +158,8 @@ impl Layout {
                 "address" | "адрес" | "хаяг" if addresses > 1 && !has_at() => *meaning = None,
                 // And this is the address on the old server.
                 "source" if addresses > 1 => *meaning = None,
+                // iRedMail's table `forwardings`.
+                "forwarding" if is_iredmail => *meaning = Some(("targets", 1)),
                 // Exchange's alias is a nickname, and no address.
                 "alias" if is_exchange => *meaning = None,
                 "name" if names == 1 && first > 0 && last == 0 => *meaning = Some(("last-name", 1)),
@@ -266,7 +272,7 @@ fn is_named(heading: &str, name: &str) -> bool {
     word(name).chars().any(char::is_alphabetic) && word(heading) == word(name)
 }
 
-fn word(heading: &str) -> String {
+pub(super) fn word(heading: &str) -> String {
     heading.to_lowercase().replace(|c: char| !c.is_alphanumeric(), "")
 }
 

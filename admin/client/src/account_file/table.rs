@@ -10,6 +10,7 @@ use csv::StringRecord;
 
 use super::cells::Secrets;
 use super::columns::Layout;
+use super::restrictions::Extras;
 use super::{Contents, DELIMITERS, Entry, FileError, Line, Options, cells, gather, postfix, workbook};
 use crate::output::visible;
 
@@ -37,6 +38,7 @@ pub(super) fn read(rows: &[(u64, StringRecord)], layout: &Layout, options: &Opti
                 layout,
                 options,
                 secrets,
+                extras: extras(record, layout),
             };
             let entries = row.check().and_then(|()| match layout.has_targets() {
                 true => row.alias(),
@@ -47,6 +49,11 @@ pub(super) fn read(rows: &[(u64, StringRecord)], layout: &Layout, options: &Opti
     let lines = gather(guessed.into_iter().chain(lines), options)?;
     let lines = if layout.has_targets() { merged(lines) } else { lines };
     Ok(Contents { columns, lines })
+}
+
+fn extras(record: &StringRecord, layout: &Layout) -> Extras {
+    let cells = layout.headings.iter().zip(record.iter().map(trim)).zip(&layout.fields);
+    Extras::new(cells.filter(|(_, field)| field.is_none()).map(|(cell, _)| cell))
 }
 
 fn secrets(rows: &[(u64, StringRecord)], layout: &Layout) -> Secrets {
@@ -108,6 +115,7 @@ struct Row<'a> {
     layout: &'a Layout,
     options: &'a Options,
     secrets: Secrets,
+    extras: Extras,
 }
 
 impl Row<'_> {
@@ -188,8 +196,12 @@ impl Row<'_> {
         if !self.is_active(&mut entries)? {
             return Ok(vec![Entry::Note(format!("{name} is not active, and is skipped"))]);
         }
+        if self.extras.flag("wildcard") == Some(true) {
+            return Ok(vec![Entry::Note(format!("{name} is a pattern, and is skipped"))]);
+        }
         let targets = self.cell("targets").unwrap_or_default();
         entries.extend(postfix::alias(name, targets, self.domain())?);
+        entries.extend(self.extras.notes(name));
         Ok(entries)
     }
 
@@ -234,7 +246,8 @@ impl Row<'_> {
             }
         }
         let forward = Addresses::of(self.cells("forward").chain(self.cells("targets")), &mut entries)?;
-        if !forward.all.is_empty() {
+        entries.extend(self.extras.notes(&address));
+        if !forward.all.is_empty() && self.is_forwarding() {
             let targets = forward.all.iter().map(|target| cells::address(target, domain));
             let mut targets = targets.collect::<Result<Vec<_>, _>>()?;
             // Mail is kept unless the file says otherwise.
@@ -247,6 +260,16 @@ impl Row<'_> {
         let account = Box::new(account);
         entries.insert(0, Entry::Account { account, is_shared });
         Ok(entries)
+    }
+
+    /// Mailu keeps the targets of a forwarding that is switched off, and by default exports only a switch that is on.
+    fn is_forwarding(&self) -> bool {
+        let is_mailu = self
+            .layout
+            .headings
+            .iter()
+            .any(|heading| heading == "forward_destination");
+        self.extras.flag("forwardenabled").unwrap_or(!is_mailu)
     }
 
     fn details(&self, address: &str, entries: &mut Vec<Entry>) -> Result<ImportedAccount, String> {
@@ -264,7 +287,11 @@ impl Row<'_> {
             mobile: number("mobile"),
             invite_to: text("recovery-address"),
             site: self.cell("site").map(str::to_owned),
-            expired: self.cell("change-password").and_then(cells::yes_or_no) == Some(true),
+            expired: self
+                .cell("change-password")
+                .and_then(cells::yes_or_no)
+                .or_else(|| self.extras.flag("forcepwupdate"))
+                == Some(true),
             ..ImportedAccount::default()
         };
         let scheme = match self.cell("scheme") {

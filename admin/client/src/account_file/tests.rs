@@ -395,3 +395,67 @@ fn rooms_and_equipment_become_resources() {
     let found = read(text.as_bytes(), &options()).unwrap().lines.into_iter().map(kind);
     assert_eq!(Vec::from_iter(found), [Some(Room), Some(Equipment), Some(Room), None]);
 }
+
+fn shown(text: &str, is_aliases: bool) -> Vec<String> {
+    let options = Options {
+        is_aliases,
+        ..options()
+    };
+    read(text.as_bytes(), &options)
+        .unwrap()
+        .lines
+        .iter()
+        .map(show)
+        .collect()
+}
+
+#[test]
+fn mailus_export_has_users_and_aliases() {
+    let yaml = "domain:\n  - name: b.test\n\nuser:\n  - email: ann@b.test\n    displayed_name: 'Ann: A'\n    \
+                password: <hidden>\n    enable_pop: false\n    forward_destination:\n      - off@c.test\n\nalias:\n  \
+                - email: team@b.test\n    destination: [ann@b.test]\n  - email: shop-%@b.test\n    wildcard: true\n    \
+                destination: [ann@b.test]\n";
+    let lines = shown(yaml, false).join("\n");
+    for part in [
+        "ann@b.test [Ann: A]",
+        "may not use POP3",
+        "team@b.test",
+        "shop-%@b.test is a pattern",
+    ] {
+        assert!(lines.contains(part), "{part}: {lines}");
+    }
+    assert!(!lines.contains("off@c.test") && !lines.contains("password="), "{lines}");
+    let json = r#"{"user": [{"email": "ann@b.test", "forward_enabled": true, "forward_destination": ["on@c.test"]}]}"#;
+    assert!(shown(json, false)[1].contains("on@c.test"));
+    let references = "user:\n  - &a [x, x]\n  - [*a, *a]\n";
+    assert!(
+        read(references.as_bytes(), &options())
+            .unwrap_err()
+            .reason
+            .contains("line 3")
+    );
+}
+
+#[test]
+fn each_dropped_restriction_is_named() {
+    let attributes = r#"{"force_pw_update": "1", "smtp_access": "0", "imap_access": "1", "tls_enforce_in": "1"}"#;
+    let lines = shown(&format!("username\tattributes\nann@b.test\t{attributes}\n"), false);
+    assert_eq!(lines.len(), 3, "{lines:?}");
+    assert!(lines[0].contains("expired") && lines[1].contains("may not send") && lines[2].contains("TLS"));
+    let lines = shown(
+        "address\tgoto\tinternal\nall@b.test\tann@b.test\t1\ninfo@b.test\tann@b.test\t0\n",
+        true,
+    );
+    assert_eq!(lines.iter().filter(|line| line.contains("from outside")).count(), 1);
+}
+
+#[test]
+fn iredmails_forwardings_are_aliases() {
+    let table = "id\taddress\tforwarding\tdomain\tdest_domain\tactive\n1\tteam@b.test\tann@b.test\tb.test\tb.test\t1\n\
+                 2\tteam@b.test\tbob@c.test\tb.test\tc.test\t1\n";
+    let lines = shown(table, true);
+    assert!(
+        lines.len() == 1 && lines[0].contains("ann@b.test") && lines[0].contains("bob@c.test"),
+        "{lines:?}"
+    );
+}
