@@ -101,6 +101,9 @@ impl Collection {
 
     async fn import_objects(&self, mut objects: Vec<Addition>) -> Result<Imported> {
         let (home, mut skipped) = (&self.home, Vec::new());
+        for (object, _) in &mut objects {
+            home.complete_row(&self.path, object).await?;
+        }
         let keeps_authors = home.has_level(core_types::feature_level::OBJECT_AUTHORS).await?;
         let index = home.index().await?;
         let (mut count, mut weight, mut bytes) = (0, 0, 0);
@@ -198,6 +201,26 @@ impl Home {
             }
             Ok(missing)
         })
+    }
+
+    /// Gives a contact from a table what the stored contact has and the table lacks.
+    pub(crate) async fn complete_row(&self, path: &Path, object: &mut Object) -> Result<()> {
+        if !vobject::is_row(&object.bytes) {
+            return Ok(());
+        }
+        let uid = &object.entry.summary.uid;
+        let is_stored = self.index().await?.find_uid(path, uid).is_some();
+        let stored = match is_stored {
+            true => self.collection(path.kind, &path.name).await?.find_uid(uid).await?,
+            false => None,
+        };
+        let (name, row) = (object.entry.name.clone(), std::mem::take(&mut object.bytes));
+        let merge = move || {
+            let card = vobject::merge_row(&row, stored.as_ref().map(|stored| stored.bytes.as_slice()));
+            Object::from_value(&name, Version::default(), card)
+        };
+        *object = self.0.groupware.blocking(merge).await;
+        Ok(())
     }
 
     pub(crate) async fn ensure_collection(&self, path: &Path, properties: Vec<u8>) -> Result<()> {

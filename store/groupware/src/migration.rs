@@ -286,13 +286,14 @@ impl Importer<'_> {
         let (mut additions, mut notes, mut expected, mut added) =
             (Vec::new(), Vec::new(), BTreeMap::new(), BTreeMap::new());
         for SourceObject { key, tag, text } in objects {
-            let object = match home.0.groupware.blocking(move || parse(kind, text)).await {
+            let mut object = match home.0.groupware.blocking(move || parse(kind, text)).await {
                 Ok(object) => object,
                 Err(error) => {
                     self.result.skipped.push(format!("{key}: {error}"));
                     continue;
                 }
             };
+            home.complete_row(&self.path, &mut object).await?;
             let (name, uid, etag) = (
                 self.note_name(&key),
                 object.entry.summary.uid.clone(),

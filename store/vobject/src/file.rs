@@ -1,6 +1,6 @@
 //! The files that people import: iCalendar, vCard, contacts as CSV, and ZIP archives of these.
 
-mod table;
+pub(crate) mod table;
 
 use std::io::{Cursor, Read, Seek};
 

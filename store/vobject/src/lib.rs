@@ -35,6 +35,7 @@ pub use chrono;
 pub use component::Component;
 pub use error::Error;
 pub use export::Export;
+pub use file::table::merge::{is_row, merge_row};
 pub use file::{Part, Unpacked, is_archive, is_importable, unpack, unpack_archive, unpacked_bytes_max};
 pub use filter::{Collation, CompFilter, MatchType, ParamFilter, PropFilter, TextMatch};
 pub use import::{Effort, Import, Imported, Rejected, read, repaired, split, split_feed};

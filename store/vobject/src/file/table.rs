@@ -2,6 +2,8 @@
 
 mod card;
 mod columns;
+pub(crate) mod merge;
+mod translated;
 
 use csv::StringRecord;
 
@@ -14,7 +16,15 @@ use crate::{Error, Rejected};
 
 /// The vCards, and what they lack of the file.
 pub(super) fn to_cards(file: &[u8], bytes_max: usize) -> Result<(Vec<u8>, Vec<Rejected>), Error> {
-    let (text, is_guessed) = to_text(file);
+    let (mut text, mut is_guessed) = to_text(file, b"windows-1252");
+    if is_guessed && !is_western(file) {
+        // Only its headings prove that a file is in the encoding of Russian Outlook.
+        let (cyrillic, _) = to_text(file, b"windows-1251");
+        let is_russian = |column: &Column| column.field.identifies() && !column.heading.is_ascii();
+        if Table::find(&cyrillic).is_ok_and(|table| table.columns.iter().any(is_russian)) {
+            (text, is_guessed) = (cyrillic, false);
+        }
+    }
     let table = Table::find(&text)?;
     if is_guessed && !is_western(file) {
         return Err(Error::Invalid(
@@ -93,7 +103,7 @@ impl<'a> Table<'a> {
             )),
             Some(table) if table.columns.iter().any(|column| column.field.identifies()) => Ok(table),
             _ => Err(Error::Invalid(
-                "the file has no line BEGIN:VCALENDAR or BEGIN:VCARD, and no header row with English columns such as \
+                "the file has no line BEGIN:VCALENDAR or BEGIN:VCARD, and no header row with columns such as \
                  First Name, Last Name and E-mail Address"
                     .to_owned(),
             )),
@@ -155,12 +165,12 @@ fn reader(text: &str, delimiter: u8) -> csv::Reader<&[u8]> {
     builder.from_reader(text.as_bytes())
 }
 
-/// The text with LF as its line end, and whether it was taken for Windows-1252, in which Outlook exports.
-fn to_text(file: &[u8]) -> (String, bool) {
+/// The text with LF as its line end, and whether it is not Unicode and was read in `charset`.
+fn to_text(file: &[u8], charset: &[u8]) -> (String, bool) {
     let file = decode(file);
     let (text, is_guessed) = match str::from_utf8(&file) {
         Ok(text) => (text.to_owned(), false),
-        Err(_) => (mime::decode_charset(&file, Some(b"windows-1252")), true),
+        Err(_) => (mime::decode_charset(&file, Some(charset)), true),
     };
     let text = text.trim_start_matches('\u{feff}').replace("\r\r\n", "\n");
     (text.replace("\r\n", "\n").replace('\r', "\n"), is_guessed)

@@ -29,7 +29,7 @@ impl<'a> Row<'a> {
         // Outlook's values for no date and no gender.
         Self(
             cells
-                .filter(|(_, cell)| !matches!(*cell, "" | "0/0/00" | "0.0.00" | "Unspecified"))
+                .filter(|(_, cell)| !matches!(*cell, "" | "0/0/00" | "0.0.00" | "Unspecified" | "Keine Angabe"))
                 .collect(),
         )
     }
@@ -67,7 +67,7 @@ impl<'a> Row<'a> {
             let is_first = !seen.contains(&column.field);
             seen.extend(is_first.then_some(column.field));
             let is_kept = match column.field {
-                Field::Birthday if is_first => match birthday(cell, order) {
+                Field::Birthday if is_first => match birthday(&self.whole_birthday(cell), order) {
                     Ok(date) => {
                         card.push(Property::new("BDAY", date));
                         true
@@ -80,6 +80,7 @@ impl<'a> Row<'a> {
                         false
                     }
                 },
+                Field::BirthPart(_) => !self.first(Field::Birthday).is_empty(),
                 Field::Notes => {
                     notes.insert(0, cell.to_owned());
                     true
@@ -108,7 +109,18 @@ impl<'a> Row<'a> {
                 &format!("{:.32}", blake3::hash(identity.as_bytes()).to_hex().as_str()),
             );
         }
+        if card.uid().is_some() {
+            card.push(Property::new(super::merge::MARK, "1"));
+        }
         (card, doubt)
+    }
+
+    fn whole_birthday(&self, day: &str) -> String {
+        match (self.first(Field::BirthPart(0)), self.first(Field::BirthPart(1))) {
+            (_, "") => day.to_owned(),
+            ("", month) => format!("--{month}-{day}"),
+            (year, month) => format!("{year}-{month}-{day}"),
+        }
     }
 
     /// Returns false if the cell belongs in the notes.
@@ -136,7 +148,7 @@ impl<'a> Row<'a> {
                 let label = match column.word.as_str() {
                     "phonevalue" => self.numbered(Field::PhoneLabel, &column.number),
                     "phone" | "telephone" | "phonenumber" => "",
-                    _ => &column.heading,
+                    _ => &column.english,
                 };
                 // An apostrophe keeps a spreadsheet from reading a formula.
                 for number in values(cell).map(|number| number.trim_start_matches('\'')) {

@@ -4,7 +4,9 @@
 pub(super) struct Column {
     /// As written.
     pub(super) heading: String,
-    /// The heading's letters, in lower case.
+    /// In English.
+    pub(super) english: String,
+    /// The English heading's letters, in lower case.
     pub(super) word: String,
     /// The number in the heading, which ties `Phone 2 - Label` to `Phone 2 - Value`.
     pub(super) number: String,
@@ -33,6 +35,8 @@ pub(super) enum Field {
     AddressLabel,
     Url,
     Birthday,
+    /// Thunderbird's year or month of birth. Its day looks like [`Self::Birthday`].
+    BirthPart(usize),
     Categories,
     Notes,
     /// What the programs fill in by themselves.
@@ -43,13 +47,16 @@ pub(super) enum Field {
 
 impl Column {
     pub(super) fn new(heading: &str) -> Self {
-        let word: String = heading
-            .to_lowercase()
-            .chars()
-            .filter(|char| char.is_alphabetic())
-            .collect();
+        let letters = |text: &str| text.to_lowercase().replace(|char: char| !char.is_alphabetic(), "");
+        let is_unknown = Field::named(&letters(heading)) == Field::Other;
+        let translated = is_unknown
+            .then(|| super::translated::english(&letters(heading)))
+            .flatten();
+        let english = translated.unwrap_or_else(|| heading.trim().to_owned());
+        let word = letters(&english);
         Self {
             heading: heading.trim().to_owned(),
+            english,
             number: heading.chars().filter(char::is_ascii_digit).collect(),
             field: Field::named(&word),
             word,
@@ -79,6 +86,8 @@ impl Field {
             "addresslabel" | "addresstype" => Self::AddressLabel,
             "webpage" | "personalwebpage" | "website" | "websitevalue" => Self::Url,
             "birthday" => Self::Birthday,
+            "birthyear" => Self::BirthPart(0),
+            "birthmonth" => Self::BirthPart(1),
             "categories" | "labels" | "groupmembership" => Self::Categories,
             "notes" | "note" => Self::Notes,
             "priority" | "sensitivity" | "private" | "initials" | "websitelabel" | "websitetype" => Self::Ignored,
