@@ -6,6 +6,7 @@ pub(crate) mod script;
 use admin_api::endpoints;
 use admin_api::objects::ObjectKind;
 use admin_api::sieve::{ScriptState, SieveChange, SieveChoice, SieveScope};
+use admin_api::transfer::MailboxInfo;
 use axum::routing::{get, post};
 use axum::{Extension, Router};
 use ui::{Button, Card, Cx, Error, Form, Page, Reply, Table, Tone, row};
@@ -34,6 +35,7 @@ struct Stored {
     /// `None` if the user has edited the script.
     rules: Option<Rules>,
     active: Option<String>,
+    mailboxes: Vec<MailboxInfo>,
 }
 
 impl Stored {
@@ -55,7 +57,19 @@ impl Stored {
             .into_iter()
             .find(|script| script.state == ScriptState::Active)
             .map(|script| script.name);
-        Ok(Self { scope, rules, active })
+        let mailboxes = cx
+            .call(endpoints::ACCOUNT_CONTENTS.at(&crate::address(cx)?))
+            .await?
+            .mailboxes;
+        if let Some(rules) = &mut rules {
+            rules.follow_renames(&mailboxes);
+        }
+        Ok(Self {
+            scope,
+            rules,
+            active,
+            mailboxes,
+        })
     }
 
     fn editable(&mut self, cx: &Cx) -> Result<&mut Rules, Error> {
@@ -66,26 +80,42 @@ impl Stored {
 
     /// Activates the rules only if no script is active.
     async fn save(mut self, cx: &Cx) -> Reply {
-        let change = SieveChange {
-            source: Some(self.editable(cx)?.compile()),
-            state: self.active.is_none().then_some(ScriptState::Active),
-            scope: self.scope,
-            name: SCRIPT.to_owned(),
-        };
-        cx.versioned()?.send(endpoints::CHANGE_SIEVE_SCRIPT, &change).await?;
+        let (mailboxes, mut result) = (std::mem::take(&mut self.mailboxes), Ok(()));
+        // Until every node is upgraded, a script with the ids of folders may be refused.
+        for mailboxes in [mailboxes.as_slice(), &[]] {
+            let rules = self.editable(cx)?;
+            rules.bind(mailboxes);
+            let change = SieveChange {
+                source: Some(rules.compile()),
+                state: self.active.is_none().then_some(ScriptState::Active),
+                scope: self.scope.clone(),
+                name: SCRIPT.to_owned(),
+            };
+            result = cx
+                .versioned()?
+                .send(endpoints::CHANGE_SIEVE_SCRIPT, &change)
+                .await
+                .map(drop);
+            if !result
+                .as_ref()
+                .is_err_and(|error| error.message.contains("feature level"))
+            {
+                break;
+            }
+        }
+        result?;
         cx.done(PATH, "common.saved")
     }
 }
 
-async fn load_editor<'a>(cx: &'a Cx, source: &Source) -> Result<Editor<'a>, Error> {
-    let contents = cx.call(endpoints::ACCOUNT_CONTENTS.at(&crate::address(cx)?)).await?;
+async fn load_editor<'a>(cx: &'a Cx, source: &Source, stored: &Stored) -> Result<Editor<'a>, Error> {
     let preferences = source.load(cx).await?;
     let owned = |(keyword, name): (&str, &str)| (keyword.to_owned(), name.to_owned());
     let mut labels: Vec<_> = preferences.labels().map(owned).collect();
     labels.sort_by_key(|(_, name)| name.to_lowercase());
     Ok(Editor {
         cx,
-        folders: contents.mailboxes.into_iter().map(|mailbox| mailbox.name).collect(),
+        folders: stored.mailboxes.iter().map(|mailbox| mailbox.name.clone()).collect(),
         labels,
     })
 }
@@ -94,9 +124,9 @@ async fn show(cx: Cx, Extension(source): Extension<Source>) -> Reply {
     let address = crate::address(&cx)?;
     let version = cx.api()?.version(ObjectKind::Sieve, &address).await?;
     let stored = Stored::load(&cx).await?;
-    let editor = load_editor(&cx, &source).await?;
+    let editor = load_editor(&cx, &source, &stored).await?;
     let page = Page::new(&cx, cx.t("my_rules.title")).intro(cx.t("my_rules.intro"));
-    let Some(Rules { rules, include }) = stored.rules else {
+    let Some(Rules { rules, include, .. }) = stored.rules else {
         return page
             .with(ui::notice(Tone::Warning, cx.tf("my_rules.edited", &[("name", SCRIPT)])))
             .reply();
@@ -137,9 +167,9 @@ async fn show(cx: Cx, Extension(source): Extension<Source>) -> Reply {
 async fn edit(cx: Cx, Extension(source): Extension<Source>) -> Reply {
     let version = cx.api()?.version(ObjectKind::Sieve, &crate::address(&cx)?).await?;
     let mut stored = Stored::load(&cx).await?;
+    let editor = load_editor(&cx, &source, &stored).await?;
     let rules = &stored.editable(&cx)?.rules;
     let index = chosen(&cx, rules)?;
-    let editor = load_editor(&cx, &source).await?;
     let form = Form::new(&cx, format!("{PATH}/edit"), cx.t("common.save"))
         .hidden("index", index.to_string())
         .version(version);

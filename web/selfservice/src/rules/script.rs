@@ -4,6 +4,9 @@
 //! text, so that an edit by its user is never overwritten. The output for existing rules must therefore never change,
 //! and a new field is left out while it has its default.
 
+use std::collections::BTreeMap;
+
+use admin_api::transfer::MailboxInfo;
 use serde::{Deserialize, Serialize};
 
 const MARKER: &str = "# everpost-rules-1 ";
@@ -14,6 +17,9 @@ pub struct Rules {
     pub(super) rules: Vec<Rule>,
     /// The user's own script, which runs after the rules.
     pub(super) include: Option<String>,
+    /// The GUIDs of the folders that rules name, so that a rule follows a renamed folder (RFC 9042).
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    folders: BTreeMap<String, String>,
 }
 
 /// The first condition and the first action have fields of their own, since a rule once had no others.
@@ -80,6 +86,23 @@ impl Rules {
         is_unchanged.then_some(rules)
     }
 
+    /// Gives the rules the names that their folders have now.
+    pub(super) fn follow_renames(&mut self, mailboxes: &[MailboxInfo]) {
+        let guids = std::mem::take(&mut self.folders);
+        for name in self.rules.iter_mut().flat_map(Rule::folders) {
+            if let Some(mailbox) = mailboxes.iter().find(|it| guids.get(name) == Some(&it.guid)) {
+                name.clone_from(&mailbox.name);
+            }
+        }
+    }
+
+    /// Binds the rules to the folders that have their names now.
+    pub(super) fn bind(&mut self, mailboxes: &[MailboxInfo]) {
+        let names = self.rules.iter_mut().flat_map(Rule::folders);
+        let found = names.filter_map(|name| mailboxes.iter().find(|it| it.name == *name));
+        self.folders = found.map(|it| (it.name.clone(), it.guid.clone())).collect();
+    }
+
     pub(super) fn compile(&self) -> String {
         let mut lines = vec![
             format!("{MARKER}{}", serde_json::to_string(self).unwrap_or_default()),
@@ -93,9 +116,12 @@ impl Rules {
         if self.rules.iter().any(|rule| rule.actions().contains(&Action::Delete)) {
             lines.push(r#"require "special-use";"#.to_owned());
         }
+        if !self.folders.is_empty() {
+            lines.push(r#"require "mailboxid";"#.to_owned());
+        }
         // A fileinto would take spam out of Junk.
         lines.push(r#"if not spamtest "10" {"#.to_owned());
-        lines.extend(self.rules.iter().map(Rule::compile));
+        lines.extend(self.rules.iter().map(|rule| rule.compile(&self.folders)));
         lines.push("}".to_owned());
         lines.extend(
             self.include
@@ -138,7 +164,15 @@ impl Rule {
             .collect()
     }
 
-    fn compile(&self) -> String {
+    fn folders(&mut self) -> impl Iterator<Item = &mut String> {
+        let actions = std::iter::once(&mut self.action).chain(&mut self.more_actions);
+        actions.filter_map(|action| match action {
+            Action::Move(folder) => Some(folder),
+            _ => None,
+        })
+    }
+
+    fn compile(&self, guids: &BTreeMap<String, String>) -> String {
         let tests: Vec<String> = self.conditions().iter().map(Condition::compile).collect();
         let test = match (tests.len(), self.any) {
             (1, _) => tests.concat(),
@@ -148,7 +182,7 @@ impl Rule {
         let mut actions = self.actions();
         // A message is filed with the flags that it has by then (RFC 5232 5), and filing ends the script.
         actions.sort_by_key(Action::files);
-        let commands: Vec<String> = actions.iter().map(Action::compile).collect();
+        let commands: Vec<String> = actions.iter().map(|action| action.compile(guids)).collect();
         format!("    if {test} {{ {} }}", commands.join(" "))
     }
 }
@@ -184,9 +218,14 @@ impl Action {
         matches!(self, Self::Move(_) | Self::Delete)
     }
 
-    fn compile(&self) -> String {
+    fn compile(&self, guids: &BTreeMap<String, String>) -> String {
         match self {
-            Self::Move(folder) => format!("fileinto :create {}; stop;", quoted(folder)),
+            Self::Move(folder) => {
+                let id = guids
+                    .get(folder)
+                    .map(|guid| format!(":mailboxid {} ", quoted(&format!("F{guid}"))));
+                format!("fileinto {}:create {}; stop;", id.unwrap_or_default(), quoted(folder))
+            }
             Self::Forward(address) => format!("redirect :copy {};", quoted(address)),
             Self::Read => r#"addflag "\\Seen";"#.to_owned(),
             Self::Flag => r#"addflag "\\Flagged";"#.to_owned(),
