@@ -61,7 +61,12 @@ impl Oidc {
                 .append_pair("nonce", &derive(realm, &cookie, "nonce"))
                 .append_pair("code_challenge", &sha256(&derive(realm, &cookie, "verifier")))
                 .append_pair("code_challenge_method", "S256")
-                .extend_pairs(force_login.then_some(("prompt", "login")));
+                // With `max_age`, the ID token must have `auth_time` (OpenID Connect Core 3.1.2.1).
+                .extend_pairs(
+                    [("prompt", "login"), ("max_age", "0")]
+                        .into_iter()
+                        .filter(|_| force_login),
+                );
             Ok(Begun {
                 url: url.into(),
                 cookie,
@@ -69,14 +74,15 @@ impl Oidc {
         })
     }
 
-    /// Ends a login with the query that the browser came back with. Returns the verified address.
+    /// Ends a login with the query that the browser came back with. Returns the verified address, and when the provider
+    /// has authenticated its user.
     pub fn finish<'a>(
         &'a self,
         realm: Realm,
         redirect_uri: &'a str,
         cookie: &'a str,
         query: &'a str,
-    ) -> BoxFuture<'a, Result<Address, Error>> {
+    ) -> BoxFuture<'a, Result<(Address, Option<u64>), Error>> {
         Box::pin(async move {
             let query = BTreeMap::from_iter(form_urlencoded::parse(query.as_bytes()).into_owned());
             let parameter = |name: &str| query.get(name).map(String::as_str);
@@ -105,7 +111,13 @@ impl Oidc {
 }
 
 impl Client {
-    async fn redeem(&self, code: &str, redirect_uri: &str, realm: Realm, cookie: &str) -> Result<Address, Error> {
+    async fn redeem(
+        &self,
+        code: &str,
+        redirect_uri: &str,
+        realm: Realm,
+        cookie: &str,
+    ) -> Result<(Address, Option<u64>), Error> {
         let (metadata, verifier) = (self.metadata().await?, derive(realm, cookie, "verifier"));
         let fields = [
             ("grant_type", "authorization_code"),
@@ -122,7 +134,9 @@ impl Client {
         require(is_for_us, "the ID token is for another client")?;
         let is_fresh = text(&claims, "nonce") == Some(derive(realm, cookie, "nonce").as_str());
         require(is_fresh, "the ID token is from another login")?;
-        self.address(&claims, text(&tokens, "access_token")).await
+        let seconds = claims.get("auth_time").and_then(serde_json::Value::as_u64);
+        let address = self.address(&claims, text(&tokens, "access_token")).await?;
+        Ok((address, seconds.map(|seconds| seconds.saturating_mul(1000))))
     }
 }
 

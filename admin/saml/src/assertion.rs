@@ -12,7 +12,9 @@ use crate::xml::{Element, ElementExt};
 pub struct Assertion {
     /// The address that it proves.
     pub address: Address,
-    /// When it was issued, in milliseconds since 1970.
+    /// When the provider has authenticated its user, in milliseconds since 1970.
+    pub authenticated: Option<u64>,
+    /// When it was issued.
     pub(crate) issued: u64,
     /// The ID of the request that it answers.
     pub(crate) request: String,
@@ -49,6 +51,7 @@ impl Expected<'_> {
         confirmed?;
         Ok(Assertion {
             address: self.address(assertion, subject)?,
+            authenticated: time(statement, "AuthnInstant").ok().flatten(),
             issued,
             request: self.request.to_owned(),
             pin: None,

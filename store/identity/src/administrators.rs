@@ -24,6 +24,9 @@ pub struct Administrator {
     pub generation: u64,
     /// The password hash, as a PHC string.
     pub password: Option<String>,
+    /// After a reset, single sign-on is refused until the link was used.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_reset: bool,
     /// The hash of the one-time link's token.
     link: String,
     link_expires: u64,
@@ -47,6 +50,7 @@ impl Administrator {
     /// Revokes the password, sessions, API tokens and link. Returns the token of a new link, and when it expires.
     pub fn invite(&mut self, entropy: &dyn Entropy, now: UnixMillis) -> (String, UnixMillis) {
         let token = secrets::random(entropy);
+        self.is_reset = !self.id.is_empty();
         self.id = secrets::random(entropy);
         self.password = None;
         self.link = secrets::hash(&token);
@@ -63,6 +67,7 @@ impl Administrator {
     /// Sets the password hash, which spends the link.
     pub fn set_password(&mut self, phc: String) {
         self.password = Some(phc);
+        self.is_reset = false;
         self.link.clear();
     }
 }

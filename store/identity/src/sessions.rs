@@ -103,6 +103,9 @@ pub struct Token {
     /// Whether that provider spoke SAML instead of OpenID Connect.
     #[serde(default)]
     pub is_saml: bool,
+    /// When that provider last authenticated the person, if it has said so.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub authenticated: Option<u64>,
 }
 
 impl Token {
@@ -289,13 +292,15 @@ impl Sessions {
             issued,
             is_federated,
             is_saml: false,
+            authenticated: None,
         }
     }
 
-    /// The same session with a later expiry, unless the token is recent or the login was too long ago.
+    /// The same session with a later expiry, unless the token is recent or the login was too long ago. Only an
+    /// identity provider knows whether its user may still log in, so such a session is not renewed.
     #[must_use]
     pub fn renew(&self, token: &Token) -> Option<Token> {
-        let logged_in = token.logged_in()?;
+        let logged_in = token.logged_in().filter(|_| !token.is_federated)?;
         // Backdated, so that it does not pass for a recent login.
         let issued = self.clock.now().0.saturating_sub(RENEWAL_MILLIS);
         let is_due = issued.saturating_sub(token.issued) >= RENEWAL_MILLIS;
@@ -373,7 +378,7 @@ impl Sessions {
     #[must_use]
     pub fn redeem(&self, person: &Person, challenge: Token, proof: Proof) -> Option<Token> {
         let mut session = self.token(person, challenge.is_federated);
-        session.is_saml = challenge.is_saml;
+        (session.is_saml, session.authenticated) = (challenge.is_saml, challenge.authenticated);
         let mut factors = person.factors.clone();
         let mut pending = self.pending();
         let changes = pending.get(&person.subject).map_or(&[][..], Vec::as_slice);

@@ -50,6 +50,12 @@ impl Session {
         self.token.logged_in().unwrap_or(self.token.issued)
     }
 
+    /// When the person last proved who they are. An identity provider may have relied on an earlier login.
+    #[must_use]
+    pub fn authenticated(&self) -> u64 {
+        self.token.authenticated.unwrap_or(u64::MAX).min(self.logged_in())
+    }
+
     /// The name under which one application knows the session.
     #[must_use]
     pub fn id_for(&self, application: &str) -> String {

@@ -49,7 +49,7 @@ pub(crate) async fn finish(cx: Cx, Extension(mut visit): Extension<Visit>) -> Re
     let (_, query) = cx.uri().split_once('?').unwrap_or_default();
     let (client, cookie) = (&visit.login.node.oidc, visit.cookie(Cookie::Oidc));
     let response = match client.finish(realm(&visit), &callback(&visit), cookie, query).await {
-        Ok(address) => admit(&visit, &address, None).await?,
+        Ok((address, authenticated)) => admit(&visit, &address, authenticated, None).await?,
         Err(error) => failure(&visit, error.to_string())?,
     };
     Ok(visit.set_cookie(response, Cookie::Oidc, ""))
@@ -71,7 +71,7 @@ pub(crate) async fn finish_saml(cx: Cx, Path(name): Path<String>, Extension(mut 
         .finish(&name, &site(&visit), cookie, cx.raw("SAMLResponse"), visit.peer)
         .await
     {
-        Ok(Some(assertion)) => admit(&visit, &assertion.address, Some(&assertion)).await?,
+        Ok(Some(assertion)) => admit(&visit, &assertion.address, assertion.authenticated, Some(&assertion)).await?,
         Ok(None) => {
             let next = log_in::local_url(&cx, cx.value("RelayState"));
             ui::redirect(&ui::url(
@@ -116,7 +116,12 @@ fn restore_destination(visit: &mut Visit) {
 }
 
 /// Logs in the owner of an address that a provider has proven.
-async fn admit(visit: &Visit, address: &Address, assertion: Option<&saml::Assertion>) -> Reply {
+async fn admit(
+    visit: &Visit,
+    address: &Address,
+    authenticated: Option<u64>,
+    assertion: Option<&saml::Assertion>,
+) -> Reply {
     let Some(person) = person(visit, address).await.map_err(unavailable(&visit.cx))? else {
         let (name, protocol) = (address.to_string(), protocol(assertion.is_some()));
         visit.note_refusal(
@@ -126,6 +131,7 @@ async fn admit(visit: &Visit, address: &Address, assertion: Option<&saml::Assert
         return failure(visit, visit.cx.tf("login.no_access", &[("name", &name)]));
     };
     let mut token = visit.login.sessions.token(&person, true);
+    token.authenticated = authenticated;
     if let Some(assertion) = assertion {
         let (scope, name) = factors::place(&person.subject);
         if let Err(error) = visit.login.node.saml.spend(assertion, &scope, name).await {
@@ -164,6 +170,13 @@ async fn person(visit: &Visit, address: &Address) -> Result<Option<Person>, Reco
         }
     };
     let Some(subject) = subject else { return Ok(None) };
+    if let Subject::Administrator(name) = &subject
+        && administrators::find(visit.directory(), name)
+            .await?
+            .is_some_and(|it| it.is_reset)
+    {
+        return Ok(None);
+    }
     let person = visit.login.sessions.person(&subject).await?;
     // A tenant controls the addresses of its domains, so they prove no rights outside its subtree.
     let holder = identity::tenants::of_domain(visit.directory(), &address.domain).await?;

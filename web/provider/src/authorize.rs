@@ -31,7 +31,7 @@ pub(crate) async fn handle(State(provider): State<Provider>, cx: Cx, session: Op
     let (request, session) = (Authorization::read(provider, &cx).await?, session.as_deref());
     let may_prompt = !request.parameters.lists("prompt", "none");
     let is_resumed = request.parameters.get(PREVIOUS_LOGIN).is_some();
-    let has_just_logged_in = is_resumed && session.is_some_and(|session| request.is_recent(session, None));
+    let has_just_logged_in = is_resumed && session.is_some_and(|session| request.is_new(session));
     let resume_url = request.resume_url(session);
     let outcome = match login::can_return_to(&resume_url) {
         true => request.issue_code(session).await,
@@ -107,7 +107,7 @@ impl Authorization {
             scopes: scopes.map(str::to_owned).collect(),
             challenge,
             nonce: parameters.get("nonce").map(str::to_owned),
-            auth_time: session.logged_in() / 1000,
+            auth_time: session.authenticated() / 1000,
             sid: session.id_for(&client),
             client,
         };
@@ -115,11 +115,29 @@ impl Authorization {
         grant.to_code(session).await
     }
 
-    /// After the login page, any new session will do. A user can edit the request, but not the token's `auth_time`.
+    /// Whether the user has logged in since the request was sent to the login page.
+    fn is_new(&self, session: &Session) -> bool {
+        self.parameters
+            .get(PREVIOUS_LOGIN)
+            .is_some_and(|previous| previous != session.logged_in().to_string())
+    }
+
+    /// After the login page, a new session will do, unless its identity provider has ignored the request to
+    /// authenticate again. A user can edit the request, but not the token's `auth_time`.
     fn is_recent(&self, session: &Session, max_age: Option<u64>) -> bool {
-        let age_seconds = self.provider.store.clock().now().0.saturating_sub(session.logged_in()) / 1000;
+        let age_seconds = self
+            .provider
+            .store
+            .clock()
+            .now()
+            .0
+            .saturating_sub(session.authenticated())
+            / 1000;
         match self.parameters.get(PREVIOUS_LOGIN) {
-            Some(previous) => previous != session.logged_in().to_string(),
+            Some(_) => {
+                let lag_seconds = (session.logged_in() - session.authenticated()) / 1000;
+                self.is_new(session) && max_age.is_none_or(|max_age| lag_seconds <= max_age.max(PROVIDER_LAG_SECONDS))
+            }
             None => max_age.is_none_or(|max_age| age_seconds < max_age),
         }
     }
@@ -202,3 +220,6 @@ const RESUMED: [&str; 9] = [
     "code_challenge_method",
     "id_token_hint",
 ];
+
+/// From a provider's authentication to the session: a page of consent, a second factor, and the clocks' difference.
+const PROVIDER_LAG_SECONDS: u64 = 300;
