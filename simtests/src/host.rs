@@ -753,6 +753,10 @@ impl Clock for HostClock {
         let now = EPOCH_SECONDS * 1000 + since + skew.millis.load(Ordering::Relaxed) + drifted;
         UnixMillis(u64::try_from(now).unwrap_or(0))
     }
+
+    fn confirmed(&self) -> UnixMillis {
+        UnixMillis(0)
+    }
 }
 
 /// How long the parts of a node that stopped in order may be held on a disk that works: closed connections of QUIC, which hold the

@@ -213,10 +213,11 @@ impl Schedule {
         })
     }
 
-    /// Makes the backup, verifies the target if that is due, and prunes it. Returns a line for the log.
-    pub fn run(&mut self, job: Job) -> BoxFuture<'_, Result<String, Failure>> {
+    /// Makes the backup, verifies the target if that is due, and prunes it. Returns a line for the log. `confirmed` is a
+    /// time that has certainly come.
+    pub fn run(&mut self, job: Job, confirmed: u64) -> BoxFuture<'_, Result<String, Failure>> {
         Box::pin(async move {
-            let result = self.steps(&job).await;
+            let result = self.steps(&job, confirmed).await;
             if let Err(failure) = &result {
                 // The caller logs the failure in any case.
                 let _ = report(&self.client, &job.target, BackupEvent::Failed(failure.message.clone())).await;
@@ -226,7 +227,7 @@ impl Schedule {
         })
     }
 
-    async fn steps(&self, job: &Job) -> Result<String, Failure> {
+    async fn steps(&self, job: &Job, confirmed: u64) -> Result<String, Failure> {
         let Job { settings, target, .. } = job;
         check_folder(target, true).await?;
         let key_file = settings.key_file();
@@ -250,7 +251,7 @@ impl Schedule {
         if let Some(within) = settings.duration(&api::KEEP).filter(|_| is_sound) {
             let (mut own, _) = repository.snapshots().await?;
             own.retain(|other| other.cluster == snapshot.cluster && other.scope.is_none());
-            let expired = Retention { within, last: 1 }.expired(&own, now());
+            let expired = Retention { within, last: 1 }.expired(&own, confirmed);
             if !expired.is_empty() {
                 warning = prune::prune(&repository, &expired, false).await?.warning;
             }

@@ -17,6 +17,11 @@ impl Clock for SystemClock {
         let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         UnixMillis(u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
     }
+
+    /// A machine may boot with any time.
+    fn confirmed(&self) -> UnixMillis {
+        UnixMillis(0)
+    }
 }
 
 /// A clock that stands until it is moved.

@@ -12,6 +12,7 @@ use quinn::{Connection, Incoming, ServerConfig};
 use rustls_pki_types::CertificateDer;
 use tokio::time::timeout;
 
+use crate::clones;
 use crate::dial::{HELLO_TIMEOUT, has_common_version, hello, refuse_if_too_old};
 use crate::endpoint::METERED_MARK;
 use crate::frame::{self, Frame, Hello, NOTICE_BYTES_MAX, Status};
@@ -206,6 +207,11 @@ async fn exchange_hello(inner: &Inner, node: NodeId, connection: &Connection) ->
     let theirs = Hello::decode(&body).ok().filter(has_common_version)?;
     if let Err(reason) = refuse_if_too_old(inner, node, &theirs, connection) {
         inner.refusals.note(connection.remote_address(), &reason);
+        return None;
+    }
+    if let Some(peer) = inner.known_peer(node)
+        && clones::refuse(&peer, theirs.boot, connection).await
+    {
         return None;
     }
     let ours = frame::encode_body(&hello(inner, connection)).ok()?;

@@ -15,6 +15,7 @@ use quinn::{ClientConfig, Connection, ConnectionError, Endpoint};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
+use crate::clones::{self, Cloned};
 use crate::frame::{self, FRAME_VERSION, Frame, Hello, Status};
 use crate::link::{CloseCode, Link, read_answer, write_frame};
 use crate::paths::{End, Path, Paths};
@@ -379,7 +380,26 @@ async fn attempt(inner: Arc<Inner>, peer: Arc<Peer>, way: DialTarget) -> (Path, 
 type Dialled = (Arc<Link>, Option<Tunnel>);
 
 async fn dial(inner: &Arc<Inner>, peer: &Peer, way: &DialTarget) -> Option<Dialled> {
-    let address = way.remote.address.as_deref()?;
+    let listed = dial_at(inner, peer, way, way.remote.address.as_deref()?, false).await;
+    if listed.is_some() || !way.remote.name.is_empty() {
+        return listed;
+    }
+    for address in inner.peers_source.other_addresses(peer.node) {
+        if let Some(link) = dial_at(inner, peer, way, &address, true).await {
+            return Some(link);
+        }
+    }
+    None
+}
+
+/// At an address that `is_guessed`, another node may well answer.
+async fn dial_at(
+    inner: &Arc<Inner>,
+    peer: &Peer,
+    way: &DialTarget,
+    address: &str,
+    is_guessed: bool,
+) -> Option<Dialled> {
     let addresses = match timeout(RESOLVE_TIMEOUT, inner.resolver.resolve(address)).await {
         Ok(Ok(addresses)) => addresses,
         Ok(Err(error)) => {
@@ -391,6 +411,7 @@ async fn dial(inner: &Arc<Inner>, peer: &Peer, way: &DialTarget) -> Option<Diall
     for address in addresses {
         match connect(inner, peer, way, address).await {
             Ok(link) => return Some(link),
+            Err(Failure::Refusal(_)) if is_guessed => {}
             Err(failure) => failure.record(inner, peer, address),
         }
         if inner.is_closing() {
@@ -406,6 +427,8 @@ pub(crate) enum Failure {
     /// The peer says that this node is no member.
     Stranger(String),
     Validity(ValidityRefusal, String),
+    /// The peer is connected to another instance of this node.
+    Cloned(Cloned),
 }
 
 impl Failure {
@@ -419,6 +442,7 @@ impl Failure {
                 peer.change_dial(|dial| dial.validity_refusal = Some((side, Instant::now())));
                 inner.refusals.note(address, &reason);
             }
+            Self::Cloned(cloned) => _ = inner.cloned.set(cloned),
             // Silence and a refused port are daily business; what the peer's certificate or membership says is not.
             Self::Quiet(reason) => tracing::debug!(node = %peer.node, %address, reason, "not connected"),
             Self::Refusal(reason) => inner.refusals.note(address, &reason),
@@ -430,6 +454,9 @@ impl From<ConnectionError> for Failure {
     fn from(error: ConnectionError) -> Self {
         if let Some(side) = ValidityRefusal::of(&error) {
             return Self::Validity(side, explain(&error));
+        }
+        if let Some(cloned) = clones::refusal(&error) {
+            return Self::Cloned(cloned);
         }
         match &error {
             _ if is_given_up(&error) => Self::Quiet(error.to_string()),

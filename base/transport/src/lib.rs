@@ -9,6 +9,7 @@
 mod accept;
 mod border;
 mod call;
+mod clones;
 mod dial;
 mod edge;
 mod endpoint;
@@ -40,6 +41,7 @@ pub mod token;
 mod transport;
 mod wan;
 
+pub use clones::Cloned;
 pub use edge::EDGE_PREFACE;
 pub use endpoint::{Socket, Tuning};
 pub use health::{NodeCondition, NodeHealth};

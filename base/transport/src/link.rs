@@ -477,6 +477,7 @@ pub(crate) enum CloseCode {
     Shutdown,
     BadHello,
     Malformed,
+    Cloned,
 }
 
 impl CloseCode {
@@ -488,6 +489,7 @@ impl CloseCode {
             Self::Shutdown => 3,
             Self::BadHello => 4,
             Self::Malformed => 5,
+            Self::Cloned => 6,
         })
     }
 
@@ -499,6 +501,7 @@ impl CloseCode {
             Self::Shutdown => b"shutting down",
             Self::BadHello => b"no common version, or no hello",
             Self::Malformed => b"too many malformed frames",
+            Self::Cloned => b"another instance is connected",
         }
     }
 

@@ -118,6 +118,8 @@ pub(crate) struct Dial {
     pub(crate) refused: Option<Instant>,
     /// The same for a certificate that was refused as expired or not yet valid.
     pub(crate) validity_refusal: Option<(ValidityRefusal, Instant)>,
+    /// When this node last refused a second instance of the peer.
+    pub(crate) cloned: Option<(crate::Cloned, Instant)>,
 }
 
 /// For how long such a word counts: several attempts. Reason: a peer that is gone may have had an old list of members.

@@ -88,6 +88,11 @@ pub trait Peers: Send + Sync + 'static {
     /// The Ed25519 public key of a member; `None` for everybody else. Only it and its successors are accepted.
     fn member_key(&self, node: NodeId) -> Option<[u8; 32]>;
 
+    /// Where a node may be if it does not answer at its listed address. The handshake tells who is there.
+    fn other_addresses(&self, _node: NodeId) -> Vec<String> {
+        Vec::new()
+    }
+
     /// Whether a node that is not listed may have joined since the list was last current.
     fn may_have_joined(&self, _node: NodeId) -> bool {
         false

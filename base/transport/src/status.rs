@@ -8,6 +8,7 @@ use std::time::Duration;
 use core_types::{NodeId, UnixMillis};
 use serde::{Deserialize, Serialize};
 
+use crate::clones::{Cloned, REPORT_TIME};
 use crate::dial::DEAD_AFTER;
 use crate::link::Link;
 use crate::peer::Peer;
@@ -39,6 +40,8 @@ pub struct PeerStatus {
     pub refuses_as_stranger: bool,
     /// A handshake failed a moment ago because a certificate was expired or not yet valid.
     pub validity_refusal: Option<ValidityRefusal>,
+    /// A second instance of it was refused in the last minutes.
+    pub cloned: Option<Cloned>,
     /// The connections to a node at another site, one for each path.
     pub paths: Vec<PathStatus>,
     /// The paths to it that are dialled and have no connection: the uplink here, and the one there.
@@ -121,6 +124,8 @@ pub(crate) fn of_peer(inner: &Inner, peer: &Peer) -> PeerStatus {
     };
     let is_dialled = peer.is_wanted() && inner.peers_source.is_remote(peer.node);
     let down = if is_dialled { peer.lacking() } else { Vec::new() };
+    let validity_refusal = peer.dial().recent_validity_refusal();
+    let cloned = peer.dial().cloned;
     PeerStatus {
         node: peer.node,
         connected,
@@ -131,7 +136,10 @@ pub(crate) fn of_peer(inner: &Inner, peer: &Peer) -> PeerStatus {
         observed: link.as_ref().map(|link| link.observed.clone()),
         failures: peer.dial().failures,
         refuses_as_stranger: peer.dial().is_stranger(),
-        validity_refusal: peer.dial().recent_validity_refusal(),
+        validity_refusal,
+        cloned: cloned
+            .filter(|(_, at)| at.elapsed() < REPORT_TIME)
+            .map(|(cloned, _)| cloned),
         malformed_count: link
             .as_ref()
             .map_or(0, |link| link.malformed_count.load(Ordering::Acquire)),

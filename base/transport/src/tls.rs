@@ -238,20 +238,27 @@ struct PeerVerifier {
 }
 
 impl PeerVerifier {
-    /// The node of this cluster that a valid certificate names. Only the key can tell whether that is true.
+    /// The node of this cluster that a certificate names. Only the key can tell whether that is true.
+    ///
+    /// Its dates do not count. Members' keys are pinned, and a node with a wrong clock must still reach the others.
     fn claimed_node(
         &self,
         end_entity: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
-        now: UnixTime,
     ) -> Result<NodeId, Error> {
         let own = self.credentials.identity();
         let name = Some(CertificateName::Authority { cluster: own.cluster() });
         let issuer = intermediates
             .first()
             .filter(|issuer| presented(issuer).is_ok_and(|shown| shown.name == name));
-        verify_chain(end_entity, &[], issuer.unwrap_or_else(|| own.authority_der()), now)?;
-        match presented(end_entity)?.name {
+        let shown = presented(end_entity)?;
+        verify_chain(
+            end_entity,
+            &[],
+            issuer.unwrap_or_else(|| own.authority_der()),
+            shown.not_before,
+        )?;
+        match shown.name {
             Some(CertificateName::Node { cluster, node, .. }) if cluster == own.cluster() => Ok(node),
             _ => Err(CertificateError::NotValidForName.into()),
         }
@@ -275,7 +282,7 @@ impl ClientCertVerifier for PeerVerifier {
         &self,
         end_entity: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
-        now: UnixTime,
+        _now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
         let shown = presented(end_entity)?;
         if let Some(CertificateName::Join { cluster }) = shown.name {
@@ -287,7 +294,7 @@ impl ClientCertVerifier for PeerVerifier {
                 Err(CertificateError::ApplicationVerificationFailure.into())
             };
         }
-        self.claimed_node(end_entity, intermediates, now)?;
+        self.claimed_node(end_entity, intermediates)?;
         Ok(ClientCertVerified::assertion())
     }
 
@@ -302,9 +309,9 @@ impl ServerCertVerifier for PeerVerifier {
         intermediates: &[CertificateDer<'_>],
         server_name: &ServerName<'_>,
         _ocsp_response: &[u8],
-        now: UnixTime,
+        _now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let node = self.claimed_node(end_entity, intermediates, now)?;
+        let node = self.claimed_node(end_entity, intermediates)?;
         if server_name.to_str() != self::server_name(node) {
             return Err(CertificateError::NotValidForName.into());
         }

@@ -124,6 +124,8 @@ pub(crate) struct Inner {
     pub(crate) resolver: Arc<dyn Resolver>,
     pub(crate) entropy: Arc<dyn Entropy>,
     pub(crate) refusals: Refusals,
+    /// Set once a peer has refused this node as a second instance.
+    pub(crate) cloned: std::sync::OnceLock<crate::Cloned>,
     pub(crate) handshakes_retry: usize,
     /// The nodes that this one reaches itself.
     pub(crate) reach: watch::Sender<BTreeSet<NodeId>>,
@@ -184,6 +186,7 @@ impl Transport {
             resolver,
             entropy,
             refusals: Refusals::default(),
+            cloned: std::sync::OnceLock::new(),
             handshakes_retry: tls.tuning.handshakes_retry.unwrap_or(HANDSHAKES_RETRY),
             tls,
             reach: watch::Sender::default(),
@@ -327,6 +330,12 @@ impl Transport {
         let is_connected = |peer: &Arc<Peer>| peer.link(self.inner.node).is_some_and(|link| link.is_usable());
         let peers = self.inner.all_peers().into_iter();
         peers.filter(is_connected).map(|peer| peer.node).collect()
+    }
+
+    /// Whether a peer has refused this node, because another instance of it is running.
+    #[must_use]
+    pub fn refused_as_clone(&self) -> Option<crate::Cloned> {
+        self.inner.cloned.get().copied()
     }
 
     /// The number of peers that refuse this node as no member of their cluster.

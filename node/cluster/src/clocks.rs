@@ -4,6 +4,8 @@
 //! retention and deduplication. A node whose clock is that far ahead of the median therefore uses the median instead.
 //! The other nodes' readings are advanced with the monotonic clock, so a jump of the local clock is caught at once.
 
+mod running;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,7 +16,8 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 use transport::{Peers as _, Rpc as _};
 
-use crate::{Cluster, report};
+use self::running::{CHECKPOINT_INTERVAL, RunningTime};
+use crate::{Cluster, files, report};
 
 /// Clocks that differ by more than this are reported.
 const SKEW_TOLERANCE: Duration = Duration::from_secs(60);
@@ -32,6 +35,7 @@ const INTERVAL_LONG: Duration = Duration::from_secs(600);
 pub struct Clocks {
     system: Arc<dyn Clock>,
     peer_clocks: Mutex<PeerClocks>,
+    running: Mutex<RunningTime>,
 }
 
 #[derive(Default)]
@@ -72,6 +76,7 @@ impl Clocks {
         Self {
             system,
             peer_clocks: Mutex::default(),
+            running: Mutex::new(RunningTime::new(Vec::new())),
         }
     }
 
@@ -135,6 +140,11 @@ impl Clock for Clocks {
             _ => own,
         }
     }
+
+    fn confirmed(&self) -> UnixMillis {
+        let limit = self.running.lock().limit();
+        self.now().min(limit.max(self.system.confirmed()))
+    }
 }
 
 fn millis(time: Duration) -> u64 {
@@ -144,7 +154,22 @@ fn millis(time: Duration) -> u64 {
 /// Keeps the readings current.
 pub(crate) async fn run(cluster: Arc<Cluster>) {
     let worker = cluster.workers.register("clocks");
+    let stored = files::read_value(cluster.disk.as_ref(), files::CLOCK).unwrap_or_else(|error| {
+        tracing::warn!(%error, "cannot read the earlier readings of the clock");
+        None
+    });
+    *cluster.clocks.running.lock() = RunningTime::new(stored.unwrap_or_default());
+    let mut next_checkpoint = Instant::now();
     loop {
+        if Instant::now() >= next_checkpoint {
+            next_checkpoint = Instant::now() + CHECKPOINT_INTERVAL;
+            let now = cluster.clocks.now();
+            let checkpoints = cluster.clocks.running.lock().add(now);
+            // A disk that cannot be written has its own health check.
+            if let Err(error) = files::write_value(cluster.disk.as_ref(), files::CLOCK, &checkpoints) {
+                tracing::warn!(%error, "cannot save the reading of the clock");
+            }
+        }
         worker.tick(INTERVAL_SHORT).await;
         let _run = worker.start();
         compare(&cluster).await;

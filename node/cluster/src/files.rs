@@ -85,6 +85,8 @@ pub const RETURNED: &str = "returned";
 pub(crate) const REMEMBERED: &str = "remembered";
 /// The time and progress of the last scrub: see [`crate::maintenance::scrub`].
 pub(crate) const SCRUB: &str = "scrub";
+/// Readings of the wall clock, with the running time of each: see [`crate::clocks`].
+pub(crate) const CLOCK: &str = "clock";
 
 /// Replaces a file atomically and durably.
 pub fn write(disk: &dyn Disk, path: &str, bytes: &[u8]) -> Result<(), DiskError> {

@@ -38,6 +38,7 @@ impl Cluster {
             let rejoined = watch::finish_rejoin(self).await;
             rejoined.map_err(|error| StartError::File(error.to_string()))?;
             watch::refresh_members(self).await;
+            watch::stop_if_cloned(self);
             if let Some(reason) = self.health.removal.reason() {
                 return Err(StartError::Removed(reason));
             }
@@ -71,6 +72,7 @@ impl Cluster {
             tasks.spawn(incarnations::run(Arc::clone(self)));
             crate::sites::spawn_all(self, tasks);
             rollback::until_settled(self).await;
+            crate::logins::pending::catch_up(self).await;
             watch::apply_lifecycle_state(self).await;
             Ok(())
         })

@@ -73,7 +73,8 @@ impl Cluster {
         let identity = load_identity(disk.as_ref(), &config.data_dir)?;
         let node = identity.node();
         let log = open_log(node, &config, tuning.log_segment_bytes, &disk, &pool, entropy.as_ref())?;
-        let members = Arc::new(load_members(node, disk.as_ref())?);
+        let members = load_members(node, disk.as_ref())?;
+        let members = Arc::new(members.with_addresses(config.advertised(), config.listen.cluster_peers.clone()));
         let transport = start_transport(&config, &identity, &members, &clock, &entropy, network.as_ref())?;
         let transport = Arc::new(transport);
         transport.set_edges(crate::sites::lines::saved_edges(disk.as_ref()));

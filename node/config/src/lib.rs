@@ -413,6 +413,13 @@ impl Config {
 /// What is wrong with the address at which other nodes are to reach this one.
 fn wrong_address(listen: &Listen) -> Option<String> {
     let port = |text: &str| text.rsplit_once(':').and_then(|(_, port)| port.parse::<u16>().ok());
+    if let Some(text) = listen
+        .cluster_peers
+        .iter()
+        .find(|text| !matches!(port(text), Some(1..)))
+    {
+        return Some(format!("listen.cluster_peers: {text:?}: expected `host:port`"));
+    }
     match (&listen.cluster_advertised, listen.cluster) {
         (Some(text), _) if !matches!(port(text), Some(1..)) => {
             Some(format!("listen.cluster_advertised: {text:?}: expected `host:port`"))

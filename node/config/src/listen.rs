@@ -18,6 +18,8 @@ pub struct Listen {
     pub cluster: Option<SocketAddr>,
     /// How the other nodes reach `cluster`, `host:port`, when it is another address.
     pub cluster_advertised: Option<String>,
+    /// Where to look for other nodes whose addresses have changed, each `host:port`.
+    pub cluster_peers: Vec<String>,
     /// SMTP from the world, port 25.
     pub smtp: Option<SocketAddr>,
     /// Submission with STARTTLS, port 587.
@@ -208,6 +210,8 @@ struct Section {
     #[serde(deserialize_with = "single")]
     cluster: Entries,
     cluster_advertised: Option<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    cluster_peers: Vec<String>,
     smtp: Entries,
     submission: Entries,
     submissions: Entries,
@@ -273,6 +277,7 @@ impl From<Section> for Listen {
         Self {
             cluster: section.cluster.addresses(EVERYWHERE).first().copied(),
             cluster_advertised: section.cluster_advertised.map(|text| trim(&text).to_owned()),
+            cluster_peers: section.cluster_peers.iter().map(|text| trim(text).to_owned()).collect(),
             smtp: mail("smtp", section.smtp, EVERYWHERE),
             submission: mail("submission", section.submission, EVERYWHERE),
             submissions: mail("submissions", section.submissions, EVERYWHERE),
@@ -310,6 +315,7 @@ impl From<Listen> for Section {
         Self {
             cluster: single(listen.cluster),
             cluster_advertised: listen.cluster_advertised.clone(),
+            cluster_peers: listen.cluster_peers.clone(),
             smtp: mail("smtp"),
             submission: mail("submission"),
             submissions: mail("submissions"),

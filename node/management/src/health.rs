@@ -27,6 +27,7 @@ pub(crate) fn all(cluster: &Cluster, nodes: &[NodeStatus], groups: &[GroupStatus
     checks.extend(sick_nodes::all(cluster, nodes));
     checks.extend(clocks::all(cluster, nodes));
     checks.extend(of_certificate(cluster));
+    of_addresses(cluster, &mut checks);
     of_groups(cluster, groups, &mut checks);
     of_blobs(cluster, blobs, &mut checks);
     of_disk(cluster, &mut checks);
@@ -83,6 +84,20 @@ fn of_certificate(cluster: &Cluster) -> Option<Check> {
         });
     }
     Some(check(format!("expires in {}", in_words(time))))
+}
+
+/// Clones of other nodes, and a change of address that they do not know of.
+fn of_addresses(cluster: &Cluster, checks: &mut Vec<Check>) {
+    let peers = cluster.transport.peers_status();
+    for (node, cloned) in peers.iter().filter_map(|peer| Some((peer.node, peer.cloned?))) {
+        let transport::Cloned { connected, refused } = cloned;
+        let message = format!("node {node} runs at {connected}, and a copy of it at {refused} was refused.");
+        checks.push(HealthCode::NodeCloned.check(message));
+    }
+    let is_cut_off = peers.iter().filter(|peer| peer.connected).count() * 2 < peers.len();
+    if let Some((old, new)) = cluster.members.unpublished_address().filter(|_| is_cut_off) {
+        checks.push(HealthCode::AddressUnpublished.check(format!("this node has moved from {old} to {new}.")));
+    }
 }
 
 fn of_groups(cluster: &Cluster, groups: &[GroupStatus], checks: &mut Vec<Check>) {

@@ -370,6 +370,7 @@ impl Layout {
             listen: Listen {
                 cluster: at(433)?,
                 cluster_advertised: None,
+                cluster_peers: Vec::new(),
                 smtp: at(25)?,
                 submission: at(587)?,
                 submissions: at(465)?,

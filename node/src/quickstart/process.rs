@@ -100,7 +100,9 @@ pub(crate) fn runs(dir: &Path, entry: &NodeEntry) -> bool {
     let config = fs::canonicalize(&config).unwrap_or(config);
     let ours = command.split(|byte| *byte == 0).any(|argument| {
         let argument = Path::new(std::str::from_utf8(argument).unwrap_or_default());
-        fs::canonicalize(argument).is_ok_and(|argument| argument == config)
+        // A relative path is relative to the node's working directory.
+        fs::canonicalize(Path::new(&format!("/proc/{}/cwd", entry.pid)).join(argument))
+            .is_ok_and(|argument| argument == config)
     });
     !dead && ours
 }

@@ -28,7 +28,7 @@ pub(super) fn start(cluster: &Arc<Cluster>, tasks: &mut JoinSet<()>) {
                 continue;
             }
             let run = worker.start();
-            match schedule.run(job).await {
+            match schedule.run(job, cluster.clock.confirmed().0).await {
                 Ok(summary) => tracing::info!("{summary}"),
                 Err(error) => {
                     tracing::warn!(%error, "the scheduled backup failed");

@@ -190,7 +190,7 @@ impl Store {
     }
 
     async fn prune(&self) -> Result<(), String> {
-        let (turn, now) = (Arc::clone(&self.writer).lock_owned().await, self.clock.now());
+        let (turn, now) = (Arc::clone(&self.writer).lock_owned().await, self.clock.confirmed());
         let pruned = self.blocking(move |disk| {
             let _turn = turn;
             Stream::ALL

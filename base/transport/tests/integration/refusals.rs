@@ -74,16 +74,17 @@ async fn quic_wrong_ca() {
         not_before: UnixMillis(now - 2 * hour),
         not_after: UnixMillis(now - hour),
     };
-    assert_eq!(
-        refusal(identity(&net.authority, 2, past)).await,
-        Some(AlertDescription::CertificateExpired)
-    );
     let future = Validity {
         not_before: UnixMillis(now + hour),
         not_after: UnixMillis(now + 2 * hour),
     };
-    let early = refusal(identity(&net.authority, 2, future)).await;
-    assert!(early.is_some(), "{early:?}");
+    // Dates do not count, so these get as far as the list of members.
+    for validity in [past, future] {
+        let error = Stranger::showing(&identity(&net.authority, 7, validity))
+            .refusal(address)
+            .await;
+        assert!(matches!(&error, quinn::ConnectionError::ApplicationClosed(close) if close.reason == "not a member"));
+    }
     // The right authority, but the directory has no such member, or another key.
     let unknown = Stranger::showing(&net.identity(7)).refusal(address).await;
     assert!(matches!(&unknown, quinn::ConnectionError::ApplicationClosed(close) if close.reason == "not a member"));

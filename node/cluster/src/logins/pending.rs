@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use core_types::NodeId;
-use directory::{Directory, PendingStore};
+use directory::PendingStore;
 use futures_util::future::{join, join_all};
 use raft::log::GroupKey;
 use serde::{Deserialize, Serialize};
@@ -29,9 +29,23 @@ pub(crate) fn open(cluster: &Arc<Cluster>) {
     });
     let directory = cluster.store.directory();
     directory.set_pending_store(Arc::new(Store(Arc::downgrade(cluster))), stored.unwrap_or_default());
-    cluster
-        .transport
-        .register(PendingProtocol::SERVICE, Arc::new(PendingService(directory.clone())));
+    cluster.transport.register(
+        PendingProtocol::SERVICE,
+        Arc::new(PendingService(Arc::downgrade(cluster))),
+    );
+}
+
+/// Learns of the login changes that a starting node has missed, from the peers and from the quorum if there is one.
+pub(crate) async fn catch_up(cluster: &Cluster) {
+    let (peers, rpc) = (cluster.reachable_peers(), cluster.transport.as_ref());
+    let calls = peers
+        .iter()
+        .map(|node| PendingProtocol::call(rpc, *node, Class::Store, &Request::Share, TIMEOUT));
+    join_all(calls).await;
+    // After the peers, which forget a change once the directory has it.
+    if !peers.is_empty() {
+        _ = tokio::time::timeout(2 * INTERVAL, cluster.store.directory().confirm()).await;
+    }
 }
 
 pub(super) async fn run(cluster: &Cluster) {
@@ -73,13 +87,29 @@ impl Protocol for PendingProtocol {
 #[derive(Serialize, Deserialize)]
 enum Request {
     Store(Vec<LoginChange>),
+    /// The caller is starting, and waits until it has been sent what is pending.
+    Share,
 }
 
-struct PendingService(Directory);
+struct PendingService(Weak<Cluster>);
 
 impl Handler<PendingProtocol> for PendingService {
-    async fn handle(&self, _: NodeId, Request::Store(changes): Request) -> Result<(), Refused> {
-        self.0.add_pending_logins(changes).await.map_err(Refused::because)
+    async fn handle(&self, from: NodeId, request: Request) -> Result<(), Refused> {
+        let cluster = self
+            .0
+            .upgrade()
+            .ok_or_else(|| Refused::because("the node is stopping"))?;
+        let directory = cluster.store.directory();
+        match request {
+            Request::Store(changes) => directory.add_pending_logins(changes).await.map_err(Refused::because),
+            Request::Share => {
+                let changes = Vec::from_iter(directory.pending_logins().values().cloned());
+                if !changes.is_empty() {
+                    push(&cluster, vec![from], changes).await;
+                }
+                Ok(())
+            }
+        }
     }
 }
 

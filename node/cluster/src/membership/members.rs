@@ -5,6 +5,7 @@
 //! topology follows the local replica without a quorum, because a site that is cut off must still find the others.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, SocketAddr};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
@@ -24,6 +25,10 @@ const BORDER_NODES: usize = 3;
 pub struct Members {
     snapshot: RwLock<Snapshot>,
     keyring: Keyring,
+    /// This node's address by its configuration.
+    advertised: Option<String>,
+    /// The addresses of other nodes by its configuration.
+    configured_peers: Vec<String>,
 }
 
 /// Addresses and public keys.
@@ -147,8 +152,25 @@ impl Members {
                 topology_rows: places.clone(),
                 ..Snapshot::default()
             }),
-            keyring: Keyring::default(),
+            ..Self::default()
         }
+    }
+
+    /// Adds what finds the others after all of them have moved to another subnet.
+    pub(crate) fn with_addresses(self, advertised: Option<String>, configured_peers: Vec<String>) -> Self {
+        Self {
+            advertised,
+            configured_peers,
+            ..self
+        }
+    }
+
+    /// This node's listed and configured address, while they differ.
+    pub fn unpublished_address(&self) -> Option<(String, &str)> {
+        let snapshot = self.read();
+        let (listed, _) = snapshot.nodes.get(&snapshot.places.this)?;
+        let advertised = self.advertised.as_deref().filter(|advertised| advertised != listed)?;
+        Some((listed.clone(), advertised))
     }
 
     /// Marks the list as possibly outdated, given the nodes that are known to be removed, or as current.
@@ -273,6 +295,20 @@ impl Members {
     }
 }
 
+/// A neighbour's address, if it has moved with this node to another /24 or /64 and has kept its host part.
+fn moved_along(old: SocketAddr, new: SocketAddr, theirs: SocketAddr) -> Option<SocketAddr> {
+    let ip = match (old.ip(), new.ip(), theirs.ip()) {
+        (IpAddr::V4(old), IpAddr::V4(new), IpAddr::V4(theirs)) if old.to_bits() >> 8 == theirs.to_bits() >> 8 => {
+            IpAddr::V4((theirs.to_bits() ^ ((old.to_bits() ^ new.to_bits()) >> 8 << 8)).into())
+        }
+        (IpAddr::V6(old), IpAddr::V6(new), IpAddr::V6(theirs)) if old.to_bits() >> 64 == theirs.to_bits() >> 64 => {
+            IpAddr::V6((theirs.to_bits() ^ ((old.to_bits() ^ new.to_bits()) >> 64 << 64)).into())
+        }
+        _ => return None,
+    };
+    (ip != theirs.ip()).then(|| SocketAddr::new(ip, theirs.port()))
+}
+
 fn by_node(nodes: &[NodeRow]) -> Nodes {
     nodes
         .iter()
@@ -308,6 +344,20 @@ impl Peers for Members {
 
     fn member_key(&self, node: NodeId) -> Option<[u8; 32]> {
         self.snapshot.read().nodes.get(&node).map(|(_, key)| *key)
+    }
+
+    fn other_addresses(&self, node: NodeId) -> Vec<String> {
+        let own = self.unpublished_address();
+        let snapshot = self.read();
+        let guess = || {
+            let ((old, new), (theirs, _)) = own.as_ref().zip(snapshot.nodes.get(&node))?;
+            Some(moved_along(old.parse().ok()?, new.parse().ok()?, theirs.parse().ok()?)?.to_string())
+        };
+        let is_unlisted = |address: &&String| {
+            self.advertised.as_ref() != Some(*address) && snapshot.nodes.values().all(|(listed, _)| listed != *address)
+        };
+        let configured = self.configured_peers.iter().filter(is_unlisted).cloned();
+        configured.chain(guess()).collect()
     }
 
     fn may_have_joined(&self, node: NodeId) -> bool {

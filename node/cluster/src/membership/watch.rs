@@ -42,10 +42,13 @@ pub struct Removal(watch::Sender<Option<String>>);
 impl Removal {
     /// Records the removal. Only the first reason is kept.
     fn set(&self, reason: &str) {
+        self.stop(format!("{reason}. {REJOIN_ADVICE}"));
+    }
+
+    fn stop(&self, reason: String) {
         self.0.send_if_modified(|stored| {
             let is_first = stored.is_none();
             if is_first {
-                let reason = format!("{reason}. {REJOIN_ADVICE}");
                 tracing::error!(reason, "the node serves no more");
                 *stored = Some(reason);
             }
@@ -63,6 +66,17 @@ impl Removal {
     }
 }
 
+/// Stops this node if a peer is connected to another instance of it.
+pub(crate) fn stop_if_cloned(cluster: &Cluster) {
+    if let Some(transport::Cloned { connected, refused }) = cluster.transport.refused_as_clone() {
+        cluster.health.removal.stop(format!(
+            "node {} is already running at {connected}, so this copy at {refused} is refused. Delete the clone's data \
+             directory; to add a machine, use `everpost node add`",
+            cluster.identity.node()
+        ));
+    }
+}
+
 /// Detects this node's removal from the refusals of its peers.
 ///
 /// A node that has just joined is also refused for a moment, by peers that do not know it yet. So a majority of the
@@ -73,6 +87,7 @@ pub(crate) async fn watch_membership(cluster: Arc<Cluster>) {
     loop {
         worker.tick(MEMBERSHIP_POLL).await;
         let _run = worker.start();
+        stop_if_cloned(&cluster);
         let this = cluster.identity.node();
         let others = cluster.peers().len();
         let refusing = cluster.transport.refusing_peers();

@@ -271,8 +271,9 @@ async fn a_wrong_clock_is_named_and_does_not_advance_the_groups_time() {
 
     clock.set(-3);
     let three = restart(&machines[2]).await;
-    reports(&three, "CLOCK_SKEW", "refuses the certificate of node 1 (a)").await;
-    reports(&one, "CLOCK_SKEW", "node 3 (c) refuses this node's certificate").await;
+    // That is before the certificates were issued, and it still reaches the others.
+    reports(&three, "CLOCK_SKEW", "this node, node 3 (c), is 3 days behind").await;
+    reports(&one, "CLOCK_SKEW", "node 3 (c) is 3 days behind").await;
 }
 
 async fn restart(machine: &Machine) -> Node {
