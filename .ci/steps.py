@@ -42,7 +42,7 @@ SLOW_SEEDS = CAMPAIGN_SEEDS // 30 + 1
 
 E2E_BUILD = os.environ.get("E2E_BUILD", "debug")
 # These use failpoints, or the load generator beside the binary.
-DEBUG_ONLY = {"bench_smoke", "damage_matrix", "kill_alone", "kill_points", "large_site"}
+DEBUG_ONLY = {"bench_smoke", "damage_matrix", "kill_alone", "kill_points", "large_site", "machine_changes"}
 # These change the version number in a copy of the binary.
 DEBUG_ONLY |= {"console_update", "playbook"}
 
@@ -305,6 +305,11 @@ DEFAULT = {
     "office": [
         e2e("files_webdav", 15, needs=["litmus"]),
         e2e("files_survivor", 20),
+        e2e("properties", 30, "--param=seconds=600 --param=seed=$((16#${COMMIT:0:7}))", variant="long"),
+        e2e("races", 20),
+        e2e("restores", 10),
+        e2e("transit", 10),
+        e2e("machine_changes", 15),
         e2e("files_rclone", 30, needs=["rclone"], load=ALONE, build="release", prefix="with_rclone"),
         e2e("libreoffice", 15, needs=["libreoffice"], prefix=DEBIAN_PYTHON),
         e2e("files_operations", 20, needs=["namespace", "scanners"]),

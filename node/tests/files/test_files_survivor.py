@@ -123,7 +123,8 @@ def test_both_sides_versions_are_kept(site):
     for side, other in sides, reversed(sides):
         expected |= dict.fromkeys([f"twin/{side}", f"deleted-{other}", f"gone-{other}/sub/new"], side.encode())
         expected |= {f"renamed-{side}": b"renamed", f"replaced-{side}": b"second", f"saved-{side}": b"first"}
-        expected[f"{other}/{side}/a"] = b"a"
+    # The sides have moved two folders into each other. One move is undone.
+    expected |= {"alone/a": b"a", "alone/two/a": b"a"}
     for node in 1, 2, 3:
         found = {re.sub(r"copy \w+", "copy", path): digest(it) for path, it in user.on(node).tree().items() if it}
         equal(found, {path: digest(content) for path, content in expected.items()})

@@ -272,6 +272,16 @@ def test_an_administrator_logs_in_and_edits_providers(site, provider):
     assert SECRET not in web.get("/audit").expect(text="oidc").html
 
 
+def test_a_reset_closes_single_sign_on_until_its_link_is_used(site, provider):
+    name = f"berta@{DOMAIN}"
+    site.ask(1, "admin", "add", name)
+    log_in(site, provider, name, "admin").page.expect()
+    link = site.json("admin", "reset", name)["path"]
+    log_in(site, provider, name, "admin").page.expect(403)
+    site.web_client("admin").use_link(link, "a new long phrase")
+    log_in(site, provider, name, "admin").page.expect()
+
+
 def test_a_tenants_domain_proves_only_its_own_administrators(site, provider):
     for tenant in "acme", "acme/sales", "rival":
         site.ask(1, "tenant", "add", tenant)

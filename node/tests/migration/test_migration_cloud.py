@@ -162,7 +162,7 @@ def in_turn(*responses):
 
 USERS = itertools.count(1)
 # Each test takes one of the users.
-pytestmark = pytest.mark.site(nodes=1, users=11)
+pytestmark = pytest.mark.site(nodes=1, users=14)
 
 
 @pytest.fixture(scope="module", autouse=True)
@@ -368,3 +368,29 @@ def test_the_console_has_the_options_of_the_command(site):
         web.submit("/migration/domains/step", step="cut-over", force="on", id=move.address).expect()
         assert site.json("migration", "status", move.domain)["accounts"][0]["side"] == "here"
         move.run("remove", "--yes")
+
+
+def test_a_gmail_account_that_hides_mail_is_incomplete_and_loses_nothing(site, user):
+    with Provider(site, "X-GM-EXT-1", {"INBOX": "", "Work": ""}) as provider:
+        for number in range(3):
+            provider.file(f"m{number}", "INBOX")
+        for options in ["--dry-run"], [], ["--delete", "all"]:
+            account = provider.run(user, *provider.application(), *options, exit_code=1)
+            assert "Show in IMAP" in account["skipped"][0]["reason"]
+            if not options:
+                provider.file("m0")
+    assert len(site.messages(1, user)) == 3
+
+
+def test_a_notice_of_exchange_is_not_taken_for_the_message(site, user):
+    notice = "From: Microsoft Exchange Server\r\nSubject: Retrieval using the IMAP4 protocol failed\r\n\r\n"
+    with exchange(site, 3) as provider:
+        provider.texts["m2"] = 3, f'{notice}Subject: "Signed contract"\r\n'.encode()
+        account = provider.run(user, *provider.application(), exit_code=1)
+    assert total(account, "copied") == 2 and "Signed contract" in account["skipped"][0]["reason"]
+
+
+def test_an_unavailable_server_is_waited_for(site, user):
+    with exchange(site, 4) as provider:
+        provider.refuse = in_turn(*["NO [UNAVAILABLE] Backend down"] * 3)
+        assert total(provider.run(user, *provider.application()), "copied") == 4

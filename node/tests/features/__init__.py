@@ -1,0 +1,1 @@
+"""Tests where features meet."""
