@@ -58,6 +58,7 @@ pub use server::simulation::serve;
 #[doc(hidden)]
 pub mod record_types {
     pub use crate::backup::history::History;
+    pub use crate::changes::versions::EditLease;
     pub use crate::jobs::migration::records::{
         Lease as MigrationLease, Member as MigrationAccount, Settings as Migration,
     };

@@ -15,7 +15,7 @@ use crate::{RUNTIME, STORE, first_line};
 pub(crate) fn zip_directory(data: &[u8]) -> bool {
     let (test, message) = (&*STORE, [b"Content-Type: application/zip\r\n\r\n", data].concat());
     let found = RUNTIME.block_on(async {
-        Inspector::default()
+        Inspector::new(std::sync::Arc::new(platform::InlinePool))
             .read(&test.store, &test.ingest(&message).await)
             .await
     });

@@ -339,7 +339,8 @@ impl Appending {
         if waits || self.size > MESSAGE_MEMORY_BYTES_MAX as u64 {
             self.check_target().await?;
         }
-        Ok(self.mail.store().check_room(size).await?)
+        self.mail.store().check_room(size).await?;
+        Ok(self.mail.admit_upload(size).await?)
     }
 
     /// The target, if the account has room for all that was announced. The local replica's word is enough for a "yes",

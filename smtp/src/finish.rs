@@ -56,7 +56,7 @@ pub(crate) async fn finish_data(
         }
     };
     let mut cleared = sending::clear(context, &id, authentication.as_ref(), &message).await?;
-    let (submitter, accepted) = (message.submitter.map(|account| account.id), cleared.accepted);
+    let (submitter, accepted) = (message.submitter.as_ref().map(|account| account.id), cleared.accepted);
     let from = EnvelopeFrom {
         quarantine: authentication.as_ref().is_some_and(crate::checks::quarantines_all),
         decisions: Arc::new(crate::checks::quarantine_some(
@@ -109,8 +109,21 @@ pub(crate) async fn finish_data(
         }
         crate::archiving::archive(context, peer, &ingested, &from, &recipients, &mut results).await;
         report_success(context, &ingested, &from, &recipients, &results).await;
+        if let Some(user) = message.submitter.as_ref().filter(|_| results.iter().all(Result::is_ok))
+            && let Err(error) = outbox::file_submitted(&context.store.account(user), &ingested).await
+        {
+            tracing::warn!(%id, %error, "no copy in the shared account's Sent");
+        }
         results
     };
+    if let Some(user) = message
+        .submitter
+        .as_ref()
+        .filter(|_| !accepted.held.is_empty() && results.iter().all(Result::is_ok))
+        && let Err(error) = filter::tell_of_holds(&context.store, user, &ingested, &accepted.held).await
+    {
+        tracing::warn!(%id, %error, "cannot tell the sender that a message is held");
+    }
     sending::settle(cleared.charges, &results).await;
     lines.finished(&recipients, &results, began.elapsed());
     Ok(replies(context.role, &results))

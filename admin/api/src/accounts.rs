@@ -22,6 +22,8 @@ pub struct Profile {
     pub phone: String,
     /// The mobile phone number.
     pub mobile: String,
+    /// The global address book leaves the account out.
+    pub hidden: bool,
 }
 
 /// The fields of a [`Profile`] to set. A missing one stays, and an empty one is cleared.
@@ -34,6 +36,9 @@ pub struct ProfileChange {
     pub phone: Option<String>,
     /// The mobile phone number.
     pub mobile: Option<String>,
+    /// Whether the global address book leaves the account out.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub hidden: Option<bool>,
 }
 
 /// Makes an account a room, equipment or a person. It replaces the earlier rules.

@@ -49,7 +49,7 @@ use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-pub use accounts::{Account, Ban, Password};
+pub use accounts::{Account, Ban, Password, ProfileOptions};
 pub use administrators::{Admin, SecondFactor};
 pub use alerts::Alert;
 pub use app_passwords::AppPassword;

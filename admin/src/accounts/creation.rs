@@ -94,7 +94,7 @@ pub(crate) async fn begin(
                 Some(home) if site.is_none() => home,
                 _ => site::find(context, site).await?,
             };
-            let group = sites::emptiest_group(context, site).await?;
+            let group = sites::emptiest_group(context, site, &address.domain).await?;
             if !context.store.is_shown(group).await {
                 // An entry without mailboxes would only be in the way.
                 return Err(AdminError::new(

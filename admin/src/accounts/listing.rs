@@ -141,7 +141,12 @@ pub(crate) async fn describe_accounts(
         let directory::Profile { name, phone, mobile } = store.directory().profile(row.account).await?;
         let last_login = store.directory().known_logins().last_login(row.account);
         accounts.push(Account {
-            profile: api::accounts::Profile { name, phone, mobile },
+            profile: api::accounts::Profile {
+                name,
+                phone,
+                mobile,
+                hidden: store.directory().is_hidden(row.account).await?,
+            },
             resource: store.directory().resource(row.account).await?,
             last_login: last_login.map(|time| time.0),
             address: row.address.to_string(),

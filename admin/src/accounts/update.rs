@@ -65,7 +65,11 @@ pub(crate) async fn set_profile(
         phone: profile_field("phone number", request.phone.as_deref().unwrap_or(&old.phone))?,
         mobile: profile_field("mobile number", request.mobile.as_deref().unwrap_or(&old.mobile))?,
     };
-    notes::set_unchanged(new == old);
+    let mut has_changed = new != old;
+    if let Some(hidden) = request.hidden {
+        has_changed |= directory.set_hidden(row.account, hidden).await?;
+    }
+    notes::set_unchanged(!has_changed);
     directory.set_profile(row.account, new).await?;
     Ok(Json(()))
 }

@@ -124,7 +124,7 @@ async fn add_account(context: &Context, state: &AccountState, inbox: Option<&str
             let op = DirectoryOp::AddAccount {
                 account: id,
                 address: address.clone(),
-                group: Some(sites::emptiest_group(context, site).await?),
+                group: Some(sites::emptiest_group(context, site, &address.domain).await?),
                 credential: Credential::None,
                 quota_bytes: state.quota_bytes,
             };

@@ -78,7 +78,7 @@ impl Locks {
 /// The cluster's lock for an object. Its value is the time at which it was taken, or 0.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(transparent)]
-pub(crate) struct EditLease(u64);
+pub struct EditLease(u64);
 
 impl RecordType for EditLease {
     const KIND: &'static str = LEASE_KIND;

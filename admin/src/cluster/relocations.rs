@@ -38,7 +38,7 @@ pub(crate) async fn begin(
             match moving {
                 // The same again, by whoever wants to wait for it.
                 Some(moving) if is_there(moving.to) => moving.to,
-                _ => sites::emptiest_group(&context, site).await?,
+                _ => sites::emptiest_group(&context, site, &row.address.domain).await?,
             }
         }
         (None, Some(group)) if GroupId(group) == row.group => return Err(there(&format!("in group {group}"))),

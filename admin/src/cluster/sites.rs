@@ -173,8 +173,9 @@ pub(crate) async fn set_domain_home(
     change(&context, DirectoryOp::Site(SiteOp::SetDomainHome { domain, site })).await
 }
 
-/// The mailbox group of a site with the fewest accounts, among those with a quorum if there are any.
-pub(crate) async fn emptiest_group(context: &Context, site: SiteId) -> Result<GroupId, AdminError> {
+/// The mailbox group of a site with the fewest accounts, among those with a quorum if there are any. An account of a
+/// `domain` whose other accounts there are all mirrored gets a group with the same mirror.
+pub(crate) async fn emptiest_group(context: &Context, site: SiteId, domain: &Domain) -> Result<GroupId, AdminError> {
     if context
         .store
         .directory()
@@ -186,10 +187,21 @@ pub(crate) async fn emptiest_group(context: &Context, site: SiteId) -> Result<Gr
             "that site is being removed: choose another with --site",
         ));
     }
-    let read = context
-        .store
-        .directory()
-        .query(|reader| Ok((reader.groups_of(site)?, reader.relocations()?)));
+    let read = context.store.directory().query(|reader| {
+        let mut groups = reader.groups_of(site)?;
+        let mut mirrors = reader.mirrors()?;
+        mirrors.retain(|(mirror, _)| mirror.home == site);
+        if mirrors.len() < groups.len()
+            && let Some(wanted) = reader.domain_mirrors(site)?.get(domain)
+        {
+            groups.retain(|row| {
+                mirrors
+                    .iter()
+                    .any(|(it, _)| (it.group, it.at) == (row.group, wanted.at))
+            });
+        }
+        Ok((groups, reader.relocations()?))
+    });
     let (mut groups, moving) = read.await?;
     let coming = |group| moving.iter().filter(|row| row.to == group && !row.is_there).count() as u64;
     groups.sort_by_cached_key(|row| (row.account_count + coming(row.group), row.group));
@@ -221,11 +233,12 @@ mod tests {
     async fn new_accounts_avoid_groups_without_a_quorum() {
         let (test, context, _) = crate::testing::site().await;
         let site = SiteId(1);
-        let down = emptiest_group(&context, site).await.unwrap();
+        let domain = &test.accounts[0].address.domain;
+        let down = emptiest_group(&context, site, domain).await.unwrap();
         test.set_available(down, false);
-        let alone = emptiest_group(&context, site).await.unwrap();
+        let alone = emptiest_group(&context, site, domain).await.unwrap();
         test.groups.set_alone(alone, Some(true));
-        let chosen = emptiest_group(&context, site).await.unwrap();
+        let chosen = emptiest_group(&context, site, domain).await.unwrap();
         assert!(![down, alone, test.accounts[0].group].contains(&chosen));
     }
 }

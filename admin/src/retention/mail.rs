@@ -379,13 +379,23 @@ impl<'a> Mail<'a> {
 
     pub(super) async fn purge(&self, batch: &Purge) -> Result<BatchDone, AdminError> {
         let (account, group, address) = (self.owner.id, self.owner.group, &self.owner.address);
-        // The holds must be current.
-        self.store.directory().confirm().await?;
+        // The holds must be current, unless only one of several copies goes.
+        let only_evicts = batch.may_evict && self.store.is_full_survivor(group).await?;
+        if !only_evicts {
+            self.store.directory().confirm().await?;
+        }
         if self.store.held_accounts().await?.contains(&account) {
             let text = format!("{address} is under a legal hold: nothing can be purged");
             return Err(AdminError::new(Kind::NotAllowed, text));
         }
         let found = self.find_all(&batch.messages).await?;
+        if only_evicts {
+            let evicted = Some(self.store.evict_deleted(group, &found).await?);
+            return Ok(BatchDone {
+                evicted,
+                ..BatchDone::default()
+            });
+        }
         let (mut messages, mut live) = (Vec::new(), BTreeMap::<MailboxGuid, Vec<MessageGuid>>::new());
         for found in &found {
             if found.deleted.is_some() {
@@ -428,6 +438,7 @@ impl<'a> Mail<'a> {
         Ok(BatchDone {
             messages,
             job: Some(job),
+            evicted: None,
         })
     }
 

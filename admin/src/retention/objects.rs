@@ -106,6 +106,7 @@ pub(super) async fn purge(context: &Context, home: &Home, ids: &[String]) -> Res
     Ok(BatchDone {
         messages: objects as u64,
         job: Some(job),
+        evicted: None,
     })
 }
 

@@ -196,6 +196,9 @@ pub struct Purge {
     pub messages: Vec<String>,
     /// Also drop a removed account's password, settings and scripts.
     pub forget_account: bool,
+    /// A full node without a quorum may remove its own files of the messages instead of failing.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub may_evict: bool,
 }
 
 /// The result of a batch.
@@ -205,6 +208,10 @@ pub struct BatchDone {
     pub messages: u64,
     /// Of a purge: the job by which the nodes erase the files.
     pub job: Option<String>,
+    /// Of a purge on a full node without a quorum: nothing was purged, but the node has removed its files of so many
+    /// messages. Repeat the purge when the quorum is back.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub evicted: Option<u64>,
 }
 
 /// For `endpoints::PURGE_STATUS`

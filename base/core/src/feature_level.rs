@@ -178,3 +178,9 @@ pub const CONDITIONAL_WRITES: u32 = 8;
 pub const FOLDER_IDS: u32 = 8;
 /// A failed message waits for the delivery of its bounce. Older nodes would leave it in the queue.
 pub const BOUNCE_KEEPER: u32 = 8;
+/// A survivor's changes to an account that has moved meanwhile are merged in its new group.
+pub const FORWARDED_MERGES: u32 = 8;
+/// A user's private metadata in another's account counts towards no quota.
+pub const GUEST_METADATA: u32 = 8;
+/// Added groups get the mirror of a mirrored domain.
+pub const DOMAIN_MIRRORS: u32 = 8;

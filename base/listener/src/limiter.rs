@@ -15,6 +15,9 @@ use core_types::limits::{CONNECTIONS_MAX, CONNECTIONS_PER_ADDRESS_MAX, SESSIONS_
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
+/// The connections without a login that an address may have on a node that is nearly full.
+const FEW_CONNECTIONS: usize = 8;
+
 /// Counts connections. Clones count together; see [`Limiter::listener`] for those that do so in part.
 #[derive(Clone, Debug)]
 pub struct Limiter {
@@ -130,6 +133,11 @@ impl Limiter {
             slots: Arc::new(Semaphore::new(self.per_address_max)),
             logins: 0,
         });
+        // The last quarter is for clients that have few connections without a login, so that a few cannot take all.
+        let without_login = self.per_address_max - client.slots.available_permits();
+        if without_login >= FEW_CONNECTIONS && self.free.available_permits() < self.total_max / 4 {
+            return None;
+        }
         let charge = match Arc::clone(&client.slots).try_acquire_owned() {
             _ if address.is_loopback() => Charge::Nothing,
             Ok(slot) => Charge::Address { _slot: slot },
@@ -276,6 +284,15 @@ mod tests {
         drop(first);
         assert_eq!(limiter.count(), 2);
         assert!(limiter.admit(one).is_some());
+    }
+
+    #[test]
+    fn a_dozen_addresses_leave_room_for_others() {
+        let limiter = Limiter::new(1000, 250).with_logins();
+        let attempts = (1..=12).flat_map(|host| [IpAddr::from([192, 0, 2, host]); 1000]);
+        let held: Vec<Permit> = attempts.filter_map(|address| limiter.admit(address)).collect();
+        assert!(held.len() < 850, "{}", held.len());
+        assert!(limiter.admit(IpAddr::from([198, 51, 100, 1])).is_some());
     }
 
     #[test]

@@ -122,9 +122,13 @@ async fn a_url_of_a_shared_message_lasts_while_its_issuer_may_read() {
     assert_eq!(fetch(&mut third, url).await, None);
 }
 
+async fn metadata_count(mail: &mailstore::AccountMail) -> usize {
+    mail.records("metadata", "", None, 99).await.unwrap().records.len()
+}
+
 #[tokio::test(start_paused = true)]
-async fn a_reader_can_use_little_of_the_owners_quota_for_metadata() {
-    let (_server, mut owner, mut guest) = team("lr").await;
+async fn a_readers_metadata_is_limited_and_takes_none_of_the_owners_quota() {
+    let (server, mut owner, mut guest) = team("lr").await;
     let set = |mailbox: &str, number: usize| {
         at(&format!(
             "SETMETADATA {mailbox} (/private/n{number} \"{}\")",
@@ -134,14 +138,17 @@ async fn a_reader_can_use_little_of_the_owners_quota_for_metadata() {
     for number in 0..80 {
         owner.ok(&set("Team", number)).await;
     }
+    let mail = server.store.store.account(&server.store.accounts[0]);
+    let before = mail.quota().await.unwrap().used_bytes;
     for number in 0..76 {
         guest.ok(&set("~Team", number)).await;
     }
+    assert_eq!(mail.quota().await.unwrap().used_bytes, before);
     guest.fails(&set("~Team", 76), "NO [METADATA TOOMANY]").await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn private_metadata_leaves_the_owners_quota_with_the_last_right() {
+async fn private_metadata_goes_with_the_last_right() {
     let (server, mut owner, mut guest) = team("lr").await;
     let mail = server.store.store.account(&server.store.accounts[0]);
     owner.ok("SETACL INBOX user2 lr").await;
@@ -149,13 +156,13 @@ async fn private_metadata_leaves_the_owners_quota_with_the_last_right() {
         .ok("SETMETADATA Team (/private/comment \"own\" /shared/comment \"all\")")
         .await;
     guest.ok(&at("SETMETADATA ~INBOX (/private/comment \"kept\")")).await;
-    let before = mail.quota().await.unwrap().used_bytes;
+    let before = metadata_count(&mail).await;
     guest.ok(&at("SETMETADATA ~Team (/private/comment \"guest\")")).await;
     owner.ok("SETACL Team anyone l").await;
     owner.ok("DELETEACL Team user2").await;
-    assert!(mail.quota().await.unwrap().used_bytes > before);
+    assert!(metadata_count(&mail).await > before);
     owner.ok("DELETEACL Team anyone").await;
-    assert_eq!(mail.quota().await.unwrap().used_bytes, before);
+    assert_eq!(metadata_count(&mail).await, before);
     says(&mut guest, "GETMETADATA ~INBOX /private/comment", "\"kept\"").await;
 }
 
@@ -164,17 +171,17 @@ async fn the_sweep_takes_private_metadata_of_removed_but_not_of_disabled_users()
     let (server, _owner, mut guest) = team("lr").await;
     let (store, accounts) = (&server.store.store, &server.store.accounts);
     let mail = store.account(&accounts[0]);
-    let before = mail.quota().await.unwrap().used_bytes;
+    let before = metadata_count(&mail).await;
     guest.ok(&at("SETMETADATA ~Team (/private/comment \"guest\")")).await;
     for account in accounts {
         set_access(&server, account, |access| access.disabled = true).await;
     }
     store.sweep_metadata(&[accounts[0].group]).await.unwrap();
-    assert!(mail.quota().await.unwrap().used_bytes > before);
+    assert!(metadata_count(&mail).await > before);
     let account = accounts[1].id;
     server.store.directory_op(DirectoryOp::RemoveAccount { account }).await;
     store.sweep_metadata(&[accounts[0].group]).await.unwrap();
-    assert_eq!(mail.quota().await.unwrap().used_bytes, before);
+    assert_eq!(metadata_count(&mail).await, before);
 }
 
 #[tokio::test(start_paused = true)]

@@ -6,6 +6,7 @@ import time
 import pytest
 from harness.parameters import Parameters
 from hypothesis import HealthCheck, Phase, seed, settings
+from hypothesis.configuration import set_hypothesis_home_dir
 from hypothesis.stateful import run_state_machine_as_test
 
 from features.office import Office
@@ -22,7 +23,8 @@ CHEAP_HASHES = {"EVERPOST_PASSWORD__MEMORY_KIB": "64", "EVERPOST_PASSWORD__PASSE
 pytestmark = pytest.mark.site(nodes=1, users=1, variables=CHEAP_HASHES)
 
 
-def test_nothing_is_exposed_or_lost(server):
+def test_nothing_is_exposed_or_lost(server, tmp_path):
+    set_hypothesis_home_dir(tmp_path)
     server.admin("setting", "set", "checks.exempt_networks", "127.0.0.0/8")
     options = settings(
         max_examples=PARAMS.examples,

@@ -93,3 +93,13 @@ def test_it_is_read_only_and_can_be_switched_off(server):
     for value, status in ("off", 404), ("on", 200):
         server.admin("setting", "set", "global_address_book.enabled", value)
         ann.get(path).expect(status)
+
+
+def test_a_hidden_account_is_left_out_and_still_sees_the_others(server):
+    ann = new_domain(server, "hidden.example")
+    server.admin("account", "add", "bob@hidden.example", "--shared")
+    server.admin("account", "set", ann.address, "--hidden")
+    server.admin("account", "set", ann.address, "--name", "Ann")
+    equal(values(ann), ["bob@hidden.example"])
+    server.admin("account", "set", ann.address, "--listed")
+    equal(values(ann), sorted([ann.address, "bob@hidden.example"]))

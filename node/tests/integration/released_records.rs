@@ -20,7 +20,7 @@ fn every_record_type_reads_its_released_samples() {
     check_typed(&mut records);
     check_untyped(&mut records);
 
-    let folders = [FIXTURES, fixtures::v7!()].map(|version| Path::new(version.0).join("records"));
+    let folders = [FIXTURES, fixtures::v7!(), fixtures::v8!()].map(|version| Path::new(version.0).join("records"));
     for file in folders.iter().flat_map(|folder| fs::read_dir(folder).unwrap()) {
         let name = format!("records/{}", file.unwrap().path().file_stem().unwrap().display());
         assert!(records.fixtures.contains(&name), "no type reads the fixture {name}");
@@ -41,6 +41,7 @@ fn check_typed(records: &mut Records) {
     records.typed::<acme::record_types::LeaseRecord>();
     records.typed::<acme::record_types::Report>();
     records.typed_part::<acme::record_types::ZoneProvider>("provider");
+    records.typed::<admin::record_types::EditLease>();
     records.typed::<admin::record_types::History>();
     records.typed::<admin::record_types::Migration>();
     records.typed::<admin::record_types::MigrationAccount>();
@@ -57,6 +58,7 @@ fn check_typed(records: &mut Records) {
     records.typed::<directory::record_types::SessionKey>();
     records.typed::<directory::record_types::DisplayName>();
     records.typed::<directory::record_types::FormerAddresses>();
+    records.typed::<directory::record_types::Listing>();
     records.typed::<directory::record_types::Profile>();
     records.typed::<directory::record_types::Resource>();
     records.typed::<directory::record_types::FirstDomain>();
@@ -71,9 +73,11 @@ fn check_typed(records: &mut Records) {
     records.typed::<egress::record_types::StoredPolicy>();
     records.typed::<queue::record_types::RefreshToken>();
     records.typed::<files::record_types::Locks>();
+    records.typed::<files::record_types::Saves>();
     records.typed::<filter::record_types::HoldClock>();
     records.typed::<filter::record_types::PolicyRecord>();
     records.typed::<filter::record_types::Schedule>();
+    records.typed::<filter::record_types::SpamCounts>();
     records.typed::<filter::record_types::StopRecord>();
     records.typed::<filter::record_types::Summary>();
     records.typed::<groupware::record_types::Properties>();

@@ -8,7 +8,7 @@ import base64
 from pathlib import Path
 
 import pytest
-from harness.davclient import DavClient, card, event
+from harness.davclient import DavClient, card, document, event
 from harness.jmapclient import equal, message
 from harness.waiting import wait_for
 from harness.webdriver import END, ENTER, ESCAPE
@@ -178,6 +178,30 @@ def test_a_category_is_renamed_in_one_write(page, dav):
     page.script("window.isDown = false")
     page.lacks("dialog")
     page.has(".contact-groups a", "Altos", "Family", "Team")
+
+
+def test_several_contacts_are_deleted_at_once(page, dav):
+    page.start(CARDS)
+    page.click("[data-key=delete_many]")
+    page.click("dialog [name=all]")
+    page.click("dialog [value='Cy Okafor']")
+    page.audit("contacts-delete")
+    page.accept()
+    page.lists("Cy Okafor")
+    equal(len(dav.members(dav.address_book)), 3)
+
+
+def test_a_moved_contact_stays_in_its_groups(page, dav):
+    other = dav.address_books + "other/"
+    kind = "<d:set><d:prop><d:resourcetype><d:collection/><a:addressbook/></d:resourcetype></d:prop></d:set>"
+    dav.request("MKCOL", other, document("d:mkcol", kind)).expect(201)
+    page.start(CARDS)
+    page.choose("Zoë Martín")
+    page.click("[data-key=move]")
+    page.click("[role=menuitem]")
+    wait_for("the old group to lose her", lambda: not any("MEMBER" in line for line in page.stored("family")))
+    assert b"CATEGORIES:Family" in dav.get(other + "zoe.vcf").body
+    page.has("#contact .badge", "Family")
 
 
 def test_the_composer_completes_contacts_groups_and_colleagues(page, dav):

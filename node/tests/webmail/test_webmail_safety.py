@@ -262,6 +262,20 @@ def test_an_interrupted_move_between_accounts_is_finished(page, ann, bob):
     equal(mail_in(bob), [])
 
 
+def test_closing_the_tab_during_a_move_between_accounts_leaves_no_duplicate(page, ann, bob):
+    bob.append(message("Order"))
+    bob.share("INBOX", ann, "lrswite")
+    page.go(f"/?account={bob.account_id}&mailbox={bob.mailbox('inbox')}")
+    page.shows(".total", "1 unread")
+    page.script(HOLD_RESPONSES, "Email/copy")
+    page.click("#select-all")
+    page.click(".list-pane [data-action=delete]")
+    page.wait("the copy", lambda: page.script("return window.isHeld"), True)
+    equal((subjects(ann, "Trash"), mail_in(bob)), (["Order"], []))
+    page.script("release()")
+    page.shows(".toast", "Moved")
+
+
 def test_a_series_is_split_in_one_write(page, ann, bob):
     dav, watcher = (page.dav_of(ann) for _ in range(2))
     lines = "RRULE:FREQ=DAILY;COUNT=9", f"ORGANIZER:mailto:{ann.address}", f"ATTENDEE:mailto:{bob.address}"

@@ -15,6 +15,7 @@ mod expunge;
 mod find;
 mod flags;
 mod fork_flags;
+mod forwarded;
 mod group;
 mod idempotency;
 mod keywords;

@@ -50,6 +50,8 @@
 //! | 33 | account (16) uidvalidity (4) name | [`crate::load::LoadRow`] |
 //! | 34 | account (16) message (16) incarnation (4) | [`crate::rows::ForkFlagsRow`] |
 //! | 35 | account (16) incarnation (4) | [`crate::rows::ForkAccountRow`] |
+//! | 36 | account (16) number (8) | [`crate::rows::ForwardedRow`] |
+//! | 37 | account (16) number (8) piece (4) | a piece of its changes |
 //! | 3A | account (16) bucket (2) | keys of message ids, each with its thread ([`crate::threads`]) |
 //! | 3B | account (16) email (16) | [`crate::threads::JoinedRow`] |
 //! | 3C | blob (32), a key of 3B | that row goes with the blob |
@@ -159,6 +161,8 @@ spaces! {
     Load = 0x33,
     ForkFlags = 0x34,
     ForkAccount = 0x35,
+    Forwarded = 0x36,
+    ForwardedPiece = 0x37,
     ThreadLinks = 0x3A,
     JoinedThread = 0x3B,
     JoinedBlob = 0x3C,
@@ -364,6 +368,14 @@ pub(crate) fn merged_queue(island: &IslandId) -> Vec<u8> {
 
 pub(crate) fn leaving(account: AccountId) -> Vec<u8> {
     Space::Leaving.key(&[&account.0])
+}
+
+pub(crate) fn forwarded(account: AccountId, number: u64) -> Vec<u8> {
+    Space::Forwarded.key(&[&account.0, &number.to_be_bytes()])
+}
+
+pub(crate) fn forwarded_piece(account: AccountId, number: u64, piece: u32) -> Vec<u8> {
+    Space::ForwardedPiece.key(&[&account.0, &number.to_be_bytes(), &piece.to_be_bytes()])
 }
 
 pub(crate) fn arriving(account: AccountId) -> Vec<u8> {

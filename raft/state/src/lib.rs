@@ -16,6 +16,7 @@ pub mod directory;
 pub mod fingerprint;
 #[cfg(test)]
 mod format_tests;
+pub mod forwarded;
 pub mod fuzzing;
 pub mod group;
 pub mod island;

@@ -305,6 +305,11 @@ impl<'a> Reader<'a> {
         found.iter().map(|key| store::part(key, 1).map(BlobId)).collect()
     }
 
+    /// How many rows refer to the blob.
+    pub fn blob_references(&self, blob: BlobId) -> Result<u64, ReadError> {
+        Ok(store::load(self.view, &keys::blob(blob))?.unwrap_or(0))
+    }
+
     /// Whether a row refers to the blob: a message, a retained one, a record, or an entry of the queue.
     pub fn references_blob(&self, blob: BlobId) -> Result<bool, ReadError> {
         Ok(self.view.get(&keys::blob(blob))?.is_some())

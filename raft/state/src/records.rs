@@ -74,6 +74,10 @@ pub const DELETED_FILE_ITEM: &str = "file-deleted-item";
 pub const IMPORT_STATE: &str = "import-state";
 /// The kind that lists the messages that users have read, for the cold tier.
 pub const MESSAGE_READS: &str = "message-reads";
+/// The kind of the entries of RFC 5464.
+pub const METADATA: &str = "metadata";
+/// From level 8, it ends the names of a user's private entries in another's account. RFC 5464 3.2 forbids it in an entry.
+pub const GUEST_MARK: char = '*';
 
 impl RecordKey {
     /// Whether the record counts towards no quota. Below level 7 an op with such a key cannot be proposed.
@@ -84,8 +88,13 @@ impl RecordKey {
         match self.kind.as_str() {
             IMPORT_STATE | MESSAGE_READS | FILE_UPLOAD | DELETED_FILE | DELETED_FILE_ITEM => true,
             DELETED_OBJECT | DELETED_COLLECTION => has_suffix(),
-            _ => false,
+            _ => self.is_guest_metadata(),
         }
+    }
+
+    /// Whether it is a user's private metadata in another's account, and so exempt from the quota.
+    pub(crate) fn is_guest_metadata(&self) -> bool {
+        self.kind == METADATA && self.name.ends_with(GUEST_MARK)
     }
 
     /// The key of this kind and name.

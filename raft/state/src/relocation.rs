@@ -20,7 +20,7 @@ use crate::keys::{self, OnMove, Space};
 use crate::outcome::Refusal;
 use crate::ranges::Resolved;
 use crate::rows::{
-    AccountRow, ArrivingRow, DeletedMailboxRow, LeavingRow, MessageRow, Prunable, RecordRow, RetainedRow,
+    AccountRow, ArrivingRow, DeletedMailboxRow, ForwardedRow, LeavingRow, MessageRow, Prunable, RecordRow, RetainedRow,
 };
 use crate::store::{self, ReadError};
 
@@ -84,6 +84,10 @@ pub enum Step {
         /// Rows at most.
         limit: u32,
     },
+    /// Merges the staged changes that the account's former group has forwarded.
+    MergeForwarded(ForwardedRow),
+    /// Deletes forwarded changes in the former group, once they are merged.
+    DropForwarded(ForwardedRow),
 }
 
 /// Rows with `from <= key < to`, all of one space and of one account or mailbox.

@@ -17,7 +17,7 @@ pub use queue_v1::QueueEntryV1;
 pub use recipients::{Forwarding, ListRow, Posting, SentRow, SubmissionRow};
 pub use records::{DirectoryRecordRow, RecordHeadRow, RecordRow, RecordScopeRow};
 pub use recovery::{ForkAccountRow, ForkFlagsRow, RecoveredGroupRow, RecoveredRow, RecoveryRow};
-pub use relocation::{ArrivingRow, LeavingRow, RelocationRow};
+pub use relocation::{ArrivingRow, ForwardedRow, LeavingRow, RelocationRow};
 pub use wan::{Exit, ExitsRow, Inlet, InletsRow, SealKeyRow, Secret};
 
 use core_types::{

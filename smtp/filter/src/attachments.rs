@@ -1,10 +1,11 @@
-//! Attachment rules by name, declared type and content, also inside ZIP archives, attached messages and invitations.
+//! Attachment rules by name, declared type and content, also inside archives, attached messages and invitations.
 //!
 //! A message is inspected once, and the result is matched against each recipient's rules.
 //!
 //! Not here: which rules apply, and what happens to a message that one of them blocks.
 
 mod calendar;
+mod formats;
 mod inspect;
 mod magic;
 mod names;
@@ -17,21 +18,29 @@ mod zip_directory;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use core_types::BoxFuture;
+use core_types::{BlockingPool, BoxFuture};
 use mailstore::{Ingested, MailStore, StoreError};
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
+use self::formats::Format;
 use self::rules::Rule;
 pub use self::rules::{DEFAULT_RULES, parse_rule};
 
-/// Messages whose archives a node has open at once. Cost: about 25 MiB of memory and 200 MiB of disk each.
-const UNPACKING_MAX: usize = 4;
+/// Messages with ordinary archives that a node has open at once. Cost: about 25 MiB of memory and twice the message
+/// each, on disk for ZIP and in memory for other formats.
+const ORDINARY_MAX: usize = 4;
+/// The same for messages that unpack to much more than their size, or slowly. Cost: up to 200 MiB of each.
+const COSTLY_MAX: usize = 2;
 
-/// Inspects the messages of one node. Clones share its limit.
+/// Inspects the messages of one node. Clones share its limits.
+///
+/// An inspection that turns out to be costly starts again in a queue of its own, so archive bombs delay only each other.
 #[derive(Clone)]
 pub struct Inspector {
-    unpacking: Arc<Semaphore>,
+    pool: Arc<dyn BlockingPool>,
+    ordinary: Arc<Semaphore>,
+    costly: Arc<Semaphore>,
 }
 
 /// The attachments of a message.
@@ -58,6 +67,55 @@ struct File {
     content: Option<&'static str>,
 }
 
+/// The ways in which a file may hold others. Its name, type and content can suggest several.
+struct Container {
+    is_zip: bool,
+    is_message: bool,
+    is_calendar: bool,
+    is_wrapper: bool,
+    others: Vec<Format>,
+}
+
+impl File {
+    fn container(&self, head: &[u8]) -> Container {
+        let is_named = |extension| self.names.iter().any(|name| name.ends_with(extension));
+        let is_typed = |media: &str| self.types.contains(media);
+        let is_image =
+            is_named(".iso") || is_named(".img") || is_named(".udf") || is_typed("application/x-iso9660-image");
+        let is_outlook = is_named(".msg") || is_named(".oft") || is_typed("application/vnd.ms-outlook");
+        let others = [
+            is_image.then_some(Format::DiscImage),
+            (self.content == Some("archive")).then_some(Format::Archive),
+            (self.content == Some("ole") && is_outlook).then_some(Format::OutlookMessage),
+        ];
+        Container {
+            is_zip: self.content == Some("zip") || is_named(".zip") || is_typed("application/zip"),
+            is_message: is_named(".eml") || is_typed("message/rfc822") || is_typed("message/global"),
+            is_calendar: is_named(".ics") || is_typed("text/calendar") || is_typed("application/ics"),
+            is_wrapper: mime::starts_wrapper(head),
+            others: others.into_iter().flatten().collect(),
+        }
+    }
+}
+
+impl Container {
+    fn is_any(&self) -> bool {
+        !self.is_only_other() || !self.others.is_empty()
+    }
+
+    fn is_only_other(&self) -> bool {
+        !(self.is_zip || self.is_message || self.is_calendar || self.is_wrapper)
+    }
+
+    /// What it counts as if it is too large or one too many. Ordinary mail has large images and many compressed logs.
+    fn beyond_limit(&self) -> Obstacle {
+        match self.is_only_other() {
+            true => Obstacle::Unreadable,
+            false => Obstacle::OverLimit,
+        }
+    }
+}
+
 /// Why a file was not inspected completely.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Obstacle {
@@ -72,18 +130,24 @@ enum Obstacle {
 enum Stop {
     #[error("{0:?}")]
     At(Obstacle),
+    /// It takes more than an ordinary message may.
+    #[error("costly")]
+    Costly,
     #[error(transparent)]
     Store(#[from] StoreError),
 }
 
-impl Default for Inspector {
-    fn default() -> Self {
-        let unpacking = Arc::new(Semaphore::new(UNPACKING_MAX));
-        Self { unpacking }
-    }
-}
-
 impl Inspector {
+    /// `pool` reads the formats other than ZIP.
+    #[must_use]
+    pub fn new(pool: Arc<dyn BlockingPool>) -> Self {
+        Self {
+            pool,
+            ordinary: Arc::new(Semaphore::new(ORDINARY_MAX)),
+            costly: Arc::new(Semaphore::new(COSTLY_MAX)),
+        }
+    }
+
     /// Lists the attachments in bounded time and memory. Costs next to nothing for a message without attachments.
     ///
     /// # Errors
@@ -93,7 +157,7 @@ impl Inspector {
         store: &'a MailStore,
         message: &'a Ingested,
     ) -> BoxFuture<'a, Result<Attachments, StoreError>> {
-        Box::pin(async move { inspect::inspect(store, &self.unpacking, message).await })
+        Box::pin(async move { inspect::inspect(store, self, message).await })
     }
 }
 

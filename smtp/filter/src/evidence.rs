@@ -142,12 +142,15 @@ impl Findings {
 }
 
 /// Reads the start of a message for the content rules, if they are on, and for a gateway's score.
+///
+/// Users report spam by attaching it, so the attached messages of outbound mail do not count if `is_report` agrees.
 pub(crate) async fn read(
     store: &MailStore,
     pool: &Arc<dyn BlockingPool>,
     message: &Ingested,
     transaction: &Transaction<'_>,
     is_builtin: bool,
+    is_report: impl FnOnce() -> bool + Send,
 ) -> Result<(Analysis, Option<f32>), StoreError> {
     let source = transaction.source;
     let is_gateway = transaction.client.is_exempt && source != Source::Outbound;
@@ -160,7 +163,10 @@ pub(crate) async fn read(
         .await?;
     let gateway = if is_gateway { gateway_score(&start) } else { None };
     let mut analysis = match is_builtin {
-        true => analyze(pool, start, message, source).await?,
+        true => match analyze(pool, start, message, source).await? {
+            (_, Some(own)) if is_report() => own,
+            (whole, _) => whole,
+        },
         false => Analysis::default(),
     };
     // The seed model is too rough to refuse a user's mail or to stop their account.
@@ -185,14 +191,13 @@ fn gateway_score(message: &[u8]) -> Option<f32> {
         .then_some(SPAM_SCORE)
 }
 
-/// Applies the content rules to the start of a message. Users report spam by attaching it, so attached messages do not
-/// count against outbound mail.
+/// Applies the content rules to the start of a message, and for outbound mail also to that without attached messages.
 async fn analyze(
     pool: &Arc<dyn BlockingPool>,
     start: Vec<u8>,
     message: &Ingested,
     source: Source,
-) -> Result<Analysis, StoreError> {
+) -> Result<(Analysis, Option<Analysis>), StoreError> {
     let is_small = start.len() <= IN_PLACE_BYTES_MAX;
     let (is_whole, received) = (start.len() as u64 == message.size(), message.received_at());
     let known = is_whole.then(|| message.cached_structure()).flatten();
@@ -201,10 +206,8 @@ async fn analyze(
         let structure = known.unwrap_or_else(|| spam::scan(&start));
         let own = (source == Source::Outbound).then(|| without_attached_messages(&start, &structure));
         let whole = spam::analyze_scanned(&start, structure, &texts, received);
-        match own.flatten() {
-            Some(own) if !whole.is_gtube => spam::analyze(&own, received),
-            _ => whole,
-        }
+        let own = own.flatten().filter(|_| !whole.is_gtube);
+        (whole, own.map(|own| spam::analyze(&own, received)))
     };
     if is_small {
         return Ok(work());

@@ -11,6 +11,7 @@ mod evidence;
 pub mod hold;
 mod judgement;
 mod log;
+mod notice;
 mod pipeline;
 pub mod policy;
 mod relations;
@@ -20,6 +21,7 @@ pub mod stops;
 mod targets;
 pub mod training;
 
+pub use notice::tell_of_holds;
 pub use pipeline::{Filter, Rejected, Source, Transaction};
 pub use stages::{Parts, Sender, Stages};
 pub use stops::Stops;
@@ -31,7 +33,7 @@ pub mod record_types {
     pub use crate::hold::expiry::HoldClock;
     pub use crate::policy::PolicyRecord;
     pub use crate::screening::lists::Summary;
-    pub use crate::stops::StopRecord;
+    pub use crate::stops::{SpamCounts, StopRecord};
     pub use crate::training::lessons::History;
     pub use crate::training::shared::Ledger;
 }

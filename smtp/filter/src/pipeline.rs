@@ -82,11 +82,11 @@ impl Filter {
     pub fn new(store: MailStore, pool: Arc<dyn BlockingPool>, stages: Arc<dyn Stages>, stops: Stops) -> Self {
         Self {
             relations: Arc::new(Relations::new(store.clone(), Arc::clone(&pool), Arc::clone(&stages))),
+            inspector: Inspector::new(Arc::clone(&pool)),
             store,
             pool,
             stages,
             stops,
-            inspector: Inspector::default(),
         }
     }
 
@@ -146,8 +146,20 @@ impl Filter {
         Box::pin(async move {
             let directory = self.store.directory();
             let mut switches = directory.query(Switches::read).await?;
-            let (analysis, gateway) =
-                evidence::read(&self.store, &self.pool, &message, &transaction, switches.builtin).await?;
+            let is_report = || {
+                let outside = transaction.recipients.iter().map(|to| to.foreign.len()).sum();
+                let account = transaction.user.map(|user| user.id);
+                outside == 0 || trace != Trace::History || self.stops.admit_report(account, outside)
+            };
+            let (analysis, gateway) = evidence::read(
+                &self.store,
+                &self.pool,
+                &message,
+                &transaction,
+                switches.builtin,
+                is_report,
+            )
+            .await?;
             let author = analysis.author.clone().unwrap_or_else(|| message.header_keys().from);
             let sender = Sender {
                 client: transaction.client,
@@ -455,7 +467,10 @@ impl Filter {
         }
         let default = DeliveryPlan::default();
         remote.retain(|_, plan| *plan != default);
+        let held = judged.iter().filter(|(_, it)| it.action == Action::Hold);
+        let held = held.filter_map(|(target, it)| Some((target.recipient.clone(), it.plan().hold?)));
         Ok(Accepted {
+            held: held.collect(),
             message,
             decisions,
             remote,

@@ -1,7 +1,8 @@
 //! Stopping an account that suddenly sends spam, and telling the administrator.
 //!
-//! Each node counts for itself, in memory. A stop holds on that node at once. Its worker then writes the directory
-//! record that makes it hold on all nodes, and keeps trying while the directory has no quorum.
+//! Each node counts in memory, and its worker adds up the counts of all nodes in a record of the account. A stop holds
+//! on its node at once. The worker then writes the directory record that makes it hold on all nodes, and keeps trying
+//! while the directory has no quorum.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,10 +11,9 @@ use std::time::Duration;
 use admin_types::filter::StoppedAccount;
 use admin_types::{Check, HealthCode};
 use core_types::{AccountId, Address, BoxFuture};
-use directory::{Account, LookupError, Recipient, RecordError, RecordType};
+use directory::{Account, LookupError, Recipient, RecordError, RecordType, Typed};
 use identity::tenants::cluster_domains;
-use mailstore::{DeliverTo, EnvelopeFrom, MailStore, StoreError};
-use mime::compose::{Body, Composer};
+use mailstore::{DeliverTo, MailStore, StoreError};
 use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 use state::Refusal;
@@ -35,15 +35,41 @@ pub struct Stops {
 struct State {
     windows: BTreeMap<AccountId, Window>,
     pending: BTreeMap<AccountId, Pending>,
+    /// The accounts whose windows have changed since they were shared, each with its limit.
+    unshared: BTreeMap<AccountId, (Account, u32)>,
+    /// Since when each account has attached messages, and for how many recipients outside. `None` is the trusted networks.
+    reports: BTreeMap<Option<AccountId>, (Instant, usize)>,
 }
 
 /// An account's messages since one of them was spam.
 struct Window {
     start: Instant,
+    /// Its name in [`SpamCounts`].
+    id: String,
     spam_count: u32,
     total_count: u32,
     /// Identifies the last message, if it was refused.
     refused: Option<String>,
+}
+
+/// The windows of all nodes, by their ids.
+#[derive(Default, Serialize, Deserialize)]
+pub struct SpamCounts {
+    windows: BTreeMap<String, SharedWindow>,
+}
+
+#[derive(Clone, Copy, Serialize, Deserialize)]
+struct SharedWindow {
+    /// In milliseconds since 1970.
+    start: u64,
+    spam: u32,
+    total: u32,
+}
+
+impl RecordType for SpamCounts {
+    const KIND: &'static str = "spam-counts";
+    const POLICY: MergePolicy = MergePolicy::IslandWins;
+    const ENFORCE_QUOTA: bool = false;
 }
 
 /// A stop that is not yet both saved and reported.
@@ -84,6 +110,13 @@ impl Stops {
         Box::pin(async move {
             loop {
                 let run = worker.start();
+                let unshared = std::mem::take(&mut self.lock().unshared);
+                for (account, stop_after) in unshared.into_values() {
+                    // The node's own count still holds, and the account's next message shares it.
+                    if let Err(error) = self.share(&account, stop_after).await {
+                        run.fail(&error);
+                    }
+                }
                 let all: Vec<Pending> = self.lock().pending.values().cloned().collect();
                 for mut pending in all {
                     if let Err(error) = self.save(&mut pending).await {
@@ -141,8 +174,9 @@ impl Stops {
         let (mut state, start) = (self.lock(), Instant::now());
         if is_spam {
             state.windows.retain(|_, window| window.start.elapsed() < WINDOW);
-            state.windows.entry(account.id).or_insert(Window {
+            state.windows.entry(account.id).or_insert_with(|| Window {
                 start,
+                id: self.store.new_message_guid().to_string(),
                 spam_count: 0,
                 total_count: 0,
                 refused: None,
@@ -158,9 +192,63 @@ impl Stops {
         window.total_count = window.total_count.saturating_add(1);
         window.spam_count = window.spam_count.saturating_add(u32::from(is_spam));
         let (spam, total) = (window.spam_count, window.total_count);
-        if !is_spam || spam < stop_after || spam.saturating_mul(SHARE_DIVISOR) < total {
+        state.unshared.insert(account.id, (account.clone(), stop_after));
+        drop(state);
+        if is_spam {
+            self.stop_if_too_many(account, (spam, total), stop_after);
+        }
+        self.has_work.notify_one();
+    }
+
+    /// Counts a message with attached messages to so many recipients outside. Returns whether it can still be a report.
+    pub(crate) fn admit_report(&self, account: Option<AccountId>, recipient_count: usize) -> bool {
+        let mut state = self.lock();
+        state.reports.retain(|_, (start, _)| start.elapsed() < WINDOW);
+        let (_, count) = state.reports.entry(account).or_insert_with(|| (Instant::now(), 0));
+        *count = count.saturating_add(recipient_count);
+        *count <= REPORT_RECIPIENTS_MAX
+    }
+
+    /// Stores this node's window, and stops the account if all windows together have too much spam.
+    async fn share(&self, account: &Account, stop_after: u32) -> Result<(), StoreError> {
+        let now = self.store.clock().now().0;
+        let own = self.lock().windows.get(&account.id).map(|it| {
+            let start = now.saturating_sub(u64::try_from(it.start.elapsed().as_millis()).unwrap_or(0));
+            (
+                it.id.clone(),
+                SharedWindow {
+                    start,
+                    spam: it.spam_count,
+                    total: it.total_count,
+                },
+            )
+        });
+        let sums = Mutex::new((0, 0));
+        let edit = |record: &mut Typed<SpamCounts>| {
+            let windows = &mut record.value.windows;
+            windows.retain(|_, it| Duration::from_millis(now.abs_diff(it.start)) < WINDOW);
+            windows.extend(own.clone());
+            let sum = |count: fn(&SharedWindow) -> u32| windows.values().map(count).fold(0, u32::saturating_add);
+            let counts = (sum(|it| it.spam), sum(|it| it.total));
+            *sums.lock() = counts;
+            // After a stop, the count begins again.
+            if own.is_none() || is_too_many(counts, stop_after) {
+                windows.clear();
+            }
+            Ok::<_, StoreError>(true)
+        };
+        self.store.account(account).update("", edit).await?;
+        if own.is_some() {
+            self.stop_if_too_many(account, sums.into_inner(), stop_after);
+        }
+        Ok(())
+    }
+
+    fn stop_if_too_many(&self, account: &Account, (spam, total): (u32, u32), stop_after: u32) {
+        if !is_too_many((spam, total), stop_after) {
             return;
         }
+        let (mut state, start) = (self.lock(), Instant::now());
         state.windows.remove(&account.id);
         let stop = StoppedAccount {
             address: account.address.to_string(),
@@ -177,7 +265,6 @@ impl Stops {
             was_tried: false,
         };
         state.pending.entry(account.id).or_insert(pending);
-        self.has_work.notify_one();
     }
 
     async fn save(&self, pending: &mut Pending) -> Result<(), RecordError> {
@@ -216,7 +303,6 @@ impl Stops {
             return Ok(());
         };
         let StoppedAccount { address, reason, .. } = &pending.stop;
-        let (recipient, domain, id) = (&to.address, &to.address.domain, self.store.new_message_guid());
         let text = format!(
             "{address} may not send mail any more:\r\n{reason}.\r\n\
              Its password may have been stolen. It still receives mail.\r\n\r\n\
@@ -225,22 +311,7 @@ impl Stops {
              3. Change its password: everpost account passwd {address}\r\n\
              4. Let it send again:   everpost filter resume {address}\r\n"
         );
-        let bytes = Composer::with_return_path(None)
-            .from("Everpost", &format!("MAILER-DAEMON@{domain}"))
-            .to(&recipient.to_string())
-            .date(self.store.clock().now())
-            .message_id(&format!("{id}@{domain}"))
-            .subject("An account was stopped for sending spam")
-            .field("Auto-Submitted", "auto-generated")
-            .finish(Body::text(&text));
-        let mut ingest = self.store.ingest();
-        ingest.write(&bytes).await?;
-        let message = self.store.finish_ingest(ingest).await?;
-        let results = self
-            .store
-            .deliver(&message, &EnvelopeFrom::server(), &[to], false)
-            .await;
-        results.into_iter().try_for_each(|result| result.map(drop))
+        crate::notice::send(&self.store, to, "An account was stopped for sending spam", &text).await
     }
 
     /// `techadmin` of the account's domain or of one without a tenant, else `postmaster`. A catch-all does not count as
@@ -334,10 +405,16 @@ pub async fn resume(store: &MailStore, account: AccountId) -> Result<bool, Recor
     directory.change_records(vec![change]).await.map(|_| true)
 }
 
+fn is_too_many((spam, total): (u32, u32), stop_after: u32) -> bool {
+    spam >= stop_after && spam.saturating_mul(SHARE_DIVISOR) >= total
+}
+
 fn key(account: AccountId) -> RecordKey {
     RecordKey::new(StopRecord::KIND, &account.to_string())
 }
 
+/// Recipients outside to whom an account may send attached spam within [`WINDOW`], at one node.
+const REPORT_RECIPIENTS_MAX: usize = 20;
 /// How long spam counts against an account, from its first spam message on.
 const WINDOW: Duration = Duration::from_secs(3600);
 /// At least one in so many messages must be spam, so that the false positives of a busy account do not stop it.

@@ -5,9 +5,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use core_types::{AccountId, BlobId, EmailId, Flags, MailboxGuid, MessageGuid, Uid, UnixMillis};
+use core_types::{AccountId, Address, BlobId, BoxFuture, EmailId, Flags, MailboxGuid, MessageGuid, Uid, UnixMillis};
 use directory::Account;
-use mailstore::{AccountMail, Ingested, StoreError};
+use mailstore::{AccountMail, HeaderKeys, Ingested, StoreError};
 use serde::{Deserialize, Serialize};
 use state::Refusal;
 use state::command::FlagChange;
@@ -43,6 +43,42 @@ impl Filing {
         }
         Ok(changes)
     }
+}
+
+/// The other account whose Sent gets a copy of the user's mail with this author.
+///
+/// # Errors
+/// [`StoreError`].
+pub async fn shared_account(mail: &AccountMail, author: &str) -> Result<Option<AccountId>, StoreError> {
+    let Some(author) = Address::parse(author)
+        .ok()
+        .filter(|author| *author != mail.account().address)
+    else {
+        return Ok(None);
+    };
+    let owners = mail.store().directory().query(|reader| reader.owners(&author)).await?;
+    let others = Vec::from_iter(owners.into_iter().filter(|owner| *owner != mail.account().id));
+    // An alias for several people has no Sent of its own.
+    let [owner] = others[..] else { return Ok(None) };
+    let is_mounted = mail.mounts().await?.iter().any(|mount| mount.owner.id == owner);
+    Ok(is_mounted.then_some(owner))
+}
+
+/// Has a message that the user has sent by SMTP copied to the Sent of the shared account that is its author, if any.
+pub fn file_submitted<'a>(mail: &'a AccountMail, message: &'a Ingested) -> BoxFuture<'a, Result<(), StoreError>> {
+    Box::pin(async move {
+        let Some(owner) = shared_account(mail, &message.header_keys().from).await? else {
+            return Ok(());
+        };
+        let filing = Filing {
+            send_at: mail.store().clock().now().saturating_add(CLIENT_COPY_MILLIS),
+            // No email has this id, so none leaves Scheduled.
+            email: EmailId([0; 16]),
+            shared_account: Some(owner),
+        };
+        let changes = filing.changes(&mail.store().new_message_guid().to_string(), message)?;
+        mail.change_records_with_blob(changes, message).await.map(drop)
+    })
 }
 
 pub(crate) fn removal(id: &str) -> [RecordChange; 2] {
@@ -146,5 +182,28 @@ async fn copy_to_shared(mail: &AccountMail, id: &str, filing: &Filing) -> Result
     let BlobId(hash) = BlobId::of(format!("shared copy {} {id}", mail.account().id).as_bytes());
     let guid = MessageGuid(hash.first_chunk().copied().unwrap_or_default());
     let message = mail.ingest_value(blob).await?;
+    if has_recently_got(&shared.unchecked(), sent, &message.header_keys().message_id).await? {
+        return Ok(());
+    }
     shared.append_as(guid, sent, &message, &seen, None).await.map(drop)
 }
+
+/// Whether one of a mailbox's latest messages has this Message-ID.
+async fn has_recently_got(mail: &AccountMail, mailbox: MailboxGuid, message_id: &str) -> Result<bool, StoreError> {
+    let Some(row) = mail.mailbox(mailbox).await?.filter(|_| !message_id.is_empty()) else {
+        return Ok(false);
+    };
+    let first = Uid(row.uid_next.0.saturating_sub(RECENT_UIDS));
+    for message in mail.messages(mailbox, first, RECENT_UIDS as usize).await? {
+        let structure = mail.structure(&message).await;
+        if structure.is_ok_and(|structure| HeaderKeys::of_scanned(&structure).message_id == message_id) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// How long a client has to store its own copy in the shared Sent.
+const CLIENT_COPY_MILLIS: u64 = 5000;
+/// How far back that copy is looked for.
+const RECENT_UIDS: u32 = 10;

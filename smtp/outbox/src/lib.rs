@@ -24,7 +24,7 @@ use std::sync::Arc;
 use mailstore::MailStore;
 
 pub use deposit::{Deposit, Part};
-pub use filing::Filing;
+pub use filing::{Filing, file_submitted, shared_account};
 pub use history::{Changes, History, RecipientStatus, Status, Submission, UndoStatus};
 pub use overdue::overdue_entries;
 pub use records::{ITIP, list as list_records};

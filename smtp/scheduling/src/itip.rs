@@ -2,9 +2,9 @@
 
 use vobject::{Component, Property};
 
-use crate::attendee;
 use crate::party::{self, ANSWERED, ASKED, Addresses, DECLINED, NEEDS_ACTION, OWN_ANSWER, STAMP, STATUS};
 use crate::series::{Key, Series, is_cancelled, remove_personal, reply_sequence, sequence, set_sequence};
+use crate::{attendee, delegation};
 
 /// Why a message changes nothing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -297,6 +297,7 @@ impl Incoming {
     fn note_answer(&self, item: &mut Component, sent: &Component, answer: &str) {
         party::set_answer(item, &self.sender, answer);
         party::set(item, &self.sender, STATUS, "2.0");
+        delegation::apply(item, sent, &self.sender);
         if let Some(stamp) = stamp(sent) {
             party::set(item, &self.sender, STAMP, &stamp);
         }

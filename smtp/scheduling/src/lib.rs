@@ -8,6 +8,7 @@ mod booking;
 mod cancellation;
 mod change;
 mod compose;
+mod delegation;
 mod free_busy;
 #[doc(hidden)]
 pub mod fuzzing;

@@ -282,6 +282,17 @@ async fn a_virus_is_refused_despite_an_allow_entry_and_held_over_lmtp() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_user_is_told_for_whom_a_message_is_held() {
+    let rig = Rig::new().await;
+    rig.set(2, "on-virus", "hold").await;
+    rig.find(0.0, virus(), None);
+    rig.send(Role::Submission, &[USER2], "250").await;
+    assert_eq!(rig.places(2).await, ["held"]);
+    let notice = rig.first_in_inbox(1).await;
+    assert!(notice.contains("user2@example.test (virus: Eicar)"), "{notice}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn postmaster_gets_spam_that_others_refuse() {
     let rig = Rig::new().await;
     rig.setting("postmaster", USER2).await;
@@ -416,6 +427,21 @@ async fn an_account_that_sends_spam_is_stopped_reported_and_resumed() {
     rig.stops = first_node;
     rig.assert_mail_from("250").await;
     assert!(rig.stops.checks().await.is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_spam_of_all_nodes_counts_together() {
+    let mut rig = Rig::new().await;
+    rig.set(0, "stop-after", "3").await;
+    rig.find(20.0, None, None);
+    for _node in 0..3 {
+        rig.stops = Stops::new(rig.test.store.clone());
+        tokio::spawn(rig.stops.clone().run(worker::Workers::default().register("stops")));
+        rig.send(Role::Submission, &["x@far.example"], "550 5.7.1 The message")
+            .await;
+        tokio::time::sleep(Duration::from_secs(1)).await;
+    }
+    rig.assert_mail_from("550 5.7.1 This account was stopped").await;
 }
 
 #[tokio::test(start_paused = true)]

@@ -95,7 +95,7 @@ pub mod record_types {
     pub use crate::host_names::{EdgeNames, FirstDomain, NodePorts};
     pub use crate::imported::Imported;
     pub use crate::login_policy::LoginPolicyRecord;
-    pub use crate::profile::Profile;
+    pub use crate::profile::{Listing, Profile};
     pub use crate::scram::Stored;
     pub use crate::sending::ForwardingAuthor;
 }

@@ -23,6 +23,18 @@ impl RecordType for Profile {
     const POLICY: MergePolicy = MergePolicy::NeedsQuorum;
 }
 
+/// Keeps an account out of the global address book. It is no part of the profile, which LDAP and imports replace.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+pub struct Listing {
+    /// The account is left out.
+    pub hidden: bool,
+}
+
+impl RecordType for Listing {
+    const KIND: &'static str = "listing";
+    const POLICY: MergePolicy = MergePolicy::NeedsQuorum;
+}
+
 impl Profile {
     /// The profile as it is stored.
     #[must_use]
@@ -39,6 +51,26 @@ impl Directory {
     /// An account's profile, which is empty if it has none.
     pub fn profile(&self, account: AccountId) -> BoxFuture<'_, Result<Profile, RecordError>> {
         Box::pin(async move { Ok(self.load::<Profile>(&Scope::Account(account), "").await?.value) })
+    }
+
+    /// Whether an account is hidden from the global address book.
+    ///
+    /// # Errors
+    /// [`RecordError`].
+    pub async fn is_hidden(&self, account: AccountId) -> Result<bool, RecordError> {
+        Ok(self.load::<Listing>(&Scope::Account(account), "").await?.value.hidden)
+    }
+
+    /// Hides an account from the global address book or lists it again. Returns whether that is a change.
+    pub fn set_hidden(&self, account: AccountId, hidden: bool) -> BoxFuture<'_, Result<bool, RecordError>> {
+        Box::pin(async move {
+            let scope = Scope::Account(account);
+            let mut record = self.load::<Listing>(&scope, "").await?;
+            if std::mem::replace(&mut record.value.hidden, hidden) == hidden {
+                return Ok(false);
+            }
+            self.save(&scope, record).await.map(|()| true)
+        })
     }
 
     /// Replaces an account's profile. An unchanged one costs no write.

@@ -97,7 +97,10 @@ impl<'a> Batch<'a> {
         let (place, holder) = (parent.place_of(name), self.drive.random_id());
         self.keep(parent);
         self.locate_shares(&entry, &place);
-        entry.id = entry.file_id().to_owned();
+        entry.id = match entry.file_id() {
+            "" => holder.clone(),
+            id => id.to_owned(),
+        };
         entry.holder = holder;
         entry.is_placed &= self.drive.has_ids();
         if entry.is_placed {

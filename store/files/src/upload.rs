@@ -145,11 +145,16 @@ impl Receiver<'_> {
         while let Some(full) = tail.take_if(|blob| blob.size() == FILE_CHUNK_BYTES) {
             blobs.push(full.blob().to_string());
             self.drive.mail.store().check_room(FILE_CHUNK_BYTES).await?;
+            self.drive.mail.admit_upload(FILE_CHUNK_BYTES).await?;
             (tail, ()) = try_join(self.next_blob(), staged.add(&full)).await?;
         }
         if size.is_some_and(|size| size != self.size) {
             return Err(Error::Incomplete);
         }
+        self.drive
+            .mail
+            .admit_upload(tail.as_ref().map_or(0, Ingested::size))
+            .await?;
         blobs.extend(tail.as_ref().map(|tail| tail.blob().to_string()));
         let mut entry = self.drive.new_entry();
         (entry.size, entry.blobs) = (self.size, blobs);

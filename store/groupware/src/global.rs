@@ -246,7 +246,8 @@ async fn read_account(directory: &Directory, id: AccountId) -> Result<Option<Arc
     let row = directory.query(|reader| reader.account(id)).await?;
     let access = directory.load::<Access>(&Scope::Account(id), "").await?.value;
     let name = directory.display_name(id).await?;
-    let listed = row.filter(|_| !access.disabled);
+    let is_hidden = access.disabled || directory.is_hidden(id).await?;
+    let listed = row.filter(|_| !is_hidden);
     let profile = directory.profile(id).await?;
     let mut phones = vec![("WORK", profile.phone), ("CELL", profile.mobile)];
     phones.retain(|(_, number)| !number.is_empty());

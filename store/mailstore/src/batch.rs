@@ -15,6 +15,7 @@ use state::{Command, MailboxOp, Op, Outcome, Refusal};
 use tokio::time::Instant;
 
 use crate::append_retry::Attempt;
+use crate::conditional::unless_doubted;
 use crate::proposal::{PROPOSE_LEAST, STORE_AGAIN_AFTER};
 use crate::remote::Redirects;
 use crate::{AccountMail, GROUP_TIMEOUT, Ingested, MailStore, Rights, StoreError};
@@ -244,7 +245,6 @@ impl AccountMail {
         let (store, group) = (self.store(), self.group());
         let deadline = Instant::now() + COMMIT_TIMEOUT;
         let mut may_be_done = false;
-        let unless_doubted = |may_be_done, error| if may_be_done { StoreError::Unknown } else { error };
         loop {
             let stored = store.store_entries(group, &mut batch.entries).await;
             let op = MailboxOp::Append(Append {

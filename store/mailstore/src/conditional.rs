@@ -151,3 +151,13 @@ pub(crate) fn unwrap(outcome: Outcome, may_be_done: bool) -> Outcome {
     }
     outcome
 }
+
+/// The error of a write, or [`StoreError::Unknown`] if an earlier attempt `may_be_done`. After an unknown outcome, a
+/// changed state may be the request's own.
+pub(crate) fn unless_doubted(may_be_done: bool, error: StoreError) -> StoreError {
+    let error = if may_be_done { StoreError::Unknown } else { error };
+    if let (StoreError::Unknown, Ok(guard)) = (&error, GUARD.try_with(Arc::clone)) {
+        guard.progress.lock().is_condition = false;
+    }
+    error
+}

@@ -59,6 +59,7 @@ mod sweep;
 pub mod testing;
 mod thread_id;
 mod threads;
+mod uploads;
 pub mod url;
 pub mod view;
 mod watch;
@@ -130,6 +131,7 @@ struct Inner {
     spool: Spool,
     intake: Intake,
     full_accounts: full_accounts::Deferrals,
+    uploads: uploads::Uploads,
     planner: RwLock<Option<Arc<dyn Planner>>>,
     text_index: RwLock<Option<Weak<dyn TextIndex>>>,
     rpc: Arc<dyn Rpc>,
@@ -231,6 +233,7 @@ impl MailStore {
             addresses: delivered_to::Cache::default(),
             intake: Intake::default(),
             full_accounts: full_accounts::Deferrals::default(),
+            uploads: uploads::Uploads::default(),
             planner: RwLock::default(),
             text_index: RwLock::default(),
             counted_here: submission::LocalCounts::default(),
@@ -377,7 +380,11 @@ impl MailStore {
             time,
             op,
         };
-        match conditional::unwrap(self.commit(group, command, timeout).await?, false) {
+        let outcome = self.commit(group, command, timeout).await;
+        match conditional::unwrap(
+            outcome.map_err(|error| conditional::unless_doubted(false, error))?,
+            false,
+        ) {
             Outcome::Refused(refusal) => Err(refusal.into()),
             outcome => Ok(outcome),
         }

@@ -29,7 +29,9 @@ impl HeaderKeys {
         structure.as_ref().map(Self::of_scanned).unwrap_or_default()
     }
 
-    pub(crate) fn of_scanned(structure: &mime::Structure) -> Self {
+    /// Those of a message's structure.
+    #[must_use]
+    pub fn of_scanned(structure: &mime::Structure) -> Self {
         let Some(envelope) = structure.envelope() else {
             return Self::default();
         };

@@ -7,8 +7,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use core_types::limits::{RECORD_INLINE_BYTES_MAX, RECORDS_PER_OP_MAX, RECORDS_PER_PAGE_MAX};
-use core_types::{AccountId, BoxFuture, GroupId, MailboxGuid};
-use state::records::{Expected, MergePolicy, Record, RecordChange, RecordKey, Value, Version};
+use core_types::{AccountId, BoxFuture, GroupId, MailboxGuid, feature_level};
+use state::records::{Expected, GUEST_MARK, MergePolicy, Record, RecordChange, RecordKey, Value, Version};
 
 use crate::acl::grants;
 use crate::{AccountMail, MailStore, Rights, StoreError};
@@ -105,6 +105,11 @@ impl AccountMail {
         Box::pin(async move {
             self.require_metadata(mailbox).await?;
             self.permissions().await?.require_writable()?;
+            let is_guest = self.is_shared()
+                && self
+                    .store()
+                    .has_level(GroupId::DIRECTORY, feature_level::GUEST_METADATA)
+                    .await?;
             let mut scopes: BTreeMap<String, Writes<'_>> = BTreeMap::new();
             for (entry, value) in changes {
                 if value
@@ -119,7 +124,13 @@ impl AccountMail {
                     false => SHARED.to_owned(),
                 };
                 let name = record_name(&scope, mailbox, &entry);
-                scopes.entry(scope).or_default().insert(name, value.as_deref());
+                let is_exempt = is_guest && scope != SHARED;
+                let writes = scopes.entry(scope).or_default();
+                if is_exempt {
+                    writes.insert(format!("{name}{GUEST_MARK}"), value.as_deref());
+                }
+                // A guest's entry from a lower feature level has no mark, and is replaced.
+                writes.insert(name, value.as_deref().filter(|_| !is_exempt));
             }
             let is_shared = scopes.contains_key(SHARED);
             match mailbox {
@@ -287,16 +298,16 @@ fn mailbox_of(record_name: &str) -> Option<MailboxGuid> {
 }
 
 fn decode(record: Record) -> Option<(Option<MailboxGuid>, String, Vec<u8>)> {
-    let entry = record.name.splitn(3, '/').nth(2)?;
+    let entry = record.name.splitn(3, '/').nth(2)?.trim_end_matches(GUEST_MARK);
     let Value::Bytes(value) = record.value else { return None };
     Some((mailbox_of(&record.name), format!("/{entry}"), value))
 }
 
-const KIND: &str = "metadata";
+const KIND: &str = state::records::METADATA;
 const SHARED: &str = "shared";
 /// An account's shared entries, and again each user's private ones in it.
 const SCOPE_ENTRIES_MAX: usize = 10_000;
 /// Their names and values together. Cost: a write reads them all.
 const SCOPE_BYTES_MAX: u64 = 4 * 1024 * 1024;
-/// The same for a user's private entries in another's account, whose quota they use. The largest value fits.
+/// The same for a user's private entries in another's account, which no quota limits. The largest value fits.
 const GUEST_BYTES_MAX: u64 = 80 * 1024;

@@ -10,6 +10,7 @@ use state::command::Receipts;
 use state::{Command, MailboxOp, Op, Outcome};
 use tokio::time::Instant;
 
+use crate::conditional::unless_doubted;
 use crate::{Ingested, MailStore, StoreError, conditional};
 
 /// Makes the op from its receipts, and from whether an earlier attempt may have been committed.
@@ -104,7 +105,6 @@ impl MailStore {
         (deadline, mut may_be_done): (Instant, bool),
         op: MakeOp<'_>,
     ) -> Result<Outcome, StoreError> {
-        let unless_doubted = |may_be_done, error| if may_be_done { StoreError::Unknown } else { error };
         loop {
             // A blob crosses to another site once, and a node there copies it to the voters.
             let receipts = match self.is_forwarded(group).await && self.is_remote(group).await {

@@ -16,8 +16,8 @@ use parking_lot::{Mutex, MutexGuard};
 use serde::de::DeserializeOwned;
 use state::command::Receipts;
 use state::relocation::{self, Brought, Known, NewBytes, Row, Span, Step};
-use state::rows::{AccountRow, ArrivingRow, RelocationRow};
-use state::{DirectoryOp, MailboxOp, Outcome, ReadError, Refusal};
+use state::rows::{AccountRow, ArrivingRow, ForwardedRow, RelocationRow};
+use state::{DirectoryOp, MailboxOp, Outcome, ReadError, Refusal, forwarded};
 use tokio::time::Instant;
 
 use crate::remote::RelocationRequest;
@@ -176,6 +176,49 @@ impl MailStore {
             }
         }
         Ok(())
+    }
+
+    /// Has the groups of the accounts that have left `from` merge the [changes](state::forwarded) that wait there.
+    ///
+    /// # Errors
+    /// The last [`StoreError`]. The changes of other accounts are merged nevertheless.
+    pub fn merge_forwarded(&self, from: GroupId) -> BoxFuture<'_, Result<(), StoreError>> {
+        Box::pin(async move {
+            let mut failed = None;
+            for row in self.look_at(from, forwarded::waiting).await? {
+                if !matches!(failed, Some((account, _)) if account == row.account)
+                    && let Err(error) = self.merge_in_new_group(from, row).await
+                {
+                    failed = Some((row.account, error));
+                }
+            }
+            failed.map_or(Ok(()), |(_, error)| Err(error))
+        })
+    }
+
+    async fn merge_in_new_group(&self, from: GroupId, row: ForwardedRow) -> Result<(), StoreError> {
+        let unavailable = |error: directory::LookupError| StoreError::Unavailable(error.to_string());
+        self.inner.directory.confirm().await.map_err(unavailable)?;
+        let account = self.inner.directory.query(|reader| reader.account(row.account)).await;
+        if let Some(to) = account.map_err(unavailable)?.map(|account| account.group) {
+            // The directory is the last to learn of a move.
+            if to == from
+                && let Some(refusal) = self
+                    .look_at(from, |view| relocation::refusal(view, row.account))
+                    .await?
+            {
+                return Err(refusal.into());
+            }
+            let submission = self.look_at(from, |view| forwarded::submission(view, &row)).await?;
+            for blob in submission.blobs {
+                self.store_blob(to, &self.take_again(blob).await?).await?;
+            }
+            for op in submission.ops {
+                self.propose(to, op).await?;
+            }
+        }
+        let done = MailboxOp::Relocate(Box::new(Step::DropForwarded(row)));
+        self.propose(from, done).await.map(drop)
     }
 
     async fn mover(&self, row: &RelocationRow) -> Result<Mover<'_>, StoreError> {

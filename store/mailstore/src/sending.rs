@@ -75,6 +75,8 @@ pub struct Accepted {
     pub remote: BTreeMap<Address, DeliveryPlan>,
     /// The accounts that get the message in place of a remote address to which they forward.
     pub kept: BTreeMap<Address, Vec<Account>>,
+    /// The named recipients behind which the filter holds the message for somebody, each with the reason.
+    pub held: BTreeMap<Address, String>,
 }
 
 impl Accepted {
@@ -84,6 +86,7 @@ impl Accepted {
             decisions: BTreeMap::new(),
             remote: BTreeMap::new(),
             kept: BTreeMap::new(),
+            held: BTreeMap::new(),
         }
     }
 }

@@ -59,14 +59,15 @@ pub(crate) fn is_delivered(outcome: &Outcome) -> bool {
     (outcome.keep.is_some() || outcome.actions.iter().any(delivers)) && !outcome.actions.iter().any(rejects)
 }
 
-/// The plan for an outcome. `notice` is the message for its `reject`. The error is for the author of the script.
+/// The plan for an outcome. `notice` is the message for its `reject`. The error is for the author of the script,
+/// and so is the text beside a plan that lacks its replies.
 pub(crate) fn plan(
     request: &PlanRequest<'_>,
     facts: Facts,
     outcome: Outcome,
     notice: Option<Outgoing>,
     redirect_edits_max: usize,
-) -> Result<DeliveryPlan, &'static str> {
+) -> Result<(DeliveryPlan, Option<&'static str>), &'static str> {
     let default = &request.decision.plan;
     let mut builder = Builder {
         request,
@@ -89,14 +90,16 @@ pub(crate) fn plan(
     }
     let mut plan = builder.finish(outcome.header_edits);
     plan.extras.duplicates = outcome.duplicates.into_iter().map(tracked).collect();
+    let mut problem = None;
     if !plan.copies.is_empty() && !plan.extras.replies.is_empty() && !plan.fits() {
+        problem = Some("the reply was not sent, because it is larger than 30 KiB; use a shorter text");
         log_note(request, "no reply or notification: it is too large");
         plan.extras.replies.clear();
     }
     if !plan.fits() {
         return Err("the actions are too large; use fewer or shorter header edits and replies");
     }
-    Ok(plan)
+    Ok((plan, problem))
 }
 
 struct Builder<'a> {

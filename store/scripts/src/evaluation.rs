@@ -59,7 +59,7 @@ impl<'a> Evaluation<'a> {
             vacation = applies.then_some(setting.value);
         }
         sequence.extend(rules.after);
-        let _running = planner.runs.acquire().await.map_err(unavailable)?;
+        let _running = planner.take_turn(self.mail.account().id).await.map_err(unavailable)?;
         // The scripts see the filter's tags, and not those that the sender made up.
         let tags = &request.decision.plan.header_edits;
         let header = self.store.edited_header(request.message, tags).await?;
@@ -116,11 +116,17 @@ impl<'a> Evaluation<'a> {
         }
         problems.extend(outcome.failure.clone());
         let redirect_edits = redirect_edits::allowed_count(self.store, &request, &outcome).await?;
-        let mut plan = actions::plan(&request, facts, outcome, notice, redirect_edits).unwrap_or_else(|error| {
-            actions::log_error(&request, error);
-            problems = Vec::from_iter(active.map(|script| failure(script, 1, error.to_owned())));
-            request.decision.plan.clone()
-        });
+        let (mut plan, problem) =
+            actions::plan(&request, facts, outcome, notice, redirect_edits).unwrap_or_else(|error| {
+                actions::log_error(&request, error);
+                problems.clear();
+                (request.decision.plan.clone(), Some(error))
+            });
+        problems.extend(
+            active
+                .zip(problem)
+                .map(|(script, text)| failure(script, 1, text.to_owned())),
+        );
         self.add_notice(&mut plan, problems).await?;
         Ok(plan)
     }

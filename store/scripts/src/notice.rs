@@ -28,7 +28,7 @@ pub(crate) fn compose(request: &PlanRequest<'_>, failure: &Failure, once: Tracke
         "Your mail filter (Sieve script) did not work for a message.\r\n\
          The message is not lost: look for it in your inbox or in Junk.\r\n\r\n\
          Sender: <{sender}>\r\nArrived: {}\r\nProblem: {failure}\r\n\r\n\
-         Please correct the rule in your mail program or webmail.\r\n\
+         Please correct the rule in your mail client or webmail.\r\n\
          Until then, you get this notice at most once a day.\r\n",
         mime::format_date(arrived),
     );

@@ -1,6 +1,6 @@
 //! The delivery planner: finds out whether an account has scripts, and runs them.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -11,7 +11,8 @@ use mailstore::{DeliveryPlan, MailStore, PlanRequest, Planner, StoreError, Verdi
 use parking_lot::{Mutex, MutexGuard};
 use sieve::ScriptName;
 use state::records::Scope;
-use tokio::sync::Semaphore;
+use std::collections::BTreeMap;
+use tokio::sync::{AcquireError, Semaphore};
 
 use crate::cache::Cache;
 use crate::evaluation::Evaluation;
@@ -36,7 +37,9 @@ pub struct SievePlanner {
     pub(crate) hostname: String,
     pub(crate) forgery_check: ForgeryCheck,
     cache: Mutex<Cache>,
-    pub(crate) runs: Semaphore,
+    runs: Semaphore,
+    /// The share of each account that has a run.
+    account_runs: Mutex<BTreeMap<AccountId, Weak<Semaphore>>>,
     pub(crate) body_kib: Semaphore,
 }
 
@@ -70,6 +73,19 @@ impl Rules {
 }
 
 impl SievePlanner {
+    /// Waits until a run may begin. An account gets a quarter of the runs, so its costly script delays only its own mail.
+    pub(crate) async fn take_turn(&self, account: AccountId) -> Result<impl Send + '_, AcquireError> {
+        let share = {
+            let mut shares = self.account_runs.lock();
+            shares.retain(|_, share| share.strong_count() > 0);
+            let share = shares.get(&account).and_then(Weak::upgrade);
+            let share = share.unwrap_or_else(|| Arc::new(Semaphore::new(RUNS_MAX / 4)));
+            shares.insert(account, Arc::downgrade(&share));
+            share
+        };
+        Ok((share.acquire_owned().await?, self.runs.acquire().await?))
+    }
+
     /// A planner that compiles and evaluates scripts on `pool`. The caller keeps `groupware` alive.
     #[must_use]
     pub fn new(
@@ -85,6 +101,7 @@ impl SievePlanner {
             forgery_check,
             cache: Mutex::default(),
             runs: Semaphore::new(RUNS_MAX),
+            account_runs: Mutex::default(),
             body_kib: Semaphore::new(BODY_KIB_MAX as usize),
         }
     }

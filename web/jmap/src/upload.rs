@@ -165,6 +165,7 @@ async fn copy_one(call: &Call, from: &AccountMail, id: &str, room: &mut u64) -> 
 
 /// Makes an upload durable, and returns its blob id.
 async fn store(mail: &AccountMail, ingest: Ingest) -> Result<String, StoreError> {
+    mail.admit_upload(ingest.size()).await?;
     let ingested = mail.store().finish_ingest(ingest).await?;
     let (blob, size) = (ingested.blob(), ingested.size());
     let name = format!("{}{:.32}", name_prefix(mail, Duration::ZERO), blob.to_string());

@@ -338,7 +338,8 @@ async function update(accountId, emails, patchOf, undo) {
  * @param {UndoSteps} undo
  */
 async function transfer(target, emails, to, undo) {
-  const { copies, errors } = await copy(target.accountId, to.accountId, emails, () => ({ [to.id]: true }));
+  const isMove = !emails.some((email) => stays(target, email));
+  const { copies, errors } = await copy(target.accountId, to.accountId, emails, () => ({ [to.id]: true }), isMove);
   const moved = emails.filter(({ id }) => copies.has(id));
   /** @type {Map<string, Email>} */
   const originals = new Map(moved.map((email) => [copies.get(email.id), email]));
@@ -359,14 +360,23 @@ async function transfer(target, emails, to, undo) {
 }
 
 /**
+ * Whether an email is in another mailbox than the target's too.
+ * @param {Target} target
+ * @param {Email} email
+ */
+function stays({ mailboxId }, email) {
+  return Boolean(mailboxId) && Object.keys(email.mailboxIds).length > 1;
+}
+
+/**
  * Removes emails from the target's mailbox, and destroys those that are in no other.
  * @param {Target} target
  * @param {Email[]} emails
  */
 async function takeOut(target, emails) {
-  const stays = (/** @type {Email} */ email) => target.mailboxId && Object.keys(email.mailboxIds).length > 1;
-  await update(target.accountId, emails.filter(stays), (email) => leaving(target, email), []);
-  const ids = emails.filter((email) => !stays(email)).map(({ id }) => id);
+  const kept = emails.filter((email) => stays(target, email));
+  await update(target.accountId, kept, (email) => leaving(target, email), []);
+  const ids = emails.filter((email) => !stays(target, email)).map(({ id }) => id);
   if (ids.length) check((await set({ accountId: target.accountId, destroy: ids })).notDestroyed);
 }
 

@@ -1,6 +1,6 @@
 // Copies of emails in another account. Email/copy is not safe to repeat, so a retry first looks for what has arrived.
 //
-// The caller deletes the originals. An email therefore counts as a copy only if it has the same bytes.
+// The originals are deleted afterwards. An email therefore counts as a copy only if it has the same bytes.
 
 import { JmapError, call, getAll, repeat } from "./jmap.js";
 import { mailboxOf } from "./mailboxes.js";
@@ -18,9 +18,10 @@ const PAUSE_MS = 1000;
  * @param {string} accountId
  * @param {Email[]} emails
  * @param {(email: Email) => Record<string, boolean>} mailboxIdsOf
+ * @param {boolean} [isMove] The same request deletes the originals, so that closing the tab leaves no duplicates.
  * @returns {Promise<{copies: Map<string, any>, errors: Record<string, {type: string}>}>}
  */
-export async function copy(fromAccountId, accountId, emails, mailboxIdsOf) {
+export async function copy(fromAccountId, accountId, emails, mailboxIdsOf, isMove = false) {
   const wanted = emails.map((email) => ({ id: email.id, mailboxIds: mailboxIdsOf(email) }));
   const isReadable = (/** @type {string} */ id) => mailboxOf(accountId, id)?.myRights.mayReadItems;
   const attempts = wanted.every(({ mailboxIds }) => Object.keys(mailboxIds).every(isReadable)) ? ATTEMPTS : 1;
@@ -34,7 +35,8 @@ export async function copy(fromAccountId, accountId, emails, mailboxIdsOf) {
       const ifInState = attempt > 1 ? await findCopies(fromAccountId, accountId, state, wanted, copies) : undefined;
       const create = Object.fromEntries(wanted.filter(({ id }) => !copies.has(id)).map((it) => [it.id, it]));
       if (!Object.keys(create).length) return { copies, errors: {} };
-      const { created, notCreated } = await call("Email/copy", { fromAccountId, accountId, ifInState, create });
+      const parameters = { fromAccountId, accountId, ifInState, create, onSuccessDestroyOriginal: isMove };
+      const { created, notCreated } = await call("Email/copy", parameters);
       for (const id in created) copies.set(id, created[id].id);
       errors = notCreated ?? {};
     } catch (error) {

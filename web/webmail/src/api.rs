@@ -8,7 +8,7 @@ use axum::Json;
 use axum::body::{Body, Bytes};
 use axum::extract::{ConnectInfo, FromRequest, FromRequestParts, Request, State};
 use axum::http::request::Parts;
-use axum::http::{StatusCode, header};
+use axum::http::{Method, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use directory::Account;
@@ -59,7 +59,15 @@ pub(crate) async fn authenticate(
         cx,
     });
     let client = directory::Client::new(&session.account, "webmail", peer.ip());
-    let mut response = client.scope(next.run(Request::from_parts(parts, body))).await;
+    let is_change = parts.method == Method::POST;
+    let handled = client.scope(next.run(Request::from_parts(parts, body)));
+    let mut response = match is_change {
+        // A task of its own, so that closing the tab does not stop a change between two writes.
+        true => tokio::spawn(memory::Request::current().scope(Box::pin(handled)))
+            .await
+            .unwrap_or_else(|_| StatusCode::INTERNAL_SERVER_ERROR.into_response()),
+        false => handled.await,
+    };
     session.renew(response.headers_mut()).await;
     Ok(response)
 }

@@ -32,6 +32,7 @@ pub(crate) fn routes() -> Router<Context> {
         .route("/contacts/rename", post(rename_group))
         .route("/contacts/move", post(move_card))
         .route("/contacts/delete", post(delete))
+        .route("/contacts/delete-many", post(delete_many))
 }
 
 /// A change of a card. What is left out stays as it is.
@@ -64,6 +65,12 @@ struct Target {
     etag: String,
     /// The address book that the card moves to.
     to: String,
+}
+
+#[derive(Deserialize)]
+struct Selection {
+    book: String,
+    names: BTreeSet<String>,
 }
 
 /// A new name for a group.
@@ -233,6 +240,18 @@ async fn move_card(State(context): State<Context>, user: User, Input(target): In
 async fn delete(State(context): State<Context>, user: User, Input(target): Input<Target>) -> Answer {
     let book = open(&context, &user, &target.book).await?;
     book.delete(&target.name, &Condition::ETag(target.etag)).await?;
+    Ok(Json(json!({})))
+}
+
+/// A repeated request deletes those that are left.
+async fn delete_many(State(context): State<Context>, user: User, Input(selection): Input<Selection>) -> Answer {
+    let book = open(&context, &user, &selection.book).await?;
+    for name in &selection.names {
+        match book.delete(name, &Condition::Exists).await {
+            Err(Error::NotFound) => {}
+            deleted => deleted?,
+        }
+    }
     Ok(Json(json!({})))
 }
 

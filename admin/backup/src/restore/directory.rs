@@ -75,7 +75,8 @@ pub(super) async fn begin(job: &Job, plan: &Plan) -> Result<Identities, Failure>
         write_records(job, plan, owner, domain.records.clone()).await?;
     }
     // After the domains: a node replaces the record of the first domain while that is missing.
-    write_records(job, plan, RecordOwner::Cluster, state.records.clone()).await?;
+    let records = state.records.iter().cloned().map(pause_migration);
+    write_records(job, plan, RecordOwner::Cluster, records.collect()).await?;
     let mut identities = plan.existing.clone();
     if let Some((old, live)) = plan.adopted.as_ref().and_then(|id| identities.get_key_value(id)) {
         let owner = RecordOwner::Account(live.address.clone());
@@ -116,6 +117,23 @@ pub(super) async fn begin(job: &Job, plan: &Plan) -> Result<Identities, Failure>
         step(job, RestoreStep::List(list.clone())).await?;
     }
     Ok(identities)
+}
+
+/// A trial restore must not copy from the old server, or write to it, on its own.
+fn pause_migration(stored: StoredRecord) -> StoredRecord {
+    let settings = (stored.kind == MIGRATION).then(|| serde_json::from_slice(&stored.value.bytes()?).ok());
+    let Some(serde_json::Value::Object(mut settings)) = settings.flatten() else {
+        return stored;
+    };
+    settings.insert(
+        "restored".to_owned(),
+        settings.get("changed").cloned().unwrap_or_default(),
+    );
+    record(
+        MIGRATION,
+        &stored.name,
+        serde_json::Value::from(settings).to_string().into_bytes(),
+    )
 }
 
 /// Writes the records of a new account whose mail is loaded, and returns the step that activates it.
@@ -293,6 +311,7 @@ pub(super) async fn step(job: &Job, step: RestoreStep) -> Result<(), Failure> {
 }
 
 pub(super) const OIDC_SUBJECT: &str = "oidc-subject";
+pub(super) const MIGRATION: &str = "migration";
 const PROGRESS: &str = "restore";
 const SHARE: &str = "share";
 const SHARED_BY: &str = "shared-by";
@@ -310,9 +329,6 @@ const LEFT_OUT: &[&str] = &[
     "job-targets",
     // Without it, no sync creates accounts that are still to be restored.
     "ldap-sync",
-    // A restored cluster must not go on with a copy on its own.
-    "migration",
-    "migration-account",
     "migration-lease",
     "node-addresses",
     "node-profile",

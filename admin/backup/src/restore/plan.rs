@@ -13,7 +13,7 @@ use core_types::{Address, Domain, MailboxName};
 
 use super::choice::{self, Wanted};
 use super::credentials::Removals;
-use super::directory::Progress;
+use super::directory::{MIGRATION, Progress};
 use super::grants::drop_revoked;
 use super::identity::{Accounts, Match};
 use super::missing::{self, Selection};
@@ -225,6 +225,13 @@ impl Plan {
         }
         if self.snapshot.scope.is_none() {
             self.select_settings(cluster);
+        }
+        for record in self.state.records.iter().filter(|record| record.kind == MIGRATION) {
+            self.notes.push(format!(
+                "The migration of {0} is paused. Unless it has finished or this is a trial, resume it with `everpost \
+                 migration verify {0}`.",
+                record.name
+            ));
         }
         let age_millis = now().saturating_sub(self.snapshot.time);
         let index = job.repository.index(&self.snapshot).await?;

@@ -39,20 +39,7 @@ pub enum Account {
         address: String,
     },
     /// Set the name and phone numbers that the global address book shows. An empty value clears one.
-    #[command(group = clap::ArgGroup::new("what").required(true).multiple(true))]
-    Set {
-        /// The address.
-        address: String,
-        /// The full name.
-        #[arg(long, group = "what")]
-        name: Option<String>,
-        /// The work phone number.
-        #[arg(long, group = "what", value_name = "NUMBER")]
-        phone: Option<String>,
-        /// The mobile phone number.
-        #[arg(long, group = "what", value_name = "NUMBER")]
-        mobile: Option<String>,
-    },
+    Set(ProfileOptions),
     /// Make an account a room or equipment, which accepts an invitation if it is free. It replaces the earlier rules.
     Resource {
         /// The address.
@@ -260,4 +247,27 @@ pub enum Ban {
         #[arg(long, conflicts_with = "network")]
         all: bool,
     },
+}
+
+/// The options of `account set`.
+#[derive(Debug, Args)]
+#[command(group = clap::ArgGroup::new("what").required(true).multiple(true))]
+pub struct ProfileOptions {
+    /// The address.
+    pub address: String,
+    /// The full name.
+    #[arg(long, group = "what")]
+    pub name: Option<String>,
+    /// The work phone number.
+    #[arg(long, group = "what", value_name = "NUMBER")]
+    pub phone: Option<String>,
+    /// The mobile phone number.
+    #[arg(long, group = "what", value_name = "NUMBER")]
+    pub mobile: Option<String>,
+    /// Leave the account out of the global address book.
+    #[arg(long, group = "what", conflicts_with = "listed")]
+    pub hidden: bool,
+    /// List a hidden account in the global address book again.
+    #[arg(long, group = "what")]
+    pub listed: bool,
 }

@@ -10,10 +10,17 @@ use admin_client::Failure;
 use admin_client::output::{self, visible};
 
 use super::Session;
-use crate::cli::ShareAccess;
+use crate::cli::{ProfileOptions, ShareAccess};
 
 impl Session {
-    pub(super) async fn set_profile(&self, address: &str, change: ProfileChange) -> Result<(), Failure> {
+    pub(super) async fn set_profile(&self, options: ProfileOptions) -> Result<(), Failure> {
+        let change = ProfileChange {
+            name: options.name,
+            phone: options.phone,
+            mobile: options.mobile,
+            hidden: (options.hidden || options.listed).then_some(options.hidden),
+        };
+        let address = options.address.as_str();
         let done = format!("account {} changed", visible(address));
         self.change(endpoints::SET_PROFILE.at(address), &change, &done).await
     }

@@ -1,6 +1,6 @@
 //! `everpost account`, and the warnings about addresses that lead nowhere.
 
-use admin_api::accounts::{NewSharedMailbox, ProfileChange};
+use admin_api::accounts::NewSharedMailbox;
 use admin_api::values::clean_address;
 use admin_api::{self as api, endpoints};
 use admin_client::Failure;
@@ -23,12 +23,7 @@ impl Session {
                 let password = (!shared).then_some(password);
                 self.add_account(&address, password, quota_bytes, site).await
             }
-            Account::Set {
-                address,
-                name,
-                phone,
-                mobile,
-            } => self.set_profile(&address, ProfileChange { name, phone, mobile }).await,
+            Account::Set(options) => self.set_profile(options).await,
             Account::Resource {
                 address,
                 kind,
@@ -226,6 +221,10 @@ impl Session {
             ("Name", account.profile.name),
             ("Phone", account.profile.phone),
             ("Mobile", account.profile.mobile),
+            (
+                "Address book",
+                if account.profile.hidden { "hidden" } else { "" }.to_owned(),
+            ),
             ("Resource", super::account_changes::describe_resource(&account.resource)),
             ("State", account.state),
             (

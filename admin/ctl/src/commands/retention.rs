@@ -147,17 +147,41 @@ impl Session {
             batches.push(&[]);
         }
         let (mut purged, mut jobs) = (0, Vec::new());
+        let (mut evicted, mut failure) = (None, None);
         for (index, messages) in batches.iter().enumerate() {
-            let request = api::Purge {
+            let mut request = api::Purge {
+                may_evict: evicted.is_some(),
                 address: address.clone(),
                 account_id: plan.account_id.clone(),
                 messages: ids(messages),
-                forget_account: forget && index + 1 == batches.len(),
+                forget_account: forget && failure.is_none() && index + 1 == batches.len(),
             };
-            let done = self.client.send(endpoints::PURGE, &request).await?;
+            let done = match self.client.send(endpoints::PURGE, &request).await {
+                // Without a quorum, a full node can still free the files of the mail that follows.
+                Err(error) if messages.iter().any(DeletedMessage::is_object) => {
+                    failure = Some(error);
+                    continue;
+                }
+                // Only now, because an older node does not know the field.
+                Err(error) if error.exit == Exit::TryAgain && !request.may_evict => {
+                    request.may_evict = true;
+                    self.client.send(endpoints::PURGE, &request).await.map_err(|_| error)?
+                }
+                done => done?,
+            };
             purged += done.messages;
             jobs.extend(done.job);
+            evicted = done.evicted.map(|more| more + evicted.unwrap_or(0)).or(evicted);
         }
+        if let Some(evicted) = evicted {
+            let text = format!(
+                "the full node has freed its files of {}, but a purge needs a quorum: run the command again when the \
+                 other nodes are back",
+                count(evicted, "message")
+            );
+            return Err(Failure::new(Exit::TryAgain, text));
+        }
+        failure.map_or(Ok(()), Err)?;
         if !self.json {
             output::line(&format!("{} purged", count(purged, noun(&plan))));
             output::note(

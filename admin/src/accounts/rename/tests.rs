@@ -236,7 +236,12 @@ async fn a_profile_changes_by_field_and_its_name_wins_over_the_users() {
     let (directory, id) = (test.store.directory(), test.accounts[0].id);
     let set = async |name: Option<&str>, phone: Option<&str>| {
         let (name, phone, mobile) = (name.map(str::to_owned), phone.map(str::to_owned), None);
-        let change = Body(ProfileChange { name, phone, mobile });
+        let change = Body(ProfileChange {
+            name,
+            phone,
+            mobile,
+            hidden: None,
+        });
         let done = update::set_profile(State(context.clone()), Path(OLD.to_owned()), change).await;
         done.map(drop).map_err(|error| error.kind)
     };

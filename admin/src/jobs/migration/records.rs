@@ -28,6 +28,9 @@ pub struct Settings {
     pub(super) started_by: String,
     /// Rises with each step, from `started`.
     pub(super) changed: u64,
+    /// The value of `changed` in the backup that it was restored from. It is paused until the next step.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) restored: Option<u64>,
     /// The route that it has set.
     pub(super) route: Option<String>,
     pub(super) problem: Option<String>,
@@ -273,7 +276,7 @@ pub fn migration_health(directory: &Directory, now: u64) -> BoxFuture<'_, Vec<Ch
         for record in all::<Settings>(directory, "").await.unwrap_or_default() {
             let domain = &record.value.options.domain;
             if matches!(record.value.stage, Stage::Running | Stage::Finishing)
-                && let Ok(Some(problem)) = problem_of(directory, domain, now).await
+                && let Ok(Some(problem)) = problem_of(directory, &record.value, now).await
             {
                 let check = HealthCode::MigrationFailing.check(format!("the migration of {domain} {problem}."));
                 checks.push(check.about(format!("migration/{domain}")));
@@ -283,7 +286,13 @@ pub fn migration_health(directory: &Directory, now: u64) -> BoxFuture<'_, Vec<Ch
     })
 }
 
-async fn problem_of(directory: &Directory, domain: &str, now: u64) -> Result<Option<String>, RecordError> {
+async fn problem_of(directory: &Directory, settings: &Settings, now: u64) -> Result<Option<String>, RecordError> {
+    let domain = &settings.options.domain;
+    if settings.restored == Some(settings.changed) {
+        return Ok(Some(format!(
+            "is paused since a restore: resume it with `everpost migration verify {domain}`"
+        )));
+    }
     let lease = directory.load::<Lease>(&Scope::Cluster, domain).await?.value;
     if lease
         .next_pass

@@ -79,7 +79,7 @@ impl MigrationRunner {
     /// The lease of a migration that has work, if this node may take it.
     async fn free_lease(&self, settings: &Settings, seen: &mut LeaseWatch) -> Option<Typed<Lease>> {
         let (directory, domain) = (self.store.directory(), &settings.options.domain);
-        if settings.stage == Stage::Finished {
+        if settings.stage == Stage::Finished || settings.restored == Some(settings.changed) {
             return None;
         }
         let record = directory.load::<Lease>(&Scope::Cluster, domain).await.ok()?;

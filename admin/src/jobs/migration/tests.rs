@@ -250,6 +250,21 @@ async fn it_finishes_only_when_nothing_is_missing_and_then_keeps_no_password() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_restored_migration_waits_for_the_next_step() {
+    let office = Office::new().await;
+    begin(&office.context, options()).await.unwrap();
+    let pause = |settings: &mut Settings| settings.restored = Some(settings.changed);
+    records::edit_settings(office.test.store.directory(), DOMAIN, &pause)
+        .await
+        .unwrap();
+    let _node = office.node(1);
+    sleep(Duration::from_secs(60)).await;
+    assert_eq!(office.take_work("ann"), []);
+    let migration = office.step(Step::Verify, &[], false).await.unwrap();
+    assert_eq!(sides(&migration), [(Side::Old, "ok"); 2]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_plan_only_measures_and_passes_follow_the_interval() {
     let office = Office::new().await;
     let _node = office.node(1);

@@ -33,6 +33,8 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
     let mut tasks = JoinSet::new();
     let mut moves = BTreeMap::<AccountId, MoveTask>::new();
     let mut stray_at = Instant::now() + STRAY_POLL;
+    let mut forwarding = None;
+    let mut forward_at = Instant::now();
     loop {
         worker.tick(POLL_INTERVAL).await;
         let run = worker.start();
@@ -69,6 +71,10 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
                 backoff,
             };
             moves.insert(account, entry);
+        }
+        if forwarding.as_ref().is_none_or(AbortHandle::is_finished) && Instant::now() >= forward_at {
+            forwarding = Some(tasks.spawn(merge_forwarded(Arc::clone(&cluster))));
+            forward_at = Instant::now() + FORWARD_POLL;
         }
         if Instant::now() >= stray_at {
             clear_stray(&cluster).await;
@@ -126,6 +132,16 @@ async fn wait_until_replicated(cluster: &Cluster, group: GroupId) -> Result<(), 
     }
 }
 
+/// Passes on what survivors have merged for accounts that had left the groups that this node leads.
+async fn merge_forwarded(cluster: Arc<Cluster>) {
+    for group in cluster.groups.list().into_iter().filter(raft::Group::is_leader) {
+        let group = group.group();
+        if let Err(error) = cluster.store.merge_forwarded(group).await {
+            tracing::warn!(%group, %error, "cannot pass a survivor's changes to a moved account now");
+        }
+    }
+}
+
 /// Removes the partial copies of accounts whose moves the directory no longer lists.
 async fn clear_stray(cluster: &Cluster) {
     let led = cluster.groups.list().into_iter().filter(raft::Group::is_leader);
@@ -143,5 +159,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const BACKOFF_MAX: Duration = Duration::from_secs(30);
 /// Between two searches for the rows of abandoned moves.
 const STRAY_POLL: Duration = Duration::from_secs(600);
+/// Between two searches for a survivor's changes to moved accounts.
+const FORWARD_POLL: Duration = Duration::from_secs(5);
 /// How long a move waits for a reachable voter that lags.
 const REPLICATION_TIMEOUT: Duration = Duration::from_secs(60);

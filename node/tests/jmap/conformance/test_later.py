@@ -147,6 +147,19 @@ def test_scheduled_mail_moves_to_sent_when_it_goes(server):
     equal([places(user, it) for it in (distant, canceled)], [["Scheduled"]] * 2)
 
 
+def test_mail_by_smtp_from_a_shared_address_lands_in_its_sent_once(server):
+    user, other = server.user(), server.user()
+    team = team_of(user)
+    for subject in "stored by the client", "not stored":
+        raw = message(subject, sender=team.address, to=other.address)
+        with server.site.submission(1, user.address) as smtp:
+            smtp.sendmail(team.address, [other.address], raw)
+        if subject != "not stored":
+            team.append(raw, mailbox="Sent")
+    wait_for("the copy", lambda: any(b"not stored" in raw for raw in inbox(team, "Sent")))
+    equal(len(inbox(team, "Sent")), 2)
+
+
 def test_mail_from_a_shared_address_lands_in_its_sent(server):
     user, other = server.user(), server.user()
     team, read_only, alias = team_of(user), team_of(user, "read"), f"help-{user.address}"

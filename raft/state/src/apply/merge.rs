@@ -16,14 +16,14 @@ use core_types::limits::{DELIVERY_MEMORY, ISLAND_ACCOUNT_BYTES_MAX, ISLAND_PIECE
 use core_types::mutants::{self, Mutant};
 use serde_bytes::{ByteBuf, Bytes};
 
-use core_types::{AccountId, Flags, MailboxGuid, MailboxName, MessageGuid, ModSeq, Uid, UidValidity};
+use core_types::{AccountId, Flags, MailboxGuid, MailboxName, MessageGuid, ModSeq, Uid, UidValidity, feature_level};
 
 use crate::apply::merge_mailboxes::{create_mailbox, free_name, replacement, write_tombstone};
 use crate::apply::merge_steps::Scope;
 use crate::apply::messages::Entering;
 use crate::apply::tx::{Halt, Tx, refuse};
 use crate::apply::{
-    account, expunge, fork_flags, keywords, mailboxes, merge_records, merge_replicas, messages, relocation,
+    account, expunge, fork_flags, forwarded, keywords, mailboxes, merge_records, merge_replicas, messages, relocation,
     special_use, threads,
 };
 use crate::group;
@@ -100,6 +100,21 @@ pub(crate) fn apply(
     pieces: u32,
     revision: u64,
 ) -> Result<Outcome, Halt> {
+    let Some(mut part) = take_staged(tx, island, account, pieces, revision)? else {
+        return Ok(Outcome::Done);
+    };
+    merge_replicas::rebase(tx, &mut part)?;
+    merge_all(tx, &part, Scope::Whole)
+}
+
+/// Assembles the staged pieces, and records their revision as merged. `None` if it was merged before.
+pub(super) fn take_staged(
+    tx: &mut Tx<'_>,
+    island: IslandId,
+    account: AccountId,
+    pieces: u32,
+    revision: u64,
+) -> Result<Option<IslandAccount>, Halt> {
     let mut encoded = Vec::new();
     let mut missing = None;
     for piece in 0..pieces {
@@ -114,12 +129,12 @@ pub(crate) fn apply(
     // A repetition succeeds even if pieces are missing: another node's attempt may have consumed them.
     let merged = keys::merged(&island, account);
     if tx.load::<u64>(&merged)?.is_some_and(|known| known >= revision) {
-        return Ok(Outcome::Done);
+        return Ok(None);
     }
     if let Some(piece) = missing {
         return refuse(Refusal::Invalid(format!("piece {piece} of {pieces} is not there")));
     }
-    let mut part = IslandAccount::decode(&encoded).map_err(|error| Refusal::Invalid(error.to_string()))?;
+    let part = IslandAccount::decode(&encoded).map_err(|error| Refusal::Invalid(error.to_string()))?;
     if (part.island, part.account, part.revision) != (island, account, revision) {
         return refuse(Refusal::Invalid(
             "what another island made, or of another account, or at another time".to_owned(),
@@ -127,16 +142,19 @@ pub(crate) fn apply(
     }
     tx.put(merged, &revision)?;
     tx.prune_after(DELIVERY_MEMORY, Prunable::Merged(part.island, part.account))?;
-    merge_replicas::rebase(tx, &mut part)?;
-    merge_all(tx, &part, Scope::Whole)
+    Ok(Some(part))
 }
 
 /// Merges a whole account, or the part of it that one step covers.
 pub(super) fn merge_all(tx: &mut Tx<'_>, part: &IslandAccount, scope: Scope) -> Result<Outcome, Halt> {
     let leaving = keys::leaving(part.account);
     match tx.load::<LeavingRow>(&leaving)? {
-        // The account has moved to another group, so its new mail is forwarded there.
-        Some(row) if row.left.is_some() => return relocation::send_on(tx, part, &row),
+        Some(row) if row.left.is_some() => {
+            if tx.level >= feature_level::FORWARDED_MERGES {
+                forwarded::keep(tx, part, scope)?;
+            }
+            return relocation::send_on(tx, part, &row);
+        }
         // The account is being moved. The merge makes the copy outdated, so the move has to start again.
         Some(_) => tx.delete(leaving),
         None => {}

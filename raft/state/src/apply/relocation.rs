@@ -12,7 +12,7 @@ use core_types::limits::QUEUE_EXPIRY;
 use core_types::{AccountId, Address, GroupId, MailboxGuid, QueueId, feature_level};
 
 use crate::apply::tx::{Halt, Tx, refuse};
-use crate::apply::{blobs, mailboxes, millis, queue};
+use crate::apply::{blobs, forwarded, mailboxes, millis, queue};
 use crate::command::Receipts;
 use crate::island::{IslandAccount, Place};
 use crate::keys::{self, Space};
@@ -38,6 +38,8 @@ pub(crate) fn apply(tx: &mut Tx<'_>, step: &Step) -> Result<Outcome, Halt> {
         Step::Bring(brought) => bring(tx, brought),
         Step::Receive { account, turn, row } => receive(tx, *account, *turn, row),
         Step::Clear { account, turn, limit } => clear(tx, *account, *turn, *limit),
+        Step::MergeForwarded(row) => forwarded::merge(tx, row),
+        Step::DropForwarded(row) => forwarded::delete(tx, row),
     }
 }
 
@@ -247,8 +249,8 @@ fn clear(tx: &mut Tx<'_>, account: AccountId, turn: u64, limit: u32) -> Result<O
     })
 }
 
-/// What came to an account on an island after it had left the group: new mail goes on to where the account lives. What else was done there
-/// is not: the account lives on without it.
+/// Queues the new mail that an island has for an account that has left the group. The queue keeps it safe at every
+/// feature level, and when a site closes. The account takes each GUID once, so forwarded changes do not repeat it.
 pub(crate) fn send_on(tx: &mut Tx<'_>, part: &IslandAccount, leaving: &LeavingRow) -> Result<Outcome, Halt> {
     for message in &part.messages {
         if message.fork != Place::Never || !matches!(message.place, Place::In(..)) {

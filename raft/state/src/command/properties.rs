@@ -253,6 +253,7 @@ fn records(batch: &crate::records::RecordBatch) -> Properties<'_> {
     Properties {
         level: match batch.changes.iter().any(|change| change.key.is_exempt_from_quota()) {
             _ if compares_values => feature_level::CONDITIONAL_WRITES,
+            true if batch.changes.iter().any(|it| it.key.is_guest_metadata()) => feature_level::GUEST_METADATA,
             true => feature_level::QUOTA_EXEMPT_RECORDS,
             false if batch.changes.iter().any(|it| it.key.kind == crate::records::FILE_ENTRY) => feature_level::FILES,
             false => feature_level::RECORDS,
@@ -298,6 +299,10 @@ fn relocation(step: &Step) -> Properties<'_> {
         Step::Prepare { .. } | Step::Receive { .. } => Properties {
             brings_account: true,
             ..PLAIN
+        },
+        Step::MergeForwarded(_) | Step::DropForwarded(_) => Properties {
+            may_take_long: true,
+            ..PLAIN.at_level(feature_level::FORWARDED_MERGES)
         },
         Step::Bring(brought) => Properties {
             brings_account: true,

@@ -2,6 +2,7 @@
 
 use core_types::limits::SUBMISSION_RECIPIENTS;
 use core_types::{AccountId, Address, Domain, GroupId, KvRead, NodeId, SiteId, UnixMillis, feature_level};
+use std::collections::BTreeMap;
 
 use crate::directory::records;
 use crate::directory::resolve::{self, Resolution};
@@ -172,6 +173,31 @@ impl<'a> Reader<'a> {
     /// A group.
     pub fn group(&self, group: GroupId) -> Result<Option<GroupRow>, ReadError> {
         store::load(self.view, &keys::group(group))
+    }
+
+    /// The domains whose accounts at a site are all mirrored at one other site, each with one of those mirrors. It reads
+    /// every account, unless the site has no mirror.
+    ///
+    /// # Errors
+    /// [`ReadError`].
+    pub fn domain_mirrors(&self, site: SiteId) -> Result<BTreeMap<Domain, MirrorRow>, ReadError> {
+        let mut mirrors = BTreeMap::new();
+        for row in self.groups_of(site)? {
+            mirrors.insert(row.group, self.mirror(row.group)?.filter(|mirror| mirror.home == site));
+        }
+        let mut domains = BTreeMap::<Domain, Option<MirrorRow>>::new();
+        if mirrors.values().any(Option::is_some) {
+            for account in self.accounts(None, usize::MAX)? {
+                if let Some(own) = mirrors.get(&account.group) {
+                    let common = domains.entry(account.address.domain).or_insert(*own);
+                    *common = common.filter(|common| own.is_some_and(|own| own.at == common.at));
+                }
+            }
+        }
+        Ok(domains
+            .into_iter()
+            .filter_map(|(domain, mirror)| Some((domain, mirror?)))
+            .collect())
     }
 
     /// The groups that have a mirror, by id.

@@ -5,6 +5,7 @@
 //!
 //! Not here: who votes in a group once it has begun (`nodes`).
 
+use core_types::feature_level;
 use core_types::limits::{SEAL_KEYS_MAX, SITES_MAX};
 use core_types::{Domain, GroupId, Incarnation, NodeId, SiteId};
 
@@ -102,13 +103,17 @@ fn add_groups(tx: &mut Tx<'_>, site: SiteId, count: u32, founder: NodeId) -> Res
     }
     let mut mirrors = reader(tx).mirrors()?;
     mirrors.retain(|(mirror, _)| mirror.home == site);
-    let common = mirrors
+    let mut common = mirrors
         .first()
-        .filter(|(first, _)| mirrors.len() == groups.len() && mirrors.iter().all(|(mirror, _)| mirror.at == first.at));
+        .filter(|(first, _)| mirrors.len() == groups.len() && mirrors.iter().all(|(mirror, _)| mirror.at == first.at))
+        .map(|(mirror, _)| *mirror);
+    if common.is_none() && tx.level >= feature_level::DOMAIN_MIRRORS {
+        common = reader(tx).domain_mirrors(site)?.into_values().next();
+    }
     for group in next_groups(tx, count)? {
         set_founder(tx, new_group(group, site), Some(founder))?;
-        if let Some((mirror, _)) = common {
-            tx.put(keys::mirror(group), &MirrorRow { group, ..*mirror })?;
+        if let Some(mirror) = common {
+            tx.put(keys::mirror(group), &MirrorRow { group, ..mirror })?;
         }
     }
     Ok(Outcome::Done)

@@ -83,6 +83,8 @@ impl Space {
             | Self::IslandQueue
             | Self::MergedQueue
             | Self::Leaving
+            | Self::Forwarded
+            | Self::ForwardedPiece
             | Self::Arriving
             | Self::ArrivingMailbox => (Part::None, OnMove::NotCopied, false),
             // The directory.

@@ -3,6 +3,7 @@
 use core_types::{AccountId, Address, GroupId};
 use serde::{Deserialize, Serialize};
 
+use crate::island::IslandId;
 use crate::rows::AccountRow;
 
 /// An account that is to live in another group, as the directory knows it.
@@ -46,4 +47,21 @@ pub struct ArrivingRow {
     pub turn: u64,
     /// How many messages have come.
     pub messages: u64,
+}
+
+/// An island's changes to an account that had left the group before the merge. They wait to be merged in its new group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ForwardedRow {
+    /// The account.
+    pub account: AccountId,
+    /// The position among the account's waiting changes.
+    pub number: u64,
+    /// The id under which the new group stages and merges them. No other changes have it.
+    pub island: IslandId,
+    /// The island's revision.
+    pub revision: u64,
+    /// The number of their pieces.
+    pub pieces: u32,
+    /// They are a step of a large merge, and not its last.
+    pub is_step: bool,
 }

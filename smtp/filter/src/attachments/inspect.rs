@@ -2,7 +2,7 @@
 //!
 //! Only the first bytes of an ordinary file are decoded, so its size costs nothing. An archive or an encoded message is
 //! unpacked into a temporary blob, which is on disk unless it is small. Memory: one frame (1 MiB) for each level.
-//! Only `winmail.dat` and opaque-signed S/MIME are read into memory, one at a time.
+//! `winmail.dat`, opaque-signed S/MIME and the [other formats](super::formats) are read into memory, one at a time.
 
 use std::time::Duration;
 
@@ -11,44 +11,71 @@ use core_types::limits::{BLOB_BYTES_MAX, MIME_DEPTH_MAX, MIME_DERIVED_BYTES_MAX,
 use flate2::Decompress;
 use mailstore::{Ingested, MailStore, StoreError};
 use mime::{Encoding, Kind, Part, Scanner, Structure, TransferDecoder, Wrapper};
-use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::sync::{SemaphorePermit, oneshot};
 use tokio::time::{Instant, timeout_at};
 
 use super::calendar::InlineFiles;
+use super::formats::{self, Budget, Format};
 use super::stream::{Decoder, Source, Stream};
 use super::zip_directory::{DEFLATED, Entry, STORED, ZipDirectory};
-use super::{Attachments, File, Obstacle, Stop, magic, names};
+use super::{Attachments, File, Inspector, Obstacle, Stop, magic, names};
 
 pub(super) async fn inspect(
     store: &MailStore,
-    unpacking: &Semaphore,
+    inspector: &Inspector,
     message: &Ingested,
 ) -> Result<Attachments, StoreError> {
-    let mut walk = Walk {
-        store,
-        unpacking,
-        permit: None,
-        found: Attachments::default(),
-        deadline: Instant::now() + TIME_MAX,
-        entry_count: 0,
-        container_count: 0,
-        unpacked_bytes: 0,
-    };
-    let result = walk.message(message, None, 0).await;
-    walk.note(None, result)?;
-    Ok(walk.found)
+    let deadline = Instant::now() + TIME_MAX;
+    let mut allowance = Some(Allowance {
+        bytes: 2 * message.size() + ORDINARY_EXTRA_BYTES,
+        time: ORDINARY_TIME * (1 + (message.size() >> 20) as u32),
+    });
+    loop {
+        let mut walk = Walk {
+            store,
+            inspector,
+            allowance: allowance.take(),
+            permit: None,
+            found: Attachments::default(),
+            deadline,
+            entry_count: 0,
+            container_count: 0,
+            other_count: 0,
+            unpacked_bytes: 0,
+            decompressed_bytes: 0,
+        };
+        let result = walk.message(message, None, 0).await;
+        match walk.note(None, result) {
+            Err(Stop::Store(error)) => return Err(error),
+            Err(Stop::Costly) => {}
+            Ok(()) | Err(Stop::At(_)) => return Ok(walk.found),
+        }
+    }
+}
+
+/// What an ordinary message may take, from the moment at which it gets its turn.
+#[derive(Clone, Copy)]
+struct Allowance {
+    bytes: u64,
+    time: Duration,
 }
 
 struct Walk<'a> {
     store: &'a MailStore,
-    unpacking: &'a Semaphore,
-    /// Held from the first archive or encoded message on.
-    permit: Option<SemaphorePermit<'a>>,
+    inspector: &'a Inspector,
+    /// `None` for a costly message.
+    allowance: Option<Allowance>,
+    /// Held from the first archive or encoded message on, with the time at which it was given.
+    permit: Option<(SemaphorePermit<'a>, Instant)>,
     found: Attachments,
     deadline: Instant,
     entry_count: usize,
     container_count: usize,
+    /// The containers of the [other formats](formats), which are counted apart.
+    other_count: usize,
     unpacked_bytes: u64,
+    /// What other formats had to decompress to reach their files.
+    decompressed_bytes: u64,
 }
 
 impl Walk<'_> {
@@ -136,13 +163,63 @@ impl Walk<'_> {
         if self.unpacked_bytes > UNPACKED_BYTES_MAX || entity.len() as u64 > BLOB_BYTES_MAX {
             return Err(Stop::At(Obstacle::OverLimit));
         }
+        let stored = self.store_bytes(&entity).await?;
+        drop(entity);
+        self.message(&stored, Some(parent), depth).await
+    }
+
+    async fn other(&mut self, container: &Ingested, format: Format, parent: usize, depth: usize) -> Result<(), Stop> {
+        let mut budget = Budget {
+            bytes: DECOMPRESSED_BYTES_MAX.saturating_sub(self.decompressed_bytes),
+            deadline: self.deadline,
+        };
+        if let (Some(allowance), Some((_, since))) = (self.allowance, &self.permit) {
+            budget.bytes = allowance.bytes + 1;
+            budget.deadline = budget.deadline.min(*since + allowance.time);
+        }
+        let mut source = Source::new(self.store.open_ingested(container), self.deadline);
+        let bytes = source.read(0, u64::MAX).await?;
+        let names = self.found.files.get(parent).into_iter().flat_map(|file| &file.names);
+        let names: Vec<String> = names.cloned().collect();
+        let (sender, receiver) = oneshot::channel();
+        let list = move || drop(sender.send(formats::list(format, &bytes, &names, budget)));
+        self.inspector.pool.execute(Box::new(list));
+        let listing = receiver.await;
+        let listing =
+            listing.map_err(|_| StoreError::Internal("the listing of an archive was cancelled".to_owned()))?;
+        self.decompressed_bytes += listing.decompressed_bytes;
+        self.check_cost()?;
+        source.check_deadline()?;
+        for obstacle in listing.obstacles {
+            self.mark(Some(parent), obstacle);
+        }
+        let mut containers = Vec::new();
+        for (mut file, content) in listing.files {
+            file.parent = Some(parent);
+            let file = self.add(file)?;
+            if let Some(content) = content {
+                containers.push((file, self.store_bytes(&content).await?));
+            }
+        }
+        drop(source);
+        for (file, content) in containers {
+            let mut source = Source::new(self.store.open_ingested(&content), self.deadline);
+            let stream = Stream::new(
+                0..source.size(),
+                Decoder::Transfer(TransferDecoder::new(&Encoding::Binary)),
+            );
+            let result = self.content(file, stream, &mut source, depth).await;
+            self.note(Some(file), result)?;
+        }
+        Ok(())
+    }
+
+    async fn store_bytes(&self, bytes: &[u8]) -> Result<Ingested, StoreError> {
         let mut ingest = self.store.ingest_copy();
-        for piece in entity.chunks(STEP_BYTES) {
+        for piece in bytes.chunks(STEP_BYTES) {
             ingest.write(piece).await?;
         }
-        drop(entity);
-        let entity = self.store.finish_ingest(ingest).await?;
-        self.message(&entity, Some(parent), depth).await
+        self.store.finish_ingest(ingest).await
     }
 
     async fn list(
@@ -206,42 +283,46 @@ impl Walk<'_> {
                 && let Some(piece) = stream.next(source, HEAD_STEP_BYTES).await?
             {
                 head.extend(piece);
+                self.check_cost()?;
             }
             let Some(file) = self.found.files.get_mut(index).filter(|_| !head.is_empty()) else {
                 return Ok(());
             };
             file.content = magic::kind(&head);
-            let is_named = |extension| file.names.iter().any(|name| name.ends_with(extension));
-            let is_typed = |media: &str| file.types.contains(media);
-            let is_zip = file.content == Some("zip") || is_named(".zip") || is_typed("application/zip");
-            let is_message = is_named(".eml") || is_typed("message/rfc822") || is_typed("message/global");
-            let is_calendar = is_named(".ics") || is_typed("text/calendar") || is_typed("application/ics");
-            let (is_tnef, is_wrapper) = (file.content == Some("tnef"), mime::starts_wrapper(&head));
-            if file.content == Some("archive") {
-                self.mark(Some(index), Obstacle::Unreadable);
-            }
-            if !is_zip && !is_message && !is_calendar && !is_wrapper {
+            let (container, is_tnef) = (file.container(&head), file.content == Some("tnef"));
+            if !container.is_any() {
                 return Ok(());
             }
-            self.container_count += 1;
-            if depth >= DEPTH_MAX || self.container_count > CONTAINERS_MAX {
+            let count = match container.is_only_other() {
+                true => &mut self.other_count,
+                false => &mut self.container_count,
+            };
+            *count += 1;
+            if depth >= DEPTH_MAX {
                 return Err(Stop::At(Obstacle::OverLimit));
+            } else if *count > CONTAINERS_MAX {
+                return Err(Stop::At(container.beyond_limit()));
             }
             let unpacked = match self.unpack(head, stream, source).await {
-                Err(Stop::Store(StoreError::TooLarge(_))) => return Err(Stop::At(Obstacle::OverLimit)),
+                Err(Stop::Store(StoreError::TooLarge(_)) | Stop::At(Obstacle::OverLimit)) => {
+                    return Err(Stop::At(container.beyond_limit()));
+                }
                 unpacked => unpacked?,
             };
-            if is_wrapper {
+            if container.is_wrapper {
                 self.wrapper(&unpacked, is_tnef, index, depth + 1).await?;
             }
-            if is_message {
+            if container.is_message {
                 self.message(&unpacked, Some(index), depth + 1).await?;
             }
-            if is_zip {
+            if container.is_zip {
                 self.archive(&unpacked, index, depth + 1).await?;
             }
-            if is_calendar {
+            if container.is_calendar {
                 self.calendar(&unpacked, index, depth + 1).await?;
+            }
+            for format in container.others {
+                self.other(&unpacked, format, index, depth + 1).await?;
             }
             Ok(())
         })
@@ -249,10 +330,14 @@ impl Walk<'_> {
 
     async fn unpack(&mut self, head: Vec<u8>, mut stream: Stream<'_>, source: &mut Source) -> Result<Ingested, Stop> {
         if self.permit.is_none() {
-            let Ok(Ok(permit)) = timeout_at(self.deadline, self.unpacking.acquire()).await else {
+            let queue = match self.allowance {
+                Some(_) => &self.inspector.ordinary,
+                None => &self.inspector.costly,
+            };
+            let Ok(Ok(permit)) = timeout_at(self.deadline, queue.acquire()).await else {
                 return Err(StoreError::Unavailable("too many archives are being inspected".to_owned()).into());
             };
-            self.permit = Some(permit);
+            self.permit = Some((permit, Instant::now()));
         }
         let (mut ingest, mut next) = (self.store.ingest(), Some(head));
         while let Some(piece) = next {
@@ -260,10 +345,19 @@ impl Walk<'_> {
             if self.unpacked_bytes > UNPACKED_BYTES_MAX {
                 return Err(Stop::At(Obstacle::OverLimit));
             }
+            self.check_cost()?;
             ingest.write(&piece).await?;
             next = stream.next(source, STEP_BYTES).await?;
         }
         Ok(self.store.finish_ingest(ingest).await?)
+    }
+
+    fn check_cost(&self) -> Result<(), Stop> {
+        let bytes = self.unpacked_bytes.max(self.decompressed_bytes);
+        match (self.allowance, &self.permit) {
+            (Some(it), Some((_, since))) if bytes > it.bytes || since.elapsed() >= it.time => Err(Stop::Costly),
+            _ => Ok(()),
+        }
     }
 
     fn add(&mut self, file: File) -> Result<usize, Stop> {
@@ -276,11 +370,11 @@ impl Walk<'_> {
     }
 
     /// Records the obstacle that ended a file's inspection, after which the walk goes on.
-    fn note(&mut self, file: Option<usize>, result: Result<(), Stop>) -> Result<(), StoreError> {
+    fn note(&mut self, file: Option<usize>, result: Result<(), Stop>) -> Result<(), Stop> {
         match result {
             Ok(()) => {}
             Err(Stop::At(obstacle)) => self.mark(file, obstacle),
-            Err(Stop::Store(error)) => return Err(error),
+            Err(stop) => return Err(stop),
         }
         Ok(())
     }
@@ -354,7 +448,7 @@ fn part_file(part: &Part, header: &[u8], parent: Option<usize>) -> File {
 }
 
 /// Files of one message, with those in its archives. Cost: about 1 KiB each.
-const ENTRIES_MAX: usize = 20_000;
+pub(super) const ENTRIES_MAX: usize = 20_000;
 /// Archives and encoded messages that are opened. Office documents are archives too.
 pub(super) const CONTAINERS_MAX: usize = 2000;
 /// Levels of them.
@@ -362,7 +456,13 @@ pub(super) const DEPTH_MAX: usize = 5;
 /// Their total size. Reason: the largest message fits four levels deep. Cost: this much temporary disk space.
 const UNPACKED_BYTES_MAX: u64 = 200 * 1024 * 1024;
 /// The time for one message. Reason: crafted deflate streams are slow to decode however little they hold.
-const TIME_MAX: Duration = Duration::from_secs(30);
+pub(super) const TIME_MAX: Duration = Duration::from_secs(30);
+/// What is decompressed to reach the files of tar and 7z archives. Reason: logs in the largest message, at 20 to 1.
+const DECOMPRESSED_BYTES_MAX: u64 = 1024 * 1024 * 1024;
+/// An ordinary message unpacks to at most twice its size and this much.
+const ORDINARY_EXTRA_BYTES: u64 = 4 * 1024 * 1024;
+/// Its time for each MiB that is begun.
+const ORDINARY_TIME: Duration = Duration::from_millis(250);
 /// Bytes of a part's header that are searched for further names.
 const HEADER_BYTES_MAX: u64 = 128 * 1024;
 const HEAD_STEP_BYTES: usize = 1024;

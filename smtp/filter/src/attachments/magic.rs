@@ -22,11 +22,15 @@ pub(super) fn kind(head: &[u8]) -> Option<&'static str> {
     if head.starts_with(b"MZ") && pe_offset.is_some_and(|offset| u32::from_le_bytes(offset) < 1 << 26) {
         return Some("executable");
     }
-    if head.get(257..262) == Some(b"ustar") {
+    if is_tar(head) {
         return Some("archive");
     }
     let signature = SIGNATURES.iter().find(|(start, _)| head.starts_with(start));
     signature.map(|(_, kind)| *kind)
+}
+
+pub(super) fn is_tar(head: &[u8]) -> bool {
+    head.get(257..262) == Some(b"ustar")
 }
 
 const SIGNATURES: &[(&[u8], &str)] = &[

@@ -35,16 +35,21 @@ impl Source {
         self.bytes.size()
     }
 
+    pub(super) fn check_deadline(&self) -> Result<(), StoreError> {
+        if Instant::now() >= self.deadline {
+            let reason = "the inspection of the attachments took too long";
+            return Err(StoreError::Unavailable(reason.to_owned()));
+        }
+        Ok(())
+    }
+
     /// The start of a range. Empty only if the range is empty or beyond the end.
     pub(super) async fn piece(&mut self, range: Range<u64>) -> Result<Bytes, StoreError> {
         if self.last_yield.elapsed() >= TIME_SLICE {
             tokio::task::yield_now().await;
             self.last_yield = Instant::now();
         }
-        if self.last_yield >= self.deadline {
-            let reason = "the inspection of the attachments took too long";
-            return Err(StoreError::Unavailable(reason.to_owned()));
-        }
+        self.check_deadline()?;
         if range.is_empty() || range.start >= self.size() {
             return Ok(Bytes::new());
         }

@@ -9,6 +9,12 @@ use zip::{CompressionMethod, ZipWriter};
 use super::inspect::{CONTAINERS_MAX, DEPTH_MAX};
 use super::*;
 
+mod formats;
+
+fn inspector() -> Inspector {
+    Inspector::new(Arc::new(platform::InlinePool))
+}
+
 fn program() -> Vec<u8> {
     let mut bytes = b"MZ".to_vec();
     bytes.resize(0x3c, 0);
@@ -63,16 +69,14 @@ fn attached(name: &str, body: &[u8]) -> Vec<u8> {
 
 async fn blocked(message: &[u8], rules: &[&str]) -> Option<String> {
     let test = TestStore::new(0).await;
-    let attachments = Inspector::default()
-        .read(&test.store, &test.ingest(message).await)
-        .await;
+    let attachments = inspector().read(&test.store, &test.ingest(message).await).await;
     let rules: Vec<_> = rules.iter().map(|rule| parse_rule(rule).unwrap()).collect();
     attachments.unwrap().blocked(&rules)
 }
 
 async fn obstacles(archive: &[u8]) -> Vec<Obstacle> {
     let test = TestStore::new(0).await;
-    let attachments = Inspector::default()
+    let attachments = inspector()
         .read(&test.store, &test.ingest(&attached("a.zip", archive)).await)
         .await;
     attachments.unwrap().obstacles.into_keys().collect()
@@ -296,7 +300,7 @@ async fn damaged_archives_and_other_formats_are_unreadable() {
         let mut damaged = archive.clone();
         damaged[at..at + 4].fill(0xff);
         let mail = test.ingest(&attached("a.zip", &damaged)).await;
-        assert!(Inspector::default().read(&test.store, &mail).await.is_ok(), "{at}");
+        assert!(inspector().read(&test.store, &mail).await.is_ok(), "{at}");
     }
 }
 
@@ -312,7 +316,7 @@ async fn mutated_archives_never_fail_the_delivery() {
             random.mutate(&mut bytes, &[b"PK\x01\x02", b"PK\x05\x06", b"PK\x06\x07", &[0xff; 4]]);
         }
         let mail = test.ingest(&attached("a.zip", &bytes)).await;
-        assert!(Inspector::default().read(&test.store, &mail).await.is_ok(), "{seed}");
+        assert!(inspector().read(&test.store, &mail).await.is_ok(), "{seed}");
     }
 }
 
@@ -337,11 +341,11 @@ async fn parts_beyond_the_limits_of_the_scanner_are_over_the_limit() {
 
 #[tokio::test(start_paused = true)]
 async fn only_messages_with_archives_wait_for_their_turn() {
-    let (test, inspector) = (TestStore::new(0).await, Inspector::default());
+    let (test, inspector) = (TestStore::new(0).await, inspector());
     let plain = test.ingest(&attached("a.pdf", b"%PDF-1.7")).await;
     let packed = test.ingest(&attached("a.zip", &zip(&[("b.zip", &zip(&[]))]))).await;
-    let _others = inspector.unpacking.try_acquire_many(3).unwrap();
-    let last = inspector.unpacking.try_acquire().unwrap();
+    let _others = inspector.ordinary.try_acquire_many(3).unwrap();
+    let last = inspector.ordinary.try_acquire().unwrap();
     assert!(inspector.read(&test.store, &plain).await.is_ok());
     let waited = inspector.read(&test.store, &packed).await;
     assert!(matches!(waited, Err(StoreError::Unavailable(_))));

@@ -262,3 +262,41 @@ async fn a_bad_reputation_does_not_sustain_itself() {
     }
     assert_eq!(world.score(ANN, PASS, DOUBTFUL).await, 30);
 }
+
+#[tokio::test(start_paused = true)]
+async fn attached_spam_counts_once_it_goes_to_more_recipients_than_reports_do() {
+    let world = World::new().await;
+    let account = &world.test.accounts[0];
+    let client = client("192.0.2.1", &account.address.to_string());
+    let outside = Address::parse(ANN).unwrap();
+    let recipients = [DeliverTo {
+        address: outside.clone(),
+        accounts: vec![account.clone()],
+        foreign: vec![outside; 10],
+        notify: 0,
+        original: None,
+    }];
+    let transaction = Transaction {
+        id: "1",
+        source: Source::Outbound,
+        client: &client,
+        user: Some(account),
+        results: None,
+        recipients: &recipients,
+    };
+    let spam = "Content-Type: text/html\n\n<form action=\"http://192.0.2.7/\"><input type=password></form>\
+                <a href=\"http://192.0.2.7/login\">https://www.paypal.com/</a>";
+    let text =
+        format!("Content-Type: multipart/mixed; boundary=b\n\n--b\nContent-Type: message/rfc822\n\n{spam}\n--b--\n");
+    let mut scores = Vec::new();
+    for pause in [0, 0, 3600, 0] {
+        let message = world.test.ingest(text.replace('\n', "\r\n").as_bytes()).await;
+        let checked = world.filter.check_message(transaction, message).await;
+        scores.push(checked.map_or(REFUSED, |it| it.decisions[&account.id].score_tenths.unwrap()));
+        tokio::time::sleep(Duration::from_secs(pause)).await;
+    }
+    assert!(
+        scores[2] > scores[0] && [scores[1], scores[3]] == [scores[0]; 2],
+        "{scores:?}"
+    );
+}

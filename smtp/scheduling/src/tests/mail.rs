@@ -411,3 +411,26 @@ async fn a_delivery_is_repeated_if_its_notice_is_refused_for_a_moment() {
         "{results:?}"
     );
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_delegate_is_invited_and_answers_for_themselves() {
+    let office = Office::new().await;
+    let parties = |attendees: &str| format!("{START}|ORGANIZER:#user1|{attendees}");
+    let invitation = event(&parties(&format!("ATTENDEE:mailto:{OUTSIDER}")));
+    office.save(office.own(1).await, &invitation).await;
+    let reply = async |sender, minute: u8, attendees: &str| {
+        let text = message("REPLY", minute, &parties(attendees));
+        office.deliver(sender, &text).await;
+        answers(&stored(office.own(1).await).await)
+    };
+    let accepted = format!("ATTENDEE;PARTSTAT=ACCEPTED:mailto:{SERVICE}");
+    let delegated =
+        format!("ATTENDEE;PARTSTAT=DELEGATED;DELEGATED-TO=\"mailto:{SERVICE}\":mailto:{OUTSIDER}|{accepted}");
+    assert_eq!(
+        reply(OUTSIDER, 1, &delegated).await,
+        ["host DELEGATED", "robot NEEDS-ACTION"]
+    );
+    assert_eq!(reply(SERVICE, 2, &accepted).await, ["host DELEGATED", "robot ACCEPTED"]);
+    let withdrawn = format!("ATTENDEE;PARTSTAT=ACCEPTED:mailto:{OUTSIDER}");
+    assert_eq!(reply(OUTSIDER, 3, &withdrawn).await, ["host ACCEPTED"]);
+}

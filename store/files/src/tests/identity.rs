@@ -19,7 +19,8 @@ async fn renaming_a_folder_rewrites_none_of_its_members() {
     let before = drive.all(records::ENTRY, "").await.unwrap();
     drive.transfer(&drive, moving("a", "c")).await.unwrap();
     let after = drive.all(records::ENTRY, "").await.unwrap();
-    assert_eq!(before.iter().filter(|record| after.contains(record)).count(), 3);
+    // Only the two records of the folder itself have changed.
+    assert_eq!(before.iter().filter(|record| !after.contains(record)).count(), 2);
     assert_eq!(tree(&drive).await, "c/ c/b/ c/b/two=2 c/one=1");
     create(&drive, "a/ a/one=new").await;
     assert_eq!(tree(&drive).await, "a/ a/one=new c/ c/b/ c/b/two=2 c/one=1");

@@ -43,6 +43,17 @@ impl AccountMail {
             is_atomic: keeps_flags && self.account().id == target.account().id,
         })
     }
+
+    /// Refuses to move replicated mail to an account whose group is in survivor mode, where it would have one copy.
+    pub fn check_durability_of(&self, target: &Self) -> Result<(), StoreError> {
+        let is_alone = |mail: &Self| self.store().groups().alone(mail.group()).is_some();
+        if is_alone(target) && !is_alone(self) {
+            return Err(StoreError::Unavailable(
+                "the other account is on one node only, for now".to_owned(),
+            ));
+        }
+        Ok(())
+    }
 }
 
 impl Transfer {
@@ -87,6 +98,7 @@ impl Transfer {
         if self.is_move {
             self.source.require(self.from, Rights::DELETE).await?;
             self.source.check_writable()?;
+            self.source.check_durability_of(&self.target)?;
             self.source.sync().await?;
         }
         let mut rows = Vec::with_capacity(messages.len());

@@ -101,7 +101,7 @@ impl MailStore {
         decision: &Decision,
         notes: &str,
     ) -> Result<PlanProgress, StoreError> {
-        let PlannedEntry { entry, recipient, .. } = *planned;
+        let recipient = planned.recipient;
         let request = PlanRequest {
             message,
             from: &planned.from,
@@ -115,11 +115,26 @@ impl MailStore {
             let reason = "the delivery plan cannot be evaluated yet";
             return Err(StoreError::Unavailable(reason.to_owned()));
         };
-        let id = queue_id(recipient.guid, "evaluated");
-        let mut evaluated = QueueEntry {
+        let queued = self.enqueue_step(planned, message, "evaluated", verdict, recipient.notify);
+        Ok(PlanProgress::Evaluated(queued.await?))
+    }
+
+    /// Queues the next step of a delivery as an entry of its own, with this NOTIFY.
+    async fn enqueue_step(
+        &self,
+        planned: &PlannedEntry<'_>,
+        message: &Ingested,
+        step: &str,
+        verdict: Verdict,
+        notify: u8,
+    ) -> Result<QueueId, StoreError> {
+        let PlannedEntry { entry, recipient, .. } = *planned;
+        let id = queue_id(recipient.guid, step);
+        let mut next = QueueEntry {
             id,
             recipients: vec![QueuedRecipient {
                 state: RecipientState::Waiting(None),
+                notify,
                 ..recipient.clone()
             }],
             // A queue takes an entry's times relative to `created`: due at once.
@@ -129,9 +144,9 @@ impl MailStore {
             urgent: false,
             ..entry.clone()
         };
-        StoredPlan::new(verdict, planned.fan_out).attach(&mut evaluated);
-        self.enqueue_beside(planned, message, vec![evaluated]).await?;
-        Ok(PlanProgress::Evaluated(id))
+        StoredPlan::new(verdict, planned.fan_out).attach(&mut next);
+        self.enqueue_beside(planned, message, vec![next]).await?;
+        Ok(id)
     }
 
     async fn carry_out(
@@ -144,19 +159,31 @@ impl MailStore {
         let is_delivered = !plan.copies.is_empty() || !plan.redirects.is_empty();
         if is_delivered {
             self.store_and_redirect(planned, message, plan).await?;
-        } else {
+        } else if planned.entry.id != queue_id(guid, REPLIES) {
             log::discarded(message, &planned.from, &planned.recipient.address, account);
         }
         self.record_duplicates(account, &plan.extras.duplicates, guid).await;
         self.store_notices(account, guid, message, &plan.extras.replies).await;
+        let mut unsent = DeliveryPlan::discard();
         for reply in plan.extras.replies.iter().filter(|reply| !reply.is_notice()) {
-            let sent = self.send_reply(planned, message, reply).await;
-            let age = Duration::from_millis(self.clock().now().0.saturating_sub(planned.entry.created.0));
-            match sent {
-                Err(error) if is_delivered && age >= REPLY_RETRY_TIME => {
-                    log_dropped(message, account, reply, &error.to_string());
-                }
+            match self.send_reply(planned, message, reply).await {
+                Err(_) if is_delivered => unsent.extras.replies.push(reply.clone()),
                 sent => sent?,
+            }
+        }
+        // The replies are tried again in an entry that causes no DSN, because the message itself is delivered.
+        let replies = unsent.extras.replies.clone();
+        if !replies.is_empty()
+            && let Err(error) = self
+                .enqueue_step(planned, message, REPLIES, Verdict::Ready(unsent), 0)
+                .await
+        {
+            let age = Duration::from_millis(self.clock().now().0.saturating_sub(planned.entry.created.0));
+            if age < REPLY_RETRY_TIME {
+                return Err(error);
+            }
+            for reply in &replies {
+                log_dropped(message, account, reply, &error.to_string());
             }
         }
         Ok(PlanProgress::Done)
@@ -210,7 +237,9 @@ pub(super) fn queue_id(guid: MessageGuid, step: &str) -> QueueId {
     QueueId::of_message(derive(guid, step).0, 0)
 }
 
-/// How long the entry of a delivered message waits for its replies to be queued. It must end before a DSN is due.
-const REPLY_RETRY_TIME: Duration = Duration::from_secs(3600);
+/// How long the entry of a delivered message waits for a queue that takes no entries. It must end before a DSN is due.
+const REPLY_RETRY_TIME: Duration = Duration::from_secs(3 * 3600);
+/// The step that sends the replies which the delivery could not queue.
+const REPLIES: &str = "replies";
 /// How long the account's group may take to respond at all. A delivery would wait much longer, and delay other entries.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);

@@ -187,7 +187,8 @@ async fn a_reply_that_is_too_large_does_not_cost_the_filing() {
     ))
     .await;
     assert!(matches!(rig.send(MESSAGE).await, Delivered::Placed(_)));
-    assert_eq!(rig.filed(1).await, ["Archive"]);
+    // The user is told in the INBOX.
+    assert_eq!(rig.filed(1).await, ["Archive", "INBOX"]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -201,14 +202,18 @@ async fn redirects_and_replies_leave_while_the_directory_has_no_quorum() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_reply_that_cannot_be_queued_is_given_up_before_a_dsn_is_due() {
+async fn a_reply_that_cannot_be_queued_waits_without_a_dsn() {
     let rig = Rig::with(r#"notify "mailto:nobody@example.test";"#).await;
     rig.send(MESSAGE).await;
     // Only a quorum can confirm that an address does not exist.
     rig.test.set_available(GroupId::DIRECTORY, false);
     rig.work().await;
     assert_eq!(rig.entries().await.len(), 1);
-    rig.test.clock.advance(3_600_000);
+    rig.test.clock.advance(6 * 3_600_000);
+    rig.work().await;
+    assert!(rig.entries().await.len() == 1 && rig.relayed().is_empty());
+    rig.test.set_available(GroupId::DIRECTORY, true);
+    rig.test.clock.advance(6 * 3_600_000);
     rig.work().await;
     assert!(rig.entries().await.is_empty() && rig.relayed().is_empty());
     assert_eq!(rig.filed(1).await, ["INBOX"]);

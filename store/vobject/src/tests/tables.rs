@@ -163,7 +163,7 @@ fn a_file_that_cannot_be_read_is_refused_with_its_cause() {
     let bomb = zipped(&[("a.ics", &vec![b' '; 4 << 20])]);
     for (file, cause) in [
         (&b""[..], "no header row"),
-        (b"Vorname;Nachname\nJan;Alt", "no header row"),
+        (b"Etunimi;Sukunimi\nJan;Alt", "no header row"),
         (
             b"Subject,Start Date,Start Time\nLunch,1/2/2030,12:00",
             "export the events as .ics",

@@ -30,6 +30,7 @@ async fn show(cx: Cx) -> Reply {
         .field(Field::text("name", cx.t("accounts.name")).value(&profile.name))
         .field(Field::text("phone", cx.t("accounts.phone")).value(&profile.phone))
         .field(Field::text("mobile", cx.t("accounts.mobile")).value(&profile.mobile))
+        .field(Field::checkbox("hidden", cx.t("accounts.hidden"), profile.hidden))
         .enabled(may(&cx, &endpoints::SET_PROFILE));
     let rules = &account.resource;
     let kind = Field::select("kind", cx.t("resource.kind"))
@@ -66,7 +67,13 @@ async fn show(cx: Cx) -> Reply {
 
 async fn set_profile(cx: Cx) -> Reply {
     let [name, phone, mobile] = ["name", "phone", "mobile"].map(|field| Some(cx.value(field).to_owned()));
-    let change = ProfileChange { name, phone, mobile };
+    let hidden = Some(!cx.value("hidden").is_empty());
+    let change = ProfileChange {
+        name,
+        phone,
+        mobile,
+        hidden,
+    };
     cx.send(endpoints::SET_PROFILE.at(&cx.required("address")?), &change)
         .await?;
     cx.back("common.saved")

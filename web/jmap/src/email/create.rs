@@ -153,6 +153,7 @@ async fn store(
     {
         return Err(Refusal::OverQuota.into());
     }
+    target.mail.admit_upload(ingest.size()).await?;
     let message = context.store.finish_ingest(ingest).await?;
     let structure = match message.cached_structure() {
         Some(structure) => structure,

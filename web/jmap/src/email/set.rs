@@ -82,6 +82,8 @@ pub(crate) async fn copy(call: &mut Call, arguments: Object) -> Reply {
     let snapshot = call.context.emails.snapshot(&source).await?;
     check_state(arguments.if_from_in_state.as_deref(), &snapshot.state())?;
     let target = Target::open(call, &arguments.account_id, arguments.if_in_state.as_deref()).await?;
+    // Clients also delete the originals in a call of their own.
+    source.check_durability_of(&target.mail)?;
     let done = create::all(&target, Source::Account(&snapshot), arguments.create.clone()).await;
     let new_state = target.new_state().await;
     if arguments.on_success_destroy_original {

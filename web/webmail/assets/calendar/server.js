@@ -1,5 +1,6 @@
 // The calendar's requests and their types.
 
+import { repeat } from "../jmap.js";
 import { read, write } from "../shared/api.js";
 import { zoneNames } from "./dates.js";
 
@@ -27,9 +28,11 @@ export function get(path, query, signal) {
   return read(`calendar/${path}`, { ...query, zone: zoneNames() }, signal);
 }
 
-/** @param {string} path @param {object} body */
+/** @param {string} path @param {Record<string, unknown>} body */
 export function post(path, body) {
-  return write(`calendar/${path}`, { ...body, zone: zoneNames() });
+  const attempt = () => write(`calendar/${path}`, { ...body, zone: zoneNames() });
+  // A split can take two writes, and the same request completes it.
+  return body.scope === "following" ? repeat(attempt) : attempt();
 }
 
 /** @param {"event" | "task"} kind @param {Target} target */

@@ -5,13 +5,12 @@ import { h } from "../dom.js";
 import { t } from "../i18n.js";
 import { toast } from "../overlays.js";
 import { write } from "../shared/api.js";
-import { byTitle, contactsOf, matcher } from "./books.js";
+import { byTitle, contactsOf } from "./books.js";
+import { chooser } from "./chooser.js";
 import { groupsOf, isMember, join, leave, membersOf, recipientsOf, rename } from "./groups.js";
 import { bookChoice, writeTo } from "./widgets.js";
 
 /** @import {Group} from "./groups.js" */
-
-const CHOICES_MAX = 200;
 
 /** @param {Group} group */
 export async function writeToGroup(group) {
@@ -54,22 +53,7 @@ export function chooseMembers(group) {
   const contacts = [...contactsOf(group.book), ...all.filter(({ name }) => !name)].sort(byTitle);
   const members = new Set(contacts.filter((it) => names.has(it.name) && isMember(group, it)));
   const chosen = new Set(members);
-  const search = h("input", { type: "search", "aria-label": t("contact.search"), placeholder: t("contact.search") });
-  const list = h("div", { class: "choices" });
-  const draw = () => {
-    const found = [...new Set([...chosen, ...contacts])].filter(matcher(search.value));
-    list.replaceChildren(...found.slice(0, CHOICES_MAX).map((it) => {
-      const onchange = () => chosen.delete(it) || chosen.add(it);
-      const box = h("input", { type: "checkbox", value: it.title, checked: chosen.has(it), onchange });
-      const text = h("span", {}, it.title || t("contact.unnamed"), " ", h("span", { class: "muted" }, it.emails[0]));
-      return h("label", { class: "choice" }, box, text);
-    }));
-    const count = found.length - CHOICES_MAX;
-    if (count > 0) list.append(h("p", { class: "help" }, t("contact.more", { count })));
-  };
-  search.addEventListener("input", draw);
-  draw();
-  return formDialog(group.title, [search, list], async () => {
+  return formDialog(group.title, chooser(contacts, chosen), async () => {
     const added = [...chosen].filter((it) => !members.has(it));
     if (added.length) await join(group, added);
     for (const contact of members) if (!chosen.has(contact)) await leave(group, contact);

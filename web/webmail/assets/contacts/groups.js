@@ -85,6 +85,22 @@ export async function leave({ title, cards }, contact) {
 }
 
 /**
+ * Moves a contact to another address book, where it joins the groups of the same names as before.
+ * @param {Member} contact
+ * @param {string} to
+ */
+export async function moveContact(contact, to) {
+  const { book, name } = contact;
+  const groups = groupsOf(book).filter(({ cards }) => cards.some((card) => urisOf(card, contact).length > 0));
+  await write("contacts/move", { book, name, to });
+  for (const { title, cards } of groups) {
+    const namesake = groupsOf(to).find((it) => it.title === title);
+    await repeat(() => join(namesake ?? { id: "", book: to, title, words: "", cards: [] }, [{ ...contact, book: to }]));
+    for (const card of cards) await repeat(() => change(card, { remove: urisOf(card, contact) }));
+  }
+}
+
+/**
  * @param {Group} group
  * @param {string | null} newTitle Null deletes the group and keeps its members.
  */

@@ -11,9 +11,10 @@ import { read, write } from "../shared/api.js";
 import { addToContacts } from "./add.js";
 import { addressesOf, byTitle, contactsOf, isPartial, matcher, searchGlobal, sync, toContact } from "./books.js";
 import { contactCard } from "./card.js";
+import { deleteMany } from "./chooser.js";
 import { editContact } from "./editor.js";
 import { chooseMembers, deleteGroup, nameGroup, writeToGroup } from "./group-actions.js";
-import { groupsOf, membersOf } from "./groups.js";
+import { groupsOf, membersOf, moveContact } from "./groups.js";
 import { ContactList } from "./list.js";
 import { bookName, writeTo } from "./widgets.js";
 
@@ -122,7 +123,9 @@ async function drawList() {
   const count = remote.total - remote.contacts.length;
   const heading = h("h2", {}, group?.title ?? t(q ? "contact.results" : "contact.all"));
   const total = h("span", { class: "muted total" }, formatNumber(contacts.length));
-  redraw(title, heading, total, ...(group ? groupTools(Boolean(sidebar.get(group.book)?.mayWrite)) : []));
+  const own = contacts.filter((it) => sidebar.get(it.book)?.mayWrite);
+  const removeMany = own.length > 1 && keyedTool("trash", "delete_many", () => deleteMany(own).finally(refresh));
+  redraw(title, heading, total, ...(group ? groupTools(Boolean(sidebar.get(group.book)?.mayWrite)) : [removeMany]));
   const blank = h("div", { class: "blank" }, icon("contacts"), t(q ? "contact.no_match" : "contact.none"));
   redraw(status, count > 0 && h("p", { class: "contact-more muted" }, t("contact.more", { count })), !contacts[0] && blank);
   if (listed !== `${group?.id}\n${q}`) list.moveTo(0);
@@ -215,10 +218,11 @@ async function restore() {
 
 /** @param {HTMLElement} anchor */
 function move(anchor) {
-  const { book, name } = opened?.contact ?? {};
-  openMenu(anchor, sidebar.writable.map((to) => to.id !== book && {
+  if (!opened) return;
+  const { contact } = opened;
+  openMenu(anchor, sidebar.writable.map((to) => to.id !== contact.book && {
     label: bookName(to),
-    run: () => write("contacts/move", { book, name, to: to.id }).then(() => go({ book: to.id })),
+    run: () => moveContact(contact, to.id).then(() => go({ book: to.id })),
   }));
 }
 

@@ -717,3 +717,33 @@ fn added_groups_get_new_numbers_and_the_mirror_of_a_wholly_mirrored_site() {
         }
     }
 }
+
+#[test]
+fn added_groups_get_the_mirror_of_a_mirrored_domain() {
+    for (home, is_mirrored) in [(1, true), (2, false)] {
+        let mut group = mirrored().at_level(core_types::feature_level::DOMAIN_MIRRORS);
+        let address = core_types::Address::parse("ann@our.example").unwrap();
+        let domain = address.domain.clone();
+        ask(&mut group, DirectoryOp::AddDomain { domain });
+        let added = ask(
+            &mut group,
+            DirectoryOp::AddAccount {
+                account: ANN,
+                address,
+                group: Some(GroupId(home)),
+                credential: crate::rows::Credential::None,
+                quota_bytes: None,
+            },
+        );
+        assert!(!matches!(added, Outcome::Refused(_)), "{added:?}");
+        let add = SiteOp::AddGroups {
+            site: SITE,
+            count: 1,
+            founder: NodeId(2),
+        };
+        assert_eq!(ask(&mut group, DirectoryOp::Site(add)), Outcome::Done);
+        let reader = Reader::new(&group.engine);
+        let new = reader.groups().unwrap().last().unwrap().group;
+        assert_eq!(reader.mirror(new).unwrap().is_some(), is_mirrored);
+    }
+}

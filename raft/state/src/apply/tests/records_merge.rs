@@ -7,7 +7,7 @@ use super::recovery::{copy_of, group, hand_in, merge, recovered};
 use super::*;
 use crate::island::{self, IslandAccount, IslandId};
 use crate::records::MergePolicy::{self, IslandWins, KeepBoth, NeedsQuorum};
-use crate::records::{Expected, RecordChange};
+use crate::records::{Expected, RecordChange, Value};
 use crate::{apply_shared_on_island, apply_tail};
 
 /// A survivor.
@@ -409,4 +409,57 @@ fn records_survive_a_move_a_merge_and_a_recovery() {
     // The expiry of the tombstone moved too.
     new.prune_after(DELIVERY_MEMORY);
     assert_eq!(new.changed_since(start), None);
+}
+
+#[test]
+fn an_island_is_merged_in_the_group_to_which_its_account_has_moved() {
+    let at_level = |group: Group| group.at_level(core_types::feature_level::FORWARDED_MERGES);
+    let (mut old, mut new) = (at_level(group()), at_level(Group::new(MachineKind::Mailbox)));
+    old.deliver(1);
+    old.deliver(2);
+    let mut island = Island::of(&old, 3);
+    relocation::move_ann(&mut old, &mut new);
+    new.deliver(4);
+    island.ask(store_keyword(1, "Paid"));
+    island.ask(MailboxOp::CreateMailbox {
+        account: ANN,
+        guid: mailbox(9),
+        name: name_of("Offers"),
+        special_use: None,
+    });
+    island.ask(delivery(3, mailbox(9)));
+    island.ask(MailboxOp::DeleteMailbox {
+        account: ANN,
+        mailbox: mailbox(2),
+    });
+    island.set(Some("island"), IslandWins);
+    merge(&mut old, &island.part());
+
+    let [row] = crate::forwarded::waiting(&old.engine).unwrap()[..] else {
+        panic!("one submission waits")
+    };
+    let submission = crate::forwarded::submission(&old.engine, &row).unwrap();
+    assert_eq!(submission.blobs.len(), 1);
+    for op in submission.ops.iter().chain(&submission.ops) {
+        assert!(!matches!(new.ask(op.clone()), Outcome::Refused(_)));
+    }
+    old.done(relocation::step(relocation::Step::DropForwarded(row)));
+    assert_eq!(crate::forwarded::waiting(&old.engine).unwrap(), []);
+
+    assert_eq!(new.names(), ["INBOX", "Offers"]);
+    let inbox = new.reader().messages(INBOX, Uid(1), 9).unwrap();
+    let keywords: Vec<_> = inbox.iter().map(|row| (row.guid, row.flags.keywords.len())).collect();
+    assert_eq!(keywords, [(message(1), 1), (message(2), 0), (message(4), 0)]);
+    assert_eq!(
+        new.reader().messages(mailbox(9), Uid(1), 9).unwrap()[0].guid,
+        message(3)
+    );
+    let records = new
+        .reader()
+        .records(ANN)
+        .list(KIND, "", None, usize::MAX)
+        .unwrap()
+        .records;
+    let values = Vec::from_iter(records.into_iter().map(|record| (record.name, record.value)));
+    assert_eq!(values, [("a".to_owned(), Value::Bytes(b"island".to_vec()))]);
 }

@@ -96,7 +96,6 @@ mod tests {
 
     fn import(csv: &[u8], stored: Option<&str>) -> String {
         let (card, _) = super::super::to_cards(csv, 1 << 20).unwrap();
-        assert!(is_row(&card));
         String::from_utf8(merge_row(&card, stored.map(str::as_bytes))).unwrap()
     }
 
@@ -104,6 +103,7 @@ mod tests {
     fn a_second_list_replaces_only_what_it_has() {
         let full =
             b"First Name,Last Name,E-mail Address,Mobile Phone,Home Phone,Notes\nJo,Lee,jo@b.test,1,2,Likes tea\n";
+        assert!(is_row(&super::super::to_cards(full, 1 << 20).unwrap().0));
         let first = import(full, None);
         assert!(!is_row(first.as_bytes()));
         assert_eq!(import(full, Some(&first)), first);

@@ -1,6 +1,5 @@
 //! Decides where the outbox files a submitted message when it is sent.
 
-use core_types::Address;
 use mailstore::{AccountMail, StoreError};
 use outbox::{Filing, Submission};
 use state::rows::SpecialUse;
@@ -13,19 +12,10 @@ pub(super) async fn plan(
     source: &Source,
     submission: &Submission,
 ) -> Result<Option<Filing>, StoreError> {
-    let mut shared_account = None;
-    if let [author] = source.addresses(&["from"]).as_slice()
-        && let Ok(author) = Address::parse(author)
-    {
-        let owners = mail.store().directory().query(|reader| reader.owners(&author)).await?;
-        let others = Vec::from_iter(owners.into_iter().filter(|owner| *owner != mail.account().id));
-        // An alias for several people has no Sent of its own.
-        if let [owner] = others.as_slice()
-            && mail.mounts().await?.iter().any(|mount| mount.owner.id == *owner)
-        {
-            shared_account = Some(*owner);
-        }
-    }
+    let shared_account = match source.addresses(&["from"]).as_slice() {
+        [author] => outbox::shared_account(mail, author).await?,
+        _ => None,
+    };
     let is_held = submission.send_at > mail.store().clock().now();
     let is_needed =
         shared_account.is_some() || (is_held && mail.special_mailbox(SpecialUse::Scheduled).await?.is_some());
