@@ -224,7 +224,11 @@ pub(crate) async fn account_records(
     let mail = context.store.account(&login_of(&row));
     mail.sync().await?;
     // Calendars and address books are read in pages, and deleted ones only under a legal hold.
-    let is_wanted = |kind: &str| is_backed_up(kind) && !is_deleted(kind) && ![COLLECTION, OBJECT].contains(&kind);
+    // A restore derives the locations of shared files again, but the released route lists them.
+    let is_wanted = |kind: &str| {
+        let is_listed = is_backed_up(kind) || kind == files::records::LOCATION;
+        is_listed && !is_deleted(kind) && ![COLLECTION, OBJECT].contains(&kind)
+    };
     let records = read_records(&mail, is_wanted).await?;
     Ok(Json(AccountRecords { records }))
 }

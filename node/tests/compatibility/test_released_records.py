@@ -29,6 +29,8 @@ NOT_RESTORED = (
     "target list",
     "JMAP EmailSubmission",
     "records added-groups",
+    # It names the new ids of the folders. The views of shares and links show that it is right.
+    "records file-location",
     "records job-targets",
     "records removed-",
 )

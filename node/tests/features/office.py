@@ -9,7 +9,7 @@ import uuid
 from urllib.parse import quote, unquote
 
 from harness.jmapclient import Response, User, message
-from harness.waiting import wait_for
+from harness.waiting import NotYet, wait_for
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
 from testsite import PASSWORD, ok
@@ -120,7 +120,7 @@ class Office(RuleBasedStateMachine):
         self.people, self.tokens, self.numbers = [], [], itertools.count()
         # Who could read each file before it was deleted or backed up. A restore may show it to nobody else.
         self.earlier_audience, self.is_restored = {}, False
-        self.backup_target, self.backed_up, self.connection = None, {}, None
+        self.backups, self.connection = [], None
 
     def teardown(self):
         self.server.connections.close()
@@ -171,7 +171,12 @@ class Office(RuleBasedStateMachine):
 
     def wait_for_queue(self):
         def is_empty():
-            return self.domain not in self.admin("--json", "queue", "list")
+            entries = json.loads(self.admin("--json", "queue", "list"))["entries"]
+            # Mail whose sender has lost the right to its address is held for an administrator.
+            waiting = [it for it in entries if self.domain in str(it) and "sender address" not in (it["held"] or "")]
+            if waiting:
+                raise NotYet(waiting)
+            return True
 
         wait_for("the queue", is_empty, 30)
 
@@ -264,7 +269,7 @@ class Office(RuleBasedStateMachine):
         self.check_locked_out(person)
 
     @precondition(lambda self: len(self.active()) > 2)
-    @rule(who=CHOICE, name_is_reused=st.booleans())
+    @rule(who=CHOICE, name_is_reused=st.sampled_from([True, True, False]))
     def remove_account(self, who, name_is_reused):
         person = pick(self.present(), who)
         self.remember_audiences(person)
@@ -412,22 +417,23 @@ class Office(RuleBasedStateMachine):
 
     @rule()
     def back_up(self):
-        self.backup_target = self.server.site.dir / f"backup-{self.domain}-{next(self.numbers)}"
-        self.admin("backup", "create", "--to", self.backup_target, "--domain", self.domain)
-        self.backed_up = {person: (person.address, set(person.needed)) for person in self.present()}
+        target = self.server.site.dir / f"backup-{self.domain}-{next(self.numbers)}"
+        self.admin("backup", "create", "--to", target, "--domain", self.domain)
+        self.backups.append((target, {person: (person.address, set(person.needed)) for person in self.present()}))
         for person in self.present():
             self.remember_audiences(person)
 
-    @rule(who=st.none() | CHOICE)
-    def restore(self, who):
-        chosen = list(self.backed_up) if who is None else [pick(self.backed_up, who)]
-        address = self.backed_up[chosen[0]][0] if chosen[0].is_removed else chosen[0].address
+    @rule(which=CHOICE, who=st.none() | CHOICE)
+    def restore(self, which, who):
+        target, backed_up = pick(self.backups, which)
+        chosen = list(backed_up) if who is None else [pick(backed_up, who)]
+        address = backed_up[chosen[0]][0] if chosen[0].is_removed else chosen[0].address
         part = ("--domain", self.domain) if who is None else ("--account", address)
         holder = self.holder(address)
-        code, _, errors = self.admin("backup", "restore", "--from", self.backup_target, *part, "--yes", check=False)
+        code, _, errors = self.admin("backup", "restore", "--from", target, *part, "--yes", check=False)
         assert code == 0 or (who is not None and holder not in (None, chosen[0])), errors
         for person in chosen:
-            address, markers = self.backed_up[person]
+            address, markers = backed_up[person]
             if person.is_removed and not self.holder(address):
                 self.revive(person, address)
                 person.needed.clear()

@@ -17,7 +17,8 @@ use state::records::Version;
 #[test]
 fn every_record_type_reads_its_released_samples() {
     let mut records = Records::default();
-    check_typed(&mut records);
+    check_typed_a_to_l(&mut records);
+    check_typed_m_to_z(&mut records);
     check_untyped(&mut records);
 
     let folders = [FIXTURES, fixtures::v7!(), fixtures::v8!()].map(|version| Path::new(version.0).join("records"));
@@ -34,8 +35,8 @@ fn every_record_type_reads_its_released_samples() {
     assert!(unchecked.is_empty(), "record types without a sample: {unchecked:?}");
 }
 
-/// The types that implement [`RecordType`].
-fn check_typed(records: &mut Records) {
+/// The types that implement [`RecordType`], by the first letters of their crates.
+fn check_typed_a_to_l(records: &mut Records) {
     records.typed::<acme::record_types::Account>();
     records.typed::<acme::record_types::Certificate>();
     records.typed::<acme::record_types::LeaseRecord>();
@@ -107,6 +108,9 @@ fn check_typed(records: &mut Records) {
     records.typed::<ldap::record_types::Managed>();
     records.typed::<ldap::record_types::Progress>();
     records.typed::<ldap::record_types::Source>();
+}
+
+fn check_typed_m_to_z(records: &mut Records) {
     records.typed::<mailauth::record_types::Keys>();
     records.typed::<mailauth::record_types::Secret>();
     records.typed::<mailstore::record_types::AddedGroups>();
