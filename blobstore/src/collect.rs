@@ -3,13 +3,16 @@
 //! Deletion never rests on one look: a blob without a reference is marked, the grace time has to pass, and it is looked at
 //! again while puts of it wait. Both walks go directory by directory and hold no more than one directory's names.
 //!
+//! A collection costs by the change, not by the store. It looks at the blobs that have lost a reference, and walks on
+//! through a slice of the others, for what a restart or a departed group has left behind.
+//!
 //! Not here: when they run, and what refers to blobs (the node knows).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use core_types::limits::BLOB_MARKS_MAX;
+use core_types::limits::{BLOB_MARKS_MAX, BLOB_PAGE_MAX};
 use core_types::{BlobId, BoxFuture};
 
 use crate::BlobStore;
@@ -59,32 +62,61 @@ impl BlobStore {
             report.held = true;
             return Ok(report);
         }
-        let mut walk = self.walk();
-        while let Some(ids) = walk.next().await? {
-            report.checked += ids.len() as u64;
-            let (mut referenced, mut unreferenced) = (Vec::new(), Vec::new());
-            for id in ids {
-                if is_referenced(id).await? {
-                    referenced.push(id)
+        let mut candidates = self.pins().candidates();
+        let from = self.collect_cursor();
+        let (mut walk, mut budget, mut resume_at) = (self.walk_from(from), self.collect_slice(), None);
+        while resume_at.is_none()
+            && let Some(ids) = walk.next().await?
+        {
+            ids.iter().for_each(|id| _ = candidates.remove(id));
+            let garbage = self.collect(&ids, &is_referenced, &mut report).await?;
+            budget = (budget + garbage * BLOBS_PER_GARBAGE).saturating_sub(ids.len() as u64);
+            resume_at = walk.current.checked_add(1).filter(|_| budget == 0);
+        }
+        self.set_collect_cursor(resume_at.unwrap_or(0));
+        if from == 0 && resume_at.is_none() {
+            self.health().counted(report.checked - report.removed, None);
+        }
+        for page in Vec::from_iter(candidates).chunks(BLOB_PAGE_MAX) {
+            for (id, is_here) in page.iter().zip(self.has_all(page.to_vec()).await?) {
+                if is_here {
+                    self.collect(&[*id], &is_referenced, &mut report).await?;
                 } else {
-                    unreferenced.push(id)
-                }
-            }
-            for id in referenced {
-                self.pins().unmark(id);
-            }
-            for id in unreferenced {
-                if self.pins().mark(id, BLOB_MARKS_MAX)
-                    && let Some(bytes) = self.remove_unreferenced(id, &is_referenced).await?
-                {
-                    report.removed += 1;
-                    report.removed_bytes += bytes;
+                    self.pins().unmark(*id);
                 }
             }
         }
-        self.health().counted(report.checked - report.removed, None);
         report.marked = self.pins().marked_count();
         Ok(report)
+    }
+
+    /// Marks or removes those of these blobs that nothing refers to, and returns their number.
+    async fn collect(
+        &self,
+        ids: &[BlobId],
+        is_referenced: &IsReferenced,
+        report: &mut CollectReport,
+    ) -> Result<u64, BlobError> {
+        report.checked += ids.len() as u64;
+        let mut unreferenced = Vec::new();
+        for &id in ids {
+            if is_referenced(id).await? {
+                self.pins().unmark(id);
+            } else {
+                unreferenced.push(id);
+            }
+        }
+        for &id in &unreferenced {
+            self.pins().add_candidate(id);
+            if self.pins().mark(id, BLOB_MARKS_MAX)
+                && let Some(bytes) = self.remove_unreferenced(id, is_referenced).await?
+            {
+                self.pins().unmark(id);
+                report.removed += 1;
+                report.removed_bytes += bytes;
+            }
+        }
+        Ok(unreferenced.len() as u64)
     }
 
     /// Sets the figures of [`Self::status`] from the files on disk. The size of a large store is extrapolated from its
@@ -141,13 +173,8 @@ impl BlobStore {
     /// Begins a scrub at the directory `from` (0: all blobs), at `bytes_per_second` at most (0: without a limit).
     #[must_use]
     pub fn scrub(&self, from: u16, bytes_per_second: u64) -> Scrub {
-        let [first, _] = from.to_be_bytes();
         Scrub {
-            walk: Walk {
-                next_first: first.into(),
-                from,
-                ..self.walk()
-            },
+            walk: self.walk_from(from),
             bytes_per_second,
             is_whole: from == 0,
             report: ScrubReport::default(),
@@ -159,11 +186,16 @@ impl BlobStore {
     /// All blobs that have a file or a stub, by directory.
     #[must_use]
     pub fn walk(&self) -> Walk {
+        self.walk_from(0)
+    }
+
+    fn walk_from(&self, from: u16) -> Walk {
+        let [first, _] = from.to_be_bytes();
         Walk {
             store: self.clone(),
-            from: 0,
+            from,
             current: 0,
-            next_first: 0,
+            next_first: first.into(),
             seconds: Vec::new(),
         }
     }
@@ -289,6 +321,8 @@ impl Walk {
     }
 }
 
+/// Each unreferenced blob that a collection's walk finds extends it by so many blobs. Much garbage thus gets a whole walk.
+const BLOBS_PER_GARBAGE: u64 = 100;
 /// Files that [`BlobStore::recount`] opens.
 const MEASURED_FILES: u64 = 20_000;
 const COUNT_ATTEMPTS: usize = 4;

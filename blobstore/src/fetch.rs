@@ -3,6 +3,7 @@
 //! Every frame is verified against the blob's name when it arrives; a peer that sends something else is passed over.
 //! Memory: one frame at a time; a few more where they come from another site over several links (`stripes`).
 
+mod batches;
 mod partial;
 mod stripes;
 

@@ -29,6 +29,9 @@ pub(crate) struct Files {
     directories: Mutex<BTreeSet<[u8; 2]>>,
     /// Directories in which every name is durable.
     synced: Mutex<BTreeSet<[u8; 2]>>,
+    /// Those that [`Self::sync_all_directories`] is syncing, and into which nothing has been renamed since it began.
+    syncing: Mutex<BTreeSet<[u8; 2]>>,
+    has_synced_all: AtomicBool,
     /// Held while a file is renamed into place and while one is verified for quarantine. Counts the renames.
     pub(crate) naming: Mutex<u64>,
     pub(crate) cold: Cold,
@@ -90,6 +93,8 @@ impl Files {
             next_temp: AtomicU64::new(1),
             directories: Mutex::default(),
             synced: Mutex::default(),
+            syncing: Mutex::default(),
+            has_synced_all: AtomicBool::new(false),
             naming: Mutex::default(),
             cold: Cold::new(),
         })
@@ -118,14 +123,18 @@ impl Files {
 
     /// [`Self::open_stored`] for a caller that reads the whole blob. A small compressed file then takes one read.
     pub(crate) fn load_stored(&self, id: BlobId) -> Result<Stored, BlobError> {
-        let load = || {
-            let file = self.disk.open(&compressed_path(id), OpenMode::Read).ok()?;
-            let length = usize::try_from(file.len().ok()?).ok();
-            let mut bytes = vec![0; length.filter(|length| *length <= BLOB_FRAME_BYTES)?];
-            file.read_exact_at(0, &mut bytes).ok()?;
-            Stored::from_memory(id, bytes.into()).ok()
-        };
-        load().map_or_else(|| self.open_stored(id), Ok)
+        let loaded = self.read_compressed(id, BLOB_FRAME_BYTES);
+        let loaded = loaded.and_then(|file| Stored::from_memory(id, file).ok());
+        loaded.map_or_else(|| self.open_stored(id), Ok)
+    }
+
+    /// A blob's compressed file, unverified. `None` if there is none, or it is larger or cannot be read.
+    pub(crate) fn read_compressed(&self, id: BlobId, bytes_max: usize) -> Option<Bytes> {
+        let file = self.disk.open(&compressed_path(id), OpenMode::Read).ok()?;
+        let length = usize::try_from(file.len().ok()?).ok();
+        let mut bytes = vec![0; length.filter(|length| *length <= bytes_max)?];
+        file.read_exact_at(0, &mut bytes).ok()?;
+        Some(bytes.into())
     }
 
     fn open_either(&self, id: BlobId) -> Result<Stored, BlobError> {
@@ -157,6 +166,26 @@ impl Files {
     /// before anything in it counts.
     pub(crate) fn exists(&self, id: BlobId) -> bool {
         self.is_named(id) && (self.synced.lock().contains(&key(id)) || self.sync_directory_of(id).is_ok())
+    }
+
+    /// Spares [`Self::exists`] its sync of each directory. The disk syncs them together, once in the process's life.
+    pub(crate) fn sync_all_directories(&self) -> Result<(), BlobError> {
+        if self.has_synced_all.swap(true, Ordering::AcqRel) {
+            return Ok(());
+        }
+        let mut keys = BTreeSet::new();
+        for first in 0..=u8::MAX {
+            keys.extend(self.list_seconds(first)?.into_iter().map(|second| [first, second]));
+        }
+        let directories: Vec<String> = keys.iter().copied().map(directory_of).collect();
+        {
+            let _naming = self.naming.lock();
+            *self.syncing.lock() = keys;
+        }
+        self.disk.sync_many(BLOB_DIR, &[], &directories)?;
+        let _naming = self.naming.lock();
+        self.synced.lock().append(&mut self.syncing.lock());
+        Ok(())
     }
 
     /// Whether there is a file, durable or not.
@@ -255,6 +284,7 @@ impl Files {
             let mut renames = self.naming.lock();
             *renames += 1;
             self.synced.lock().remove(&key(blob.id));
+            self.syncing.lock().remove(&key(blob.id));
             if !self.is_named(blob.id) {
                 new.insert(blob.id);
             }

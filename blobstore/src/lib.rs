@@ -31,6 +31,7 @@ mod repair;
 mod replicator;
 mod run;
 mod service;
+mod slots;
 mod store;
 #[cfg(test)]
 mod testing;

@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use core_types::BlobId;
-use core_types::limits::PURGE_DELAY;
+use core_types::limits::{BLOB_MARKS_MAX, PURGE_DELAY};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
@@ -29,6 +29,8 @@ struct State {
     /// When each was last pinned, as time since the store was opened.
     pins: BTreeMap<[u8; 8], Duration>,
     marks: BTreeMap<BlobId, Duration>,
+    /// Blobs that have lost a reference, or were found without one. Every collection looks at them.
+    candidates: BTreeSet<BlobId>,
     removing: BTreeSet<BlobId>,
     /// Pinned blobs whose last write failed.
     failed: BTreeSet<[u8; 8]>,
@@ -58,6 +60,10 @@ impl Pins {
             state: Mutex::default(),
             removed: Notify::new(),
         }
+    }
+
+    pub(crate) fn grace(&self) -> Duration {
+        self.grace
     }
 
     /// Pins a blob from now on, after a removal that is under way.
@@ -126,9 +132,23 @@ impl Pins {
         false
     }
 
-    /// Something refers to the blob (again).
+    /// Something refers to the blob (again), or it is gone.
     pub(crate) fn unmark(&self, id: BlobId) {
-        self.state.lock().marks.remove(&id);
+        let mut state = self.state.lock();
+        state.marks.remove(&id);
+        state.candidates.remove(&id);
+    }
+
+    /// Has the next collections look at a blob. If too many wait already, it is left to their walk.
+    pub(crate) fn add_candidate(&self, id: BlobId) {
+        let candidates = &mut self.state.lock().candidates;
+        if candidates.len() < BLOB_MARKS_MAX {
+            candidates.insert(id);
+        }
+    }
+
+    pub(crate) fn candidates(&self) -> BTreeSet<BlobId> {
+        self.state.lock().candidates.clone()
     }
 
     /// Checks once more that there is no pin, and keeps puts of the blob waiting from then on.

@@ -29,6 +29,8 @@ struct State {
     puts: BTreeMap<NodeId, Put>,
     /// Set once the message was piggybacked, and closed when that has ended.
     piggyback: Option<watch::Receiver<()>>,
+    /// Has a receiver for each caller that waits for a put.
+    callers: watch::Sender<()>,
 }
 
 impl Puts {
@@ -45,6 +47,17 @@ impl Puts {
         let put = put.boxed().shared();
         puts.insert(node, put.clone());
         put
+    }
+
+    /// Counts a caller as waiting for the message's puts, until the result is dropped.
+    pub(crate) fn register_caller(&self) -> watch::Receiver<()> {
+        self.0.lock().callers.subscribe()
+    }
+
+    /// Returns a future that ends once no caller waits.
+    pub(crate) fn abandoned(&self) -> impl Future<Output = ()> + use<> {
+        let callers = self.0.lock().callers.clone();
+        async move { callers.closed().await }
     }
 
     /// Claims the message for a piggybacked proposal, which lasts until the result is dropped. `None` if it was sent before.

@@ -91,7 +91,7 @@ pub struct Repair {
     soon: Option<Walk>,
     /// With all, again and again.
     background: Option<Walk>,
-    /// When the next background pass is due, and when one is to include the other nodes again.
+    /// When the next background page is due, and when a pass is to include the other nodes again.
     pass_at: Instant,
     peers_at: Instant,
     /// At a mirror: since when the neighbours have had nothing of what this node lacks.
@@ -142,6 +142,7 @@ impl Repair {
 
     /// The group does not refer to a blob any more.
     pub fn released(&mut self, blob: BlobId) {
+        self.store.pins().add_candidate(blob);
         self.copies.released(blob);
         self.walks().for_each(|walk| walk.count.released(blob));
         self.missing.remove(&blob);
@@ -183,6 +184,13 @@ impl Repair {
     #[must_use]
     pub fn has_missing_blobs(&self) -> bool {
         self.copies.has_missing_blobs()
+    }
+
+    /// Whether this node has found so many missing blobs that it should fetch them before it compares on. A node that is
+    /// filled then needs one comparison, in the order of the ids.
+    #[must_use]
+    pub fn has_a_page_to_fetch(&self) -> bool {
+        self.copies.listed(self.rpc.node()) >= BLOB_PAGE_MAX as u64
     }
 
     /// How the group's blobs are.
@@ -254,7 +262,7 @@ impl Repair {
         Box::pin(async move {
             self.copies.settle();
             if self.soon.is_none() {
-                let due = self.reachable(self.copies.due());
+                let due = self.comparable(self.copies.due());
                 if !due.is_empty() {
                     due.iter().for_each(|node| self.copies.begin(*node));
                     self.soon = Some(Walk::new(due));
@@ -280,7 +288,7 @@ impl Repair {
             }
             let mut walk = match self.background.take() {
                 Some(walk) => walk,
-                None => Walk::new(self.reachable(self.copies.all())),
+                None => Walk::new(self.comparable(self.copies.all())),
             };
             if self.compare_page(references, &mut walk).await? {
                 self.copies.counted(walk.count);
@@ -291,8 +299,8 @@ impl Repair {
         })
     }
 
-    /// [`Repair::compare`], with fewer background passes while no copy is missing. The more blobs the node has, the
-    /// longer it rests after a pass. Most passes check only its own files: the other nodes do the same for theirs.
+    /// [`Repair::compare`], with rests while no copy is missing. They follow each page of a large group, so that an idle
+    /// hour costs the same in any store. Most passes check only its own files: the other nodes do the same for theirs.
     ///
     /// # Errors
     /// As [`Repair::repair_missing`].
@@ -303,30 +311,36 @@ impl Repair {
             }
         }
         self.copies.settle();
-        let is_between_passes = self.soon.is_none() && self.background.is_none();
         let is_healthy = !self.has_missing_blobs() && self.report() == RepairReport::default();
-        if is_between_passes && is_healthy && self.reachable(self.copies.due()).is_empty() {
+        if self.soon.is_none() && is_healthy && self.comparable(self.copies.due()).is_empty() {
             let now = Instant::now();
             if now < self.pass_at {
                 return Ok(Compared::End);
-            } else if now < self.peers_at {
+            } else if self.background.is_none() && now < self.peers_at {
                 self.background = Some(Walk::new(BTreeSet::from([self.rpc.node()])));
-            } else {
+            } else if self.background.is_none() {
                 self.peers_at = now + PEERS_INTERVAL;
             }
         }
         let compared = self.compare(references).await?;
+        let whole_pass = REST_PER_BLOB.saturating_mul(u32::try_from(self.store.status().blobs).unwrap_or(u32::MAX));
+        let pages = u32::try_from(self.copies.total() / BLOB_PAGE_MAX as u64).unwrap_or(u32::MAX);
         if compared == Compared::End {
-            let blobs = u32::try_from(self.store.status().blobs).unwrap_or(u32::MAX);
-            self.pass_at = Instant::now() + REST_PER_BLOB.saturating_mul(blobs).min(REST_MAX);
+            self.pass_at = Instant::now() + whole_pass.min(REST_MAX);
+        } else if self.background.is_some() && pages > 0 {
+            self.pass_at = Instant::now() + whole_pass / pages;
         }
         Ok(compared)
     }
 
-    fn reachable(&self, nodes: BTreeSet<NodeId>) -> BTreeSet<NodeId> {
+    /// Those of these nodes with which a comparison would find something new.
+    fn comparable(&self, nodes: BTreeSet<NodeId>) -> BTreeSet<NodeId> {
         let this = self.rpc.node();
-        let is_reachable = |node: &NodeId| *node == this || self.rpc.is_reachable(*node);
-        nodes.into_iter().filter(is_reachable).collect()
+        let is_worth_asking = |node: NodeId| self.rpc.is_reachable(node) && !self.copies.is_far_behind(node);
+        nodes
+            .into_iter()
+            .filter(|node| *node == this || is_worth_asking(*node))
+            .collect()
     }
 
     /// Whether it was the last page. Who does not answer is left out from then on.
@@ -417,11 +431,16 @@ impl Repair {
         !self.is_mirror() || is_starved || !self.learners.range(..self.rpc.node()).any(is_there)
     }
 
-    async fn fetch(&mut self, ids: Vec<BlobId>, goes_far: bool) -> Result<(), BlobError> {
+    async fn fetch(&mut self, mut ids: Vec<BlobId>, goes_far: bool) -> Result<(), BlobError> {
         let members = self.copies.voters().iter().chain(&self.learners).copied();
         let (mut far, near): (Vec<NodeId>, Vec<NodeId>) = members.partition(|node| self.rpc.is_remote(*node));
         far.retain(|node| goes_far && self.rpc.is_reachable(*node));
         let wanted = ids.len();
+        if let Some(source) = self.batch_source(&near) {
+            let fetched = BTreeSet::from_iter(self.fetcher.fetch_small(&ids, source).await?);
+            ids.retain(|id| !fetched.contains(id));
+            fetched.into_iter().for_each(|id| self.has_locally(id));
+        }
         let mut left = self
             .fetch_from(&self.fetcher.clone(), ids, &near, BLOB_FETCHES_MAX)
             .await?;
@@ -453,6 +472,15 @@ impl Repair {
             }
         }
         Ok(())
+    }
+
+    /// The node that is known to lack the fewest blobs. Among equals each group takes another, to spread the load.
+    fn batch_source(&self, near: &[NodeId]) -> Option<NodeId> {
+        let is_source = |node: &NodeId| *node != self.rpc.node() && self.rpc.is_reachable(*node);
+        let mut sources: Vec<NodeId> = near.iter().copied().filter(is_source).collect();
+        let turn = (self.group.0 as usize).checked_rem(sources.len())?;
+        sources.rotate_left(turn);
+        sources.into_iter().min_by_key(|node| self.copies.listed(*node))
     }
 
     /// Fetches so many at a time; gives those that none of these nodes had.
@@ -487,9 +515,9 @@ impl Repair {
     }
 }
 
-/// The rest after a background pass, for each blob on the node. All groups together then check 20 blobs a second.
+/// The rests of a background pass, for each blob on the node. All groups together then check 20 blobs a second.
 const REST_PER_BLOB: Duration = Duration::from_millis(50);
-/// Reason: a file that vanishes from a large store must not stay unnoticed for long.
+/// The longest rest between two passes. Reason: a small group of a large node is cheap to check.
 const REST_MAX: Duration = Duration::from_secs(3600);
 /// Between two background passes that include the other nodes, at least.
 const PEERS_INTERVAL: Duration = Duration::from_secs(600);

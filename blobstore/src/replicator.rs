@@ -4,6 +4,7 @@
 //! settled, or when the wanted copies exist and only some are still at it; those go on in the background. A voter that was
 //! silent shortly before, or is sick, is not waited for and counts as skipped, where the others give as many copies as a
 //! message needs.
+//! So does one whose link is far slower than the others'. If all links are slow, the put takes as long as they need.
 //! Large blobs go frame by frame, read from the temporary file: memory is one frame for each voter.
 //!
 //! Not here: who the voters are, and whether the copies are enough (the group's leader decides).
@@ -28,12 +29,15 @@ use crate::fetch::ask;
 use crate::files::Stored;
 use crate::puts::Put;
 use crate::run::run;
+use crate::slots::{LARGE_BYTES, Slots};
 use crate::unresponsive::UnresponsiveVoters;
 use crate::wire::{Request, Response};
 use crate::writer::{Encoded, Sealed};
 
 /// How often a waiting put checks whether the remaining voters have become sick.
 const HEALTH_POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// Beside enough other copies, a voter without a prompt answer is awaited so many times as long as those copies took.
+const SLOWNESS_FACTOR: u32 = 4;
 
 /// Puts blobs on voters. Clones share their numbers, and what they know of the voters.
 #[derive(Clone)]
@@ -42,6 +46,7 @@ pub struct Replicator {
     rpc: Arc<dyn Rpc>,
     next_transfer: Arc<AtomicU64>,
     silent: Arc<UnresponsiveVoters>,
+    slots: Arc<Slots>,
     health: Arc<NodeHealth>,
 }
 
@@ -57,6 +62,7 @@ impl Replicator {
             rpc,
             next_transfer: Arc::new(AtomicU64::new(u64::from_le_bytes(first))),
             silent: Arc::default(),
+            slots: Arc::default(),
             health: Arc::default(),
         }
     }
@@ -90,6 +96,7 @@ impl Replicator {
     ) -> BoxFuture<'a, Result<Receipts, BlobError>> {
         Box::pin(async move {
             sealed.puts().wait_for_piggyback().await;
+            let _caller = sealed.puts().register_caller();
             let silent = self.silent.among(voters);
             // Some other put tries these already.
             let mut left_out: Vec<NodeId> = Vec::new();
@@ -105,10 +112,10 @@ impl Replicator {
             }
             let (mut nodes, mut skipped) = (BTreeSet::new(), silent.clone());
             let least = Receipts::copies_least(voters.len());
-            let mut last_result = Instant::now();
+            let started = Instant::now();
+            let mut last_result = started;
             while nodes.len() < BLOB_COPIES {
-                // Beside enough other copies, this node's own disk gets no more time than a peer.
-                let is_late = |voter: NodeId| voter == self.rpc.node() && last_result.elapsed() >= BLOB_PUT_TIMEOUT;
+                let is_late = |voter: NodeId| self.is_late(voter, started, last_result);
                 let is_optional =
                     |voter: &NodeId| silent.contains(voter) || self.health.is_sick(*voter) || is_late(*voter);
                 let is_settled = under_way.iter().all(is_optional);
@@ -128,6 +135,10 @@ impl Replicator {
                     continue;
                 };
                 let Some((voter, result)) = next else {
+                    let slow = under_way
+                        .difference(&silent)
+                        .filter(|voter| **voter != self.rpc.node() && is_late(**voter));
+                    slow.for_each(|voter| self.silent.timed_out(*voter));
                     skipped.append(&mut under_way);
                     break;
                 };
@@ -156,6 +167,24 @@ impl Replicator {
         })
     }
 
+    /// Whether a voter has had its time, if the others have made enough copies between `started` and `last_result`.
+    fn is_late(&self, voter: NodeId, started: Instant, last_result: Instant) -> bool {
+        if voter == self.rpc.node() {
+            return last_result.elapsed() >= BLOB_PUT_TIMEOUT;
+        }
+        // A hung voter runs into its own timeout first.
+        let allowed = self.timeout_for(voter) + HEALTH_POLL_INTERVAL + (last_result - started) * SLOWNESS_FACTOR;
+        last_result.elapsed() >= allowed && !self.silent.has_answered_within(voter, allowed)
+    }
+
+    fn timeout_for(&self, voter: NodeId) -> Duration {
+        // After a failover, spooled mail goes to voters at another site.
+        match self.rpc.is_remote(voter) {
+            true => BLOB_FETCH_FAR_TIMEOUT,
+            false => BLOB_PUT_TIMEOUT,
+        }
+    }
+
     pub(crate) fn blobs(&self) -> &BlobStore {
         &self.store
     }
@@ -172,13 +201,13 @@ impl Replicator {
     /// Sends a stored blob of one frame to a node of this site that lacks it.
     pub(crate) async fn copy_small(&self, node: NodeId, id: BlobId) -> Result<(), BlobError> {
         if self.rpc.is_remote(node)
-            || self.ask(node, &Request::Has { ids: vec![id] }).await? != Response::Has(vec![false])
+            || self.ask(node, Class::Blob, &Request::Has { ids: vec![id] }).await? != Response::Has(vec![false])
         {
             return Ok(());
         }
         let stored = self.store.stored(id).await?;
         match stored.table.frames.len() {
-            1 => self.send(&stored, node).await,
+            1 => self.send(&stored, node, Class::Blob).await,
             _ => Ok(()),
         }
     }
@@ -199,30 +228,54 @@ impl Replicator {
     /// # Errors
     /// Why it is not known to be there.
     pub async fn put_on(&self, voter: NodeId, sealed: &Sealed) -> Result<(), BlobError> {
+        let _caller = sealed.puts().register_caller();
         self.begin_put(voter, sealed).await.map(drop)
     }
 
     fn begin_put(&self, voter: NodeId, sealed: &Sealed) -> Put {
+        let abandoned = sealed.puts().abandoned();
         sealed.puts().put(voter, || {
             let (this, sealed) = (self.clone(), sealed.apart());
-            async move { this.put_apart(voter, &sealed).await }.boxed()
+            async move {
+                if voter == this.rpc.node() {
+                    return this.put_local(&sealed).await;
+                }
+                // The copies that were made first are protected from garbage collection only for the grace time.
+                let put =
+                    tokio::time::timeout(this.store.pins().grace(), this.put_remote(voter, &sealed, abandoned)).await;
+                put.map_err(|_| BlobError::Peer("the link is too slow".to_owned()))?
+            }
+            .boxed()
         })
     }
 
-    async fn put_apart(&self, voter: NodeId, sealed: &Sealed) -> Result<(), BlobError> {
-        if voter == self.rpc.node() {
-            return self.put_local(sealed).await;
-        }
+    async fn put_remote(&self, voter: NodeId, sealed: &Sealed, abandoned: impl Future) -> Result<(), BlobError> {
+        let class = match sealed.is_file() && !self.rpc.is_remote(voter) {
+            true => Class::Batch,
+            false => Class::Blob,
+        };
+        let _slot = match sealed.stored().table.frames_len() {
+            ..=LARGE_BYTES => None,
+            _ => tokio::select! {
+                biased;
+                slot = self.slots.take(voter, class) => slot,
+                // No backlog builds up for a voter that is skipped. It fetches the blob itself.
+                _ = abandoned => {
+                    self.silent.not_asked(voter);
+                    return Err(BlobError::Peer("too many transfers are waiting".to_owned()));
+                }
+            },
+        };
         match sealed.encoded() {
             Encoded::Memory(file) if file.len() <= self.store.inline_bytes_max() => {
                 let request = Request::Put {
                     id: sealed.id(),
                     file: file.clone(),
                 };
-                let answer = self.ask(voter, &request).await?;
+                let answer = self.ask(voter, class, &request).await?;
                 self.settle(sealed.stored(), answer)
             }
-            _ => self.send(sealed.stored(), voter).await,
+            _ => self.send(sealed.stored(), voter, class).await,
         }
     }
 
@@ -236,9 +289,9 @@ impl Replicator {
     }
 
     /// Sends a blob that is stored here to a node that lacks it.
-    async fn send(&self, stored: &Stored, voter: NodeId) -> Result<(), BlobError> {
+    async fn send(&self, stored: &Stored, voter: NodeId, class: Class) -> Result<(), BlobError> {
         let transfer = self.next_transfer.fetch_add(1, Ordering::Relaxed);
-        let sent = self.send_frames(stored, voter, transfer).await;
+        let sent = self.send_frames(stored, voter, class, transfer).await;
         if sent.is_err() {
             let rpc = Arc::clone(&self.rpc);
             // Nobody waits for that: the receiver drops it by itself after a while.
@@ -249,9 +302,11 @@ impl Replicator {
         sent
     }
 
-    async fn send_frames(&self, stored: &Stored, voter: NodeId, transfer: u64) -> Result<(), BlobError> {
+    async fn send_frames(&self, stored: &Stored, voter: NodeId, class: Class, transfer: u64) -> Result<(), BlobError> {
         let (id, outline) = (stored.id, stored.table.outline());
-        let answer = self.ask(voter, &Request::Begin { transfer, id, outline }).await?;
+        let answer = self
+            .ask(voter, class, &Request::Begin { transfer, id, outline })
+            .await?;
         if !matches!(answer, Response::Received { .. }) {
             return self.settle(stored, answer);
         }
@@ -264,30 +319,25 @@ impl Replicator {
                 index,
                 encoded,
             };
-            let answer = self.ask(voter, &frame).await?;
+            let answer = self.ask(voter, class, &frame).await?;
             if !matches!(answer, Response::Received { .. }) {
                 return self.settle(stored, answer);
             }
         }
-        let answer = self.ask(voter, &Request::Commit { transfer, id }).await?;
+        let answer = self.ask(voter, class, &Request::Commit { transfer, id }).await?;
         self.settle(stored, answer)
     }
 
     /// Asks a voter, and remembers whether it answered.
-    async fn ask(&self, voter: NodeId, request: &Request) -> Result<Response, BlobError> {
+    async fn ask(&self, voter: NodeId, class: Class, request: &Request) -> Result<Response, BlobError> {
         let begun = Instant::now();
-        // After a fail-over what was spooled goes to voters at another site.
-        let timeout = if self.rpc.is_remote(voter) {
-            BLOB_FETCH_FAR_TIMEOUT
-        } else {
-            BLOB_PUT_TIMEOUT
-        };
-        let answer = ask(&self.rpc, voter, Class::Blob, request, timeout).await;
+        let timeout = self.timeout_for(voter);
+        let answer = ask(&self.rpc, voter, class, request, timeout).await;
         match &answer {
-            Ok(_) => self.silent.answered(voter),
+            Ok(_) if begun.elapsed() <= timeout => self.silent.answered(voter),
             // Whatever was the matter with it, it has cost all that time.
             Err(_) if begun.elapsed() >= BLOB_PUT_TIMEOUT => self.silent.timed_out(voter),
-            Err(_) => self.silent.not_asked(voter),
+            Ok(_) | Err(_) => self.silent.not_asked(voter),
         }
         answer
     }

@@ -1,15 +1,17 @@
 //! Answers other nodes about blobs.
 //!
 //! Whatever the bytes: no panic, bounded memory. A blob is made durable only after every frame of it was verified against
-//! its name; a frame is sent only after it was verified. A large blob that does not come to its end is dropped after
-//! [`BLOB_TRANSFER_IDLE`].
+//! its name. A large blob that does not come to its end is dropped after
+//! [`BLOB_PART_KEPT`], or after [`BLOB_TRANSFER_IDLE`] if its place is needed.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use core_types::limits::{BLOB_PAGE_MAX, BLOB_TRANSFER_IDLE, BLOB_TRANSFERS_MAX, BLOB_VERIFIES_MAX};
+use core_types::limits::{
+    BLOB_PAGE_MAX, BLOB_PART_KEPT, BLOB_TRANSFER_IDLE, BLOB_TRANSFERS_MAX, BLOB_VERIFIES_MAX, CHUNK_BYTES,
+};
 use core_types::{BlobId, GroupId, NodeId};
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
@@ -76,6 +78,7 @@ impl BlobService {
             }
             Request::Describe { id } => Ok(Response::Outline(self.store.stored(id).await?.table.outline())),
             Request::ReadFrame { id, index } => self.read_frame(id, index).await,
+            Request::ReadFiles { ids } => self.read_files(ids).await,
             Request::Has { ids } => self.has(ids).await,
             Request::Compare {
                 group,
@@ -98,14 +101,23 @@ impl BlobService {
     async fn begin(&self, key: (NodeId, u64), id: BlobId, outline: Outline) -> Result<Response, BlobError> {
         {
             let mut transfers = self.transfers.lock();
-            transfers.retain(|_, transfer| transfer.touched.elapsed() < BLOB_TRANSFER_IDLE);
+            let is_full = |transfers: &BTreeMap<(NodeId, u64), Transfer>| {
+                transfers.keys().filter(|(node, _)| *node == key.0).count() >= BLOB_TRANSFERS_MAX
+            };
+            // A file's next frame may wait long behind mail.
+            let idle_max = if is_full(&transfers) {
+                BLOB_TRANSFER_IDLE
+            } else {
+                BLOB_PART_KEPT
+            };
+            transfers.retain(|_, transfer| transfer.touched.elapsed() < idle_max);
             let same = transfers.get(&key).and_then(|transfer| transfer.receiving.as_ref());
             if let Some(receiving) = same.filter(|receiving| receiving.id() == id) {
                 return Ok(Response::Received {
                     frames: u32::try_from(receiving.count()).unwrap_or(u32::MAX),
                 });
             }
-            if transfers.keys().filter(|(node, _)| *node == key.0).count() >= BLOB_TRANSFERS_MAX {
+            if is_full(&transfers) {
                 return Ok(Response::Failed(
                     "too many large blob transfers from this node are in flight".to_owned(),
                 ));
@@ -190,6 +202,24 @@ impl BlobService {
         Ok(Response::Frame(frame?))
     }
 
+    /// Sends the files as they are. The caller verifies them, and asks for a bad one again by frames.
+    async fn read_files(&self, ids: Vec<BlobId>) -> Result<Response, BlobError> {
+        let files = Arc::clone(self.store.files());
+        run(self.store.pool(), move || {
+            let (mut found, mut bytes) = (Vec::new(), 0);
+            for id in ids.into_iter().take(BLOB_PAGE_MAX) {
+                let file = files.read_compressed(id, SMALL_FILE_BYTES_MAX);
+                bytes += file.as_ref().map_or(0, Bytes::len);
+                found.push(file);
+                if bytes >= CHUNK_BYTES {
+                    break;
+                }
+            }
+            Response::Files(found)
+        })
+        .await
+    }
+
     async fn has(&self, ids: Vec<BlobId>) -> Result<Response, BlobError> {
         if ids.len() > BLOB_PAGE_MAX {
             return Ok(Response::Failed(format!("more than {BLOB_PAGE_MAX} ids")));
@@ -240,3 +270,5 @@ transport::impl_service!(BlobService, BlobProtocol);
 
 /// Between two looks whether a transfer is free.
 const TAKE_AGAIN: Duration = Duration::from_millis(20);
+/// The largest file that travels in a batch.
+const SMALL_FILE_BYTES_MAX: usize = 256 << 10;

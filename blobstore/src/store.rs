@@ -52,6 +52,8 @@ pub struct BlobConfig {
     pub free_space_age_max: Duration,
     /// The time without a put after which a burst is over, and the journal's blobs get their files.
     pub flush_pause: Duration,
+    /// The blobs that one garbage collection walks through, if it finds no garbage.
+    pub collect_slice: u64,
 }
 
 impl Default for BlobConfig {
@@ -67,6 +69,7 @@ impl Default for BlobConfig {
             grace: BLOB_GRACE,
             free_space_age_max: Duration::from_secs(1),
             flush_pause: crate::flush::PAUSE,
+            collect_slice: 50_000,
         }
     }
 }
@@ -85,6 +88,9 @@ struct Inner {
     filing: AbortHandle,
     /// The latest measurement, in octets.
     free_space: Mutex<Option<(Instant, u64)>>,
+    /// The directory at which the next garbage collection starts; `None` before the first.
+    collect_cursor: Mutex<Option<u16>>,
+    entropy: Arc<dyn Entropy>,
 }
 
 impl Drop for Inner {
@@ -113,9 +119,10 @@ impl BlobStore {
                 .inline_bytes_max
                 .min(segment_bytes.saturating_sub(RECORD_OVERHEAD_BYTES));
             let (job_pool, job_config) = (Arc::clone(&pool), config.clone());
+            let job_entropy = Arc::clone(&entropy);
             let opened = run(&pool, move || {
                 let files = Arc::new(Files::open(disk, job_pool, job_config.compress)?);
-                let (journal, replay) = Journal::open(Arc::clone(&files), entropy, job_config)?;
+                let (journal, replay) = Journal::open(Arc::clone(&files), job_entropy, job_config)?;
                 Ok::<_, BlobError>((files, Arc::new(journal), replay))
             });
             let (files, journal, replay) = opened.await??;
@@ -145,6 +152,8 @@ impl BlobStore {
                 config,
                 filing,
                 free_space: Mutex::default(),
+                collect_cursor: Mutex::default(),
+                entropy,
             })))
         })
     }
@@ -270,15 +279,17 @@ impl BlobStore {
     /// For each of these blobs whether it is here, without looking into it.
     ///
     /// # Errors
-    /// [`BlobError::Closed`].
+    /// Errors of the disk.
     pub async fn has_all(&self, ids: Vec<BlobId>) -> Result<Vec<bool>, BlobError> {
         let (files, journal) = (Arc::clone(&self.0.files), Arc::clone(&self.0.journal));
         run(self.pool(), move || {
-            ids.iter()
-                .map(|id| journal.place(*id).is_some() || files.exists(*id) || files.has_stub(*id))
-                .collect()
+            if ids.len() >= SYNC_ALL_FROM_BLOBS {
+                journal.note(files.sync_all_directories())?;
+            }
+            let has = |id: &BlobId| journal.place(*id).is_some() || files.exists(*id) || files.has_stub(*id);
+            Ok(ids.iter().map(has).collect())
         })
-        .await
+        .await?
     }
 
     /// Opens a blob to read it.
@@ -456,6 +467,26 @@ impl BlobStore {
         &self.0.health
     }
 
+    pub(crate) fn collect_slice(&self) -> u64 {
+        self.0.config.collect_slice
+    }
+
+    /// A large store starts anywhere, so that a node that restarts often still reaches every directory.
+    pub(crate) fn collect_cursor(&self) -> u16 {
+        let cursor = *self.0.collect_cursor.lock();
+        cursor.unwrap_or_else(|| {
+            let mut directory = [0; 2];
+            if self.status().blobs > self.collect_slice() {
+                self.0.entropy.fill(&mut directory);
+            }
+            u16::from_be_bytes(directory)
+        })
+    }
+
+    pub(crate) fn set_collect_cursor(&self, directory: u16) {
+        *self.0.collect_cursor.lock() = Some(directory);
+    }
+
     pub(crate) fn inline_bytes_max(&self) -> usize {
         self.0.config.inline_bytes_max
     }
@@ -463,6 +494,8 @@ impl BlobStore {
 
 /// Free space beyond what is asked for that counts as ample: more than a node writes while a measurement is relied on.
 const AMPLE_BYTES: u64 = 1024 * 1024 * 1024;
+/// A question about so many blobs is a part of a comparison, which will touch most directories.
+const SYNC_ALL_FROM_BLOBS: usize = 64;
 const APPENDS_WAITING_MAX: usize = 1024;
 /// What a segment and a record take besides the payload, rounded up.
 const RECORD_OVERHEAD_BYTES: usize = 8192;

@@ -209,6 +209,22 @@ impl ReplicaTracker {
     }
 
     /// What this node lacks or may lack, as far as it is listed.
+    /// The number of blobs that a node is known by name to lack.
+    pub(crate) fn listed(&self, node: NodeId) -> u64 {
+        self.holders.get(&node).map_or(0, |holder| holder.lacking.len() as u64)
+    }
+
+    /// Whether a node lacks more than can be listed, and has not yet fetched half of what is.
+    pub(crate) fn is_far_behind(&self, node: NodeId) -> bool {
+        let holder = self.holders.get(&node);
+        holder
+            .is_some_and(|holder| holder.is_known && holder.unlisted > 0 && holder.lacking.len() > self.lacking_max / 2)
+    }
+
+    pub(crate) fn total(&self) -> u64 {
+        self.total.total()
+    }
+
     pub(crate) fn lacking(&self, node: NodeId) -> Vec<BlobId> {
         self.holders
             .get(&node)
@@ -342,8 +358,10 @@ mod tests {
             assert_eq!(copies.under_replicated(), u64::from(number));
             assert_eq!(!copies.due().is_empty(), due);
         }
+        assert!(copies.is_far_behind(NodeId(3)));
         copies.has(NodeId(3), blob(1));
         copies.has(NodeId(3), blob(2));
+        assert!(!copies.is_far_behind(NodeId(3)));
         assert_eq!(copies.under_replicated(), 2);
         copies.begin(NodeId(3));
         copies.lacks(NodeId(3), blob(3));

@@ -13,7 +13,10 @@ use tokio::time::Instant;
 
 /// See the module.
 #[derive(Default)]
-pub(crate) struct UnresponsiveVoters(Mutex<BTreeMap<NodeId, Silence>>);
+pub(crate) struct UnresponsiveVoters {
+    silent: Mutex<BTreeMap<NodeId, Silence>>,
+    last_answers: Mutex<BTreeMap<NodeId, Instant>>,
+}
 
 struct Silence {
     until: Instant,
@@ -24,7 +27,7 @@ struct Silence {
 impl UnresponsiveVoters {
     /// Those of these voters that are not waited for.
     pub(crate) fn among(&self, voters: &[NodeId]) -> BTreeSet<NodeId> {
-        let mut silent = self.0.lock();
+        let mut silent = self.silent.lock();
         let now = Instant::now();
         silent.retain(|_, silence| silence.until > now);
         voters
@@ -36,7 +39,7 @@ impl UnresponsiveVoters {
 
     /// Whether a put may try this voter, in the background.
     pub(crate) fn begin_to_try(&self, voter: NodeId) -> bool {
-        let mut silent = self.0.lock();
+        let mut silent = self.silent.lock();
         silent
             .get_mut(&voter)
             .is_none_or(|silence| !std::mem::replace(&mut silence.is_tried, true))
@@ -52,17 +55,23 @@ impl UnresponsiveVoters {
             until: Instant::now() + time,
             is_tried: false,
         };
-        self.0.lock().insert(voter, silence);
+        self.silent.lock().insert(voter, silence);
     }
 
-    /// It answered a request.
+    /// It answered a request without a long wait.
     pub(crate) fn answered(&self, voter: NodeId) {
-        self.0.lock().remove(&voter);
+        self.silent.lock().remove(&voter);
+        self.last_answers.lock().insert(voter, Instant::now());
     }
 
-    /// A request was not sent: that says nothing new.
+    pub(crate) fn has_answered_within(&self, voter: NodeId, time: Duration) -> bool {
+        let last = self.last_answers.lock().get(&voter).copied();
+        last.is_some_and(|last| last.elapsed() < time)
+    }
+
+    /// A request was not sent, or was held up by a slow link: that says nothing new.
     pub(crate) fn not_asked(&self, voter: NodeId) {
-        if let Some(silence) = self.0.lock().get_mut(&voter) {
+        if let Some(silence) = self.silent.lock().get_mut(&voter) {
             silence.is_tried = false;
         }
     }

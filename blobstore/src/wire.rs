@@ -42,6 +42,8 @@ pub(crate) enum Request {
         through: BlobId,
         digest: [u8; 32],
     },
+    /// The encoded files of these blobs, if they are small. A node below feature level 8 refuses it.
+    ReadFiles { ids: Vec<BlobId> },
 }
 
 /// The response to a request.
@@ -69,6 +71,8 @@ pub(crate) enum Response {
     Same,
     /// They are not.
     Differs,
+    /// The files of as many of the ids as fit, from the first. `None` for one that has to be read frame by frame.
+    Files(Vec<Option<Bytes>>),
 }
 
 pub(crate) struct BlobProtocol;

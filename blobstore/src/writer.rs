@@ -37,6 +37,7 @@ pub struct Sealed {
     encoded: Encoded,
     /// On its way to nodes, or there.
     puts: Puts,
+    is_file: bool,
 }
 
 /// Where a sealed message's encoding is.
@@ -230,6 +231,7 @@ impl Sealed {
             },
             encoded: Encoded::Memory(file),
             puts: Puts::default(),
+            is_file: false,
         }
     }
 
@@ -255,7 +257,18 @@ impl Sealed {
             },
             encoded: Encoded::TempFile(TempHandle(Arc::new(temp))),
             puts: Puts::default(),
+            is_file: false,
         }
+    }
+
+    /// Marks the blob as a part of an uploaded file, which mail overtakes on its way to other nodes.
+    #[must_use]
+    pub fn of_file(self) -> Self {
+        Self { is_file: true, ..self }
+    }
+
+    pub(crate) fn is_file(&self) -> bool {
+        self.is_file
     }
 
     /// The message's name.

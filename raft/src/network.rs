@@ -1,7 +1,8 @@
 //! How openraft reaches the other replicas of a group: each message is one request of [`transport::Rpc`].
 //!
 //! Votes and heartbeats go as [`Class::Control`], entries as [`Class::Log`], chunks of snapshots as [`Class::Bulk`], so that
-//! none waits for a less urgent one. Appends for learners at another site go by [`crate::tree`].
+//! none waits for a less urgent one. A replica that catches up gets its entries as [`Class::Batch`], after new mail.
+//! Appends for learners at another site go by [`crate::tree`].
 //! Not here: connections; the other end ([`crate::group`]).
 
 use std::future::Future;
@@ -45,6 +46,9 @@ const APPEND_BYTES: usize = 2 * 1024 * 1024;
 const WAN_APPEND_BYTES: usize = 128 * 1024;
 /// Octets a second with which a request goes to another site at least; each has so much longer. Reason: 16 groups share a line of 256 KiB.
 pub(crate) const WAN_BYTES_PER_SECOND: u64 = 16 * 1024;
+/// How long a replica that catches up may work on one append. Sending it again would only add to a busy node's work, and
+/// heartbeats notice a dead one.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
 /// What an entry takes beside its command, at most.
 const ENTRY_OVERHEAD: usize = 64;
 /// What a membership entry takes, at most: 31 replicas in two configurations.
@@ -198,7 +202,10 @@ impl RaftNetworkFactory<TypeConfig> for Network {
 
 impl Peer {
     async fn ask(&self, class: Class, request: Request, action: RPCTypes) -> Result<Response, RPCError<TypeConfig>> {
-        let timeout = self.network.timeout;
+        let timeout = match class {
+            Class::Batch => CATCH_UP_TIMEOUT,
+            _ => self.network.timeout,
+        };
         self.network
             .call(NodeId(self.target), class, request, timeout)
             .await
@@ -238,19 +245,26 @@ impl Peer {
     /// Sends an append. A voter gets the piggybacked blobs of its entries with it.
     async fn send_append(&self, append: AppendEntriesRequest<TypeConfig>) -> Result<Response, RPCError<TypeConfig>> {
         let (target, in_flight) = (NodeId(self.target), &self.network.in_flight);
+        let is_behind = |last: &Entry| {
+            append
+                .leader_commit
+                .is_some_and(|commit| last.log_id.index < commit.index)
+        };
+        let class = match append.entries.last().is_some_and(is_behind) && !self.network.rpc.is_remote(target) {
+            true => Class::Batch,
+            false => self.class,
+        };
         let mut piggybacked = None;
         if !append.entries.is_empty() && !self.network.is_learner(target) {
             self.copy_inherited_blobs(&append).await;
             piggybacked = Some(in_flight.for_entries(target, &append.entries));
         }
         let Some((tickets, blobs)) = piggybacked.filter(|(_, blobs)| !blobs.is_empty()) else {
-            return self
-                .ask(self.class, Request::Append(append), RPCTypes::AppendEntries)
-                .await;
+            return self.ask(class, Request::Append(append), RPCTypes::AppendEntries).await;
         };
         let request = Request::AppendWithBlobs { append, blobs };
         let Response::AppendedWithBlobs { response, has_room } =
-            self.ask(self.class, request, RPCTypes::AppendEntries).await?
+            self.ask(class, request, RPCTypes::AppendEntries).await?
         else {
             return Err(unexpected());
         };

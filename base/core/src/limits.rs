@@ -240,7 +240,7 @@ pub const SITE_NODES_MAX: usize = 128;
 /// Replicas that a mailbox group keeps at one site, from feature level 6. Reason: three voters, and two learners for
 /// the copies of survivor mode.
 pub const SITE_REPLICAS: usize = 5;
-/// How long a voter may leave a put unanswered before it is skipped.
+/// How long a voter may make no progress with a put before it is skipped.
 pub const BLOB_PUT_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long puts do not wait for a voter that left one unanswered, unless there are too few copies without it. Reason: a node
 /// that hangs would cost each message a second. Cost: what is stored meanwhile has a copy less until the voter fetches it.
@@ -277,7 +277,7 @@ pub const TIER_AGE_MIN: Duration = Duration::from_secs(24 * 3600);
 pub const BLOB_MARKS_MAX: usize = 100_000;
 /// Large blobs that one peer may have under way to this node. Cost: a temporary file each.
 pub const BLOB_TRANSFERS_MAX: usize = 64;
-/// How long such a transfer may rest before it is dropped.
+/// How long such a transfer may rest before a new one takes its place.
 pub const BLOB_TRANSFER_IDLE: Duration = Duration::from_secs(30);
 /// Small blobs that are verified at a time for peers. Cost: some 3 MiB each.
 pub const BLOB_VERIFIES_MAX: usize = 16;
@@ -632,7 +632,7 @@ pub const SPOOL_MESSAGES_MAX: usize = 100_000;
 pub const SPOOL_BYTES_MAX: u64 = 16 * 1024 * 1024 * 1024;
 /// Other nodes that are asked to hold a copy of what is spooled.
 pub const SPOOL_COPIES: usize = 2;
-/// How long the end of data waits for those copies. Reason: the client waits, and one copy is enough to take a message.
+/// How long such a node may take to store the record, once it has the message. Reason: the client waits, and one copy is enough to take a message.
 pub const SPOOL_COPY_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a group has to be back before a node hands it what another one has spooled. Reason: that one does so at once when it is
 /// alive.

@@ -28,7 +28,6 @@ pub(crate) struct Call<'a> {
     pub(crate) lane: usize,
     pub(crate) service: ServiceId,
     pub(crate) request: Bytes,
-    pub(crate) deadline: Instant,
     pub(crate) stage: &'a Stage,
 }
 
@@ -182,7 +181,7 @@ impl Call<'_> {
             } else {
                 Route::Relay(to)
             },
-            timeout: self.deadline.saturating_duration_since(Instant::now()),
+            timeout: self.stage.deadline.time_for_peer(),
         }
     }
 

@@ -15,7 +15,7 @@ use quinn::{
     ServerConfig, TokioRuntime, TransportConfig, VarInt,
 };
 
-use crate::link::{SEND_WINDOW, STREAM_WINDOW};
+use crate::flow::{SEND_WINDOW, STREAM_WINDOW};
 use crate::tcp::TcpFallback;
 
 /// Where datagrams come and go.

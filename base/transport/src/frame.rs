@@ -264,10 +264,10 @@ impl Status {
     }
 }
 
-/// The number of a class on the wire and as a stream's priority.
-pub(crate) fn class_number(class: Class) -> u8 {
+/// The number of a class on the wire.
+fn class_number(class: Class) -> u8 {
     match class {
-        Class::Bulk => 0,
+        Class::Bulk | Class::Batch => 0,
         Class::Blob => 1,
         Class::Store => 2,
         Class::Log => 3,

@@ -13,6 +13,7 @@ mod clones;
 mod dial;
 mod edge;
 mod endpoint;
+mod flow;
 pub mod frame;
 pub mod fuzzing;
 mod health;

@@ -1,32 +1,25 @@
-//! One connection to a peer: asking over it, and what bounds it.
+//! One connection to a peer, and the requests and responses that cross it.
 //!
-//! A QUIC connection has one send window for all its streams, so a full window would make a heartbeat wait behind blobs
-//! whatever the streams' priorities. So each share of classes may have only so many octets unacknowledged, and all
-//! shares together stay below the window ([`SEND_WINDOW`]); what is beyond waits here, in the order of its coming.
-//!
-//! Not here: which connection is used (`peer`), what is done with a request that comes in (`serve`).
+//! Not here: its flow control (`flow`), which connection is used (`peer`), what is done with a request that comes in (`serve`).
 
 use std::collections::BTreeSet;
+use std::pin::pin;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU32, AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use core_types::limits::{FRAME_BYTES_MAX, PEER_REQUESTS_MAX, PEER_STREAMS_MAX};
+use core_types::limits::{FRAME_BYTES_MAX, PEER_REQUESTS_MAX};
 use core_types::{NodeId, UnixMillis};
 use parking_lot::Mutex;
 use serde::Serialize;
-use tokio::sync::{Semaphore, SemaphorePermit, watch};
+use tokio::sync::watch;
 use tokio::time::Instant;
 
+use crate::flow::{self, Deadline, Direction, ONE_PACKET_BYTES, RESPONSE_HEAD_PRIORITY, Window};
 use crate::frame::{self, Frame, PathReport, Reach, ReadError, Request, Routes, Status};
 use crate::paths::Path;
 use crate::rpc::Class;
 use crate::wan::WanState;
-
-/// Octets that quinn holds for a connection until they are acknowledged; also how much a peer may send unread.
-pub(crate) const SEND_WINDOW: u32 = 64 * 1024 * 1024;
-/// Octets of one stream that a peer may send unread.
-pub(crate) const STREAM_WINDOW: u32 = 8 * 1024 * 1024;
 
 /// A live connection to a node whose certificate, membership and hello were good.
 pub(crate) struct Link {
@@ -50,7 +43,7 @@ pub(crate) struct Link {
     /// What the peer offers as a relay, and what this node offers to it.
     pub(crate) routes: Mutex<Routes>,
     pub(crate) offer: watch::Sender<Routes>,
-    shares: PerClass<Share>,
+    windows: PerClass<Window>,
     /// Requests of this node that are under way on it.
     asking: AtomicU32,
     /// What this node does for the peer.
@@ -62,6 +55,7 @@ pub(crate) struct Link {
 #[derive(Default)]
 pub(crate) struct PerClass<T> {
     bulk: T,
+    batch: T,
     blob: T,
     store: T,
     log: T,
@@ -69,40 +63,26 @@ pub(crate) struct PerClass<T> {
 }
 
 impl<T> PerClass<T> {
+    fn new(make: impl Fn(Class) -> T) -> Self {
+        Self {
+            bulk: make(Class::Bulk),
+            batch: make(Class::Batch),
+            blob: make(Class::Blob),
+            store: make(Class::Store),
+            log: make(Class::Log),
+            control: make(Class::Control),
+        }
+    }
+
     pub(crate) fn of(&self, class: Class) -> &T {
         match class {
             Class::Bulk => &self.bulk,
+            Class::Batch => &self.batch,
             Class::Blob => &self.blob,
             Class::Store => &self.store,
             Class::Log => &self.log,
             Class::Control => &self.control,
         }
-    }
-}
-
-/// How much of the connection one class may use at once.
-struct Share {
-    octets: Semaphore,
-    octets_max: u32,
-    streams: Semaphore,
-}
-
-impl Share {
-    fn new(octets_max: u32) -> Self {
-        let (octets, streams) = (
-            Semaphore::new(octets_max as usize),
-            Semaphore::new(PEER_STREAMS_MAX as usize),
-        );
-        Self {
-            octets,
-            octets_max,
-            streams,
-        }
-    }
-
-    async fn octets(&self, bytes: usize) -> Option<SemaphorePermit<'_>> {
-        let count = u32::try_from(bytes).unwrap_or(u32::MAX).min(self.octets_max);
-        self.octets.acquire_many(count).await.ok()
     }
 }
 
@@ -156,47 +136,58 @@ impl Drop for Held<'_> {
 }
 
 /// How far a request has come; tells "nothing was sent" from "it may have been carried out".
-#[derive(Default)]
-pub(crate) struct Stage(AtomicU8, AtomicBool);
+pub(crate) struct Stage {
+    step: AtomicU8,
+    is_repeated: AtomicBool,
+    pub(crate) deadline: Deadline,
+}
 
 impl Stage {
     const WAITING: u8 = 1;
     const SENT: u8 = 2;
     const ARRIVED: u8 = 3;
 
-    /// It waits for its share of the connection.
+    pub(crate) fn new(class: Class, timeout: Duration) -> Self {
+        Self {
+            step: AtomicU8::new(0),
+            is_repeated: AtomicBool::new(false),
+            deadline: Deadline::new(class, timeout),
+        }
+    }
+
+    /// It waits for room in its window.
     pub(crate) fn is_waiting(&self) -> bool {
-        self.0.load(Ordering::Acquire) == Self::WAITING && !self.is_uncertain()
+        self.step.load(Ordering::Acquire) == Self::WAITING && !self.is_uncertain()
     }
 
     /// Some of it may have been sent.
     pub(crate) fn is_sent(&self) -> bool {
-        self.0.load(Ordering::Acquire) >= Self::SENT || self.is_uncertain()
+        self.step.load(Ordering::Acquire) >= Self::SENT || self.is_uncertain()
     }
 
     /// The other end has acknowledged all of it.
     pub(crate) fn has_arrived(&self) -> bool {
-        self.0.load(Ordering::Acquire) == Self::ARRIVED
+        self.step.load(Ordering::Acquire) == Self::ARRIVED
     }
 
     /// It may have been carried out by an earlier attempt.
     pub(crate) fn is_uncertain(&self) -> bool {
-        self.1.load(Ordering::Acquire)
+        self.is_repeated.load(Ordering::Acquire)
     }
 
     /// It is asked again although it may have been carried out.
     pub(crate) fn repeat(&self) {
-        self.1.store(true, Ordering::Release);
+        self.is_repeated.store(true, Ordering::Release);
         self.reset();
     }
 
     /// Nothing of it is with anybody (any more).
     pub(crate) fn reset(&self) {
-        self.0.store(0, Ordering::Release);
+        self.step.store(0, Ordering::Release);
     }
 
     fn set(&self, stage: u8) {
-        self.0.store(stage, Ordering::Release);
+        self.step.store(stage, Ordering::Release);
     }
 }
 
@@ -246,14 +237,7 @@ impl Link {
             reaches: Mutex::default(),
             routes: Mutex::default(),
             offer: watch::Sender::default(),
-            // Together 44 MiB, safely below what the peer lets us send unread: quinn renews a window by eighths.
-            shares: PerClass {
-                bulk: Share::new(10 << 20),
-                blob: Share::new(10 << 20),
-                store: Share::new(8 << 20),
-                log: Share::new(8 << 20),
-                control: Share::new(8 << 20),
-            },
+            windows: PerClass::new(Window::new),
             asking: AtomicU32::new(0),
             load: PerClass::default(),
             malformed_count: AtomicU64::new(0),
@@ -352,7 +336,7 @@ impl Link {
         self.connection.close(code.number(), code.reason());
     }
 
-    /// Sends a request and reads its answer. The caller sets the deadline; dropping it resets the streams.
+    /// Sends a request and reads its answer. The caller enforces the deadline; dropping it resets the streams.
     pub(crate) async fn ask(
         &self,
         request: Request,
@@ -364,42 +348,69 @@ impl Link {
         if let Some(far) = self.far.as_ref().filter(|far| far.wakes_for(body.len())) {
             far.wake.notify_one();
         }
-        let share = self.shares.of(request.class);
+        let window = self.windows.of(request.class);
         stage.set(Stage::WAITING);
-        let _stream = share.streams.acquire().await.map_err(|_| RequestError::Unsent)?;
-        let octets = share.octets(body.len()).await.ok_or(RequestError::Unsent)?;
-        let header = Frame::Request(request).encode().map_err(|_| RequestError::Unsent)?;
-        let (send, mut recv) = self.connection.open_bi().await.map_err(|_| RequestError::Unsent)?;
-        let mut send = ResetOnDrop(send);
-        stage.set(Stage::SENT);
-        let _ = send.0.set_priority(i32::from(frame::class_number(request.class)));
-        match write_frame(&mut send.0, &header, body).await {
-            // Stopped: the peer answers without having read everything.
-            Ok(()) | Err(quinn::WriteError::Stopped(_)) => {}
-            Err(_) => return Err(RequestError::Lost),
-        }
-        let acknowledged = send.0.stopped();
-        let answer = read_answer(&mut recv);
-        tokio::pin!(answer);
-        tokio::select! {
-            biased;
-            answer = &mut answer => return answer,
-            // The peer has it all: others may send while it thinks.
-            _ = acknowledged => drop(octets),
-        }
-        stage.set(Stage::ARRIVED);
-        answer.await
+        let sending = async {
+            let stream = window.streams.acquire().await.map_err(|_| RequestError::Unsent)?;
+            let room = window.take(body.len()).await.ok_or(RequestError::Unsent)?;
+            let header = Frame::Request(request).encode().map_err(|_| RequestError::Unsent)?;
+            let (send, recv) = self.connection.open_bi().await.map_err(|_| RequestError::Unsent)?;
+            let mut send = ResetOnDrop(send);
+            stage.set(Stage::SENT);
+            let _ = send.0.set_priority(flow::priority(request.class));
+            match write_frame(&mut send.0, &header, body).await {
+                // Stopped: the peer answers without having read everything.
+                Ok(()) | Err(quinn::WriteError::Stopped(_)) => Ok((stream, room, send, recv)),
+                Err(_) => Err(RequestError::Lost),
+            }
+        };
+        let (deadline, connection) = (&stage.deadline, &self.connection);
+        let (_stream, room, send, mut recv) = deadline.follow(connection, Direction::Out, pin!(sending)).await?;
+        let (status, bytes) = {
+            let mut head = pin!(read_answer_head(&mut recv));
+            let acknowledged = pin!(send.0.stopped());
+            let early = tokio::select! {
+                biased;
+                head = &mut head => Some(head),
+                _ = deadline.follow(connection, Direction::Out, acknowledged) => None,
+            };
+            // The peer has it all: others may send while it works.
+            drop(room);
+            stage.set(Stage::ARRIVED);
+            match early {
+                Some(head) => head?,
+                None => head.await?,
+            }
+        };
+        let body = pin!(read_answer_body(&mut recv, bytes));
+        Ok((status, deadline.follow(connection, Direction::In, body).await?))
     }
 
-    /// Sends an answer and waits until the peer has it, so that a slow reader holds only its own share.
+    /// Sends an answer and waits until the peer has it, so that a slow reader holds only its own window.
     pub(crate) async fn answer(&self, send: quinn::SendStream, class: Class, status: Status, body: Bytes) {
         let mut send = ResetOnDrop(send);
         let Ok(header) = status.encode() else { return };
-        let Some(_octets) = self.shares.of(class).octets(body.len()).await else {
+        let (window, bytes) = (self.windows.of(class), body.len());
+        let mut chunks = [frame::head(&header, bytes), body];
+        let _ = send.0.set_priority(flow::priority(class).max(RESPONSE_HEAD_PRIORITY));
+        let room = window.try_take(bytes);
+        let (now, later) = chunks.split_at_mut(if room.is_some() { 2 } else { 1 });
+        if send.0.write_all_chunks(now).await.is_err() {
             return;
+        }
+        if bytes > ONE_PACKET_BYTES {
+            // quinn applies this after the stream's next packet.
+            let _ = send.0.set_priority(flow::priority(class));
+        }
+        let _room = match room {
+            Some(room) => Some(room),
+            None => tokio::select! {
+                biased;
+                room = window.take(bytes) => room,
+                _ = send.0.stopped() => return,
+            },
         };
-        let _ = send.0.set_priority(i32::from(frame::class_number(class)));
-        if write_frame(&mut send.0, &header, body).await.is_ok() {
+        if send.0.write_all_chunks(later).await.is_ok() && send.0.finish().is_ok() {
             let _ = send.0.stopped().await;
         }
     }
@@ -426,7 +437,7 @@ impl Link {
             return Ok(None);
         };
         let mut send = self.connection.open_uni().await?;
-        let _ = send.set_priority(i32::from(frame::class_number(Class::Control)));
+        let _ = send.set_priority(flow::priority(Class::Control));
         // A failed write means that the connection is going; its owner notices.
         let _ = write_frame(&mut send, &header, body).await;
         Ok(Some(send))
@@ -449,13 +460,23 @@ pub(crate) async fn write_frame(
 
 /// Reads an answer whole.
 pub(crate) async fn read_answer(recv: &mut quinn::RecvStream) -> Result<(Status, Bytes), RequestError> {
+    let (status, bytes) = read_answer_head(recv).await?;
+    Ok((status, read_answer_body(recv, bytes).await?))
+}
+
+/// Reads an answer's status and the length of its body.
+async fn read_answer_head(recv: &mut quinn::RecvStream) -> Result<(Status, u64), RequestError> {
     let (header, bytes) = frame::read_head(recv).await.map_err(|_| RequestError::Lost)?;
-    let status = Status::decode(&header).map_err(|_| RequestError::Lost)?;
-    match frame::read_body(recv, bytes, FRAME_BYTES_MAX).await {
-        Ok(body) => Ok((status, body)),
-        Err(ReadError::TooLarge(bytes)) => Err(RequestError::TooLarge(bytes)),
-        Err(ReadError::Cut | ReadError::Malformed) => Err(RequestError::Lost),
-    }
+    Ok((Status::decode(&header).map_err(|_| RequestError::Lost)?, bytes))
+}
+
+async fn read_answer_body(recv: &mut quinn::RecvStream, bytes: u64) -> Result<Bytes, RequestError> {
+    frame::read_body(recv, bytes, FRAME_BYTES_MAX)
+        .await
+        .map_err(|error| match error {
+            ReadError::TooLarge(bytes) => RequestError::TooLarge(bytes),
+            ReadError::Cut | ReadError::Malformed => RequestError::Lost,
+        })
 }
 
 /// A stream that is reset, not ended, when it is dropped half-written (quinn would end it).

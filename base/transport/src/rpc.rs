@@ -11,6 +11,9 @@ use core_types::{NodeId, SiteId};
 pub enum Class {
     /// Chunks of snapshots, repair. Never over a metered link: where there is no other one, the node is [`CallError::Unreachable`].
     Bulk,
+    /// Large work that somebody waits for, but that mail overtakes: uploaded files, and the log for a replica that
+    /// catches up. Only within a site. Relays and the peer treat it as [`Self::Bulk`].
+    Batch,
     /// Messages on their way to a receipt.
     Blob,
     /// Small requests of the mail store and of administration.
@@ -114,7 +117,8 @@ pub trait Rpc: Send + Sync + 'static {
     /// a change makes it idempotent.
     ///
     /// # Errors
-    /// [`CallError`]; after `timeout` at the latest.
+    /// [`CallError`], after `timeout` at the latest. Except in [`Class::Control`] and [`Class::Store`], the timeout starts
+    /// again while the request or its answer is on a connection that makes progress.
     async fn call(
         &self,
         to: NodeId,

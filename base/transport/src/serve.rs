@@ -4,6 +4,7 @@
 //! could in the end stop the urgent ones. A service is never cut off half-way because its asker went away.
 
 use std::future::pending;
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -13,6 +14,7 @@ use core_types::NodeId;
 use core_types::limits::{FRAME_BYTES_MAX, JOIN_BYTES_MAX, PEER_CLASS_BYTES_MAX};
 use tokio::time::{sleep, timeout};
 
+use crate::flow::{Direction, unless_stalled};
 use crate::frame::{self, Frame, FrameError, PathReport, Reach, ReadError, Request, Route, Routes, Status};
 use crate::link::{CloseCode, GARBAGE, Link, RequestError, SILENCE_TICK, Stage, enter, hold, write_frame};
 use crate::peer::Peer;
@@ -152,7 +154,15 @@ async fn watch_idle(inner: &Arc<Inner>, link: &Arc<Link>) {
 }
 
 async fn serve_stream(inner: &Arc<Inner>, link: &Arc<Link>, send: quinn::SendStream, mut recv: quinn::RecvStream) {
-    let Ok(head) = timeout(READ_TIMEOUT, frame::read_head(&mut recv)).await else {
+    let connection = &link.connection;
+    let Some(head) = unless_stalled(
+        connection,
+        Direction::In,
+        READ_TIMEOUT,
+        pin!(frame::read_head(&mut recv)),
+    )
+    .await
+    else {
         return;
     };
     let (header, bytes) = match head {
@@ -177,7 +187,6 @@ async fn serve_stream(inner: &Arc<Inner>, link: &Arc<Link>, send: quinn::SendStr
             return reset(send, recv);
         }
     };
-    let _ = send.set_priority(i32::from(frame::class_number(request.class)));
     let load = link.load.of(request.class);
     let (status, body) = {
         let admitted = load.enter().and_then(|entered| {
@@ -188,13 +197,17 @@ async fn serve_stream(inner: &Arc<Inner>, link: &Arc<Link>, send: quinn::SendStr
             let _ = recv.stop(GARBAGE.into());
             return link.answer(send, request.class, Status::Busy, Bytes::new()).await;
         };
-        match timeout(READ_TIMEOUT, frame::read_body(&mut recv, bytes, FRAME_BYTES_MAX)).await {
-            Ok(Ok(body)) => execute(inner, link, request, body).await,
-            Ok(Err(ReadError::TooLarge(bytes))) => {
+        let body = {
+            let body = pin!(frame::read_body(&mut recv, bytes, FRAME_BYTES_MAX));
+            unless_stalled(connection, Direction::In, READ_TIMEOUT, body).await
+        };
+        match body {
+            Some(Ok(body)) => execute(inner, link, request, body).await,
+            Some(Err(ReadError::TooLarge(bytes))) => {
                 let _ = recv.stop(GARBAGE.into());
                 (Status::TooLarge, Bytes::copy_from_slice(&bytes.to_le_bytes()))
             }
-            Ok(Err(ReadError::Cut | ReadError::Malformed)) | Err(_) => return,
+            Some(Err(ReadError::Cut | ReadError::Malformed)) | None => return,
         }
     };
     let Some(_held) = hold(&load.answer_bytes, body.len() as u64, PEER_CLASS_BYTES_MAX) else {
@@ -203,7 +216,8 @@ async fn serve_stream(inner: &Arc<Inner>, link: &Arc<Link>, send: quinn::SendStr
     };
     // The asker waits no longer than its time-out; a peer that never reads does not keep its answers here.
     let time_limit = request.timeout.clamp(ANSWER_TIMEOUT_MIN, ANSWER_TIMEOUT_MAX);
-    let _ = timeout(time_limit, link.answer(send, request.class, status, body)).await;
+    let answer = pin!(link.answer(send, request.class, status, body));
+    unless_stalled(connection, Direction::Out, time_limit, answer).await;
 }
 
 async fn execute(inner: &Arc<Inner>, link: &Link, request: Request, body: Bytes) -> (Status, Bytes) {
@@ -309,7 +323,7 @@ async fn forward(inner: &Arc<Inner>, link: Arc<Link>, request: Request, body: By
     let Some(_entered) = enter(peer.calls.of(request.class)) else {
         return (Status::Busy, Bytes::new());
     };
-    let stage = Stage::default();
+    let stage = Stage::new(request.class, request.timeout);
     let asked = async {
         tokio::select! {
             biased;
@@ -318,12 +332,12 @@ async fn forward(inner: &Arc<Inner>, link: Arc<Link>, request: Request, body: By
             () = until_replaced(inner, &peer, &link, request.class), if link.far.is_some() => Err(RequestError::Lost),
         }
     };
-    match timeout(request.timeout, asked).await {
-        Ok(Ok(answer)) => answer,
-        Ok(Err(RequestError::Unsent)) => (Status::Unreachable, Bytes::new()),
-        Ok(Err(RequestError::TooLarge(bytes))) => (Status::TooLarge, Bytes::copy_from_slice(&bytes.to_le_bytes())),
-        Err(_) if stage.is_waiting() => (Status::Busy, Bytes::new()),
-        Ok(Err(RequestError::Lost)) | Err(_) => (Status::NoAnswer, Bytes::new()),
+    match stage.deadline.enforce(pin!(asked)).await {
+        Some(Ok(answer)) => answer,
+        Some(Err(RequestError::Unsent)) => (Status::Unreachable, Bytes::new()),
+        Some(Err(RequestError::TooLarge(bytes))) => (Status::TooLarge, Bytes::copy_from_slice(&bytes.to_le_bytes())),
+        None if stage.is_waiting() => (Status::Busy, Bytes::new()),
+        Some(Err(RequestError::Lost)) | None => (Status::NoAnswer, Bytes::new()),
     }
 }
 
@@ -391,7 +405,7 @@ fn mark_malformed(inner: &Inner, link: &Link, what: &str) {
     }
 }
 
-/// How long a frame may take from its first octet to its last.
+/// How long an unfinished frame is kept while its connection makes no progress.
 const READ_TIMEOUT: Duration = Duration::from_secs(30);
 const ANSWER_TIMEOUT_MIN: Duration = Duration::from_secs(2);
 const ANSWER_TIMEOUT_MAX: Duration = Duration::from_secs(60);

@@ -155,7 +155,8 @@ async fn request_proof(link: &Link) -> Option<PeerKey> {
         route: Route::Direct,
         timeout: KEY_PROOF_TIMEOUT,
     };
-    let (status, answer) = link.ask(request, Bytes::new(), &Stage::default()).await.ok()?;
+    let stage = Stage::new(request.class, request.timeout);
+    let (status, answer) = link.ask(request, Bytes::new(), &stage).await.ok()?;
     let (key, rest) = answer.split_first_chunk::<32>()?;
     let (signature, history) = rest.split_first_chunk::<64>()?;
     let is_proven = status == Status::Done && verify(key, PROOF, &channel_binding(&link.connection)?, signature);

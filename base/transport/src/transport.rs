@@ -17,7 +17,7 @@ use core_types::{Clock, Entropy, NodeId, SiteId};
 use parking_lot::{Mutex, RwLock, RwLockWriteGuard};
 use quinn::crypto::rustls::{QuicClientConfig, QuicServerConfig};
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep, timeout, timeout_at};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::call::{Call, answered};
 use crate::dial::end_of;
@@ -425,10 +425,9 @@ impl Rpc for Transport {
         if request.len() as u64 > FRAME_BYTES_MAX {
             return Err(CallError::TooLarge(request.len() as u64));
         }
-        let deadline = Instant::now() + timeout;
         if to == self.inner.node {
             let served = serve::serve_locally(&self.inner, to, service, timeout, request);
-            let Ok((status, body)) = timeout_at(deadline, served).await else {
+            let Ok((status, body)) = tokio::time::timeout(timeout, served).await else {
                 return Err(CallError::NoAnswer(to));
             };
             return answered(to, status, body);
@@ -445,7 +444,7 @@ impl Rpc for Transport {
         let Some(_entered) = enter(peer.calls.of(class)) else {
             return Err(CallError::Busy(to));
         };
-        let stage = Stage::default();
+        let stage = Stage::new(class, timeout);
         let direct = peer.link(self.inner.node).map(|link| (link.received_count(), link));
         let call = Call {
             inner: &self.inner,
@@ -454,17 +453,16 @@ impl Rpc for Transport {
             lane,
             service,
             request,
-            deadline,
             stage: &stage,
         };
-        match timeout_at(deadline, call.run()).await {
-            Ok(result) => result,
-            Err(_) if stage.is_sent() => {
+        match stage.deadline.enforce(std::pin::pin!(call.run())).await {
+            Some(result) => result,
+            None if stage.is_sent() => {
                 self.inner.note_silence(direct.as_ref(), timeout);
                 Err(CallError::NoAnswer(to))
             }
-            Err(_) if stage.is_waiting() => Err(CallError::Busy(to)),
-            Err(_) => Err(CallError::Unreachable(to)),
+            None if stage.is_waiting() => Err(CallError::Busy(to)),
+            None => Err(CallError::Unreachable(to)),
         }
     }
 

@@ -243,3 +243,48 @@ async fn what_the_disk_does_not_read_in_two_scrubs_is_set_aside_and_told_of() {
         assert_eq!((report.failed, report.corrupt), (3, 0));
     }
 }
+
+/// A store of 200 blobs that collects in slices of 10, after its grace time.
+async fn large_store() -> (BlobStore, Vec<BlobId>) {
+    let config = crate::BlobConfig {
+        collect_slice: 10,
+        ..crate::testing::config()
+    };
+    let store = crate::testing::open_with(&FaultyDisk::new(), config).await;
+    let mut ids = Vec::new();
+    for seed in 0..200 {
+        ids.push(put(&store, &message(100, seed)).await.unwrap());
+    }
+    store.flush().await.unwrap();
+    pass_grace().await;
+    (store, ids)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_large_store_is_walked_in_slices_and_a_released_blob_does_not_wait_for_its_slice() {
+    let (store, mut ids) = large_store().await;
+    ids.sort();
+    store.set_collect_cursor(0);
+    let released = ids.pop().unwrap();
+    store.pins().add_candidate(released);
+    let (_, referenced) = references(&ids);
+    for removed in [0, 1] {
+        let report = store.collect_pass(Arc::clone(&referenced), true).await.unwrap();
+        assert!(report.checked <= 13 && report.removed == removed, "{report:?}");
+        pass_grace().await;
+    }
+    assert!(!store.has(released).await.unwrap());
+    assert_eq!(store.status().blobs, 199);
+}
+
+#[tokio::test(start_paused = true)]
+async fn garbage_that_nobody_announced_goes_within_one_round_of_slices() {
+    let (store, ids) = large_store().await;
+    let (_, referenced) = references(&ids[1..]);
+    let mut removed = 0;
+    for _ in 0..23 {
+        removed += store.collect_pass(Arc::clone(&referenced), true).await.unwrap().removed;
+        pass_grace().await;
+    }
+    assert_eq!((removed, store.has(ids[0]).await.unwrap()), (1, false));
+}

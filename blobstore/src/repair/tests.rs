@@ -618,3 +618,52 @@ async fn a_voter_that_receipts_name_in_advance_is_counted_and_fetches_the_blob()
     cluster.repair_missing(NodeId(3)).await;
     assert_eq!(cluster.holders(id).await, 3);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_large_group_rests_after_each_page() {
+    let mut cluster = Cluster::new(1).await;
+    for _ in 0..2 * BLOB_PAGE_MAX {
+        cluster.deliver(&[1]).await;
+    }
+    cluster.round(NodeId(1)).await;
+    let repair = &mut cluster.nodes.get_mut(&NodeId(1)).unwrap().repair;
+    for _ in 0..3 {
+        assert_eq!(
+            repair.compare_when_due(&cluster.referenced).await.unwrap(),
+            Compared::Page
+        );
+        tokio::time::advance(REST_PER_BLOB * (BLOB_PAGE_MAX as u32 - 1)).await;
+        assert_eq!(
+            repair.compare_when_due(&cluster.referenced).await.unwrap(),
+            Compared::End
+        );
+        tokio::time::advance(REST_PER_BLOB).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_empty_node_fetches_small_blobs_in_batches_and_a_bad_one_from_another_node() {
+    let mut cluster = Cluster::new(3).await;
+    let mut ids = Vec::new();
+    for _ in 0..200 {
+        ids.push(cluster.deliver(&[1, 2]).await);
+    }
+    let source = &cluster.nodes[&NodeId(2)].store;
+    let file = source
+        .files()
+        .disk
+        .open(&crate::files::compressed_path(ids[7]), core_types::OpenMode::Write);
+    file.unwrap().write_at(20, b"spoilt").unwrap();
+    cluster.repair_missing(NodeId(3)).await;
+    let asked = cluster.has_asked();
+    let batches = asked
+        .iter()
+        .filter(|request| matches!(request, Request::ReadFiles { .. }));
+    assert_eq!((batches.count(), asked.len()), (2, 4));
+    for id in ids {
+        assert_eq!(
+            BlobId::of(&crate::testing::get(&cluster.nodes[&NodeId(3)].store, id).await.unwrap()),
+            id
+        );
+    }
+}

@@ -27,6 +27,8 @@ enum Fault {
     Silent,
     /// Answers each request after half a second.
     Slow,
+    /// Answers each request after three seconds, as behind a full link that makes progress.
+    Congested,
     /// Silent from the third frame of a large blob on.
     StopsHalfway,
     /// Flips a bit in each request.
@@ -70,6 +72,7 @@ impl Rpc for NetRpc {
         match fault {
             Some(Fault::Unreachable) => return Err(CallError::Unreachable(to)),
             Some(Fault::Slow) => tokio::time::sleep(Duration::from_millis(500)).await,
+            Some(Fault::Congested) => tokio::time::sleep(Duration::from_secs(3)).await,
             Some(Fault::Garbles) if bytes.len() > 60 => {
                 let place = bytes.len() - 50;
                 bytes[place] ^= 1;
@@ -322,6 +325,49 @@ async fn a_slow_voter_that_makes_progress_is_waited_for() {
     cluster.fault(3, Fault::Slow);
     let (_, receipts) = cluster.replicate(1, &message(6 * MIB, 1)).await;
     assert_eq!(receipts.nodes, VOTERS);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_congested_voter_is_waited_for_only_if_the_others_are_slow_too() {
+    let cluster = Cluster::new(3).await;
+    cluster.fault(3, Fault::Congested);
+    let (took, _, names) = timed(&cluster, &cluster.replicator(1), &message(3 * MIB, 1)).await;
+    assert_eq!(names, [vec![1, 2], vec![3]]);
+    assert!(took < 2 * BLOB_PUT_TIMEOUT, "{took:?}");
+    tokio::time::sleep(Duration::from_secs(60)).await;
+    cluster.fault(2, Fault::Congested);
+    let (_, _, names) = timed(&cluster, &cluster.replicator(1), &message(3 * MIB, 2)).await;
+    assert_eq!(names, [vec![1, 2, 3], vec![]]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn more_large_blobs_than_a_peer_takes_at_once_wait_for_their_turn() {
+    let cluster = Cluster::new(2).await;
+    cluster.fault(2, Fault::Slow);
+    let replicator = cluster.replicator(1);
+    let mut blobs = Vec::new();
+    for seed in 0..=core_types::limits::BLOB_TRANSFERS_MAX as u64 {
+        blobs.push(seal(cluster.store(1), &message(MIB + 1, seed)).await.unwrap().of_file());
+    }
+    let puts = blobs.iter().map(|sealed| replicator.put_on(NodeId(2), sealed));
+    futures_util::future::try_join_all(puts).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn idle_transfers_give_way_to_a_new_one() {
+    let cluster = Cluster::new(2).await;
+    let sealed = seal(cluster.store(1), &message(500, 1)).await.unwrap();
+    let service = BlobService::new(cluster.store(2).clone());
+    let begin = |transfer| {
+        let (id, outline) = (sealed.id(), sealed.stored().table.outline());
+        ask(&service, Request::Begin { transfer, id, outline })
+    };
+    for transfer in 0..core_types::limits::BLOB_TRANSFERS_MAX as u64 {
+        assert_eq!(begin(transfer).await, Response::Received { frames: 0 });
+    }
+    assert!(matches!(begin(1000).await, Response::Failed(_)));
+    tokio::time::sleep(core_types::limits::BLOB_TRANSFER_IDLE).await;
+    assert_eq!(begin(1000).await, Response::Received { frames: 0 });
 }
 
 #[tokio::test(start_paused = true)]
@@ -592,7 +638,7 @@ async fn a_transfer_that_is_cut_or_has_gaps_leaves_nothing() {
     })
     .await;
     assert_eq!(temps(), 1);
-    tokio::time::sleep(core_types::limits::BLOB_TRANSFER_IDLE).await;
+    tokio::time::sleep(core_types::limits::BLOB_PART_KEPT).await;
     serve(Request::Begin {
         transfer: 4,
         id,

@@ -706,3 +706,24 @@ async fn the_real_disk_and_threads_do_as_the_simulated_ones() {
         store.verify(id).await.unwrap();
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_comparison_after_a_restart_syncs_all_directories_together_and_once() {
+    let disk = FaultyDisk::new();
+    let store = open(&disk).await;
+    let mut ids = Vec::new();
+    for seed in 0..100 {
+        ids.push(put(&store, &message(100, seed)).await.unwrap());
+    }
+    store.flush().await.unwrap();
+    drop(store);
+    let store = open(&disk).await;
+    store.flush().await.unwrap();
+    assert_eq!(
+        store.has_all(ids[..SYNC_ALL_FROM_BLOBS].to_vec()).await.unwrap(),
+        [true; SYNC_ALL_FROM_BLOBS]
+    );
+    disk.start_trace();
+    assert_eq!(store.has_all(ids).await.unwrap(), [true; 100]);
+    assert_eq!(disk.trace(), []);
+}

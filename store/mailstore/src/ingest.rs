@@ -146,7 +146,7 @@ impl MailStore {
             let is_small = ingest.size <= PLAIN_BYTES_MAX as u64;
             let sealed = ingest.writer.finish().await?;
             Ok(Ingested {
-                sealed: Arc::new(sealed),
+                sealed: Arc::new(if ingest.is_message { sealed } else { sealed.of_file() }),
                 structure: self.encode_structure(&structure).await,
                 texts,
                 header_keys: Arc::new(HeaderKeys::of_scanned(&structure)),

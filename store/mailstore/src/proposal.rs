@@ -105,6 +105,9 @@ impl MailStore {
         (deadline, mut may_be_done): (Instant, bool),
         op: MakeOp<'_>,
     ) -> Result<Outcome, StoreError> {
+        let mut left = deadline.saturating_duration_since(Instant::now()).max(PROPOSE_LEAST);
+        // The first copies take as long as the links need, and the group's time starts after them.
+        let mut deadline = None;
         loop {
             // A blob crosses to another site once, and a node there copies it to the voters.
             let receipts = match self.is_forwarded(group).await && self.is_remote(group).await {
@@ -119,8 +122,8 @@ impl MailStore {
                 time: self.inner.clock.now(),
                 op: Op::Mailbox(conditional::wrap(op(receipts, may_be_done))),
             };
-            // Copying a large message may have taken all of the time. The group is asked all the same: it would be copied again for nothing.
-            let left = deadline.saturating_duration_since(Instant::now()).max(PROPOSE_LEAST);
+            let deadline = *deadline.get_or_insert_with(|| Instant::now() + left);
+            left = deadline.saturating_duration_since(Instant::now()).max(PROPOSE_LEAST);
             let proposed = self.propose_with_receipts(group, command, left).await;
             let error = match proposed.map(|outcome| conditional::unwrap(outcome, may_be_done)) {
                 Ok(Outcome::Refused(refusal)) => return Err(unless_doubted(may_be_done, refusal.into())),

@@ -42,6 +42,7 @@ pub(crate) async fn run(cluster: Arc<Cluster>, group: GroupId) {
         effects,
         replica_changes: cluster.replica_changes.subscribe(),
         next_fetch: Instant::now(),
+        is_fetching_well: true,
         caught_up_at: None,
         scan: 0,
         is_closed: false,
@@ -65,6 +66,8 @@ struct RepairTask {
     replica_changes: watch::Receiver<u64>,
     /// The earliest time of the next attempt to fetch missing blobs.
     next_fetch: Instant,
+    /// Whether the last attempt left less than a page of blobs missing here.
+    is_fetching_well: bool,
     /// The applied index after the read barrier, while a `CaughtUp` is pending. The op will name this index.
     caught_up_at: Option<u64>,
     /// The number of the latest requested blob scan that this task has started.
@@ -146,11 +149,13 @@ impl RepairTask {
             return Ok(PAUSE_MAX);
         };
         let references = Arc::clone(&self.references);
-        if self.repair.has_missing_blobs() && Instant::now() >= self.next_fetch {
+        let is_filling = self.is_fetching_well && self.repair.has_a_page_to_fetch();
+        if is_filling || (self.repair.has_missing_blobs() && Instant::now() >= self.next_fetch) {
             let began = Instant::now();
             let before = self.repair.report();
             self.repair.repair_missing(references.as_ref()).await?;
             let after = self.repair.report();
+            self.is_fetching_well = !self.repair.has_a_page_to_fetch();
             let has_helped =
                 after.lacking_here < before.lacking_here || after.under_replicated < before.under_replicated;
             let pause = match has_helped {

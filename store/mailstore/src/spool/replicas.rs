@@ -11,7 +11,6 @@ use core_types::limits::{SPOOL_COPIES, SPOOL_COPY_TIMEOUT};
 use core_types::{NodeId, QueueId};
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
-use tokio::time::timeout;
 use transport::{Class, Handler, Protocol, Refused, ServiceId};
 
 use super::record::{RECORD_BYTES_MAX, Record};
@@ -81,17 +80,15 @@ impl MailStore {
         nodes
     }
 
-    /// Has the record's holders make their copies, for as long as a client can wait for that.
+    /// Has the record's holders make their copies.
     pub(crate) async fn copy_spooled(&self, message: &Ingested, record: &Record) {
         let Ok(bytes) = record.encode() else { return };
         let request = &Request::Keep(bytes);
         let copies = record.holders.iter().map(|node| async move {
-            let copied = timeout(SPOOL_COPY_TIMEOUT, async {
-                let put = self.inner.replicator.put_on(*node, &message.sealed).await;
-                put.map_err(|error| error.to_string())?;
-                self.call_spool(*node, request).await
-            });
-            let copied = copied.await.unwrap_or_else(|_| Err("no answer in time".to_owned()));
+            let copied = match self.inner.replicator.put_on(*node, &message.sealed).await {
+                Ok(()) => self.call_spool(*node, request).await,
+                Err(error) => Err(error.to_string()),
+            };
             if let Err(error) = &copied {
                 tracing::warn!(%node, queue_id = %record.id, error, "cannot replicate a spooled message");
             }
