@@ -39,6 +39,8 @@ use line::Line;
 
 /// Octets of a datagram. Larger ones make a run faster, and are as good a test.
 const MTU: u16 = 4000;
+/// The longest queue before a link of limited bandwidth.
+const QUEUE_MAX: Duration = Duration::from_millis(100);
 /// The resolver of nodes whose outside world is behind lines.
 const PUBLIC_RESOLVER: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::new(192, 0, 2, 53)), 53);
 
@@ -62,6 +64,8 @@ struct State {
     /// Where sites stand behind routers.
     internet: Option<Internet>,
     is_outside_behind_lines: bool,
+    /// When the queue of each limited link is empty, by its two machines.
+    queues: BTreeMap<(u64, u64), Duration>,
     /// The tasks that wait for a [`Line`].
     stalled: Vec<Waker>,
 }
@@ -192,7 +196,17 @@ impl Weather {
             return Err("link.cut");
         }
         let is_far = host.is_some_and(|host| site_of(host) != site_of(machine));
-        let distance = if is_far { state.distance } else { Duration::ZERO };
+        let mut distance = if is_far { state.distance } else { Duration::ZERO };
+        if let Some(kib_per_second) = link.kib_per_second {
+            let now = turmoil::sim_elapsed().unwrap_or_default();
+            let empty_at = state.queues.entry((machine, host.unwrap_or(0))).or_default();
+            if *empty_at > now + QUEUE_MAX {
+                return Err("link.queue_full");
+            }
+            *empty_at =
+                (*empty_at).max(now) + Duration::from_micros(octets as u64 * 1_000_000 / (kib_per_second.max(1) << 10));
+            distance += *empty_at - now;
+        }
         Ok(Passage { link, distance, route })
     }
 

@@ -282,7 +282,8 @@ impl Run {
         // Founding.
         let outcome = Slot::default();
         let first = hosts.get(..addresses.len()).unwrap_or(hosts).to_vec();
-        let world = World::new(self.book.clone(), hosts, self.site.clone(), self.users);
+        let mut world = World::new(self.book.clone(), hosts, self.site.clone(), self.users);
+        world.adapt_to(&self.plan.schedule);
         let replace_after = self.plan.schedule.knob("replace_after", 0);
         let survivor_after = self.plan.schedule.knob(atlas::SURVIVOR_AFTER, 0);
         if survivor_after > 0 {

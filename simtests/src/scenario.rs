@@ -41,6 +41,7 @@ scenarios! {
     "grow_and_shrink",
     "grow_to_seven",
     "killed_in_a_snapshot",
+    "large_mail_over_slow_links",
     "leader_cut_while_idle",
     "leader_dies_after_receipts",
     "leaders_die_while_loading",

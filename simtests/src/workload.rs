@@ -179,6 +179,10 @@ impl Client {
             let text = result.as_ref().map_or_else(ToString::to_string, |()| "ok".to_owned());
             let what = format!("node {} {text}", self.node + 1);
             self.trace.note(&format!("client-{}", self.plan.id), name, &what, &[]);
+            if result.is_err() && self.world.is_only_slow {
+                self.book()
+                    .violation("I43", format!("{name} failed over a slow link at {what}"));
+            }
             match result {
                 Ok(()) => self.book().count(&format!("client.{name}")),
                 Err(Failure::Refused(_)) => self.book().count("client.refused"),
@@ -303,7 +307,9 @@ impl Client {
     fn message(&mut self) -> (Token, Vec<u8>) {
         self.made += 1;
         let token = Token(u64::from(self.plan.id) << 32 | self.made);
-        let bytes = if self.chance(12) {
+        let bytes = if let Some(bytes) = self.world.message_bytes {
+            compose_dense(token, bytes)
+        } else if self.chance(12) {
             compose_dense(token, INLINE_BYTES * 3 / 2 + self.below(16_000))
         } else {
             compose(token, self.below(1800))

@@ -79,6 +79,10 @@ impl Client {
             };
             if ended == Outcome::Later {
                 self.book().count("op.deliver-queued");
+                if self.world.is_only_slow && to.len() == 1 {
+                    self.book()
+                        .violation("I43", "a message was only queued over a slow link".to_owned());
+                }
             }
             if ended == Outcome::Unknown {
                 self.remember(*user, "INBOX", token, bytes);

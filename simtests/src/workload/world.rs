@@ -11,6 +11,7 @@ use oracle::numbering::MailboxView;
 use oracle::renames::Renames;
 use oracle::renewed::Renewed;
 use oracle::schedule::During;
+use oracle::schedule::{Event, FaultKind, Schedule};
 use oracle::special_uses;
 use oracle::time::Time;
 use parking_lot::{Mutex, MutexGuard};
@@ -32,6 +33,10 @@ pub struct World {
     pub site: Site,
     /// Users, counted from 1.
     pub users: u32,
+    /// The size of every new message, if the schedule sets one.
+    pub message_bytes: Option<usize>,
+    /// Whether the only faults are limits on bandwidth, which may slow clients down but not fail them (I43).
+    pub is_only_slow: bool,
     facts: Arc<Mutex<Facts>>,
 }
 
@@ -99,8 +104,18 @@ impl World {
             hosts: Arc::new(hosts.to_vec()),
             site,
             users: users.max(1),
+            message_bytes: None,
+            is_only_slow: false,
             facts: Arc::default(),
         }
+    }
+
+    /// Takes from a schedule what its clients send, and what they may expect.
+    pub fn adapt_to(&mut self, schedule: &Schedule) {
+        let bytes = usize::try_from(schedule.knob("message_kib", 0) << 10);
+        self.message_bytes = bytes.ok().filter(|bytes| *bytes > 0);
+        let is_limit = |event: &Event| event.fault.kind() == FaultKind::Bandwidth;
+        self.is_only_slow = !schedule.events.is_empty() && schedule.events.iter().all(is_limit);
     }
 
     /// A client is to vanish in the middle of such a thing, the next time it does it.

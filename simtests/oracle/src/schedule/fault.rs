@@ -188,6 +188,13 @@ pub enum Fault {
         /// At most.
         max: Duration,
     },
+    /// Links carry only so much. Datagrams queue, and are lost when the queue is full.
+    Bandwidth {
+        /// Where.
+        links: Links,
+        /// In each direction between two machines.
+        kib_per_second: u64,
+    },
     /// Whatever a node receives it works on only later: an overloaded machine.
     SlowNode {
         /// Who.
@@ -458,15 +465,16 @@ kinds! {
     LoneBoot "lone_boot",
     SiteRollback "site_rollback",
     FailoverFlap "failover_flap",
+    Bandwidth "bandwidth",
 }
 
 impl FaultKind {
-    /// Whether an [`super::Atlas`] draws it. The other kinds are scripted by the availability schedules.
+    /// Whether an [`super::Atlas`] draws it. The other kinds are scripted by the availability schedules or by scenarios.
     #[must_use]
     pub fn is_drawn(self) -> bool {
         !matches!(
             self,
-            Self::DiskLow | Self::LoneBoot | Self::SiteRollback | Self::FailoverFlap
+            Self::DiskLow | Self::LoneBoot | Self::SiteRollback | Self::FailoverFlap | Self::Bandwidth
         )
     }
 
@@ -617,6 +625,8 @@ pub struct Link {
     pub delay_min: Duration,
     /// Added to every one, at most.
     pub delay_max: Duration,
+    /// The most that it carries.
+    pub kib_per_second: Option<u64>,
 }
 
 impl Link {
@@ -656,6 +666,9 @@ impl Link {
                 Fault::Delay { links, min, max } if links.contain(from, to) => {
                     link.delay_min = link.delay_min.max(*min);
                     link.delay_max = link.delay_max.max(*max);
+                }
+                Fault::Bandwidth { links, kib_per_second } if links.contain(from, to) => {
+                    link.kib_per_second = link.kib_per_second.into_iter().chain([*kib_per_second]).min();
                 }
                 Fault::SlowNode { node, by } if *node == to => {
                     link.delay_min = link.delay_min.max(*by);

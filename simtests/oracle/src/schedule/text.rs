@@ -130,6 +130,7 @@ fn parse_line(schedule: &mut Schedule, line: &str) -> Result<(), String> {
 
 fn fields(fault: &Fault) -> Vec<(&'static str, String)> {
     let node_of = |node: &u64| ("node", node.to_string());
+    let links_of = |links: &Links| ("links", links_text(*links));
     let time = |time: &Duration| Time::after(*time).to_string();
     match fault {
         Fault::Crash { nodes, power_loss } => {
@@ -151,15 +152,16 @@ fn fields(fault: &Fault) -> Vec<(&'static str, String)> {
         Fault::OneWay { from, to } => vec![("from", list(from)), ("to", list(to))],
         Fault::Bridge { left, right } => vec![("left", list(left)), ("right", list(right))],
         Fault::Loss { links, permille } | Fault::Duplicate { links, permille } => {
-            vec![("links", links_text(*links)), ("permille", permille.to_string())]
+            vec![links_of(links), ("permille", permille.to_string())]
         }
-        Fault::Reorder { links, permille, by } => vec![
-            ("links", links_text(*links)),
-            ("permille", permille.to_string()),
-            ("by", time(by)),
-        ],
+        Fault::Reorder { links, permille, by } => {
+            vec![links_of(links), ("permille", permille.to_string()), ("by", time(by))]
+        }
         Fault::Delay { links, min, max } => {
-            vec![("links", links_text(*links)), ("min", time(min)), ("max", time(max))]
+            vec![links_of(links), ("min", time(min)), ("max", time(max))]
+        }
+        Fault::Bandwidth { links, kib_per_second } => {
+            vec![links_of(links), ("kib_per_second", kib_per_second.to_string())]
         }
         Fault::SlowNode { node, by } => vec![node_of(node), ("by", time(by))],
         Fault::ClockJump { node, millis } => vec![node_of(node), ("millis", millis.to_string())],
@@ -273,6 +275,10 @@ fn fault(kind: FaultKind, fields: &Fields<'_>) -> Result<Fault, String> {
             links: links()?,
             min: fields.duration("min")?,
             max: fields.duration("max")?,
+        },
+        FaultKind::Bandwidth => Fault::Bandwidth {
+            links: links()?,
+            kib_per_second: fields.number("kib_per_second")?,
         },
         FaultKind::Relocate => Fault::Relocate {
             user: fields.number("user")?,

@@ -157,7 +157,10 @@ mod tests {
 
     #[test]
     fn every_scripted_fault_comes_up_leaves_a_healthy_node_and_is_read_back() {
-        let mut kinds = BTreeSet::new();
+        let scenarios = crate::scenario::ALL
+            .iter()
+            .flat_map(|it| it.schedule(None).unwrap().events);
+        let mut kinds = BTreeSet::from_iter(scenarios.map(|event| event.fault.kind()));
         for seed in 0..100 {
             let schedule = schedule(seed, 20);
             let faults: Vec<Fault> = schedule.events.iter().map(|event| event.fault.clone()).collect();
