@@ -219,6 +219,7 @@ DEFAULT = {
         e2e("archiving", 15, "-m 'not cluster'"),
         e2e("archiving", 15, "-m cluster", variant="cluster"),
         e2e("cold_tier", 15, needs=["s3"]),
+        e2e("large_store", 5),
         e2e("reputation", 15, needs=["namespace"]),
         e2e("s3_buckets", 15, needs=["s3"]),
         e2e("cluster_keys", 20, needs=["browser"]),

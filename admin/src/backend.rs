@@ -123,6 +123,12 @@ pub trait Node: Send + Sync + 'static {
     /// [`AdminError`].
     async fn agreement(&self) -> Result<api::Agreement, AdminError>;
 
+    /// Starts or continues that comparison, and reports its progress if it takes longer than a few seconds.
+    ///
+    /// # Errors
+    /// [`AdminError`].
+    async fn check_step(&self, request: api::CheckRequest) -> Result<api::CheckStep, AdminError>;
+
     /// Asks every member for its version.
     ///
     /// # Errors

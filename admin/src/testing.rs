@@ -94,6 +94,9 @@ impl Node for OnlyRelay {
     async fn agreement(&self) -> Result<api::Agreement, AdminError> {
         unsupported()
     }
+    async fn check_step(&self, _: api::CheckRequest) -> Result<api::CheckStep, AdminError> {
+        unsupported()
+    }
     fn hostname(&self) -> String {
         "mx.example.test".to_owned()
     }

@@ -150,6 +150,17 @@ impl BlobStore {
         })
     }
 
+    /// Takes the figures of [`Self::status`] from before an orderly stop in place of [`Self::recount`], unless the store
+    /// is small enough to count. Returns whether it did.
+    #[must_use]
+    pub fn resume_count(&self, blobs: u64, bytes: u64) -> bool {
+        let is_large = blobs > MEASURED_FILES;
+        if is_large {
+            self.health().added(blobs, bytes);
+        }
+        is_large
+    }
+
     /// Looks a last time and removes.
     async fn remove_unreferenced(&self, id: BlobId, is_referenced: &IsReferenced) -> Result<Option<u64>, BlobError> {
         let Some(_removal) = self.pins().begin_removal(id) else {

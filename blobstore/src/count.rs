@@ -26,7 +26,7 @@ enum Progress {
 }
 
 /// The page that was read last.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct Page {
     /// It has the names above this one.
     above: Option<BlobId>,
@@ -39,18 +39,32 @@ struct Page {
 impl Count {
     /// A count that begins now.
     pub(crate) fn begin() -> Self {
-        let last = Page::default();
-        Self {
-            total: 0,
-            progress: Progress::Reading { last },
-        }
+        Self::resume(None, 0)
     }
 
     /// Nothing was counted; only what is heard of counts.
     pub(crate) fn unknown() -> Self {
+        Self::settled(0)
+    }
+
+    /// A finished count.
+    pub(crate) fn settled(total: u64) -> Self {
         Self {
-            total: 0,
+            total,
             progress: Progress::Settled,
+        }
+    }
+
+    /// A count that has found `total` names up to `after`.
+    pub(crate) fn resume(after: Option<BlobId>, total: u64) -> Self {
+        let last = Page {
+            above: after,
+            through: after,
+            names: BTreeSet::new(),
+        };
+        Self {
+            total,
+            progress: Progress::Reading { last },
         }
     }
 

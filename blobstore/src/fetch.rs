@@ -53,6 +53,9 @@ struct LinkProfile {
 /// For how long a node that left a question unanswered is asked last. Reason: that costs nothing where others have the blob.
 const ASKED_LAST_FOR: Duration = Duration::from_secs(60);
 
+/// How long a peer may download a blob from its cold tier. The tier's own timeouts end a download that stalls.
+const DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(600);
+
 static NEAR: LinkProfile = LinkProfile {
     timeout: BLOB_FETCH_TIMEOUT,
     attempts: 1,
@@ -98,11 +101,15 @@ fn ask_by<'a>(
         let answer = rpc
             .call_by(lane, to, class, BlobProtocol::SERVICE, bytes, timeout)
             .await;
-        BlobProtocol::decode_result(answer).map_err(|error| match error {
-            RequestError::Decode(error) => error.into(),
-            error => BlobError::Peer(CallError::from(error).to_string()),
-        })
+        BlobProtocol::decode_result(answer).map_err(peer_error)
     })
+}
+
+fn peer_error(error: RequestError) -> BlobError {
+    match error {
+        RequestError::Decode(error) => error.into(),
+        error => BlobError::Peer(CallError::from(error).to_string()),
+    }
 }
 
 impl Fetcher {
@@ -264,14 +271,23 @@ impl Fetcher {
 
     /// Asks a node what it has of a blob, and remembers whether it answered.
     async fn describe(&self, id: BlobId, node: NodeId, class: Class) -> Result<Response, BlobError> {
-        let asked = Instant::now();
-        let answer = ask(&self.rpc, node, class, &Request::Describe { id }, BLOB_FETCH_TIMEOUT).await;
-        if answer.is_err() && asked.elapsed() >= BLOB_FETCH_TIMEOUT {
-            self.silent.is_silent_for(node, ASKED_LAST_FOR);
-        } else {
-            self.silent.answered(node);
+        let (mut request, began) = (Request::Open { id }, Instant::now());
+        loop {
+            let asked = Instant::now();
+            let answer = BlobProtocol::call(&*self.rpc, node, class, &request, BLOB_FETCH_TIMEOUT).await;
+            if answer.is_err() && asked.elapsed() >= BLOB_FETCH_TIMEOUT {
+                self.silent.is_silent_for(node, ASKED_LAST_FOR);
+            } else {
+                self.silent.answered(node);
+            }
+            match answer {
+                Ok(Response::Downloading) if began.elapsed() < DOWNLOAD_TIMEOUT => {}
+                Err(RequestError::Unknown(_)) if matches!(request, Request::Open { .. }) => {
+                    request = Request::Describe { id }
+                }
+                answer => return answer.map_err(peer_error),
+            }
         }
-        answer
     }
 }
 

@@ -29,6 +29,8 @@ pub(crate) struct Health {
     untold: Mutex<Vec<BlobId>>,
     /// Piggybacked blobs that a voter has not confirmed, until the group's repair takes them.
     unconfirmed: Mutex<BTreeMap<GroupId, Vec<(NodeId, BlobId)>>>,
+    /// The groups of which many blobs are still being fetched.
+    pub(crate) filling: Mutex<BTreeSet<GroupId>>,
 }
 
 /// The store at a glance.

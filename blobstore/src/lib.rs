@@ -49,7 +49,7 @@ pub use health::{BlobStatus, CorruptHook};
 pub use manifest::{Manifest, ManifestLine, ManifestLines, OldFiles};
 pub use piggyback::Piggyback;
 pub use reader::{BlobReader, RangeReader};
-pub use repair::{Compared, References, ReferencesOf, Repair, RepairReport};
+pub use repair::{Compared, References, ReferencesOf, Repair, RepairCheckpoint, RepairProgress, RepairReport};
 pub use replicator::Replicator;
 pub use run::run;
 pub use service::BlobService;

@@ -8,6 +8,9 @@
 //! Memory: one page of names, what is lacking, one frame for each of a few fetches. Not here: what is referred to, when to go on
 //! (the node knows both).
 
+mod checkpoint;
+mod progress;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,6 +22,9 @@ use futures_util::StreamExt;
 use tokio::time::Instant;
 use transport::{Class, Rpc};
 
+use self::checkpoint::Cursor;
+pub use self::checkpoint::RepairCheckpoint;
+pub use self::progress::RepairProgress;
 use crate::BlobStore;
 use crate::count::Count;
 use crate::error::BlobError;
@@ -89,6 +95,12 @@ pub struct Repair {
     missing: BTreeSet<BlobId>,
     /// With those whom nothing is known of yet, or no longer.
     soon: Option<Walk>,
+    /// How far `soon` has got. It outlasts a page that is cancelled.
+    cursor: Option<Cursor>,
+    /// How many blobs of the last page this node lacked, and how many that page had.
+    last_page: (u64, u64),
+    /// Blobs that this node lacked and has now.
+    fetched: u64,
     /// With all, again and again.
     background: Option<Walk>,
     /// When the next background page is due, and when a pass is to include the other nodes again.
@@ -117,6 +129,9 @@ impl Repair {
             learners: BTreeSet::new(),
             missing: BTreeSet::new(),
             soon: None,
+            cursor: None,
+            last_page: (0, 0),
+            fetched: 0,
             background: None,
             pass_at: Instant::now(),
             peers_at: Instant::now(),
@@ -262,7 +277,11 @@ impl Repair {
         Box::pin(async move {
             self.copies.settle();
             if self.soon.is_none() {
-                let due = self.comparable(self.copies.due());
+                let (this, mut due) = (self.rpc.node(), self.comparable(self.copies.due()));
+                // A new node fills first. The voters' disks are busy with sending it their files.
+                if due.contains(&this) && !self.copies.voters().contains(&this) && !self.is_mirror() {
+                    due = BTreeSet::from([this]);
+                }
                 if !due.is_empty() {
                     due.iter().for_each(|node| self.copies.begin(*node));
                     self.soon = Some(Walk::new(due));
@@ -270,7 +289,9 @@ impl Repair {
             }
             if let Some(mut walk) = self.soon.take() {
                 let before = walk.with.clone();
+                self.cursor = Some(walk.cursor());
                 let ended = self.compare_page(references, &mut walk).await;
+                self.cursor = None;
                 if ended.is_err() {
                     walk.with.clear();
                 }
@@ -281,6 +302,7 @@ impl Repair {
                     walk.with.iter().for_each(|node| self.copies.complete(*node));
                     self.copies.counted(walk.count);
                 } else if !walk.with.is_empty() {
+                    self.cursor = Some(walk.cursor());
                     self.soon = Some(walk);
                     return Ok(Compared::Soon);
                 }
@@ -373,6 +395,9 @@ impl Repair {
                 walk.with.remove(&node);
                 continue;
             };
+            if node == this {
+                self.last_page = (has.iter().filter(|has| !**has).count() as u64, page.len() as u64);
+            }
             for (id, _) in page.iter().zip(has).filter(|(_, has)| !*has) {
                 self.copies.lacks(node, *id);
             }
@@ -408,6 +433,7 @@ impl Repair {
     }
 
     fn has_locally(&mut self, id: BlobId) {
+        self.fetched += 1;
         self.copies.has(self.rpc.node(), id);
         self.missing.remove(&id);
     }
@@ -474,13 +500,15 @@ impl Repair {
         Ok(())
     }
 
-    /// The node that is known to lack the fewest blobs. Among equals each group takes another, to spread the load.
+    /// The voter that is known to lack the fewest blobs, or else a learner, which may be filling too. Among equals each
+    /// group takes another, to spread the load.
     fn batch_source(&self, near: &[NodeId]) -> Option<NodeId> {
         let is_source = |node: &NodeId| *node != self.rpc.node() && self.rpc.is_reachable(*node);
         let mut sources: Vec<NodeId> = near.iter().copied().filter(is_source).collect();
         let turn = (self.group.0 as usize).checked_rem(sources.len())?;
         sources.rotate_left(turn);
-        sources.into_iter().min_by_key(|node| self.copies.listed(*node))
+        let rank = |node: &NodeId| (!self.copies.voters().contains(node), self.copies.listed(*node));
+        sources.into_iter().min_by_key(rank)
     }
 
     /// Fetches so many at a time; gives those that none of these nodes had.

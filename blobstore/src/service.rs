@@ -12,10 +12,12 @@ use bytes::Bytes;
 use core_types::limits::{
     BLOB_PAGE_MAX, BLOB_PART_KEPT, BLOB_TRANSFER_IDLE, BLOB_TRANSFERS_MAX, BLOB_VERIFIES_MAX, CHUNK_BYTES,
 };
-use core_types::{BlobId, GroupId, NodeId};
+use core_types::{BlobId, BoxFuture, GroupId, NodeId};
+use futures_util::FutureExt as _;
+use futures_util::future::Shared;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 use transport::{Handler, Refused};
 
 use crate::BlobStore;
@@ -31,9 +33,13 @@ use crate::writer::Sealed;
 pub struct BlobService {
     store: BlobStore,
     transfers: Mutex<BTreeMap<(NodeId, u64), Transfer>>,
+    /// The cold blobs that peers wait for, each with the time of the last request.
+    downloads: Mutex<BTreeMap<BlobId, (Instant, Download)>>,
     verifies: Semaphore,
     references: Option<ReferencesOf>,
 }
+
+type Download = Shared<BoxFuture<'static, Result<Outline, BlobError>>>;
 
 struct Transfer {
     touched: Instant,
@@ -48,6 +54,7 @@ impl BlobService {
         Self {
             store,
             transfers: Mutex::default(),
+            downloads: Mutex::default(),
             verifies: Semaphore::new(BLOB_VERIFIES_MAX),
             references: None,
         }
@@ -77,6 +84,7 @@ impl BlobService {
                 Ok(Response::Received { frames: 0 })
             }
             Request::Describe { id } => Ok(Response::Outline(self.store.stored(id).await?.table.outline())),
+            Request::Open { id } => self.open(id).await,
             Request::ReadFrame { id, index } => self.read_frame(id, index).await,
             Request::ReadFiles { ids } => self.read_files(ids).await,
             Request::Has { ids } => self.has(ids).await,
@@ -191,6 +199,30 @@ impl BlobService {
         }
     }
 
+    /// Describes a blob. The download of a cold one goes on between the requests, for as long as it takes.
+    async fn open(&self, id: BlobId) -> Result<Response, BlobError> {
+        if self.store.stub(id).await?.is_none() {
+            return Ok(Response::Outline(self.store.stored(id).await?.table.outline()));
+        }
+        let download = {
+            let mut downloads = self.downloads.lock();
+            downloads.retain(|_, (asked, _)| asked.elapsed() < DOWNLOAD_KEPT);
+            let (asked, download) = downloads.entry(id).or_insert_with(|| {
+                let store = self.store.clone();
+                let task = tokio::spawn(async move { Ok(store.stored(id).await?.table.outline()) });
+                let outline: BoxFuture<'_, _> = Box::pin(async { task.await.unwrap_or(Err(BlobError::Closed)) });
+                (Instant::now(), outline.shared())
+            });
+            *asked = Instant::now();
+            download.clone()
+        };
+        let Ok(outline) = timeout(DOWNLOAD_WAIT, download).await else {
+            return Ok(Response::Downloading);
+        };
+        self.downloads.lock().remove(&id);
+        outline.map(Response::Outline)
+    }
+
     async fn read_frame(&self, id: BlobId, index: u32) -> Result<Response, BlobError> {
         let _permit = self.verifies.acquire().await.map_err(|_| BlobError::Closed)?;
         let stored = self.store.stored(id).await?;
@@ -272,3 +304,7 @@ transport::impl_service!(BlobService, BlobProtocol);
 const TAKE_AGAIN: Duration = Duration::from_millis(20);
 /// The largest file that travels in a batch.
 const SMALL_FILE_BYTES_MAX: usize = 256 << 10;
+/// How long a request waits for the cold tier. It is well below the asker's timeout.
+const DOWNLOAD_WAIT: Duration = Duration::from_secs(2);
+/// How long a download is remembered after the last request for it.
+const DOWNLOAD_KEPT: Duration = Duration::from_secs(60);

@@ -12,6 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use core_types::limits::{BLOB_COPIES, BLOB_LACKING_MAX};
 use core_types::{BlobId, NodeId};
+use serde::{Deserialize, Serialize};
 
 use crate::count::Count;
 
@@ -31,8 +32,9 @@ pub(crate) struct ReplicaTracker {
     lacking_max: usize,
 }
 
-#[derive(Debug)]
-struct Holder {
+/// What is known of one node.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Holder {
     /// Everything was compared with it once.
     is_known: bool,
     /// Everything is to be compared with it soon.
@@ -74,6 +76,19 @@ impl ReplicaTracker {
         };
         copies.set_voters(&BTreeSet::new());
         copies
+    }
+
+    /// What [`Self::restore`] needs, beside the total.
+    pub(crate) fn holders(&self) -> BTreeMap<NodeId, Holder> {
+        self.holders.clone()
+    }
+
+    /// Takes over what was known before a restart. The `unfinished` nodes were being compared.
+    pub(crate) fn restore(&mut self, holders: BTreeMap<NodeId, Holder>, total: u64, unfinished: &BTreeSet<NodeId>) {
+        self.holders.extend(holders);
+        self.total = Count::settled(total);
+        let is_known = self.holders.get(&self.this).is_some_and(|here| here.is_known);
+        self.is_here_in_doubt = !is_known || unfinished.contains(&self.this);
     }
 
     /// The group's voters are these now. Nothing is known of one that is new.
@@ -208,7 +223,6 @@ impl ReplicaTracker {
         }
     }
 
-    /// What this node lacks or may lack, as far as it is listed.
     /// The number of blobs that a node is known by name to lack.
     pub(crate) fn listed(&self, node: NodeId) -> u64 {
         self.holders.get(&node).map_or(0, |holder| holder.lacking.len() as u64)
@@ -225,6 +239,7 @@ impl ReplicaTracker {
         self.total.total()
     }
 
+    /// What a node lacks or may lack, as far as it is listed.
     pub(crate) fn lacking(&self, node: NodeId) -> Vec<BlobId> {
         self.holders
             .get(&node)

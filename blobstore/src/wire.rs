@@ -44,6 +44,8 @@ pub(crate) enum Request {
     },
     /// The encoded files of these blobs, if they are small. A node below feature level 8 refuses it.
     ReadFiles { ids: Vec<BlobId> },
+    /// As `Describe`, from an asker that understands [`Response::Downloading`]. A node below feature level 8 refuses it.
+    Open { id: BlobId },
 }
 
 /// The response to a request.
@@ -73,6 +75,8 @@ pub(crate) enum Response {
     Differs,
     /// The files of as many of the ids as fit, from the first. `None` for one that has to be read frame by frame.
     Files(Vec<Option<Bytes>>),
+    /// The blob is on its way from the cold tier. Ask again.
+    Downloading,
 }
 
 pub(crate) struct BlobProtocol;

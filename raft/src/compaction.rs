@@ -15,7 +15,7 @@ use crate::config::Config;
 /// A snapshot may be this many times the size of the log that makes the next one due.
 const SNAPSHOT_TO_LOG_RATIO: u64 = 2;
 /// Snapshots up to this size are cheap, and follow the configured floor alone.
-const SMALL_SNAPSHOT_BYTES: u64 = 1024 * 1024;
+pub(crate) const SMALL_SNAPSHOT_BYTES: u64 = 1024 * 1024;
 /// How long the log is kept after a transfer. By then the receiver reads from it, and openraft keeps what is being read.
 const CATCH_UP_TIME: Duration = Duration::from_secs(3);
 

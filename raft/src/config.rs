@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use core_types::{GroupId, Incarnation, KvError, NodeId, limits};
+use openraft::SnapshotPolicy;
 use serde::{Deserialize, Serialize};
 use state::Outcome;
 
@@ -66,7 +67,7 @@ pub struct Config {
     /// Cost: about 80 bytes of memory for each. A snapshot transfer may double it, and `log_segments_kept` too.
     pub log_entries_max: u64,
     /// Segments of the node's log that a group with few commands may keep from being let go. Beyond it the group makes a
-    /// snapshot and lets go of all entries that are in it.
+    /// snapshot and lets go of all entries that are in it. The log may always be as large as all snapshots together.
     pub log_segments_kept: usize,
     /// Octets of free disk below which a leader takes no ops but those that free space, and below which a replica that closed
     /// for want of space stays closed.
@@ -114,6 +115,30 @@ impl Config {
             _ => self.timers,
         }
     }
+}
+
+/// What openraft is told for a group with these timers.
+pub(crate) fn openraft_config(
+    config: &Config,
+    timers: Timers,
+    may_elect: bool,
+) -> Result<openraft::Config, openraft::ConfigError> {
+    let millis = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
+    let settings = openraft::Config {
+        cluster_name: "everpost".to_owned(),
+        heartbeat_interval: millis(timers.heartbeat),
+        election_timeout_min: millis(timers.election_min),
+        election_timeout_max: millis(timers.election_max),
+        enable_pre_vote: Some(true),
+        enable_elect: may_elect,
+        // See `compaction`.
+        snapshot_policy: SnapshotPolicy::Never,
+        // See `Group::purge_log`. openraft's own policy would move the target of a pending purge backwards.
+        max_in_snapshot_log_to_keep: u64::MAX,
+        replication_lag_threshold: config.snapshot_entries.max(config.log_entries_kept),
+        ..openraft::Config::default()
+    };
+    settings.validate()
 }
 
 /// A command that is committed and applied at the leader.

@@ -18,8 +18,8 @@ use core_types::{
     BlockingPool, BoxFuture, Disk, DiskError, DiskErrorKind, GroupId, Incarnation, KvEngine, KvError, NodeId,
     WatchedDisk,
 };
+use openraft::Raft;
 use openraft::storage::RaftLogStorage;
-use openraft::{Raft, SnapshotPolicy};
 use parking_lot::{Mutex, MutexGuard};
 use state::{Command, Effect, MachineKind, Outcome};
 use tokio::sync::broadcast;
@@ -28,7 +28,7 @@ use tokio::time::Instant;
 use transport::{Handler, Refused, Rpc};
 
 use crate::blocking;
-use crate::config::{Config, GroupError, OpenError, Timers};
+use crate::config::{Config, GroupError, OpenError, openraft_config};
 use crate::frame::{Attempt, Frame, RaftProtocol, Rejection, Reply};
 use crate::generation::GroupRows;
 use crate::group::{Group, MembershipStatus};
@@ -282,7 +282,7 @@ impl Groups {
     #[must_use]
     pub fn holding_log(&self) -> Option<(usize, Vec<GroupId>)> {
         let log = &self.inner.dependencies.log;
-        let most = self.inner.config.log_segments_kept.saturating_mul(HELD_LOG_FACTOR);
+        let most = self.inner.log_segments_max().saturating_mul(HELD_LOG_FACTOR);
         let segments = log.segment_count();
         if segments <= most {
             return None;
@@ -588,7 +588,14 @@ impl Inner {
         let (rows, found, behind) = blocking::run(&*pool, move || {
             let rows = GroupRows::open(engine, group, incarnation);
             let behind = snapshot::noted_behind(&*loading, group, incarnation)?;
-            Ok((rows, snapshot::load_newest(&*loading, group, incarnation)?, behind))
+            // An index that cannot be read is reported below.
+            let row = rows.as_ref().ok().and_then(|rows| rows.machine_row().ok()?);
+            let applied = row.and_then(|row| machine::MachineRow::decode(&row).ok()?.applied);
+            Ok((
+                rows,
+                snapshot::load_newest(&*loading, group, incarnation, applied)?,
+                behind,
+            ))
         })
         .await?;
         let snapshot::Found {
@@ -773,27 +780,4 @@ fn damage_text(damage: &Damage) -> String {
 pub(crate) async fn stop(group: &Group) {
     // An error says that it has stopped already.
     let _ = group.inner.raft.shutdown().await;
-}
-
-fn openraft_config(
-    config: &Config,
-    timers: Timers,
-    may_elect: bool,
-) -> Result<openraft::Config, openraft::ConfigError> {
-    let millis = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
-    let settings = openraft::Config {
-        cluster_name: "everpost".to_owned(),
-        heartbeat_interval: millis(timers.heartbeat),
-        election_timeout_min: millis(timers.election_min),
-        election_timeout_max: millis(timers.election_max),
-        enable_pre_vote: Some(true),
-        enable_elect: may_elect,
-        // See `compaction`.
-        snapshot_policy: SnapshotPolicy::Never,
-        // See `Group::purge_log`. openraft's own policy would move the target of a pending purge backwards.
-        max_in_snapshot_log_to_keep: u64::MAX,
-        replication_lag_threshold: config.snapshot_entries.max(config.log_entries_kept),
-        ..openraft::Config::default()
-    };
-    settings.validate()
 }

@@ -303,7 +303,7 @@ impl Inner {
                 Some(kept) if kept.applied >= purged => (kept.applied, kept.members),
                 _ if purged.is_none() => (None, Vec::new()),
                 _ => {
-                    let newest = snapshot::load_newest(disk, key.group, key.incarnation)?.newest;
+                    let newest = snapshot::load_newest(disk, key.group, key.incarnation, None)?.newest;
                     let meta = newest.ok_or("its snapshot is missing")?.header.meta;
                     let voters = meta.last_membership.membership().voter_ids().map(NodeId).collect();
                     (meta.last_log_id.map(|id| id.index), voters)

@@ -49,6 +49,8 @@ pub(crate) const WAN_BYTES_PER_SECOND: u64 = 16 * 1024;
 /// How long a replica that catches up may work on one append. Sending it again would only add to a busy node's work, and
 /// heartbeats notice a dead one.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
+/// A voter that lacks more committed entries after an append is catching up.
+const VOTER_LAG_MAX: u64 = 64;
 /// What an entry takes beside its command, at most.
 const ENTRY_OVERHEAD: usize = 64;
 /// What a membership entry takes, at most: 31 replicas in two configurations.
@@ -245,10 +247,16 @@ impl Peer {
     /// Sends an append. A voter gets the piggybacked blobs of its entries with it.
     async fn send_append(&self, append: AppendEntriesRequest<TypeConfig>) -> Result<Response, RPCError<TypeConfig>> {
         let (target, in_flight) = (NodeId(self.target), &self.network.in_flight);
+        // The slower of two followers is always a little behind, and the next commit may depend on it.
+        let lag_allowed = if self.network.is_learner(target) {
+            0
+        } else {
+            VOTER_LAG_MAX
+        };
         let is_behind = |last: &Entry| {
             append
                 .leader_commit
-                .is_some_and(|commit| last.log_id.index < commit.index)
+                .is_some_and(|commit| last.log_id.index + lag_allowed < commit.index)
         };
         let class = match append.entries.last().is_some_and(is_behind) && !self.network.rpc.is_remote(target) {
             true => Class::Batch,

@@ -351,7 +351,7 @@ impl Replica {
             .is_some_and(|file| !file.is_corrupt() && file.transfers.need_log())
     }
 
-    fn snapshot_bytes(&self) -> u64 {
+    pub(crate) fn snapshot_bytes(&self) -> u64 {
         let current = self.snapshot.lock();
         current.as_ref().map_or(0, |file| file.length)
     }

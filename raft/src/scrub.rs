@@ -40,6 +40,13 @@ pub(crate) async fn are_corrupt(pin: &Pin) -> Result<bool, KvError> {
 }
 
 impl Group {
+    /// Verifies the snapshot in the background. Maintenance replaces one that is corrupt.
+    pub(crate) fn scrub_snapshot(&self) {
+        if let Some(file) = self.inner.replica.current_snapshot() {
+            self.inner.replica.pool.execute(Box::new(move || file.check_again()));
+        }
+    }
+
     /// Closes the replica for its repair if its rows are not what was written.
     pub(crate) async fn scrub(self) {
         let replica = &self.inner.replica;

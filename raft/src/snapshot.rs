@@ -17,9 +17,9 @@ use core_types::codec;
 use core_types::{Disk, DiskError, DiskErrorKind, File, GroupId, Incarnation, OpenMode};
 use serde::{Deserialize, Serialize};
 
-use crate::compaction::Transfers;
+use crate::compaction::{SMALL_SNAPSHOT_BYTES, Transfers};
 use crate::generation::Rows;
-use crate::types::SnapshotMeta;
+use crate::types::{LogId, SnapshotMeta};
 
 /// Where the files are.
 pub(crate) const DIRECTORY: &str = "snapshots";
@@ -45,7 +45,7 @@ pub(crate) struct Header {
     pub(crate) meta: SnapshotMeta,
 }
 
-/// A whole and verified snapshot. The open file keeps its bytes readable even after it is replaced.
+/// A snapshot that was whole when it was last verified. The open file keeps its bytes readable even after it is replaced.
 #[derive(Clone)]
 pub(crate) struct SnapshotFile {
     pub(crate) path: String,
@@ -223,6 +223,27 @@ fn verify_open(path: &str, file: Arc<dyn File>) -> Result<SnapshotFile, DiskErro
     })
 }
 
+/// Opens a large snapshot by its header and the hash at its end, if the index has all that it holds.
+///
+/// Nothing is read from such a file unless it is sent or installed, which verifies it. So does the scrub. Reading every
+/// snapshot would make the start cost by the store.
+fn open_if_not_needed(disk: &dyn Disk, path: &str, applied: Option<LogId>) -> Option<SnapshotFile> {
+    let file = applied.and_then(|_| disk.open(path, OpenMode::Read).ok())?;
+    let length = file.len().ok().filter(|length| *length > SMALL_SNAPSHOT_BYTES)?;
+    let header = RowReader::open(path, Arc::clone(&file)).ok()?.header;
+    let mut hash = [0; 32];
+    file.read_exact_at(length - hash.len() as u64, &mut hash).ok()?;
+    (header.meta.last_log_id <= applied && path_of(&header) == path).then(|| SnapshotFile {
+        path: path.to_owned(),
+        header,
+        length,
+        hash,
+        file,
+        is_corrupt: Arc::default(),
+        transfers: Arc::default(),
+    })
+}
+
 /// The snapshots of a group that were found.
 #[derive(Debug, Default)]
 pub(crate) struct Found {
@@ -234,7 +255,14 @@ pub(crate) struct Found {
 
 /// The newest whole snapshot of a group. Unfinished and damaged files and older snapshots are removed; one that the disk, or a
 /// system that is short of something, does not give just now is neither: it may be all that there is of the group here.
-pub(crate) fn load_newest(disk: &dyn Disk, group: GroupId, incarnation: Incarnation) -> Result<Found, DiskError> {
+///
+/// `applied` is how far the index goes. With `None`, the file is verified in any case.
+pub(crate) fn load_newest(
+    disk: &dyn Disk,
+    group: GroupId,
+    incarnation: Incarnation,
+    applied: Option<LogId>,
+) -> Result<Found, DiskError> {
     let names = match disk.list(DIRECTORY) {
         Ok(names) => names,
         Err(error) if error.kind == DiskErrorKind::NotFound => return Ok(Found::default()),
@@ -254,6 +282,11 @@ pub(crate) fn load_newest(disk: &dyn Disk, group: GroupId, incarnation: Incarnat
             Some(place) => found.push((place, path)),
             None => disk.remove(&path)?,
         }
+    }
+    if let [(_, path)] = found.as_slice()
+        && let newest @ Some(_) = open_if_not_needed(disk, path, applied)
+    {
+        return Ok(Found { newest, unread: None });
     }
     found.sort();
     let (mut newest, mut unread) = (None, None);
@@ -581,143 +614,7 @@ fn damaged(path: &str, what: &str) -> DiskError {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use platform::{CallClass, Effect, FaultRule, FaultyDisk};
-
-    fn header(index: u64) -> Header {
-        let last_log_id = Some(crate::types::log_id(1, index));
-        Header {
-            group: GroupId(3),
-            incarnation: Incarnation(1),
-            meta: SnapshotMeta {
-                last_log_id,
-                ..SnapshotMeta::default()
-            },
-        }
-    }
-
-    fn rows(count: u32) -> Vec<(Vec<u8>, Vec<u8>)> {
-        (0..count)
-            .map(|row| (row.to_be_bytes().to_vec(), vec![7; (row % 3000) as usize]))
-            .collect()
-    }
-
-    fn write(disk: &Arc<FaultyDisk>, index: u64, count: u32) -> SnapshotFile {
-        let mut writer = Writer::create(disk.clone(), header(index)).unwrap();
-        writer.add(&rows(count)).unwrap();
-        writer.seal().unwrap();
-        let path = writer.publish().unwrap();
-        verify(&**disk, &path).unwrap()
-    }
-
-    fn newest(disk: &FaultyDisk) -> Option<SnapshotFile> {
-        let found = load_newest(disk, GroupId(3), Incarnation(1)).unwrap();
-        assert!(found.unread.is_none(), "{found:?}");
-        found.newest
-    }
-
-    #[test]
-    fn a_snapshot_gives_back_its_rows_after_a_crash() {
-        let disk = Arc::new(FaultyDisk::new());
-        let written = write(&disk, 9, 2000);
-        disk.crash_strictly();
-        let loaded = newest(&disk).unwrap();
-        assert_eq!(
-            (loaded.length, loaded.hash, &loaded.header),
-            (written.length, written.hash, &header(9))
-        );
-        let mut reader = RowReader::open(&loaded.path, loaded.file).unwrap();
-        let mut seen = Vec::new();
-        loop {
-            let chunk = reader.next_rows(10_000).unwrap();
-            if chunk.is_empty() {
-                break;
-            }
-            seen.extend(chunk);
-        }
-        assert_eq!(seen, rows(2000));
-        let other = load_newest(&*disk, GroupId(3), Incarnation(2)).unwrap();
-        assert!(other.newest.is_none() && other.unread.is_none());
-    }
-
-    #[test]
-    fn the_newest_whole_snapshot_counts_and_the_rest_goes() {
-        let disk = Arc::new(FaultyDisk::new());
-        write(&disk, 5, 3);
-        write(&disk, 10, 3);
-        write(&disk, 20, 3);
-        std::mem::forget(Writer::create(disk.clone(), header(30)).unwrap());
-        disk.flip_bit("snapshots/3-1-1-20.snap", 60, 2);
-        let loaded = newest(&disk).unwrap();
-        assert_eq!(loaded.path, "snapshots/3-1-1-10.snap");
-        assert_eq!(disk.list(DIRECTORY).unwrap(), ["3-1-1-10.snap"]);
-    }
-
-    #[test]
-    fn a_snapshot_that_is_not_read_is_kept() {
-        let disk = Arc::new(FaultyDisk::new());
-        write(&disk, 10, 300);
-        for class in [CallClass::Open, CallClass::Read] {
-            disk.add_rule(FaultRule {
-                path_prefix: DIRECTORY.to_owned(),
-                classes: vec![class],
-                times: Some(1),
-                ..FaultRule::always(Effect::Eio)
-            });
-            let found = load_newest(&*disk, GroupId(3), Incarnation(1)).unwrap();
-            assert!(found.newest.is_none(), "{class:?}");
-            assert_eq!(found.unread.unwrap().kind, DiskErrorKind::Other);
-            assert_eq!(newest(&disk).unwrap().path, "snapshots/3-1-1-10.snap");
-        }
-        // An older one is found and kept beside it, and goes when the newer one is read again.
-        write(&disk, 20, 3);
-        disk.make_unreadable("snapshots/3-1-1-20.snap");
-        let found = load_newest(&*disk, GroupId(3), Incarnation(1)).unwrap();
-        assert_eq!(found.newest.unwrap().path, "snapshots/3-1-1-10.snap");
-        assert!(found.unread.is_some());
-        assert_eq!(disk.list(DIRECTORY).unwrap(), ["3-1-1-10.snap", "3-1-1-20.snap"]);
-    }
-
-    #[test]
-    fn no_cut_or_changed_file_verifies() {
-        let disk = Arc::new(FaultyDisk::new());
-        let written = write(&disk, 5, 3);
-        let file = disk.open(&written.path, OpenMode::Write).unwrap();
-        let mut bytes = vec![0; usize::try_from(written.length).unwrap()];
-        file.read_exact_at(0, &mut bytes).unwrap();
-        for at in 0..bytes.len() {
-            let mut changed = bytes.clone();
-            changed[at] ^= 0x10;
-            file.write_at(0, &changed).unwrap();
-            assert!(verify(&*disk, &written.path).is_err(), "byte {at} changed");
-        }
-        file.write_at(0, &bytes).unwrap();
-        assert!(verify(&*disk, &written.path).is_ok());
-        file.set_len(written.length + 1).unwrap();
-        assert!(verify(&*disk, &written.path).is_err());
-        for length in 0..written.length {
-            file.set_len(length).unwrap();
-            assert!(verify(&*disk, &written.path).is_err(), "cut at {length}");
-        }
-    }
-
-    #[test]
-    fn a_note_with_a_flipped_bit_is_none() {
-        let (disk, group, life) = (FaultyDisk::new(), GroupId(3), Incarnation(1));
-        assert_eq!(noted_behind(&disk, group, life).unwrap(), None);
-        note_behind(&disk, group, life, 57).unwrap();
-        assert_eq!(noted_behind(&disk, group, life).unwrap(), Some(Ok(57)));
-        let path = behind_path(group, life);
-        let length = disk.open(&path, OpenMode::Read).unwrap().len().unwrap();
-        for (offset, bit) in (0..length).flat_map(|offset| (0..8).map(move |bit| (offset, bit))) {
-            disk.flip_bit(&path, offset, bit);
-            let noted = noted_behind(&disk, group, life).unwrap();
-            assert!(matches!(noted, Some(Err(_))), "bit {bit} of octet {offset}: {noted:?}");
-            disk.flip_bit(&path, offset, bit);
-        }
-    }
-}
+mod tests;
 
 #[cfg(test)]
 mod format_tests {

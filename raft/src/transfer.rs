@@ -22,8 +22,10 @@ use crate::types::{TypeConfig, Vote};
 
 /// How long a chunk may take: it has the lowest priority, and up to a mebibyte.
 const CHUNK_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long the other end may take to verify and install.
+/// How long the other end may take to verify and install, beside the time for the snapshot's size.
 const INSTALL_TIMEOUT: Duration = Duration::from_secs(600);
+/// The slowest install. All groups of a new node may install at once, on one hard disk.
+const INSTALL_BYTES_PER_SECOND: u64 = 128 * 1024;
 /// Snapshots that a node sends to mirrors at a time: on a slow line each chunk has to come in its time.
 pub(crate) const WAN_CHUNKS_IN_FLIGHT: usize = 4;
 /// Octets of a chunk for another site. Reason: the transport reads a request for half a minute at most, and all nodes share the line.
@@ -123,7 +125,8 @@ async fn send_once(
         }
     }
     let install = Request::SnapshotInstall { vote, hash: file.hash };
-    match network.call(to, class, install, INSTALL_TIMEOUT).await {
+    let timeout = INSTALL_TIMEOUT + Duration::from_secs(file.length / INSTALL_BYTES_PER_SECOND);
+    match network.call(to, class, install, timeout).await {
         Ok(Response::SnapshotInstalled(response)) => Ok(response),
         Ok(_) => Err(unexpected()),
         Err(error) => Err(StreamingError::Network(NetworkError::new(&error))),

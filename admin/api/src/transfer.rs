@@ -278,6 +278,28 @@ pub struct ListMessages {
     pub after_uid: u32,
 }
 
+/// Asks what has changed in a mailbox above a MODSEQ.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ListChanges {
+    /// The mailbox's GUID.
+    pub mailbox: String,
+    /// An earlier HIGHESTMODSEQ of the mailbox, or [`ChangePage::next`].
+    pub since: u64,
+}
+
+/// Some changes of a mailbox, oldest first.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ChangePage {
+    /// The messages that are new or have other flags, as they are now.
+    pub messages: Vec<MessageInfo>,
+    /// The UIDs of those that have left.
+    pub vanished: Vec<u32>,
+    /// Whether changes may be missing: the mailbox has forgotten some, or was merged or recovered since.
+    pub forgotten: bool,
+    /// The MODSEQ for the next page, if there is one.
+    pub next: Option<u64>,
+}
+
 /// Asks for the bytes of messages. The response has one part for each, which is absent if it cannot be read.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ReadMessages {

@@ -178,11 +178,14 @@ pub struct Mailbox {
     pub info: MailboxInfo,
     /// The hashes of its pages. Each is an array of `MessageInfo`, and UIDs ascend through all of them.
     pub pages: Vec<String>,
+    /// The last UID of each page, so that the next backup reads only the pages that change. Version 0.12 omits it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub page_ends: Vec<u32>,
     /// The number of messages in them.
     pub count: u64,
     /// Their total size.
     pub bytes: u64,
-    /// Their earliest INTERNALDATE.
+    /// None of them has an earlier INTERNALDATE.
     pub oldest: Option<u64>,
     /// The latest INTERNALDATE among the messages that were too old to be included.
     pub newest_excluded: Option<u64>,

@@ -1,18 +1,20 @@
 //! Makes a backup of a running cluster.
 //!
 //! An account is listed first, as of one moment, and its bytes are copied afterwards: expunged messages stay readable
-//! for the retention time. A mailbox that has the stamp that it had in the previous backup is not listed again.
+//! for the retention time. A mailbox that has the stamp that it had in the previous backup is not listed again, and of a
+//! changed one only the changes are.
 
 mod accounts;
 mod earlier;
 mod files;
 mod legal_hold;
+mod listing;
 mod system;
 
 use std::collections::BTreeMap;
 
 use admin_api::system_state::{AccountRecords, AccountState, Outages, SystemCursor, SystemState};
-use admin_api::transfer::{AccountContents, MailboxInfo, MessageInfo};
+use admin_api::transfer::{AccountContents, MessageInfo};
 use admin_client::system_state::{read_account_records, read_directory, read_queue};
 use admin_client::transfer::{BATCH_MESSAGES, Transfer};
 use admin_client::{Client, Exit, Failure, output};
@@ -102,13 +104,16 @@ pub(crate) async fn create(
         ..Snapshot::default()
     };
     let result = async {
+        let earlier = Earlier::read(repository, &snapshot).await?;
+        let mut writer = Writer::new(repository, options.full);
+        writer.expect_objects(earlier.message_count());
         let backup = Backup {
             client,
             transfer: Transfer::new(client),
             repository,
-            writer: Writer::new(repository, options.full),
+            writer,
             options,
-            earlier: Earlier::read(repository, &snapshot).await?,
+            earlier,
             outages: source.outages.clone().unwrap_or_default(),
             timeouts: BTreeMap::new(),
             snapshot,
@@ -257,7 +262,8 @@ impl Backup<'_> {
             } else if let Some(same) = same {
                 Mailbox { info, ..same.clone() }
             } else {
-                let mailbox = self.list_mailbox(address, info).await?;
+                let old = known.iter().find(|old| old.info.guid == info.guid);
+                let mailbox = self.list_mailbox(address, info, old).await?;
                 is_exact &= !mailbox.info.stamp.is_empty();
                 mailbox
             };
@@ -311,55 +317,14 @@ impl Backup<'_> {
         }
     }
 
-    /// Lists the messages below the mailbox's UIDNEXT, so that deliveries do not disturb the listing. If none is
-    /// missing and none has a higher MODSEQ, they are as they were in `info`. Otherwise the stamp is cleared.
-    async fn list_mailbox(&mut self, address: &str, info: MailboxInfo) -> Result<Mailbox, Failure> {
-        let mut mailbox = Mailbox {
-            info,
-            ..Mailbox::default()
-        };
-        let (mut page, mut after, mut listed, mut highest_modseq) = (Vec::new(), 0, 0, 0);
-        let mut has_more = mailbox.info.messages > 0;
-        while has_more {
-            let listing = match self.transfer.messages(address, &mailbox.info.guid, after).await {
-                Err(failure) if failure.exit == Exit::NoSuchObject => break,
-                listing => listing?,
-            };
-            has_more = listing.more && !listing.messages.is_empty();
-            for message in listing.messages {
-                if message.uid >= mailbox.info.uid_next {
-                    has_more = false;
-                    break;
-                }
-                (after, listed, highest_modseq) = (message.uid, listed + 1, message.modseq.max(highest_modseq));
-                let date = message.internal_date;
-                if date < self.options.exclusions.before {
-                    mailbox.newest_excluded = mailbox.newest_excluded.max(Some(date));
-                    continue;
-                }
-                mailbox.oldest = Some(mailbox.oldest.unwrap_or(date).min(date));
-                mailbox.count += 1;
-                mailbox.bytes += message.size;
-                page.push(message);
-                // About one UID in 1024 ends a page, so that a change leaves the other pages as they are.
-                if after.wrapping_mul(0x9E37_79B1) >> 22 == 0 || page.len() >= PAGE_MESSAGES_MAX {
-                    mailbox.pages.push(self.writer.add_catalog(&page).await?);
-                    page.clear();
-                }
-            }
-        }
-        if !page.is_empty() {
-            mailbox.pages.push(self.writer.add_catalog(&page).await?);
-        }
-        if listed != mailbox.info.messages || highest_modseq > mailbox.info.highest_modseq {
-            mailbox.info.stamp.clear();
-            mailbox.info.highest_modseq = mailbox.info.highest_modseq.max(highest_modseq);
-        }
-        Ok(mailbox)
-    }
-
     /// Copies the messages that the target lacks, except for the pages that a finished backup has.
     async fn copy_mailbox(&mut self, address: &str, mailbox: &mut Mailbox, complete: &[String]) -> Result<(), Failure> {
+        for replaced in complete.iter().filter(|hash| !mailbox.pages.contains(hash)) {
+            // The messages of a page that cannot be read are looked up instead.
+            for message in self.repository.page(replaced).await.unwrap_or_default() {
+                self.writer.assume_present(Kind::Message, &message.blob);
+            }
+        }
         let mut unreadable = Vec::new();
         for hash in &mut mailbox.pages {
             if complete.contains(hash) {
@@ -398,12 +363,13 @@ impl Backup<'_> {
 
     /// Returns the messages that cannot be read.
     async fn copy_messages(&mut self, address: &str, page: &[MessageInfo]) -> Result<Vec<MessageInfo>, Failure> {
-        let (mut missing, mut lost) = (Vec::new(), Vec::new());
-        for message in page {
-            if !self.writer.has(Kind::Message, &message.blob).await? {
-                missing.push(message.clone());
-            }
-        }
+        let blobs: Vec<&str> = page.iter().map(|message| message.blob.as_str()).collect();
+        let present = page.iter().zip(self.writer.has_all(Kind::Message, &blobs).await?);
+        let missing: Vec<_> = present
+            .filter(|(_, has)| !has)
+            .map(|(message, _)| message.clone())
+            .collect();
+        let mut lost = Vec::new();
         for batch in batches(&missing, BATCH_MESSAGES) {
             let contents = self.transfer.read(address, batch).await?;
             for (message, bytes) in batch.iter().zip(contents) {
@@ -427,5 +393,4 @@ impl Backup<'_> {
 
 /// How often an account is listed before its last listing is accepted.
 const ROUNDS: u32 = 8;
-const PAGE_MESSAGES_MAX: usize = 4096;
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);

@@ -68,6 +68,17 @@ pub(crate) async fn prune(repository: &Repository, ids: &[String], dry_run: bool
     result
 }
 
+/// Whether the schedule may leave these expired snapshots to a later prune.
+///
+/// A prune reads every catalog and lists the whole target. For a large one, that happens only when the
+/// last backup of a week expires.
+pub(crate) fn can_wait(snapshots: &[Snapshot], expired: &[String]) -> bool {
+    let week = |snapshot: &Snapshot| snapshot.time / WEEK_MILLIS;
+    let (gone, kept): (Vec<_>, Vec<_>) = snapshots.iter().partition(|it| expired.contains(&it.id));
+    let has_successor = |gone: &&Snapshot| kept.iter().any(|it| it.time > gone.time && week(it) == week(gone));
+    gone.iter().all(has_successor) && kept.iter().any(|it| it.messages > SMALL_TARGET_MESSAGES)
+}
+
 /// Without a lock it only counts.
 pub(crate) async fn sweep(repository: &Repository, ids: &[String], lock: Option<&Lock>) -> Result<Pruned, Failure> {
     let store = &repository.store;
@@ -147,6 +158,9 @@ async fn erase_deleted(
 }
 
 const CONCURRENT_DELETES: usize = 16;
+/// A target with at most so many messages is pruned after each backup.
+const SMALL_TARGET_MESSAGES: u64 = 50_000;
+const WEEK_MILLIS: u64 = 7 * 86_400_000;
 
 #[cfg(test)]
 mod tests {
@@ -176,6 +190,29 @@ mod tests {
         assert_eq!(expired(7, 0), ["2"]);
         assert!(expired(0, 4).is_empty());
         assert!(expired(0, 2).is_empty());
+    }
+
+    #[test]
+    fn a_large_target_is_pruned_once_a_week() {
+        let sweeps = |messages, interval_days: u64| {
+            let snapshot = |number: u64| Snapshot {
+                id: number.to_string(),
+                time: number * interval_days * 86_400_000,
+                messages,
+                ..Snapshot::default()
+            };
+            let is_swept = |first: &u64| {
+                !can_wait(
+                    &Vec::from_iter((*first..first + 30).map(snapshot)),
+                    &[first.to_string()],
+                )
+            };
+            (0..28).filter(is_swept).count()
+        };
+        assert_eq!(
+            [sweeps(1_000_000, 1), sweeps(1_000_000, 7), sweeps(1000, 1)],
+            [4, 28, 28]
+        );
     }
 
     #[test]

@@ -252,7 +252,7 @@ impl Schedule {
             let (mut own, _) = repository.snapshots().await?;
             own.retain(|other| other.cluster == snapshot.cluster && other.scope.is_none());
             let expired = Retention { within, last: 1 }.expired(&own, confirmed);
-            if !expired.is_empty() {
+            if !expired.is_empty() && !prune::can_wait(&own, &expired) {
                 warning = prune::prune(&repository, &expired, false).await?.warning;
             }
         }

@@ -1,5 +1,6 @@
 //! Maintenance of nodes and sites. A command and a job run the same procedure, with the same plan and checks.
 
+mod check;
 mod nodes;
 mod restart;
 mod sites;

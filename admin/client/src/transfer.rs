@@ -7,9 +7,9 @@ use admin_api::groupware_import::{GroupwareImport, ImportResult, SieveImport};
 use admin_api::import::{FindMessages, FoundMessage, MailChange, ReadState, StatePage};
 use admin_api::system_state::{StoredRecord, SystemCursor};
 use admin_api::transfer::{
-    AccountContents, Binary, FilePage, FinishLoad, GroupwarePage, ListMessages, LoadBatch, LoadFiles, LoadGroupware,
-    LoadMailbox, LoadMessage, LoadTarget, Loaded, MailboxNumbers, MessageInfo, MessagePage, ReadMessages,
-    Subscriptions,
+    AccountContents, Binary, ChangePage, FilePage, FinishLoad, GroupwarePage, ListChanges, ListMessages, LoadBatch,
+    LoadFiles, LoadGroupware, LoadMailbox, LoadMessage, LoadTarget, Loaded, MailboxNumbers, MessageInfo, MessagePage,
+    ReadMessages, Subscriptions,
 };
 pub use admin_api::transfer::{BATCH_BYTES, BATCH_MESSAGES};
 use bytes::Bytes;
@@ -61,6 +61,18 @@ impl Transfer {
                     .send_bytes(endpoints::LIST_MESSAGES.at(address), request)
                     .await?,
             )
+        })
+    }
+
+    /// The next page of a mailbox's changes. [`Exit::NoSuchObject`] if the mailbox is gone, or the node is too old.
+    pub fn changes<'a>(&'a self, address: &'a str, mailbox_guid: &'a str, since: u64) -> Pending<'a, ChangePage> {
+        Box::pin(async move {
+            let mailbox = mailbox_guid.to_owned();
+            let (endpoint, request) = (
+                endpoints::LIST_CHANGES.at(address),
+                json(&ListChanges { mailbox, since })?,
+            );
+            decode(&self.client.send_bytes(endpoint, request).await?)
         })
     }
 

@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 
 use admin_api::endpoints;
 use admin_api::transfer::{
-    AccountContents, BATCH_BYTES, BATCH_MESSAGES, Binary, FinishLoad, ListMessages, LoadBatch, LoadMailbox,
-    LoadMessage, LoadTarget, Loaded, MailboxInfo, MailboxNumbers, MessageInfo, MessagePage, ReadMessages,
+    AccountContents, BATCH_BYTES, BATCH_MESSAGES, Binary, ChangePage, FinishLoad, ListChanges, ListMessages, LoadBatch,
+    LoadMailbox, LoadMessage, LoadTarget, Loaded, MailboxInfo, MailboxNumbers, MessageInfo, MessagePage, ReadMessages,
     Subscriptions,
 };
 use admin_error::{AdminError, Kind};
@@ -22,9 +22,10 @@ use core_types::{
 };
 use futures_util::{StreamExt, stream};
 use mailstore::load::{SourceMessage, SourceThread, UIDL_KIND};
+use mailstore::view::continues;
 use mailstore::{AccountMail, StoreError};
 use state::load::Numbers;
-use state::rows::{MailboxRow, MessageRow, SpecialUse};
+use state::rows::{Change, MailboxRow, MessageRow, SpecialUse};
 use state::{Refusal, delivered_to};
 
 use crate::backup::collections;
@@ -74,7 +75,42 @@ pub(crate) async fn list(
             .map_err(failed)?,
         None => Vec::new(),
     };
-    // Afterwards, so that a mailbox that was just deleted does not pass for an empty one.
+    let more = rows.len() > PAGE_MESSAGES;
+    rows.truncate(PAGE_MESSAGES);
+    let messages = describe(&mail, guid, &rows).await?;
+    Ok(Json(MessagePage { messages, more }))
+}
+
+pub(crate) async fn changes(
+    State(context): State<Context>,
+    Path(address): Path<String>,
+    Body(request): Body<ListChanges>,
+) -> Answer<ChangePage> {
+    let mail = mail_of(&context, &address).await?;
+    let guid = parse_id(&request.mailbox, MailboxGuid::parse_hex)?;
+    mail.sync().await.map_err(failed)?;
+    let found = mail.changes(guid, ModSeq(request.since), PAGE_MESSAGES).await;
+    let found = found.map_err(failed)?.ok_or(Refusal::NoSuchMailbox)?;
+    let mailbox = mail.mailbox(guid).await.map_err(failed)?;
+    let has_forked = mailbox.is_none_or(|row| !continues(ModSeq(request.since), row.highest_modseq));
+    let (mut rows, mut vanished) = (Vec::new(), Vec::new());
+    for change in found.changes {
+        match change {
+            Change::Message(row) => rows.push(row),
+            Change::Vanished { uid, .. } => vanished.push(uid.0),
+        }
+    }
+    Ok(Json(ChangePage {
+        messages: describe(&mail, guid, &rows).await?,
+        vanished,
+        forgotten: found.forgotten || has_forked,
+        next: found.next.map(|modseq| modseq.0),
+    }))
+}
+
+/// Adds what is stored beside these rows of a mailbox.
+async fn describe(mail: &AccountMail, guid: MailboxGuid, rows: &[MessageRow]) -> Result<Vec<MessageInfo>, AdminError> {
+    // After the rows, so that a mailbox that was just deleted does not pass for an empty one.
     let mailbox = mail
         .mailbox(guid)
         .await
@@ -84,8 +120,6 @@ pub(crate) async fn list(
         true => mail.kept_uidls().await.map_err(failed)?,
         false => BTreeMap::new(),
     };
-    let more = rows.len() > PAGE_MESSAGES;
-    rows.truncate(PAGE_MESSAGES);
     let ids: Vec<_> = rows.iter().map(|row| row.email_id).collect();
     let threads = mail.joined_threads(ids.clone()).await.map_err(failed)?;
     let addresses = mail.delivered_to(ids).await.map_err(failed)?;
@@ -96,7 +130,7 @@ pub(crate) async fn list(
             ..message_info(row, &uidls, addresses.get(&row.email_id).cloned())
         })
         .collect();
-    Ok(Json(MessagePage { messages, more }))
+    Ok(messages)
 }
 
 async fn read(

@@ -160,6 +160,13 @@ pub(crate) async fn check(State(context): State<Context>) -> Answer<api::Agreeme
     context.node.agreement().await.map(Json)
 }
 
+pub(crate) async fn check_step(
+    State(context): State<Context>,
+    Body(request): Body<api::CheckRequest>,
+) -> Answer<api::CheckStep> {
+    context.node.check_step(request).await.map(Json)
+}
+
 pub(crate) fn number(text: &str, kind: &str) -> Result<u64, AdminError> {
     text.parse()
         .map_err(|_| AdminError::new(Kind::Usage, format!("{text:?} is not a valid {kind} number")))

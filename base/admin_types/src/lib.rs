@@ -45,7 +45,7 @@ pub mod values;
 mod versions;
 mod ways;
 
-pub use self::agreement::{Agreement, GroupAgreement, ReplicaAgreement};
+pub use self::agreement::{Agreement, CheckProgress, CheckRequest, CheckStep, GroupAgreement, ReplicaAgreement};
 pub use self::caller::{Authority, Caller, Role, Source};
 pub use self::failure::{Failure, FailureDetail};
 pub use self::groups::{Alone, GroupStatus, LostNodes, Merged};
@@ -57,7 +57,7 @@ pub use self::queue::{
     QueueSearch, QueueState, QueueStatus, WaitsEnded,
 };
 pub use self::routes::{Inbound, Route, RouteTest, RouteTested, UplinkTested};
-pub use self::status::{BlobStatus, CertificateStatus, DiskStatus, NodeStatus, Status};
+pub use self::status::{BlobStatus, CertificateStatus, DiskStatus, Fill, NodeStatus, Status};
 pub use self::uplinks::{NodeUplinks, Pong, Uplink};
 pub use self::versions::{NodeVersion, Versions};
 pub use self::ways::Way;

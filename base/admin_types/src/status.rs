@@ -122,6 +122,30 @@ pub struct NodeStatus {
     /// What it cannot do although it is running. The key is absent if nothing is known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub impairment: Option<Impairment>,
+    /// Set while a node of the answering node's site copies stored mail that it lacks.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub fill: Option<Fill>,
+}
+
+/// How far a new, replaced or returning node has got with copying the stored mail. All figures are estimates.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Fill {
+    /// The message files that it is to hold.
+    pub files: u64,
+    /// Those that it has yet to copy.
+    pub files_left: u64,
+    /// The groups whose index it is still copying. Their files are not all counted yet.
+    pub groups_left: u64,
+    /// The time left at the rate so far, once that is known.
+    pub seconds_left: Option<u64>,
+}
+
+impl Fill {
+    /// The share of the files that it has.
+    #[must_use]
+    pub fn percent(self) -> u64 {
+        (self.files.saturating_sub(self.files_left).saturating_mul(100) / self.files.max(1)).min(99)
+    }
 }
 
 /// What a running node cannot do. Each includes those before it.

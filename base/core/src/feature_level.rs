@@ -184,3 +184,5 @@ pub const FORWARDED_MERGES: u32 = 8;
 pub const GUEST_METADATA: u32 = 8;
 /// Added groups get the mirror of a mirrored domain.
 pub const DOMAIN_MIRRORS: u32 = 8;
+/// Placement heeds the sizes of disks. Older planners would move the replicas back.
+pub const DISK_SIZES: u32 = 8;

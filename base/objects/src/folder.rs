@@ -105,6 +105,11 @@ pub(crate) fn get(path: &Path) -> Result<Option<Bytes>, Error> {
     Ok(bytes.map(Bytes::from))
 }
 
+pub(crate) fn size(path: &Path) -> Result<Option<u64>, Error> {
+    let metadata = unless_missing(fs::metadata(path)).map_err(failed("examine", path))?;
+    Ok(metadata.filter(fs::Metadata::is_file).map(|metadata| metadata.len()))
+}
+
 pub(crate) fn list(root: &Path, prefix: &str) -> Result<Vec<Object>, Error> {
     let (mut objects, mut folders) = (Vec::new(), vec![prefix.to_owned()]);
     while let Some(folder) = folders.pop() {

@@ -204,6 +204,33 @@ impl Store {
         }
     }
 
+    /// The sizes of these objects, in order. `None` for one that does not exist.
+    ///
+    /// # Errors
+    /// One could not be examined.
+    pub async fn sizes(&self, names: &[String]) -> Result<Vec<Option<u64>>, Error> {
+        names.iter().try_for_each(|name| self.check_name(name))?;
+        match &self.backend {
+            Backend::Folder(root) => {
+                let names = names.to_vec();
+                blocking(root, move |root| {
+                    names.iter().map(|name| folder::size(&root.join(name))).collect()
+                })
+                .await
+            }
+            Backend::S3(bucket) => {
+                let mut requests = Vec::new();
+                for name in names {
+                    requests.push(async move {
+                        let result = bucket.size(name).await;
+                        result.map_err(|error| self.failed("examine", name, &error))
+                    });
+                }
+                stream::iter(requests).buffered(S3_REQUESTS).try_collect().await
+            }
+        }
+    }
+
     /// Lists all objects below a folder such as `a/b`, sorted by name. The empty prefix lists everything.
     ///
     /// # Errors
@@ -309,7 +336,7 @@ async fn blocking<T: Send + 'static>(
     result.map_err(|error| folder::failed("access", path)(io::Error::other(error)))?
 }
 
-/// Concurrent requests of one `put_many` or `erase_deleted`.
+/// Concurrent requests of one `put_many`, `sizes` or `erase_deleted`.
 const S3_REQUESTS: usize = 16;
 
 #[cfg(test)]

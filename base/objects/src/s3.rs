@@ -213,6 +213,14 @@ impl Bucket {
         }
     }
 
+    pub(crate) async fn size(&self, name: &str) -> Result<Option<u64>, String> {
+        match self.client.head(&self.key(name)?).await {
+            Ok(object) => Ok(Some(object.size)),
+            Err(error) if is_missing(&error) => Ok(None),
+            Err(error) => Err(cause(&error)),
+        }
+    }
+
     pub(crate) async fn list(&self, prefix: &str) -> Result<Vec<Object>, String> {
         let mut listing = self.client.list(Some(&self.key(prefix)?));
         let mut objects = Vec::new();

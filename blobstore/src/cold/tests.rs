@@ -1,8 +1,11 @@
 //! Cold blobs over a tier in memory.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::time::Duration;
 
+use core_types::NodeId;
 use platform::FaultyDisk;
+use transport::{CallError, Class, Rpc, Service, ServiceId};
 
 use super::*;
 use crate::testing::{file_bytes, get, message, open, put};
@@ -13,6 +16,8 @@ struct Memory {
     corrupts_writes: AtomicBool,
     /// The answers to `locate`.
     located: Mutex<Vec<Stub>>,
+    delay: Mutex<Duration>,
+    downloads: AtomicUsize,
 }
 
 #[async_trait]
@@ -22,6 +27,11 @@ impl ColdTier for Memory {
     }
 
     async fn get(&self, stub: &Stub) -> Result<Option<Bytes>, BlobError> {
+        let delay = *self.delay.lock();
+        if !delay.is_zero() {
+            self.downloads.fetch_add(1, Ordering::Relaxed);
+            tokio::time::sleep(delay).await;
+        }
         Ok(self.objects.lock().get(&stub.name).cloned())
     }
 
@@ -142,4 +152,58 @@ async fn a_new_replica_keeps_the_file_of_an_object_that_is_released_meanwhile() 
         }
         assert_eq!(get(&replica, id).await.unwrap(), raw);
     }
+}
+
+/// Node 2, as node 1 reaches it.
+struct Peer(crate::BlobService);
+
+#[async_trait]
+impl Rpc for Peer {
+    fn node(&self) -> NodeId {
+        NodeId(1)
+    }
+
+    async fn call(
+        &self,
+        to: NodeId,
+        _: Class,
+        _: ServiceId,
+        request: Bytes,
+        timeout: Duration,
+    ) -> Result<Bytes, CallError> {
+        let answer = tokio::time::timeout(timeout, self.0.serve(NodeId(1), request)).await;
+        Ok(answer.map_err(|_| CallError::NoAnswer(to))?.unwrap())
+    }
+
+    fn is_reachable(&self, _: NodeId) -> bool {
+        true
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_peer_waits_for_one_download_from_a_slow_tier() {
+    let raw = message(2_500_000, 1);
+    let (store, tier, id, stub) = stubbed(&FaultyDisk::new(), &raw).await;
+    store.evict(id, &stub, false).await.unwrap();
+    *tier.delay.lock() = Duration::from_secs(90);
+    let here = open(&FaultyDisk::new()).await;
+    let fetcher = crate::Fetcher::new(here.clone(), Arc::new(Peer(crate::BlobService::new(store))));
+    fetcher.fetch(id, &[NodeId(2)]).await.unwrap();
+    assert!(get(&here, id).await.unwrap() == raw);
+    assert_eq!(tier.downloads.load(Ordering::Relaxed), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_with_a_tier_fetches_the_files_in_batches_and_leaves_the_cold_blobs() {
+    let (there, tier, cold, stub) = stubbed(&FaultyDisk::new(), &message(3000, 0)).await;
+    there.evict(cold, &stub, false).await.unwrap();
+    let mut ids = vec![cold];
+    for number in 1..=40 {
+        ids.push(put(&there, &message(3000, number)).await.unwrap());
+    }
+    there.flush().await.unwrap();
+    let here = open(&FaultyDisk::new()).await;
+    here.set_tier(tier);
+    let fetcher = crate::Fetcher::new(here, Arc::new(Peer(crate::BlobService::new(there))));
+    assert_eq!(fetcher.fetch_small(&ids, NodeId(2)).await.unwrap(), ids[1..]);
 }

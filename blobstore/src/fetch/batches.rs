@@ -19,10 +19,10 @@ const BLOBS_PER_REQUEST: usize = 128;
 const BATCHES_AT_ONCE: usize = 2;
 
 impl Fetcher {
-    /// Makes those of these blobs durable here that a node of this site has as small files, and returns them.
+    /// Makes those of these blobs durable here that a node of this site has as small files, and returns them. A cold
+    /// blob has no file there, so it is left for the fetch that gives it a stub.
     pub(crate) async fn fetch_small(&self, ids: &[BlobId], node: NodeId) -> Result<Vec<BlobId>, BlobError> {
-        // A blob that is in the cold tier must get a stub instead.
-        if ids.len() < BLOBS_MIN || self.store.files().cold.is_attached() {
+        if ids.len() < BLOBS_MIN {
             return Ok(Vec::new());
         }
         let batches: Vec<_> = ids

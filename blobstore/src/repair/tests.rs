@@ -258,9 +258,7 @@ async fn whoever_is_known_to_lack_a_blob_is_not_asked_for_it_first() {
     cluster.deliver(&[3]).await;
     cluster.repair_missing(NodeId(2)).await;
     let asked = cluster.has_asked();
-    let described = asked
-        .iter()
-        .filter(|request| matches!(request, Request::Describe { .. }));
+    let described = asked.iter().filter(|request| matches!(request, Request::Open { .. }));
     assert_eq!(described.count(), 1, "{asked:?}");
 }
 
@@ -293,7 +291,7 @@ async fn what_came_while_a_voter_was_away_is_counted_and_asked_for_and_nothing_e
     cluster.repair_missing(NodeId(3)).await;
     assert_eq!(cluster.report(3), RepairReport::default());
     let asked = cluster.has_asked();
-    let fetched = |request: &Request| matches!(request, Request::Describe { .. } | Request::ReadFrame { .. });
+    let fetched = |request: &Request| matches!(request, Request::Open { .. } | Request::ReadFrame { .. });
     assert!(asked.len() == 6 && asked.iter().all(fetched), "{asked:?}");
     cluster.repair_missing(NodeId(1)).await;
     assert_eq!(cluster.report(1), RepairReport::default());
@@ -666,4 +664,91 @@ async fn an_empty_node_fetches_small_blobs_in_batches_and_a_bad_one_from_another
             id
         );
     }
+}
+
+impl Cluster {
+    /// An orderly restart. `meanwhile` runs while the node is down.
+    async fn resume(&mut self, node: NodeId, meanwhile: impl FnOnce(&BlobStore)) {
+        self.hear(node);
+        let checkpoint = self.nodes[&node].repair.checkpoint();
+        meanwhile(&self.nodes[&node].store);
+        self.restart(node);
+        let repair = &mut self.nodes.get_mut(&node).unwrap().repair;
+        repair.resume(checkpoint, &self.referenced).await.unwrap();
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_restart_from_a_checkpoint_compares_nothing_and_forgets_nothing() {
+    let (mut cluster, node) = (Cluster::new(3).await, NodeId(1));
+    for _ in 0..9 {
+        cluster.deliver(&[1, 2, 3]).await;
+    }
+    cluster.round(node).await;
+    cluster.deliver(&[2, 3]).await;
+    cluster.deliver(&[1, 2]).await;
+    cluster.has_asked();
+    cluster.resume(node, |_| ()).await;
+    let report = cluster.report(1);
+    assert_eq!((report.lacking_here, report.under_replicated), (1, 2));
+    assert!(cluster.nodes[&node].repair.is_verified_locally());
+    assert_eq!(cluster.has_asked(), []);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_checkpoint_is_not_believed_if_files_are_gone() {
+    let (mut cluster, node) = (Cluster::new(3).await, NodeId(1));
+    for _ in 0..9 {
+        cluster.deliver(&[1, 2, 3]).await;
+    }
+    cluster.round(node).await;
+    let last = *cluster.referenced.0.lock().last().unwrap();
+    let remove = |store: &BlobStore| _ = store.files().remove(last).unwrap();
+    cluster.resume(node, remove).await;
+    assert!(!cluster.nodes[&node].repair.is_verified_locally());
+    while cluster.compare(node).await == Compared::Soon {}
+    assert_eq!(cluster.report(1).lacking_here, 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_fill_continues_at_its_cursor_and_estimates_what_is_left() {
+    let (mut cluster, node) = (Cluster::new(3).await, NodeId(1));
+    for _ in 0..300 {
+        cluster.deliver(&[2, 3]).await;
+    }
+    cluster.restart(node);
+    for _ in 0..50 {
+        assert_eq!(cluster.compare(node).await, Compared::Soon);
+    }
+    cluster.repair_missing(node).await;
+    let progress = cluster.nodes[&node].repair.progress();
+    assert_eq!((progress.checked, progress.fetched), (150, 150));
+    assert!((100..200).contains(&progress.to_fetch), "{progress:?}");
+
+    cluster.resume(node, |_| ()).await;
+    assert!(!cluster.nodes[&node].repair.is_verified_locally());
+    let mut pages = 0;
+    while cluster.compare(node).await == Compared::Soon {
+        pages += 1;
+    }
+    assert_eq!(pages, 50);
+    cluster.repair_missing(node).await;
+    let repair = &cluster.nodes[&node].repair;
+    assert!(repair.is_complete_locally());
+    assert_eq!((repair.progress().total, repair.progress().to_fetch), (300, 0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn two_new_nodes_fetch_their_batches_from_the_voter() {
+    let mut cluster = Cluster::new(3).await;
+    (cluster.voters, cluster.learners) = ([NodeId(1)].into(), [NodeId(2), NodeId(3)].into());
+    for _ in 0..40 {
+        cluster.deliver(&[1]).await;
+    }
+    cluster.restart(NodeId(2));
+    while cluster.compare(NodeId(2)).await == Compared::Soon {}
+    cluster.repair_missing(NodeId(2)).await;
+    assert_eq!(cluster.report(2).lacking_here, 0);
+    let asked = cluster.has_asked();
+    assert!(matches!(asked[..], [Request::ReadFiles { .. }]), "{asked:?}");
 }

@@ -85,6 +85,8 @@ pub const RETURNED: &str = "returned";
 pub(crate) const REMEMBERED: &str = "remembered";
 /// The time and progress of the last scrub: see [`crate::maintenance::scrub`].
 pub(crate) const SCRUB: &str = "scrub";
+/// The directory of what blob repair knew at the last orderly stop: see [`crate::maintenance::copies::checkpoints`].
+pub(crate) const CHECKPOINTS: &str = "copies";
 /// Readings of the wall clock, with the running time of each: see [`crate::clocks`].
 pub(crate) const CLOCK: &str = "clock";
 

@@ -107,6 +107,7 @@ pub struct Cluster {
     repair_permits: Semaphore,
     manifest: Manifest,
     manifests: Manifests,
+    checkpoints: maintenance::copies::checkpoints::Checkpoints,
     fence: Arc<Fence>,
     /// The first failed sync of the data directory.
     sync_failure: watch::Sender<Option<String>>,

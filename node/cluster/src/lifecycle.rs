@@ -99,6 +99,7 @@ impl Cluster {
             let _ = tokio::time::timeout(STOP_TIMEOUT, self.store.blobs().flush()).await;
             let _ = tokio::time::timeout(STOP_TIMEOUT, self.log.finish_blobs()).await;
             manifests::finish(self, &replicas).await;
+            maintenance::copies::checkpoints::finish(self, &replicas).await;
             self.transport.shutdown().await;
             tracing::info!("stopped");
         })
@@ -143,7 +144,7 @@ impl Cluster {
         let store = self.store.clone();
         tasks.spawn(async move { store.follow(group).await });
         tasks.spawn(manifests::write(Arc::clone(self), group, opened.incarnation(), kind));
-        tasks.spawn(maintenance::copies::run(Arc::clone(self), group));
+        tasks.spawn(maintenance::copies::run(Arc::clone(self), opened));
     }
 
     /// Records that a group cannot be opened, and logs each new reason once.

@@ -44,6 +44,8 @@ pub struct Health {
     pub removal: Removal,
     /// How far the voters have confirmed this node's blobs, while it leaves.
     pub(crate) handover: crate::membership::handover::Progress,
+    /// The blob scans, and the progress of blob repair.
+    pub(crate) scans: copies::scans::Scans,
     messages: census::MessageCount,
     /// Scans the queues.
     pub queues: queue::Scanner,
@@ -67,34 +69,11 @@ struct Findings {
     merge_errors: BTreeMap<GroupId, String>,
     wait_reasons: BTreeMap<GroupId, String>,
     move_errors: BTreeMap<AccountId, String>,
-    requested_scan: u64,
-    finished_scans: BTreeMap<GroupId, u64>,
 }
 
 impl Health {
     fn lock(&self) -> MutexGuard<'_, Findings> {
         self.findings.lock()
-    }
-
-    /// Requests a blob scan: a check that this node has every blob of its groups. Returns the scan's number.
-    pub(crate) fn request_scan(&self) -> u64 {
-        let mut findings = self.lock();
-        findings.requested_scan += 1;
-        findings.requested_scan
-    }
-
-    /// The number of the latest blob scan that was requested.
-    pub(crate) fn requested_scan(&self) -> u64 {
-        self.lock().requested_scan
-    }
-
-    pub(crate) fn set_finished_scan(&self, group: GroupId, scan: u64) {
-        self.lock().finished_scans.insert(group, scan);
-    }
-
-    /// The number of the latest blob scan that a group has finished.
-    pub(crate) fn finished_scan(&self, group: GroupId) -> u64 {
-        self.lock().finished_scans.get(&group).copied().unwrap_or(0)
     }
 
     /// The latest counts of a group's missing and under-replicated blobs.
@@ -136,6 +115,7 @@ impl Health {
 
     /// Drops the blob and manifest findings of a group that no longer has a replica on this node.
     pub(crate) fn forget(&self, group: GroupId) {
+        self.scans.forget(group);
         let mut findings = self.lock();
         findings.blob_reports.remove(&group);
         findings.lacking_since.remove(&group);
@@ -232,12 +212,12 @@ pub(crate) fn spawn_all(cluster: &Arc<Cluster>, tasks: &mut JoinSet<()>) {
 pub fn watch_syncs(cluster: &Arc<Cluster>) -> BoxFuture<'_, String> {
     Box::pin(async move {
         tokio::select! {
-                    biased;
-                    error = cluster.log.failed() => error.to_string(),
-        reason = crate::wait_for_reason(&cluster.sync_failure) => reason,
-                    reason = cluster.store.blobs().sync_failed() => reason,
-                    reason = cluster.groups.failed() => reason,
-                }
+            biased;
+            error = cluster.log.failed() => error.to_string(),
+            reason = crate::wait_for_reason(&cluster.sync_failure) => reason,
+            reason = cluster.store.blobs().sync_failed() => reason,
+            reason = cluster.groups.failed() => reason,
+        }
     })
 }
 
@@ -396,12 +376,22 @@ async fn keep_connections(cluster: Arc<Cluster>) {
 }
 
 /// Makes the groups that hold on to old log segments take a snapshot, so that the segments can be deleted.
+///
+/// A round of snapshots rewrites the whole index, so it waits until the log has an eighth of their size, or half of it
+/// during an import. The log stays no longer than that, because a start reads it.
 async fn compact_log(cluster: Arc<Cluster>) {
     let worker = cluster.workers.register("log-compaction");
+    let (mut segment, mut busy_until) = (cluster.log.current_segment(), Instant::now());
     loop {
         tokio::time::sleep(LOG_POLL).await;
         let _run = worker.start();
-        cluster.groups.compact_log(LOG_SEGMENTS_KEPT, LOG_POLL).await;
+        let current = cluster.log.current_segment();
+        if std::mem::replace(&mut segment, current) != current {
+            busy_until = Instant::now() + LOG_BUSY_FOR;
+        }
+        let ratio = if Instant::now() < busy_until { 2 } else { 8 };
+        let kept = LOG_SEGMENTS_KEPT.max(cluster.groups.snapshot_segments() / ratio);
+        cluster.groups.compact_log(kept, LOG_POLL).await;
     }
 }
 
@@ -421,3 +411,5 @@ const CONNECTIONS_POLL: Duration = Duration::from_secs(1);
 const LOG_POLL: Duration = Duration::from_secs(30);
 /// The log may have this many segments before snapshots are requested.
 const LOG_SEGMENTS_KEPT: usize = 4;
+/// The log counts as busy for so long after it has filled a segment.
+const LOG_BUSY_FOR: Duration = Duration::from_secs(180);

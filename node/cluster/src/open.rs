@@ -18,6 +18,7 @@ use transport::{NodeIdentity, Rpc, ServiceId, Transport};
 use crate::clocks::Clocks;
 use crate::environment::{Environment, Network};
 use crate::files::{self, IDENTITY, PLACES, Places, SEED, Seed};
+use crate::maintenance::copies::checkpoints::Checkpoints;
 use crate::maintenance::manifests::Manifests;
 use crate::membership::fence::{Fence, GatedRpc, GatedService};
 use crate::membership::members::Members;
@@ -141,6 +142,7 @@ impl Cluster {
             _blob_sink: blob_sink,
             manifest,
             manifests: Manifests::default(),
+            checkpoints: Checkpoints::default(),
             clock,
             clocks,
             entropy,

@@ -63,6 +63,7 @@ pub(crate) struct ClusterLayout {
     pub(crate) limits_replicas: bool,
     pub(crate) front_only: BTreeSet<NodeId>,
     pub(crate) failure_domains: BTreeMap<NodeId, String>,
+    pub(crate) disk_bytes: BTreeMap<NodeId, u64>,
 }
 
 impl ClusterLayout {
@@ -75,16 +76,19 @@ impl ClusterLayout {
             let mut duties = BTreeMap::new();
             let mut front_only = BTreeSet::new();
             let mut failure_domains = BTreeMap::new();
+            let mut disk_bytes = BTreeMap::new();
             for row in &nodes {
                 duties.insert(row.node, reader.duty(row.node)?);
                 front_only.extend(reader.is_front_only(row)?.then_some(row.node));
-                let label = profile::read(reader, row)?.failure_domain;
-                failure_domains.extend(label.map(|label| (row.node, label)));
+                let profile = profile::read(reader, row)?;
+                failure_domains.extend(profile.failure_domain.map(|label| (row.node, label)));
+                disk_bytes.extend(profile.disk_bytes.map(|bytes| (row.node, bytes)));
             }
             Ok(Self {
                 limits_replicas: reader.has_large_sites()?,
                 front_only,
                 failure_domains,
+                disk_bytes,
                 nodes,
                 duties,
                 groups: reader.groups()?,

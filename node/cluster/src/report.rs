@@ -18,6 +18,7 @@ use tokio::time::Instant;
 use transport::{Class, Handler, Protocol, Refused, RequestError, ServiceId};
 
 use crate::Cluster;
+use crate::maintenance::copies::scans::{Depth, NodeProgress};
 use crate::membership::handover::{self, Handover};
 use crate::placement::planner::{self, Voters};
 use crate::placement::{Replicas, retire};
@@ -27,7 +28,7 @@ use crate::uplinks::{self, Link, PathInfo, Waiting};
 /// A request for information about the receiving node.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 enum Request {
-    /// The state of all its replicas. With `rescan`, it also starts a blob scan in the background.
+    /// The state of all its replicas. With `rescan`, it also starts a full blob scan in the background.
     Report {
         #[serde(rename = "afresh")]
         rescan: bool,
@@ -66,6 +67,10 @@ enum Request {
     HasRetired { group: GroupId },
     /// Whether it has changes of its own from survivor mode or a recovery that are not merged.
     HasUnmerged,
+    /// Starts a quick blob scan.
+    QuickScan,
+    /// How far it has got with checking and fetching its blobs.
+    Progress,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -91,6 +96,9 @@ enum Response {
     Voters(Vec<Voters>),
     HasRetired(bool),
     HasUnmerged(bool),
+    /// The scan's number.
+    QuickScan(u64),
+    Progress(NodeProgress),
 }
 
 /// Why a node gave no usable answer.
@@ -239,24 +247,29 @@ async fn answer(cluster: &Cluster, request: Request) -> Response {
                 || !cluster.groups.ended().is_empty()
                 || cluster.survivors.unmerged_groups().await > 0,
         ),
+        Request::QuickScan => Response::QuickScan(start_scan(cluster, Depth::Quick)),
+        Request::Progress => Response::Progress(cluster.health.scans.progress()),
         Request::Version => Response::Version(NodeVersion::own()),
         Request::Time => Response::Time(cluster.clocks.system_time()),
         Request::Handover { groups } => Response::Handover(Box::pin(handover::advance(cluster, &groups)).await),
     }
 }
 
+fn start_scan(cluster: &Cluster, depth: Depth) -> u64 {
+    let scan = cluster.health.scans.request(depth);
+    cluster.notify_replica_change();
+    scan
+}
+
 async fn own_report(cluster: &Cluster, rescan: bool) -> NodeReport {
-    let requested_scan = if rescan {
-        let scan = cluster.health.request_scan();
-        cluster.notify_replica_change();
-        scan
-    } else {
-        cluster.health.requested_scan()
+    let requested_scan = match rescan {
+        true => start_scan(cluster, Depth::Full),
+        false => cluster.health.scans.requested(),
     };
     let groups = cluster.groups.list().into_iter().map(|group| group.group());
     let finished_scan = groups
         .filter(|group| *group != GroupId::DIRECTORY)
-        .map(|group| cluster.health.finished_scan(group))
+        .map(|group| cluster.health.scans.finished(group))
         .min()
         .unwrap_or(requested_scan);
     let mut replicas = Vec::new();
@@ -337,11 +350,10 @@ async fn own_mailbox_digests(cluster: &Cluster, group: GroupId) -> (Option<u64>,
 pub(crate) async fn collect_reports(
     cluster: &Cluster,
     members: &[NodeId],
-    rescan: bool,
 ) -> BTreeMap<NodeId, Result<NodeReport, ReportError>> {
     let asked = members.iter().map(|node| async move {
         let (answer, leaving, alone) = tokio::join!(
-            ask(cluster, *node, Request::Report { rescan }, TIMEOUT),
+            ask(cluster, *node, Request::Report { rescan: false }, TIMEOUT),
             ask(cluster, *node, Request::Leaving, TIMEOUT),
             ask(cluster, *node, Request::Alone, TIMEOUT),
         );
@@ -371,6 +383,34 @@ pub(crate) async fn collect_reports(
         (*node, report)
     });
     join_all(asked).await.into_iter().collect()
+}
+
+/// Starts a blob scan on a node, and returns its number. A version without quick scans starts a full one.
+pub(crate) async fn request_scan(cluster: &Cluster, node: NodeId, depth: Depth) -> Option<u64> {
+    if depth == Depth::Quick {
+        match ask(cluster, node, Request::QuickScan, TIMEOUT).await {
+            Ok(Response::QuickScan(scan)) => return Some(scan),
+            Err(RequestError::Unknown(_)) => {}
+            _ => return None,
+        }
+    }
+    match ask(cluster, node, Request::Report { rescan: true }, TIMEOUT).await {
+        Ok(Response::Report(report)) => Some(report.requested_scan),
+        _ => None,
+    }
+}
+
+/// How far a node has got with its blobs; `None` if it does not say.
+pub(crate) async fn progress(cluster: &Cluster, node: NodeId) -> Option<NodeProgress> {
+    match ask(cluster, node, Request::Progress, QUICK_TIMEOUT).await {
+        Ok(Response::Progress(progress)) => Some(progress),
+        _ => None,
+    }
+}
+
+/// How far a node is filled; `None` if it is not being filled, or does not say.
+pub fn fill(cluster: &Cluster, node: NodeId) -> core_types::BoxFuture<'_, Option<admin_types::Fill>> {
+    Box::pin(async move { progress(cluster, node).await?.fill() })
 }
 
 /// Combines the two responses about a node's spool; `None` if either failed. A request that its version does not know

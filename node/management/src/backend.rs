@@ -392,6 +392,10 @@ impl admin::Node for Backend {
         survey::agreement(&self.cluster).await
     }
 
+    async fn check_step(&self, request: api::CheckRequest) -> Result<api::CheckStep, AdminError> {
+        survey::check_step(&self.cluster, request).await
+    }
+
     fn dns(&self) -> Option<Arc<dyn api::DomainDns<AdminError>>> {
         Some(Arc::<zone::Zones>::clone(&self.zones))
     }
@@ -524,6 +528,7 @@ impl Backend {
             roles: profile.roles,
             failure_domain: profile.failure_domain,
             impairment: None,
+            fill: None,
         }
     }
 

@@ -20,9 +20,9 @@ READER = OWNER | {"mail-reader"}
 MAIL = READER | {"mail-admin"}
 
 # Every role without a tenant may call these.
-CLUSTER_VIEWS = """status check versions workers backups resources history account_move without_verifier bans sites
-    ping_site mirrors uplinks departure node_process groups remains certificates settings search_status storage
-    keys purge_status legal_holds scanners routes edges"""
+CLUSTER_VIEWS = """status check check_step versions workers backups resources history account_move without_verifier
+    bans sites ping_site mirrors uplinks departure node_process groups remains certificates settings search_status
+    storage keys purge_status legal_holds scanners routes edges"""
 CLUSTER_DUTIES = {"clear_bans": USERS, "show_daily_report": READER, "send_daily_report": READER, "send_reports": MAIL}
 CLUSTER_DUTIES |= {"reputation": ANY, "reset_reputation": MAIL, "test_dns_lists": MAIL}
 CLUSTER_DUTIES |= {"large_senders": ANY, "load_large_senders": MAIL}
@@ -92,6 +92,7 @@ def reads(it):
     yield "list_files", READER, it.ann, {}
     yield "read_groupware", READER, it.ann, {}
     yield "list_messages", READER, it.ann, {"mailbox": it.inbox["mailbox"]["guid"], "after_uid": 0}
+    yield "list_changes", READER, it.ann, {"mailbox": it.inbox["mailbox"]["guid"], "since": 0}
     yield "find_messages", READER, it.ann, {"messages": ["00" * 16]}
     yield "import_state", READER, it.ann, {"prefix": ""}
     yield "read_messages", READER, it.ann, {"blobs": [[it.message["blob"], it.message["size"]]]}
@@ -228,6 +229,7 @@ def overreaches(own, other):
     yield "change_list", own.list, {"owner": other.ann}
     yield "set_journal", own.domain, {"address": other.ann}
     yield "list_messages", own.ann, {"mailbox": other.inbox["mailbox"]["guid"], "after_uid": 0}
+    yield "list_changes", own.ann, {"mailbox": other.inbox["mailbox"]["guid"], "since": 0}
     yield "load_messages", own.ann, load(other)
     yield "search_deleted", None, {"address": own.ann, "account_id": other.deleted["account_id"]}
     for name in "undelete", "purge":

@@ -27,7 +27,7 @@ class _Handler(HttpHandler):
             body = self.server.listing(dict(urllib.parse.parse_qsl(url.query)))
         self.reply(status, body, {"ETag": '"1"'})
 
-    do_GET = do_PUT = do_DELETE = respond
+    do_GET = do_HEAD = do_PUT = do_DELETE = respond
 
 
 class _KeepAlive(_Handler):

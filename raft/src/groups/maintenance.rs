@@ -52,16 +52,45 @@ pub(super) async fn supervise(group: Group) {
 }
 
 impl Groups {
-    /// Asks the groups with entries before the latest `segments` for snapshots, evenly over `period`. Under load that
-    /// is every group, and clients would wait for them all. The configured bounds on the log do not wait for this.
+    /// Shortens the log to its latest `segments`, so that a start has little to read. The groups with earlier entries
+    /// take their turns evenly over `period`: under load that is every group, and clients would wait for them all. The
+    /// configured bounds on the log do not wait for this.
     pub async fn compact_log(&self, segments: usize, period: Duration) {
-        let keys = self.inner.dependencies.log.pinning(segments);
+        let log = &self.inner.dependencies.log;
+        let keys = log.pinning(segments);
         for key in &keys {
-            if let Some(group) = self.group(key.group) {
-                group.trigger_snapshot().await;
+            if let Some((group, last)) = self.group(key.group).zip(log.last_pinning_entry(*key, segments)) {
+                // The entries that a quiet group keeps behind its snapshot pin the log too, and need no new snapshot.
+                match group.status().snapshot.and_then(|snapshot| snapshot.checked_sub(last)) {
+                    Some(kept) => group.purge_log(kept).await,
+                    None => group.trigger_snapshot().await,
+                }
             }
             tokio::time::sleep(period / u32::try_from(keys.len()).unwrap_or(u32::MAX)).await;
         }
+    }
+
+    /// The size of all snapshots together, in segments of the log. With a log of that size between two rounds of
+    /// snapshots, their cost for each op does not grow with the store.
+    #[must_use]
+    pub fn snapshot_segments(&self) -> usize {
+        self.inner.snapshot_segments()
+    }
+}
+
+impl Inner {
+    fn snapshot_segments(&self) -> usize {
+        let bytes: u64 = self
+            .list()
+            .iter()
+            .map(|group| group.inner.replica.snapshot_bytes())
+            .sum();
+        usize::try_from(bytes / self.dependencies.log.segment_bytes()).unwrap_or(usize::MAX)
+    }
+
+    /// The bound on the log's segments.
+    pub(super) fn log_segments_max(&self) -> usize {
+        self.config.log_segments_kept.max(self.snapshot_segments())
     }
 }
 
@@ -77,8 +106,9 @@ async fn bound_log(inner: &Inner, groups: &[Group]) {
         let keys = log.pinning(segments).into_iter();
         keys.filter_map(|key| groups.iter().find(|group| group.group() == key.group))
     };
-    pinning(config.log_segments_kept.saturating_mul(HELD_LOG_FACTOR)).for_each(stop_waiting_for_transfers);
-    for group in pinning(config.log_segments_kept) {
+    let segments_max = inner.log_segments_max();
+    pinning(segments_max.saturating_mul(HELD_LOG_FACTOR)).for_each(stop_waiting_for_transfers);
+    for group in pinning(segments_max) {
         group.release_log().await;
         // Only entries that are not applied yet: `everpost purge` relies on the others going with their segments.
         let status = group.status();
@@ -158,6 +188,7 @@ pub(super) async fn maintain(inner: Weak<Inner>) {
             scrub_at = Instant::now() + config.scrub_interval / u32::try_from(count).unwrap_or(u32::MAX);
             if let Some(group) = groups.get(scrubbed % count) {
                 group.inner.replica.request_scrub();
+                group.scrub_snapshot();
             }
             scrubbed += 1;
         }

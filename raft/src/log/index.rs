@@ -436,6 +436,15 @@ impl Index {
             .map(|(key, _)| *key)
             .collect()
     }
+
+    /// The index of a group's last entry in a segment below `bound`.
+    pub(crate) fn last_entry_before(&self, key: GroupKey, bound: u64) -> Option<u64> {
+        let group = self.groups.get(&key)?;
+        let is_before = |slot: &Slot| slot.place.is_some_and(|place| place.segment < bound);
+        (group.slots.partition_point(is_before) as u64)
+            .checked_sub(1)
+            .map(|position| group.first + position)
+    }
 }
 
 static NEW_GROUP: GroupLog = GroupLog {

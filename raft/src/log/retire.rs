@@ -7,7 +7,7 @@ use core_types::{BoxFuture, DiskError, DiskErrorKind};
 use tokio::sync::oneshot;
 
 use super::record::Stored;
-use super::{Done, GroupKey, Item, LogError, Segment, SharedLog};
+use super::{Done, GroupKey, Item, LogError, Segment, Segments, SharedLog};
 
 /// A shrunk segment counts as at least one part in so many of a whole one, which bounds the open files.
 const SHARE_LEAST: u64 = 16;
@@ -26,14 +26,34 @@ impl SharedLog {
     #[must_use]
     pub fn pinning(&self, segments: usize) -> Vec<GroupKey> {
         let shared = self.inner.lock();
-        let mut room = self.segment_bytes().saturating_mul(segments.max(1) as u64);
-        for (number, segment) in shared.segments.iter().rev() {
+        let bound = self.first_kept(&shared.segments, segments);
+        bound.map_or_else(Vec::new, |bound| shared.index.with_entries_before(bound))
+    }
+
+    /// The entry up to which a group has to purge so that it is no longer among [`Self::pinning`].
+    #[must_use]
+    pub fn last_pinning_entry(&self, key: GroupKey, segments: usize) -> Option<u64> {
+        let shared = self.inner.lock();
+        let bound = self.first_kept(&shared.segments, segments)?;
+        shared.index.last_entry_before(key, bound)
+    }
+
+    /// The number of the segment that is being written.
+    #[must_use]
+    pub fn current_segment(&self) -> u64 {
+        self.inner.lock().segments.keys().next_back().copied().unwrap_or(0)
+    }
+
+    /// The number of the first among the latest `count` segments; `None` if there are no earlier ones.
+    fn first_kept(&self, segments: &Segments, count: usize) -> Option<u64> {
+        let mut room = self.segment_bytes().saturating_mul(count.max(1) as u64);
+        for (number, segment) in segments.iter().rev() {
             match room.checked_sub(self.weight(segment)) {
                 Some(left) => room = left,
-                None => return shared.index.with_entries_before(number + 1),
+                None => return Some(number + 1),
             }
         }
-        Vec::new()
+        None
     }
 
     fn weight(&self, segment: &Segment) -> u64 {

@@ -185,3 +185,50 @@ async fn a_node_writes_one_snapshot_at_a_time() {
     });
     assert_eq!(Vec::from_iter(steps), ["begin", "end"].repeat(4));
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_entries_behind_a_snapshot_cause_no_further_snapshots() {
+    let mut cluster = Cluster::start(1, 1).await;
+    write(&mut cluster, 15, 200_000).await;
+    let node = cluster.running[&1].clone();
+    let mut snapshots = BTreeSet::new();
+    for _ in 0..4 {
+        node.compact_log(1, Duration::from_secs(10)).await;
+        snapshots.insert(cluster.group(1).status().snapshot);
+        write(&mut cluster, 1, 1).await;
+    }
+    assert_eq!(snapshots.len(), 1, "{snapshots:?}");
+    assert_eq!(cluster.log(1).pinning(1), []);
+    let status = cluster.group(1).status();
+    assert!(status.purged < status.snapshot, "recent entries stay: {status:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_bound_on_the_log_grows_with_the_snapshots() {
+    let mut cluster = Cluster::start_with(1, 1, |config| config.log_segments_kept = 2).await;
+    let (mut snapshot, mut written) = (None, 0);
+    let rows = cluster.log(1).segment_bytes() * 40 / 200_000;
+    for row in 0..rows {
+        cluster.set(1, &format!("n{row}"), &"x".repeat(200_000)).await.unwrap();
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        let now = cluster.group(1).status().snapshot;
+        if std::mem::replace(&mut snapshot, now) != now {
+            written += cluster.group(1).inner.replica.snapshot_bytes();
+        }
+    }
+    assert!(
+        (1..4 * rows * 200_000).contains(&written),
+        "{written} bytes of snapshots for {rows} rows"
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_scrub_replaces_a_corrupt_snapshot() {
+    let cluster = large_group(|config| config.scrub_interval = Duration::from_secs(80)).await;
+    let file = cluster.group(1).inner.replica.current_snapshot().unwrap();
+    let disk = &cluster.machines[&1].disk;
+    disk.flip_bit(&file.path, 1_000_000, 2);
+    tokio::time::sleep(Duration::from_secs(100)).await;
+    let file = cluster.group(1).inner.replica.current_snapshot().unwrap();
+    crate::snapshot::verify(&**disk, &file.path).unwrap();
+}

@@ -110,6 +110,13 @@ impl AccountMail {
 /// A mailbox with fewer messages has no files. Reason: deliveries to it cost nothing more, and it is soon derived.
 pub const MESSAGES_MIN: usize = 2000;
 
+/// The time between two sweeps of derived data that read the rows of so many messages: an hour for each 50,000, and at
+/// most twelve. It holds for these files and for the full-text index.
+#[must_use]
+pub fn sweep_period(messages: u64) -> std::time::Duration {
+    std::time::Duration::from_secs(3600 * (messages / 50_000).clamp(1, 12))
+}
+
 /// What the lists of common clients ask for.
 const FIELDS: [&str; 44] = [
     "bcc",

@@ -1,4 +1,4 @@
-//! What the indexer has left to do: the mailboxes that changed, and how far each was indexed. Kept in memory only.
+//! What the indexer has left to do: the mailboxes that changed, and how far each was indexed.
 //!
 //! Listeners and searches only add work. The indexer alone moves cursors, and clears a mark unless it was set again
 //! meanwhile. A mailbox that waits for other replicas has a [`Wait`] instead of the mark. So [`Backlog::pending`] is 0
@@ -41,6 +41,8 @@ struct State {
     offered: BTreeSet<Mailbox>,
     waiting: BTreeMap<Mailbox, Wait>,
     cursors: BTreeMap<Mailbox, Cursor>,
+    /// The cursors from before the start, of groups that were not listed yet.
+    resumed: BTreeMap<Mailbox, Cursor>,
     /// The sum of [`Cursor::failed`].
     failed: u64,
     /// Messages before the cursors that are not written yet.
@@ -115,6 +117,17 @@ impl Backlog {
         self.state().start_over();
     }
 
+    /// Takes the cursors from before the start.
+    pub(crate) fn resume(&self, cursors: BTreeMap<Mailbox, Cursor>) {
+        self.state().resumed = cursors;
+    }
+
+    pub(crate) fn cursors(&self) -> BTreeMap<Mailbox, Cursor> {
+        let state = self.state();
+        let all = state.resumed.iter().chain(&state.cursors);
+        all.map(|(mailbox, cursor)| (*mailbox, *cursor)).collect()
+    }
+
     /// Reads a mailbox again from its start.
     pub(crate) fn rewind(&self, mailbox: Mailbox) {
         self.state().rewind(mailbox);
@@ -165,9 +178,14 @@ impl Backlog {
         };
         self.state().forget_mailboxes(group);
         for mailbox in mailboxes(store, group).await? {
-            self.state().mark((group, mailbox));
+            let mut state = self.state();
+            state.mark((group, mailbox));
+            if let Some(cursor) = state.resumed.get(&(group, mailbox)).copied() {
+                state.set_cursor((group, mailbox), cursor);
+            }
         }
         let mut state = self.state();
+        state.resumed.retain(|(other, _), _| *other != group);
         if state.unlisted.get(&group) == Some(&event) {
             state.unlisted.remove(&group);
         }
@@ -329,6 +347,7 @@ impl State {
     }
 
     fn start_over(&mut self) {
+        self.resumed.clear();
         for group in self.groups.clone() {
             self.unlist(group);
         }

@@ -54,6 +54,11 @@ impl Catalog {
         &self.segments
     }
 
+    /// The number of live documents.
+    pub(crate) fn documents(&self) -> u64 {
+        self.segments.values().map(|size| u64::from(size.live)).sum()
+    }
+
     /// Adds a segment. Its documents replace others of the same messages.
     pub(crate) fn add(&mut self, segment: u32, manifest: &Manifest) {
         let docs = u32::try_from(manifest.blobs.len()).unwrap_or(u32::MAX);

@@ -118,7 +118,7 @@ impl Index {
         let catalog = self.catalog();
         Status {
             state,
-            indexed: catalog.segments().values().map(|size| u64::from(size.live)).sum(),
+            indexed: catalog.documents(),
             pending,
             bytes: catalog.segments().values().map(|size| size.bytes).sum(),
         }

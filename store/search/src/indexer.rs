@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use core_types::{AccountId, GroupId, Uid};
 use directory::Account;
+use mailstore::columns::sweep_period;
 use mailstore::{AccountMail, IndexPeers, ReadAhead, StoreError};
 use state::mailbox::Reader;
 use state::rows::MessageRow;
@@ -25,7 +26,7 @@ use crate::index::Index;
 use crate::pacer::Pacer;
 use crate::segment::{self, Manifest};
 use crate::sharing::{self, Sharing, Wait};
-use crate::{Attachments, Budget, Search, sweep};
+use crate::{Attachments, Budget, Search, saved_cursors, sweep};
 
 struct Indexer {
     search: Search,
@@ -44,6 +45,8 @@ struct Indexer {
     /// Set while some messages could not be read.
     retry_at: Option<Instant>,
     retry_delay: Duration,
+    /// When the cursors were last saved, and how many documents the index had. `None` if the file is to go.
+    saved: Option<(Instant, u64)>,
 }
 
 pub(crate) async fn run(search: Search, index: Arc<Index>, worker: Worker) {
@@ -60,6 +63,7 @@ pub(crate) async fn run(search: Search, index: Arc<Index>, worker: Worker) {
         sweep_at: None,
         retry_at: None,
         retry_delay: RETRY_DELAY_MIN,
+        saved: None,
     };
     let run = worker.start();
     if let Err(error) = indexer.load().await {
@@ -82,8 +86,9 @@ pub(crate) async fn run(search: Search, index: Arc<Index>, worker: Worker) {
         }
         indexer.plan_retry();
         index.received.expire(&index.catalog());
-        let has_work = !indexer.batch.is_empty() || index.backlog.has_work(&served_groups(&index.store));
+        let has_work = !indexer.batch.is_empty() || index.backlog.has_work(&indexer.groups());
         if !has_work && !indexer.is_sweep_due() {
+            indexer.save_cursors().await;
             let _ = timeout(POLL_INTERVAL, index.backlog.wake.notified()).await;
             continue;
         }
@@ -103,7 +108,8 @@ impl Indexer {
         let disk = Arc::clone(&self.index.disk);
         let load = self.index.blocking(move || {
             let names = files::list(disk.as_ref()).map_err(io::Error::other)?;
-            let segments: BTreeSet<u32> = names.iter().filter_map(|name| files::segment_of(name)).collect();
+            let mut segments: BTreeSet<u32> = names.iter().filter_map(|name| files::segment_of(name)).collect();
+            segments.remove(&saved_cursors::SEGMENT);
             let (mut catalog, mut unusable) = (Catalog::default(), Vec::new());
             for segment in &segments {
                 match Manifest::read(&Files::new(Arc::clone(&disk), *segment)) {
@@ -111,9 +117,14 @@ impl Indexer {
                     Err(error) => unusable.push(error),
                 }
             }
-            Ok((catalog, segments.last().map_or(1, |last| last + 1), unusable))
+            let cursors = saved_cursors::read(&Files::new(disk, saved_cursors::SEGMENT), catalog.documents());
+            Ok((catalog, segments.last().map_or(1, |last| last + 1), unusable, cursors))
         });
-        let (catalog, next_segment, unusable) = load.await?;
+        let (catalog, next_segment, unusable, cursors) = load.await?;
+        if let Some(cursors) = cursors.filter(|_| unusable.is_empty()) {
+            self.index.backlog.resume(cursors);
+            self.saved = Some((Instant::now(), catalog.documents()));
+        }
         if let Some(error) = unusable.first() {
             tracing::info!(segments = unusable.len(), %error, "parts of the search index are being rebuilt");
         }
@@ -124,8 +135,38 @@ impl Indexer {
         self.clean().await
     }
 
+    /// The groups that can be indexed now.
+    fn groups(&self) -> Vec<GroupId> {
+        let mut groups = served_groups(&self.index.store);
+        groups.retain(|group| !self.index.store.blobs().is_filling(*group));
+        groups
+    }
+
+    /// Saves the cursors of a large index that has changed. No document may be waiting to be written.
+    async fn save_cursors(&mut self) {
+        let documents = self.index.catalog().documents();
+        let is_due = |(at, before): (Instant, u64)| before != documents && at.elapsed() >= SAVE_INTERVAL;
+        if documents >= SAVED_DOCUMENTS_MIN && self.saved.is_none_or(is_due) {
+            self.saved = Some((Instant::now(), documents));
+            let (files, cursors) = (self.index.files(saved_cursors::SEGMENT), self.index.backlog.cursors());
+            if let Err(error) = self
+                .index
+                .blocking(move || saved_cursors::write(&files, documents, &cursors))
+                .await
+            {
+                tracing::debug!(%error, "cannot save the search index's cursors");
+            }
+        }
+    }
+
+    /// A large index waits longer, so that sweeps read no more rows in an hour than in a small one.
     fn plan_sweep(&mut self) {
-        self.sweep_at.get_or_insert_with(|| Instant::now() + SWEEP_DELAY);
+        let delay = match self.index.is_disk_low.load(Ordering::Relaxed) {
+            true => SWEEP_DELAY,
+            false => sweep_period(self.index.catalog().documents()),
+        };
+        let at = Instant::now() + delay;
+        self.sweep_at = Some(self.sweep_at.map_or(at, |planned| planned.min(at)));
     }
 
     fn is_sweep_due(&self) -> bool {
@@ -150,9 +191,10 @@ impl Indexer {
         let (index, start) = (Arc::clone(&self.index), Instant::now());
         if let Some(discard) = index.backlog.take_discard() {
             index.catalog_mut().retain(|place| !discard.contains(place.segment));
+            self.saved = None;
             self.clean().await?;
         }
-        let groups = served_groups(&index.store);
+        let groups = self.groups();
         for group in &groups {
             index.backlog.list(&index.store, *group).await?;
         }
@@ -486,7 +528,8 @@ impl Indexer {
 
     /// Removes the files of segments that are not in the catalog.
     async fn clean(&self) -> Result<(), StoreError> {
-        let keep: Vec<u32> = self.index.catalog().segments().keys().copied().collect();
+        let mut keep = Vec::from_iter(self.saved.map(|_| saved_cursors::SEGMENT));
+        keep.extend(self.index.catalog().segments().keys());
         let disk = Arc::clone(&self.index.disk);
         let clean = move || files::clean(disk.as_ref(), &keep).map_err(io::Error::other);
         self.index.blocking(clean).await
@@ -503,8 +546,11 @@ const ATTEMPTS_MAX: u8 = 5;
 const POLL_INTERVAL: Duration = Duration::from_secs(10);
 /// After this time, a run writes its batch and attends to requests and new groups.
 const RUN_TIME_MAX: Duration = Duration::from_secs(30);
-/// From the removal of a message to the sweep, which reads the row of every message.
+/// From the removal of a message to the sweep, which reads the row of every message, at least.
 const SWEEP_DELAY: Duration = Duration::from_secs(3600);
+/// A smaller index finds its cursors again in a moment.
+const SAVED_DOCUMENTS_MIN: u64 = 1000;
+const SAVE_INTERVAL: Duration = Duration::from_secs(600);
 const RETRY_DELAY_MIN: Duration = Duration::from_secs(5);
 /// How long a run that has nothing else to do waits for an offer, before it asks the other voters for their progress.
 const OFFER_WAIT: Duration = Duration::from_millis(250);

@@ -27,6 +27,7 @@ mod lookup;
 mod markup;
 mod matcher;
 mod pacer;
+mod saved_cursors;
 mod segment;
 mod service;
 mod sharing;

@@ -323,6 +323,19 @@ async fn expunged_messages_leave_the_index_and_their_copies_stay() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn indexing_waits_while_the_node_fetches_the_messages() {
+    let node = Node::new().await;
+    let (blobs, group) = (node.test.store.blobs(), node.test.accounts[0].group);
+    blobs.set_filling(group, true);
+    node.deliver("one", &[]).await;
+    sleep(Duration::from_secs(60)).await;
+    let status = node.search.status().await;
+    assert_eq!((status.state, status.indexed), (State::Indexing, 0));
+    blobs.set_filling(group, false);
+    assert_eq!(node.ready().await.indexed, 1);
+}
+
+#[tokio::test(start_paused = true)]
 async fn indexing_waits_while_the_disk_is_nearly_full() {
     let node = Node::new().await;
     node.test.set_room(Some(200 << 20));
@@ -415,4 +428,37 @@ async fn html_is_decoded_once_for_the_terms_of_its_source_and_of_its_text() {
     for (key, count) in [("xzep&#112;elin <b>x", 16), ("xzeppelin", 16), ("zepelin", 0)] {
         assert_eq!(node.candidates(key).await.len(), count, "{key}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_start_resumes_at_the_saved_cursors_unless_documents_are_gone() {
+    let mut node = Node::new().await;
+    for number in 0..1000 {
+        node.deliver(&format!("old {number}"), &[]).await;
+    }
+    node.ready().await;
+    sleep(Duration::from_secs(1)).await;
+    let saved = |node: &Node, documents| {
+        let files = Files::new(Arc::new(node.disk.clone()), crate::saved_cursors::SEGMENT);
+        Some(
+            crate::saved_cursors::read(&files, documents)?
+                .values()
+                .map(|it| it.count)
+                .sum::<u32>(),
+        )
+    };
+    assert_eq!((saved(&node, 1000), saved(&node, 999)), (Some(1000), None));
+
+    node.restart();
+    let index = Arc::clone(node.search.index.as_ref().unwrap());
+    index.loaded().await;
+    assert_eq!(index.backlog.cursors().values().map(|it| it.count).sum::<u32>(), 1000);
+    node.deliver("new", &[]).await;
+    assert_eq!(node.ready().await.indexed, 1001);
+
+    for path in node.disk.paths().iter().filter(|path| !path.ends_with(".cursors")) {
+        node.disk.remove(path).unwrap();
+    }
+    node.restart();
+    assert_eq!(node.ready().await.indexed, 1001);
 }

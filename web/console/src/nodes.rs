@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use admin_api::jobs::JobKind;
 use admin_api::statistics::Resources;
-use admin_api::{Departure, Drain, NewNode, NodeStatus, NodeVersion, Status, endpoints};
+use admin_api::{Agreement, CheckRequest, Departure, Drain, NewNode, NodeStatus, NodeVersion, Status, endpoints};
 use axum::Router;
 use axum::http::StatusCode;
 use futures_util::future::join_all;
@@ -21,7 +21,7 @@ pub(crate) fn routes() -> Router {
         .route("/nodes/add", post(add))
         .route("/nodes/drain", get_post(show_drain, drain))
         .route("/nodes/maintenance", get(maintenance))
-        .route("/nodes/check", post(check))
+        .route("/nodes/check", get_post(continue_check, check))
         .route("/nodes/upgrade", get_post(show_upgrade, upgrade))
 }
 
@@ -229,25 +229,54 @@ fn restart_card(cx: &Cx, node: Option<&NodeStatus>) -> Card {
 }
 
 async fn check(cx: Cx) -> Reply {
-    let agreement = cx.call(endpoints::CHECK).await?;
+    let step = cx.send(endpoints::CHECK_STEP, &CheckRequest::default()).await?;
+    match step.progress.and(step.resume) {
+        Some(resume) => ui::redirect(&format!("/nodes/check?resume={resume}")),
+        None => check_page(&cx).with(check_result(&cx, &step.agreement)).reply(),
+    }
+}
+
+async fn continue_check(cx: Cx) -> Reply {
+    let Some(resume) = cx.optional("resume") else {
+        return ui::redirect("/nodes/maintenance");
+    };
+    let request = CheckRequest {
+        quick: false,
+        resume: Some(resume),
+    };
+    let step = cx.send(endpoints::CHECK_STEP, &request).await?;
+    let (seconds, content) = match step.progress {
+        Some(progress) => {
+            let text = cx.tf("nodes.checking", &[("percent", &progress.percent().to_string())]);
+            (5, ui::notice(Tone::Info, text))
+        }
+        None => (0, check_result(&cx, &step.agreement)),
+    };
+    check_page(&cx).with(ui::poll(&cx, "check", seconds, content)).reply()
+}
+
+fn check_page(cx: &Cx) -> Page {
+    Page::new(cx, cx.t("nodes.check")).back("/nodes/maintenance", cx.t("nodes.maintenance"))
+}
+
+fn check_result(cx: &Cx, agreement: &Agreement) -> Html {
     let verdict = match (agreement.agree, agreement.complete) {
         (true, true) => ui::notice(Tone::Good, cx.t("nodes.agree")),
         (true, false) => ui::notice(Tone::Warning, cx.t("nodes.not_all_checked")),
         (false, _) => ui::notice(Tone::Bad, cx.t("nodes.differ")),
     };
     let headings = ["nodes.group", "nav.accounts", "backups.messages", "nodes.may_fail"];
-    let mut table = Table::new(&cx, &headings.map(|key| cx.t(key)));
+    let mut table = Table::new(cx, &headings.map(|key| cx.t(key)));
     for group in &agreement.groups {
-        let losses = group
-            .bears_losses
-            .map_or_else(|| ui::badge(Tone::Bad, cx.t("nodes.no_quorum")), Html::from);
+        let losses = match group.bears_losses {
+            Some(losses) => Html::from(losses),
+            None if group.lacks_majority() => ui::badge(Tone::Bad, cx.t("nodes.no_quorum")),
+            None => ui::muted(cx.t("common.unknown")),
+        };
         table.push(row![u64::from(group.group), group.accounts, group.messages, losses]);
     }
-    Page::new(&cx, cx.t("nodes.check"))
-        .back("/nodes/maintenance", cx.t("nodes.maintenance"))
-        .with(verdict)
-        .with(Card::plain().with(bullets(&agreement.problems)).with(table))
-        .reply()
+    let details = Card::plain().with(bullets(&agreement.problems)).with(table);
+    row![verdict, details].into()
 }
 
 async fn show_upgrade(cx: Cx) -> Reply {
@@ -343,7 +372,18 @@ fn state(cx: &Cx, node: &NodeStatus) -> Html {
         ("relayed", _) => (Tone::Warning, "nodes.relayed"),
         _ => (Tone::Good, "nodes.up"),
     };
-    ui::badge(tone, cx.t(key))
+    let badge = ui::badge(tone, cx.t(key));
+    let Some(fill) = node.fill else { return badge };
+    let percent = fill.percent().to_string();
+    let text = match fill.seconds_left {
+        _ if fill.groups_left > 0 => cx.t("nodes.filling_index"),
+        Some(seconds) => {
+            let time = cx.duration(seconds);
+            cx.tf("nodes.filling_time", &[("percent", &percent), ("time", &time)])
+        }
+        None => cx.tf("nodes.filling", &[("percent", &percent)]),
+    };
+    ui::lines(row![badge, ui::muted(text)])
 }
 
 /// CPU, memory and disk.

@@ -8,8 +8,11 @@ endpoints! {
     /// Show nodes, groups, disk usage and health (`status`, `node list`).
     STATUS = Get "/v1/status", (), () => Status,
         policy: (ANY, Cluster), audit: READ;
-    /// Compare all replicas (`check`).
+    /// Compare all replicas. If a large store takes more than 40 seconds, the next request continues.
     CHECK = Get "/v1/check", (), () => Agreement,
+        policy: (ANY, Cluster), audit: READ;
+    /// Start or continue comparing all replicas, with progress (`check`, `cluster restart`).
+    CHECK_STEP = Post "/v1/check/step", (), CheckRequest => CheckStep,
         policy: (ANY, Cluster), audit: READ;
     /// Ask every member for its version, and show the cluster's feature level (`node list`, `cluster upgrade`).
     VERSIONS = Get "/v1/versions", (), () => Versions,

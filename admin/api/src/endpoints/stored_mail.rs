@@ -83,6 +83,9 @@ endpoints! {
     /// List a page of a mailbox's messages (`backup create`, `export`).
     LIST_MESSAGES = Post "/v1/accounts/{address}/mail/list", str, transfer::ListMessages => transfer::MessagePage,
         policy: (READER, Address), audit: READ;
+    /// List a page of a mailbox's changes (`backup create`).
+    LIST_CHANGES = Post "/v1/accounts/{address}/mail/changes", str, transfer::ListChanges => transfer::ChangePage,
+        policy: (READER, Address), audit: READ;
     /// Read the bytes of messages, each after its 32-bit length (`backup create`, `export`).
     READ_MESSAGES = Post "/v1/accounts/{address}/mail/read", str, transfer::ReadMessages => transfer::Binary,
         policy: (READER, Address), audit: step("mail.read").hosted();

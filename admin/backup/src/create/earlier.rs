@@ -33,6 +33,11 @@ impl Earlier {
         })
     }
 
+    /// The number of messages in the largest of them.
+    pub(super) fn message_count(&self) -> u64 {
+        self.snapshots.iter().map(|it| it.messages).max().unwrap_or(0)
+    }
+
     /// The backup with the newest state of a group, and the time of that state. One with further exclusions comes last.
     pub(super) fn best(&self, group: u32) -> Option<(&Snapshot, u64)> {
         let times = self

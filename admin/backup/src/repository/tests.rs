@@ -275,3 +275,20 @@ async fn a_target_of_format_1_gets_a_new_key_unless_a_message_is_damaged() {
         assert!(copies.len() == originals.len() && !copies.iter().any(|name| originals.contains(name)));
     }
 }
+
+#[tokio::test]
+async fn a_small_change_to_a_large_target_lists_no_folder() {
+    let dir = tempfile::tempdir().unwrap();
+    let repository = create(dir.path(), None).await.unwrap();
+    add(&repository, 1000, &["old", "emptied"]).await;
+    let [old, emptied, new] = ["old", "emptied", "new"].map(|text| hash_of(text.as_bytes()));
+    let path = |hash: &str| dir.path().join("target").join(repository.name(Kind::Message, hash));
+    fs::write(path(&emptied), "").unwrap();
+    for (objects, is_listed) in [(1000, false), (0, true)] {
+        let mut writer = Writer::new(&repository, false);
+        writer.expect_objects(objects);
+        let found = writer.has_all(Kind::Message, &[&old, &emptied, &new]).await;
+        assert_eq!(found.unwrap(), [true, false, false]);
+        assert_eq!(writer.has_listed(), is_listed);
+    }
+}

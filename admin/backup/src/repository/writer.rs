@@ -14,9 +14,13 @@ pub(crate) struct Writer {
     repository: Repository,
     /// Whether existing objects are written again.
     overwrites: bool,
+    /// How many more objects may be looked up one by one. After that, listing their folders is cheaper.
+    lookups_left: u64,
     /// The folders that were listed. Each is listed when it is first needed.
     listed: BTreeSet<String>,
     known: BTreeSet<u128>,
+    /// The objects that a lookup did not find, until they are added.
+    absent: BTreeSet<u128>,
     pending: BTreeMap<String, (Kind, Bytes)>,
     pending_bytes: usize,
     /// The messages that were added.
@@ -32,8 +36,10 @@ impl Writer {
         Self {
             repository: repository.clone(),
             overwrites,
+            lookups_left: 0,
             listed: BTreeSet::new(),
             known: BTreeSet::new(),
+            absent: BTreeSet::new(),
             pending: BTreeMap::new(),
             pending_bytes: 0,
             new_messages: 0,
@@ -42,20 +48,65 @@ impl Writer {
         }
     }
 
+    /// Says about how many objects the target has, so that a small change to a large target lists nothing.
+    pub(crate) fn expect_objects(&mut self, count: u64) {
+        self.lookups_left = count / LISTED_PER_LOOKUP;
+    }
+
+    /// Notes an object that a finished backup refers to.
+    pub(crate) fn assume_present(&mut self, kind: Kind, hash: &str) {
+        self.known.insert(fingerprint(&self.repository.name(kind, hash)));
+    }
+
     pub(crate) async fn has(&mut self, kind: Kind, hash: &str) -> Result<bool, Failure> {
-        let name = self.repository.name(kind, hash);
-        let folder = name.rsplit_once('/').map_or("", |(folder, _)| folder);
-        if !self.overwrites && !self.listed.contains(folder) {
-            let objects = self.repository.store.list(folder).await;
-            self.has_failed |= objects.is_err();
-            for object in objects.map_err(from_store)? {
-                if object.size > 0 {
-                    self.known.insert(fingerprint(&object.name));
-                }
-            }
-            self.listed.insert(folder.to_owned());
+        Ok(self.has_all(kind, &[hash]).await? == [true])
+    }
+
+    /// For each of these objects, whether the target has it or it is pending.
+    pub(crate) async fn has_all(&mut self, kind: Kind, hashes: &[&str]) -> Result<Vec<bool>, Failure> {
+        let names: Vec<String> = hashes.iter().map(|hash| self.repository.name(kind, hash)).collect();
+        let is_open = |name: &&String| {
+            let print = fingerprint(name);
+            !self.known.contains(&print) && !self.absent.contains(&print) && !self.listed.contains(folder_of(name))
+        };
+        let open: Vec<String> = names.iter().filter(is_open).cloned().collect();
+        if !self.overwrites && !open.is_empty() {
+            let result = self.look_up(&open).await;
+            self.has_failed |= result.is_err();
+            result.map_err(from_store)?;
         }
-        Ok(self.known.contains(&fingerprint(&name)))
+        Ok(names
+            .iter()
+            .map(|name| self.known.contains(&fingerprint(name)))
+            .collect())
+    }
+
+    #[cfg(test)]
+    pub(super) fn has_listed(&self) -> bool {
+        !self.listed.is_empty()
+    }
+
+    /// Finds out which of these objects exist. An empty one does not count.
+    async fn look_up(&mut self, names: &[String]) -> Result<(), objects::Error> {
+        let store = &self.repository.store;
+        if let Some(left) = self.lookups_left.checked_sub(names.len() as u64) {
+            self.lookups_left = left;
+            for (name, size) in names.iter().zip(store.sizes(names).await?) {
+                match size {
+                    Some(1..) => self.known.insert(fingerprint(name)),
+                    _ => self.absent.insert(fingerprint(name)),
+                };
+            }
+            return Ok(());
+        }
+        for folder in names.iter().map(|name| folder_of(name)) {
+            if !self.listed.contains(folder) {
+                let objects = store.list(folder).await?.into_iter().filter(|object| object.size > 0);
+                self.known.extend(objects.map(|object| fingerprint(&object.name)));
+                self.listed.insert(folder.to_owned());
+            }
+        }
+        Ok(())
     }
 
     /// Adds a part of the catalog, and returns its hash.
@@ -120,6 +171,7 @@ impl Writer {
             return Ok(());
         }
         let name = self.repository.name(kind, hash);
+        self.absent.remove(&fingerprint(&name));
         self.known.insert(fingerprint(&name));
         self.new_messages += u64::from(kind == Kind::Message);
         self.pending_bytes += bytes.len();
@@ -131,5 +183,11 @@ impl Writer {
     }
 }
 
+fn folder_of(name: &str) -> &str {
+    name.rsplit_once('/').map_or("", |(folder, _)| folder)
+}
+
+/// A backup may look up one object for every so many in the target.
+const LISTED_PER_LOOKUP: u64 = 10;
 const BATCH_OBJECTS: usize = 512;
 const BATCH_BYTES: usize = 16 * 1024 * 1024;

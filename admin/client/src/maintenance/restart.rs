@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use admin_api::restart::{Process, Restart as Request};
 use admin_api::status::Impairment;
-use admin_api::{Agreement, NodeStatus, endpoints};
+use admin_api::{Agreement, CheckRequest, NodeStatus, endpoints};
 use serde::Serialize;
 use tokio::time::Instant;
 
@@ -257,8 +257,15 @@ impl Session {
 
     async fn wait_until_redundant(&self, small: &[u32], timeout: Duration) -> Result<(), Failure> {
         let mut wait = Wait::new(timeout);
+        let mut request = CheckRequest {
+            quick: true,
+            resume: None,
+        };
         loop {
-            let reason = match self.client.call(endpoints::CHECK).await {
+            let reason = match self
+                .compare_replicas(&mut request, wait.begun.checked_add(timeout))
+                .await
+            {
                 Ok(agreement) => obstacle(&agreement, small),
                 Err(failure) => Some(failure.message),
             };

@@ -169,7 +169,8 @@ impl Session {
     }
 
     pub(super) async fn check(&self) -> Result<(), Failure> {
-        let asked = self.client.call(endpoints::CHECK);
+        let mut request = api::CheckRequest::default();
+        let asked = self.compare_replicas(&mut request, None);
         tokio::pin!(asked);
         let agreement: api::Agreement = tokio::select! {
             biased;
@@ -212,9 +213,11 @@ fn print_agreement(agreement: &api::Agreement) {
                 .map_or_else(|| "-".to_owned(), |index| index.to_string()),
             group.accounts.to_string(),
             group.messages.to_string(),
-            group
-                .bears_losses
-                .map_or_else(|| "no majority".to_owned(), |losses| losses.to_string()),
+            match group.bears_losses {
+                Some(losses) => losses.to_string(),
+                None if group.lacks_majority() => "no majority".to_owned(),
+                None => "not checked".to_owned(),
+            },
             group.replicas.iter().map(replica).collect::<Vec<_>>().join(", "),
         ]
     };

@@ -25,6 +25,9 @@ impl Session {
         output::line("");
         let nodes: Vec<_> = status.nodes.iter().map(node_row).collect();
         output::table(&NODE_HEADINGS, &nodes, "no nodes");
+        for line in status.nodes.iter().filter_map(fill_line) {
+            output::line(&line);
+        }
         let mut groups = [status.groups, status.remote_groups].concat();
         groups.sort_by_key(|group| group.group);
         if show_groups {
@@ -40,6 +43,22 @@ impl Session {
         }
         Ok(())
     }
+}
+
+fn fill_line(node: &api::NodeStatus) -> Option<String> {
+    let fill = node.fill?;
+    let state = match fill.groups_left {
+        0 => format!("{}%, {} to go", fill.percent(), count(fill.files_left, "message file")),
+        groups => format!("the index of {} comes first", count(groups, "group")),
+    };
+    let time = fill
+        .seconds_left
+        .map(|seconds| format!(", about {} left", output::duration(seconds.saturating_mul(1000))));
+    Some(format!(
+        "Node {} is copying the stored mail: {state}{}.",
+        node.node,
+        time.unwrap_or_default()
+    ))
 }
 
 /// The cluster as the contacted node sees it.

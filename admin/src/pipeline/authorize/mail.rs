@@ -34,11 +34,9 @@ pub(super) async fn check(call: &mut Call) -> Result<(), AdminError> {
     if let Some(batch) = request(call, &endpoints::PURGE)? {
         find(context, &batch.address, Some(&batch.account_id)).await?;
     }
-    if let Some(list) = request(call, &endpoints::LIST_MESSAGES)? {
-        let (guid, mailboxes) = (
-            MailboxGuid::parse_hex(&list.mailbox),
-            open(call).await?.mailboxes().await?,
-        );
+    let listed = request(call, &endpoints::LIST_MESSAGES)?.map(|list| list.mailbox);
+    if let Some(mailbox) = listed.or(request(call, &endpoints::LIST_CHANGES)?.map(|list| list.mailbox)) {
+        let (guid, mailboxes) = (MailboxGuid::parse_hex(&mailbox), open(call).await?.mailboxes().await?);
         if !mailboxes.iter().any(|row| Some(row.guid) == guid) {
             return Err(state::Refusal::NoSuchMailbox.into());
         }

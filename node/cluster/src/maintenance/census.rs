@@ -8,18 +8,22 @@ use core_types::{BoxFuture, GroupId};
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, timeout};
 
+use super::copies::checkpoints;
 use crate::Cluster;
 
 /// The last count of messages, and when it expires.
 #[derive(Debug, Default)]
 pub(super) struct MessageCount(Mutex<Option<(u64, Instant)>>);
 
-/// Counts the blob files once after the start. From then on, the blob store keeps the count current.
+/// Counts the blob files once after the start, unless a count was saved. The blob store then keeps it current.
 pub(super) async fn count_files(cluster: Arc<Cluster>) {
-    while let Err(error) = cluster.store.blobs().recount().await {
+    let (blobs, saved) = (cluster.store.blobs(), checkpoints::take_count(&cluster));
+    let is_resumed = saved.is_some_and(|(count, bytes)| blobs.resume_count(count, bytes));
+    while !is_resumed && let Err(error) = blobs.recount().await {
         tracing::warn!(%error, "cannot count the message files; retrying");
         sleep(RETRY_PAUSE).await;
     }
+    cluster.checkpoints.set_counted();
 }
 
 /// The number of messages in this node's replicas, from a cache. `None` unless the index engine is sled.

@@ -1,68 +1,79 @@
 //! Blob repair: one task for each local replica, which restores the copies of the group's blobs (I03).
 //!
 //! The task learns each new blob and its holders from the group's effects, and fetches those that this node lacks. It
-//! compares all blobs when it starts and whenever it has missed effects, and then repeats that slowly in the
-//! background.
+//! compares all blobs when it starts without a checkpoint and whenever it has missed effects, and then repeats that
+//! slowly in the background.
 //!
 //! Invariant: the task commits `CaughtUp` only after it has verified the blobs of a state that passed a read barrier.
 //! Placement relies on that entry to promote this replica, and to let another voter go.
 //!
 //! Not here: the comparison and the counts (`blobstore::Repair`).
 
+pub(crate) mod checkpoints;
+pub(crate) mod scans;
+
 use std::sync::Arc;
 use std::time::Duration;
 
-use blobstore::{Compared, References, Repair};
+use blobstore::{Compared, References, Repair, RepairProgress};
 use consensus::Consensus as _;
 use core_types::{GroupId, NodeId};
 use raft::MembershipStatus;
 use state::{Effect, GroupOp};
-use tokio::sync::broadcast::Receiver;
-use tokio::sync::broadcast::error::{RecvError, TryRecvError};
-use tokio::sync::watch;
+use tokio::sync::broadcast::error::RecvError;
+use tokio::sync::{OwnedMutexGuard, watch};
 use tokio::time::Instant;
 use transport::Rpc;
 use worker::Run;
 
+use self::checkpoints::Tracked;
 use crate::Cluster;
 use crate::placement::ClusterLayout;
 
 /// Repairs one group's blobs until its replica is closed.
-pub(crate) async fn run(cluster: Arc<Cluster>, group: GroupId) {
-    // The subscription precedes the first comparison, so that no blob can fall between the two.
-    let Ok(effects) = cluster.store.groups().effects(group) else {
-        return;
-    };
-    let rpc = Arc::clone(&cluster.transport) as Arc<dyn Rpc>;
-    let worker = cluster.workers.register(&format!("blob-repair/{}", group.0));
-    let mut task = RepairTask {
-        repair: Repair::new(cluster.store.blobs().clone(), rpc, group),
-        references: mailstore::references_of(cluster.store.groups())(group),
-        group,
-        effects,
-        replica_changes: cluster.replica_changes.subscribe(),
-        next_fetch: Instant::now(),
-        is_fetching_well: true,
-        caught_up_at: None,
-        scan: 0,
-        is_closed: false,
-        cluster,
-    };
-    while !task.is_closed {
-        let pause = task.step(&worker.start()).await;
-        // Idle groups wake together.
-        let aligned = worker.tick(PAUSE_MAX).deadline() - Instant::now();
-        task.wait(if pause == PAUSE_MAX { aligned } else { pause }).await;
+///
+/// It subscribes before it is polled. So no blob can fall between the subscription and the first comparison, and the
+/// replica has hardly had time to move past its checkpoint.
+pub(crate) fn run(cluster: Arc<Cluster>, replica: &raft::Group) -> impl Future<Output = ()> + use<> {
+    let (group, effects) = (replica.group(), replica.effects());
+    let position = checkpoints::position(replica);
+    async move {
+        let rpc = Arc::clone(&cluster.transport) as Arc<dyn Rpc>;
+        let worker = cluster.workers.register(&format!("blob-repair/{}", group.0));
+        let references = mailstore::references_of(cluster.store.groups())(group);
+        let mut repair = Repair::new(cluster.store.blobs().clone(), rpc, group);
+        if let Some(checkpoint) = checkpoints::take(&cluster, group, position)
+            && let Err(error) = repair.resume(checkpoint, references.as_ref()).await
+        {
+            tracing::debug!(%group, %error, "cannot resume blob repair; comparing all blobs");
+        }
+        let mut task = RepairTask {
+            tracked: cluster.checkpoints.track(group, Tracked { repair, effects }).await,
+            references,
+            group,
+            replica_changes: cluster.replica_changes.subscribe(),
+            next_fetch: Instant::now(),
+            is_fetching_well: true,
+            caught_up_at: None,
+            scan: 0,
+            is_closed: false,
+            cluster,
+        };
+        while !task.is_closed {
+            let pause = task.step(&worker.start()).await;
+            // Idle groups wake together.
+            let aligned = worker.tick(PAUSE_MAX).deadline() - Instant::now();
+            task.wait(if pause == PAUSE_MAX { aligned } else { pause }).await;
+        }
+        task.cluster.health.forget(group);
     }
-    task.cluster.health.forget(group);
 }
 
 struct RepairTask {
     cluster: Arc<Cluster>,
     group: GroupId,
-    repair: Repair,
+    tracked: OwnedMutexGuard<Tracked>,
     references: Arc<dyn References>,
-    effects: Receiver<Arc<[Effect]>>,
     replica_changes: watch::Receiver<u64>,
     /// The earliest time of the next attempt to fetch missing blobs.
     next_fetch: Instant,
@@ -87,10 +98,15 @@ impl RepairTask {
         let membership = &status.membership;
         let is_member = membership.voters.contains(&node) || membership.learners.contains(&node);
         if status.closed.is_some() || !is_member {
+            // A new replica knows no members until its first entries or its snapshot have arrived.
+            let is_new = status.closed.is_none() && membership.voters.is_empty() && self.group != GroupId::DIRECTORY;
+            self.publish_progress(RepairProgress::default(), is_new);
             return PAUSE_MAX;
         }
-        self.repair.set_members(&membership.voters, &membership.learners);
-        let scan = self.cluster.health.requested_scan();
+        self.tracked
+            .repair
+            .set_members(&membership.voters, &membership.learners);
+        let scan = self.cluster.health.scans.requested();
         // A mirror's replica always fetches, because the mirror's other nodes may wait for it to copy from the home
         // site.
         if !membership.voters.contains(&node) && group.mirror().is_none() && self.is_surplus_on_drained_node(node).await
@@ -98,22 +114,32 @@ impl RepairTask {
             self.cluster
                 .health
                 .set_blob_report(self.group, blobstore::RepairReport::default());
-            self.cluster.health.set_finished_scan(self.group, scan);
+            self.publish_progress(RepairProgress::default(), false);
+            self.cluster.health.scans.set_finished(self.group, scan);
             return REPAIR_EVERY;
         }
-        // A scan was requested. A voter starts it only once it has the committed entries.
-        if scan > self.scan && (!membership.voters.contains(&node) || is_current(&self.cluster, &group).await) {
-            self.scan = scan;
+        // A scan was requested. A voter starts it only once it has the committed entries. It waits for the previous scan,
+        // which frequent requests would otherwise keep from ever finishing.
+        let is_next = scan > self.scan && self.cluster.health.scans.finished(self.group) >= self.scan;
+        if is_next
+            && self.group != GroupId::DIRECTORY
+            && (!membership.voters.contains(&node) || is_current(&self.cluster, &group).await)
+        {
             self.drain_effects();
-            self.repair.invalidate_local();
+            if self.cluster.health.scans.is_full_requested_after(self.scan) || self.tracked.repair.is_small() {
+                self.tracked.repair.invalidate_local();
+            }
+            self.scan = scan;
         }
         let catching_up = self.begin_catching_up(&group, membership, node).await;
         let mut pause = PAUSE_MAX;
         if self.group != GroupId::DIRECTORY {
-            if self.repair.has_missing_blobs() {
+            if self.tracked.repair.has_missing_blobs() {
                 // Publish the count before the fetch, which may take long. It keeps a node that has the blobs from
                 // being removed.
-                self.cluster.health.set_blob_report(self.group, self.repair.report());
+                self.cluster
+                    .health
+                    .set_blob_report(self.group, self.tracked.repair.report());
             }
             match self.repair_step().await {
                 Ok(next) => pause = next,
@@ -124,18 +150,30 @@ impl RepairTask {
                     tracing::warn!(group = %self.group, %error, "cannot repair blobs now");
                 }
             }
-            self.cluster.health.set_blob_report(self.group, self.repair.report());
-            if self.repair.is_verified_locally() {
-                self.cluster.health.set_finished_scan(self.group, self.scan);
+            self.cluster
+                .health
+                .set_blob_report(self.group, self.tracked.repair.report());
+            let progress = self.tracked.repair.progress();
+            let is_uncounted = progress.checked == 0 && !self.tracked.repair.is_verified_locally();
+            let is_behind = catching_up && status.leader.is_some() && (self.caught_up_at.is_none() || is_uncounted);
+            self.publish_progress(progress, is_behind);
+            if self.tracked.repair.is_verified_locally() {
+                self.cluster.health.scans.set_finished(self.group, self.scan);
             }
         }
         if catching_up {
             self.end_catching_up(node).await;
         }
-        if catching_up || scan > self.scan {
+        if catching_up || (scan > self.scan && self.group != GroupId::DIRECTORY) {
             pause = pause.min(REPAIR_EVERY);
         }
         pause
+    }
+
+    fn publish_progress(&self, progress: RepairProgress, is_behind: bool) {
+        self.cluster.health.scans.set_progress(self.group, progress, is_behind);
+        let is_filling = progress.to_fetch >= FILLING_BLOBS_MIN;
+        self.cluster.store.blobs().set_filling(self.group, is_filling);
     }
 
     /// Fetches missing blobs and continues the comparison. Returns the pause before the next step.
@@ -149,13 +187,13 @@ impl RepairTask {
             return Ok(PAUSE_MAX);
         };
         let references = Arc::clone(&self.references);
-        let is_filling = self.is_fetching_well && self.repair.has_a_page_to_fetch();
-        if is_filling || (self.repair.has_missing_blobs() && Instant::now() >= self.next_fetch) {
+        let is_filling = self.is_fetching_well && self.tracked.repair.has_a_page_to_fetch();
+        if is_filling || (self.tracked.repair.has_missing_blobs() && Instant::now() >= self.next_fetch) {
             let began = Instant::now();
-            let before = self.repair.report();
-            self.repair.repair_missing(references.as_ref()).await?;
-            let after = self.repair.report();
-            self.is_fetching_well = !self.repair.has_a_page_to_fetch();
+            let before = self.tracked.repair.report();
+            self.tracked.repair.repair_missing(references.as_ref()).await?;
+            let after = self.tracked.repair.report();
+            self.is_fetching_well = !self.tracked.repair.has_a_page_to_fetch();
             let has_helped =
                 after.lacking_here < before.lacking_here || after.under_replicated < before.under_replicated;
             let pause = match has_helped {
@@ -166,13 +204,13 @@ impl RepairTask {
             self.next_fetch = Instant::now() + pause;
         }
         let began = Instant::now();
-        let compared = self.repair.compare_when_due(references.as_ref()).await?;
+        let compared = self.tracked.repair.compare_when_due(references.as_ref()).await?;
         let pause = match compared {
             Compared::Soon => Duration::ZERO,
             Compared::Page => (began.elapsed() * PAUSE_FACTOR).clamp(PAGE_PAUSE_MIN, PAUSE_MAX),
             Compared::End => PAUSE_MAX,
         };
-        if self.repair.has_missing_blobs() {
+        if self.tracked.repair.has_missing_blobs() {
             return Ok(pause.min(self.next_fetch.saturating_duration_since(Instant::now())));
         }
         Ok(pause)
@@ -206,7 +244,7 @@ impl RepairTask {
         if self.caught_up_at.is_none() && group.read_barrier(BARRIER_TIMEOUT).await.is_ok() {
             self.caught_up_at = group.status().applied;
             self.drain_effects();
-            self.repair.invalidate_local();
+            self.tracked.repair.invalidate_local();
         }
         true
     }
@@ -231,8 +269,9 @@ impl RepairTask {
 
     /// Commits the pending `CaughtUp` once this node has all blobs.
     async fn end_catching_up(&mut self, node: NodeId) {
-        let has_all_blobs =
-            self.group == GroupId::DIRECTORY || self.repair.is_complete_locally() || self.has_all_surviving_blobs();
+        let has_all_blobs = self.group == GroupId::DIRECTORY
+            || self.tracked.repair.is_complete_locally()
+            || self.has_all_surviving_blobs();
         let Some(index) = self.caught_up_at.filter(|_| has_all_blobs) else {
             return;
         };
@@ -249,33 +288,12 @@ impl RepairTask {
     fn has_all_surviving_blobs(&self) -> bool {
         let group = self.cluster.groups.group(self.group);
         let is_recovered = group.is_some_and(|group| group.incarnation().recoveries() > 0);
-        is_recovered && self.repair.has_what_is_left()
+        is_recovered && self.tracked.repair.has_what_is_left()
     }
 
     /// Applies the effects that have arrived, without waiting.
     fn drain_effects(&mut self) {
-        loop {
-            match self.effects.try_recv() {
-                Ok(changes) => self.apply_effects(&changes),
-                Err(TryRecvError::Lagged(_)) => self.repair.missed_changes(),
-                Err(TryRecvError::Empty) => return,
-                Err(TryRecvError::Closed) => {
-                    self.is_closed = true;
-                    return;
-                }
-            }
-        }
-    }
-
-    fn apply_effects(&mut self, changes: &[Effect]) {
-        for change in changes {
-            match change {
-                Effect::BlobAdded { blob, holders } => self.repair.added(*blob, holders),
-                Effect::BlobReleased(blob) => self.repair.released(*blob),
-                Effect::Replaced => self.repair.missed_changes(),
-                _ => {}
-            }
-        }
+        self.is_closed |= !self.tracked.drain_effects();
     }
 
     /// Sleeps for `pause`, or until an event makes an earlier step useful.
@@ -283,33 +301,33 @@ impl RepairTask {
         let mut until = Instant::now() + pause;
         while !self.is_closed && Instant::now() < until {
             tokio::select! {
-                            biased;
-            changed = self.replica_changes.changed() => {
-            self.is_closed |= changed.is_err();
-                                self.next_fetch = Instant::now();
-                                return;
-                            }
-                            received = self.effects.recv() => match received {
-                                Ok(changes) => {
-                                    let was_lacking = self.repair.has_missing_blobs();
-                                    self.apply_effects(&changes);
-                                    if !was_lacking && self.repair.has_missing_blobs() {
-                                        // Wait a little before fetching, because a slow put may still deliver the blob.
-                                        self.next_fetch = self.next_fetch.max(Instant::now() + REPAIR_FIRST);
-                                        until = until.min(self.next_fetch);
-                                    }
-                                    if changes.contains(&Effect::Replaced) {
-                                        return;
-                                    }
-                                }
-                                Err(RecvError::Lagged(_)) => {
-                                    self.repair.missed_changes();
-                                    return;
-                                }
-                                Err(RecvError::Closed) => self.is_closed = true,
-                            },
-                            () = tokio::time::sleep_until(until) => {}
+                biased;
+                changed = self.replica_changes.changed() => {
+                    self.is_closed |= changed.is_err();
+                    self.next_fetch = Instant::now();
+                    return;
+                }
+                received = self.tracked.effects.recv() => match received {
+                    Ok(changes) => {
+                        let was_lacking = self.tracked.repair.has_missing_blobs();
+                        self.tracked.apply_effects(&changes);
+                        if !was_lacking && self.tracked.repair.has_missing_blobs() {
+                            // Wait a little before fetching, because a slow put may still deliver the blob.
+                            self.next_fetch = self.next_fetch.max(Instant::now() + REPAIR_FIRST);
+                            until = until.min(self.next_fetch);
                         }
+                        if changes.contains(&Effect::Replaced) {
+                            return;
+                        }
+                    }
+                    Err(RecvError::Lagged(_)) => {
+                        self.tracked.repair.missed_changes();
+                        return;
+                    }
+                    Err(RecvError::Closed) => self.is_closed = true,
+                },
+                () = tokio::time::sleep_until(until) => {}
+            }
         }
         // After a pause of zero the loop above never awaited, so let other tasks run.
         tokio::task::yield_now().await;
@@ -352,6 +370,8 @@ pub(crate) async fn watch_replicas(cluster: Arc<Cluster>) {
 
 /// How many groups repair at a time.
 pub(crate) const CONCURRENT_REPAIRS: usize = 4;
+/// While a replica lacks so many blobs, the data that is derived from them waits.
+const FILLING_BLOBS_MIN: u64 = 500;
 /// Background work is followed by a pause of this many times its duration.
 const PAUSE_FACTOR: u32 = 20;
 /// The longest pause.

@@ -16,7 +16,7 @@ use std::time::Duration;
 use blobstore::{BlobError, Manifest, ManifestLine};
 use consensus::{Consensus, QueryError};
 use core_types::limits::PROPOSE_RESERVE_BYTES;
-use core_types::{GroupId, Incarnation};
+use core_types::{GroupId, Incarnation, KvRead};
 use parking_lot::{Mutex, MutexGuard};
 use raft::Group;
 use state::manifest::{self, Line, Place};
@@ -370,6 +370,14 @@ impl Writer {
         if bytes < bytes_min.max(self.checked_bytes + self.checked_bytes / 4) {
             return Ok(false);
         }
+        // After a start the last measurement is forgotten, but the number of messages rules out most manifests.
+        let counts = |view: &dyn KvRead| state::mailbox::Reader::new(view).counts();
+        if self.kind == MachineKind::Mailbox
+            && bytes <= 2 * MESSAGE_LINE_BYTES_MIN * context.groups.query(self.group, counts).await?.messages
+        {
+            self.checked_bytes = bytes;
+            return Ok(false);
+        }
         let live_bytes = self.live_bytes(context).await?;
         self.checked_bytes = bytes;
         let has_room = context.manifest.free_bytes().await? > live_bytes + PROPOSE_RESERVE_BYTES;
@@ -449,6 +457,8 @@ const PAGE_LINES: usize = 256;
 const WAITING_BYTES_MAX: usize = 1024 * 1024;
 /// Between two checks whether a manifest needs compaction.
 const COMPACT_POLL: Duration = Duration::from_secs(600);
+/// The shortest line of a message: three ids and a hash in hexadecimal, and the other fields.
+const MESSAGE_LINE_BYTES_MIN: u64 = 3 * 32 + 64 + 30;
 /// A smaller manifest is not compacted.
 const COMPACT_BYTES_MIN: u64 = 1024 * 1024;
 

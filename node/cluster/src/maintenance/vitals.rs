@@ -65,6 +65,7 @@ pub type ThreadTimer = fn(Duration) -> oneshot::Receiver<Duration>;
 #[derive(Debug, Default)]
 pub struct Reports {
     latest: Mutex<BTreeMap<NodeId, (Report, Instant)>>,
+    disk_bytes: Mutex<Option<u64>>,
     /// When this node, with a full disk, last saw a new purge job.
     pub(super) last_purge: Mutex<Option<Instant>>,
     /// Distinguishes this node's own load from stalls of the whole process. A simulated node has none.
@@ -76,6 +77,11 @@ impl Reports {
     #[must_use]
     pub fn of(&self, node: NodeId) -> Option<Vitals> {
         self.latest.lock().get(&node).map(|(report, _)| report.vitals.clone())
+    }
+
+    /// The size of this node's disk, once it is measured.
+    pub(crate) fn disk_bytes(&self) -> Option<u64> {
+        *self.disk_bytes.lock()
     }
 
     fn recent(&self) -> BTreeMap<NodeId, Report> {
@@ -137,6 +143,7 @@ pub(super) async fn run(cluster: Arc<Cluster>) {
         let near = recent.iter().filter(|(node, _)| is_peer(**node));
         let baseline = near.filter_map(|(_, report)| report.worst_delay).min();
         let vitals = monitor.sample(lateness, announcer.network_delay(&cluster), baseline);
+        *cluster.health.vitals.disk_bytes.lock() = monitor.disk_bytes;
         let worst_delay = monitor.local_delays.into_iter().max();
         let report = Report {
             boot,
@@ -210,6 +217,7 @@ struct Monitor {
     /// The latest delays without the network's, which may be a peer's fault.
     local_delays: [Duration; latency::WINDOW],
     space: SpaceDetector,
+    disk_bytes: Option<u64>,
     /// At most one probe, with the time that it took.
     probe: JoinSet<(DiskProbe, Duration)>,
     probe_started: Option<Instant>,
@@ -247,6 +255,7 @@ impl Monitor {
         if let Some(Ok((probe, time))) = self.probe.try_join_next() {
             disk_delay = time;
             self.probe_started = None;
+            self.disk_bytes = probe.capacity_bytes.or(self.disk_bytes);
             if let Some(free_bytes) = probe.free_bytes {
                 self.space.record(Instant::now(), free_bytes, probe.capacity_bytes);
             }

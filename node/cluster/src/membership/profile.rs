@@ -1,12 +1,15 @@
-//! A node's roles and failure domain, which it publishes from its configuration file as directory records.
+//! A node's roles, failure domain and disk size, which it publishes as directory records.
 
 use config::Role;
+use core_types::feature_level;
 use directory::{RecordError, RecordType, Typed};
 use serde::{Deserialize, Serialize};
 use state::directory::{Reader, front_only_key};
 use state::records::{DirectoryChange, Expected, MergePolicy, RecordKey, Scope, Value};
 use state::rows::{NodeDuty, NodeRow};
 use state::{DirectoryOp, ReadError};
+
+use transport::Peers as _;
 
 use crate::Cluster;
 
@@ -17,6 +20,9 @@ pub struct NodeProfile {
     pub roles: Vec<String>,
     /// The label that it shares with the nodes of its site that may fail together with it.
     pub failure_domain: Option<String>,
+    /// The size of its data disk, from feature level 8.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub disk_bytes: Option<u64>,
 }
 
 impl RecordType for NodeProfile {
@@ -71,13 +77,16 @@ pub(crate) async fn publish(cluster: &Cluster) -> Result<(), RecordError> {
     };
     let roles = [(Role::Store, "store"), (Role::Front, "front")];
     let roles = roles.iter().filter(|(role, _)| config.has_role(*role));
-    let profile = NodeProfile {
-        roles: roles.map(|(_, name)| (*name).to_owned()).collect(),
-        failure_domain: config.failure_domain.clone(),
-    };
     let mut record = directory
         .load::<NodeProfile>(&Scope::Cluster, &node.to_string())
         .await?;
+    let has_sizes = *cluster.members.levels().start() >= feature_level::DISK_SIZES;
+    let measured = cluster.health.vitals.disk_bytes().filter(|_| has_sizes);
+    let profile = NodeProfile {
+        roles: roles.map(|(_, name)| (*name).to_owned()).collect(),
+        failure_domain: config.failure_domain.clone(),
+        disk_bytes: size_to_publish(record.value.disk_bytes, measured),
+    };
     if record.value != profile || is_marked != config.is_front_only() {
         record.value = profile;
         let change = DirectoryChange {
@@ -95,4 +104,12 @@ pub(crate) async fn publish(cluster: &Cluster) -> Result<(), RecordError> {
         directory.propose(DirectoryOp::SetNodeDuty { node, duty }).await?;
     }
     Ok(())
+}
+
+/// The size of a pooled file system varies with its neighbours, so only a change by more than a tenth is published.
+fn size_to_publish(published: Option<u64>, measured: Option<u64>) -> Option<u64> {
+    match (published, measured) {
+        (Some(published), Some(measured)) if published.abs_diff(measured) <= published / 10 => Some(published),
+        _ => measured.or(published),
+    }
 }

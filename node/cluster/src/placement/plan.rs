@@ -16,6 +16,7 @@
 
 mod balance;
 pub(crate) mod learners;
+pub(crate) mod weights;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -43,11 +44,18 @@ pub(crate) struct Member {
     pub(crate) distant: bool,
     /// It has the role `store`.
     pub(crate) stores: bool,
+    /// Its share of the load, from 1 to [`weights::FULL`].
+    pub(crate) weight: usize,
     /// Its failure domain, named by the first node in it. A node without a label is a domain of its own.
     pub(crate) domain: NodeId,
 }
 
 impl Member {
+    /// How full the node is with so many more votes or replicas than it has in `load`.
+    fn fullness(&self, load: &Load, more: usize) -> usize {
+        (load.get(&self.node).copied().unwrap_or(0) + more) * weights::SCALE / self.weight
+    }
+
     /// Whether the node should hold replicas.
     fn is_fit(&self) -> bool {
         self.duty == NodeDuty::Active && self.stores && !self.dead
@@ -271,7 +279,7 @@ impl PlanInput {
     }
 
     /// The best node to add to `voters`. In order, it prefers the replacement that the administrator named, a node that
-    /// is not distant, the right site, another failure domain, an existing replica, and the fewest votes.
+    /// is not distant, the right site, another failure domain, an existing replica, and the fewest votes for its disk.
     fn candidate(
         &self,
         group: &GroupRow,
@@ -285,7 +293,6 @@ impl PlanInput {
         let is_eligible =
             |member: &Member| self.is_fit(group, member) && member.reachable && !voters.contains(&member.node);
         let in_turn = scope.iter().cycle().skip(start).take(scope.len());
-        let votes = |node: NodeId| load.get(&node).copied().unwrap_or(0);
         let is_spread = self.is_spread(group);
         let neighbours = |site: SiteId| {
             let voters = voters.iter().filter_map(|node| self.member(*node));
@@ -303,7 +310,7 @@ impl PlanInput {
                 let is_other = Some(member.node) != replacement;
                 let needs_copy = is_large && !group.learners.contains(&member.node);
                 let spread = (neighbours(member.site), self.count_in_domain(member, &staying));
-                (is_other, member.distant, spread, needs_copy, votes(member.node))
+                (is_other, member.distant, spread, needs_copy, member.fullness(load, 1))
             })
             .map(|member| member.node)
     }

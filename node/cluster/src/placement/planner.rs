@@ -17,7 +17,7 @@ use tokio::time::Instant;
 use transport::Rpc as _;
 
 use super::plan::learners::holds;
-use super::plan::{self, Member, PlanInput};
+use super::plan::{self, Member, PlanInput, weights};
 use super::{ClusterLayout, closed};
 use crate::error::ClusterError;
 use crate::{Cluster, leads, report};
@@ -179,6 +179,12 @@ fn plan_input(cluster: &Cluster, layout: &ClusterLayout, remote: &BTreeMap<Group
         let peer = peers.iter().find(|peer| peer.node == node && peer.connected);
         peer.and_then(|peer| peer.rtt).is_some_and(|rtt| rtt <= VOTER_RTT_MAX)
     };
+    let stores = layout
+        .nodes
+        .iter()
+        .filter(|row| layout.limits_replicas && !layout.front_only.contains(&row.node));
+    let disks = stores.map(|row| (row.site, row.node, layout.disk_bytes.get(&row.node).copied()));
+    let weights = weights::of_disks(&Vec::from_iter(disks));
     let mut domains = BTreeMap::new();
     let member = |row: &NodeRow| {
         let label = layout.failure_domains.get(&row.node);
@@ -193,6 +199,7 @@ fn plan_input(cluster: &Cluster, layout: &ClusterLayout, remote: &BTreeMap<Group
             dead: down_for.is_some_and(|down_for| layout.replace_after.is_some_and(|limit| down_for >= limit)),
             distant: row.site != cluster.identity.site() && !is_near(row.node),
             stores: !layout.front_only.contains(&row.node),
+            weight: weights.get(&row.node).copied().unwrap_or(weights::FULL),
             domain: label.map_or(row.node, |label| *domains.entry((row.site, label)).or_insert(row.node)),
         }
     };

@@ -32,7 +32,7 @@ pub fn mirror_waits<'a>(
 ) -> BoxFuture<'a, Result<api::Closure, AdminError>> {
     Box::pin(async move {
         let layout = super::read_layout(cluster).await?;
-        let reports = report::collect_reports(cluster, &layout.node_ids(), false).await;
+        let reports = report::collect_reports(cluster, &layout.node_ids()).await;
         let mut waits = Vec::new();
         let mut would_lose = Vec::new();
         for (mirror, row) in layout.mirrors.iter().filter(|(_, row)| groups.contains(&row.group)) {
@@ -64,7 +64,7 @@ pub fn closure(cluster: &Cluster, site: SiteId) -> BoxFuture<'_, Result<api::Clo
         // A clean result is checked twice. During one pass, mail can move from a spool to a queue, or a DSN to another
         // queue, and be missed in both places.
         for _ in 0..2 {
-            let reports = report::collect_reports(cluster, &layout.node_ids(), false).await;
+            let reports = report::collect_reports(cluster, &layout.node_ids()).await;
             let has_replica_there = |row: &&GroupRow| {
                 row.site != Some(site) && row.voters.iter().chain(&row.learners).any(|node| nodes.contains(node))
             };

@@ -3,20 +3,22 @@
 use std::net::SocketAddr;
 
 use admin_api::status::Impairment;
-use admin_api::{Check, GroupStatus, HealthCode, NodeStatus, Status};
+use admin_api::{Check, Fill, GroupStatus, HealthCode, NodeStatus, Status};
 use cluster::{Cluster, report};
 use core_types::{GroupId, NodeId};
 use futures_util::future::join_all;
 use transport::{Peers, Rpc};
 
-/// Sets each node's impairment, and puts the checks of nodes before the others.
+/// Sets each node's impairment and fill, and puts the checks of nodes before the others.
 pub(super) async fn assess(cluster: &Cluster, status: &mut Status) {
     if status.nodes.is_empty() {
         fill_in_without_directory(cluster, status);
     }
-    let idle = join_all(status.nodes.iter().map(|node| is_not_serving(cluster, status, node))).await;
+    let idle = join_all(status.nodes.iter().map(|node| is_not_serving(cluster, status, node)));
+    let (idle, fills) = tokio::join!(idle, join_all(status.nodes.iter().map(|node| fill(cluster, node))));
     let mut checks = Vec::new();
-    for (node, is_idle) in status.nodes.iter_mut().zip(idle) {
+    for ((node, is_idle), fill) in status.nodes.iter_mut().zip(idle).zip(fills) {
+        node.fill = fill;
         let (id, name) = (node.node, &node.name);
         if !node.is_reachable() {
             let message = format!("node {id} ({name}) is unreachable from this node.");
@@ -84,6 +86,14 @@ async fn is_not_serving(cluster: &Cluster, status: &Status, node: &NodeStatus) -
         return false;
     }
     report::fails_to_serve(cluster, NodeId(node.node), &voted).await
+}
+
+/// Likewise, only nodes of this site are asked.
+async fn fill(cluster: &Cluster, node: &NodeStatus) -> Option<Fill> {
+    if !node.is_reachable() || cluster.members.is_remote(NodeId(node.node)) {
+        return None;
+    }
+    report::fill(cluster, NodeId(node.node)).await
 }
 
 /// Behind NAT the machine lacks the address too, but there the other nodes see it at that address.

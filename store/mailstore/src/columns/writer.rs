@@ -1,7 +1,8 @@
 //! Keeps the column files of this node's large mailboxes up to date.
 //!
 //! New mail is added in batches. A sweep at the start and every hour compares all files with their mailboxes, and so
-//! removes the values of expunged messages. What was written is remembered in memory only.
+//! removes the values of expunged messages. A node with much mail spreads that over several sweeps. What was written is
+//! remembered in memory only.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -16,7 +17,7 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::block::{self, Block, KINDS, ROOT};
-use super::{FIELDS, Kind, MESSAGES_MIN};
+use super::{FIELDS, Kind, MESSAGES_MIN, sweep_period};
 use crate::cache::{VALUE_BYTES_MAX, fingerprint};
 use crate::order::summary_of;
 use crate::view::{PAGE, Version, continues};
@@ -57,6 +58,8 @@ struct Written {
     message_count: u32,
     /// UIDNEXT and the number of messages when all files were last compared.
     compared: (Uid, u32),
+    /// No sweep compares them again before this time.
+    rests_until: Instant,
 }
 
 /// How far the file with a view is behind its mailbox.
@@ -190,16 +193,32 @@ impl Writer {
         let Some(mail) = self.store.account_in(group, row.account).await? else {
             return Ok(());
         };
+        let is_first_visit = !self.views.contains_key(&row.guid);
+        if is_first_visit && let Some(stored) = mail.stored_view(row).await {
+            self.views.insert(row.guid, StoredView::at(stored.modseq));
+            // It has files from before the start. Each further mailbox waits longer, which spreads the comparisons.
+            if !self.written.contains_key(&row.guid) && self.rest() > Duration::ZERO {
+                let written = Written {
+                    next: Uid(row.uid_next.0.saturating_sub(block::UIDS)),
+                    message_count: row.message_count,
+                    compared: (Uid(0), 0),
+                    rests_until: Instant::now() + self.rest(),
+                };
+                self.written.insert(row.guid, written);
+            }
+        }
         let view = self.update_view(&mail, row.clone()).await;
         self.update_columns(&mail, row, is_sweep).await.and(view)
     }
 
+    /// How much longer than until the next sweep a mailbox waits between two comparisons.
+    fn rest(&self) -> Duration {
+        let messages = self.written.values().map(|it| u64::from(it.message_count)).sum();
+        sweep_period(messages).saturating_sub(SWEEP_INTERVAL)
+    }
+
     async fn update_view(&mut self, mail: &AccountMail, mut row: MailboxRow) -> Result<(), StoreError> {
         let mailbox = row.guid;
-        if !self.views.contains_key(&mailbox) {
-            let stored = mail.stored_view(&row).await;
-            self.views.extend(stored.map(|it| (mailbox, StoredView::at(it.modseq))));
-        }
         if let Some(stored) = self.views.get_mut(&mailbox)
             && !stored.is_outdated(mail, &row).await?
         {
@@ -226,7 +245,7 @@ impl Writer {
     async fn update_columns(&mut self, mail: &AccountMail, row: &MailboxRow, is_sweep: bool) -> Result<(), StoreError> {
         let now = (row.uid_next, row.message_count);
         let mut known = self.written.get(&row.guid).copied();
-        known.take_if(|known| is_sweep && known.compared != now);
+        known.take_if(|known| is_sweep && known.compared != now && known.rests_until <= Instant::now());
         if let Some(Written {
             next, message_count, ..
         }) = known
@@ -246,6 +265,7 @@ impl Writer {
             next: row.uid_next,
             message_count: row.message_count,
             compared: (Uid(0), 0),
+            rests_until: known.map_or_else(|| Instant::now() + self.rest(), |known| known.rests_until),
         };
         let result = update(mail, row.guid, known.map(|known| known.next)).await;
         if let Ok(next) = result {
@@ -277,6 +297,7 @@ impl MailStore {
 async fn large_mailboxes(store: &MailStore, group: GroupId, some: Option<Vec<MailboxGuid>>) -> Option<Vec<MailboxRow>> {
     // An island records a mailbox that is read as shown, and the merge then renumbers the trunk's new mail in it.
     (store.is_local(group) && store.groups().alone(group).is_none()).then_some(())?;
+    (!store.blobs().is_filling(group)).then_some(())?;
     let (mut large, mut after) = (Vec::new(), None);
     let mut pages = some.as_ref().map(|some| some.chunks(PAGE_MAILBOXES));
     loop {

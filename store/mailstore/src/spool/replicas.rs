@@ -9,7 +9,9 @@ use bytes::Bytes;
 use core_types::codec::CodecError;
 use core_types::limits::{SPOOL_COPIES, SPOOL_COPY_TIMEOUT};
 use core_types::{NodeId, QueueId};
+use futures_util::StreamExt as _;
 use futures_util::future::join_all;
+use futures_util::stream::FuturesUnordered;
 use serde::{Deserialize, Serialize};
 use transport::{Class, Handler, Protocol, Refused, ServiceId};
 
@@ -94,7 +96,13 @@ impl MailStore {
             }
             copied.is_ok()
         });
-        let is_copied = join_all(copies).await.contains(&true);
+        let mut copies: FuturesUnordered<_> = copies.collect();
+        let mut is_copied = false;
+        while !is_copied && let Some(is_done) = copies.next().await {
+            is_copied = is_done;
+        }
+        // One copy is enough, so a holder behind a slow link does not keep the client waiting.
+        let _ = tokio::time::timeout(SPOOL_COPY_TIMEOUT, copies.count()).await;
         self.inner.spool.set_copied(record.id, is_copied);
     }
 

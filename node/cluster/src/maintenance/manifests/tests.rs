@@ -250,10 +250,10 @@ async fn a_stop_in_the_middle_of_a_resync_leaves_no_mark_behind_it() {
         written.deliver_and_expunge(120, 5).await;
         written.manifest.sync().await.unwrap();
         written.writer.has_gap = !is_compaction;
-        // A compaction reads everything once before it writes.
+        // A compaction counts the messages and reads everything once before it writes.
         let stuck: Arc<dyn Consensus> = Arc::new(Stuck {
             groups: Arc::clone(&written.groups),
-            pages: AtomicUsize::new(usize::from(is_compaction)),
+            pages: AtomicUsize::new(2 * usize::from(is_compaction)),
         });
         let context = Context {
             manifest: &written.manifest,

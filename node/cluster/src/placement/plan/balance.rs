@@ -55,7 +55,6 @@ impl PlanInput {
 
     /// The exchange of one voter within its site that gains most, with the group's new voters.
     fn best_voter_move<'a>(&self, groups: &[&'a GroupRow], votes: &Load) -> Option<(&'a GroupRow, BTreeSet<NodeId>)> {
-        let load = |member: &Member| votes.get(&member.node).copied().unwrap_or(0);
         let mut moves = Vec::new();
         for group in groups.iter().filter(|group| group.voters.len() >= VOTERS) {
             let voters: Vec<&Member> = group.voters.iter().filter_map(|node| self.member(*node)).collect();
@@ -70,9 +69,9 @@ impl PlanInput {
                     let Some(domains) = sharing(from).checked_sub(sharing(to)) else {
                         continue;
                     };
-                    // With a difference of one, the move would only swap the loads of the two nodes.
-                    let difference = load(from).saturating_sub(load(to));
-                    if domains > 0 || difference >= 2 {
+                    // The node that gets the vote must end up less full than the other one was.
+                    let difference = from.fullness(votes, 0).cast_signed() - to.fullness(votes, 1).cast_signed();
+                    if domains > 0 || difference > 0 {
                         // The directory moves last, since all other groups depend on it.
                         let is_cheap = group.group != GroupId::DIRECTORY && group.learners.contains(&to.node);
                         let rank = (

@@ -134,7 +134,7 @@ impl PlanInput {
                     return (true, !is_kept, needs_copy, 0, 0, member.lost);
                 }
                 let sharing = chosen.iter().filter(|other| other.domain == member.domain).count();
-                let load = replicas.get(&member.node).copied().unwrap_or(0);
+                let load = member.fullness(replicas, 1);
                 (false, needs_copy && !may_move, member.lost, sharing, load, !is_kept)
             };
             let Some(best) = free.iter().copied().min_by_key(rank) else {

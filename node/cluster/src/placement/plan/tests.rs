@@ -28,6 +28,7 @@ fn member(node: u64) -> Member {
         dead: false,
         distant: false,
         stores: true,
+        weight: weights::FULL,
         domain: NodeId(node),
     }
 }

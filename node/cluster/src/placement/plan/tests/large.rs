@@ -91,6 +91,20 @@ fn votes_replicas_and_leaders_are_balanced() {
 }
 
 #[test]
+fn each_node_holds_replicas_in_proportion_to_its_disk() {
+    let mut input = grown(64, 12);
+    for (member, weight) in input.members.iter_mut().zip([1, 2, 4, 4]) {
+        member.weight = weight;
+    }
+    converge(&mut input);
+    let (replicas, total) = (input.replica_load(), 1 + 2 + 4 + 4 + 8 * 8);
+    for member in &input.members {
+        let share = 64 * 5 * member.weight / total;
+        assert!(replicas[&member.node].abs_diff(share) <= 2, "{replicas:?}");
+    }
+}
+
+#[test]
 fn up_to_five_nodes_the_feature_level_changes_nothing() {
     for nodes in 3..=5 {
         let mut old = site(8, 3);
