@@ -19,6 +19,7 @@ fn add_index(server: &mut Server) -> Search {
         disk: Arc::new(FaultyDisk::new()),
         pool: Arc::new(InlinePool),
         batch_bytes: 8 << 20,
+        shared_page_bytes_min: 0,
     };
     let search = Search::new(Arc::new(extract::InProcess), Some(index));
     tokio::spawn(search.clone().run(Workers::default().register("search")));

@@ -17,6 +17,7 @@ pub(super) fn open(cluster: &Cluster, pool: Arc<dyn BlockingPool>) -> Search {
         disk: Arc::clone(&cluster.disk),
         pool,
         batch_bytes: cluster.config.cache_sizes().search_batch,
+        shared_page_bytes_min: SHARED_PAGE_BYTES_MIN,
     });
     Search::new(Arc::new(extract::Isolated::new()), index)
 }
@@ -53,3 +54,6 @@ async fn is_index_needed(cluster: &Cluster) -> bool {
 }
 
 const POLL_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Reading less mail on each replica costs less than the requests that would share it.
+const SHARED_PAGE_BYTES_MIN: u64 = 32 * 1024;

@@ -26,6 +26,8 @@ pub struct Dependencies {
     pub pool: Arc<dyn BlockingPool>,
     /// How many bytes of terms and attachment text are collected for a new segment.
     pub batch_bytes: usize,
+    /// Each replica reads a page of messages with fewer bytes for itself, instead of sharing the work.
+    pub shared_page_bytes_min: u64,
 }
 
 /// How far an index is.
@@ -62,6 +64,7 @@ pub(crate) struct Index {
     pub(crate) disk: Arc<dyn Disk>,
     pool: Arc<dyn BlockingPool>,
     pub(crate) batch_bytes: usize,
+    pub(crate) shared_page_bytes_min: u64,
     /// Only the indexer changes it.
     catalog: RwLock<Catalog>,
     pub(crate) backlog: Backlog,
@@ -79,6 +82,7 @@ impl Index {
             disk: dependencies.disk,
             pool: dependencies.pool,
             batch_bytes: dependencies.batch_bytes,
+            shared_page_bytes_min: dependencies.shared_page_bytes_min,
             catalog: RwLock::default(),
             backlog: Backlog::default(),
             received: Received::default(),

@@ -328,7 +328,10 @@ impl Indexer {
             return Ok(None);
         }
         self.check_space().await?;
-        let peers = self.sharing.peers(task.mailbox.0).await;
+        let mut peers = self.sharing.peers(task.mailbox.0).await;
+        if task.wait.is_none() && rows.iter().map(|row| row.size).sum::<u64>() < self.index.shared_page_bytes_min {
+            (peers.voters, peers.learners) = (Vec::new(), Vec::new());
+        }
         let bounds = task.wait.map(|wait| (wait.offered_to, wait.expected_from));
         let (offered_to, expected_from) = bounds.unwrap_or_default();
         let (mut unread, mut awaited) = (Vec::new(), None);

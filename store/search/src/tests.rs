@@ -80,6 +80,7 @@ impl Node {
             disk: Arc::new(self.disk.clone()),
             pool: Arc::new(InlinePool),
             batch_bytes: 8 << 20,
+            shared_page_bytes_min: 0,
         };
         self.search = Search::new(Arc::<Reverse>::clone(&self.extractor), Some(index));
         self.task = Some(tokio::spawn(self.search.clone().run(self.workers.register("search"))));
