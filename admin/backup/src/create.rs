@@ -13,9 +13,9 @@ mod system;
 
 use std::collections::BTreeMap;
 
-use admin_api::system_state::{AccountRecords, AccountState, Outages, SystemCursor, SystemState};
+use admin_api::system_state::{AccountRecords, AccountState, Outages, SystemState};
 use admin_api::transfer::{AccountContents, MessageInfo};
-use admin_client::system_state::{read_account_records, read_directory, read_queue};
+use admin_client::system_state::{read_account_records, read_directory};
 use admin_client::transfer::{BATCH_MESSAGES, Transfer};
 use admin_client::{Client, Exit, Failure, output};
 use serde::Serialize;
@@ -61,11 +61,8 @@ pub(crate) struct Created {
 pub(crate) async fn read_scope(client: &Client, scope: Option<&str>) -> Result<Source, Failure> {
     // Mail moves from an outbox to the queue and on to a mailbox. In this order, it is found in one place at least.
     let (mut system, mut outages) = read_directory(client).await?;
-    let (mut after, mut has_more) = (None, scope.is_none());
-    while has_more {
-        let page = read_queue(client, &SystemCursor { after, outages }).await?;
-        system.queue.extend(page.state.queue);
-        (has_more, after, outages) = (page.next.is_some(), page.next, page.outages);
+    if scope.is_none() {
+        (system.queue, outages) = system::list_queue(client, outages).await?;
     }
     let missing = match scope {
         Some(address) if address.contains('@') => (!system.restrict_to_account(address)).then_some("account"),

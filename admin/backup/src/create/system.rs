@@ -1,12 +1,28 @@
 //! Copies the messages of the queue and the outboxes, and the audit log.
 
-use admin_api::system_state::{StoredRecord, SystemState};
-use admin_client::Failure;
+use admin_api::system_state::{Outages, QueuedMessage, StoredRecord, SystemCursor, SystemState};
 use admin_client::output::count;
-use admin_client::system_state::{read_audit, read_message};
+use admin_client::system_state::{read_audit, read_message, read_queue};
+use admin_client::{Client, Failure};
 
 use super::Backup;
 use crate::repository::{Kind, fingerprint};
+
+/// The entries of all readable groups, and the outages with those that were found on the way.
+pub(super) async fn list_queue(
+    client: &Client,
+    mut outages: Option<Outages>,
+) -> Result<(Vec<QueuedMessage>, Option<Outages>), Failure> {
+    let (mut entries, mut after) = (Vec::new(), None);
+    loop {
+        let page = read_queue(client, &SystemCursor { after, outages }).await?;
+        entries.extend(page.state.queue);
+        (after, outages) = (page.next, page.outages);
+        if after.is_none() {
+            return Ok((entries, outages));
+        }
+    }
+}
 
 impl Backup<'_> {
     /// Drops the entries whose messages cannot be read.
@@ -23,6 +39,15 @@ impl Backup<'_> {
             }
         }
         system.queue.retain(|it| !lost.contains(&it.blob));
+        // Mail that has left since it was listed may never have had a file, and is no loss.
+        if !lost.is_empty()
+            && let Ok((queue, Some(outages))) = list_queue(self.client, Some(self.outages.clone())).await
+            && outages.groups.is_empty()
+        {
+            lost.retain(|blob| {
+                queue.iter().any(|it| it.blob == *blob) || system.delayed.iter().any(|it| it.blob == *blob)
+            });
+        }
         system.delayed.retain(|it| !lost.contains(&it.blob));
         if let Some(first) = lost.first() {
             let messages = count(lost.len() as u64, "queued or delayed message");
