@@ -35,7 +35,7 @@ impl Audit {
     /// # Errors
     /// Errors of the disk.
     pub fn of(copy: Arc<dyn Disk>, entropy: Arc<dyn Entropy>, config: BlobConfig) -> Result<Self, BlobError> {
-        let files = Arc::new(Files::open(copy, Arc::new(Nobody), config.compress)?);
+        let files = Arc::new(Files::open(copy, Arc::new(Nobody), &config)?);
         let (journal, _) = Journal::open(Arc::clone(&files), entropy, config)?;
         Ok(Self { files, journal })
     }
@@ -94,8 +94,7 @@ mod tests {
         let disk = FaultyDisk::new();
         let store = open(&disk).await;
         put(&store, &message(100, 0)).await.unwrap();
-        // The second blob arrives while the flush pauses.
-        tokio::time::sleep(crate::flush::PAUSE / 100).await;
+        store.flush().await.unwrap();
         let id = put(&store, &message(100, 1)).await.unwrap();
         assert_eq!(audit(&disk).not_durable(&store), []);
         assert_eq!(audit(&FaultyDisk::new()).not_durable(&store), [id]);

@@ -127,6 +127,8 @@ impl BlobStore {
     pub fn recount(&self) -> BoxFuture<'_, Result<(), BlobError>> {
         Box::pin(async move {
             for _ in 0..COUNT_ATTEMPTS {
+                // A failure is reported elsewhere, and the files that exist are counted all the same.
+                let _ = self.flush().await;
                 let (before, mut walk) = (self.status().blobs, self.walk());
                 let (mut count, mut measured, mut bytes) = (0, 0, 0);
                 while let Some(ids) = walk.next().await? {

@@ -17,13 +17,13 @@ use consensus::piggyback::LoggedBlob;
 use core_types::{BlobId, Disk, DiskErrorKind, Entropy, File, OpenMode};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc, oneshot};
-use tokio::time::Instant;
 
 use crate::BlobConfig;
 use crate::error::BlobError;
 use crate::files::Files;
 use crate::journal::{self, HEADER_BYTES, Header, KEY_OFFSETS, Key, Mark, RECORDS_START};
 use crate::run::run;
+use crate::transit::Transit;
 
 /// A put that waits for its sync.
 pub(crate) struct Append {
@@ -47,10 +47,8 @@ pub(crate) struct Journal {
     index: Mutex<Index>,
     poison: Mutex<Option<String>>,
     poisoned: AtomicBool,
-    /// The filing task has work, or the committer a segment: whoever waits looks again.
+    /// Wakes the filing task: files are due.
     pub(crate) filing_wanted: Notify,
-    /// Somebody waits for files to be written, so the filing task does not pause.
-    pub(crate) filing_urgent: Notify,
     pub(crate) progress: Notify,
     pub(crate) poison_noted: Notify,
     /// Who waits for a wipe.
@@ -64,14 +62,18 @@ pub(crate) struct Journal {
 #[derive(Default)]
 struct Index {
     places: BTreeMap<BlobId, Position>,
-    queue: VecDeque<BlobId>,
+    /// The blobs in the order of their arrival, each with its number. The first one is in `places`.
+    queue: VecDeque<(u64, BlobId)>,
+    next_number: u64,
+    /// The files of the blobs with lower numbers are due.
+    due_below: u64,
+    transit: Transit,
     backlog_bytes: u64,
     segments: BTreeMap<u64, Segment>,
     seq_last: u64,
     /// Why files cannot be written at the moment.
     filing_error: Option<BlobError>,
     free_slots: Vec<u32>,
-    last_commit: Option<Instant>,
 }
 
 struct Segment {
@@ -201,7 +203,6 @@ impl Journal {
             poison: Mutex::default(),
             poisoned: AtomicBool::new(false),
             filing_wanted: Notify::new(),
-            filing_urgent: Notify::new(),
             progress: Notify::new(),
             poison_noted: Notify::new(),
             wipes: Mutex::default(),
@@ -211,6 +212,7 @@ impl Journal {
             config,
         };
         journal.release_finished();
+        journal.request_files();
         Ok((journal, replay))
     }
 
@@ -243,6 +245,46 @@ impl Journal {
         self.index.lock().places.get(&id).cloned()
     }
 
+    /// [`Self::place`], or where a blob that has left without a file can still be read.
+    pub(crate) fn readable_place(&self, id: BlobId) -> Option<Position> {
+        let index = self.index.lock();
+        index.places.get(&id).cloned().or_else(|| index.transit.place(id))
+    }
+
+    /// The blob came with the op that queued it for another domain.
+    pub(crate) fn note_transit(&self, id: BlobId) {
+        let mut index = self.index.lock();
+        if index.places.get(&id).is_some_and(|place| place.log_batch.is_some()) {
+            index.transit.note_queued(id);
+        }
+    }
+
+    /// Whether the blob waits for its file. If so, it will get one, since the caller may rely on this copy.
+    pub(crate) fn claim(&self, id: BlobId) -> bool {
+        let mut index = self.index.lock();
+        let is_here = index.places.contains_key(&id);
+        if is_here {
+            index.transit.note_shared(id);
+        }
+        is_here
+    }
+
+    /// A group refers to the blob no more. If it was in transit, it needs no file.
+    pub(crate) fn release(&self, id: BlobId) {
+        let index = &mut *self.index.lock();
+        if let Some(place) = index.places.get(&id).filter(|_| index.transit.is_queued(id)) {
+            index.transit.note_departed(id, place);
+            index.remove(id);
+            index.trim_queue();
+            self.progress.notify_waiters();
+        }
+    }
+
+    /// Makes a blob that has left without a file unreadable.
+    pub(crate) fn forget_departed(&self, id: BlobId) {
+        self.index.lock().transit.forget(id);
+    }
+
     /// Blobs and octets without a durable file.
     pub(crate) fn backlog(&self) -> (u64, u64) {
         let index = self.index.lock();
@@ -254,21 +296,26 @@ impl Journal {
         self.index.lock().segments.values().any(|segment| !segment.closed)
     }
 
-    /// When the latest batch became durable.
-    pub(crate) fn last_commit(&self) -> Option<Instant> {
-        self.index.lock().last_commit
-    }
-
     /// Why files cannot be written at the moment.
     pub(crate) fn flush_error(&self) -> Option<BlobError> {
         self.index.lock().filing_error.clone()
     }
 
-    /// The next blobs to be written, oldest first; they stay in the index.
+    /// The next blobs whose files are due, oldest first; they stay in the index.
     pub(crate) fn next_to_flush(&self, count: usize) -> Vec<(BlobId, Position)> {
         let index = self.index.lock();
-        let with_place = |id: &BlobId| index.places.get(id).map(|place| (*id, place.clone()));
-        index.queue.iter().filter_map(with_place).take(count).collect()
+        let due = index.queue.iter().take_while(|(number, _)| *number < index.due_below);
+        let with_place = |(_, id): &(u64, BlobId)| index.places.get(id).map(|place| (*id, place.clone()));
+        due.filter_map(with_place).take(count).collect()
+    }
+
+    /// Whether every blob with a lower number has its file.
+    pub(crate) fn is_filed_below(&self, number: u64) -> bool {
+        self.index
+            .lock()
+            .queue
+            .front()
+            .is_none_or(|(first, _)| *first >= number)
     }
 
     /// `ids` have durable files now; the records of `damaged` cannot be read any more. Gives the damaged blobs of which
@@ -278,17 +325,17 @@ impl Journal {
         let mut index = self.index.lock();
         for id in ids {
             index.remove(*id);
+            index.transit.forget(*id);
         }
         let mut lost = Vec::new();
         for (id, place) in damaged {
             if index.places.get(id).is_some_and(|now| now.is_same(place)) {
                 index.remove(*id);
+                index.transit.forget(*id);
                 lost.push(*id);
             }
         }
-        while index.queue.front().is_some_and(|id| !index.places.contains_key(id)) {
-            index.queue.pop_front();
-        }
+        index.trim_queue();
         index.filing_error = None;
         drop(index);
         self.release_finished();
@@ -306,12 +353,8 @@ impl Journal {
             crc: blob.crc,
             log_batch: Some(blob.batch),
         };
-        {
-            let mut index = self.index.lock();
-            index.add(blob.id, place);
-            index.last_commit = Some(Instant::now());
-        }
-        self.wake_flush();
+        self.index.lock().add(blob.id, place);
+        self.flush_if_half_full();
     }
 
     /// The lowest batch of the Raft log with a blob that has no file yet.
@@ -335,18 +378,18 @@ impl Journal {
         u64::from(self.config.journal_segment_bytes) * u64::from(self.config.journal_segments)
     }
 
-    fn wake_flush(&self) {
+    fn flush_if_half_full(&self) {
         if self.backlog().1 >= self.capacity() / 2 {
-            self.hurry();
-        } else {
-            self.filing_wanted.notify_one();
+            self.request_files();
         }
     }
 
-    /// Has the filing task write the next batch at once.
-    pub(crate) fn hurry(&self) {
+    /// Makes the files of all present blobs due. Returns the number of the next blob.
+    pub(crate) fn request_files(&self) -> u64 {
+        let mut index = self.index.lock();
+        index.due_below = index.next_number;
         self.filing_wanted.notify_one();
-        self.filing_urgent.notify_one();
+        index.due_below
     }
 
     /// Files cannot be written now.
@@ -408,7 +451,7 @@ impl Journal {
             if let Some(error) = self.flush_error() {
                 return Err(error);
             }
-            self.hurry();
+            self.request_files();
             progress.await;
         }
         let (disk, slots) = (Arc::clone(&self.files.disk), self.config.journal_segments);
@@ -508,12 +551,11 @@ impl Journal {
                     if let Some(segment) = index.segments.get_mut(&current.seq) {
                         segment.end = current.position;
                     }
-                    index.last_commit = Some(Instant::now());
                 }
                 for append in batch {
                     let _ = append.done.send(Ok(Appended::Durable));
                 }
-                self.wake_flush();
+                self.flush_if_half_full();
             }
             Err(error) => {
                 for append in batch {
@@ -550,7 +592,7 @@ impl Journal {
                     return Err(error.clone());
                 }
             }
-            self.hurry();
+            self.request_files();
             progress.await;
         };
         let shared = Arc::clone(self);
@@ -640,9 +682,18 @@ impl Index {
         }
         self.places.insert(id, place);
         if is_new {
-            self.queue.push_back(id);
+            self.queue.push_back((self.next_number, id));
+            self.next_number += 1;
+        } else {
+            self.transit.note_shared(id);
         }
         is_new
+    }
+
+    fn trim_queue(&mut self) {
+        while self.queue.front().is_some_and(|(_, id)| !self.places.contains_key(id)) {
+            self.queue.pop_front();
+        }
     }
 
     /// Whether it was there.

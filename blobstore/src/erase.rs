@@ -22,7 +22,7 @@ impl BlobStore {
     /// Errors of the disk and of `is_referenced`. The call can be repeated.
     pub async fn erase(&self, ids: &[BlobId], is_referenced: &IsReferenced) -> Result<Vec<BlobId>, BlobError> {
         // First the journal: a record that is replayed after a crash would bring the file back.
-        match self.journal().wipe().await {
+        match self.journal().wipe().await.and(self.flush().await) {
             Ok(()) => self.erase_files(ids, is_referenced).await,
             // Emptying the journal needs space, which this makes for the next call.
             Err(BlobError::Full) => self.erase_files(ids, is_referenced).await.and(Err(BlobError::Full)),
@@ -42,6 +42,7 @@ impl BlobStore {
                 left.push(id);
                 continue;
             }
+            self.journal().forget_departed(id);
             let files = Arc::clone(self.files());
             let removed = run(self.pool(), move || match files.remove(id)? {
                 0 => Ok(0),

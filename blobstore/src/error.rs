@@ -42,6 +42,9 @@ pub enum BlobError {
     /// A peer refused or did not answer.
     #[error("peer: {0}")]
     Peer(String),
+    /// A peer's version does not know the request.
+    #[error("peer: its version does not support the request")]
+    OlderPeer,
     /// The cold tier failed, or lacks an object.
     #[error("cold tier: {0}")]
     Tier(String),

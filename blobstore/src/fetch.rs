@@ -108,6 +108,7 @@ fn ask_by<'a>(
 fn peer_error(error: RequestError) -> BlobError {
     match error {
         RequestError::Decode(error) => error.into(),
+        RequestError::Unknown(_) => BlobError::OlderPeer,
         error => BlobError::Peer(CallError::from(error).to_string()),
     }
 }
@@ -189,7 +190,7 @@ impl Fetcher {
         Box::pin(async move {
             match self.store.verify(id).await {
                 Ok(_) => return Ok(()),
-                Err(BlobError::NotFound(_)) if self.store.is_in_journal(id) => return Ok(()),
+                Err(BlobError::NotFound(_)) if self.store.journal().claim(id) => return Ok(()),
                 Err(BlobError::NotFound(_) | BlobError::Corrupt(_) | BlobError::Disk(_)) => {}
                 Err(error) => return Err(error),
             }

@@ -12,9 +12,12 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use bytes::Bytes;
 use core_types::limits::BLOB_FRAME_BYTES;
+use core_types::mutants::{self, Mutant};
 use core_types::{BlobId, BlockingPool, Disk, DiskError, DiskErrorKind, File, OpenMode};
 use parking_lot::Mutex;
+use tokio::sync::Semaphore;
 
+use crate::BlobConfig;
 use crate::cold::Cold;
 use crate::error::BlobError;
 use crate::format::{self, Kind, TABLE_BYTES_MAX, Table};
@@ -35,6 +38,8 @@ pub(crate) struct Files {
     /// Held while a file is renamed into place and while one is verified for quarantine. Counts the renames.
     pub(crate) naming: Mutex<u64>,
     pub(crate) cold: Cold,
+    /// A writer with a permit gathers whole frames in memory.
+    pub(crate) frame_buffers: Arc<Semaphore>,
 }
 
 /// A blob's encoded bytes with their table: a file, or memory.
@@ -56,6 +61,8 @@ pub(crate) enum Source {
 pub(crate) struct TempFile {
     pub(crate) path: String,
     pub(crate) file: Arc<dyn File>,
+    /// The length and CRC-32C of what [`Self::append`] has written.
+    appended: (u64, u32),
     disk: Arc<dyn Disk>,
     pool: Arc<dyn BlockingPool>,
     placed: AtomicBool,
@@ -81,7 +88,11 @@ impl Drop for TempFile {
 
 impl Files {
     /// Makes the directories and removes what an earlier life left unfinished.
-    pub(crate) fn open(disk: Arc<dyn Disk>, pool: Arc<dyn BlockingPool>, compress: bool) -> Result<Self, BlobError> {
+    pub(crate) fn open(
+        disk: Arc<dyn Disk>,
+        pool: Arc<dyn BlockingPool>,
+        config: &BlobConfig,
+    ) -> Result<Self, BlobError> {
         disk.remove_dir_all(TEMP_DIR)?;
         for directory in [BLOB_DIR, TEMP_DIR, QUARANTINE_DIR] {
             disk.create_dir_all(directory)?;
@@ -89,7 +100,7 @@ impl Files {
         Ok(Self {
             disk,
             pool,
-            compress,
+            compress: config.compress,
             next_temp: AtomicU64::new(1),
             directories: Mutex::default(),
             synced: Mutex::default(),
@@ -97,6 +108,7 @@ impl Files {
             has_synced_all: AtomicBool::new(false),
             naming: Mutex::default(),
             cold: Cold::new(),
+            frame_buffers: Arc::new(Semaphore::new(config.frame_buffers)),
         })
     }
 
@@ -106,6 +118,7 @@ impl Files {
         Ok(TempFile {
             path,
             file,
+            appended: (0, 0),
             disk: Arc::clone(&self.disk),
             pool: Arc::clone(&self.pool),
             placed: AtomicBool::new(false),
@@ -250,13 +263,15 @@ impl Files {
         })
     }
 
-    /// A temporary file that holds the encoded blob already, verified here; or its plain form.
+    /// A temporary file that holds the encoded blob already, checked here; or its plain form.
     pub(crate) fn prepare_temp(&self, stored: &Stored, temp: &Arc<TempFile>) -> Result<Prepared, BlobError> {
         if !self.compress {
             return self.prepare(stored);
         }
         // It has lain on the disk while the rest came and groups were waited for, and may become the only copy.
-        stored.verify()?;
+        if !temp.reads_back()? {
+            return Err(BlobError::Corrupt(stored.id));
+        }
         // One that has its name already, and is put again, is not at that name any more.
         if temp.placed.load(Ordering::Acquire) {
             return self.prepare(stored);
@@ -274,7 +289,10 @@ impl Files {
         let keys: BTreeSet<[u8; 2]> = prepared.iter().map(|blob| key(blob.id)).collect();
         let parents = self.create_directories(&keys)?;
         let temps = prepared.iter().flat_map(|blob| blob.beside.iter().chain([&*blob.file]));
-        let files: Vec<&dyn File> = temps.map(|temp| &*temp.file).collect();
+        let mut files: Vec<&dyn File> = temps.map(|temp| &*temp.file).collect();
+        if mutants::is_planted(Mutant::CheckpointSkipsSync) && prepared.len() > 1 {
+            files.clear();
+        }
         self.disk.sync_many(BLOB_DIR, &files, &parents)?;
         self.directories.lock().extend(&keys);
 
@@ -431,6 +449,28 @@ pub(crate) struct Prepared {
 }
 
 impl TempFile {
+    pub(crate) fn append(&mut self, bytes: &[u8]) -> Result<(), DiskError> {
+        let (length, crc) = self.appended;
+        self.file.write_at(length, bytes)?;
+        self.appended = (length + bytes.len() as u64, crc32c::crc32c_append(crc, bytes));
+        Ok(())
+    }
+
+    /// Whether the file still has what was appended. Those bytes were hashed on their way in, so a checksum suffices.
+    fn reads_back(&self) -> Result<bool, DiskError> {
+        let (length, expected) = self.appended;
+        if self.file.len()? != length {
+            return Ok(false);
+        }
+        let (mut buffer, mut crc) = (vec![0; READ_BACK_BYTES], 0);
+        for offset in (0..length).step_by(READ_BACK_BYTES) {
+            buffer.truncate(usize::try_from(length - offset).unwrap_or(usize::MAX));
+            self.file.read_exact_at(offset, &mut buffer)?;
+            crc = crc32c::crc32c_append(crc, &buffer);
+        }
+        Ok(crc == expected)
+    }
+
     pub(crate) fn name(&self, path: &str) -> Result<(), DiskError> {
         // A second put of the same file finds it under its name already.
         if !self.placed.load(Ordering::Acquire) {
@@ -493,6 +533,14 @@ impl Stored {
 
     pub(crate) fn verify(&self) -> Result<(), BlobError> {
         (0..self.table.frames.len()).try_for_each(|index| self.frame(index).map(drop))
+    }
+
+    /// A frame compressed, for a peer that verifies it and reports a mismatch.
+    pub(crate) fn compressed(&self, index: usize) -> Result<Bytes, BlobError> {
+        match self.table.kind {
+            Kind::Zstd => self.encoded(index),
+            Kind::Plain => self.verified_encoded(index),
+        }
     }
 
     /// A frame compressed, after it was verified: for a peer.
@@ -566,3 +614,5 @@ pub(crate) const BLOB_DIR: &str = "blobs";
 /// A directory of our own below `tmp`: it is emptied when the store is opened.
 const TEMP_DIR: &str = "tmp/blobs";
 const QUARANTINE_DIR: &str = "quarantine";
+/// Small enough to stay in the processor's cache between the read and the checksum.
+const READ_BACK_BYTES: usize = 64 * 1024;

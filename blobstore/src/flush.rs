@@ -4,15 +4,13 @@
 //! may pass (no space) are tried again; puts go on as long as the journal has room. A record that the disk does not read is
 //! tried some times, while the others go on; then it is a damaged one, and the blob is to be fetched from a replica.
 //!
-//! During a burst of puts the files wait, for [`LAG_MAX`] at most or until the journal is half full. Their syncs would delay
-//! those of the journal, for which clients wait.
+//! The files wait for a checkpoint, or until the journal is half full (ADR 12).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use core_types::BlobId;
-use tokio::time::{Instant, timeout_at};
 
 use crate::committer::{Journal, Position};
 use crate::error::BlobError;
@@ -20,7 +18,7 @@ use crate::files::{Files, Prepared, Stored};
 use crate::health::Health;
 use crate::run::run;
 
-/// Writes files until the store is dropped or a sync fails.
+/// Writes the files that are due, until the store is dropped or a sync fails.
 pub(crate) async fn flush_all(files: Arc<Files>, journal: Arc<Journal>, health: Arc<Health>) {
     let mut attempts = Attempts::new();
     loop {
@@ -29,29 +27,14 @@ pub(crate) async fn flush_all(files: Arc<Files>, journal: Arc<Journal>, health: 
             journal.filing_wanted.notified().await;
             continue;
         }
-        let is_full = batch.len() == BATCH_BLOBS;
         match journal.note(flush_batch(&files, &journal, &health, batch, &mut attempts).await) {
-            Ok(()) if is_full => {}
-            Ok(()) => pause(&journal).await,
+            Ok(()) => {}
             Err(BlobError::SyncFailed(_) | BlobError::Closed) => return,
             Err(error) => {
                 tracing::warn!(%error, "cannot write blob files; the blobs remain in the journal");
                 journal.flush_failed(error);
                 tokio::time::sleep(RETRY).await;
             }
-        }
-    }
-}
-
-/// Lets the next batch grow while puts keep coming, since its syncs cost about the same whatever its size.
-async fn pause(journal: &Journal) {
-    let pause = journal.config.flush_pause;
-    let latest = Instant::now() + LAG_MAX.max(pause);
-    let mut until = Instant::now() + pause;
-    while timeout_at(until, journal.filing_urgent.notified()).await.is_err() {
-        until = journal.last_commit().map_or(until, |last| latest.min(last + pause));
-        if until <= Instant::now() {
-            return;
         }
     }
 }
@@ -142,10 +125,6 @@ fn ready(files: &Files, records: &[(BlobId, Position)]) -> Result<PreparedBatch,
 
 /// Each blob of a batch holds a file open until the batch is synced; two without compression.
 const BATCH_BLOBS: usize = 256;
-/// The default of [`crate::BlobConfig::flush_pause`]. The blobs are durable in the journal meanwhile.
-pub(crate) const PAUSE: Duration = Duration::from_millis(250);
-/// The longest pause between two batches. A backup of `blobs/` lacks the messages of this time.
-const LAG_MAX: Duration = Duration::from_secs(5);
 const RETRY: Duration = Duration::from_secs(1);
 /// After so many attempts a record that the disk does not read counts as damaged.
 const READ_ATTEMPTS: u32 = 5;
@@ -158,20 +137,16 @@ mod tests {
     use crate::testing::{message, open, put};
 
     #[tokio::test(start_paused = true)]
-    async fn blobs_that_arrive_during_the_pause_are_written_as_one_batch() {
+    async fn files_wait_for_the_flush_and_are_written_as_one_batch() {
         let disk = FaultyDisk::new();
         let store = open(&disk).await;
-        put(&store, &message(100, 0)).await.unwrap();
-        tokio::time::sleep(PAUSE / 100).await;
-        assert_eq!(store.status().journal_blobs, 0, "an idle store does not pause");
-
         disk.start_trace();
         for seed in 1..=20 {
             put(&store, &message(100, seed)).await.unwrap();
-            tokio::time::sleep(PAUSE / 100).await;
+            tokio::time::sleep(Duration::from_secs(10)).await;
         }
         assert_eq!(store.status().journal_blobs, 20);
-        tokio::time::sleep(PAUSE).await;
+        store.flush().await.unwrap();
         assert_eq!(store.status().journal_blobs, 0);
         let steps = disk.trace().into_iter().filter_map(|call| match call {
             DiskCall::Sync(path) if path.starts_with("tmp/") => Some('s'),
@@ -182,16 +157,13 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn files_wait_for_the_end_of_a_burst_but_not_for_ever() {
+    async fn a_flush_does_not_wait_for_later_blobs() {
         let store = open(&FaultyDisk::new()).await;
         put(&store, &message(100, 0)).await.unwrap();
-        let mut backlogs = Vec::new();
-        for seed in 1..=50 {
-            tokio::time::sleep(LAG_MAX * 2 / 81).await;
-            put(&store, &message(100, seed)).await.unwrap();
-            backlogs.push(store.status().journal_blobs);
-        }
-        assert_eq!(backlogs, (1..=40).chain(1..=10).collect::<Vec<u64>>());
+        let later = message(100, 1);
+        let (flushed, stored) = tokio::join!(biased; store.flush(), put(&store, &later));
+        assert!(flushed.is_ok() && stored.is_ok());
+        assert_eq!(store.status().journal_blobs, 1);
     }
 
     #[tokio::test(start_paused = true)]
@@ -199,7 +171,7 @@ mod tests {
         let store = open(&FaultyDisk::new()).await;
         for seed in 0..40 {
             put(&store, &message(14_000, seed)).await.unwrap();
-            tokio::time::sleep(PAUSE / 100).await;
+            tokio::time::sleep(Duration::from_millis(1)).await;
             assert!(store.status().journal_bytes < 3 * 64 * 1024 / 2, "{seed}");
         }
     }

@@ -282,12 +282,6 @@ impl Encoder {
         Ok(encoded)
     }
 
-    /// Octets of the frames so far.
-    #[must_use]
-    pub fn frames_len(&self) -> u64 {
-        self.frames.iter().map(|frame| u64::from(frame.encoded_len)).sum()
-    }
-
     /// The blob's name and its table.
     #[must_use]
     pub fn finish(mut self) -> (BlobId, Table) {

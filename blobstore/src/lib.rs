@@ -36,6 +36,7 @@ mod store;
 #[cfg(test)]
 mod testing;
 mod tracker;
+mod transit;
 mod unresponsive;
 mod wire;
 mod writer;

@@ -108,25 +108,28 @@ impl Manifest {
         }
         let inner = Arc::clone(&self.0);
         run(&self.0.pool, move || {
-            let mut result = Ok(());
+            let (mut files, mut result) = (Vec::new(), Ok(()));
             for (group, bytes) in waiting {
-                let written = if result.is_ok() {
-                    inner.write(group, &bytes)
-                } else {
-                    Err(BlobError::Closed)
-                };
-                if let Err(error) = written {
+                result = result.and_then(|()| inner.write(group, &bytes).map(|file| files.push(file)));
+                if result.is_err() {
                     let mut waiting = inner.waiting.lock();
                     let newer = waiting.remove(&group).unwrap_or_default();
                     waiting.insert(group, [bytes, newer].concat());
-                    if result.is_ok() {
-                        result = Err(error);
-                    }
                 }
+            }
+            if !files.is_empty() {
+                let files: Vec<&dyn File> = files.iter().map(|file| &**file).collect();
+                inner.disk.sync_many(MANIFEST_DIR, &files, &[MANIFEST_DIR.to_owned()])?;
             }
             result
         })
         .await?
+    }
+
+    /// The size of the lines that wait for [`Manifest::sync`].
+    #[must_use]
+    pub fn waiting_bytes(&self) -> usize {
+        self.0.waiting.lock().values().map(Vec::len).sum()
     }
 
     /// Octets of a group's files.
@@ -233,7 +236,8 @@ impl Manifest {
 }
 
 impl Inner {
-    fn write(&self, group: GroupId, bytes: &[u8]) -> Result<(), BlobError> {
+    /// Appends to a group's current file, which the caller syncs.
+    fn write(&self, group: GroupId, bytes: &[u8]) -> Result<Arc<dyn File>, BlobError> {
         let path = current_path(group);
         let mut file = self.disk.open(&path, OpenMode::CreateOrOpen)?;
         let mut length = file.len()?;
@@ -257,8 +261,7 @@ impl Inner {
             length = version.len() as u64;
         }
         file.write_at(length, bytes)?;
-        file.sync_data()?;
-        Ok(self.disk.sync_dir(MANIFEST_DIR)?)
+        Ok(file)
     }
 
     /// Makes the current file, if there is one, the newest of the numbered ones.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use consensus::piggyback::{Blob, BlobSink, LoggedBlob};
 use core_types::limits::BLOB_COPIES;
+use core_types::mutants::{self, Mutant};
 use core_types::{BlobId, BoxFuture, GroupId, NodeId};
 use tokio::sync::watch;
 
@@ -92,12 +93,17 @@ impl BlobSink for Replicator {
         self.blobs().adopt_logged(blob);
     }
 
+    fn note_transit(&self, id: BlobId) {
+        self.blobs().journal().note_transit(id);
+    }
+
     fn abandon(&self, id: BlobId) {
         self.blobs().pins().note_failed(id);
     }
 
     fn oldest_unfiled(&self) -> Option<u64> {
-        self.blobs().journal().oldest_logged()
+        let oldest = self.blobs().journal().oldest_logged();
+        oldest.filter(|_| !mutants::is_planted(Mutant::FiledBeforeCheckpoint))
     }
 
     fn copy_to(&self, node: NodeId, id: BlobId) -> BoxFuture<'_, ()> {

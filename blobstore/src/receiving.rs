@@ -1,13 +1,16 @@
 //! A blob that arrives frame by frame from a peer: verified as it comes, kept in memory when small.
 //!
-//! Everything here blocks and runs on the pool. Memory: up to 1 MiB of encoded frames, then a temporary file.
+//! Everything here blocks and runs on the pool. Memory: a blob of one frame, or the frames that are early.
 
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
 use core_types::BlobId;
 use core_types::limits::BLOB_INLINE_BYTES_MAX;
 
 use crate::error::BlobError;
 use crate::files::{Files, TempFile};
-use crate::format::{Frame, Kind, Outline, Table, malformed};
+use crate::format::{FRAME_ENCODED_BYTES_MAX, Frame, Kind, Outline, Table, malformed};
 use crate::writer::Sealed;
 
 /// See the module.
@@ -16,7 +19,9 @@ pub(crate) struct Receiving {
     outline: Outline,
     frames: Vec<Frame>,
     sink: Sink,
-    len: u64,
+    frames_in_flight: usize,
+    /// Frames that have overtaken an earlier one.
+    early: BTreeMap<usize, Bytes>,
     /// Octets that the file has more than were synced.
     unsynced: u64,
 }
@@ -40,7 +45,8 @@ impl Receiving {
             outline,
             frames: Vec::new(),
             sink,
-            len: 0,
+            frames_in_flight: 1,
+            early: BTreeMap::new(),
             unsynced: 0,
         })
     }
@@ -54,7 +60,30 @@ impl Receiving {
         self.id
     }
 
-    /// Takes a frame; one that was taken already changes nothing.
+    /// Allows a sender to have so many frames on their way.
+    pub(crate) fn with_frames_in_flight(self, frames_in_flight: usize) -> Self {
+        Self {
+            frames_in_flight,
+            ..self
+        }
+    }
+
+    /// Takes a frame, which may have overtaken others in flight.
+    pub(crate) fn add_in_any_order(&mut self, index: usize, encoded: Bytes) -> Result<(), BlobError> {
+        if (self.count() + 1..self.count() + self.frames_in_flight).contains(&index)
+            && encoded.len() <= FRAME_ENCODED_BYTES_MAX
+        {
+            self.early.insert(index, encoded);
+            return Ok(());
+        }
+        self.add(index, &encoded)?;
+        while let Some(next) = self.early.remove(&self.count()) {
+            self.add(self.count(), &next)?;
+        }
+        Ok(())
+    }
+
+    /// Takes the next frame; one that was taken already changes nothing.
     pub(crate) fn add(&mut self, index: usize, encoded: &[u8]) -> Result<(), BlobError> {
         if index < self.frames.len() {
             return Ok(());
@@ -69,7 +98,7 @@ impl Receiving {
         match &mut self.sink {
             Sink::Memory(bytes) => bytes.extend_from_slice(encoded),
             Sink::File(temp) => {
-                temp.file.write_at(self.len, encoded)?;
+                temp.append(encoded)?;
                 self.unsynced += encoded.len() as u64;
                 // So that the last sync, for which the other side waits, has little left to do.
                 if self.unsynced >= SYNC_EVERY_BYTES {
@@ -78,7 +107,6 @@ impl Receiving {
                 }
             }
         }
-        self.len += encoded.len() as u64;
         self.frames.push(Frame {
             raw_len: u32::try_from(raw.len()).unwrap_or(u32::MAX),
             encoded_len: u32::try_from(encoded.len()).unwrap_or(u32::MAX),
@@ -103,8 +131,8 @@ impl Receiving {
                 bytes.extend_from_slice(&tail);
                 Ok(Sealed::memory(self.id, table, bytes.into()))
             }
-            Sink::File(temp) => {
-                temp.file.write_at(self.len, &tail)?;
+            Sink::File(mut temp) => {
+                temp.append(&tail)?;
                 Ok(Sealed::temp(self.id, table, temp))
             }
         }

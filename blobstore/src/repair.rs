@@ -157,6 +157,7 @@ impl Repair {
 
     /// The group does not refer to a blob any more.
     pub fn released(&mut self, blob: BlobId) {
+        self.store.journal().release(blob);
         self.store.pins().add_candidate(blob);
         self.copies.released(blob);
         self.walks().for_each(|walk| walk.count.released(blob));

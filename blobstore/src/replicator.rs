@@ -5,7 +5,7 @@
 //! silent shortly before, or is sick, is not waited for and counts as skipped, where the others give as many copies as a
 //! message needs.
 //! So does one whose link is far slower than the others'. If all links are slow, the put takes as long as they need.
-//! Large blobs go frame by frame, read from the temporary file: memory is one frame for each voter.
+//! Large blobs go frame by frame, read from the temporary file. A few transfers at a time have several frames in flight.
 //!
 //! Not here: who the voters are, and whether the copies are enough (the group's leader decides).
 
@@ -17,9 +17,10 @@ use std::time::Duration;
 use core_types::limits::{BLOB_COPIES, BLOB_FETCH_FAR_TIMEOUT, BLOB_LOCAL_TIMEOUT, BLOB_PUT_TIMEOUT};
 use core_types::mutants::{self, Mutant};
 use core_types::{BlobId, BoxFuture, Entropy, GroupId, Incarnation, NodeId};
-use futures_util::stream::FuturesUnordered;
+use futures_util::stream::{self, FuturesUnordered};
 use futures_util::{FutureExt as _, StreamExt as _};
 use state::command::Receipts;
+use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use transport::{Class, NodeHealth, Rpc};
 
@@ -31,13 +32,15 @@ use crate::puts::Put;
 use crate::run::run;
 use crate::slots::{LARGE_BYTES, Slots};
 use crate::unresponsive::UnresponsiveVoters;
-use crate::wire::{Request, Response};
+use crate::wire::{FRAMES_IN_FLIGHT, Request, Response};
 use crate::writer::{Encoded, Sealed};
 
 /// How often a waiting put checks whether the remaining voters have become sick.
 const HEALTH_POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// Beside enough other copies, a voter without a prompt answer is awaited so many times as long as those copies took.
 const SLOWNESS_FACTOR: u32 = 4;
+/// Transfers with several frames in flight, at a time. More transfers fill the links without that, and it bounds memory.
+const PIPELINES_MAX: usize = 4;
 
 /// Puts blobs on voters. Clones share their numbers, and what they know of the voters.
 #[derive(Clone)]
@@ -47,6 +50,7 @@ pub struct Replicator {
     next_transfer: Arc<AtomicU64>,
     silent: Arc<UnresponsiveVoters>,
     slots: Arc<Slots>,
+    pipelines: Arc<Semaphore>,
     health: Arc<NodeHealth>,
 }
 
@@ -63,6 +67,7 @@ impl Replicator {
             next_transfer: Arc::new(AtomicU64::new(u64::from_le_bytes(first))),
             silent: Arc::default(),
             slots: Arc::default(),
+            pipelines: Arc::new(Semaphore::new(PIPELINES_MAX)),
             health: Arc::default(),
         }
     }
@@ -303,27 +308,41 @@ impl Replicator {
     }
 
     async fn send_frames(&self, stored: &Stored, voter: NodeId, class: Class, transfer: u64) -> Result<(), BlobError> {
-        let (id, outline) = (stored.id, stored.table.outline());
-        let answer = self
-            .ask(voter, class, &Request::Begin { transfer, id, outline })
-            .await?;
+        let (id, count) = (stored.id, stored.table.frames.len());
+        let mut pipeline = (count > 1).then(|| self.pipelines.try_acquire().ok()).flatten();
+        let answer = loop {
+            let outline = stored.table.outline();
+            let begin = match pipeline {
+                Some(_) => Request::BeginPipelined { transfer, id, outline },
+                None => Request::Begin { transfer, id, outline },
+            };
+            match self.ask(voter, class, &begin).await {
+                Err(BlobError::OlderPeer) if pipeline.take().is_some() => {}
+                answer => break answer?,
+            }
+        };
         if !matches!(answer, Response::Received { .. }) {
             return self.settle(stored, answer);
         }
-        for index in 0..stored.table.frames.len() {
+        let send = |index: usize| async move {
             let job = stored.clone();
-            let encoded = run(self.store.pool(), move || job.verified_encoded(index)).await??;
+            let encoded = run(self.store.pool(), move || job.compressed(index)).await??;
             let index = u32::try_from(index).map_err(|_| BlobError::OutOfRange)?;
             let frame = Request::Frame {
                 transfer,
                 index,
                 encoded,
             };
-            let answer = self.ask(voter, class, &frame).await?;
+            self.ask(voter, class, &frame).await
+        };
+        let in_flight = if pipeline.is_some() { FRAMES_IN_FLIGHT } else { 1 };
+        let mut answers = stream::iter(0..count).map(send).buffered(in_flight);
+        while let Some(answer) = answers.next().await.transpose()? {
             if !matches!(answer, Response::Received { .. }) {
                 return self.settle(stored, answer);
             }
         }
+        drop(pipeline);
         let answer = self.ask(voter, class, &Request::Commit { transfer, id }).await?;
         self.settle(stored, answer)
     }

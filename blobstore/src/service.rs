@@ -16,8 +16,8 @@ use core_types::{BlobId, BoxFuture, GroupId, NodeId};
 use futures_util::FutureExt as _;
 use futures_util::future::Shared;
 use parking_lot::Mutex;
-use tokio::sync::Semaphore;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::sync::{Notify, Semaphore};
+use tokio::time::{Instant, timeout};
 use transport::{Handler, Refused};
 
 use crate::BlobStore;
@@ -26,13 +26,14 @@ use crate::format::Outline;
 use crate::receiving::Receiving;
 use crate::repair::{self, ReferencesOf};
 use crate::run::run;
-use crate::wire::{BlobProtocol, Request, Response};
+use crate::wire::{BlobProtocol, FRAMES_IN_FLIGHT, Request, Response};
 use crate::writer::Sealed;
 
 /// The service of [`transport::ServiceId::BLOB`].
 pub struct BlobService {
     store: BlobStore,
     transfers: Mutex<BTreeMap<(NodeId, u64), Transfer>>,
+    transfer_returned: Notify,
     /// The cold blobs that peers wait for, each with the time of the last request.
     downloads: Mutex<BTreeMap<BlobId, (Instant, Download)>>,
     verifies: Semaphore,
@@ -54,6 +55,7 @@ impl BlobService {
         Self {
             store,
             transfers: Mutex::default(),
+            transfer_returned: Notify::new(),
             downloads: Mutex::default(),
             verifies: Semaphore::new(BLOB_VERIFIES_MAX),
             references: None,
@@ -72,7 +74,10 @@ impl BlobService {
     async fn answer(&self, from: NodeId, request: Request) -> Result<Response, BlobError> {
         match request {
             Request::Put { id, file } => self.put(id, file).await,
-            Request::Begin { transfer, id, outline } => self.begin((from, transfer), id, outline).await,
+            Request::Begin { transfer, id, outline } => self.begin((from, transfer), id, outline, 1).await,
+            Request::BeginPipelined { transfer, id, outline } => {
+                self.begin((from, transfer), id, outline, FRAMES_IN_FLIGHT).await
+            }
             Request::Frame {
                 transfer,
                 index,
@@ -106,7 +111,13 @@ impl BlobService {
         Ok(Response::Stored)
     }
 
-    async fn begin(&self, key: (NodeId, u64), id: BlobId, outline: Outline) -> Result<Response, BlobError> {
+    async fn begin(
+        &self,
+        key: (NodeId, u64),
+        id: BlobId,
+        outline: Outline,
+        frames_in_flight: usize,
+    ) -> Result<Response, BlobError> {
         {
             let mut transfers = self.transfers.lock();
             let is_full = |transfers: &BTreeMap<(NodeId, u64), Transfer>| {
@@ -135,7 +146,7 @@ impl BlobService {
         let receiving = run(self.store.pool(), move || Receiving::new(&files, id, outline)).await??;
         let transfer = Transfer {
             touched: Instant::now(),
-            receiving: Some(receiving),
+            receiving: Some(receiving.with_frames_in_flight(frames_in_flight)),
         };
         // A request that is asked again takes nothing back: its frames may have begun to come.
         self.transfers.lock().entry(key).or_insert(transfer);
@@ -148,10 +159,10 @@ impl BlobService {
         };
         let index = usize::try_from(index).unwrap_or(usize::MAX);
         let job = run(self.store.pool(), move || {
-            receiving.add(index, &encoded).map(|()| receiving)
+            receiving.add_in_any_order(index, encoded).map(|()| receiving)
         })
         .await;
-        match job {
+        let response = match job {
             Ok(Ok(receiving)) => {
                 let frames = u32::try_from(receiving.count()).unwrap_or(u32::MAX);
                 let transfer = Transfer {
@@ -165,7 +176,9 @@ impl BlobService {
                 self.transfers.lock().remove(&key);
                 Err(error)
             }
-        }
+        };
+        self.transfer_returned.notify_waiters();
+        response
     }
 
     async fn commit(&self, key: (NodeId, u64), id: BlobId) -> Result<Response, BlobError> {
@@ -176,6 +189,7 @@ impl BlobService {
         };
         let stored = self.finish(receiving, id).await;
         self.transfers.lock().remove(&key);
+        self.transfer_returned.notify_waiters();
         stored
     }
 
@@ -188,14 +202,14 @@ impl BlobService {
         Ok(Response::Stored)
     }
 
-    /// Takes a transfer out to work on it; its place stays. A request that is asked again while the first one is still worked on waits
-    /// for that.
+    /// Takes a transfer out to work on it; its place stays. Other requests for it wait meanwhile.
     async fn take(&self, key: (NodeId, u64)) -> Option<Receiving> {
         loop {
+            let returned = self.transfer_returned.notified();
             if let Some(receiving) = self.transfers.lock().get_mut(&key)?.receiving.take() {
                 return Some(receiving);
             }
-            sleep(TAKE_AGAIN).await;
+            let _ = timeout(TAKE_AGAIN, returned).await;
         }
     }
 
@@ -300,8 +314,8 @@ impl Handler<BlobProtocol> for BlobService {
 
 transport::impl_service!(BlobService, BlobProtocol);
 
-/// Between two looks whether a transfer is free.
-const TAKE_AGAIN: Duration = Duration::from_millis(20);
+/// How soon a waiting request notices that its transfer was dropped.
+const TAKE_AGAIN: Duration = Duration::from_millis(250);
 /// The largest file that travels in a batch.
 const SMALL_FILE_BYTES_MAX: usize = 256 << 10;
 /// How long a request waits for the cold tier. It is well below the asker's timeout.

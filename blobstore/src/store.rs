@@ -42,6 +42,8 @@ pub struct BlobConfig {
     pub inline_bytes_max: usize,
     /// Octets of a message that a writer keeps in memory.
     pub memory_bytes_max: usize,
+    /// How many writers at a time may keep a whole frame in memory instead.
+    pub frame_buffers: usize,
     /// Octets of one batch of the journal.
     pub batch_bytes_max: usize,
     /// Octets of disk that are left free.
@@ -50,8 +52,6 @@ pub struct BlobConfig {
     pub grace: Duration,
     /// How long [`BlobStore::has_free`] relies on a measurement that showed ample space.
     pub free_space_age_max: Duration,
-    /// The time without a put after which a burst is over, and the journal's blobs get their files.
-    pub flush_pause: Duration,
     /// The blobs that one garbage collection walks through, if it finds no garbage.
     pub collect_slice: u64,
 }
@@ -64,11 +64,11 @@ impl Default for BlobConfig {
             journal_segments: BLOB_JOURNAL_SEGMENTS,
             inline_bytes_max: BLOB_INLINE_BYTES_MAX,
             memory_bytes_max: MESSAGE_MEMORY_BYTES_MAX,
+            frame_buffers: 8,
             batch_bytes_max: BLOB_BATCH_BYTES_MAX,
             reserve_bytes: BLOB_RESERVE_BYTES,
             grace: BLOB_GRACE,
             free_space_age_max: Duration::from_secs(1),
-            flush_pause: crate::flush::PAUSE,
             collect_slice: 50_000,
         }
     }
@@ -121,7 +121,7 @@ impl BlobStore {
             let (job_pool, job_config) = (Arc::clone(&pool), config.clone());
             let job_entropy = Arc::clone(&entropy);
             let opened = run(&pool, move || {
-                let files = Arc::new(Files::open(disk, job_pool, job_config.compress)?);
+                let files = Arc::new(Files::open(disk, job_pool, &job_config)?);
                 let (journal, replay) = Journal::open(Arc::clone(&files), job_entropy, job_config)?;
                 Ok::<_, BlobError>((files, Arc::new(journal), replay))
             });
@@ -179,6 +179,7 @@ impl BlobStore {
             let id = sealed.id();
             self.0.journal.check()?;
             self.0.pins.pin(id).await;
+            self.0.journal.claim(id);
             let written = self.write(sealed).await;
             match written {
                 Ok(()) => self.0.pins.note_stored(id),
@@ -269,7 +270,7 @@ impl BlobStore {
     /// # Errors
     /// [`BlobError::Closed`].
     pub async fn has(&self, id: BlobId) -> Result<bool, BlobError> {
-        if self.0.journal.place(id).is_some() {
+        if self.0.journal.claim(id) {
             return Ok(true);
         }
         let files = Arc::clone(&self.0.files);
@@ -286,7 +287,7 @@ impl BlobStore {
             if ids.len() >= SYNC_ALL_FROM_BLOBS {
                 journal.note(files.sync_all_directories())?;
             }
-            let has = |id: &BlobId| journal.place(*id).is_some() || files.exists(*id) || files.has_stub(*id);
+            let has = |id: &BlobId| journal.claim(*id) || files.exists(*id) || files.has_stub(*id);
             Ok(ids.iter().map(has).collect())
         })
         .await?
@@ -307,7 +308,7 @@ impl BlobStore {
         let (files, journal) = (Arc::clone(&self.0.files), Arc::clone(&self.0.journal));
         let count = ids.len();
         let read = move |id: BlobId| {
-            let stored = match journal.place(id).and_then(|place| place.read().ok()?) {
+            let stored = match journal.readable_place(id).and_then(|place| place.read().ok()?) {
                 Some(file) => Stored::from_memory(id, file).ok()?,
                 None => files.load_stored(id).ok()?,
             };
@@ -343,23 +344,23 @@ impl BlobStore {
         }
     }
 
-    /// Waits until every blob of the journal has its file: for an orderly stop, and tests.
+    /// Writes the files of the blobs that are in the journal or the log now, durably.
     ///
     /// # Errors
     /// Why files cannot be written.
     pub async fn flush(&self) -> Result<(), BlobError> {
+        let next = self.0.journal.request_files();
         loop {
             let progress = self.0.journal.progress.notified();
             tokio::pin!(progress);
             progress.as_mut().enable();
             self.0.journal.check()?;
-            if self.0.journal.backlog().0 == 0 {
+            if self.0.journal.is_filed_below(next) {
                 return Ok(());
             }
             if let Some(error) = self.0.journal.flush_error() {
                 return Err(error);
             }
-            self.0.journal.hurry();
             progress.await;
         }
     }
@@ -380,7 +381,7 @@ impl BlobStore {
     /// The encoded blob, from the journal, its file or the cold tier.
     pub(crate) fn stored(&self, id: BlobId) -> BoxFuture<'_, Result<Stored, BlobError>> {
         Box::pin(async move {
-            if let Some(place) = self.0.journal.place(id) {
+            if let Some(place) = self.0.journal.readable_place(id) {
                 // When the segment was used again meanwhile, the file is there.
                 if let Some(file) = run(self.pool(), move || place.read()).await?? {
                     return Stored::from_memory(id, file).map_err(|_| BlobError::Corrupt(id));

@@ -16,6 +16,7 @@ pub(crate) fn config() -> BlobConfig {
         journal_segments: 3,
         inline_bytes_max: 32 * 1024,
         memory_bytes_max: 16 * 1024,
+        frame_buffers: 0,
         batch_bytes_max: 48 * 1024,
         reserve_bytes: 0,
         ..BlobConfig::default()

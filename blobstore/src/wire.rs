@@ -1,7 +1,7 @@
 //! What nodes ask each other about blobs.
 //!
 //! Every request and answer begins with a version (`core_types::codec`) and fits one frame of the transport. A whole
-//! encoded blob goes in one `Put`; a larger one as `Begin`, one `Frame` after the other, and `Commit`. What arrives is
+//! encoded blob goes in one `Put`; a larger one as `Begin`, each `Frame`, and `Commit`. What arrives is
 //! verified frame by frame against the blob's name, so nobody's word has to be trusted.
 
 use bytes::Bytes;
@@ -10,6 +10,9 @@ use serde::{Deserialize, Serialize};
 use transport::{Protocol, ServiceId};
 
 use crate::format::Outline;
+
+/// How far a sender may be ahead of the first frame that is not answered, after [`Request::BeginPipelined`].
+pub(crate) const FRAMES_IN_FLIGHT: usize = 4;
 
 /// What is asked.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -46,6 +49,12 @@ pub(crate) enum Request {
     ReadFiles { ids: Vec<BlobId> },
     /// As `Describe`, from an asker that understands [`Response::Downloading`]. A node below feature level 8 refuses it.
     Open { id: BlobId },
+    /// As `Begin`, from a sender that has several frames in flight. A node below feature level 8 refuses it.
+    BeginPipelined {
+        transfer: u64,
+        id: BlobId,
+        outline: Outline,
+    },
 }
 
 /// The response to a request.

@@ -1,16 +1,18 @@
 //! Taking a message in, piece by piece, whatever its length: hashed and compressed once.
 //!
-//! Memory: [`core_types::limits::MESSAGE_MEMORY_BYTES_MAX`] while the message comes in; what goes beyond is kept in a
-//! scratch file until a frame is full, which then is compressed in one job of the pool (some 2 MiB while it runs). A
-//! writer or a [`Sealed`] that is dropped takes its files with it.
+//! Memory: [`core_types::limits::MESSAGE_MEMORY_BYTES_MAX`] while the message comes in. A few writers at a time get
+//! a buffer for a whole frame; the others keep the rest in a scratch file. A full frame is compressed in one job of the
+//! pool (some 2 MiB while it runs). A writer or a [`Sealed`] that is dropped takes its files with it.
 //!
 //! Not here: durability (see `store`).
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use core_types::limits::{BLOB_BYTES_MAX, BLOB_FRAME_BYTES};
 use core_types::{BlobId, BlockingPool, BoxFuture};
+use tokio::sync::OwnedSemaphorePermit;
 
 use crate::error::BlobError;
 use crate::files::{Files, Source, Stored, TempFile};
@@ -23,6 +25,7 @@ use crate::run::{compute, run};
 pub struct BlobWriter {
     files: Arc<Files>,
     memory_max: usize,
+    frame_buffer: Option<OwnedSemaphorePermit>,
     buffer: Vec<u8>,
     raw_len: u64,
     spool: Option<Spool>,
@@ -57,7 +60,7 @@ pub struct TempHandle(pub(crate) Arc<TempFile>);
 pub(crate) struct Spool {
     encoder: Encoder,
     target: TempFile,
-    scratch: TempFile,
+    scratch: Option<TempFile>,
     scratch_len: usize,
 }
 
@@ -67,6 +70,7 @@ impl BlobWriter {
             files,
             // Pieces have to fill frames exactly.
             memory_max: memory_max.clamp(1, BLOB_FRAME_BYTES),
+            frame_buffer: None,
             buffer: Vec::new(),
             raw_len: 0,
             spool: None,
@@ -107,6 +111,9 @@ impl BlobWriter {
             }
             self.raw_len += bytes.len() as u64;
             while !bytes.is_empty() {
+                if self.piece_room() == 0 && self.frame_buffer.is_none() {
+                    self.try_take_frame_buffer();
+                }
                 if self.piece_room() == 0 {
                     self.spill().await?;
                 }
@@ -134,16 +141,26 @@ impl BlobWriter {
             return Err(BlobError::Closed);
         }
         let buffer = std::mem::take(&mut self.buffer);
-        let Some(mut spool) = self.spool.take() else {
+        let spool = self.spool.take();
+        // A sealed message may be kept for long, so only a small one stays in memory.
+        if spool.is_none() && self.frame_buffer.is_none() {
             let (id, table, file) =
                 compute(&self.files.pool, buffer.len() as u64, move || format::encode(&buffer)).await??;
             return Ok(Sealed::memory(id, table, file.into()));
-        };
+        }
+        let files = Arc::clone(&self.files);
         run(&self.files.pool, move || {
-            spool.add(&buffer)?;
-            spool.end()
+            spool.map_or_else(|| Spool::new(&files), Ok)?.end(&buffer)
         })
         .await?
+    }
+
+    fn try_take_frame_buffer(&mut self) {
+        self.frame_buffer = Arc::clone(&self.files.frame_buffers).try_acquire_owned().ok();
+        if self.frame_buffer.is_some() {
+            self.memory_max = BLOB_FRAME_BYTES;
+            self.buffer.reserve_exact(BLOB_FRAME_BYTES - self.buffer.len());
+        }
     }
 
     /// Octets that the buffer may still take: never past the end of a frame.
@@ -165,7 +182,7 @@ impl BlobWriter {
                 Some(spool) => spool,
                 None => Spool::new(&files)?,
             };
-            spool.add(&buffer)?;
+            spool.add(&files, &buffer)?;
             buffer.clear();
             Ok::<_, BlobError>((buffer, spool))
         })
@@ -182,15 +199,17 @@ impl Spool {
         Ok(Self {
             encoder: Encoder::default(),
             target: files.create_temp()?,
-            scratch: files.create_temp()?,
+            scratch: None,
             scratch_len: 0,
         })
     }
 
     /// Takes a piece that does not reach past the end of the frame.
-    fn add(&mut self, piece: &[u8]) -> Result<(), BlobError> {
+    fn add(&mut self, files: &Files, piece: &[u8]) -> Result<(), BlobError> {
         if self.scratch_len + piece.len() < BLOB_FRAME_BYTES {
-            self.scratch.file.write_at(self.scratch_len as u64, piece)?;
+            let scratch = self.scratch.take().map_or_else(|| files.create_temp(), Ok)?;
+            let scratch = self.scratch.insert(scratch);
+            scratch.file.write_at(self.scratch_len as u64, piece)?;
             self.scratch_len += piece.len();
             return Ok(());
         }
@@ -198,24 +217,25 @@ impl Spool {
     }
 
     fn end_frame(&mut self, piece: &[u8]) -> Result<(), BlobError> {
-        let mut raw = vec![0; self.scratch_len];
-        self.scratch.file.read_exact_at(0, &mut raw)?;
-        raw.extend_from_slice(piece);
+        let mut raw = Cow::Borrowed(piece);
+        if let Some(scratch) = self.scratch.as_ref().filter(|_| self.scratch_len > 0) {
+            let mut whole = Vec::with_capacity(self.scratch_len + piece.len());
+            whole.resize(self.scratch_len, 0);
+            scratch.file.read_exact_at(0, &mut whole)?;
+            whole.extend_from_slice(piece);
+            raw = Cow::Owned(whole);
+        }
         if !raw.is_empty() {
-            let offset = self.encoder.frames_len();
-            let encoded = self.encoder.encode_frame(&raw)?;
-            self.target.file.write_at(offset, &encoded)?;
+            self.target.append(&self.encoder.encode_frame(&raw)?)?;
         }
         self.scratch_len = 0;
         Ok(())
     }
 
-    fn end(mut self) -> Result<Sealed, BlobError> {
-        self.end_frame(&[])?;
+    fn end(mut self, piece: &[u8]) -> Result<Sealed, BlobError> {
+        self.end_frame(piece)?;
         let (id, table) = self.encoder.finish();
-        self.target
-            .file
-            .write_at(table.frames_len(), &table.encode_skippable())?;
+        self.target.append(&table.encode_skippable())?;
         Ok(Sealed::temp(id, table, self.target))
     }
 }

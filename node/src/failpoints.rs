@@ -83,11 +83,11 @@ fn small() -> Tuning {
         raft: raft::Config {
             snapshot_entries: 200,
             log_entries_kept: 40,
-            checkpoint_interval: Duration::from_secs(2),
             digest_interval: Duration::from_secs(3),
             ..Tuning::default().raft
         },
         intervals: Intervals {
+            checkpoint: Duration::from_secs(2),
             scrub: Duration::from_secs(60),
             collect: Duration::from_secs(20),
             prune: Duration::from_secs(15),

@@ -11,7 +11,7 @@ use core_types::{BlockingPool, KvEngine, KvError, limits};
 use parking_lot::Mutex;
 use platform::{LockError, RealDisk, SystemClock, SystemEntropy, TokioPool};
 use pnet_datalink::NetworkInterface;
-use raft::index::{FlushPolicy, Quarantined, RedbEngine, SledEngine, Values, WriteBack, quarantine};
+use raft::index::{Quarantined, RedbEngine, SledEngine, Values, WriteBack, quarantine};
 use relay::{Dns, Outbound};
 use tokio::time::Instant;
 use transport::{Resolver, Socket, SystemResolver};
@@ -194,11 +194,7 @@ pub(crate) async fn open(config: &Config) -> Result<Environment, StartError> {
     let timeout = index_timeout(&directory);
     let values = keys::index_values(key);
     let engine = open_index(&directory, config.index_engine, caches.index, values, &*pool, timeout).await?;
-    let policy = FlushPolicy {
-        bytes: caches.index_flush,
-        ..FlushPolicy::default()
-    };
-    let engine = WriteBack::start(engine, pool.clone(), policy);
+    let engine = WriteBack::start(engine, pool.clone(), caches.index_flush);
     engine.check_space_on(disk);
     let environment = Environment {
         disk: plaintext,

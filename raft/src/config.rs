@@ -10,7 +10,7 @@ use state::Outcome;
 /// How a group keeps time. All are durations between events of the Raft protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Timers {
-    /// Between two heartbeats of a leader. An idle group has node heartbeats instead.
+    /// Between two heartbeats of a leader, unless they go with the node heartbeats, or these replace them.
     pub heartbeat: Duration,
     /// The least time without a leader after which a replica asks for votes.
     pub election_min: Duration,
@@ -28,7 +28,7 @@ impl Timers {
 
     /// The time without writes after which a group quiesces.
     pub(crate) fn idle_delay(self) -> Duration {
-        self.heartbeat * 5
+        self.heartbeat * 10
     }
 
     /// The interval of node heartbeats. It is shorter than the leader's lease, which is `election_max`.
@@ -74,8 +74,6 @@ pub struct Config {
     pub propose_reserve_bytes: u64,
     /// Between two looks at all groups: sizes, replicas that closed.
     pub maintenance_interval: Duration,
-    /// Between two checkpoints of the index.
-    pub checkpoint_interval: Duration,
     /// Between two comparisons of digests.
     pub digest_interval: Duration,
     /// In which the rows of all replicas are compared with their digests once.
@@ -103,7 +101,6 @@ impl Config {
             merge_step_rows: 1024,
             propose_reserve_bytes: limits::PROPOSE_RESERVE_BYTES,
             maintenance_interval: Duration::from_secs(1),
-            checkpoint_interval: Duration::from_secs(30),
             digest_interval: Duration::from_secs(10),
             scrub_interval: Duration::from_secs(24 * 3600),
         }

@@ -388,6 +388,7 @@ impl Group {
         let status = self.status();
         let target = status.snapshot.and_then(|snapshot| snapshot.checked_sub(kept));
         if let Some(target) = target.filter(|target| status.purged < Some(*target)) {
+            self.inner.network.log.prepare_purge().await;
             // An error says that the replica has stopped; its status tells why.
             let _ = self.inner.raft.trigger().purge_log(target).await;
         }

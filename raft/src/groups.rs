@@ -98,6 +98,7 @@ pub(crate) struct Inner {
     /// Checkpoints one after the other that found a full disk, though it has room.
     full_checkpoints: AtomicU32,
     maintenance: Mutex<Option<JoinHandle<()>>>,
+    pub(crate) heartbeat_clock: Arc<node_heartbeat::HeartbeatClock>,
 }
 
 impl Groups {
@@ -139,16 +140,19 @@ impl Groups {
             failed,
             full_checkpoints: AtomicU32::new(0),
             maintenance: Mutex::default(),
+            heartbeat_clock: Arc::default(),
         });
         let watching = maintenance::watch_index(Arc::downgrade(&inner));
         let maintaining = maintenance::maintain(Arc::downgrade(&inner));
         let heartbeats = node_heartbeat::run(Arc::downgrade(&inner));
+        let commit_marks = inner.dependencies.log.clone().flush_commit_marks();
         let task = tokio::spawn(async {
             tokio::select! {
                 biased;
                 () = watching => {}
                 () = heartbeats => {}
                 () = maintaining => {}
+                () = commit_marks => {}
             }
         });
         *inner.maintenance.lock() = Some(task);
@@ -414,6 +418,16 @@ impl Consensus for Groups {
 
     fn effects(&self, group: GroupId) -> Result<broadcast::Receiver<Arc<[Effect]>>, Unavailable> {
         Ok(self.replica(group)?.effects())
+    }
+
+    fn leader(&self, group: GroupId) -> Option<NodeId> {
+        self.inner.group(group)?.inner.leader()
+    }
+
+    fn has_led_within(&self, group: GroupId, time: Duration) -> bool {
+        self.inner
+            .group(group)
+            .is_some_and(|group| group.inner.has_led_within(time))
     }
 
     fn request_scrub(&self, group: GroupId) {

@@ -19,4 +19,4 @@ pub use sled_engine::SledEngine;
 #[cfg(test)]
 pub(crate) use sled_engine::reopen;
 pub(crate) use verify::verify;
-pub use write_back::{FlushPolicy, WriteBack};
+pub use write_back::WriteBack;

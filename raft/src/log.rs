@@ -36,8 +36,11 @@
 //! segment since its oldest entry: [`SharedLog::pinning`] names it).
 
 mod blobs;
+mod commit_marks;
 mod identity;
 mod index;
+mod offline;
+mod purge_hook;
 mod read_errors;
 mod record;
 mod retire;
@@ -53,6 +56,7 @@ use std::fmt;
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
+use std::time::Duration;
 
 use bytes::Bytes;
 use consensus::piggyback::BlobSink;
@@ -62,8 +66,10 @@ use core_types::{
 use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
+use tokio::time::Instant;
 
-pub use blobs::unfiled_blobs;
+use commit_marks::CommitMarks;
+pub use offline::StoppedLog;
 pub use record::fuzz_records;
 
 use index::{Found, Index};
@@ -296,6 +302,7 @@ struct Inner {
     /// Octets that may still be submitted.
     room: Arc<Semaphore>,
     sink: OnceLock<Weak<dyn BlobSink>>,
+    before_purge: OnceLock<purge_hook::Hook>,
     is_shrinking: AtomicBool,
 }
 
@@ -303,13 +310,16 @@ struct Shared {
     index: Index,
     segments: Segments,
     queue: VecDeque<Item>,
-    /// Committed marks that wait for a batch to go with.
-    committed: BTreeMap<GroupKey, LogMark>,
+    commit_marks: CommitMarks,
     /// Groups whose entries are to be copied to the end.
     rewrites: BTreeSet<GroupKey>,
     blobs: blobs::Blobs,
     shrunk: Option<shrink::Shrunk>,
     running: bool,
+    /// Since when the running job has been at its current batch.
+    batch_began: Instant,
+    /// See [`SharedLog::take_write_delay`].
+    write_delay: Option<Duration>,
     failed: Option<LogError>,
     /// Notified when `failed` is set.
     on_failure: Arc<tokio::sync::Notify>,
@@ -400,11 +410,13 @@ impl SharedLog {
             index,
             segments,
             queue: VecDeque::new(),
-            committed: BTreeMap::new(),
+            commit_marks: CommitMarks::default(),
             rewrites: BTreeSet::new(),
             blobs,
             shrunk: None,
             running: false,
+            batch_began: Instant::now(),
+            write_delay: None,
             failed: None,
             on_failure: Arc::default(),
             position,
@@ -422,6 +434,7 @@ impl SharedLog {
             segment_wanted: AtomicU64::new(0),
             room: Arc::new(Semaphore::new(limits::LOG_QUEUE_BYTES_MAX)),
             sink: OnceLock::new(),
+            before_purge: OnceLock::new(),
             is_shrinking: AtomicBool::new(false),
         };
         Ok(Self { inner: Arc::new(inner) })
@@ -470,27 +483,6 @@ impl SharedLog {
                 Err(_) => Err(self.failure().unwrap_or(LogError::NoGroup(key))),
             }
         })
-    }
-
-    /// Notes how far a group is committed. Written with whatever is written next, without a sync of its own; may be lost.
-    ///
-    /// # Errors
-    /// `NoGroup`, `Corrupt`, or how the log failed.
-    pub fn note_committed(&self, key: GroupKey, mark: LogMark) -> Result<(), LogError> {
-        let mut shared = self.inner.lock();
-        if let Some(failed) = &shared.failed {
-            return Err(failed.clone());
-        }
-        let group = shared.index.healthy_mut(key)?;
-        if group
-            .meta
-            .committed
-            .is_none_or(|committed| committed.index < mark.index)
-        {
-            group.meta.committed = Some(mark);
-            shared.committed.insert(key, mark);
-        }
-        Ok(())
     }
 
     /// Entries of a group from `range`, in order; less than asked for when they are not there. Ends early once
@@ -639,6 +631,14 @@ impl SharedLog {
         !shared.running && shared.queue.is_empty() && shared.failed.is_none()
     }
 
+    /// The longest time that a batch has taken since the last call, including one in progress. `None` if there was none.
+    #[must_use]
+    pub fn take_write_delay(&self) -> Option<Duration> {
+        let mut shared = self.inner.lock();
+        let current = shared.running.then(|| shared.batch_began.elapsed());
+        shared.write_delay.take().max(current)
+    }
+
     /// How the log failed for good, if it did: the node must stop.
     #[must_use]
     pub fn failure(&self) -> Option<LogError> {
@@ -699,10 +699,10 @@ impl Inner {
     fn start(self: &Arc<Self>) {
         {
             let mut shared = self.lock();
-            if shared.running || (shared.queue.is_empty() && shared.shrunk.is_none()) {
+            if shared.running || !shared.has_work() {
                 return;
             }
-            shared.running = true;
+            (shared.running, shared.batch_began) = (true, Instant::now());
         }
         let inner = Arc::clone(self);
         self.pool.execute(Box::new(move || writer::drain(&inner)));
@@ -710,6 +710,10 @@ impl Inner {
 }
 
 impl Shared {
+    fn has_work(&self) -> bool {
+        !self.queue.is_empty() || self.shrunk.is_some() || self.commit_marks.wanted.is_some()
+    }
+
     fn queue_staged(&mut self) {
         self.queue.extend(self.blobs.staged.drain(..));
     }
@@ -733,7 +737,7 @@ impl Shared {
         for (position, record) in records.into_iter().enumerate() {
             let stamp = self.index.submit(key, &record);
             if matches!(record, Record::Created | Record::Removed) {
-                self.committed.remove(&key);
+                self.commit_marks.forget(key);
             }
             let done = if position + 1 == count { done.take() } else { None };
             let stored = Stored::Group(key, record);

@@ -3,8 +3,8 @@
 //! Order is the shared log's: what a group submits is written in that order, so an append never becomes durable before the
 //! vote or the truncation that came before it. openraft is told that an append is flushed only when its batch is synced.
 //!
-//! The committed mark goes along with whatever is written next and never has a sync of its own; what is read back is cut at
-//! the last entry of the log, since openraft does not start with a mark beyond it.
+//! Nobody waits for the commit mark. What is read back is cut at the last entry of the log, since openraft does not start
+//! with a mark beyond it.
 //!
 //! Not here: files, batches, recovery (`log`).
 

@@ -260,6 +260,7 @@ impl Peer {
         };
         let class = match append.entries.last().is_some_and(is_behind) && !self.network.rpc.is_remote(target) {
             true => Class::Batch,
+            false if self.class == Class::Control => self.network.quiescence.heartbeat_class(),
             false => self.class,
         };
         let mut piggybacked = None;

@@ -1,5 +1,8 @@
 //! Node heartbeats: one request per peer in place of the heartbeats of all idle groups that this node leads.
 //!
+//! The heartbeats of its active groups leave at the same moment, and so share that request's packet. A site's nodes take
+//! that moment from the directory's leader, so that requests and responses share packets too.
+//!
 //! Of a group's learners at another site, one gets the heartbeat and forwards it. Neither that request nor its response
 //! names the learners that confirm, so their size does not depend on the site's.
 //!
@@ -11,12 +14,13 @@ use std::time::Duration;
 
 use core_types::{GroupId, Incarnation, NodeId, SiteId};
 use futures_util::future::join_all;
-use tokio::time::{Instant, sleep_until};
+use tokio::sync::Notify;
+use tokio::time::{Instant, timeout_at};
 use transport::{Class, Rpc};
 
 use crate::frame::{IdleGroup, NodeHeartbeat, Rejection, Reply, Request, Response};
 use crate::group::{Group, Member};
-use crate::groups::Inner;
+use crate::groups::{Groups, Inner};
 use crate::log::GroupKey;
 use crate::network::exchange;
 
@@ -41,6 +45,22 @@ pub(crate) fn of(request: &Request) -> Option<(&NodeHeartbeat, Pace)> {
     }
 }
 
+/// The moments of this node's heartbeats.
+#[derive(Default)]
+pub(crate) struct HeartbeatClock {
+    /// Notified at each round.
+    ticked: Notify,
+    /// Notified when the directory's node heartbeat arrives.
+    leader_heard: Notify,
+}
+
+impl Groups {
+    /// Returns at the next round of node heartbeats. A [`Class::Periodic`] request that is sent then shares their packets.
+    pub async fn next_heartbeat(&self) {
+        let _ = tokio::time::timeout(interval(&self.inner), self.inner.heartbeat_clock.ticked.notified()).await;
+    }
+}
+
 /// One group's part of the heartbeat for one peer.
 struct Part {
     group: Group,
@@ -56,6 +76,7 @@ pub(crate) async fn run(inner: Weak<Inner>) {
         let groups = inner.list();
         if Instant::now() >= due {
             (round, due) = (round.wrapping_add(1), Instant::now() + interval(&inner));
+            inner.heartbeat_clock.ticked.notify_waiters();
             let rpc = &inner.dependencies.rpc;
             for (peer, parts) in plan(&**rpc, &groups, round) {
                 let pace = pace(&**rpc, peer, &parts);
@@ -65,11 +86,17 @@ pub(crate) async fn run(inner: Weak<Inner>) {
                 }
                 tokio::spawn(send(Arc::clone(rpc), peer, parts, pace, inner.config.rpc_timeout));
             }
+            groups.iter().for_each(|group| group.inner.share_heartbeat());
         }
         let deadlines = groups.into_iter().filter_map(|group| group.inner.watch_leader());
         let next = deadlines.fold(due, Instant::min);
+        let (clock, interval) = (Arc::clone(&inner.heartbeat_clock), interval(&inner));
         drop(inner);
-        sleep_until(next).await;
+        if timeout_at(next, clock.leader_heard.notified()).await.is_ok() {
+            // If this node's round has only just gone, it is in step already.
+            let (now, is_in_step) = (Instant::now(), due > Instant::now() + interval * 9 / 10);
+            due = if is_in_step { now + interval } else { now };
+        }
     }
 }
 
@@ -163,7 +190,7 @@ async fn call(
         Pace::Normal => Request::NodeHeartbeat(heartbeat),
         Pace::Slow => Request::SlowNodeHeartbeat(heartbeat),
     };
-    match exchange(rpc, unused, peer, Class::Control, request, timeout).await {
+    match exchange(rpc, unused, peer, Class::Periodic, request, timeout).await {
         Ok(Ok(Response::Unconfirmed(replicas))) => Some(replicas),
         _ => None,
     }
@@ -178,6 +205,9 @@ pub(crate) async fn serve(inner: &Inner, from: NodeId, heartbeat: &NodeHeartbeat
         return Err(Rejection::Invalid(format!(
             "node {from} sent a heartbeat on behalf of node {leader}"
         )));
+    }
+    if heartbeat.groups.iter().any(|idle| idle.group == GroupId::DIRECTORY) {
+        inner.heartbeat_clock.leader_heard.notify_one();
     }
     let checks = heartbeat.groups.iter().map(|idle| async move {
         let group = inner.group(idle.group)?;

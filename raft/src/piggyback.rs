@@ -173,6 +173,12 @@ pub(crate) fn blob_of(op: &Op) -> Option<BlobId> {
     }
 }
 
+/// See [`MailboxOp::transit_blob`].
+pub(crate) fn transit_blob(op: &Op) -> Option<BlobId> {
+    let Op::Mailbox(op) = op else { return None };
+    op.transit_blob()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -3,7 +3,6 @@
 //! Not here: what is done about it (the leader refuses, `groups` opens replicas again); the blobs' own reserve.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use core_types::{BlockingPool, BoxFuture, Disk, DiskError, DiskErrorKind, OpenMode};
@@ -37,17 +36,6 @@ impl Groups {
         &self.inner.space.health
     }
 
-    /// Whether a replica was asked to write, or [`Self::note_activity`] was called, since the last call.
-    #[must_use]
-    pub fn take_activity(&self) -> bool {
-        self.inner.space.is_active.swap(false, Ordering::Relaxed)
-    }
-
-    /// Asks for the disk to be probed as if a replica had written.
-    pub fn note_activity(&self) {
-        self.inner.space.note_activity();
-    }
-
     /// Reads the free space and opens a file for writing. With `writes`, also writes and syncs it.
     #[must_use]
     pub fn probe_disk(&self, writes: bool) -> BoxFuture<'static, DiskProbe> {
@@ -62,7 +50,6 @@ impl Groups {
 
 pub(crate) struct Space {
     pub(crate) health: Arc<NodeHealth>,
-    is_active: AtomicBool,
     disk: Arc<dyn Disk>,
     pool: Arc<dyn BlockingPool>,
     reserve: u64,
@@ -79,7 +66,6 @@ impl Space {
     pub(crate) fn new(disk: Arc<dyn Disk>, pool: Arc<dyn BlockingPool>, reserve: u64) -> Self {
         Self {
             health: Arc::default(),
-            is_active: AtomicBool::new(false),
             disk,
             pool,
             reserve,
@@ -121,10 +107,6 @@ impl Space {
             }
         }
         self.locked().free_bytes.is_some_and(|free| free < bytes)
-    }
-
-    pub(crate) fn note_activity(&self) {
-        self.is_active.store(true, Ordering::Relaxed);
     }
 
     fn probe(&self, writes: bool) -> DiskProbe {

@@ -608,6 +608,14 @@ impl Consensus for GroupRouter {
         self.inner.groups.effects(group)
     }
 
+    fn leader(&self, group: GroupId) -> Option<NodeId> {
+        Consensus::leader(&self.inner.groups, group).filter(|_| self.alone(group).is_none())
+    }
+
+    fn has_led_within(&self, group: GroupId, time: Duration) -> bool {
+        self.alone(group).is_none() && self.inner.groups.has_led_within(group, time)
+    }
+
     fn request_scrub(&self, group: GroupId) {
         self.inner.groups.request_scrub(group);
     }

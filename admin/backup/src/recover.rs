@@ -1,14 +1,14 @@
 //! `everpost recover mail --from-blobs`: mailboxes from a stopped node's blobs and manifests, when everything else is gone.
 //!
 //! Reads `manifest/` and `blobs/` (and the blob journal) of one data directory, and writes for each account a Maildir++
-//! folder; every octet is verified against the hash in the manifest. Index and log are not looked at. What cannot be read is
-//! listed in `report.txt`, and the rest is written.
+//! folder; every octet is verified against the hash in the manifest. The log, if there is one, adds the mail since the last
+//! checkpoint. What cannot be read is listed in `report.txt`, and the rest is written.
 //!
 //! Not here: what a line says (`state::manifest`), how a Maildir looks (its own module).
 
 mod maildir;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io::Write;
 use std::path::Path;
@@ -17,6 +17,7 @@ use std::sync::Arc;
 use blobstore::{BlobConfig, BlobError, BlobStore, Manifest, ManifestLine};
 use core_types::{AccountId, BlockingPool, BoxFuture, Disk, Entropy, GroupId};
 use platform::{LockError, RealDisk, SystemEntropy, TokioPool};
+use raft::log::StoppedLog;
 use state::manifest::{self, Kept, Replay};
 
 use admin_client::{Exit, Failure, output};
@@ -63,13 +64,16 @@ pub fn mail<'a>(
             .await
             .map_err(|error| failed(&error))?;
         let archive = tier::Archive::new(key.cloned(), Arc::clone(&entropy), Arc::clone(&pool));
-        let logged = raft::log::unfiled_blobs(&*disk);
+        let log = StoppedLog::read(&*disk);
         let blobs = BlobStore::open(BlobConfig::default(), disk, pool, entropy)
             .await
             .map_err(|error| failed(&error))?;
-        logged.into_iter().for_each(|blob| blobs.adopt_logged(blob));
+        log.unfiled_blobs()
+            .into_iter()
+            .for_each(|blob| blobs.adopt_logged(blob));
         blobs.set_tier(Arc::new(archive));
-        let groups = manifest.groups().await.map_err(|error| failed(&error))?;
+        let mut groups = BTreeSet::from_iter(manifest.groups().await.map_err(|error| failed(&error))?);
+        groups.extend(log.groups().iter().map(|key| key.group));
         if groups.is_empty() {
             return Err(lacking("there is no manifest in it"));
         }
@@ -81,7 +85,7 @@ pub fn mail<'a>(
             report: Vec::new(),
         };
         for group in groups {
-            recovery.group(&manifest, group).await?;
+            recovery.group(&manifest, &log, group).await?;
         }
         recovery.finish(to)
     })
@@ -118,7 +122,7 @@ struct Count {
 }
 
 impl Recovery {
-    async fn group(&mut self, manifest: &Manifest, group: GroupId) -> Result<(), Failure> {
+    async fn group(&mut self, manifest: &Manifest, log: &StoppedLog, group: GroupId) -> Result<(), Failure> {
         output::note(&format!("group {group}: reading the manifest"));
         let mut lines = manifest.lines(group).await.map_err(|error| failed(&error))?;
         let mut replay = Replay::default();
@@ -141,6 +145,12 @@ impl Recovery {
                         replay.damage();
                     }
                 }
+            }
+        }
+        // Only the latest incarnation: the manifest has been rewritten since the others ended.
+        if let Some(key) = log.groups().into_iter().rfind(|key| key.group == group) {
+            for op in log.ops(key, replay.first_unapplied(key.incarnation)) {
+                replay.take_logged(&op);
             }
         }
         // The directory group is the first: every address is known before the first mailbox.

@@ -186,3 +186,7 @@ pub const GUEST_METADATA: u32 = 8;
 pub const DOMAIN_MIRRORS: u32 = 8;
 /// Placement heeds the sizes of disks. Older planners would move the replicas back.
 pub const DISK_SIZES: u32 = 8;
+/// Message structures are stored in the order of their arrival.
+pub const ORDERED_STRUCTURES: u32 = 8;
+/// The op that queues outbound mail leases it to the leader, and its blob gets no file if it leaves soon.
+pub const FIRST_LEASE: u32 = 8;

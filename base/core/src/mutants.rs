@@ -67,6 +67,10 @@ mutants! {
     SegmentDroppedEarly => "segment-dropped-early",
     /// The replay of the log skips the oldest batch of blobs without files.
     ReplaySkipsBatch => "replay-skips-batch",
+    /// A checkpoint gives files their names without syncing their content.
+    CheckpointSkipsSync => "checkpoint-skips-sync",
+    /// The log is told that blobs have files while they wait for the next checkpoint.
+    FiledBeforeCheckpoint => "filed-before-checkpoint",
     /// A spool file is not synced.
     SpoolNotSynced => "spool-not-synced",
     /// An expunge does not check that the message still has `\Deleted`.

@@ -138,7 +138,7 @@ fn transport_config(tuning: &Tuning, timeout: IdleLimit) -> TransportConfig {
     config.max_idle_timeout(Some(IdleTimeout::from(VarInt::from_u32(idle_millis))));
     config.keep_alive_interval(keep_alive);
     config.max_concurrent_bidi_streams(VarInt::from_u32(PEER_STREAMS_MAX * CLASSES + 8));
-    config.max_concurrent_uni_streams(VarInt::from_u32(8));
+    config.max_concurrent_uni_streams(VarInt::from_u32(16));
     config.stream_receive_window(VarInt::from_u32(STREAM_WINDOW));
     config.receive_window(VarInt::from_u32(SEND_WINDOW));
     config.send_window(u64::from(SEND_WINDOW));

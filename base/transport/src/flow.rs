@@ -35,7 +35,7 @@ const SMALL_BYTES: u32 = 128 << 10;
 /// The peer counts [`Class::Batch`] as [`Class::Bulk`], so the two share the streams of one class.
 const BATCH_STREAMS: u32 = PEER_STREAMS_MAX / 4;
 /// The lowest rate that counts as progress. Heartbeats and keep-alives alone stay below it.
-const PROGRESS_BYTES_PER_SECOND: u64 = 32 << 10;
+pub(crate) const PROGRESS_BYTES_PER_SECOND: u64 = 32 << 10;
 /// How often progress is measured within one timeout.
 const SAMPLES_PER_TIMEOUT: u32 = 4;
 
@@ -53,7 +53,7 @@ pub(crate) fn priority(class: Class) -> i32 {
         Class::Blob => 2,
         Class::Store => 3,
         Class::Log => 4,
-        Class::Control => RESPONSE_HEAD_PRIORITY + 1,
+        Class::Control | Class::Periodic => RESPONSE_HEAD_PRIORITY + 1,
     }
 }
 
@@ -71,7 +71,7 @@ impl Window {
             Class::Bulk => (WINDOW_BYTES, PEER_STREAMS_MAX - BATCH_STREAMS),
             Class::Batch => (WINDOW_BYTES, BATCH_STREAMS),
             Class::Blob | Class::Store | Class::Log => (WINDOW_BYTES, PEER_STREAMS_MAX),
-            Class::Control => (CONTROL_WINDOW_BYTES, PEER_STREAMS_MAX),
+            Class::Control | Class::Periodic => (CONTROL_WINDOW_BYTES, PEER_STREAMS_MAX),
         };
         Self {
             bytes: Semaphore::new(bytes_max as usize),
@@ -126,7 +126,7 @@ impl Deadline {
     /// The deadline of a request. Heartbeats and a client's commands are useless when late, so theirs is fixed.
     pub(crate) fn new(class: Class, timeout: Duration) -> Self {
         Self {
-            is_fixed: matches!(class, Class::Control | Class::Store),
+            is_fixed: matches!(class, Class::Control | Class::Periodic | Class::Store),
             ..Self::moving(timeout)
         }
     }

@@ -1,6 +1,7 @@
 //! Frames on QUIC streams: a header with our codec's version, then a body with its length in front.
 //!
-//! One request and its answer share a bidirectional stream; a unidirectional one carries a single notice. Header fields
+//! One request and its answer share a bidirectional stream; a unidirectional one carries a single notice, or a
+//! channel. Header fields
 //! are plain numbers, so that a newer peer's unknown kind, class or version is told apart from garbage: the first is
 //! answered as unsupported, the second resets the stream. Nothing is allocated on the word of a length.
 //!
@@ -35,6 +36,8 @@ pub enum Frame {
     Sight,
     /// The body is a [`Routes`]. Needs feature level 8.
     Routes,
+    /// The stream is the sender's half of this class's channel. The body is empty, and the channel's messages follow.
+    Channel(Class),
 }
 
 /// A request's header.
@@ -156,6 +159,10 @@ impl Frame {
             Self::Reach => RequestHeader::bare(KIND_REACH),
             Self::Routes => RequestHeader::bare(KIND_ROUTES),
             Self::Sight => RequestHeader::bare(KIND_PATH_REPORT),
+            Self::Channel(class) => RequestHeader {
+                class: class_number(*class),
+                ..RequestHeader::bare(KIND_CHANNEL)
+            },
             Self::Request(request) => {
                 let (kind, node) = match request.route {
                     Route::Direct => (KIND_DIRECT, NodeId(0)),
@@ -185,19 +192,13 @@ impl Frame {
             KIND_REACH => return Ok(Self::Reach),
             KIND_PATH_REPORT => return Ok(Self::Sight),
             KIND_ROUTES => return Ok(Self::Routes),
+            KIND_CHANNEL => return class_of_number(header.class).map(Self::Channel),
             KIND_DIRECT => Route::Direct,
             KIND_RELAY => Route::Relay(NodeId(header.node)),
             KIND_RELAYED => Route::Relayed(NodeId(header.node)),
             other => return Err(FrameError::Unsupported(format!("kind {other}"))),
         };
-        let class = match header.class {
-            0 => Class::Bulk,
-            1 => Class::Blob,
-            2 => Class::Store,
-            3 => Class::Log,
-            4 => Class::Control,
-            other => return Err(FrameError::Unsupported(format!("class {other}"))),
-        };
+        let class = class_of_number(header.class)?;
         let timeout = Duration::from_millis(u64::from(header.timeout_millis));
         Ok(Self::Request(Request {
             class,
@@ -271,8 +272,19 @@ fn class_number(class: Class) -> u8 {
         Class::Blob => 1,
         Class::Store => 2,
         Class::Log => 3,
-        Class::Control => 4,
+        Class::Control | Class::Periodic => 4,
     }
+}
+
+fn class_of_number(number: u8) -> Result<Class, FrameError> {
+    Ok(match number {
+        0 => Class::Bulk,
+        1 => Class::Blob,
+        2 => Class::Store,
+        3 => Class::Log,
+        4 => Class::Control,
+        other => return Err(FrameError::Unsupported(format!("class {other}"))),
+    })
 }
 
 /// Everything of a frame that comes before its body.
@@ -310,7 +322,7 @@ pub(crate) async fn read_head(stream: &mut quinn::RecvStream) -> Result<(Vec<u8>
     Ok((header, u64::from(u32::from_le_bytes(body_bytes))))
 }
 
-/// Reads a body of the announced length. Memory grows with what has come, not with what was announced.
+/// Reads a body of the announced length. Room for all of it is reserved only once 64 KiB have come.
 pub(crate) async fn read_body(stream: &mut quinn::RecvStream, bytes: u64, limit: u64) -> Result<Bytes, ReadError> {
     let body = read_chunks(stream, bytes, limit).await?;
     // Dropping a stream whose end was not read sends STOP_SENDING, which costs a packet. The end has usually arrived.
@@ -328,7 +340,12 @@ async fn read_chunks(stream: &mut quinn::RecvStream, bytes: u64, limit: u64) -> 
         match stream.read_chunk(total - body.len(), true).await {
             // The whole body in one chunk needs no copy.
             Ok(Some(chunk)) if body.is_empty() && chunk.bytes.len() == total => return Ok(chunk.bytes),
-            Ok(Some(chunk)) => body.extend_from_slice(&chunk.bytes),
+            Ok(Some(chunk)) => {
+                if body.len() + chunk.bytes.len() > body.capacity() {
+                    body.reserve(total - body.len());
+                }
+                body.extend_from_slice(&chunk.bytes);
+            }
             Ok(None) | Err(_) => return Err(ReadError::Cut),
         }
     }
@@ -414,6 +431,7 @@ const KIND_RELAYED: u16 = 4;
 const KIND_REACH: u16 = 5;
 const KIND_PATH_REPORT: u16 = 6;
 const KIND_ROUTES: u16 = 7;
+const KIND_CHANNEL: u16 = 8;
 const VERSION_PLAUSIBLE: u8 = 16;
 
 #[cfg(test)]
@@ -483,6 +501,7 @@ mod format_tests {
         fixtures::v1!().check_with("path-report", |body| encode_body(body).unwrap(), PathReport::decode);
         fixtures::v8!().check_with("routes", |body| encode_body(body).unwrap(), Routes::decode);
         fixtures::v8!().check_bytes("routes-header", "routes", &Frame::Routes.encode().unwrap());
+        fixtures::v8!().check_bytes("channel-header", "log", &Frame::Channel(Class::Log).encode().unwrap());
     }
 
     #[test]

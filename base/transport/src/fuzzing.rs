@@ -15,6 +15,7 @@ pub fn frames(bytes: &[u8]) {
     if let Ok(status) = Status::decode(bytes) {
         assert_eq!(status.encode().as_deref(), Ok(bytes));
     }
+    let _ = crate::channel::Message::decode(&mut bytes.into());
     let _ = Hello::decode(bytes);
     let _ = Routes::decode(bytes);
     let _ = Reach::decode(bytes);

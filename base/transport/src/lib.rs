@@ -9,6 +9,7 @@
 mod accept;
 mod border;
 mod call;
+mod channel;
 mod clones;
 mod dial;
 mod edge;

@@ -15,6 +15,7 @@ use serde::Serialize;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+use crate::channel::{self, Channel};
 use crate::flow::{self, Deadline, Direction, ONE_PACKET_BYTES, RESPONSE_HEAD_PRIORITY, Window};
 use crate::frame::{self, Frame, PathReport, Reach, ReadError, Request, Routes, Status};
 use crate::paths::Path;
@@ -44,6 +45,7 @@ pub(crate) struct Link {
     pub(crate) routes: Mutex<Routes>,
     pub(crate) offer: watch::Sender<Routes>,
     windows: PerClass<Window>,
+    channels: PerClass<Channel>,
     /// Requests of this node that are under way on it.
     asking: AtomicU32,
     /// What this node does for the peer.
@@ -81,7 +83,7 @@ impl<T> PerClass<T> {
             Class::Blob => &self.blob,
             Class::Store => &self.store,
             Class::Log => &self.log,
-            Class::Control => &self.control,
+            Class::Control | Class::Periodic => &self.control,
         }
     }
 }
@@ -238,10 +240,16 @@ impl Link {
             routes: Mutex::default(),
             offer: watch::Sender::default(),
             windows: PerClass::new(Window::new),
+            channels: PerClass::default(),
             asking: AtomicU32::new(0),
             load: PerClass::default(),
             malformed_count: AtomicU64::new(0),
         }
+    }
+
+    /// A class's channel. Only connections within a site have channels.
+    pub(crate) fn channel(&self, class: Class) -> Option<&Channel> {
+        (self.far.is_none() && class >= Class::Store).then(|| self.channels.of(class))
     }
 
     /// Whether requests should go over it.
@@ -347,6 +355,17 @@ impl Link {
         let _asking = Entered(&self.asking);
         if let Some(far) = self.far.as_ref().filter(|far| far.wakes_for(body.len())) {
             far.wake.notify_one();
+        }
+        let channel = self.channel(request.class).filter(|_| self.is_open());
+        if let Some(mut response) = channel.and_then(|channel| channel.try_call(&request, &body)) {
+            stage.set(Stage::SENT);
+            // Nothing tells when the peer has the request, so other traffic may move the deadline only for a while.
+            let followed = stage.deadline.follow(&self.connection, Direction::Out, &mut response);
+            let response = match tokio::time::timeout(channel::TRANSIT_MAX, followed).await {
+                Ok(response) => response,
+                Err(_) => response.await,
+            };
+            return response.map_err(|_| RequestError::Lost);
         }
         let window = self.windows.of(request.class);
         stage.set(Stage::WAITING);

@@ -22,6 +22,8 @@ pub enum Class {
     Log,
     /// Votes, heartbeats, liveness.
     Control,
+    /// As [`Self::Control`], for heartbeats that nobody waits for. They may wait a moment to share a packet.
+    Periodic,
 }
 
 /// Who answers a request at the other node.
@@ -73,6 +75,11 @@ impl ServiceId {
         matches!(self, Self::RAFT | Self::STORE | Self::BLOB | Self::EXIT)
     }
 
+    /// Whether its requests are frequent and their responses small, so that they suit a channel.
+    pub(crate) fn uses_channels(self) -> bool {
+        matches!(self, Self::RAFT | Self::FENCE)
+    }
+
     /// Whether a request that was carried out may be asked again, with the same result.
     #[must_use]
     pub fn may_repeat(self) -> bool {
@@ -117,7 +124,7 @@ pub trait Rpc: Send + Sync + 'static {
     /// a change makes it idempotent.
     ///
     /// # Errors
-    /// [`CallError`], after `timeout` at the latest. Except in [`Class::Control`] and [`Class::Store`], the timeout starts
+    /// [`CallError`], after `timeout` at the latest. Except for heartbeats and in [`Class::Store`], the timeout starts
     /// again while the request or its answer is on a connection that makes progress.
     async fn call(
         &self,

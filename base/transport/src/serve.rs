@@ -9,11 +9,13 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use core_types::NodeId;
 use core_types::limits::{FRAME_BYTES_MAX, JOIN_BYTES_MAX, PEER_CLASS_BYTES_MAX};
+use futures_util::FutureExt;
 use tokio::time::{sleep, timeout};
 
+use crate::channel::{self, Channel, Kind, Message};
 use crate::flow::{Direction, unless_stalled};
 use crate::frame::{self, Frame, FrameError, PathReport, Reach, ReadError, Request, Route, Routes, Status};
 use crate::link::{CloseCode, GARBAGE, Link, RequestError, SILENCE_TICK, Stage, enter, hold, write_frame};
@@ -26,6 +28,7 @@ use crate::{border, succession, wan};
 
 /// Works a link until it is closed.
 pub(crate) async fn run_link(inner: &Arc<Inner>, link: &Arc<Link>) {
+    let _channels = Channels::start(link);
     tokio::select! {
         biased;
         _ = link.connection.closed() => {}
@@ -36,6 +39,91 @@ pub(crate) async fn run_link(inner: &Arc<Inner>, link: &Arc<Link>) {
         () = announce_routes(link) => {}
         () = monitor(inner, link) => {}
     }
+}
+
+/// The writers of a link's channels. Dropping it closes the channels.
+struct Channels<'a>(&'a Link);
+
+impl<'a> Channels<'a> {
+    fn start(link: &'a Arc<Link>) -> Self {
+        for class in channel::CLASSES {
+            tokio::spawn(channel::write(Arc::clone(link), class));
+        }
+        Self(link)
+    }
+}
+
+impl Drop for Channels<'_> {
+    fn drop(&mut self) {
+        let channels = channel::CLASSES.into_iter().filter_map(|class| self.0.channel(class));
+        channels.for_each(Channel::close);
+    }
+}
+
+/// Reads the peer's half of a channel until it ends.
+async fn read_channel(inner: Arc<Inner>, link: Arc<Link>, class: Class, mut stream: quinn::RecvStream) {
+    let Some(channel) = link.channel(class).filter(|channel| channel.open()) else {
+        return;
+    };
+    let mut input = BytesMut::new();
+    loop {
+        match Message::decode(&mut input) {
+            Ok(Some(Message { id, kind, body })) => match kind {
+                Kind::Response(status) => channel.complete(id, (status, body)),
+                Kind::Request {
+                    service,
+                    timeout,
+                    is_periodic,
+                } => {
+                    let request = Request {
+                        class: if is_periodic { Class::Periodic } else { class },
+                        service,
+                        route: Route::Direct,
+                        timeout,
+                    };
+                    let (inner, link) = (Arc::clone(&inner), Arc::clone(&link));
+                    tokio::spawn(async move { serve_message(&inner, &link, (class, id), request, body).await });
+                }
+            },
+            Ok(None) => match stream.read_chunk(usize::MAX, true).await {
+                Ok(Some(chunk)) => input.extend_from_slice(&chunk.bytes),
+                Ok(None) | Err(_) => break,
+            },
+            Err(_) => {
+                mark_malformed(&inner, &link, "malformed frame");
+                break;
+            }
+        }
+    }
+    channel.close();
+}
+
+async fn serve_message(inner: &Arc<Inner>, link: &Link, (class, id): (Class, u32), request: Request, body: Bytes) {
+    let (Some(channel), load) = (link.channel(class), link.load.of(class)) else {
+        return;
+    };
+    let Some(_entered) = load.enter() else {
+        // It must not wait, since nothing bounds the number of these. Without a channel, the peer uses streams.
+        if channel
+            .respond(id, (Status::Busy, Bytes::new()), false)
+            .now_or_never()
+            .is_none()
+        {
+            channel.close();
+        }
+        return;
+    };
+    let response = match inner.is_closing() {
+        true => (Status::Busy, Bytes::new()),
+        false => execute(inner, link, request, body).await,
+    };
+    let held = hold(&load.answer_bytes, response.1.len() as u64, PEER_CLASS_BYTES_MAX);
+    let response = if held.is_some() {
+        response
+    } else {
+        (Status::NoAnswer, Bytes::new())
+    };
+    channel.respond(id, response, request.class == Class::Periodic).await;
 }
 
 async fn accept_requests(inner: &Arc<Inner>, link: &Arc<Link>) {
@@ -75,6 +163,9 @@ async fn accept_notices(inner: &Arc<Inner>, link: &Arc<Link>) {
                     inner.path_known(link);
                 }
             }
+            Ok(Ok(Notice::Channel(class))) => {
+                tokio::spawn(read_channel(Arc::clone(inner), Arc::clone(link), class, recv));
+            }
             // A newer peer's other notices are not for us.
             Ok(Ok(Notice::Newer)) => {}
             Ok(Err(())) | Err(_) => mark_malformed(inner, link, "malformed notice"),
@@ -87,6 +178,7 @@ enum Notice {
     Reach(Reach),
     Sight(PathReport),
     Routes(Routes),
+    Channel(Class),
     Newer,
 }
 
@@ -94,6 +186,7 @@ async fn read_notice(recv: &mut quinn::RecvStream) -> Result<Notice, ()> {
     let (header, bytes) = frame::read_head(recv).await.map_err(|_| ())?;
     let kind = match Frame::decode(&header) {
         Ok(kind @ (Frame::Reach | Frame::Sight | Frame::Routes)) => kind,
+        Ok(Frame::Channel(class)) if bytes == 0 => return Ok(Notice::Channel(class)),
         Err(FrameError::Unsupported(_)) => return Ok(Notice::Newer),
         Ok(_) | Err(FrameError::Malformed(_)) => return Err(()),
     };
@@ -182,7 +275,8 @@ async fn serve_stream(inner: &Arc<Inner>, link: &Arc<Link>, send: quinn::SendStr
                 .answer(send, Class::Control, Status::Unsupported, what.into())
                 .await;
         }
-        Ok(Frame::Hello | Frame::Reach | Frame::Sight | Frame::Routes) | Err(FrameError::Malformed(_)) => {
+        Ok(Frame::Hello | Frame::Reach | Frame::Sight | Frame::Routes | Frame::Channel(_))
+        | Err(FrameError::Malformed(_)) => {
             mark_malformed(inner, link, "malformed frame");
             return reset(send, recv);
         }

@@ -35,6 +35,10 @@ enum Fault {
     Garbles,
     /// Flips a bit in each frame that it serves.
     Lies,
+    /// The first frame of a blob takes longer than the others.
+    Reorders,
+    /// As `Reorders`, at a node that takes frames in order only.
+    Older,
 }
 
 #[derive(Default)]
@@ -76,6 +80,13 @@ impl Rpc for NetRpc {
             Some(Fault::Garbles) if bytes.len() > 60 => {
                 let place = bytes.len() - 50;
                 bytes[place] ^= 1;
+            }
+            _ => {}
+        }
+        match (fault, BlobProtocol::decode_request(&request)) {
+            (Some(Fault::Older), Ok(Request::BeginPipelined { .. })) => bytes.truncate(3),
+            (Some(Fault::Reorders | Fault::Older), Ok(Request::Frame { index, .. })) => {
+                tokio::time::sleep(Duration::from_millis(if index == 0 { 300 } else { 100 })).await;
             }
             _ => {}
         }
@@ -183,6 +194,18 @@ async fn all_voters_get_a_copy_whether_the_putter_is_one_or_not() {
         assert!(!cluster.store(4).has(id).await.unwrap());
     }
     assert!(*cluster.net.largest.lock() < MIB + 20_000, "one frame at a time");
+}
+
+#[tokio::test(start_paused = true)]
+async fn frames_travel_together_unless_the_peer_is_older() {
+    for (fault, millis) in [(Fault::Reorders, 300 + 100), (Fault::Older, 300 + 7 * 100)] {
+        let (cluster, raw, start) = (Cluster::new(2).await, message(8 * MIB, 1), Instant::now());
+        cluster.fault(2, fault);
+        let sealed = seal(cluster.store(1), &raw).await.unwrap();
+        cluster.replicator(1).put_on(NodeId(2), &sealed).await.unwrap();
+        assert_eq!(start.elapsed(), Duration::from_millis(millis));
+        assert!(get(cluster.store(2), sealed.id()).await.unwrap() == raw);
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -546,6 +546,7 @@ async fn a_record_that_the_disk_does_not_read_any_more_is_damaged_and_holds_up_n
     let kept = put(&store, &message(600, 2)).await.unwrap();
     disk.make_range_unreadable("blobs.journal/0.segment", 4096 + 96..4096 + 160);
     disk.remove_rule(no_names);
+    store.0.journal.request_files();
     tokio::time::sleep(Duration::from_secs(2)).await;
     assert!(disk.paths().contains(&compressed_path(kept)));
     assert!(told.lock().is_empty(), "it may pass");
@@ -560,6 +561,7 @@ async fn a_record_that_the_disk_does_not_read_any_more_is_damaged_and_holds_up_n
     disk.make_range_unreadable("blobs.journal/0.segment", place.offset..place.offset + 8);
     assert_eq!(put(&store, &message(600, 3)).await.unwrap(), again);
     disk.remove_rule(no_names);
+    store.0.journal.request_files();
     tokio::time::sleep(Duration::from_secs(10)).await;
     assert!(get(&store, again).await.unwrap() == message(600, 3));
     assert_eq!(told.lock().len(), 1);
@@ -726,4 +728,26 @@ async fn a_comparison_after_a_restart_syncs_all_directories_together_and_once() 
     disk.start_trace();
     assert_eq!(store.has_all(ids).await.unwrap(), [true; 100]);
     assert_eq!(disk.trace(), []);
+}
+
+#[tokio::test]
+async fn only_a_few_writers_at_a_time_keep_a_whole_frame_in_memory() {
+    let config = BlobConfig {
+        frame_buffers: 2,
+        ..config()
+    };
+    let store = open_with(&FaultyDisk::new(), config).await;
+    for length in [100_000, 2_500_000] {
+        let (raw, mut writers) = (message(length, 1), [(); 3].map(|()| store.writer()));
+        for writer in &mut writers {
+            writer.write(&raw).await.unwrap();
+        }
+        let buffered = writers.each_ref().map(BlobWriter::buffered_bytes);
+        assert_eq!(buffered, [1 << 20, 1 << 20, 16 * 1024]);
+        for writer in writers {
+            let sealed = writer.finish().await.unwrap();
+            assert!(matches!(sealed.encoded(), Encoded::TempFile(_)));
+            assert!(read_all(&sealed.reader(&store)).await.unwrap() == raw);
+        }
+    }
 }

@@ -129,6 +129,8 @@ impl Default for Tuning {
 /// The intervals of background maintenance.
 #[derive(Clone, Copy, Debug)]
 pub struct Intervals {
+    /// The longest time between two checkpoints.
+    pub checkpoint: Duration,
     /// Between the starts of two scrubs, by the wall clock.
     pub scrub: Duration,
     /// Between two passes of blob garbage collection.
@@ -144,6 +146,7 @@ pub struct Intervals {
 impl Default for Intervals {
     fn default() -> Self {
         Self {
+            checkpoint: Duration::from_secs(30),
             scrub: Duration::from_secs(24 * 3600),
             collect: Duration::from_secs(3600),
             prune: Duration::from_secs(600),

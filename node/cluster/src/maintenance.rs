@@ -1,6 +1,7 @@
 //! Background maintenance: scrubbing, blob garbage collection, pruning and syncing, and their latest findings.
 
 pub mod census;
+mod checkpoint;
 pub(crate) mod copies;
 mod derived;
 mod expiry;
@@ -200,7 +201,7 @@ pub(crate) fn spawn_all(cluster: &Arc<Cluster>, tasks: &mut JoinSet<()>) {
     tasks.spawn(expiry::run(Arc::clone(cluster)));
     tasks.spawn(derived::write_columns(Arc::clone(cluster)));
     tasks.spawn(derived::link_threads(Arc::clone(cluster)));
-    tasks.spawn(sync_manifest(Arc::clone(cluster)));
+    tasks.spawn(checkpoint::run(Arc::clone(cluster)));
     tasks.spawn(compact_log(Arc::clone(cluster)));
     tasks.spawn(keep_connections(Arc::clone(cluster)));
     tasks.spawn(crate::logins::run(Arc::clone(cluster)));
@@ -350,18 +351,6 @@ async fn prune_once(store: &MailStore, group: GroupId, run: &Run<'_>) -> Result<
     pruned.await.inspect_err(|error| run.fail(error))
 }
 
-async fn sync_manifest(cluster: Arc<Cluster>) {
-    let worker = cluster.workers.register("manifest-sync");
-    loop {
-        worker.tick(MANIFEST_SYNC_EVERY).await;
-        let run = worker.start();
-        if let Err(error) = cluster.manifest.sync().await {
-            run.fail(&error);
-            tracing::warn!(%error, "cannot sync the manifest");
-        }
-    }
-}
-
 /// Keeps a connection to every member, even without traffic. `status` shows which nodes are reachable, and a relay
 /// between two nodes must exist before it is needed.
 async fn keep_connections(cluster: Arc<Cluster>) {
@@ -403,8 +392,6 @@ const REFETCH_WAITING_MAX: usize = 1024;
 const PRUNE_ROWS: u32 = 1000;
 /// The pause between two pruning ops.
 const PRUNE_PAUSE: Duration = Duration::from_millis(50);
-/// Between two syncs of the manifests.
-const MANIFEST_SYNC_EVERY: Duration = Duration::from_secs(5);
 /// Between two checks of the connections.
 const CONNECTIONS_POLL: Duration = Duration::from_secs(1);
 /// Between two checks of the log's size.

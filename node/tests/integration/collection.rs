@@ -202,6 +202,7 @@ impl Weeks {
     /// As the node does it: only while every group is open, without alarm, and as new as the majority.
     async fn collect(&mut self, cut_off: u64) {
         for running in self.site.running.values() {
+            running.blobs.flush().await.unwrap();
             let mut is_permitted = true;
             for group in running.groups.list() {
                 let status = group.status();

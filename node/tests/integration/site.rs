@@ -478,7 +478,6 @@ fn raft_config(node: NodeId, pace: Pace) -> raft::Config {
         Pace::Usual => config,
         Pace::Weeks => raft::Config {
             maintenance_interval: Duration::from_secs(12 * 3600),
-            checkpoint_interval: Duration::from_secs(24 * 3600),
             digest_interval: Duration::from_secs(12 * 3600),
             ..config
         },

@@ -157,6 +157,16 @@ pub trait Consensus: Send + Sync + 'static {
     /// Rows were found here that do not decode. Whoever keeps them looks whether they are what was written, and has them repaired.
     fn request_scrub(&self, _group: GroupId) {}
 
+    /// The group's leader, as far as this node knows. A survivor has none.
+    fn leader(&self, _group: GroupId) -> Option<NodeId> {
+        None
+    }
+
+    /// Whether this node leads the group, and a quorum has acknowledged a request that it sent within `time`.
+    fn has_led_within(&self, _group: GroupId, _time: Duration) -> bool {
+        false
+    }
+
     /// Who votes in the group, as this node knows it.
     ///
     /// # Errors

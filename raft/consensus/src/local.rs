@@ -40,6 +40,7 @@ pub struct LocalGroups {
     /// The feature level that the gate sees.
     level: AtomicU32,
     rounds: AtomicU32,
+    leader: Mutex<Option<NodeId>>,
 }
 
 enum Next {
@@ -77,12 +78,18 @@ impl LocalGroups {
             writing: Mutex::default(),
             level: AtomicU32::new(state::FEATURE_LEVEL),
             rounds: AtomicU32::new(0),
+            leader: Mutex::default(),
         }
     }
 
     /// How many proposals and read barriers there were since the last call. Each would be a round between nodes.
     pub fn take_rounds(&self) -> u32 {
         self.rounds.swap(0, Ordering::Relaxed)
+    }
+
+    /// Names the leader of all groups. At first, none is known.
+    pub fn set_leader(&self, node: NodeId) {
+        *self.leader.lock() = Some(node);
     }
 
     /// Sets the cluster's feature level, which is the newest one at first.
@@ -339,6 +346,14 @@ impl Consensus for LocalGroups {
 
     async fn group_level(&self, _group: GroupId) -> Result<u32, QueryError> {
         Ok(self.level.load(Ordering::Relaxed))
+    }
+
+    fn leader(&self, _: GroupId) -> Option<NodeId> {
+        *self.leader.lock()
+    }
+
+    fn has_led_within(&self, group: GroupId, _: Duration) -> bool {
+        self.leader(group).is_some() && !self.cut.lock().contains(&group)
     }
 
     fn alone(&self, group: GroupId) -> Option<Alone> {

@@ -63,6 +63,9 @@ pub trait BlobSink: Send + Sync {
     /// Serves the blob from the log, and writes its file in the background. Does not block.
     fn adopt(&self, blob: LoggedBlob);
 
+    /// The blob that was just adopted is [in transit](state::MailboxOp::transit_blob).
+    fn note_transit(&self, _id: BlobId) {}
+
     /// The log could not write a blob that was reserved.
     fn abandon(&self, id: BlobId);
 

@@ -28,6 +28,10 @@ impl Inner {
         }
     }
 
+    pub(crate) fn leader(&self) -> Option<NodeId> {
+        self.raft.metrics().borrow_watched().current_leader.map(NodeId)
+    }
+
     /// `None` when this replica leads, as far as it knows.
     pub(super) fn other_leader(&self) -> Option<Option<u64>> {
         let leader = self.raft.metrics().borrow_watched().current_leader;
@@ -43,7 +47,6 @@ impl Inner {
         if let Some(other) = self.other_leader() {
             return Attempt::NotLeader(other);
         }
-        self.space.note_activity();
         if !self.space.admits(&command.op).await {
             return match self.has_successor_with_space() {
                 true => Attempt::NotLeader(None),
@@ -136,6 +139,7 @@ impl Inner {
     /// Tells the followers the commit index, by the heartbeat of a read. A survivor gives new UIDs to the messages of
     /// entries that it does not know to be committed, although a client may have been told the old ones.
     async fn announce_commit(&self) {
+        let _waiting = self.network.quiescence.begin_read();
         let heartbeat = self.raft.get_read_log_id(ReadPolicy::ReadIndex);
         // The op is committed, whatever comes of this.
         let _ = timeout(self.config.all_voters_wait, heartbeat).await;
@@ -146,6 +150,7 @@ impl Inner {
         if let Some(other) = self.other_leader() {
             return Attempt::NotLeader(other);
         }
+        let _waiting = self.network.quiescence.begin_read();
         let mut read = pin!(timeout_at(deadline, self.raft.get_read_log_id(ReadPolicy::ReadIndex)));
         let result = match timeout(self.timers().heartbeat, &mut read).await {
             Ok(result) => result,

@@ -108,7 +108,6 @@ impl Inner {
         if piggyback::blob_of(&command.op) != Some(id) || self.other_leader().is_some() {
             return DECLINED;
         }
-        self.space.note_activity();
         if !self.space.admits(&command.op).await || !self.wake_for_write(deadline).await {
             return DECLINED;
         }
@@ -149,6 +148,9 @@ impl Inner {
         };
         let copies = self.wait_for_copies(&sink, (ticket, id), logged, confirmed, &followers);
         let is_replicated = copies.await;
+        if is_replicated && piggyback::transit_blob(&command.op).is_some() {
+            sink.note_transit(id);
+        }
         let Some(outcome) = response.data.0 else {
             return Attempt::Unknown;
         };
@@ -241,12 +243,18 @@ impl Inner {
         for blob in &blobs {
             has_room &= sink.reserve(blob.id).await;
         }
+        let ops = piggyback::commands(&append.entries).filter_map(|(_, command)| command.decode().ok());
+        let mut in_transit: Vec<BlobId> = ops.filter_map(|command| piggyback::transit_blob(&command.op)).collect();
+        in_transit.retain(|id| blobs.iter().any(|blob| blob.id == *id));
         let logged: Vec<_> = blobs
             .into_iter()
             .map(|blob| self.network.log.stage_blob(blob))
             .collect();
         let reply = self.append(from, append).await;
         let is_logged = join_all(logged).await.into_iter().all(|is_durable| is_durable);
+        if is_logged {
+            in_transit.into_iter().for_each(|id| sink.note_transit(id));
+        }
         match reply? {
             Response::Append(response) if is_logged => Ok(Response::AppendedWithBlobs { response, has_room }),
             _ => Err(Rejection::Closed("its log cannot be written".to_owned())),

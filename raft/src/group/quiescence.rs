@@ -8,11 +8,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use core_types::{NodeId, feature_level};
+use futures_util::FutureExt;
 use openraft::async_runtime::WatchReceiver;
 use openraft::raft::{AppendEntriesRequest, VoteResponse};
 use openraft::{Instant as _, ServerState};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::time::{Instant, timeout};
+use transport::Class;
 
 use super::{Group, Inner};
 use crate::config::Timers;
@@ -26,6 +28,10 @@ pub(crate) struct Quiescence(Mutex<State>);
 struct State {
     phase: Phase,
     is_ticking: bool,
+    /// At the leader: the group's heartbeats go with the node heartbeats, instead of by its own timer.
+    shares_heartbeats: bool,
+    /// The reads that wait for a round of heartbeats.
+    waiting_reads: usize,
     /// The last write, or other reason to stay awake.
     active_at: Instant,
     /// When the Raft task and the digest were last checked.
@@ -75,6 +81,8 @@ impl Default for Quiescence {
         Self(Mutex::new(State {
             phase: Phase::Active,
             is_ticking: true,
+            shares_heartbeats: false,
+            waiting_reads: 0,
             active_at: Instant::now(),
             checked_at: Instant::now(),
             confirmed: BTreeMap::new(),
@@ -83,7 +91,30 @@ impl Default for Quiescence {
     }
 }
 
+/// Counts a read for as long as it lives.
+pub(super) struct WaitingRead<'a>(&'a Quiescence);
+
+impl Drop for WaitingRead<'_> {
+    fn drop(&mut self) {
+        self.0.0.lock().waiting_reads -= 1;
+    }
+}
+
 impl Quiescence {
+    pub(super) fn begin_read(&self) -> WaitingRead<'_> {
+        self.0.lock().waiting_reads += 1;
+        WaitingRead(self)
+    }
+
+    /// The class of the group's next heartbeat.
+    pub(crate) fn heartbeat_class(&self) -> Class {
+        let state = self.0.lock();
+        match state.shares_heartbeats && state.waiting_reads == 0 {
+            true => Class::Periodic,
+            false => Class::Control,
+        }
+    }
+
     /// Makes the next node heartbeat to `node` due, because that member misses its leader.
     pub(super) fn end_slow_pace(&self, node: NodeId) {
         if let Some(last) = self.0.lock().confirmed.get_mut(&node) {
@@ -131,6 +162,11 @@ impl Inner {
 
     /// Returns to the group's own heartbeats and election timer.
     pub(crate) fn wake(&self) {
+        self.set_sharing(&mut self.quiescence(), false);
+        self.become_active();
+    }
+
+    fn become_active(&self) {
         let mut state = self.quiescence();
         (state.phase, state.active_at) = (Phase::Active, Instant::now());
         self.set_ticking(&mut state, true);
@@ -138,18 +174,22 @@ impl Inner {
 
     /// Wakes the leader and renews its lease, without which openraft refuses writes. `false` if no quorum answers.
     pub(super) async fn wake_for_write(&self, deadline: Instant) -> bool {
-        self.wake();
+        self.become_active();
         let timers = self.timers();
-        let was_idle = self
-            .quorum_confirmed()
-            .is_some_and(|age| age < 2 * timers.node_timeout());
+        let is_confirmed = |age| age < 2 * timers.node_timeout();
+        let shares_heartbeats = self.quiescence().shares_heartbeats;
+        let may_have_lapsed = shares_heartbeats || self.quorum_confirmed().is_some_and(is_confirmed);
         let has_lease = || self.quorum_acked().is_some_and(|age| age < timers.election_max * 3 / 4);
-        !was_idle || has_lease() || matches!(self.read_here(deadline).await, Attempt::Done(_))
+        !may_have_lapsed || has_lease() || matches!(self.read_here(deadline).await, Attempt::Done(_))
     }
 
     /// How long ago a quorum last acknowledged this replica as its leader.
     pub(crate) fn heard_quorum(&self) -> Option<Duration> {
         self.quorum_acked().into_iter().chain(self.quorum_confirmed()).min()
+    }
+
+    pub(crate) fn has_led_within(&self, time: Duration) -> bool {
+        self.is_leader() && self.quorum_acked().is_some_and(|age| age < time)
     }
 
     /// How long ago a voter last acknowledged this replica as its leader.
@@ -291,6 +331,35 @@ impl Inner {
         Some((idle, members))
     }
 
+    /// Sends an active group's heartbeat along with the node heartbeat, while all its members are at this site and those
+    /// that can be reached answer. Otherwise the group's own timer sends them, more often.
+    pub(crate) fn share_heartbeat(&self) {
+        let (rpc, timers) = (&self.network.rpc, self.timers());
+        let answers = |node: NodeId| {
+            let is_recent = |age| age < timers.node_heartbeat() + timers.heartbeat;
+            !rpc.is_remote(node) && (self.heard_voter(node).is_some_and(is_recent) || !rpc.is_reachable(node))
+        };
+        let shares = self.is_leader() && {
+            let members = self.membership();
+            let others = members
+                .voters
+                .union(&members.learners)
+                .filter(|node| **node != self.node());
+            others.copied().all(answers)
+        };
+        self.set_sharing(&mut self.quiescence(), shares);
+        if shares && !self.is_quiescent() {
+            // A Raft task whose queue is full must not hold up the other groups. Its members then go unheard.
+            let _ = tokio::task::unconstrained(self.raft.trigger().heartbeat()).now_or_never();
+        }
+    }
+
+    fn set_sharing(&self, state: &mut State, shares: bool) {
+        if std::mem::replace(&mut state.shares_heartbeats, shares) != shares {
+            self.raft.runtime_config().heartbeat(!shares);
+        }
+    }
+
     /// Between two slow heartbeats, a member counts as confirming for as long as the transport reaches it.
     fn extend_slow_confirmations(&self, idle: IdleGroup) {
         let (now, mut is_extended) = (Instant::now(), false);
@@ -357,6 +426,7 @@ impl Inner {
             }
             if self.network.rpc.is_reachable(node) {
                 self.set_ticking(&mut state, true);
+                self.set_sharing(&mut state, false);
             }
         }
         let time_of = |voter: u64| {

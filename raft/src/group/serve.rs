@@ -126,9 +126,6 @@ impl Inner {
         if !network::is_well_formed(&request) {
             return Err(Rejection::Invalid("entries with a gap or out of order".to_owned()));
         }
-        if !request.entries.is_empty() {
-            self.space.note_activity();
-        }
         // Before it has decided anything in its own term, a leader does not tell how far the group is.
         let term = request.vote.leader_id.term;
         let decided = request.leader_commit.filter(|id| id.leader_id.term == term);

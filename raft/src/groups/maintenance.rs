@@ -146,7 +146,6 @@ pub(super) async fn maintain(inner: Weak<Inner>) {
     };
     let mut ticks = tokio::time::interval(config.maintenance_interval);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut checkpoint_at = Instant::now() + config.checkpoint_interval;
     let mut digests_at = Instant::now() + config.digest_interval;
     // Not on all nodes at once: were a defect to make all replicas look corrupt, the first to go leaves too few voters for the next.
     let part = u32::try_from(config.node.0 % u64::from(SCRUB_PARTS)).unwrap_or(0);
@@ -197,11 +196,6 @@ pub(super) async fn maintain(inner: Weak<Inner>) {
             for group in groups {
                 tokio::spawn(async move { group.inner.compare_digests().await });
             }
-        }
-        if Instant::now() >= checkpoint_at {
-            checkpoint_at = Instant::now() + config.checkpoint_interval;
-            // It told of a failure itself.
-            let _ = inner.checkpoint().await;
         }
     }
 }

@@ -1,4 +1,5 @@
-//! A write-back layer over an index engine: writes go to a sorted table in memory, which a background task flushes.
+//! A write-back layer over an index engine: writes go to a sorted table in memory. A checkpoint flushes it, and so does a
+//! background task when it is full.
 //!
 //! Writes collect in the *active* table. A flush *freezes* it, writes it to the engine as one batch, checkpoints, and only
 //! then drops it. Reads look at the active table, the frozen one and the engine, in that order. So the engine always holds
@@ -14,7 +15,7 @@ use core_types::{Batch, BlockingPool, Disk, KvEngine, KvError, KvRead};
 use parking_lot::{Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use state::overlay::Changed;
 use tokio::sync::Notify;
-use tokio::time::{Instant, timeout};
+use tokio::time::timeout;
 
 use crate::blocking;
 
@@ -30,40 +31,20 @@ const SCAN_ROWS_MAX: usize = 256;
 const CHECKED_DELETIONS_MAX: usize = 256;
 /// From a flush to the checkpoint that records the files again.
 const SETTLE_TIME: Duration = Duration::from_millis(250);
+const FULL_DISK_RETRY: Duration = Duration::from_secs(2);
 /// The free space that a flush needs: this much, plus a multiple of its table, because the engines rewrite whole pages.
 const SPACE_BYTES_MIN: usize = 4 * 1024 * 1024;
 const SPACE_FACTOR: usize = 8;
 /// The most that it asks for. Reason: below the blobs' reserve, so that a disk that mail has filled still takes flushes.
 const SPACE_BYTES_MAX: usize = 48 * 1024 * 1024;
 
-/// When [`WriteBack`] flushes.
-#[derive(Clone, Copy, Debug)]
-pub struct FlushPolicy {
-    /// At this size of the active table. At twice the size writers wait, so two tables hold four times as much at most,
-    /// plus the batches that crossed the limit.
-    pub bytes: usize,
-    /// After a pause in the writes. Reason: the log stores its commit position only with its next write, so after a
-    /// crash the index alone knows that the last entries before a pause were committed.
-    pub pause: Duration,
-    /// After this long in any case. It bounds the log that a restart replays.
-    pub age: Duration,
-}
-
-impl Default for FlushPolicy {
-    fn default() -> Self {
-        Self {
-            bytes: 4 * 1024 * 1024,
-            pause: Duration::from_millis(50),
-            age: Duration::from_secs(2),
-        }
-    }
-}
-
 /// See the module. Dropping it loses what is not flushed, as a crash does.
 pub struct WriteBack {
     engine: Arc<dyn KvEngine>,
     pool: Arc<dyn BlockingPool>,
-    policy: FlushPolicy,
+    /// The size of the active table at which it is flushed. At twice the size writers wait, so two tables hold four times as
+    /// much at most, plus the batches that crossed the limit.
+    flush_bytes: usize,
     /// See [`Self::check_space_on`].
     disk: OnceLock<Arc<dyn Disk>>,
     tables: RwLock<Tables>,
@@ -71,7 +52,7 @@ pub struct WriteBack {
     flushing: Mutex<()>,
     /// The first error of a flush, other than a full disk. Nothing is written after it.
     failure: OnceLock<KvError>,
-    /// Wakes the background task: there are rows, or enough of them, or the layer is gone.
+    /// Wakes the background task: the table is full, a checkpoint has flushed it, or the layer is gone.
     wake: Arc<Notify>,
 }
 
@@ -82,26 +63,24 @@ struct Tables {
     frozen: Option<Arc<Batch>>,
     /// How many tables were frozen.
     freezes: u64,
-    /// How many batches were written.
-    writes: u64,
     is_closed: bool,
 }
 
 impl WriteBack {
     /// Wraps an engine and spawns the task that flushes on `pool`. Needs a tokio runtime.
     #[must_use]
-    pub fn start(engine: Arc<dyn KvEngine>, pool: Arc<dyn BlockingPool>, policy: FlushPolicy) -> Arc<Self> {
+    pub fn start(engine: Arc<dyn KvEngine>, pool: Arc<dyn BlockingPool>, flush_bytes: usize) -> Arc<Self> {
         let layer = Arc::new(Self {
             engine,
             pool,
-            policy,
+            flush_bytes,
             disk: OnceLock::new(),
             tables: RwLock::default(),
             flushing: Mutex::default(),
             failure: OnceLock::new(),
             wake: Arc::default(),
         });
-        tokio::spawn(flush_when_due(Arc::downgrade(&layer), Arc::clone(&layer.wake), policy));
+        tokio::spawn(flush_when_due(Arc::downgrade(&layer), Arc::clone(&layer.wake)));
         layer
     }
 
@@ -175,7 +154,7 @@ impl WriteBack {
     /// Back-pressure. The runtime moves this thread's other tasks to another thread while it waits.
     fn make_room(&self) -> Result<(), KvError> {
         let mut written = Ok(());
-        while written.is_ok() && self.tables().active_bytes / 2 >= self.policy.bytes {
+        while written.is_ok() && self.tables().active_bytes / 2 >= self.flush_bytes {
             self.pool.run_here(&mut || written = self.write_frozen());
             self.freeze();
             self.wake.notify_one();
@@ -312,15 +291,16 @@ impl KvEngine for WriteBack {
                 tables.active_bytes -= row_bytes(&key, None);
             }
         }
-        tables.writes += 1;
-        if before == 0 || (before < self.policy.bytes && tables.active_bytes >= self.policy.bytes) {
+        if before < self.flush_bytes && tables.active_bytes >= self.flush_bytes {
             self.wake.notify_one();
         }
         Ok(())
     }
 
     fn checkpoint(&self) -> Result<(), KvError> {
-        self.flush()?;
+        let flushed = self.flush();
+        self.wake.notify_one();
+        flushed?;
         // Also with nothing to flush: sled may cut its file after a flush, and a checkpoint records the files as they are.
         self.engine.checkpoint().inspect_err(|error| self.note_failure(error))
     }
@@ -348,41 +328,37 @@ impl Drop for WriteBack {
 }
 
 /// The background task. It ends with the layer, and after a failure that [`KvEngine::damage`] reports.
-async fn flush_when_due(layer: Weak<WriteBack>, wake: Arc<Notify>, policy: FlushPolicy) {
-    // When the active table was first seen with rows, and the count of writes a pause ago.
-    let (mut since, mut writes_before) = (None, None);
+async fn flush_when_due(layer: Weak<WriteBack>, wake: Arc<Notify>) {
+    let mut settled_freezes = 0;
     while let Some(layer) = layer.upgrade() {
-        let (bytes, has_frozen, writes) = {
+        let (is_due, freezes) = {
             let tables = layer.tables();
-            (tables.active_bytes, tables.frozen.is_some(), tables.writes)
+            let is_due = tables.frozen.is_some() || tables.active_bytes >= layer.flush_bytes;
+            (is_due, tables.freezes)
         };
-        if bytes == 0 && !has_frozen {
-            drop(layer);
-            (since, writes_before) = (None, None);
+        let (pool, idle) = (Arc::clone(&layer.pool), Arc::downgrade(&layer));
+        if is_due {
+            match blocking::run(&*pool, move || Ok(layer.flush())).await {
+                Ok(Ok(())) => {}
+                Ok(Err(KvError::Full)) | Err(_) => tokio::time::sleep(FULL_DISK_RETRY).await,
+                Ok(Err(_)) => return,
+            }
+            continue;
+        }
+        drop(layer);
+        if freezes == settled_freezes {
             wake.notified().await;
-            continue;
-        }
-        let is_old = since.get_or_insert_with(Instant::now).elapsed() >= policy.age;
-        if !has_frozen && bytes < policy.bytes && !is_old && writes_before != Some(writes) {
-            drop(layer);
-            writes_before = timeout(policy.pause, wake.notified()).await.err().map(|_| writes);
-            continue;
-        }
-        (since, writes_before) = (None, None);
-        let (pool, flushed) = (Arc::clone(&layer.pool), Arc::downgrade(&layer));
-        match blocking::run(&*pool, move || Ok(layer.flush().map(|()| layer.tables().freezes))).await {
-            Ok(Ok(freezes)) => drop(tokio::spawn(checkpoint_when_settled(flushed, freezes))),
-            Ok(Err(KvError::Full)) | Err(_) => tokio::time::sleep(policy.age).await,
-            Ok(Err(_)) => return,
+        } else if timeout(SETTLE_TIME, wake.notified()).await.is_err() {
+            settled_freezes = freezes;
+            record_settled_files(idle).await;
         }
     }
 }
 
 /// sled may cut its file just after a flush. A start after a kill verifies the whole index unless a checkpoint has seen that.
-async fn checkpoint_when_settled(layer: Weak<WriteBack>, freezes: u64) {
-    tokio::time::sleep(SETTLE_TIME).await;
+async fn record_settled_files(layer: Weak<WriteBack>) {
     let Some(layer) = layer.upgrade() else { return };
-    if layer.tables().freezes != freezes || layer.tables().is_closed || layer.check_failure().is_err() {
+    if layer.tables().is_closed || layer.check_failure().is_err() {
         return;
     }
     let pool = Arc::clone(&layer.pool);

@@ -9,13 +9,12 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use consensus::piggyback::{Blob, BlobSink, LoggedBlob};
+use core_types::BlobId;
 use core_types::mutants::{self, Mutant};
-use core_types::{BlobId, Disk, NodeId};
 use tokio::sync::oneshot;
 
 use super::record::{RECORD_HEADER_BYTES, Stored};
-use super::scan::Scan;
-use super::{Inner, Item, LogConfig, LogError, Position, Segments, SharedLog, shrink};
+use super::{Inner, Item, LogError, Position, Segments, SharedLog, shrink};
 
 /// The blobs of a log.
 #[derive(Default)]
@@ -23,7 +22,7 @@ pub(super) struct Blobs {
     /// Blobs that wait for a batch, without causing one.
     pub(super) staged: Vec<Item>,
     /// Those that the scan found and no sink has yet.
-    found: Vec<LoggedBlob>,
+    pub(super) found: Vec<LoggedBlob>,
     segments: BTreeMap<u64, InSegment>,
     /// The last batch whose blobs are known here.
     last_batch: u64,
@@ -187,15 +186,4 @@ fn locate(blob: &Blob, place: Position, segments: &Segments) -> Option<LoggedBlo
         length: blob.file.len(),
         crc: crc32c::crc32c(&blob.file),
     })
-}
-
-/// The blobs in a stopped node's log that may have no file yet, as far as the log can be read. Changes nothing. Blocks.
-#[must_use]
-pub fn unfiled_blobs(disk: &dyn Disk) -> Vec<LoggedBlob> {
-    let scan = |node| Scan::run(disk, &LogConfig::new(node), None);
-    let scan = match scan(NodeId(0)) {
-        Err(LogError::WrongNode { found, .. }) => scan(found),
-        scan => scan,
-    };
-    scan.map(|scan| scan.blobs.found).unwrap_or_default()
 }

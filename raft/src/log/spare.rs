@@ -16,6 +16,9 @@ use super::{Inner, LogConfig, LogError};
 
 /// Octets that are zeroed and synced in one step.
 const STEP_BYTES: u64 = 4 * 1024 * 1024;
+/// Bytes of one write. Linux caches a file in folios of the size of their first write, and each later write and sync of a
+/// batch walks its whole folio.
+const WRITE_BYTES: usize = 16 * 1024;
 /// Segments' worth of free disk below which none is made ahead.
 const FREE_SEGMENTS: u64 = 4;
 
@@ -156,7 +159,7 @@ impl Spare {
     /// Zeroes so many octets more, durably.
     pub(crate) fn zero(&mut self, most: u64) -> Result<(), LogError> {
         let end = self.capacity.min(self.zeroed.saturating_add(most));
-        let zeros = vec![0; 1 << 20];
+        let zeros = vec![0; WRITE_BYTES];
         while self.zeroed < end {
             let count = (end - self.zeroed).min(zeros.len() as u64);
             let chunk = zeros.get(..usize::try_from(count).unwrap_or(0)).unwrap_or_default();

@@ -11,7 +11,9 @@ use std::sync::atomic::Ordering;
 
 use core_types::mutants::{self, Mutant};
 use core_types::{Disk, DiskErrorKind, Entropy, OpenMode, limits};
+use tokio::time::Instant;
 
+use super::commit_marks::Flush;
 use super::record::{Context, Marker, SEGMENT_HEADER_BYTES, Salt, SegmentHeader, Stored, marker_length};
 use super::scan::{Scan, Tail};
 use super::spare::{self, Spare, Spares};
@@ -39,6 +41,8 @@ pub(crate) struct Writer {
     written: Written,
     /// Purged or removed since segments were last looked through.
     may_delete: bool,
+    /// Commit marks lie between `durable` and `end`.
+    has_unsynced_marks: bool,
 }
 
 impl Writer {
@@ -71,6 +75,7 @@ impl Writer {
             boot: scan.written.boot,
             written: std::mem::take(&mut scan.written),
             may_delete: true,
+            has_unsynced_marks: false,
         };
         if let Some(tail) = &scan.tail {
             let segment = scan.segments.get(&tail.number).cloned();
@@ -142,6 +147,7 @@ impl Writer {
             segment.file.sync_data().map_err(LogError::SyncFailed)?;
         }
         self.end += bytes.len() as u64;
+        self.has_unsynced_marks = !sync && (self.has_unsynced_marks || !batch.is_empty());
         if sync {
             self.durable = self.end;
             self.durable_seq = self.seq;
@@ -365,7 +371,7 @@ pub(crate) fn drain(inner: &Arc<Inner>) {
             copies
         } else {
             let mut shared = inner.lock();
-            if shared.failed.is_some() || (shared.queue.is_empty() && shared.shrunk.is_none() && idle) {
+            if shared.failed.is_some() || (!shared.has_work() && idle) {
                 shared.running = false;
                 break;
             }
@@ -410,21 +416,13 @@ fn take_batch(shared: &mut Shared, config: &LogConfig) -> Vec<Item> {
         items.extend(shared.queue.pop_front());
     }
     if !items.is_empty() {
-        items.extend(committed_items(shared));
-    }
-    items
-}
-
-/// The committed marks that wait, as records that follow everything that was submitted before.
-fn committed_items(shared: &mut Shared) -> Vec<Item> {
-    std::mem::take(&mut shared.committed)
-        .into_iter()
-        .map(|(key, mark)| Item {
-            stored: Stored::Group(key, Record::Committed(mark)),
+        items.extend(shared.commit_marks.take().into_iter().map(|stored| Item {
+            stored,
             stamp: 0,
             done: None,
-        })
-        .collect()
+        }));
+    }
+    items
 }
 
 /// Whether the batch leads to less being needed. Such a one may use what each segment keeps in reserve, so that a full disk can
@@ -472,26 +470,37 @@ fn write_batch(inner: &Inner, writer: &mut Writer, batch: &[Stored]) -> Result<V
         }
     }
     let places = writer.write(batch, true)?;
-    inner.lock().position = writer.position();
+    let (mut shared, now) = (inner.lock(), Instant::now());
+    shared.position = writer.position();
+    shared.write_delay = shared.write_delay.max(Some(now - shared.batch_began));
+    shared.batch_began = now;
     Ok(places)
 }
 
-/// Nothing waits: writes, without a sync, that the last batch is durable, and the committed marks that wait. No room for it
-/// is no error.
+/// With an empty queue: writes the waiting commit marks, and that the last batch is durable. It syncs them only on request.
+/// No room for it is no error.
 fn write_idle(inner: &Inner, writer: &mut Writer) -> Result<(), LogError> {
-    if writer.durable != writer.end {
-        // The one before is not synced, and says the same.
+    let (batch, wanted) = {
+        let mut shared = inner.lock();
+        if !shared.queue.is_empty() {
+            return Ok(());
+        }
+        (shared.commit_marks.take(), shared.commit_marks.wanted.take())
+    };
+    let syncs = wanted == Some(Flush::Sync) && (writer.has_unsynced_marks || !batch.is_empty());
+    // An earlier empty batch says the same.
+    let is_news = syncs || !batch.is_empty() || writer.durable == writer.end;
+    if !is_news {
         return Ok(());
     }
-    let batch: Vec<Stored> = committed_items(&mut inner.lock())
-        .into_iter()
-        .map(|item| item.stored)
-        .collect();
     let reserve = inner.config.segment_bytes / RESERVE_SHARE;
-    if writer.end + batch_length(&batch) + reserve > writer.capacity {
-        return Ok(());
-    }
-    match writer.write(&batch, false) {
+    let written = match writer.end + batch_length(&batch) + reserve <= writer.capacity {
+        true => writer.write(&batch, syncs),
+        false if batch.is_empty() && !syncs => return Ok(()),
+        // The marks go to the next segment.
+        false => write_batch(inner, writer, &batch),
+    };
+    match written {
         Ok(_) | Err(LogError::Full(_)) => Ok(()),
         Err(error) => Err(error),
     }
@@ -562,7 +571,7 @@ fn give_back(inner: &Inner, writer: &Writer, error: &LogError, items: Vec<Item>)
         let mut shared = inner.lock();
         shared.queue_staged();
         let waiting = std::mem::take(&mut shared.queue);
-        shared.committed.clear();
+        shared.commit_marks.take();
         let read = Scan::run(&*inner.disk, &inner.config, Some(writer.end));
         let unreadable = match read {
             Ok(scan) => {

@@ -32,6 +32,23 @@ async fn large_group(configure: impl FnOnce(&mut Config)) -> Cluster {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_purge_waits_for_what_the_node_must_sync_first() {
+    let mut cluster = Cluster::start_with(1, 1, small_floor).await;
+    let (synced, is_synced) = tokio::sync::watch::channel(false);
+    cluster.group(1).inner.network.log.set_before_purge(move || {
+        let mut is_synced = is_synced.clone();
+        Box::pin(async move { drop(is_synced.wait_for(|it| *it).await) })
+    });
+    write(&mut cluster, 30, 10).await;
+    tokio::time::sleep(Duration::from_secs(10)).await;
+    let status = cluster.group(1).status();
+    assert!(status.snapshot.is_some() && status.purged.is_none());
+    synced.send_replace(true);
+    let is_purged = |cluster: &Cluster| cluster.group(1).status().purged.is_some();
+    cluster.until("the log is purged", is_purged).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_large_snapshot_is_rewritten_only_after_a_log_of_half_its_size() {
     let mut cluster = large_group(small_floor).await;
     let first = cluster.group(1).status().snapshot;

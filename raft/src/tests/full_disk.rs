@@ -247,8 +247,7 @@ async fn an_index_that_hangs_stops_the_node_though_everything_waits_for_it() {
     let groups = groups_with(&disk, &engine, threads.clone());
     groups.open_group(GROUP, LIFE, MachineKind::Directory).await.unwrap();
     threads.are_stuck.store(true, Ordering::Relaxed);
-    // By now there was a checkpoint.
-    tokio::time::sleep(Duration::from_secs(60)).await;
+    assert!(timeout(Duration::from_secs(60), groups.checkpoint()).await.is_err());
     assert!(!threads.waiting.lock().is_empty());
     *engine.damage.lock() = Some("a write has been blocked".to_owned());
     let reason = timeout(TIMEOUT, groups.failed()).await.unwrap();

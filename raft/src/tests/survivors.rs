@@ -96,10 +96,21 @@ impl Site {
     }
 
     pub(super) async fn crash(&mut self, node: u64) {
+        self.end_survivor(node);
+        self.cluster.crash(node).await;
+    }
+
+    /// The process dies, and the page cache stays.
+    pub(super) async fn kill(&mut self, node: u64) {
+        self.end_survivor(node);
+        self.cluster.machines[&node].disk.kill();
+        self.cluster.stop(node).await;
+    }
+
+    fn end_survivor(&mut self, node: u64) {
         self.tasks.remove(&node).unwrap().abort();
         self.faces.remove(&node);
         self.cluster.net.islands.lock().remove(&NodeId(node));
-        self.cluster.crash(node).await;
     }
 
     pub(super) async fn boot(&mut self, node: u64) {

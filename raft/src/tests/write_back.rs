@@ -4,21 +4,13 @@ use core_types::BlockingPool;
 
 use super::survivors::{AFTER, MAIL, Site};
 use super::*;
-use crate::index::{FlushPolicy, WriteBack};
+use crate::index::WriteBack;
 use crate::inspection;
 
-/// Only a checkpoint flushes.
-const NEVER: FlushPolicy = FlushPolicy {
-    bytes: usize::MAX,
-    pause: Duration::from_secs(86_400),
-    age: Duration::from_secs(86_400),
-};
-
-/// Starts a node that is down on the layer, and gives the engine below it.
-fn boot_on_layer(cluster: &mut Cluster, node: u64, policy: FlushPolicy) -> (Groups, Arc<KeptEngine>) {
+/// Starts a node that is down on a layer that only a checkpoint flushes, and gives the engine below it.
+fn boot_on_layer(cluster: &mut Cluster, node: u64) -> (Groups, Arc<KeptEngine>) {
     let (engine, pool): (Arc<KeptEngine>, Arc<dyn BlockingPool>) = (Arc::default(), Arc::new(InlinePool));
-    cluster.config.checkpoint_interval = NEVER.age;
-    let groups = cluster.boot_on(node, WriteBack::start(engine.clone(), pool, policy));
+    let groups = cluster.boot_on(node, WriteBack::start(engine.clone(), pool, usize::MAX));
     (groups, engine)
 }
 
@@ -32,7 +24,7 @@ async fn the_index_is_never_behind_the_snapshot() {
     let mut engines = Vec::new();
     for node in [1, 2] {
         cluster.stop(node).await;
-        let (groups, engine) = boot_on_layer(&mut cluster, node, NEVER);
+        let (groups, engine) = boot_on_layer(&mut cluster, node);
         groups.open_group(GROUP, LIFE, MachineKind::Directory).await.unwrap();
         engines.push((node, engine));
     }
@@ -58,11 +50,11 @@ async fn the_index_is_never_behind_the_snapshot() {
 }
 
 /// Node 3 is killed this long after the others, and restarts alone. It must show what it showed before.
-async fn kill_the_survivor(policy: FlushPolicy, alone_for: Duration) {
+async fn kill_the_survivor(alone_for: Duration, loses_power: bool) {
     let mut site = Site::start().await;
     site.settings.send_modify(|settings| settings.after_if_stale = AFTER);
     site.crash(3).await;
-    let (groups, engine) = boot_on_layer(&mut site.cluster, 3, policy);
+    let (groups, engine) = boot_on_layer(&mut site.cluster, 3);
     groups.open_group(GROUP, LIFE, MachineKind::Directory).await.unwrap();
     site.attend(3).await;
     site.deliver(1, 1).await.unwrap();
@@ -75,7 +67,10 @@ async fn kill_the_survivor(policy: FlushPolicy, alone_for: Duration) {
     let rows = crate::generation::GroupRows::open(left.clone(), MAIL, LIFE).unwrap();
     assert_eq!(rows.kept().is_some(), alone_for > AFTER, "the fork point");
     site.cluster.machines.get_mut(&3).unwrap().left = Some(left);
-    site.crash(3).await;
+    match loses_power {
+        true => site.crash(3).await,
+        false => site.kill(3).await,
+    }
     site.boot(3).await;
     tokio::time::sleep(AFTER * 2).await;
     assert_eq!(site.seen(3).await, before);
@@ -83,10 +78,15 @@ async fn kill_the_survivor(policy: FlushPolicy, alone_for: Duration) {
 
 #[tokio::test(start_paused = true)]
 async fn a_node_that_is_killed_soon_after_the_others_shows_the_same_uids_alone() {
-    kill_the_survivor(FlushPolicy::default(), Duration::from_millis(200)).await;
+    kill_the_survivor(Duration::from_millis(200), false).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_that_loses_power_before_a_checkpoint_shows_the_same_uids_alone() {
+    kill_the_survivor(Duration::from_millis(700), true).await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn the_fork_point_is_flushed_before_the_island_begins() {
-    kill_the_survivor(NEVER, AFTER * 2).await;
+    kill_the_survivor(AFTER * 2, true).await;
 }

@@ -287,6 +287,11 @@ pub(crate) fn structure(blob: BlobId) -> Vec<u8> {
     Space::Structure.key(&[&blob.0])
 }
 
+/// Half of the blob's id tells the structures of one millisecond apart.
+pub(crate) fn ordered_structure(time: UnixMillis, blob: BlobId) -> Vec<u8> {
+    Space::Structure.key(&[&time.0.to_be_bytes(), blob.0.split_at(16).0])
+}
+
 /// The bucket of a key of [`crate::threads::Links`].
 pub(crate) fn thread_links(account: AccountId, key: u64) -> Vec<u8> {
     let [high, low, ..] = key.to_be_bytes();

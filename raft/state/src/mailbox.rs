@@ -15,6 +15,7 @@ use crate::digest::Digest;
 use crate::fingerprint::{self, Coverage, Fingerprint};
 use crate::keys::{self, Space};
 use crate::ranges::Resolved;
+use crate::rows::blob::BlobRow;
 use crate::rows::{
     AccountRow, Change, ChangeRow, DeletedMailboxRow, GuidRow, MailboxRow, MessageRow, QueueEntry, RecoveredRow,
     RetainedRow,
@@ -203,7 +204,7 @@ impl<'a> Reader<'a> {
 
     /// The same by the blob, which saves a read when the message's row is at hand.
     pub fn structure_of_blob(&self, blob: BlobId) -> Result<Option<Vec<u8>>, ReadError> {
-        store::load::<serde_bytes::ByteBuf>(self.view, &keys::structure(blob))
+        store::load::<serde_bytes::ByteBuf>(self.view, &BlobRow::load(self.view, blob)?.structure_key(blob))
             .map(|row| row.map(serde_bytes::ByteBuf::into_vec))
     }
 
@@ -307,7 +308,7 @@ impl<'a> Reader<'a> {
 
     /// How many rows refer to the blob.
     pub fn blob_references(&self, blob: BlobId) -> Result<u64, ReadError> {
-        Ok(store::load(self.view, &keys::blob(blob))?.unwrap_or(0))
+        Ok(BlobRow::load(self.view, blob)?.references)
     }
 
     /// Whether a row refers to the blob: a message, a retained one, a record, or an entry of the queue.

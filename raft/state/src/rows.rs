@@ -1,5 +1,6 @@
 //! The rows of the states, as they are stored and as readers get them. Every stored row begins with a version byte.
 
+pub(crate) mod blob;
 pub(crate) mod encoded;
 mod mirror;
 mod queue;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use cluster::environment::Environment;
 use core_types::KvEngine;
 use core_types::mutants::{self, Mutant};
-use raft::index::{FlushPolicy, WriteBack};
+use raft::index::WriteBack;
 
 use super::Host;
 
@@ -28,11 +28,7 @@ impl Host {
         if mutants::is_planted(Mutant::AppliedApart) {
             return machine;
         }
-        let policy = FlushPolicy {
-            bytes: FLUSH_BYTES,
-            ..FlushPolicy::default()
-        };
-        let engine = WriteBack::start(machine.engine, Arc::clone(&machine.pool), policy);
+        let engine = WriteBack::start(machine.engine, Arc::clone(&machine.pool), FLUSH_BYTES);
         self.lock().write_back = Arc::downgrade(&engine);
         Environment { engine, ..machine }
     }

@@ -33,9 +33,10 @@ const LOG_ENTRIES_KEPT: Knob = Knob("log_entries_kept", 10, &[0, 2, 100]);
 const LOG_ENTRIES_MAX: Knob = Knob("log_entries_max", 400_000, &[100]);
 const SNAPSHOT_ENTRIES: Knob = Knob("snapshot_entries", 60, &[20, 400]);
 const CHECKPOINT_MS: Knob = Knob("checkpoint_ms", 30_000, &[1000, 5000]);
+const DIGEST_MS: Knob = Knob("digest_ms", 2000, &[]);
+const PRUNE_MS: Knob = Knob("prune_ms", 15_000, &[]);
 const MERGE_STEP_ROWS: Knob = Knob("merge_step_rows", 8, &[2, 1024]);
 const JOURNAL_SEGMENT_KIB: Knob = Knob("journal_segment_kib", 64, &[16]);
-const FLUSH_PAUSE_MS: Knob = Knob("flush_pause_ms", 250, &[1, 6000, 12_000, 12_000]);
 
 /// Leaves a quarter of the seeds as usual. In the others, each knob takes an extreme two times in three.
 pub fn draw_knobs(schedule: &mut Schedule) {
@@ -52,7 +53,6 @@ pub fn draw_knobs(schedule: &mut Schedule) {
         CHECKPOINT_MS,
         MERGE_STEP_ROWS,
         JOURNAL_SEGMENT_KIB,
-        FLUSH_PAUSE_MS,
     ] {
         if let Some(value) = rng.pick(extremes).copied().filter(|_| rng.chance(667)) {
             schedule.knobs.insert(name.to_owned(), value);
@@ -76,7 +76,6 @@ pub fn tuning(schedule: &Schedule) -> Tuning {
             inline_bytes_max: INLINE_BYTES,
             memory_bytes_max: 16 * 1024,
             grace: GRACE,
-            flush_pause: Duration::from_millis(value(FLUSH_PAUSE_MS)),
             ..BlobConfig::default()
         },
         raft: raft::Config {
@@ -85,14 +84,14 @@ pub fn tuning(schedule: &Schedule) -> Tuning {
             log_entries_kept: value(LOG_ENTRIES_KEPT),
             log_entries_max: value(LOG_ENTRIES_MAX),
             log_segments_kept: count(LOG_SEGMENTS_KEPT),
-            checkpoint_interval: Duration::from_millis(value(CHECKPOINT_MS)),
-            digest_interval: Duration::from_secs(2),
+            digest_interval: Duration::from_millis(value(DIGEST_MS)),
             ..Tuning::default().raft
         },
         intervals: Intervals {
+            checkpoint: Duration::from_millis(value(CHECKPOINT_MS)),
             scrub: Duration::from_secs(60),
             collect: COLLECT,
-            prune: Duration::from_secs(15),
+            prune: Duration::from_millis(value(PRUNE_MS)),
             relay_attempt: RELAY_ATTEMPT,
             alone_if_behind: ALONE_IF_BEHIND,
         },

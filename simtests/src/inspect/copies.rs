@@ -146,7 +146,7 @@ impl Durable {
         copy.restore(image);
         let disk: Arc<dyn Disk> = Arc::new(copy.clone());
         let blobs = Audit::of(disk, Arc::new(SeededEntropy::new(1)), tuning.blobs.clone()).ok()?;
-        for blob in raft::log::unfiled_blobs(&copy) {
+        for blob in raft::log::StoppedLog::read(&copy).unfiled_blobs() {
             blobs.adopt(blob);
         }
         Some(Self {

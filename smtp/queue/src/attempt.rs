@@ -1,6 +1,6 @@
 //! One attempt at one entry: announced, tried, written down with its report.
 //!
-//! Invariants: nothing is tried before `AttemptStarted` is committed, nor beyond its deadline. Whatever breaks in between leaves a
+//! Invariants: nothing is tried before its lease is committed, nor beyond its deadline. Whatever breaks in between leaves a
 //! recipient here waiting, and the next attempt repeats the same GUIDs. What another server has taken is called done in any case. How the
 //! group is told: [`crate::finish`].
 
@@ -39,8 +39,8 @@ struct Attempt<'a> {
     is_here: bool,
     /// The recipients that are not settled, by their index in the entry.
     waiting: Vec<(u32, &'a QueuedRecipient)>,
-    /// When its start was proposed.
-    leased_at: Instant,
+    /// When its start was proposed, unless it has the first lease.
+    leased_at: Option<Instant>,
     deadline: Instant,
 }
 
@@ -55,33 +55,21 @@ pub(crate) async fn attempt(
 ) -> Result<(End, Option<UncommittedResult>), StoreError> {
     let EntryRef { group, id } = start.entry;
     let groups = worker.store.groups();
-    let read = || groups.query(group, |view| Reader::new(view).queue_entry(id));
-    let Some(entry) = read().await? else {
+    let Some(entry) = read(worker, start.entry).await? else {
         return Ok((End::NotTried, None));
     };
     let time = match entry.destination {
         Destination::Local => QUEUE_ATTEMPT_TIME,
         Destination::Remote(_) => worker.relay_time,
     };
-    let leased_at = Instant::now();
-    let deadline = leased_at + time;
-    let lease = if lease::is_renewable(worker, group).await {
-        QUEUE_LEASE
-    } else {
-        time
-    };
+    let begun = Instant::now();
+    let deadline = begun + time;
     let now = times.now(&worker.store, group).await;
-    let started = MailboxOp::AttemptStarted {
-        entry: id,
-        node: worker.node,
-        deadline: now.saturating_add(millis(lease)),
-    };
-    let announced = match worker.store.propose_queue_op(group, started, now).await {
-        // The replica here may have been behind until now: what it showed as waiting may be settled.
-        Ok(Some(_)) => read().await.map_err(StoreError::from),
-        // Dropped, held, or tried by another node meanwhile.
-        Ok(None) | Err(StoreError::Refused(Refusal::InUse(_))) => Ok(None),
-        Err(error) => Err(error),
+    let has_lease = lease::has_first(worker, group, &entry, now);
+    let announced = if has_lease {
+        Ok(Some(QueueEntry { attempts: 1, ..entry }))
+    } else {
+        announce(worker, start.entry, now, time).await
     };
     let entry = match announced {
         Ok(Some(entry)) if !claim::awaits_takeover(groups.as_ref(), group, &entry).await => entry,
@@ -111,11 +99,45 @@ pub(crate) async fn attempt(
         entry: &entry,
         is_here,
         waiting,
-        leased_at,
+        leased_at: (!has_lease).then_some(begun),
         deadline,
     };
     let silence = start.silence.as_deref().filter(|_| !attempt.is_here);
     Ok(attempt.run(silence).await)
+}
+
+/// Takes the lease for an attempt of up to `time`. Returns the entry as it is then, unless it is not to be tried.
+async fn announce(
+    worker: &Worker,
+    entry: EntryRef,
+    now: UnixMillis,
+    time: Duration,
+) -> Result<Option<QueueEntry>, StoreError> {
+    let lease = if lease::is_renewable(worker, entry.group).await {
+        QUEUE_LEASE
+    } else {
+        time
+    };
+    let started = MailboxOp::AttemptStarted {
+        entry: entry.id,
+        node: worker.node,
+        deadline: now.saturating_add(millis(lease)),
+    };
+    match worker.store.propose_queue_op(entry.group, started, now).await {
+        // The replica here may have been behind until now: what it showed as waiting may be settled.
+        Ok(Some(_)) => read(worker, entry).await,
+        // Dropped, held, or tried by another node meanwhile.
+        Ok(None) | Err(StoreError::Refused(Refusal::InUse(_))) => Ok(None),
+        Err(error) => Err(error),
+    }
+}
+
+async fn read(worker: &Worker, EntryRef { group, id }: EntryRef) -> Result<Option<QueueEntry>, StoreError> {
+    Ok(worker
+        .store
+        .groups()
+        .query(group, |view| Reader::new(view).queue_entry(id))
+        .await?)
 }
 
 /// The seed of the queue ids of a DSN about an entry. `survivor` is the node that sends it in survivor mode.

@@ -20,7 +20,7 @@ use state::rows::{Destination, QueueEntry};
 use tokio::time::Instant;
 
 use crate::routes::Routes;
-use crate::schedule::{is_expired, is_late};
+use crate::schedule::{is_expired, is_late, millis};
 use crate::scheduler::{DestinationKey, Due, EntryRef, Scheduler};
 use crate::times::Times;
 use crate::worker::Worker;
@@ -35,6 +35,8 @@ pub(crate) struct GroupQueue {
     left_by_others: Option<Instant>,
     /// Everything that came into the due index before this time was offered.
     seen: Option<UnixMillis>,
+    /// The same for the first leases, which are in the index at their ends.
+    leases_seen: Option<UnixMillis>,
     /// When everything was read.
     read_all: Option<Instant>,
     damaged: BTreeSet<QueueId>,
@@ -71,6 +73,9 @@ impl GroupQueue {
         routes: &Routes,
         lanes: &mut Scheduler,
     ) -> Result<Option<Duration>, QueryError> {
+        if alone.is_none() {
+            self.offer_leased(worker, group, routes, lanes).await?;
+        }
         let now = Instant::now();
         let leads_since = *self.leads_since.get_or_insert(now);
         let takeover = alone.map(|alone| alone.takeover);
@@ -90,9 +95,7 @@ impl GroupQueue {
         }
         let wall_clock = worker.store.clock().now();
         let groups = worker.store.groups();
-        let mut above = self
-            .seen
-            .map(|seen| (UnixMillis(seen.0.saturating_sub(1)), QueueId([0xff; 16])));
+        let mut above = self.seen.map(just_before);
         let mut seen = None;
         loop {
             let (damaged, known) = (&self.damaged, &*lanes);
@@ -133,6 +136,41 @@ impl GroupQueue {
         }
     }
 
+    /// Offers the new entries that were leased to this node as they were queued. One that finds no room becomes due when
+    /// its lease ends.
+    async fn offer_leased(
+        &mut self,
+        worker: &Worker,
+        group: GroupId,
+        routes: &Routes,
+        lanes: &mut Scheduler,
+    ) -> Result<(), QueryError> {
+        let lease_end = |time: UnixMillis| time.saturating_add(millis(QUEUE_LEASE));
+        let mut above = self.leases_seen.map(|seen| just_before(lease_end(seen)));
+        let mut seen = None;
+        loop {
+            let known = &*lanes;
+            let part = worker.store.groups().query(group, |view| {
+                let time = state::group::Reader::new(view).time()?.unwrap_or_default();
+                let above = above.unwrap_or_else(|| just_before(time));
+                read_part(view, (time, lease_end(time)), None, Some(above), |id| {
+                    known.knows(EntryRef { group, id })
+                })
+            });
+            let part = part.await?;
+            for (entry, _) in &part.due {
+                if entry.first_lease().is_some_and(|(node, _)| node == worker.node) {
+                    lanes.offer(due((group, None), routes, entry, part.time), Instant::now());
+                }
+            }
+            (seen, above) = (seen.or(Some(part.time)), part.last);
+            if above.is_none() {
+                self.leases_seen = seen;
+                return Ok(());
+            }
+        }
+    }
+
     /// Until when another node may still be busy with an entry that is due.
     async fn lease_end(
         &mut self,
@@ -154,6 +192,11 @@ impl GroupQueue {
             (Destination::Remote(_), false) => leads_since + worker.relay_time,
         }
     }
+}
+
+/// The place in the due index after which the entries of this time begin.
+fn just_before(time: UnixMillis) -> (UnixMillis, QueueId) {
+    (UnixMillis(time.0.saturating_sub(1)), QueueId([0xff; 16]))
 }
 
 fn read_part(

@@ -8,10 +8,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use core_types::limits::{QUEUE_LEASE, QUEUE_POSTPONED_MAX};
-use core_types::{GroupId, QueueId, feature_level};
+use core_types::{GroupId, QueueId, UnixMillis, feature_level};
 use futures_util::future::join_all;
 use parking_lot::Mutex;
 use state::MailboxOp;
+use state::rows::QueueEntry;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use crate::schedule::millis;
@@ -26,6 +27,15 @@ pub(crate) type Leases = Mutex<BTreeSet<EntryRef>>;
 pub(crate) async fn is_renewable(worker: &Worker, group: GroupId) -> bool {
     let level = worker.store.groups().group_level(group).await;
     level.is_ok_and(|level| level >= feature_level::QUEUE_LEASES)
+}
+
+/// Whether this node got an entry's lease with the op that queued it, so recently that it lasts until its renewal.
+pub(crate) fn has_first(worker: &Worker, group: GroupId, entry: &QueueEntry, now: UnixMillis) -> bool {
+    let needed_until = now.saturating_add(millis(QUEUE_LEASE - FIRST_LEASE_AGE_MAX));
+    let is_recent = |(node, until)| node == worker.node && until >= needed_until;
+    entry.first_lease().is_some_and(is_recent)
+        && entry.held.is_none()
+        && worker.store.groups().leader(group) == Some(worker.node)
 }
 
 pub(crate) async fn run(worker: Worker, times: Arc<Times>, leases: Arc<Leases>) -> Infallible {
@@ -64,3 +74,5 @@ async fn renew(worker: &Worker, times: &Times, group: GroupId, ids: Vec<QueueId>
 }
 
 const RENEW_EVERY: Duration = Duration::from_secs(QUEUE_LEASE.as_secs() / 3);
+/// The first renewal can take twice [`RENEW_EVERY`].
+const FIRST_LEASE_AGE_MAX: Duration = Duration::from_secs(2);

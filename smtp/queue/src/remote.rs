@@ -34,7 +34,7 @@ pub(crate) async fn hand_over(
     group: GroupId,
     entry: &QueueEntry,
     (domain, waiting): (&Domain, &[(u32, &QueuedRecipient)]),
-    (leased_at, deadline): (Instant, Instant),
+    (leased_at, deadline): (Option<Instant>, Instant),
 ) -> RelayResult {
     let not_now = |status, reason: String| vec![later(status, reason); waiting.len()];
     // This says nothing about the domain.
@@ -200,8 +200,8 @@ struct LeadershipCheck {
     node: NodeId,
     group: GroupId,
     entry: QueueId,
-    /// When `AttemptStarted` was proposed.
-    leased_at: Instant,
+    /// When `AttemptStarted` was proposed, if it was.
+    leased_at: Option<Instant>,
     is_refused: AtomicBool,
 }
 
@@ -217,8 +217,9 @@ impl Permission for LeadershipCheck {
 impl LeadershipCheck {
     async fn is_ours(&self) -> bool {
         let groups = self.store.groups();
-        let is_confirmed =
-            self.leased_at.elapsed() < CONFIRMED_FOR || groups.read_barrier(self.group, CONFIRM_TIMEOUT).await.is_ok();
+        let is_confirmed = self.leased_at.is_some_and(|at| at.elapsed() < CONFIRMED_FOR)
+            || groups.has_led_within(self.group, CONFIRMED_FOR)
+            || groups.read_barrier(self.group, CONFIRM_TIMEOUT).await.is_ok();
         if !is_confirmed || !(self.leads)(self.group) {
             return false;
         }
@@ -234,7 +235,7 @@ impl LeadershipCheck {
 
 /// How long the group may take to confirm its leader. The other side waits meanwhile, for minutes if need be (RFC 5321 4.5.3.2).
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long the commit of `AttemptStarted` stands for that confirmation. Its lease keeps other nodes away for far longer.
+/// How long a request that a quorum has acknowledged stands for that confirmation. The lease keeps other nodes away for far longer.
 const CONFIRMED_FOR: Duration = Duration::from_millis(250);
 
 #[cfg(test)]

@@ -115,6 +115,7 @@ pub fn run(mut worker: Worker, shutdown: Shutdown) -> BoxFuture<'static, ()> {
         }
         let drained = async { while rounds.tasks.join_next().await.is_some() {} };
         let _ = tokio::time::timeout(DRAIN_TIME, drained).await;
+        let _ = tokio::time::timeout(RETURN_TIME, rounds.return_unused_leases()).await;
     })
 }
 
@@ -211,7 +212,8 @@ impl Rounds {
                 Group::Follows if leads => *group = Group::Leads(GroupQueue::default()),
                 Group::Follows => {}
                 Group::Leads(_) if !leads => {
-                    *group = Group::Follows;
+                    // It returns the first leases that it has not used.
+                    *group = Group::New;
                     self.lanes.forget(id);
                 }
                 Group::Leads(_) => {}
@@ -263,6 +265,16 @@ impl Rounds {
                 }
             }
         }
+    }
+
+    /// Lets the next leader start at once on the entries that were leased to this node but never tried.
+    async fn return_unused_leases(&self) {
+        let (worker, begun) = (&self.worker, self.leases.lock().iter().map(|entry| entry.id).collect());
+        let led = self
+            .groups
+            .iter()
+            .filter(|(_, known)| matches!(known.group, Group::Leads(_)) && known.alone.is_none());
+        futures_util::future::join_all(led.map(|(id, _)| abandon_attempts(worker, *id, worker.node, &begun))).await;
     }
 
     /// Starts whatever may begin now.
@@ -432,3 +444,5 @@ const BUSY_ENTRIES: usize = 4;
 const PAUSE_AFTER_ERROR: Duration = Duration::from_secs(5);
 /// How long attempts under way may take to end when the node stops.
 const DRAIN_TIME: Duration = Duration::from_secs(5);
+/// How long a node that stops tries to return its leases.
+const RETURN_TIME: Duration = Duration::from_millis(500);

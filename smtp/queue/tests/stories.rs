@@ -9,6 +9,8 @@ mod back;
 mod batching;
 #[path = "stories/elsewhere.rs"]
 mod elsewhere;
+#[path = "stories/first_lease.rs"]
+mod first_lease;
 #[path = "stories/forwarded.rs"]
 mod forwarded;
 #[path = "stories/local.rs"]

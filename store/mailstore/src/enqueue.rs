@@ -11,10 +11,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use core_types::limits::{
-    ENTRY_BYTES_MAX, OP_TIME_STEP_MAX, QUEUE_EXPIRY, QUEUE_FIRST_RETRY, QUEUE_GROUP_TIMEOUT, RELAY_RECIPIENTS_MAX,
-    SMTP_RECIPIENTS_MAX, STRUCTURE_BYTES_MAX,
+    ENTRY_BYTES_MAX, OP_TIME_STEP_MAX, QUEUE_EXPIRY, QUEUE_FIRST_RETRY, QUEUE_GROUP_TIMEOUT, QUEUE_LEASE,
+    RELAY_RECIPIENTS_MAX, SMTP_RECIPIENTS_MAX, STRUCTURE_BYTES_MAX,
 };
-use core_types::{AccountId, Address, BoxFuture, GroupId, MessageGuid, QueueId, UnixMillis, feature_level};
+use core_types::{AccountId, Address, BoxFuture, GroupId, MessageGuid, NodeId, QueueId, UnixMillis, feature_level};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use parking_lot::Mutex;
@@ -368,9 +368,11 @@ impl MailStore {
         let group = rate.group();
         // The filter may have taken its time since the charge was left open.
         if rate.is_open() && !message.is_strict && self.inner.last_enqueued.is_recent(group) {
+            let is_leased = self.may_lease(group).await;
+            let leader = || self.inner.groups.leader(group).filter(|_| is_leased);
             let op = |receipts, may_be_done| match may_be_done {
                 true => MailboxOp::EnqueueShared(with_receipts(entries, &receipts)),
-                false => rate.submit_op(with_receipts(entries, &receipts)),
+                false => rate.submit_op(leased_to(leader(), with_receipts(entries, &receipts))),
             };
             match self.propose_with_blob(group, message, ENQUEUE_TIMEOUT, &op).await {
                 Ok(outcome) => {
@@ -490,19 +492,33 @@ impl MailStore {
                 self.require_copies(group, message).await?;
             }
             let may_forward = self.has_partial_replication().await;
+            let is_leased = !is_shared && self.may_lease(group).await;
             let op = |receipts: Receipts, may_be_done: bool| {
                 let entries = with_receipts(entries, &receipts);
                 // With a majority it makes no difference, and nodes of the version before know only the other one.
                 if (is_shared || may_be_done) && (may_forward || self.inner.groups.alone(group).is_some()) {
                     MailboxOp::EnqueueShared(entries)
                 } else {
-                    MailboxOp::EnqueueAll(entries)
+                    let leader = self.inner.groups.leader(group).filter(|_| is_leased && !may_be_done);
+                    MailboxOp::EnqueueAll(leased_to(leader, entries))
                 }
             };
             self.propose_with_blob(group, message, ENQUEUE_TIMEOUT, &op)
                 .await
                 .map(drop)
         })
+    }
+
+    /// Whether new outbound mail is leased to the group's leader. The group must just have answered, because a lease to a
+    /// dead leader would delay the mail.
+    async fn may_lease(&self, group: GroupId) -> bool {
+        self.inner.last_enqueued.is_recent(group)
+            && self
+                .inner
+                .groups
+                .group_level(group)
+                .await
+                .is_ok_and(|level| level >= feature_level::FIRST_LEASE)
     }
 
     /// What is to be spooled: for elsewhere by the group that may have taken it, or else by any; for mailboxes here by their own groups,
@@ -591,6 +607,20 @@ impl MailStore {
         }
         if near.is_empty() { far } else { near }
     }
+}
+
+/// Gives the outbound entries that are due at once their [first lease](QueueEntry::first_lease).
+fn leased_to(node: Option<NodeId>, mut entries: Vec<QueueEntry>) -> Vec<QueueEntry> {
+    let is_due = |entry: &&mut QueueEntry| {
+        entry.destination != Destination::Local
+            && entry.held.is_none()
+            && entry.attempts == 0
+            && entry.next_attempt <= entry.created
+    };
+    for entry in entries.iter_mut().filter(is_due) {
+        entry.attempt = node.map(|node| (node, entry.created.saturating_add(millis(QUEUE_LEASE))));
+    }
+    entries
 }
 
 fn with_receipts(entries: &[QueueEntry], receipts: &Receipts) -> Vec<QueueEntry> {

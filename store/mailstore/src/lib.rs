@@ -402,10 +402,12 @@ impl MailStore {
         }
     }
 
-    /// A GUID that nobody has.
+    /// A GUID that nobody has: the time in seconds, then 96 random bits. The rows of new messages thus share index pages.
     #[must_use]
     pub fn new_message_guid(&self) -> MessageGuid {
-        MessageGuid(self.inner.entropy.bytes())
+        let random = u128::from_be_bytes(self.inner.entropy.bytes()) >> 32;
+        let seconds = u128::from(self.clock().now().0 / 1000);
+        MessageGuid((seconds << 96 | random).to_be_bytes())
     }
 }
 

@@ -81,7 +81,8 @@ impl MailStore {
         let Piggybacked::Committed { outcome, is_replicated } = result else {
             return result;
         };
-        if is_replicated {
+        // A blob in transit may go without a file, so any other op stores it again.
+        if is_replicated && !matches!(&command.op, Op::Mailbox(op) if op.transit_blob().is_some()) {
             piggyback.confirm(&membership.voters);
         }
         let outcome = conditional::unwrap(outcome, false);

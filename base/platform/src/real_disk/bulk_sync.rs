@@ -6,7 +6,7 @@ use std::{fs, io, panic, thread};
 use core_types::DiskError;
 
 /// Fewer files and directories are synced one by one, because `syncfs` also writes out the data of other programs.
-pub(super) const ITEMS_MIN: usize = 32;
+pub(super) const ITEMS_MIN: usize = 16;
 const THREADS: usize = 4;
 
 /// Syncs the whole file system of `path`, or returns `None` where that would not prove durability.

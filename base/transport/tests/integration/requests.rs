@@ -73,6 +73,27 @@ async fn both_dialling_at_once_end_with_requests_answered_on_one_connection() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn requests_of_any_number_and_size_get_their_own_responses_beside_one_that_hangs() {
+    let net = Net::new();
+    let ((one, _), (two, _)) = (net.start(1), net.start(2));
+    two.register(ServiceId::RAFT, echo());
+    two.register(ServiceId::FENCE, Arc::new(Hangs));
+    let call = |class, service, body| one.call(NodeId(2), class, service, body, LONG_TIMEOUT);
+    call(Class::Log, ServiceId::RAFT, Bytes::new()).await.unwrap();
+    let hanging = call(Class::Log, ServiceId::FENCE, Bytes::new());
+    let calls = (0..200_u8).map(|number| async move {
+        let class = [Class::Log, Class::Store, Class::Periodic, Class::Log][usize::from(number % 4)];
+        let body = Bytes::from(vec![number; usize::from(number) * 500]);
+        assert_eq!(call(class, ServiceId::RAFT, body.clone()).await, Ok(body));
+    });
+    tokio::select! {
+        biased;
+        response = hanging => panic!("{response:?}"),
+        _ = futures_util::future::join_all(calls) => {}
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_frame_at_the_limit_passes_and_one_octet_more_does_not() {
     let net = Net::new();
     let ((one, _), (two, _)) = (net.start(1), net.start(2));

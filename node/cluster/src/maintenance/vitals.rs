@@ -7,6 +7,7 @@ mod latency;
 mod space;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -66,6 +67,8 @@ pub type ThreadTimer = fn(Duration) -> oneshot::Receiver<Duration>;
 pub struct Reports {
     latest: Mutex<BTreeMap<NodeId, (Report, Instant)>>,
     disk_bytes: Mutex<Option<u64>>,
+    /// A peer wants to compare its disk with this one.
+    is_probe_requested: AtomicBool,
     /// When this node, with a full disk, last saw a new purge job.
     pub(super) last_purge: Mutex<Option<Instant>>,
     /// Distinguishes this node's own load from stalls of the whole process. A simulated node has none.
@@ -82,6 +85,10 @@ impl Reports {
     /// The size of this node's disk, once it is measured.
     pub(crate) fn disk_bytes(&self) -> Option<u64> {
         *self.disk_bytes.lock()
+    }
+
+    fn request_probes(&self) {
+        self.is_probe_requested.store(true, Ordering::Relaxed);
     }
 
     fn recent(&self) -> BTreeMap<NodeId, Report> {
@@ -142,6 +149,7 @@ pub(super) async fn run(cluster: Arc<Cluster>) {
         let is_peer = |node: NodeId| node != cluster.identity.node() && !cluster.transport.is_remote(node);
         let near = recent.iter().filter(|(node, _)| is_peer(**node));
         let baseline = near.filter_map(|(_, report)| report.worst_delay).min();
+        monitor.log_delay = cluster.log.take_write_delay();
         let vitals = monitor.sample(lateness, announcer.network_delay(&cluster), baseline);
         *cluster.health.vitals.disk_bytes.lock() = monitor.disk_bytes;
         let worst_delay = monitor.local_delays.into_iter().max();
@@ -221,9 +229,13 @@ struct Monitor {
     /// At most one probe, with the time that it took.
     probe: JoinSet<(DiskProbe, Duration)>,
     probe_started: Option<Instant>,
-    /// When a client or a peer last gave a reason to probe with writes.
+    /// The longest write of the log during the last sample. While these are quick, a probe needs no sync of its own.
+    log_delay: Option<Duration>,
+    /// When there was last a reason to probe with writes, and when the log last wrote.
+    last_doubt: Option<Instant>,
     last_active: Option<Instant>,
-    /// Consecutive samples for which the disk was probed with writes.
+    probes_write: bool,
+    /// Consecutive samples during which the disk was written.
     writing_samples: u32,
     /// Consecutive failed probes, and the last error.
     failures: Option<(u32, String)>,
@@ -232,17 +244,26 @@ struct Monitor {
 impl Monitor {
     fn start_probe(&mut self, cluster: &Cluster, sequence: u64) {
         let started = Instant::now();
-        if cluster.groups.take_activity() || self.latency.is_suspect() || self.failures.is_some() {
+        if cluster.health.vitals.is_probe_requested.swap(false, Ordering::Relaxed)
+            || self.log_delay >= Some(DOUBTFUL_LOG_DELAY)
+            || self.latency.is_suspect()
+            || self.failures.is_some()
+        {
+            self.last_doubt = Some(started);
+        }
+        let is_recent = |at: Option<Instant>| at.is_some_and(|at| started - at < ACTIVE_FOR);
+        self.probes_write = is_recent(self.last_doubt);
+        if self.log_delay.is_some() {
             self.last_active = Some(started);
         }
-        let writes = self.last_active.is_some_and(|at| started - at < ACTIVE_FOR);
-        self.writing_samples = if writes {
+        let is_active = self.probes_write || is_recent(self.last_active);
+        self.writing_samples = if is_active {
             self.writing_samples.saturating_add(1)
         } else {
             0
         };
-        if self.probe.is_empty() && (writes || sequence.is_multiple_of(IDLE_SAMPLES)) {
-            let probe = cluster.groups.probe_disk(writes);
+        if self.probe.is_empty() && (is_active || sequence.is_multiple_of(IDLE_SAMPLES)) {
+            let probe = cluster.groups.probe_disk(self.probes_write);
             self.probe_started = Some(started);
             self.probe.spawn(async move { (probe.await, started.elapsed()) });
         }
@@ -262,7 +283,8 @@ impl Monitor {
             let count = self.failures.as_ref().map_or(0, |(count, _)| *count);
             self.failures = probe.write_error.map(|error| (count.saturating_add(1), error));
         }
-        let local_delay = lateness.max(disk_delay);
+        let log_delay = self.log_delay.filter(|_| !self.probes_write);
+        let local_delay = lateness.max(disk_delay).max(log_delay.unwrap_or_default());
         self.local_delays.rotate_right(1);
         self.local_delays[0] = local_delay;
         let speed = self
@@ -287,7 +309,9 @@ impl Monitor {
 const INTERVALS_MILLIS: [u64; 5] = [330, 570, 410, 650, 490];
 /// An idle node probes its disk once in so many samples, and writes nothing.
 const IDLE_SAMPLES: u64 = 4;
-/// How long probes write after the last activity.
+/// A write of the log that takes so long makes the probes write too.
+const DOUBTFUL_LOG_DELAY: Duration = Duration::from_millis(100);
+/// How long probes go on after the last reason for them.
 const ACTIVE_FOR: Duration = Duration::from_millis(1500);
 /// Samples with writes that a node needs before peers compare themselves with it.
 const BASELINE_SAMPLES_MIN: u32 = 2;

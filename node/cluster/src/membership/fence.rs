@@ -308,6 +308,9 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
         let missing = ask_unchecked_peers(&cluster).await;
         if reported_at.elapsed() + RETRY_INTERVAL >= REPORT_INTERVAL {
             reported_at = Instant::now();
+            if missing == 0 {
+                cluster.groups.next_heartbeat().await;
+            }
             report_position(&cluster, &mut reports).await;
             let fence = Arc::clone(&cluster.fence);
             let disk = Arc::clone(&cluster.disk);
@@ -391,7 +394,9 @@ async fn exchange(cluster: &Cluster, node: NodeId) -> bool {
 
 /// Sends a position to a peer, and returns the peer's previous record; `None` if the request fails.
 async fn ask(rpc: &dyn Rpc, node: NodeId, now: LogPosition) -> Option<FenceResponse> {
-    FenceProtocol::call(rpc, node, Class::Control, &now, TIMEOUT).await.ok()
+    FenceProtocol::call(rpc, node, Class::Periodic, &now, TIMEOUT)
+        .await
+        .ok()
 }
 
 /// Closes every replica for a rebuild if a peer's record shows that this disk is an old image. Returns false if that

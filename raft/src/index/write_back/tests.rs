@@ -10,15 +10,8 @@ use super::*;
 
 type Model = BTreeMap<Vec<u8>, Vec<u8>>;
 
-fn small(bytes: usize) -> FlushPolicy {
-    FlushPolicy {
-        bytes,
-        ..FlushPolicy::default()
-    }
-}
-
 fn over(engine: Arc<dyn KvEngine>, bytes: usize) -> Arc<WriteBack> {
-    WriteBack::start(engine, Arc::new(InlinePool), small(bytes))
+    WriteBack::start(engine, Arc::new(InlinePool), bytes)
 }
 
 fn put(layer: &WriteBack, key: &str, value: &str) -> Result<(), KvError> {
@@ -125,7 +118,7 @@ async fn reads_are_exact_while_another_thread_flushes_to_sled() {
     let directory = tempfile::tempdir().unwrap();
     let engine = Arc::new(crate::index::SledEngine::open(directory.path(), 1 << 18).unwrap());
     let pool = Arc::new(TokioPool::new(tokio::runtime::Handle::current()));
-    let layer = WriteBack::start(engine.clone(), pool, small(64 * 1024));
+    let layer = WriteBack::start(engine.clone(), pool, 64 * 1024);
     let entropy: &dyn Entropy = &SeededEntropy::new(1);
     let key = |number: u64| (number as u16).to_be_bytes().to_vec();
     let mut model = Model::new();
@@ -157,18 +150,18 @@ async fn reads_are_exact_while_another_thread_flushes_to_sled() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_hot_row_is_flushed_by_age_and_after_a_pause() {
+async fn a_hot_row_reaches_the_engine_once_for_each_checkpoint() {
     let engine = Arc::new(KeptEngine::default());
     let layer = over(engine.clone(), 1 << 20);
     for count in 0..500 {
         put(&layer, "hot", &count.to_string()).unwrap();
-        tokio::time::sleep(Duration::from_millis(10)).await;
+        tokio::time::sleep(Duration::from_secs(1)).await;
     }
-    assert_eq!(engine.written(), 2, "in five seconds");
-    tokio::time::sleep(2 * layer.policy.pause).await;
+    assert_eq!(engine.written(), 0);
+    layer.checkpoint().unwrap();
     assert_eq!(engine.get(b"hot").unwrap().unwrap(), b"499");
     tokio::time::sleep(Duration::from_secs(60)).await;
-    assert_eq!(engine.written(), 3);
+    assert_eq!(engine.written(), 1);
 }
 
 #[tokio::test(start_paused = true)]
@@ -225,12 +218,18 @@ async fn the_last_flush_is_followed_by_one_more_checkpoint() {
     let engine = Arc::new(Failing::default());
     let layer = over(engine.clone(), 1000);
     for value in ["1", "2"] {
-        put(&layer, "a", value).unwrap();
-        tokio::time::sleep(3 * layer.policy.pause).await;
+        put(&layer, "a", &value.repeat(1000)).unwrap();
+        tokio::time::sleep(SETTLE_TIME / 2).await;
     }
     assert_eq!(*engine.checkpoints.lock(), 2);
     tokio::time::sleep(Duration::from_secs(60)).await;
     assert_eq!(*engine.checkpoints.lock(), 3);
+
+    put(&layer, "a", "3").unwrap();
+    layer.checkpoint().unwrap();
+    let before = *engine.checkpoints.lock();
+    tokio::time::sleep(Duration::from_secs(60)).await;
+    assert_eq!(*engine.checkpoints.lock(), before + 1);
 }
 
 #[tokio::test(start_paused = true)]
@@ -254,7 +253,7 @@ async fn a_failed_background_write_is_reported_and_never_repeated() {
     let engine = Arc::new(Failing::default());
     *engine.error.lock() = Some(KvError::Io("injected".to_owned()));
     let layer = over(engine.clone(), 1000);
-    put(&layer, "a", "1").unwrap();
+    put(&layer, "a", &"1".repeat(1000)).unwrap();
     tokio::time::sleep(Duration::from_secs(1)).await;
     assert!(layer.damage().unwrap().contains("injected"));
     *engine.error.lock() = None;

@@ -131,7 +131,7 @@ fn a_start_hands_over_only_the_blobs_without_files() {
     sink.file_below(9);
     release(&log);
     disk.crash_strictly();
-    assert_eq!(unfiled_blobs(&disk).len(), 3);
+    assert_eq!(StoppedLog::read(&disk).unfiled_blobs().len(), 3);
     assert_eq!(Sink::of(&open(&disk)).numbers(), [9, 10, 11]);
 }
 
@@ -142,7 +142,7 @@ fn a_purged_segment_stays_until_its_blobs_have_files() {
     let upto = LogMark { term: 1, index: 11 };
     submit(&log, key(1), vec![Record::Purge { upto }]).unwrap();
     release(&log);
-    assert_eq!(unfiled_blobs(&disk).len(), 12);
+    assert_eq!(StoppedLog::read(&disk).unfiled_blobs().len(), 12);
     sink.file_below(12);
     release(&log);
     assert_eq!(segments(&disk).len(), 1);

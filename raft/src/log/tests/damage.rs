@@ -440,7 +440,7 @@ async fn an_entry_that_the_disk_goes_on_not_reading_is_damage() {
     let log = filled(&disk, 60);
     let (segment, offset) = place_of(&log, key(2), 20);
     let read = || log.read(key(2), 0..60, usize::MAX);
-    let wait = |seconds| tokio::time::advance(std::time::Duration::from_secs(seconds));
+    let wait = |seconds| tokio::time::advance(Duration::from_secs(seconds));
     // The whole disk is away.
     disk.add_rule(FaultRule::always(Effect::Eio).under("log/").on(&[CallClass::Read]));
     for _ in 0..5 {

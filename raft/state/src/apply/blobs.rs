@@ -1,42 +1,51 @@
 //! How many rows refer to a blob. The structure of a message lives as long as its blob is referred to, and is kept once.
 
-use core_types::{BlobId, NodeId};
+use core_types::{BlobId, NodeId, feature_level};
 
+use crate::apply::ApplyError;
 use crate::apply::tx::{Halt, Tx};
 use crate::keys;
 use crate::outcome::Effect;
+use crate::rows::blob::BlobRow;
 use crate::store;
 
 /// One more row refers to the blob. `holders`: who is said to hold it; `structure`: what its message looks like, empty if
 /// that is not known.
 pub(crate) fn refer(tx: &mut Tx<'_>, blob: BlobId, holders: &[NodeId], structure: &[u8]) -> Result<(), Halt> {
-    let count: u64 = tx.load(&keys::blob(blob))?.unwrap_or(0);
-    tx.put(keys::blob(blob), &count.saturating_add(1))?;
-    if count == 0 {
+    let mut row = BlobRow::load(tx.view(), blob)?;
+    let is_new = row.references == 0;
+    if is_new {
         tx.effect(Effect::BlobAdded {
             blob,
             holders: holders.to_vec(),
         });
     }
-    if !structure.is_empty() && !tx.exists(&keys::structure(blob))? {
-        tx.put(keys::structure(blob), serde_bytes::Bytes::new(structure))?;
+    if !structure.is_empty() && (is_new || !tx.exists(&row.structure_key(blob))?) {
+        // Keyed by a hash, each structure would rewrite an index page of its own.
+        row.structure_time = (tx.level >= feature_level::ORDERED_STRUCTURES).then_some(tx.time);
+        tx.put(row.structure_key(blob), serde_bytes::Bytes::new(structure))?;
     }
-    Ok(())
+    row.references = row.references.saturating_add(1);
+    put(tx, blob, row)
 }
 
 /// One row less refers to the blob.
 pub(crate) fn release(tx: &mut Tx<'_>, blob: BlobId) -> Result<(), Halt> {
-    let key = keys::blob(blob);
-    let count: u64 = tx.load(&key)?.unwrap_or(0);
-    match count {
-        0 => return Err(store::corrupt(&key, "a reference too few").into()),
-        1 => {
-            tx.delete(key);
-            tx.delete(keys::structure(blob));
+    let row = BlobRow::load(tx.view(), blob)?;
+    match row.references.checked_sub(1) {
+        None => Err(store::corrupt(&keys::blob(blob), "a reference too few").into()),
+        Some(0) => {
+            tx.delete(keys::blob(blob));
+            tx.delete(row.structure_key(blob));
             super::threads::release(tx, blob)?;
             tx.effect(Effect::BlobReleased(blob));
+            Ok(())
         }
-        _ => tx.put(key, &(count - 1))?,
+        Some(references) => put(tx, blob, BlobRow { references, ..row }),
     }
+}
+
+fn put(tx: &mut Tx<'_>, blob: BlobId, row: BlobRow) -> Result<(), Halt> {
+    tx.put_bytes(keys::blob(blob), row.encode().map_err(ApplyError::from)?);
     Ok(())
 }

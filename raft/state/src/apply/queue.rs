@@ -9,10 +9,10 @@
 use std::time::Duration;
 
 use core_types::limits::{
-    DELIVERY_MEMORY, QUEUE_ATTEMPT_TIME, QUEUE_EXPIRY, QUEUE_POSTPONED_MAX, QUEUE_RETRY_MAX, RELAY_ATTEMPT_TIME,
-    RELAY_RETRY_MAX, SMTP_RECIPIENTS_MAX, STRUCTURE_BYTES_MAX,
+    DELIVERY_MEMORY, QUEUE_ATTEMPT_TIME, QUEUE_EXPIRY, QUEUE_LEASE, QUEUE_POSTPONED_MAX, QUEUE_RETRY_MAX,
+    RELAY_ATTEMPT_TIME, RELAY_RETRY_MAX, SMTP_RECIPIENTS_MAX, STRUCTURE_BYTES_MAX,
 };
-use core_types::{NodeId, QueueId, UnixMillis};
+use core_types::{NodeId, QueueId, UnixMillis, feature_level};
 
 use crate::apply::tx::{Halt, Tx, refuse};
 use crate::apply::{ApplyError, blobs, millis};
@@ -60,6 +60,10 @@ fn enqueue(tx: &mut Tx<'_>, entry: &QueueEntry) -> Result<(), Halt> {
     let entry = QueueEntry {
         expires: in_group_time(tx, entry.created, entry.expires, QUEUE_EXPIRY),
         next_attempt: in_group_time(tx, entry.created, entry.next_attempt, pause_max),
+        attempt: match entry.first_lease().filter(|_| tx.level >= feature_level::FIRST_LEASE) {
+            Some((node, until)) => Some((node, in_group_time(tx, entry.created, until, QUEUE_LEASE))),
+            None => entry.attempt,
+        },
         ..entry.clone()
     };
     tx.note_queued(entry.id, Some(tx.is_sole))?;
@@ -154,6 +158,7 @@ pub(crate) fn attempt_finished(
     };
     let mut new = QueueEntry {
         attempt: None,
+        attempts: old.attempts.max(u32::from(holds_first_lease(tx, &old))),
         next_attempt,
         ..old.clone()
     };
@@ -186,10 +191,12 @@ pub(crate) fn postpone(
     }
     for id in ids {
         let Some(old) = load(tx, *id)? else { continue };
-        if old.held.is_some() || old.urgent || old.attempt.is_some_and(|(_, until)| until > tx.time) {
+        let attempt = old.attempt.filter(|_| !holds_first_lease(tx, &old));
+        if old.held.is_some() || old.urgent || attempt.is_some_and(|(_, until)| until > tx.time) {
             continue;
         }
         let mut new = QueueEntry {
+            attempt,
             next_attempt: in_group_time(tx, tx.claimed_time, next_attempt, pause_max(&old.destination)),
             attempts: old.attempts.saturating_add(1),
             ..old.clone()
@@ -272,6 +279,11 @@ pub(crate) fn control(tx: &mut Tx<'_>, id: QueueId, action: QueueAction) -> Resu
         }
     }
     Ok(Outcome::Done)
+}
+
+/// Whether the op's proposer has the entry's [first lease](QueueEntry::first_lease).
+fn holds_first_lease(tx: &Tx<'_>, entry: &QueueEntry) -> bool {
+    tx.level >= feature_level::FIRST_LEASE && entry.first_lease().is_some_and(|(node, _)| node == tx.op_id.node)
 }
 
 /// From when somebody may try an entry; `None` while it is held.

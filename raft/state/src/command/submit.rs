@@ -1,8 +1,9 @@
 //! The content of [`crate::MailboxOp::Submit`].
 
-use core_types::AccountId;
+use core_types::{AccountId, BlobId};
 use serde::{Deserialize, Serialize};
 
+use super::MailboxOp;
 use crate::rows::QueueEntry;
 
 /// [`crate::MailboxOp::CountRecipients`] and, if they are within the limit, [`crate::MailboxOp::EnqueueAll`]. The outcome
@@ -17,4 +18,17 @@ pub struct Submit {
     pub limit: u32,
     /// The entries of its message.
     pub entries: Vec<QueueEntry>,
+}
+
+impl MailboxOp {
+    /// The blob of an op that queues nothing but outbound mail with [first leases](QueueEntry::first_lease). If it is
+    /// piggybacked, no other op relies on that copy.
+    #[must_use]
+    pub fn transit_blob(&self) -> Option<BlobId> {
+        let (Self::EnqueueAll(entries) | Self::Submit(Submit { entries, .. })) = self else {
+            return None;
+        };
+        let is_leased = entries.iter().all(|entry| entry.first_lease().is_some());
+        entries.first().filter(|_| is_leased).map(|entry| entry.blob)
+    }
 }

@@ -6,7 +6,9 @@
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
-use core_types::{AccountId, BlobId, Flags, MailboxGuid, MessageGuid, Uid, UnixMillis};
+use core_types::{AccountId, BlobId, Flags, Incarnation, MailboxGuid, MessageGuid, Uid, UnixMillis};
+
+mod logged;
 
 use super::Line;
 
@@ -18,6 +20,8 @@ pub struct Replay {
     /// The message that was last added under each UID. It may have left since.
     uids: BTreeMap<(MailboxGuid, Uid), MessageGuid>,
     addresses: BTreeMap<AccountId, String>,
+    /// The last mark of each incarnation.
+    applied: BTreeMap<Incarnation, u64>,
     /// Counts the `resync` lines; what is told is told in this round.
     round: u32,
     is_resyncing: bool,
@@ -132,7 +136,9 @@ impl Replay {
                 }
                 self.is_resyncing = false;
             }
-            Line::Applied { .. } => {}
+            Line::Applied { incarnation, index } => {
+                self.applied.insert(incarnation, index);
+            }
         }
     }
 

@@ -60,6 +60,12 @@ pub struct QueueEntry {
 }
 
 impl QueueEntry {
+    /// The node that was leased the entry by the op that queued it, and until when. It needs no `AttemptStarted`.
+    #[must_use]
+    pub fn first_lease(&self) -> Option<(NodeId, UnixMillis)> {
+        self.attempt.filter(|_| self.attempts == 0)
+    }
+
     /// The feature level that every node needs to read this entry.
     #[must_use]
     pub fn level(&self) -> u32 {

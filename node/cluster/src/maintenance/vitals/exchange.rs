@@ -49,7 +49,7 @@ impl Handler<HealthProtocol> for HealthService {
     async fn handle(&self, from: NodeId, report: Report) -> Result<Report, Refused> {
         let cluster = &self.0;
         if report.is_suspect && !cluster.transport.is_remote(from) {
-            cluster.groups.note_activity();
+            cluster.health.vitals.request_probes();
         }
         let needs_survivor = !report.vitals.condition.stores_blobs();
         record(cluster, from, report);

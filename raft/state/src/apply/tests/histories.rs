@@ -445,10 +445,7 @@ pub(super) fn compare_blobs(group: &Group) -> TestCaseResult {
     }
     let mut stored = BTreeMap::new();
     for blob in group.reader().all_blobs(None, ALL).unwrap() {
-        stored.insert(
-            blob,
-            store::load::<u64>(&group.engine, &keys::blob(blob)).unwrap().unwrap(),
-        );
+        stored.insert(blob, Reader::new(&group.engine).blob_references(blob).unwrap());
     }
     prop_assert_eq!(stored, counted);
     Ok(())

@@ -173,6 +173,31 @@ fn an_entrys_times_are_the_groups_whatever_a_nodes_clock_says() {
 }
 
 #[test]
+fn a_first_lease_excludes_other_nodes_and_its_attempt_is_counted() {
+    let mut group = Group::with_ann().at_level(feature_level::FIRST_LEASE);
+    let leased = QueueEntry {
+        attempt: Some((NodeId(1), START.saturating_add(u64::from(u32::MAX)))),
+        ..entry(1)
+    };
+    group.done(MailboxOp::EnqueueAll(vec![leased]));
+    let lease = millis(core_types::limits::QUEUE_LEASE);
+    assert_eq!((due(&group, lease - 1), due(&group, lease)), (0, 1));
+    let other = MailboxOp::AttemptStarted {
+        entry: ENTRY,
+        node: NodeId(2),
+        deadline: START.saturating_add(50),
+    };
+    assert!(matches!(group.ask(other), Outcome::Refused(Refusal::InUse(_))));
+    group.done(MailboxOp::AttemptFinished {
+        entry: ENTRY,
+        results: vec![],
+        next_attempt: START,
+    });
+    let entry = group.reader().queue_entry(ENTRY).unwrap().unwrap();
+    assert_eq!((entry.attempts, entry.attempt), (1, None));
+}
+
+#[test]
 fn an_entry_ends_with_its_last_recipient_and_does_not_come_back() {
     let mut group = Group::with_ann();
     group.done(MailboxOp::EnqueueAll(vec![entry(2)]));

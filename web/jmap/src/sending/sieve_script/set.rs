@@ -155,7 +155,12 @@ impl Editor {
 
     /// ManageSieve needs a name, so a script without one gets one.
     fn name(&self, properties: &mut Properties) -> Result<String, SetError> {
-        let generated = || format!("script-{:.8}", self.mail.store().new_message_guid().to_string());
+        let generated = || {
+            format!(
+                "script-{:.8}",
+                blake3::hash(&self.mail.store().new_message_guid().0).to_hex().as_str()
+            )
+        };
         Ok(properties.optional("name")?.unwrap_or_else(generated))
     }
 
