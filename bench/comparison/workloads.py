@@ -30,8 +30,8 @@ from .table import Row
 
 Figures = dict[str, float]
 LARGE_STORE = "Large store"
-# A server may put off work for this long after a write. Everpost writes blob files up to 5 s after a burst.
-DEFERRAL_SECONDS = 6
+# A server may put off work for this long after a write. A quiet Everpost takes its checkpoint within 11 s.
+DEFERRAL_SECONDS = 12
 # Messages of the large store between two progress lines.
 FILL_PIECE = 50_000
 # The steps of `everpost-bench workload folder`, in their order: title, and required ratio for 10,000 messages.
