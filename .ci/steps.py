@@ -31,7 +31,7 @@ GATE_MUTANTS = (
     "unchangedsince-ignored",
 )
 # The simulation's tests that the gate or another step covers.
-COVERED = ["determinism::", "mutants::", "scenarios::every_scenario_passes"]
+COVERED = ["costs::", "determinism::", "mutants::", "scenarios::every_scenario_passes"]
 
 MANY_MESSAGES = int(os.environ.get("MANY_MESSAGES", 1000))
 SIM_SEEDS = int(os.environ.get("SIM_SEEDS", 60))
@@ -141,6 +141,7 @@ DEFAULT = {
         e2e("lost", 15),
         e2e("returned", 15),
         e2e("last_copy", 15),
+        e2e("checkpoints", 5),
         e2e("cut", 15, needs=["namespace"], load=ALONE),
         e2e("floating", 15, needs=["namespace"], load=ALONE),
         e2e("exits", 15, needs=["namespace"]),

@@ -4,6 +4,7 @@ mod administrator;
 mod atlas;
 mod availability;
 mod branches;
+mod costs;
 mod faults;
 mod found;
 mod links;
@@ -345,6 +346,7 @@ impl Run {
             self.audit_probes(sim, prober)?;
         }
         self.settle(sim, hosts)?;
+        self.measure_costs(sim, hosts)?;
         self.measure_traffic(sim, hosts)
     }
 

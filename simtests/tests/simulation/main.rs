@@ -1,5 +1,6 @@
 //! The tests that run whole simulated clusters, in one executable: `cargo sim-test`.
 
+mod costs;
 mod determinism;
 mod judged;
 mod liveness;
