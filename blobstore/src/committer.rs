@@ -48,6 +48,8 @@ pub(crate) struct Journal {
     poison: Mutex<Option<String>>,
     poisoned: AtomicBool,
     /// Wakes the filing task: files are due.
+    /// The next blob need not wait for a checkpoint.
+    pub(crate) flushes_next: AtomicBool,
     pub(crate) filing_wanted: Notify,
     pub(crate) progress: Notify,
     pub(crate) poison_noted: Notify,
@@ -202,6 +204,7 @@ impl Journal {
             index: Mutex::new(index),
             poison: Mutex::default(),
             poisoned: AtomicBool::new(false),
+            flushes_next: false.into(),
             filing_wanted: Notify::new(),
             progress: Notify::new(),
             poison_noted: Notify::new(),
@@ -354,7 +357,7 @@ impl Journal {
             log_batch: Some(blob.batch),
         };
         self.index.lock().add(blob.id, place);
-        self.flush_if_half_full();
+        self.flush_if_due();
     }
 
     /// The lowest batch of the Raft log with a blob that has no file yet.
@@ -374,14 +377,8 @@ impl Journal {
         keeps_up.then(|| self.config.reserve_bytes.saturating_add(index.backlog_bytes))
     }
 
-    fn capacity(&self) -> u64 {
+    pub(crate) fn capacity(&self) -> u64 {
         u64::from(self.config.journal_segment_bytes) * u64::from(self.config.journal_segments)
-    }
-
-    fn flush_if_half_full(&self) {
-        if self.backlog().1 >= self.capacity() / 2 {
-            self.request_files();
-        }
     }
 
     /// Makes the files of all present blobs due. Returns the number of the next blob.
@@ -555,7 +552,7 @@ impl Journal {
                 for append in batch {
                     let _ = append.done.send(Ok(Appended::Durable));
                 }
-                self.flush_if_half_full();
+                self.flush_if_due();
             }
             Err(error) => {
                 for append in batch {

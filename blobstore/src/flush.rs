@@ -8,6 +8,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use core_types::BlobId;
@@ -17,6 +18,22 @@ use crate::error::BlobError;
 use crate::files::{Files, Prepared, Stored};
 use crate::health::Health;
 use crate::run::run;
+
+impl crate::BlobStore {
+    /// Lets the next blob that arrives get its file at once.
+    pub fn flush_on_next_blob(&self) {
+        self.journal().flushes_next.store(true, Ordering::Relaxed);
+    }
+}
+
+impl Journal {
+    /// Called when a blob has arrived.
+    pub(crate) fn flush_if_due(&self) {
+        if self.flushes_next.swap(false, Ordering::Relaxed) || self.backlog().1 >= self.capacity() / 2 {
+            self.request_files();
+        }
+    }
+}
 
 /// Writes the files that are due, until the store is dropped or a sync fails.
 pub(crate) async fn flush_all(files: Arc<Files>, journal: Arc<Journal>, health: Arc<Health>) {

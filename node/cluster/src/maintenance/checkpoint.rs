@@ -68,6 +68,7 @@ pub(super) async fn run(cluster: Arc<Cluster>) {
         Box::pin(async move { drop(manifest.sync().await) })
     });
     let mut schedule = Schedule::new(cluster.intervals.checkpoint, cluster.log.position().seq);
+    cluster.store.blobs().flush_on_next_blob();
     loop {
         worker.tick(POLL_INTERVAL).await;
         let run = worker.start();
@@ -77,6 +78,10 @@ pub(super) async fn run(cluster: Arc<Cluster>) {
             unfiled_blobs,
             cluster.manifest.waiting_bytes(),
         ) {
+            if unfiled_blobs == 0 {
+                // Mail is so rare here that waiting would save nothing.
+                cluster.store.blobs().flush_on_next_blob();
+            }
             checkpoint(&cluster, &run).await;
         }
     }
