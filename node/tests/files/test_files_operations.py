@@ -275,15 +275,17 @@ def test_a_restore_adds_what_an_account_lacks(site):
     equal((colleague.owners(), colleague.plan_of(user).status, user.visit(link).status), ([user.address], 200, 404))
     user.create({"nothing": b""})
 
-    # The share stays with the renamed folder.
+    # A renamed folder keeps its share and is not missing. A deleted one comes back without its share.
     user.move("Work/", "Old/").expect(201)
+    colleague.dav.get(user.root + "Old/film.bin").expect(200)
+    equal(site.json(*restore, "--dry-run")["files"], 0)
+    user.request("DELETE", "Old/").expect(204)
     max(target.glob("files/*/*"), key=lambda path: path.stat().st_size).write_text("corrupt")
     assert site.ask(1, "backup", "verify", "--from", target, check=False)[0]
     for options, status in ([], 404), (["--skip-corrupt"], 200):
         assert FILM in site.ask(1, *restore, "--yes", *options, check=False)[2]
         equal([user.request("GET", path).status for path in (PLAN, FILM)], [status, 404])
     colleague.plan_of(user).expect(404)
-    colleague.dav.get(user.root + "Old/film.bin").expect(200)
 
 
 def test_an_interrupted_restore_shows_no_partial_file(site):
