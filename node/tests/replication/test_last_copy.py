@@ -102,7 +102,7 @@ def test_last_body(site):
         for path in site.blob_files(node).values():
             path.unlink()
     site.ask(1, "node", "remove", 3, "--yes")
-    assert site.blob_files(1) and site.blob_files(2), "the only copy left with the node"
+    wait_for("the files of the handed over copies", lambda: site.blob_files(1) and site.blob_files(2), 40, 0.5)
     wait_inbox(site, 1, site.user(1), ["last"])
 
 

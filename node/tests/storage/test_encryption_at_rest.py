@@ -114,6 +114,9 @@ def test_acknowledged_mail_survives_kill_nine(site):
     manifests = Path(site.node(3)["dir"]) / "manifest"
     search = ["grep", "-rqF", "-e", SUBJECT, "-e", KEYWORD, manifests]
     wait_for("the plain node's manifest", lambda: subprocess.run(search).returncode == 0, 90, 0.5)
+    for node in ENCRYPTED:
+        folder = Path(site.node(node)["dir"]) / "manifest"
+        wait_for(f"a manifest of node {node}", lambda folder=folder: any(folder.rglob("*.*")), 90, 0.5)
     sender = threading.Thread(target=send)
     sender.start()
     try:
