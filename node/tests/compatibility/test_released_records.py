@@ -44,6 +44,11 @@ def assert_views(found, expected):
         if name.startswith("filter show"):
             # A newer binary may list more keys, after the released ones.
             del found[name]["values"][len(view["values"]) :]
+        if name == "records node-profile":
+            # The running node adds the size of its disk, as soon as it has measured it.
+            for key, record in view.items():
+                profile = known_keys(json.loads(found[name][key]["text"]), json.loads(record["text"]))
+                found[name][key]["text"] = json.dumps(profile, separators=(",", ":"))
         assert_same(known_keys(found.get(name), view), view, name)
 
 
