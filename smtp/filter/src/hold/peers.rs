@@ -73,7 +73,7 @@ impl Holds {
             if replicas.iter().all(|node| !self.rpc.is_remote(*node)) {
                 replicas.extend(learners.into_iter().filter(|node| !self.rpc.is_remote(*node)));
             }
-            replicas.sort_by_key(|node| !self.rpc.is_reachable(*node));
+            replicas.sort_by_key(|node| (!self.rpc.is_reachable(*node), self.store.node_condition(*node)));
             nodes = replicas.into();
         }
         let is_change = matches!(request, Request::Control(_));

@@ -89,6 +89,8 @@ impl MailStore {
         let mut voters = self.directory().query(|reader| reader.group(group)).await.ok()??.voters;
         let turn = usize::try_from(group.0).ok()?.checked_rem(voters.len())?;
         voters.rotate_left(turn);
+        // A slow keeper would hold up each announcement of new mail.
+        voters.sort_by_key(|node| self.node_condition(*node));
         let is_up = |node: &NodeId| *node == rpc.node() || (rpc.is_reachable(*node) && !announced.has_failed(*node));
         voters.into_iter().find(is_up).filter(|node| *node != rpc.node())
     }

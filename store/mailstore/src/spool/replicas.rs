@@ -73,11 +73,12 @@ impl Handler<SpoolProtocol> for SpoolService {
 transport::impl_service!(SpoolService, SpoolProtocol);
 
 impl MailStore {
-    /// The nodes to ask for copies: those that can be reached and take blobs.
+    /// The nodes to ask for copies: the healthiest of those that can be reached and take blobs.
     pub(crate) fn spool_holders(&self) -> Vec<NodeId> {
         let rpc = &self.inner.rpc;
         let mut nodes = self.blob_nodes();
         nodes.retain(|node| *node != rpc.node() && !rpc.is_remote(*node) && rpc.is_reachable(*node));
+        nodes.sort_by_key(|node| self.node_condition(*node));
         nodes.truncate(SPOOL_COPIES);
         nodes
     }
