@@ -225,6 +225,10 @@ impl Disk for TrappedDisk {
         self.around(["rename.before", "rename.after"], to, || self.disk.rename(from, to))
     }
 
+    fn link(&self, from: &str, to: &str) -> Result<(), DiskError> {
+        self.disk.link(from, to)
+    }
+
     fn remove(&self, path: &str) -> Result<(), DiskError> {
         self.around(["remove.before", "remove.after"], path, || self.disk.remove(path))
     }

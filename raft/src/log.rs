@@ -14,7 +14,7 @@
 //!   perhaps acknowledged. That is **corruption**. It is reported with its place and with the groups that the batch touched
 //!   (all, if the marker itself is damaged), and those groups must not vote until they are repaired;
 //! - none has, and every sector of the batch holds something: all of it was written, since there are zeros where nothing was
-//!   written yet. What a crash tore lacks a sector; this is corruption, too;
+//!   written yet. What a crash tore lacks a sector; this is corruption, too. A recycled segment has no zeros to go by;
 //! - otherwise the bytes belong to a write that no sync is known to have covered, so a crash may have torn it. It is a **torn
 //!   tail**: everything from the beginning of that batch on is zeroed, durably, and the log goes on there.
 //!
@@ -43,6 +43,7 @@ mod offline;
 mod purge_hook;
 mod read_errors;
 mod record;
+mod recycle;
 mod retire;
 mod rewrite;
 mod scan;
@@ -297,8 +298,11 @@ struct Inner {
     spares: Spares,
     /// There was a log before this one, or more in it, and that is gone.
     is_lost: AtomicBool,
-    /// The writer begins a new segment if its own has a lower number.
-    segment_wanted: AtomicU64,
+    /// Asks the writer for a segment that holds no earlier bytes.
+    is_erasure_wanted: AtomicBool,
+    /// The number of the last such segment.
+    erased_before: AtomicU64,
+    may_recycle: AtomicBool,
     /// Octets that may still be submitted.
     room: Arc<Semaphore>,
     sink: OnceLock<Weak<dyn BlobSink>>,
@@ -431,7 +435,9 @@ impl SharedLog {
             writer: Mutex::new(writer),
             spares: Spares::default(),
             is_lost: AtomicBool::new(is_lost),
-            segment_wanted: AtomicU64::new(0),
+            is_erasure_wanted: AtomicBool::new(false),
+            erased_before: AtomicU64::new(0),
+            may_recycle: AtomicBool::new(false),
             room: Arc::new(Semaphore::new(limits::LOG_QUEUE_BYTES_MAX)),
             sink: OnceLock::new(),
             before_purge: OnceLock::new(),

@@ -50,6 +50,18 @@ pub trait Disk: Send + Sync + 'static {
     /// As the system reports them.
     fn rename(&self, from: &str, to: &str) -> Result<(), DiskError>;
 
+    /// Gives a file a second name, which must be free. Durable after [`Disk::sync_dir`].
+    ///
+    /// # Errors
+    /// As the system reports them; `Other` where there are no hard links.
+    fn link(&self, from: &str, _to: &str) -> Result<(), DiskError> {
+        Err(DiskError::new(
+            DiskErrorKind::Other,
+            from,
+            "hard links are not supported",
+        ))
+    }
+
     /// Removes a file.
     ///
     /// # Errors

@@ -170,6 +170,12 @@ pub const DNS_PROVIDERS: u32 = 8;
 pub const METERED_IDLE: u32 = 8;
 /// The fallback relay, which older nodes would ignore.
 pub const FALLBACK_RELAY: u32 = 8;
+/// ACME's external account binding and profiles. Older nodes would order without them, and would show the MAC key.
+pub const ACME_OPTIONS: u32 = 8;
+/// The `addressing` option in the S3 target of a cold tier or of backups, which older nodes cannot parse.
+pub const S3_ADDRESSING: u32 = 8;
+/// Webhooks with a login, a header or a format. Older nodes would post without them, and would show the header.
+pub const WEBHOOK_OPTIONS: u32 = 8;
 /// Every node verifies imported bcrypt-sha256 hashes.
 pub const BCRYPT_SHA256: u32 = 8;
 /// Ops that depend on an account's state, on an empty mailbox, or on a record's value.
@@ -190,3 +196,5 @@ pub const DISK_SIZES: u32 = 8;
 pub const ORDERED_STRUCTURES: u32 = 8;
 /// The op that queues outbound mail leases it to the leader, and its blob gets no file if it leaves soon.
 pub const FIRST_LEASE: u32 = 8;
+/// The files of log segments are reused. Older nodes could not read such a log.
+pub const RECYCLED_SEGMENTS: u32 = 8;

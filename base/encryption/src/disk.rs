@@ -140,6 +140,10 @@ impl Disk for EncryptedDisk {
         self.stored.rename(from, to)
     }
 
+    fn link(&self, from: &str, to: &str) -> Result<(), DiskError> {
+        self.stored.link(from, to)
+    }
+
     fn remove(&self, path: &str) -> Result<(), DiskError> {
         self.stored.remove(path)
     }

@@ -446,6 +446,20 @@ impl Disk for FaultyDisk {
         })
     }
 
+    fn link(&self, from: &str, to: &str) -> Result<(), DiskError> {
+        self.lock().call(Site::new(CallClass::Create, to), |shared, _, _| {
+            shared.require_dir(parent(to))?;
+            let inode = shared.names.get(from).copied().ok_or_else(|| not_found(from))?;
+            if shared.names.contains_key(to) {
+                return Err(DiskError::new(DiskErrorKind::AlreadyExists, to, "file exists"));
+            }
+            shared.names.insert(to.to_owned(), inode);
+            shared.name_changes.push(NameChange::Put(to.to_owned(), inode));
+            shared.record(|| DiskCall::Create(to.to_owned()));
+            Ok(())
+        })
+    }
+
     fn remove(&self, path: &str) -> Result<(), DiskError> {
         self.lock().call(Site::new(CallClass::Remove, path), |shared, _, _| {
             shared.names.remove(path).ok_or_else(|| not_found(path))?;

@@ -197,6 +197,10 @@ impl Disk for RealDisk {
         fs::rename(self.resolve(from)?, self.resolve(to)?).map_err(|error| from_io(from, &error))
     }
 
+    fn link(&self, from: &str, to: &str) -> Result<(), DiskError> {
+        fs::hard_link(self.resolve(from)?, self.resolve(to)?).map_err(|error| from_io(from, &error))
+    }
+
     fn remove(&self, path: &str) -> Result<(), DiskError> {
         fs::remove_file(self.resolve(path)?).map_err(|error| from_io(path, &error))
     }

@@ -21,6 +21,8 @@ pub(crate) const RECORD_HEADER_BYTES: usize = 40;
 /// Groups that a marker names; a batch with more of them counts as one that touches all.
 const MARKER_GROUPS_MAX: usize = 1024;
 const VERSION: u8 = 1;
+/// The version in the header of a recycled segment. Its records have the usual one.
+const RECYCLED_VERSION: u8 = 2;
 const MAGIC: &[u8; 7] = b"evplog\0";
 const META_VERSION: u8 = 1;
 
@@ -43,6 +45,8 @@ pub(crate) struct SegmentHeader {
     pub(crate) oldest: u64,
     /// Octets of the file. It is made whole before it gets its name: one that is shorter was cut.
     pub(crate) capacity: u64,
+    /// The file was another segment before, whose bytes follow the last batch in place of zeros.
+    pub(crate) is_recycled: bool,
 }
 
 /// Octets of a header without its check sum.
@@ -50,7 +54,7 @@ const HEADER_BODY_BYTES: usize = 72;
 
 impl SegmentHeader {
     pub(crate) fn encode(&self) -> Vec<u8> {
-        let mut bytes = vec![VERSION];
+        let mut bytes = vec![if self.is_recycled { RECYCLED_VERSION } else { VERSION }];
         bytes.extend_from_slice(MAGIC);
         for number in [self.node.0, self.number, self.first_seq, self.previous_end, self.oldest] {
             bytes.extend_from_slice(&number.to_le_bytes());
@@ -71,10 +75,11 @@ impl SegmentHeader {
         if body.get(1..8) != Some(MAGIC) || read_u32(rest, 0) != Some(crc32c::crc32c(body)) {
             return Ok(None);
         }
-        match body.first() {
-            Some(&VERSION) => {}
+        let is_recycled = match body.first() {
+            Some(&VERSION) => false,
+            Some(&RECYCLED_VERSION) => true,
             other => return Err(other.copied().unwrap_or(0)),
-        }
+        };
         let parse = || {
             Some(Self {
                 node: NodeId(read_u64(body, 8)?),
@@ -84,6 +89,7 @@ impl SegmentHeader {
                 oldest: read_u64(body, 40)?,
                 salt: body.get(48..64)?.try_into().ok()?,
                 capacity: read_u64(body, 64)?,
+                is_recycled,
             })
         };
         Ok(parse())
@@ -590,15 +596,16 @@ mod tests {
             previous_end: 5,
             oldest: 1,
             capacity: 1 << 20,
+            is_recycled: false,
         };
         let mut bytes = header.encode();
         assert_eq!(SegmentHeader::decode(&bytes), Ok(Some(header)));
         assert_eq!(SegmentHeader::decode(&bytes[..HEADER_BODY_BYTES + 3]), Ok(None));
-        bytes[0] = 2;
+        bytes[0] = 3;
         assert_eq!(SegmentHeader::decode(&bytes), Ok(None));
         let crc = crc32c::crc32c(&bytes[..HEADER_BODY_BYTES]);
         bytes[HEADER_BODY_BYTES..HEADER_BODY_BYTES + 4].copy_from_slice(&crc.to_le_bytes());
-        assert_eq!(SegmentHeader::decode(&bytes), Err(2));
+        assert_eq!(SegmentHeader::decode(&bytes), Err(3));
     }
 
     #[test]
@@ -641,6 +648,7 @@ mod format_tests {
             previous_end: 5,
             oldest: 6,
             capacity: 7,
+            is_recycled: false,
         };
         fixtures::v1!().check_bytes("log", "segment-header", &header.encode());
         assert_eq!(SegmentHeader::decode(&header.encode()), Ok(Some(header)));

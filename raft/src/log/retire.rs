@@ -61,8 +61,8 @@ impl SharedLog {
         segment.bytes.clamp(whole / SHARE_LEAST, whole)
     }
 
-    /// Begins a new segment, and returns its number. The earlier segments are deleted once every group has purged its
-    /// entries in them.
+    /// Begins a segment in a new file, and returns its number. The earlier segments are deleted, and not recycled, once
+    /// every group has purged its entries in them.
     ///
     /// # Errors
     /// [`LogError::Full`], after which the log goes on in its current segment, or how the log failed.
@@ -78,7 +78,7 @@ impl SharedLog {
                     return Err(failed.clone());
                 }
                 let next = shared.segments.keys().next_back().map_or(0, |last| last + 1);
-                self.inner.segment_wanted.store(next, Ordering::Release);
+                self.inner.is_erasure_wanted.store(true, Ordering::Release);
                 // A record without effect, which makes the writer run.
                 shared.queue.push_back(Item {
                     stored: Stored::Oldest { segment: 0 },
@@ -89,12 +89,13 @@ impl SharedLog {
             };
             self.inner.start();
             told.await.map_err(|_| LogError::Ended)??;
-            if self.inner.lock().segments.range(next..).next().is_none() {
+            let begun = self.inner.erased_before.load(Ordering::Acquire);
+            if begun < next {
                 let directory = &self.inner.config.directory;
                 let error = DiskError::new(DiskErrorKind::Full, directory, "cannot create a segment");
                 return Err(LogError::Full(error));
             }
-            Ok(next)
+            Ok(begun)
         })
     }
 

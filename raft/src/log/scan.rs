@@ -27,6 +27,8 @@ pub(crate) struct Tail {
     pub(crate) capacity: u64,
     /// Bytes from `end` up to here are a torn tail.
     pub(crate) torn_end: u64,
+    /// Those bytes are usually no torn write, but what the file held before.
+    pub(crate) is_recycled: bool,
     /// Everything before it is known to be durable.
     pub(crate) durable: u64,
     /// What the disk does not read of the file, ascending.
@@ -116,6 +118,7 @@ impl Scan {
         let unread_end = unread.last().map_or(0, |range| range.end);
         // Of one whose header cannot be read nobody knows.
         let is_cut = one.header.as_ref().is_none_or(|header| capacity < header.capacity);
+        let is_recycled = one.header.as_ref().is_some_and(|header| header.is_recycled);
         let context = Context {
             salt,
             segment: one.number,
@@ -148,7 +151,7 @@ impl Scan {
             } else {
                 resume.unwrap_or(offset)
             };
-            let is_damage = offset < durable || was_written(rest, offset, end - offset, used);
+            let is_damage = offset < durable || (!is_recycled && was_written(rest, offset, end - offset, used));
             if is_damage && !mutants::is_planted(Mutant::DamageAsTornTail) {
                 // Batches may be missing behind this one, and nobody knows of which groups, unless the next one, or
                 // nothing, follows.
@@ -184,6 +187,7 @@ impl Scan {
                 end,
                 capacity,
                 torn_end,
+                is_recycled,
                 durable: self.last_durable.min(end),
                 unread,
             });

@@ -12,6 +12,7 @@ use std::sync::atomic::Ordering;
 use core_types::{DiskError, DiskErrorKind, File, OpenMode};
 
 use super::record::{self, Context, Marker, SEGMENT_HEADER_BYTES, SegmentHeader, Stored};
+use super::recycle::FreeFiles;
 use super::writer::{encode_batch, fail};
 use super::{GroupKey, Inner, LogError, Position, Record, Segment, spare};
 
@@ -73,15 +74,19 @@ pub(super) fn begin(inner: &Arc<Inner>) {
 }
 
 /// Replaces a segment by its copy, if one waits. Only the writer calls this, so no segment is deleted meanwhile.
-pub(super) fn install(inner: &Inner) -> Result<(), LogError> {
-    let (shrunk, path) = {
+pub(super) fn install(inner: &Inner, free: &mut FreeFiles) -> Result<(), LogError> {
+    let (shrunk, segment) = {
         let mut shared = inner.lock();
         let Some(shrunk) = shared.shrunk.take() else {
             return Ok(());
         };
-        let path = shared.segments.get(&shrunk.number).map(|segment| segment.path.clone());
-        (shrunk, path)
+        let segment = shared.segments.get(&shrunk.number).cloned();
+        (shrunk, segment)
     };
+    if let Some(segment) = &segment {
+        free.offer(inner, shrunk.number, segment);
+    }
+    let path = segment.map(|segment| segment.path);
     let temporary = temporary_path(inner);
     if let Some(path) = path.filter(|path| inner.disk.rename(&temporary, path).is_ok()) {
         let directory = &inner.config.directory;
@@ -157,7 +162,7 @@ fn copy(inner: &Inner, segment: &Segment, next: &Segment) -> Result<Shrunk, Disk
         }
     }
     // The scan ends a sealed segment at its capacity, if that is below the end that its successor names.
-    header.capacity = written;
+    (header.capacity, header.is_recycled) = (written, false);
     file.write_at(0, &header.encode())?;
     file.sync_data()?;
     Ok(Shrunk {

@@ -5,11 +5,12 @@
 //! done in steps, each with a sync of its own, so that no job is long and no sync of the log waits behind much. Whoever needs
 //! the segment takes it as far as it is and does the rest; on a disk that is nearly full nothing is made ahead.
 //!
-//! Not here: headers and names (`writer`).
+//! Not here: headers and names (`writer`), and files that need no zeros (`recycle`).
 
+use std::ops::Range;
 use std::sync::Arc;
 
-use core_types::{Disk, DiskErrorKind, File, OpenMode};
+use core_types::{Disk, DiskError, DiskErrorKind, File, OpenMode};
 use parking_lot::{Condvar, Mutex, MutexGuard};
 
 use super::{Inner, LogConfig, LogError};
@@ -86,17 +87,10 @@ impl Spares {
 
 /// Begins the segment after `number`, in the background, unless that was done.
 pub(crate) fn begin(inner: &Arc<Inner>, number: u64) {
-    if !inner.spares.is_wanted(number) {
+    if !inner.spares.is_wanted(number) || !has_room(inner) {
         return;
     }
     let capacity = inner.config.segment_bytes;
-    let is_roomy = inner
-        .disk
-        .free_bytes()
-        .is_ok_and(|free| free >= capacity.saturating_mul(FREE_SEGMENTS));
-    if !is_roomy {
-        return;
-    }
     let path = path_of(&inner.config);
     match create(&*inner.disk, &path) {
         Ok(file) => {
@@ -111,6 +105,12 @@ pub(crate) fn begin(inner: &Arc<Inner>, number: u64) {
         // It is made when it is needed, and what is wrong told then.
         Err(error) => tracing::warn!(%error, "cannot preallocate a log segment"),
     }
+}
+
+/// Whether the disk has space for a segment that is not needed yet.
+pub(super) fn has_room(inner: &Inner) -> bool {
+    let least = inner.config.segment_bytes.saturating_mul(FREE_SEGMENTS);
+    inner.disk.free_bytes().is_ok_and(|free| free >= least)
 }
 
 fn step_later(inner: &Arc<Inner>) {
@@ -159,15 +159,19 @@ impl Spare {
     /// Zeroes so many octets more, durably.
     pub(crate) fn zero(&mut self, most: u64) -> Result<(), LogError> {
         let end = self.capacity.min(self.zeroed.saturating_add(most));
-        let zeros = vec![0; WRITE_BYTES];
-        while self.zeroed < end {
-            let count = (end - self.zeroed).min(zeros.len() as u64);
-            let chunk = zeros.get(..usize::try_from(count).unwrap_or(0)).unwrap_or_default();
-            self.file.write_at(self.zeroed, chunk).map_err(LogError::of_write)?;
-            self.zeroed += count;
-        }
+        write_zeros(&*self.file, self.zeroed..end).map_err(LogError::of_write)?;
+        self.zeroed = end;
         self.file.sync_data().map_err(LogError::SyncFailed)
     }
+}
+
+/// Does not sync.
+pub(super) fn write_zeros(file: &dyn File, range: Range<u64>) -> Result<(), DiskError> {
+    let zeros = vec![0; WRITE_BYTES];
+    range.clone().step_by(WRITE_BYTES).try_for_each(|offset| {
+        let left = usize::try_from(range.end - offset).unwrap_or(usize::MAX);
+        file.write_at(offset, zeros.get(..left).unwrap_or(&zeros))
+    })
 }
 
 /// A new file of that name, in place of what had it.

@@ -15,6 +15,7 @@ use tokio::time::Instant;
 
 use super::commit_marks::Flush;
 use super::record::{Context, Marker, SEGMENT_HEADER_BYTES, Salt, SegmentHeader, Stored, marker_length};
+use super::recycle::FreeFiles;
 use super::scan::{Scan, Tail};
 use super::spare::{self, Spare, Spares};
 use super::written::Written;
@@ -43,6 +44,7 @@ pub(crate) struct Writer {
     may_delete: bool,
     /// Commit marks lie between `durable` and `end`.
     has_unsynced_marks: bool,
+    free: FreeFiles,
 }
 
 impl Writer {
@@ -76,6 +78,8 @@ impl Writer {
             written: std::mem::take(&mut scan.written),
             may_delete: true,
             has_unsynced_marks: false,
+            // A purge may have been under way.
+            free: FreeFiles::from_segment(scan.tail.as_ref().map_or(0, |tail| tail.number + 1)),
         };
         if let Some(tail) = &scan.tail {
             let segment = scan.segments.get(&tail.number).cloned();
@@ -164,8 +168,7 @@ impl Writer {
     /// Where a batch is written there are zeros before: a crash in the middle of it must not look like damage.
     fn clean(&mut self, segment: &Segment) -> Result<(), LogError> {
         if self.soiled > self.end {
-            let zeros = vec![0; usize::try_from(self.soiled - self.end).unwrap_or(0)];
-            segment.file.write_at(self.end, &zeros).map_err(LogError::of_write)?;
+            spare::write_zeros(&*segment.file, self.end..self.soiled).map_err(LogError::of_write)?;
             segment.file.sync_data().map_err(LogError::SyncFailed)?;
         }
         self.soiled = 0;
@@ -192,6 +195,10 @@ impl Writer {
             .segment_bytes
             .max(SEGMENT_HEADER_BYTES as u64 + need)
             .next_multiple_of(SEGMENT_HEADER_BYTES as u64);
+        // A file of another size is of no use: a request needs more than usual.
+        let ahead = spares.and_then(Spares::take).filter(|spare| spare.capacity == capacity);
+        let may_recycle = ahead.is_none() && capacity == config.segment_bytes;
+        let recycled = may_recycle.then(|| self.free.take()).flatten();
         let header = SegmentHeader {
             node: config.node,
             number,
@@ -200,18 +207,17 @@ impl Writer {
             previous_end: self.durable,
             oldest: self.written.oldest,
             capacity,
+            is_recycled: recycled.is_some(),
         };
         let directory = &config.directory;
-        let temporary = spare::path_of(config);
+        let temporary = recycled.unwrap_or_else(|| spare::path_of(config));
         let path = path_of(directory, header.first_seq);
-        // One of another size is of no use: a request needs more than usual.
-        let ahead = spares.and_then(Spares::take).filter(|spare| spare.capacity == capacity);
-        if let Err(error) = prepare(disk, &temporary, &header, capacity, ahead) {
+        let prepared = prepare(disk, &temporary, &header, capacity, ahead);
+        if let Err(error) = prepared.and_then(|()| disk.rename(&temporary, &path).map_err(LogError::of_write)) {
             // It is of no use, and in the way of others on a full disk; the next try removes it if this fails.
             let _removed = disk.remove(&temporary);
             return Err(error);
         }
-        disk.rename(&temporary, &path).map_err(LogError::of_write)?;
         if !mutants::is_planted(Mutant::DirectoryNotSynced) {
             disk.sync_dir(directory).map_err(LogError::SyncFailed)?;
         }
@@ -261,15 +267,15 @@ fn make_durable(segment: &Segment, tail: &Tail) -> Result<(), LogError> {
         }
         from = from.max(unread.end);
     }
-    if tail.torn_end > tail.end {
+    if tail.torn_end > tail.end && !tail.is_recycled {
         tracing::warn!(
             path = segment.path,
             offset = tail.end,
             "truncating a torn write at the end of the log"
         );
-        let zeros = vec![0; usize::try_from(tail.torn_end - tail.end).unwrap_or(0)];
-        segment.file.write_at(tail.end, &zeros).map_err(LogError::SyncFailed)?;
     }
+    // Batch numbers go on from the last whole batch, so nothing of a later one may remain.
+    spare::write_zeros(&*segment.file, tail.end..tail.torn_end).map_err(LogError::SyncFailed)?;
     segment.file.sync_data().map_err(LogError::SyncFailed)
 }
 
@@ -284,6 +290,11 @@ fn prepare(
 ) -> Result<(), LogError> {
     let mut segment = match ahead {
         Some(spare) => spare,
+        None if header.is_recycled => Spare {
+            file: disk.open(path, OpenMode::Write).map_err(LogError::of_write)?,
+            zeroed: capacity,
+            capacity,
+        },
         None => Spare {
             file: spare::create(disk, path)?,
             zeroed: 0,
@@ -361,7 +372,7 @@ pub(crate) fn drain(inner: &Arc<Inner>) {
     let mut writer = inner.writer.lock();
     let mut idle = false;
     loop {
-        if let Err(error) = super::shrink::install(inner) {
+        if let Err(error) = super::shrink::install(inner, &mut writer.free) {
             fail(inner, &error, Vec::new());
         }
         let copies = super::rewrite::next_batch(inner);
@@ -397,7 +408,7 @@ pub(crate) fn drain(inner: &Arc<Inner>) {
         {
             fail(inner, &error, Vec::new());
         }
-        if writer.end > writer.capacity / 2 {
+        if writer.end > writer.capacity / 2 && !writer.free.has_unused() {
             spare::begin(inner, writer.number);
         }
     }
@@ -460,10 +471,17 @@ fn write_batch(inner: &Inner, writer: &mut Writer, batch: &[Stored]) -> Result<V
     let need = batch_length(batch);
     let reserve = inner.config.segment_bytes / RESERVE_SHARE;
     let is_full = writer.end + need + reserve > writer.capacity;
-    if inner.segment_wanted.swap(0, Ordering::AcqRel) > writer.number || is_full {
+    let erases = inner.is_erasure_wanted.swap(false, Ordering::AcqRel);
+    if erases {
+        writer.free.discard(&*inner.disk, writer.number + 1)?;
+    }
+    if erases || is_full {
         match writer.roll(&*inner.disk, &inner.config, need + reserve, Some(&inner.spares)) {
             Ok((number, segment)) => {
                 inner.lock().segments.insert(number, segment);
+                if erases {
+                    inner.erased_before.store(number, Ordering::Release);
+                }
             }
             Err(LogError::Full(_)) if !is_full || (frees(batch) && writer.end + need <= writer.capacity) => {}
             Err(error) => return Err(error),
@@ -532,6 +550,7 @@ fn delete_unneeded(inner: &Inner, writer: &mut Writer) -> Result<(), LogError> {
         Err(error) => return Err(error),
     }
     for (number, segment) in unneeded {
+        writer.free.offer(inner, number, &segment);
         if let Err(error) = inner.disk.remove(&segment.path) {
             tracing::warn!(%error, "cannot delete a log segment; will retry later");
             return Ok(());

@@ -40,6 +40,10 @@ impl Disk for Mount {
         self.alive()?.rename(from, to)
     }
 
+    fn link(&self, from: &str, to: &str) -> Result<(), DiskError> {
+        self.alive()?.link(from, to)
+    }
+
     fn remove(&self, path: &str) -> Result<(), DiskError> {
         self.alive()?.remove(path)
     }

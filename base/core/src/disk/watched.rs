@@ -92,6 +92,10 @@ impl Disk for WatchedDisk {
         self.watch.note(self.disk.rename(from, to))
     }
 
+    fn link(&self, from: &str, to: &str) -> Result<(), DiskError> {
+        self.watch.note(self.disk.link(from, to))
+    }
+
     fn remove(&self, path: &str) -> Result<(), DiskError> {
         self.watch.note(self.disk.remove(path))
     }

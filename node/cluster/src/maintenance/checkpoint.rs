@@ -96,6 +96,10 @@ async fn checkpoint(cluster: &Cluster, run: &Run<'_>) {
         tracing::warn!(%error, "cannot sync the manifest");
     }
     let _ = cluster.groups.checkpoint().await;
+    let level = cluster.store.groups().level().await;
+    if level.is_ok_and(|level| level >= core_types::feature_level::RECYCLED_SEGMENTS) {
+        cluster.log.allow_recycling();
+    }
 }
 
 #[cfg(test)]

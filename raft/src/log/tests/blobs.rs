@@ -34,7 +34,7 @@ impl Sink {
         self.adopted.lock().iter().map(read).collect()
     }
 
-    fn file_below(&self, number: u8) {
+    pub(super) fn file_below(&self, number: u8) {
         self.adopted.lock().retain(|logged| logged.id.0[0] >= number);
     }
 }
@@ -69,13 +69,13 @@ pub(crate) fn blob(number: u8) -> Blob {
     }
 }
 
-fn deliver(log: &SharedLog, number: u8) -> bool {
+pub(super) fn deliver(log: &SharedLog, number: u8) -> bool {
     let logged = log.stage_blob(blob(number));
     let appended = submit(log, key(1), vec![append(1, number.into(), &[number + 1; 100])]);
     logged.now_or_never().unwrap() && appended.is_ok()
 }
 
-fn filled(disk: &FaultyDisk, count: u8) -> (SharedLog, Arc<Sink>) {
+pub(super) fn filled(disk: &FaultyDisk, count: u8) -> (SharedLog, Arc<Sink>) {
     let log = open(disk);
     let sink = Sink::of(&log);
     submit(&log, key(1), vec![Record::Created]).unwrap();
@@ -83,7 +83,7 @@ fn filled(disk: &FaultyDisk, count: u8) -> (SharedLog, Arc<Sink>) {
     (log, sink)
 }
 
-fn release(log: &SharedLog) {
+pub(super) fn release(log: &SharedLog) {
     (0..20).for_each(|_| log.release_filed_blobs());
 }
 
