@@ -1,6 +1,7 @@
 //! Measures the machine's CPU, memory and disk, from the files that proc(5) describes, and stalls of the process.
 
 use std::fs::read_to_string;
+use std::sync::{LazyLock, mpsc};
 use std::time::Duration;
 
 use admin_api::statistics::Resources;
@@ -16,16 +17,24 @@ impl super::Node {
     }
 }
 
-/// Not on the blocking pool, which a hung disk can exhaust.
+/// Not on the blocking pool, which a hung disk can exhaust. The thread serves one timer at a time.
 fn thread_timer(time: Duration) -> oneshot::Receiver<Duration> {
-    let (due, (sender, receiver)) = (Instant::now() + time, oneshot::channel());
+    type Timer = (Instant, oneshot::Sender<Duration>);
+    static TIMERS: LazyLock<mpsc::Sender<Timer>> = LazyLock::new(|| {
+        let (timers, queue) = mpsc::channel::<Timer>();
+        let _detached = std::thread::Builder::new()
+            .name("stall-timer".to_owned())
+            .spawn(move || {
+                for (due, sender) in queue {
+                    std::thread::sleep(due.saturating_duration_since(Instant::now()));
+                    let _gone = sender.send(due.elapsed());
+                }
+            });
+        timers
+    });
+    let (sender, receiver) = oneshot::channel();
     // If there is no thread, the receiver gets an error.
-    let _detached = std::thread::Builder::new()
-        .name("stall-timer".to_owned())
-        .spawn(move || {
-            std::thread::sleep(due.saturating_duration_since(Instant::now()));
-            let _gone = sender.send(due.elapsed());
-        });
+    let _gone = TIMERS.send((Instant::now() + time, sender));
     receiver
 }
 
