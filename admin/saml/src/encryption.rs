@@ -2,6 +2,7 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use core_types::Entropy;
 use directory::RecordType;
 use rcgen::{CertificateParams, DnType, KeyPair};
 use rsa::pkcs1::DecodeRsaPrivateKey;
@@ -10,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use sso::{Error, excerpt, invalid, require};
 use state::records::MergePolicy;
 
+use crate::key_transport::{KeyTransport, RSA_OAEP_MGF1P};
 use crate::xml::{self, ENCRYPTION, Element, ElementExt, SIGNATURE, decode_base64, escape};
 use crate::xmlsec::{self, KEY_INFO};
 
@@ -45,17 +47,17 @@ impl EncryptionKey {
     }
 
     /// The assertion of a response whose signature has been verified.
-    pub(crate) async fn decrypt(&self, response: &Element) -> Result<Element, Error> {
+    pub(crate) async fn decrypt(&self, response: &Element, entropy: &dyn Entropy) -> Result<Element, Error> {
         let key = decode_base64(&self.private).filter(|key| !key.is_empty());
         let key = key.ok_or_else(|| invalid("the assertion is encrypted, but encryption is off for this provider"))?;
         let encrypted = response.one("saml:EncryptedAssertion")?;
-        let text = xmlsec::decrypt(&rebuild(encrypted)?, &key).await?;
+        let text = xmlsec::decrypt(&rebuild(encrypted, &key, entropy)?, &key).await?;
         xml::parse_within(text.as_bytes(), &[response, encrypted])
     }
 }
 
 /// Copies only algorithms and ciphertexts, so that `xmlsec1` follows no reference.
-fn rebuild(encrypted: &Element) -> Result<String, Error> {
+fn rebuild(encrypted: &Element, private: &[u8], entropy: &dyn Entropy) -> Result<String, Error> {
     let data = encrypted.one("xenc:EncryptedData")?;
     // The key is inside the data or beside them.
     let key = encrypted
@@ -63,37 +65,32 @@ fn rebuild(encrypted: &Element) -> Result<String, Error> {
         .into_iter()
         .find(|it| it.name == "xenc:EncryptedKey");
     let key = key.ok_or_else(|| invalid("the encrypted assertion has no key"))?;
-    let key = content(key, &[KEY_TRANSPORT], KEY_INFO)?;
-    let key = format!(r#"<ds:KeyInfo xmlns:ds="{SIGNATURE}"><EncryptedKey>{key}</EncryptedKey></ds:KeyInfo>"#);
-    let data = content(data, &CIPHERS, &key)?;
-    Ok(format!(r#"<EncryptedData xmlns="{ENCRYPTION}">{data}</EncryptedData>"#))
-}
-
-fn content(element: &Element, allowed: &[&str], key_info: &str) -> Result<String, Error> {
-    let algorithm = element
+    let cipher = data
         .one("xenc:EncryptionMethod")?
         .attribute("Algorithm")
         .unwrap_or_default();
-    let refusal = format!(
-        "encryption with {} is not supported: use AES and rsa-oaep-mgf1p",
-        excerpt(algorithm)
-    );
-    require(allowed.contains(&algorithm), &refusal)?;
-    // XML Encryption 5.5.2. Version 1.2 of `xmlsec1` has no other digest.
-    let mut digests = element.one("xenc:EncryptionMethod")?.all("ds:DigestMethod");
-    require(
-        digests.all(|it| it.attribute("Algorithm") == Some(KEY_DIGEST)),
-        "the digest of rsa-oaep-mgf1p must be SHA-1: change it in the provider's settings for encryption",
-    )?;
-    let value = escape(element.one("xenc:CipherData")?.one("xenc:CipherValue")?.text());
-    Ok(format!(
-        "<EncryptionMethod Algorithm=\"{algorithm}\"/>{key_info}\
-         <CipherData><CipherValue>{value}</CipherValue></CipherData>"
-    ))
+    let refusal = format!("encryption with {} is not supported: use AES", excerpt(cipher));
+    require(CIPHERS.contains(&cipher), &refusal)?;
+    let transport = KeyTransport::parse(key.one("xenc:EncryptionMethod")?)?;
+    let key = transport.convert(cipher_value(key)?, private, entropy);
+    let key = content(RSA_OAEP_MGF1P, KEY_INFO, &key.ok_or_else(xmlsec::undecryptable)?);
+    let key = format!(r#"<ds:KeyInfo xmlns:ds="{SIGNATURE}"><EncryptedKey>{key}</EncryptedKey></ds:KeyInfo>"#);
+    let data = content(cipher, &key, cipher_value(data)?);
+    Ok(format!(r#"<EncryptedData xmlns="{ENCRYPTION}">{data}</EncryptedData>"#))
 }
 
-pub(crate) const KEY_TRANSPORT: &str = "http://www.w3.org/2001/04/xmlenc#rsa-oaep-mgf1p";
-const KEY_DIGEST: &str = "http://www.w3.org/2000/09/xmldsig#sha1";
+fn cipher_value(element: &Element) -> Result<&str, Error> {
+    Ok(element.one("xenc:CipherData")?.one("xenc:CipherValue")?.text())
+}
+
+fn content(algorithm: &str, key_info: &str, value: &str) -> String {
+    format!(
+        "<EncryptionMethod Algorithm=\"{algorithm}\"/>{key_info}\
+         <CipherData><CipherValue>{}</CipherValue></CipherData>",
+        escape(value)
+    )
+}
+
 pub(crate) const CIPHERS: [&str; 5] = [
     "http://www.w3.org/2009/xmlenc11#aes128-gcm",
     "http://www.w3.org/2009/xmlenc11#aes256-gcm",

@@ -10,6 +10,7 @@ mod assertion;
 mod encryption;
 #[doc(hidden)]
 pub mod fuzzing;
+mod key_transport;
 mod login;
 mod metadata;
 mod providers;

@@ -116,7 +116,7 @@ impl Saml {
         }
         match signed.one("saml:Assertion") {
             Ok(assertion) => Ok(assertion.clone()),
-            Err(_) => self.key(provider).await?.decrypt(&signed).await,
+            Err(_) => self.key(provider).await?.decrypt(&signed, &*self.entropy).await,
         }
     }
 }

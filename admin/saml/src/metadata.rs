@@ -12,7 +12,8 @@ use parking_lot::Mutex;
 use sso::{Error, https_url, invalid, require};
 use tokio::time::Instant;
 
-use crate::encryption::{CIPHERS, KEY_TRANSPORT};
+use crate::encryption::CIPHERS;
+use crate::key_transport::{RSA_OAEP, RSA_OAEP_MGF1P};
 use crate::xml::{self, ElementExt, METADATA, PROTOCOL, SIGNATURE, escape};
 
 pub(crate) struct Fetcher {
@@ -134,7 +135,7 @@ pub(crate) fn export(provider: &SamlProvider, certificate: &str) -> String {
         lines.push(format!(
             "<X509Data><X509Certificate>{certificate}</X509Certificate></X509Data></KeyInfo>"
         ));
-        for algorithm in CIPHERS.into_iter().chain([KEY_TRANSPORT]) {
+        for algorithm in CIPHERS.into_iter().chain([RSA_OAEP_MGF1P, RSA_OAEP]) {
             lines.push(format!(r#"<EncryptionMethod Algorithm="{algorithm}"/>"#));
         }
         lines.push("</KeyDescriptor>".to_owned());

@@ -110,12 +110,13 @@ pub(crate) const PROTOCOL: &str = "urn:oasis:names:tc:SAML:2.0:protocol";
 pub(crate) const METADATA: &str = "urn:oasis:names:tc:SAML:2.0:metadata";
 pub(crate) const SIGNATURE: &str = "http://www.w3.org/2000/09/xmldsig#";
 pub(crate) const ENCRYPTION: &str = "http://www.w3.org/2001/04/xmlenc#";
-const NAMESPACES: [(&str, &str); 6] = [
+const NAMESPACES: [(&str, &str); 7] = [
     ("saml", ASSERTION),
     ("samlp", PROTOCOL),
     ("md", METADATA),
     ("ds", SIGNATURE),
     ("xenc", ENCRYPTION),
+    ("xenc11", "http://www.w3.org/2009/xmlenc11#"),
     ("ec", "http://www.w3.org/2001/10/xml-exc-c14n#"),
 ];
 /// The size of a document.

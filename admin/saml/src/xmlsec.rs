@@ -85,7 +85,12 @@ pub(crate) async fn verify(document: &str, xpath: &str, certificates: &[String])
 /// Decrypts an `EncryptedData` element with a private key in PKCS #8.
 pub(crate) async fn decrypt(document: &str, key: &[u8]) -> Result<String, Error> {
     let text = run(&format!("--decrypt --privkey-der:key {FILES}"), key, document).await?;
-    text.ok_or_else(|| invalid("cannot decrypt the assertion: give the provider this cluster's current metadata"))
+    text.ok_or_else(undecryptable)
+}
+
+/// The one error for every step of a decryption, so that it tells nothing about the plaintext.
+pub(crate) fn undecryptable() -> Error {
+    invalid("cannot decrypt the assertion: give the provider this cluster's current metadata")
 }
 
 /// The input of the only digest. A document that imitates a delimiter has none.

@@ -13,14 +13,14 @@ from pathlib import Path
 from urllib.parse import urlencode
 
 import pytest
-from cryptography.hazmat.primitives.hashes import SHA256
+from cryptography.hazmat.primitives.hashes import SHA1, SHA224, SHA256, SHA384, SHA512
 from harness.parameters import Parameters
 from harness.waiting import wait_for
 from harness.webadmin import console
 from harness.webclient import WebClient
 from harness.webdriver import ENTER, Browser
 from peers.saml_provider import ASSERTION, ISSUER, Provider
-from peers.saml_shapes import BOTH, SHAPES, federation_metadata
+from peers.saml_shapes import BOTH, SHAPES, XENC, XENC11, KeyTransport, federation_metadata
 from testsite import DOMAIN, need
 
 from logins.credentials import totp, turn_on_totp
@@ -173,8 +173,43 @@ def test_the_layouts_of_common_providers_are_accepted(site, provider):
             login.post(response).expect(text=user)
             login, shape = Login(site), shape if "Response" in shape.signed else replace(shape, signed=BOTH)
             login.post(shape.respond(provider, login.url, user, certificate)).expect(text=user)
+    finally:
+        configure(site, "--encryption", "off")
+
+
+def test_rsa_oaep_takes_its_digest_and_mask_from_the_response(site, provider):
+    user, oaep = site.user(1), f"{XENC11}rsa-oaep"
+    own = configure(site, "--encryption", "on")
+    certificate = b64decode(re.search("<X509Certificate>([^<]*)", own)[1])
+
+    def respond(transport):
         login = Login(site)
-        login.refuses(SHAPES["Keycloak"].respond(provider, login.url, user, certificate, SHA256), "must be SHA-1")
+        return login, SHAPES["Keycloak"].respond(provider, login.url, user, certificate, transport)
+
+    try:
+        for transport in (
+            KeyTransport(oaep, SHA256, SHA256),  # Keycloak's default
+            KeyTransport(oaep, None, None),
+            KeyTransport(oaep, None, SHA224),
+            KeyTransport(oaep, SHA512, SHA384),
+            KeyTransport(oaep, SHA384, SHA512),
+            KeyTransport(oaep, SHA256, SHA1),
+            KeyTransport(oaep, SHA1, None, b"\xfflabel"),
+            KeyTransport(digest=SHA256),
+        ):
+            login, response = respond(transport)
+            login.post(response).expect(text=user)
+        assert f'"{oaep}"' in own
+        for transport, reason in (
+            (KeyTransport(f"{XENC}rsa-1_5"), "use RSA-OAEP"),
+            (KeyTransport(mask=SHA256), "choose rsa-oaep with SHA-256"),
+        ):
+            login, response = respond(transport)
+            login.refuses(response, reason)
+        configure(site, "--encryption", "off")
+        configure(site, "--encryption", "on")
+        login, response = respond(KeyTransport(oaep, SHA256, SHA256))
+        login.refuses(response, "cannot decrypt")
     finally:
         configure(site, "--encryption", "off")
 

@@ -23,7 +23,37 @@ DSIG, XENC, C14N = f"{W3}/2000/09/xmldsig#", f"{W3}/2001/04/xmlenc#", f"{W3}/200
 XS = f' xmlns:xs="{W3}/2001/XMLSchema"'
 TYPED = f'{XS} xmlns:xsi="{W3}/2001/XMLSchema-instance" xsi:type="xs:string"'
 CLAIMS = "http://schemas.xmlsoap.org/ws/2005/05/identity/claims"
-DIGESTS = {hashes.SHA1: f"{DSIG}sha1", hashes.SHA256: f"{XENC}sha256"}
+XENC11 = f"{W3}/2009/xmlenc11#"
+DIGESTS = {
+    hashes.SHA1: f"{DSIG}sha1",
+    hashes.SHA256: f"{XENC}sha256",
+    hashes.SHA384: f"{W3}/2001/04/xmldsig-more#sha384",
+    hashes.SHA512: f"{XENC}sha512",
+}
+
+
+@dataclass(frozen=True)
+class KeyTransport:
+    """RSA-OAEP. A parameter that is `None` has no element, which means SHA-1."""
+
+    algorithm: str = f"{XENC}rsa-oaep-mgf1p"
+    digest: type | None = hashes.SHA1
+    mask: type | None = None
+    label: bytes | None = None
+
+    def padding(self) -> OAEP:
+        return OAEP(MGF1((self.mask or hashes.SHA1)()), (self.digest or hashes.SHA1)(), self.label)
+
+    def method(self) -> str:
+        text = f"<e:OAEPparams>{b64encode(self.label).decode()}</e:OAEPparams>" if self.label else ""
+        if self.digest:
+            text += f'<DigestMethod xmlns="{DSIG}" Algorithm="{DIGESTS[self.digest]}"/>'
+        if self.mask:
+            text += f'<xenc11:MGF xmlns:xenc11="{XENC11}" Algorithm="{XENC11}mgf1{self.mask.name}"/>'
+        return f'<e:EncryptionMethod Algorithm="{self.algorithm}">{text}</e:EncryptionMethod>'
+
+
+MGF1P = KeyTransport()
 
 
 def declare(prefix, uri):
@@ -96,24 +126,20 @@ class Shape:
             + f"</{s}Assertion>"
         )
 
-    def encrypt(self, text, certificate, digest):
+    def encrypt(self, text, certificate, transport):
         key, iv, plain, s = os.urandom(32), os.urandom(16), text.encode(), self.saml
         count = 16 - len(plain) % 16
         # XML Encryption 5.2: only the last byte of the padding is defined.
         plain += os.urandom(count - 1) + bytes([count])
         data = iv + Cipher(algorithms.AES(key), modes.CBC(iv)).encryptor().update(plain)
         public = x509.load_der_x509_certificate(certificate).public_key()
-        wrapped = public.encrypt(key, OAEP(MGF1(hashes.SHA1()), digest(), None))
+        wrapped = public.encrypt(key, transport.padding())
 
         def value(octets):
             return f"<e:CipherData><e:CipherValue>{b64encode(octets).decode()}</e:CipherValue></e:CipherData>"
 
         beside = ""
-        inside = (
-            f'<e:EncryptedKey xmlns:e="{XENC}" Id="key"><e:EncryptionMethod Algorithm="{XENC}rsa-oaep-mgf1p">'
-            f'<DigestMethod xmlns="{DSIG}" Algorithm="{DIGESTS[digest]}"/></e:EncryptionMethod>{value(wrapped)}'
-            "</e:EncryptedKey>"
-        )
+        inside = f'<e:EncryptedKey xmlns:e="{XENC}" Id="key">{transport.method()}{value(wrapped)}</e:EncryptedKey>'
         if self.key_beside:
             inside, beside = f'<RetrievalMethod Type="{XENC}EncryptedKey" URI="#key"/>', inside
         return (
@@ -122,7 +148,7 @@ class Shape:
             f'<KeyInfo xmlns="{DSIG}">{inside}</KeyInfo>{value(data)}</e:EncryptedData>{beside}</{s}EncryptedAssertion>'
         )
 
-    def respond(self, provider, url, user, certificate=None, digest=hashes.SHA1):
+    def respond(self, provider, url, user, certificate=None, transport=MGF1P):
         """The response to the request in `url`. With a certificate in DER, its assertion is encrypted."""
         request, s, own = provider.parse(url), self.saml, declare(self.saml, ASSERTION)
 
@@ -137,7 +163,7 @@ class Shape:
             f' Destination="{request["destination"]}" InResponseTo="{request["in_response_to"]}">'
             f"<{s}Issuer{own * (not self.inherits)}>{ISSUER}</{s}Issuer>{self.signature('Response')}"
             f'<samlp:Status><samlp:StatusCode Value="{SAML}:status:Success"/></samlp:Status>'
-            f"{self.encrypt(assertion, certificate, digest) if certificate else assertion}</samlp:Response>",
+            f"{self.encrypt(assertion, certificate, transport) if certificate else assertion}</samlp:Response>",
             "Response",
         )
 

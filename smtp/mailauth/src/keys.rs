@@ -23,6 +23,7 @@ use state::Refusal;
 use state::records::{MergePolicy, Scope};
 
 use self::pair::Pair;
+pub use self::pair::Random;
 pub(crate) use self::private::PrivateKey;
 use crate::{sign, srs};
 

@@ -31,7 +31,7 @@ mod verify;
 
 pub use arc::Sealer;
 pub use field::{are_signed, own_results};
-pub use keys::{KeyError, Keyring};
+pub use keys::{KeyError, Keyring, Random};
 pub use lookup::is_within;
 pub use neutralize::Neutralizer;
 pub use origin::{Origin, TRUSTED_MARK, author};

@@ -147,7 +147,8 @@ pub(super) fn generate_rsa_key(entropy: &dyn Entropy) -> Option<Vec<u8>> {
     Some(key.to_pkcs1_der().ok()?.as_bytes().to_vec())
 }
 
-struct Random<'a>(&'a dyn Entropy);
+/// Our entropy as the crate `rsa` wants it.
+pub struct Random<'a>(pub &'a dyn Entropy);
 
 impl TryRng for Random<'_> {
     type Error = Infallible;
