@@ -5,6 +5,7 @@
 # The budget of the release: 15% above the 76.2 MB that the binary has with the features of 0.11.
 RELEASE_BYTES_MAX=87600000
 export WEED=${WEED:-$PWD/target/s3/bin/weed}
+export NTFY=${NTFY:-$PWD/target/ntfy/bin/ntfy}
 
 need_compiler() {
     [ -n "${NO_BUILD:-}" ] || return 0
@@ -265,6 +266,10 @@ need_caldav() {
 # SeaweedFS, an S3 server that Debian does not package.
 need_alpine() {
     debian $(not_installed alpine:alpine)
+}
+
+need_ntfy() {
+    [ -x "$NTFY" ] || conda_forge target/ntfy ntfy
 }
 
 need_s3() {

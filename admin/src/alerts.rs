@@ -1,17 +1,20 @@
 //! The test alert, and the validation of the alerts' settings.
 
+pub(crate) mod request;
+
 use admin_api::HealthCode;
-use admin_api::alerts::{AlertTested, HEARTBEAT, IGNORE, TO, WEBHOOK, list_items};
+use admin_api::alerts::{AlertTested, HEARTBEAT, IGNORE, TO, WEBHOOK, WEBHOOK_FORMAT, WEBHOOK_HEADER, list_items};
 use admin_api::settings::Definition;
 use admin_error::{AdminError, Kind};
 use axum::Json;
 use axum::extract::State;
-use axum::http::Uri;
-use core_types::{Address, GroupId, feature_level};
+use core_types::{Address, feature_level};
 use filter::daily_report::resolve_recipient;
 
+use self::request::{AlertHeader, AlertUrl};
 use crate::request::context::Context;
 use crate::request::json::Answer;
+use crate::request::notes::add_warning;
 
 pub(crate) async fn test(State(context): State<Context>) -> Answer<Vec<AlertTested>> {
     let results = context.node.test_alerts().await?;
@@ -34,7 +37,11 @@ pub fn validate_alert_setting(setting: &Definition, text: &str) -> Result<(), St
             let mut known = HealthCode::ALL.iter();
             known.any(|code| code.entry().code.eq_ignore_ascii_case(&item))
         }),
-        name if name == WEBHOOK.name || name == HEARTBEAT.name => text.parse().is_ok_and(|url| is_http_url(&url)),
+        name if name == WEBHOOK.name || name == HEARTBEAT.name => AlertUrl::parse(text).is_some(),
+        name if name == WEBHOOK_HEADER.name => match AlertHeader::parse(text) {
+            Some(header) if header.is_reserved() => return Err(format!("cannot replace the field {}", header.name)),
+            header => header.is_some(),
+        },
         _ => true,
     };
     is_valid
@@ -49,18 +56,22 @@ pub(crate) async fn check_setting(context: &Context, name: &str, value: Option<&
         return Ok(());
     };
     validate_alert_setting(setting, text).map_err(|error| AdminError::new(Kind::Usage, format!("{name} {error}")))?;
-    let level = context
-        .store
-        .groups()
-        .check_level(GroupId::DIRECTORY, feature_level::ALERTS)
-        .await;
-    if let Some(refusal) = level.map_err(consensus::ProposeError::from)? {
-        return Err(refusal.into());
+    crate::settings::check_level(context, level(name, text)).await?;
+    let directory = context.store.directory();
+    if name == WEBHOOK.name
+        && directory
+            .query(|reader| reader.setting(WEBHOOK_HEADER.name))
+            .await?
+            .is_some()
+    {
+        let header = WEBHOOK_HEADER.name;
+        add_warning(Some(format!(
+            "{header} is sent to this URL too: clear it if it is for another service"
+        )));
     }
     if name != TO.name {
         return Ok(());
     }
-    let directory = context.store.directory();
     directory.confirm().await?;
     let addresses: Vec<Address> = list_items(text).flat_map(|item| Address::parse(&item)).collect();
     for address in addresses {
@@ -75,10 +86,13 @@ pub(crate) async fn check_setting(context: &Context, name: &str, value: Option<&
     Ok(())
 }
 
-fn is_http_url(url: &Uri) -> bool {
-    let has_host = url.authority().is_some_and(|authority| {
-        let has_valid_port = authority.as_str() == authority.host() || authority.port_u16().is_some();
-        !authority.host().is_empty() && !authority.as_str().contains('@') && has_valid_port
-    });
-    has_host && matches!(url.scheme_str(), Some("http" | "https"))
+/// The feature level from which every node understands a value.
+fn level(name: &str, text: &str) -> u32 {
+    let is_option = name == WEBHOOK_HEADER.name
+        || (name == WEBHOOK_FORMAT.name && matches!(text, "ntfy" | "telegram"))
+        || AlertUrl::parse(text).is_some_and(|url| url.login.is_some());
+    match is_option {
+        true => feature_level::WEBHOOK_OPTIONS,
+        false => feature_level::ALERTS,
+    }
 }

@@ -38,6 +38,7 @@ mod testing;
 pub mod token_store;
 
 pub use admin_error::{AdminError, Kind};
+pub use alerts::request::{AlertHeader, AlertUrl};
 pub use alerts::validate_alert_setting;
 pub use backend::edges::Edges;
 pub use backend::operations::{ApprovedJob, Operations};

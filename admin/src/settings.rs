@@ -8,7 +8,7 @@ use admin_api::values::{clean_address, parse_duration, parse_retention, trim};
 use admin_error::{AdminError, Kind};
 use axum::Json;
 use axum::extract::State;
-use core_types::{Address, Domain};
+use core_types::{Address, Domain, GroupId, feature_level};
 use directory::Networks;
 use filter::screening::normalize_dns_lists;
 use queue::{ALL_DOMAINS, format_route, parse_route};
@@ -29,6 +29,12 @@ const ENFORCED_BY_EVERY_NODE: [&str; 4] = [
     directory::CHECK_FROM_SETTING,
     directory::DEFAULT_DOMAIN_SETTING,
     directory::TRUSTED_NETWORKS_SETTING,
+];
+
+const ACME_OPTIONS: [&str; 3] = [
+    api::certificates::ACME_EAB_KEY_ID.name,
+    api::certificates::ACME_EAB_MAC_KEY.name,
+    api::certificates::ACME_PROFILE.name,
 ];
 
 const RETENTION_TIMES: [&str; 2] = [api::retention::KEEP_DELETED.name, api::backup::KEEP.name];
@@ -103,7 +109,29 @@ async fn accepted(context: &Context, name: &str, value: Option<String>) -> Resul
     }
     crate::alerts::check_setting(context, name, value.as_deref()).await?;
     routes::check_level(context, name, value.as_deref()).await?;
+    if let Some(text) = &value {
+        if ACME_OPTIONS.contains(&name) {
+            check_level(context, feature_level::ACME_OPTIONS).await?;
+        } else if name == api::backup::TARGET.name {
+            check_target_level(context, text).await?;
+        }
+    }
     Ok(value)
+}
+
+/// Refuses unless the cluster has a feature level.
+pub(crate) async fn check_level(context: &Context, level: u32) -> Result<(), AdminError> {
+    let refusal = context.store.groups().check_level(GroupId::DIRECTORY, level).await;
+    let refusal = refusal.map_err(consensus::ProposeError::from)?;
+    refusal.map_or(Ok(()), |refusal| Err(refusal.into()))
+}
+
+/// Refuses to store a backup target that some node could not parse.
+pub(crate) async fn check_target_level(context: &Context, target: &str) -> Result<(), AdminError> {
+    match objects::has_addressing_option(target) {
+        true => check_level(context, feature_level::S3_ADDRESSING).await,
+        false => Ok(()),
+    }
 }
 
 async fn check_referrals(context: &Context, text: &str) -> Result<(), AdminError> {
@@ -194,6 +222,12 @@ fn validate(name: &str, value: Option<&str>) -> Result<(), AdminError> {
         (Some(text), _) if name == api::retention::DELETED_CAP.name => {
             must_be(api::retention::DeletedCap::parse(text).is_some())
         }
+        (Some(text), _) if name == api::certificates::ACME_EAB_MAC_KEY.name => {
+            must_be(acme::decode_mac_key(text).is_some())
+        }
+        (Some(text), _) if ACME_OPTIONS.contains(&name) => {
+            must_be(!text.is_empty() && text.bytes().all(|byte| byte.is_ascii_graphic()))
+        }
         (Some(text), ValueType::OneOf(words)) => must_be(words.contains(&text)),
         (Some(text), ValueType::Text(_)) => must_be(api::backup::is_valid(setting, text)),
         (Some(text), ValueType::HttpsUrl) => must_be(certificates::is_https_url(text)),
@@ -258,6 +292,33 @@ mod tests {
         test.groups.set_level(3);
         assert!(trust(Some("10.1.0.0/16")).await.is_ok());
     }
+
+    #[tokio::test(start_paused = true)]
+    async fn options_that_older_nodes_lack_need_the_upgraded_cluster() {
+        let (test, context, _) = crate::testing::site().await;
+        let accept = async |name, value: &str| accepted(&context, name, Some(value.to_owned())).await;
+        for (name, value) in [
+            ("acme.eab_key_id", "kid-1"),
+            ("acme.eab_mac_key", "c2VjcmV0"),
+            ("acme.profile", "shortlived"),
+            ("alerts.heartbeat", "https://ann:secret@monitor.test/"),
+            ("alerts.webhook", "https://ann:secret@chat.test/"),
+            ("alerts.webhook_format", "ntfy"),
+            ("alerts.webhook_format", "telegram"),
+            ("alerts.webhook_header", "Authorization: Bearer secret"),
+            ("backup.target", "s3://mail/a?addressing=virtual"),
+        ] {
+            test.groups.set_level(7);
+            let refused = accept(name, value).await.unwrap_err();
+            assert!(refused.message.contains("everpost cluster upgrade"), "{refused}");
+            test.groups.set_level(8);
+            assert_eq!(accept(name, value).await, Ok(Some(value.to_owned())));
+        }
+        test.groups.set_level(7);
+        assert!(accept("alerts.webhook", "https://chat.test/a@b").await.is_ok());
+        assert!(accept("backup.target", "s3://mail/a").await.is_ok());
+    }
+
     use admin_api::settings::Unset;
     use core_types::limits::SUBMISSION_RECIPIENTS;
     use state::directory::{POSTMASTER_SETTING, SUBMISSION_LIMIT_SETTING};

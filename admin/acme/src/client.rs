@@ -22,7 +22,7 @@ use state::records::{MergePolicy, Scope};
 use tokio::time::{sleep, timeout};
 
 use crate::lease::Challenge;
-use crate::plan::is_within;
+use crate::plan::{Plan, is_within};
 use crate::{Authority, DAY, HOUR, InfoError, Order, OrderError, RenewalInfo, records, renewal};
 
 /// The [`Authority`] that the settings name.
@@ -69,14 +69,17 @@ impl Client {
         placed.certificate().await?.ok_or(Error::Str("the certificate"))
     }
 
-    /// Places the order under the stored account. Registers one if there is none, or if the server has forgotten it.
+    /// Places the order under the stored account. Registers one if there is none, if the server has forgotten it, or if
+    /// the settings name another external account.
     async fn place(&self, order: &Order<'_>, http: &Http, is_forgotten: bool) -> Result<instant_acme::Order, Error> {
         let plan = order.plan;
         let stored = self.directory.load::<records::Account>(&Scope::Cluster, &plan.url);
         let mut stored = stored.await.map_err(failed)?;
         let contact = plan.contact.as_ref().map(|address| format!("mailto:{address}"));
         let contacts: Vec<&str> = contact.as_deref().into_iter().collect();
-        let is_new = is_forgotten || stored.value.credentials.is_empty();
+        // RFC 8555 7.3.4: only a new account can be bound. A key that is cleared after its use changes nothing.
+        let is_rebound = plan.binding.key_id.is_some() && plan.binding.key_id != stored.value.eab_key_id;
+        let is_new = is_forgotten || is_rebound || stored.value.credentials.is_empty();
         let is_changed = is_new || stored.value.contact != plan.contact;
         let account = if is_new {
             let new = NewAccount {
@@ -85,7 +88,10 @@ impl Client {
                 only_return_existing: false,
             };
             let builder = Account::builder_with_http(Box::new(http.clone()));
-            let (account, credentials) = builder.create(&new, plan.url.clone(), None).await?;
+            let key = plan.binding.key().map_err(failed)?;
+            let created = builder.create(&new, plan.url.clone(), key.as_ref()).await;
+            let (account, credentials) = created.map_err(|error| explain_registration(error, key.is_some()))?;
+            stored.value.eab_key_id.clone_from(&plan.binding.key_id);
             stored.value.credentials = serde_json::to_string(&credentials)?;
             account
         } else {
@@ -100,13 +106,18 @@ impl Client {
             self.directory.save(&Scope::Cluster, stored).await.map_err(failed)?;
         }
         let identifiers = [Identifier::Dns(order.name.to_owned())];
+        check_profile(&account, plan)?;
+        let new_order = || match &plan.profile {
+            Some(profile) => NewOrder::new(&identifiers).profile(profile),
+            None => NewOrder::new(&identifiers),
+        };
         if let Some(replaced) = order.replaces.filter(|_| !is_new).and_then(renewal::identifier) {
-            match account.new_order(&NewOrder::new(&identifiers).replaces(replaced)).await {
+            match account.new_order(&new_order().replaces(replaced)).await {
                 Err(error) if may_concern_replaces(&error) && http.retry_after.load(Ordering::Relaxed) == 0 => {}
                 placed => return placed,
             }
         }
-        account.new_order(&NewOrder::new(&identifiers)).await
+        account.new_order(&new_order()).await
     }
 
     /// Replaces the account's key if the administrator wants that (RFC 8555 7.3.5).
@@ -304,6 +315,34 @@ async fn open_account(stored: &records::Account, http: &Http) -> Result<Account,
         .await
 }
 
+/// Adds the remedy if the server wants an external account binding, or may have refused the one that it got.
+fn explain_registration(error: Error, is_bound: bool) -> Error {
+    let is_required = matches!(&error, Error::Api(problem) if problem.r#type.as_deref() == Some(BINDING_REQUIRED));
+    let hint = match is_bound {
+        true if is_required || is_refusal(&error) => WRONG_BINDING,
+        false if is_required => LACKS_BINDING,
+        _ => return error,
+    };
+    failed(format!("{}; {hint}", describe(error)))
+}
+
+/// draft-ietf-acme-profiles: a client asks only for a profile that the directory lists. A server without the extension
+/// would ignore the name, and issue another kind of certificate.
+fn check_profile(account: &Account, plan: &Plan) -> Result<(), Error> {
+    let mut offered = Vec::from_iter(account.profiles().map(|profile| profile.name));
+    let Some(wanted) = plan.profile.as_deref().filter(|name| !offered.contains(name)) else {
+        return Ok(());
+    };
+    offered.sort_unstable();
+    Err(failed(match offered.is_empty() {
+        true => "the authority offers no profiles: clear `acme.profile`".to_owned(),
+        false => format!(
+            "the authority has no profile {wanted}: clear `acme.profile`, or set it to one of {}",
+            offered.join(", ")
+        ),
+    }))
+}
+
 /// Whether the server does not accept the account or its signature.
 fn is_refusal(error: &Error) -> bool {
     let Error::Api(problem) = error else { return false };
@@ -351,7 +390,13 @@ fn failed(error: impl ToString) -> Error {
 
 fn describe(error: Error) -> String {
     match error {
-        Error::Api(problem) => problem.to_string().replacen("API error", "the authority reports", 1),
+        Error::Api(problem) => {
+            let text = problem.to_string().replacen("API error", "the authority reports", 1);
+            match problem.r#type.as_deref() {
+                Some(INVALID_PROFILE) => format!("{text}; change or clear `acme.profile`"),
+                _ => text,
+            }
+        }
         Error::Json(_) => "the server's response is not ACME: check `acme.directory`".to_owned(),
         other => other.to_string(),
     }
@@ -410,6 +455,12 @@ impl HttpClient for Http {
 
 const NO_ACCOUNT: &str = "urn:ietf:params:acme:error:accountDoesNotExist";
 const ALREADY_REVOKED: &str = "urn:ietf:params:acme:error:alreadyRevoked";
+const BINDING_REQUIRED: &str = "urn:ietf:params:acme:error:externalAccountRequired";
+const INVALID_PROFILE: &str = "urn:ietf:params:acme:error:invalidProfile";
+const LACKS_BINDING: &str = "get a key for external account binding from the authority, and run \
+    `everpost cert enable --eab-key-id ID`";
+const WRONG_BINDING: &str = "check that `acme.eab_key_id` and `acme.eab_mac_key` are from this authority, and not \
+    expired or used up";
 const NOT_PUBLISHED: &str = "the TXT record did not appear: let the cluster serve or update this zone, or use http-01";
 const LACKS_HTTP: &str = "not every node has `listen.http`, and the authority may try any address of the name";
 /// How long a TXT record may take to appear.

@@ -6,6 +6,7 @@
 //!
 //! Not here: the HTTP listener, which asks [`http_response`]; DNS servers, which ask [`Records`].
 
+mod binding;
 mod client;
 mod lease;
 mod manager;
@@ -16,6 +17,7 @@ mod renewal;
 mod rotation;
 mod status;
 
+pub use binding::decode_mac_key;
 pub use client::Client;
 pub use manager::{Dependencies, Front, Manager, RsaKeys};
 pub use plan::parse_names;

@@ -3,12 +3,14 @@
 use std::collections::BTreeSet;
 
 use admin_types::certificates::{
-    ACME_CHALLENGE, ACME_CONTACT, ACME_DIRECTORY, ACME_EXTRA_NAMES, ACME_RSA, ACME_SKIP_NAMES,
+    ACME_CHALLENGE, ACME_CONTACT, ACME_DIRECTORY, ACME_EAB_KEY_ID, ACME_EAB_MAC_KEY, ACME_EXTRA_NAMES, ACME_PROFILE,
+    ACME_RSA, ACME_SKIP_NAMES,
 };
 use admin_types::settings::OFF;
 use core_types::{Domain, feature_level};
 use directory::{Directory, RecordError};
 
+use crate::binding::Binding;
 use crate::records::{self, CertificateId, Report};
 
 /// The settings of ACME while it is on.
@@ -16,6 +18,8 @@ pub(crate) struct Plan {
     /// The authority's directory.
     pub(crate) url: String,
     pub(crate) contact: Option<String>,
+    pub(crate) binding: Binding,
+    pub(crate) profile: Option<String>,
     /// DNS-01, or else HTTP-01.
     pub(crate) uses_dns: bool,
     /// Whether a node serves clients and cannot answer HTTP-01.
@@ -73,9 +77,16 @@ impl Plan {
         let mut fronts = reports.iter().flatten().filter(|report| report.is_front);
         let lacks_http = fronts.any(|report| !report.has_http);
         let contact = setting(ACME_CONTACT.name).await?;
+        let binding = Binding {
+            key_id: setting(ACME_EAB_KEY_ID.name).await?,
+            mac_key: setting(ACME_EAB_MAC_KEY.name).await?,
+        };
+        let profile = setting(ACME_PROFILE.name).await?;
         Ok(Some(Self {
             url,
             contact,
+            binding,
+            profile,
             uses_dns,
             lacks_http,
             wanted,
@@ -93,7 +104,15 @@ impl Plan {
     /// The settings that decide whether an order succeeds.
     pub(crate) fn method(&self) -> String {
         let challenge = if self.uses_dns { "dns-01" } else { "http-01" };
-        format!("{challenge} {} {}", self.url, self.contact.as_deref().unwrap_or("-"))
+        let mut method = format!("{challenge} {} {}", self.url, self.contact.as_deref().unwrap_or("-"));
+        // Older nodes compare the text too, so it grows only with the settings that they lack.
+        if let Some(profile) = &self.profile {
+            method += &format!(" profile={profile}");
+        }
+        if self.binding.is_set() {
+            method += &format!(" binding={}", self.binding.fingerprint());
+        }
+        method
     }
 }
 

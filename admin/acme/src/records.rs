@@ -143,6 +143,8 @@ pub struct Account {
     /// As `instant_acme` serializes them, with the key; empty without an account.
     pub(crate) credentials: String,
     pub(crate) contact: Option<String>,
+    /// The key identifier of the external account that it was bound to.
+    pub(crate) eab_key_id: Option<String>,
     /// The administrator wants the key replaced. The next order does that.
     pub(crate) wants_new_key: bool,
 }

@@ -49,6 +49,7 @@ pub(crate) async fn set(State(context): State<Context>, Body(mut target): Body<J
         )));
     }
     target.location = check_location(target.location)?;
+    crate::settings::check_target_level(&context, &target.location.address).await?;
     // Another node may have another file under the same path.
     let Location {
         address,

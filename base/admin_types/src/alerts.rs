@@ -35,7 +35,9 @@ pub const TO: Definition = Definition {
 /// The webhook.
 pub const WEBHOOK: Definition = Definition {
     name: "alerts.webhook",
-    value: ValueType::Text("a URL that starts with `https://` or `http://`, without a login before the host"),
+    value: ValueType::Text(
+        "a URL that starts with `https://` or `http://`, and may have `USER:PASSWORD@` before the host",
+    ),
     secret: true,
     help: "The URL to which alerts are posted, such as the incoming webhook of a chat channel.",
     guide: "operations/alerts.md#webhook",
@@ -45,10 +47,19 @@ pub const WEBHOOK: Definition = Definition {
 /// The webhook's payload.
 pub const WEBHOOK_FORMAT: Definition = Definition {
     name: "alerts.webhook_format",
-    value: ValueType::OneOf(&["text", "discord", "teams", "json"]),
-    default: Unset::Means("`discord` or `teams` for their URLs, otherwise `text`"),
+    value: ValueType::OneOf(&["text", "discord", "teams", "ntfy", "telegram", "json"]),
+    default: Unset::Means("`discord`, `teams`, `ntfy` or `telegram` for their URLs, otherwise `text`"),
     secret: false,
     help: "The payload that the webhook expects.",
+    ..WEBHOOK
+};
+
+/// A header field of the webhook's requests.
+pub const WEBHOOK_HEADER: Definition = Definition {
+    name: "alerts.webhook_header",
+    value: ValueType::Text("one HTTP header field in ASCII, such as `Authorization: Bearer TOKEN`"),
+    help: "A header field that is sent to the webhook, usually with an access token.",
+    guide: "operations/alerts.md#logins-and-tokens",
     ..WEBHOOK
 };
 

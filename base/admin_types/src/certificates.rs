@@ -106,6 +106,37 @@ pub const ACME_CHALLENGE: Definition = Definition {
     guide: "guides/https-and-certificates.md#certificates-by-acme",
 };
 
+/// The key identifier of an external account binding (RFC 8555 7.3.4).
+pub const ACME_EAB_KEY_ID: Definition = Definition {
+    name: "acme.eab_key_id",
+    scope: Scope::Cluster,
+    value: ValueType::Text("the key identifier from the certificate authority, without spaces"),
+    default: Unset::Means("none"),
+    secret: false,
+    help: "The key identifier for a certificate authority that demands an external account binding.",
+    guide: "guides/https-and-certificates.md#external-account-binding",
+};
+
+/// The MAC key of that binding.
+pub const ACME_EAB_MAC_KEY: Definition = Definition {
+    name: "acme.eab_mac_key",
+    value: ValueType::Text("the MAC key from the certificate authority, in base64url or base64"),
+    secret: true,
+    help: "The secret key of the external account binding.",
+    ..ACME_EAB_KEY_ID
+};
+
+/// The certificate profile.
+pub const ACME_PROFILE: Definition = Definition {
+    name: "acme.profile",
+    scope: Scope::Cluster,
+    value: ValueType::Text("the name of one of the certificate authority's profiles, without spaces"),
+    default: Unset::Means("none, and the authority chooses"),
+    secret: false,
+    help: "The profile that certificates are ordered with. It decides their lifetime and their extensions.",
+    guide: "guides/https-and-certificates.md#profiles",
+};
+
 /// More names.
 pub const ACME_EXTRA_NAMES: Definition = Definition {
     name: "acme.extra_names",

@@ -85,15 +85,18 @@ pub fn has_versions_option(target: &str) -> bool {
     matches!(s3::Location::parse(target), Ok(Some(location)) if location.versions.is_some())
 }
 
+/// Whether a target has the `addressing` option, which older nodes refuse.
+#[must_use]
+pub fn has_addressing_option(target: &str) -> bool {
+    matches!(s3::Location::parse(target), Ok(Some(location)) if location.addressing.is_some())
+}
+
 /// Why [`Traffic::Bulk`] to a target has to wait for another uplink, if it has to. A folder never waits.
 pub async fn reason_to_wait(target: &str) -> Option<&'static str> {
     let location = s3::Location::parse(target).ok()??;
     let environment = |name: &str| std::env::var(name).ok();
-    let host = match location.endpoint(environment).ok()? {
-        Some(url) => url.host_str()?.to_owned(),
-        None => s3::aws_host(&location.region(environment)),
-    };
-    outbound::dial::reason_to_wait(&host).await
+    let server = location.server(environment).ok()?;
+    outbound::dial::reason_to_wait(server.host_str()?).await
 }
 
 /// A folder, or a prefix in an S3 bucket. It displays as its location.
@@ -307,7 +310,11 @@ impl Store {
     }
 
     fn failed(&self, verb: &str, name: &str, cause: &str) -> Error {
-        Error(format!("cannot {verb} {}: {cause}", self.path(name)))
+        Error(format!(
+            "cannot {verb} {}: {cause}{}",
+            self.path(name),
+            s3::advice(cause)
+        ))
     }
 }
 

@@ -30,6 +30,15 @@ pub(crate) struct Location {
     endpoint: Option<String>,
     region: Option<String>,
     pub(crate) versions: Option<Versions>,
+    pub(crate) addressing: Option<Addressing>,
+}
+
+/// Where a request names the bucket. Without the option it is in the path.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Addressing {
+    Path,
+    /// In front of the endpoint's host name.
+    Virtual,
 }
 
 /// What happens to the old versions of a deleted object. Without the option they are kept, with a warning.
@@ -72,28 +81,51 @@ impl Location {
                 ("versions", "keep") => location.versions = Some(Versions::Keep),
                 ("versions", "erase") => location.versions = Some(Versions::Erase),
                 ("versions", _) => return Err(invalid("the option versions must be keep or erase")),
+                ("addressing", "path") => location.addressing = Some(Addressing::Path),
+                ("addressing", "virtual") if bucket.split('.').all(is_label) => {
+                    location.addressing = Some(Addressing::Virtual);
+                }
+                ("addressing", "virtual") => {
+                    return Err(invalid(
+                        "with addressing=virtual, the bucket's name must be a host name in lower case",
+                    ));
+                }
+                ("addressing", _) => return Err(invalid("the option addressing must be path or virtual")),
                 (key, _) => return Err(invalid(&format!("unknown option {key:?}"))),
             }
         }
         Ok(Some(location))
     }
 
-    /// The server that the URL or the environment names. `None` means AWS.
-    pub(crate) fn endpoint(&self, environment: impl Fn(&str) -> Option<String>) -> Result<Option<Url>, String> {
+    /// Where requests go: the endpoint, and with virtual-hosted addressing the bucket's name in front of its host.
+    pub(crate) fn server(&self, environment: impl Fn(&str) -> Option<String>) -> Result<Url, String> {
+        let mut url = self.endpoint(environment)?;
+        if self.addressing == Some(Addressing::Virtual) {
+            let host = url
+                .domain()
+                .ok_or("addressing=virtual needs an endpoint with a host name, not an IP address")?;
+            let host = format!("{}.{host}", self.bucket);
+            url.set_host(Some(&host))
+                .map_err(|error| format!("{host:?} is not a host name: {error}"))?;
+        }
+        Ok(url)
+    }
+
+    /// The server that the URL or the environment names, or else that of AWS for the region.
+    fn endpoint(&self, environment: impl Fn(&str) -> Option<String>) -> Result<Url, String> {
         let variable = |name| trimmed(environment(name));
         let mut names = ["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL", "AWS_ENDPOINT"].into_iter();
-        let Some(endpoint) = self.endpoint.clone().or_else(|| names.find_map(variable)) else {
-            return Ok(None);
-        };
+        let endpoint = self.endpoint.clone().or_else(|| names.find_map(variable));
+        let endpoint = endpoint.unwrap_or_else(|| format!("s3.{}.amazonaws.com", self.region(&environment)));
         let scheme = if endpoint.contains("://") { "" } else { "https://" };
         match Url::parse(&format!("{scheme}{endpoint}")) {
-            Ok(url) if matches!(url.scheme(), "http" | "https") => Ok(Some(url)),
+            Ok(url) if matches!(url.scheme(), "http" | "https") => Ok(url),
             _ => Err(format!("the endpoint {endpoint:?} is not an HTTP or HTTPS URL")),
         }
     }
 
     /// The region that the URL or the environment names, or else AWS's default.
-    pub(crate) fn region(&self, environment: impl Fn(&str) -> Option<String>) -> String {
+    fn region(&self, environment: impl Fn(&str) -> Option<String>) -> String {
         let mut names = ["AWS_REGION", "AWS_DEFAULT_REGION"].into_iter();
         let named = || names.find_map(|name| trimmed(environment(name)));
         self.region
@@ -103,9 +135,19 @@ impl Location {
     }
 }
 
-/// AWS's server for a region.
-pub(crate) fn aws_host(region: &str) -> String {
-    format!("s3.{region}.amazonaws.com")
+/// RFC 1123 2.1, in lower case: DNS ignores case, so a capital would name another bucket.
+fn is_label(text: &str) -> bool {
+    let is_allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
+    (1..=63).contains(&text.len()) && text.chars().all(is_allowed) && text.trim_matches('-') == text
+}
+
+/// What to do about a server's refusal of path style. These are the codes of Alibaba OSS and Tencent COS.
+pub(crate) fn advice(cause: &str) -> &'static str {
+    let codes = ["SecondLevelDomainForbidden", "PathStyleDomainForbidden"];
+    match codes.iter().any(|code| cause.contains(code)) {
+        true => "; add the option addressing=virtual to the target",
+        false => "",
+    }
 }
 
 /// The value of an environment variable, unless it is blank.
@@ -156,18 +198,16 @@ impl Bucket {
         if region.is_empty() || !region.chars().all(|c| c.is_ascii_alphanumeric() || "-_".contains(c)) {
             return Err(failed(&format!("{region:?} is not a region")));
         }
-        let mut base = format!("https://{}", aws_host(&region));
-        let mut options = ClientOptions::new();
-        if let Some(url) = location.endpoint(&environment).map_err(|cause| failed(&cause))? {
-            let is_plain = url.scheme() == "http";
-            options = options.with_allow_http(is_plain);
-            base = url.as_str().trim_end_matches('/').to_owned();
-        }
+        let server = location.server(&environment).map_err(|cause| failed(&cause))?;
+        let options = ClientOptions::new().with_allow_http(server.scheme() == "http");
+        let base = server.as_str().trim_end_matches('/');
+        let is_virtual = location.addressing == Some(Addressing::Virtual);
         // Without credentials, the builder would set up a client for the instance metadata service.
         let builder = AmazonS3Builder::new()
             .with_access_key_id(&id)
             .with_secret_access_key(&secret)
-            .with_endpoint(&base)
+            .with_endpoint(base)
+            .with_virtual_hosted_style_request(is_virtual)
             .with_bucket_name(&location.bucket)
             .with_disable_bulk_delete(true);
         let transport = Transport {
@@ -194,7 +234,10 @@ impl Bucket {
         Ok(Self {
             client: client.map_err(|error| failed(&cause(&error)))?,
             transport,
-            url: format!("{base}/{}", location.bucket),
+            url: match is_virtual {
+                true => base.to_owned(),
+                false => format!("{base}/{}", location.bucket),
+            },
             prefix: location.prefix.clone(),
             versions: location.versions,
         })

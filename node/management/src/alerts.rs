@@ -18,6 +18,7 @@ mod protocol;
 mod settings;
 #[cfg(test)]
 mod tests;
+mod webhook;
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;

@@ -195,7 +195,7 @@ def test_bad_input(site):
         ("ignore", "DISK_FULL", 2),
         ("webhook", f"chat.test/{SECRET}", 2),
         ("webhook", f"https://chat.test:99999/{SECRET}", 2),
-        ("heartbeat", f"https://me:pw@chat.test/{SECRET}", 2),
+        ("heartbeat", f"https://me:p/w@chat.test/{SECRET}", 2),
     ]:
         result = site.set(f"alerts.{name}", value, check=False)
         assert result[0] == code and SECRET not in str(result), result

@@ -16,7 +16,7 @@ CREDENTIALS = {"AWS_ACCESS_KEY_ID": "tester", "AWS_SECRET_ACCESS_KEY": "not-a-se
 class Seaweed(Program):
     """One bucket, with its data in a new `directory`. `WEED` names the program if it is not on the path."""
 
-    def __init__(self, directory, bucket=BUCKET):
+    def __init__(self, directory, bucket=BUCKET, options=()):
         # SeaweedFS also reads its flags from the environment, and the CI scripts keep a path in DEBUG.
         weed = ["env", "-u", "DEBUG", need(os.environ.get("WEED", "weed"))]
         directory.mkdir()
@@ -29,7 +29,7 @@ class Seaweed(Program):
         command = [*weed, "server", f"-dir={directory}", f"-ip={HOST}", f"-ip.bind={HOST}", "-master.telemetry=false"]
         command += ["-s3", f"-s3.config={directory}/s3.json", "-s3.port.iceberg=0", "-master.volumeSizeLimitMB=256"]
         command += ["-volume.max=32", "-volume.minFreeSpace=0", *(f"-{name}={port}" for name, port in ports.items())]
-        super().__init__(command, directory / "log")
+        super().__init__([*command, *options], directory / "log")
         master = f"{HOST}:{ports['master.port']}.{ports['master.port.grpc']}"
         try:
             wait_for("SeaweedFS", lambda: self.child.poll() is not None or listens(HOST, self.port), 120, 0.2)

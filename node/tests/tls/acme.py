@@ -71,8 +71,8 @@ class AcmeCluster(Cluster):
         self.wait_clean()
         self.everpost("domain", "add", DOMAIN)
 
-    def start_pebble(self, lifetime):
-        """Each start has a new root certificate, and knows no account."""
+    def start_pebble(self, lifetime, **options):
+        """Each start has a new root certificate, and knows no account. `options` go into its configuration."""
         certificate, key = self.authority.issue(self.ca_name)
         settings = {
             "listenAddress": f"{PEBBLE}:{self.base + 55}",
@@ -82,6 +82,7 @@ class AcmeCluster(Cluster):
             "httpPort": self.base + 1081,
             "tlsPort": self.base + 1444,
             "certificateValidityPeriod": lifetime,
+            **options,
         }
         config = self.outside / "pebble.json"
         config.write_text(json.dumps({"pebble": settings}))

@@ -55,7 +55,9 @@ impl Tier {
             let (directory, scope) = (self.store.directory(), Scope::Domain(domain.clone()));
             directory.confirm().await?;
             let is_strict = change.durability == Some(Durability::Strict);
-            let level = if change.since == Some(AgeSince::Access) {
+            let level = if change.tier.as_deref().is_some_and(objects::has_addressing_option) {
+                feature_level::S3_ADDRESSING
+            } else if change.since == Some(AgeSince::Access) {
                 feature_level::TIER_BY_ACCESS
             } else if change.tier.as_deref().is_some_and(objects::has_versions_option) {
                 feature_level::S3_VERSIONS

@@ -1,5 +1,7 @@
 //! The grammar of `everpost cert`.
 
+use std::path::PathBuf;
+
 use clap::Subcommand;
 
 /// `everpost cert VERB`
@@ -16,6 +18,15 @@ pub enum Cert {
         /// `http-01`, which needs port 80, or `dns-01`, which needs DNS that the cluster serves or updates.
         #[arg(long)]
         challenge: Option<String>,
+        /// The authority's certificate profile, such as `shortlived`.
+        #[arg(long, value_name = "NAME")]
+        profile: Option<String>,
+        /// The key identifier for external account binding. The MAC key is read from standard input.
+        #[arg(long, value_name = "ID")]
+        eab_key_id: Option<String>,
+        /// Read the MAC key from this file instead.
+        #[arg(long, value_name = "FILE", requires = "eab_key_id")]
+        eab_mac_key_file: Option<PathBuf>,
     },
     /// Stop ordering certificates. Those that exist are served until they expire.
     Disable,

@@ -1,10 +1,13 @@
 //! `everpost cert`: certificates by ACME.
 
-use admin_api::certificates::{ACME_CHALLENGE, ACME_CONTACT, ACME_DIRECTORY, Certificate, LETS_ENCRYPT, Renew};
+use admin_api::certificates::{
+    ACME_CHALLENGE, ACME_CONTACT, ACME_DIRECTORY, ACME_EAB_KEY_ID, ACME_EAB_MAC_KEY, ACME_PROFILE, Certificate,
+    LETS_ENCRYPT, Renew,
+};
 use admin_api::settings::Definition;
 use admin_api::values::format_time;
 use admin_api::{Setting, endpoints};
-use admin_client::{Failure, output};
+use admin_client::{Failure, output, password};
 
 use super::Session;
 use crate::cli::Cert;
@@ -20,8 +23,19 @@ impl Session {
                 contact,
                 directory,
                 challenge,
+                profile,
+                eab_key_id,
+                eab_mac_key_file,
             } => {
-                for (definition, value) in [(ACME_CONTACT, contact), (ACME_CHALLENGE, challenge)] {
+                let read = |_| password::read(None, eab_mac_key_file.as_deref());
+                let mac_key = eab_key_id.as_ref().map(read).transpose()?;
+                for (definition, value) in [
+                    (ACME_EAB_MAC_KEY, mac_key),
+                    (ACME_EAB_KEY_ID, eab_key_id),
+                    (ACME_PROFILE, profile),
+                    (ACME_CONTACT, contact),
+                    (ACME_CHALLENGE, challenge),
+                ] {
                     if value.is_some() {
                         let setting = setting(definition, value);
                         self.client.send(endpoints::SET_SETTING, &setting).await?;

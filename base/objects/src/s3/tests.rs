@@ -216,3 +216,27 @@ async fn versions_are_kept_unless_the_target_asks_to_erase_them() {
             .contains("keep or erase")
     );
 }
+
+#[test]
+fn virtual_addressing_puts_the_bucket_in_front_of_the_host() {
+    let server = |target: &str| {
+        let location = Location::parse(target).map_err(|error| error.0)?.unwrap();
+        location.server(|_| None).map(String::from)
+    };
+    for (options, expected) in [
+        ("region=eu-1", "https://s3.eu-1.amazonaws.com/"),
+        ("region=eu-1&addressing=path", "https://s3.eu-1.amazonaws.com/"),
+        ("region=eu-1&addressing=virtual", "https://b.s3.eu-1.amazonaws.com/"),
+        ("addressing=virtual&endpoint=s3.test:9000", "https://b.s3.test:9000/"),
+    ] {
+        assert_eq!(server(&format!("s3://b/p?{options}")).unwrap(), expected);
+    }
+    for (target, reason) in [
+        ("s3://b?addressing=dns", "path or virtual"),
+        ("s3://B?addressing=virtual", "lower case"),
+        ("s3://a..b?addressing=virtual", "lower case"),
+        ("s3://b?addressing=virtual&endpoint=http://[::1]", "IP address"),
+    ] {
+        assert!(server(target).unwrap_err().contains(reason), "{target}");
+    }
+}

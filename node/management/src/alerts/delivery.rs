@@ -14,6 +14,7 @@ use outbound::https::{self, Request};
 use super::ledger::Alert;
 use super::notification::Notification;
 use super::settings::{Destination, Settings};
+use super::webhook::{RequestError, heartbeat};
 use crate::Backend;
 
 /// Without `alerts` it sends a test.
@@ -40,15 +41,8 @@ pub(super) fn send<'a>(
                 let message = compose(Composer::new(), store, &notification, address);
                 queue::send_direct(store, backend.egress.as_ref(), address, message.into()).await
             }
-            Some(Destination::Webhook(url, format)) => {
-                let request = Request::post(url).header("Content-Type", "application/json");
-                exchange(
-                    http,
-                    request.body(notification.payload(*format).to_string().into()).ok(),
-                )
-                .await
-            }
-            Some(Destination::Heartbeat(url)) => exchange(http, Request::get(url).body(Bytes::new()).ok()).await,
+            Some(Destination::Webhook(webhook)) => exchange(http, webhook.request(&notification)).await,
+            Some(Destination::Heartbeat(url)) => exchange(http, heartbeat(url)).await,
         }
     };
     Box::pin(async move {
@@ -95,8 +89,8 @@ async fn deliver(store: &MailStore, account: &Account, bytes: &[u8]) -> Result<(
         .map(drop)
 }
 
-async fn exchange(http: &https::Client, request: Option<Request<Bytes>>) -> Result<(), String> {
-    let request = request.ok_or("the URL is malformed")?;
+async fn exchange(http: &https::Client, request: Result<Request<Bytes>, RequestError>) -> Result<(), String> {
+    let request = request.map_err(|error| error.to_string())?;
     match http.notify(request).await.map_err(|error| error.to_string())? {
         status if status.is_success() => Ok(()),
         status => Err(format!("the server answered {status}")),

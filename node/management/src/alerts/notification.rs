@@ -21,19 +21,28 @@ pub(super) enum Format {
     Discord,
     /// An Adaptive Card.
     Teams,
+    /// Plain text, with the subject and the priority in header fields.
+    Ntfy,
+    /// The form of the Bot API's `sendMessage`.
+    Telegram,
     /// The text, and the events for a program.
     Json,
 }
 
 impl Format {
-    pub(super) fn choose(setting: Option<&str>, url: &str) -> Self {
-        let url: Uri = url.parse().unwrap_or_default();
+    pub(super) fn choose(setting: Option<&str>, url: &Uri) -> Self {
+        // With a template, ntfy wants JSON.
+        let has_template = parameters(url).any(|(name, _)| matches!(name, "tpl" | "template" | "x-template"));
         let host = format!(".{}", url.host().unwrap_or_default().to_lowercase());
         let is_in = |domains: &[&str]| domains.iter().any(|domain| host.ends_with(domain));
         match setting {
             Some("discord") => Self::Discord,
             Some("teams") => Self::Teams,
+            Some("ntfy") => Self::Ntfy,
+            Some("telegram") => Self::Telegram,
             Some("json") => Self::Json,
+            None if is_in(&[".ntfy.sh"]) && !has_template => Self::Ntfy,
+            None if is_in(&[".api.telegram.org"]) => Self::Telegram,
             None if is_in(&[".discord.com", ".discordapp.com"]) && !url.path().ends_with("/slack") => Self::Discord,
             None if is_in(&[".logic.azure.com", ".powerplatform.com", ".webhook.office.com"]) => Self::Teams,
             _ => Self::Text,
@@ -58,16 +67,23 @@ impl Notification<'_> {
         self.alerts.iter().map(paragraph).collect::<Vec<_>>().join("\n")
     }
 
+    /// The body after the cluster's name, for a chat without subjects.
+    pub(super) fn chat_text(&self) -> String {
+        format!("[Everpost {}] {}", self.domain, self.body())
+    }
+
+    /// Whether an error is still open.
+    pub(super) fn is_urgent(&self) -> bool {
+        let mut alerts = self.alerts.iter();
+        alerts.any(|alert| alert.is_open() && alert.severity == Health::Error)
+    }
+
+    /// The body for a format that is JSON.
     pub(super) fn payload(&self, format: Format) -> Value {
-        let full = format!("[Everpost {}] {}", self.domain, self.body());
         // Checks quote remote servers, and Slack reads angle brackets as links and mentions.
-        let mut text = full.trim_end().replace('<', "‹").replace('>', "›");
-        if text.len() > CHAT_BYTES_MAX {
-            text.truncate(text.floor_char_boundary(CHAT_BYTES_MAX));
-            text += "…\nRun `everpost status` for the rest.";
-        }
+        let text = shorten(&self.chat_text().replace('<', "‹").replace('>', "›"));
         match format {
-            Format::Text => json!({ "text": text }),
+            Format::Text | Format::Ntfy | Format::Telegram => json!({ "text": text }),
             Format::Discord => json!({ "content": text, "allowed_mentions": { "parse": [] } }),
             Format::Teams => {
                 let block = |line: &str| json!({ "type": "TextBlock", "text": line, "wrap": true });
@@ -82,6 +98,22 @@ impl Notification<'_> {
             }
         }
     }
+}
+
+/// Cuts a text to the size that every chat service takes.
+pub(super) fn shorten(text: &str) -> String {
+    let mut text = text.trim_end().to_owned();
+    if text.len() > CHAT_BYTES_MAX {
+        text.truncate(text.floor_char_boundary(CHAT_BYTES_MAX));
+        text += "…\nRun `everpost status` for the rest.";
+    }
+    text
+}
+
+/// The names and values in a URL's query, still encoded.
+pub(super) fn parameters(url: &Uri) -> impl Iterator<Item = (&str, &str)> {
+    let pairs = url.query().unwrap_or_default().split('&');
+    pairs.filter_map(|pair| pair.split_once('='))
 }
 
 fn title(alert: &Alert) -> String {

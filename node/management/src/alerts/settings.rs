@@ -11,7 +11,7 @@ use filter::daily_report::resolve_recipient;
 use state::ReadError;
 use state::directory::Reader;
 
-use super::notification::Format;
+use super::webhook::Webhook;
 
 /// It holds secret URLs, and so has no `Debug`.
 #[derive(Default)]
@@ -32,7 +32,7 @@ pub(super) enum Destination {
     Remote(Address),
     /// A local address that no longer exists.
     Unknown,
-    Webhook(String, Format),
+    Webhook(Webhook),
     Heartbeat(String),
 }
 
@@ -92,8 +92,12 @@ fn destinations(reader: &Reader<'_>) -> Result<BTreeMap<String, Destination>, Re
         }
     }
     if let Some(url) = reader.setting(api::WEBHOOK.name)? {
-        let format = Format::choose(reader.setting(api::WEBHOOK_FORMAT.name)?.as_deref(), &url);
-        all.insert(WEBHOOK.to_owned(), Destination::Webhook(url, format));
+        let webhook = Webhook {
+            url,
+            format: reader.setting(api::WEBHOOK_FORMAT.name)?,
+            header: reader.setting(api::WEBHOOK_HEADER.name)?,
+        };
+        all.insert(WEBHOOK.to_owned(), Destination::Webhook(webhook));
     }
     if let Some(url) = reader.setting(api::HEARTBEAT.name)? {
         all.insert(HEARTBEAT.to_owned(), Destination::Heartbeat(url));

@@ -10,6 +10,7 @@ use super::ledger::State::{Firing, Reminder, Resolved};
 use super::ledger::{Ledger, State};
 use super::notification::{Format, Notification};
 use super::settings::{Destination, Settings};
+use super::webhook::Webhook;
 
 /// A coordinator with the destination `up`, which accepts everything, and `down`, which accepts nothing.
 #[derive(Default)]
@@ -175,7 +176,7 @@ fn each_chat_service_gets_its_payload() {
             "/attachments/0/content/body/0/text",
         ),
     ] {
-        let payload = notification.payload(Format::choose(None, url));
+        let payload = notification.payload(Format::choose(None, &url.parse().unwrap()));
         let text = payload.pointer(pointer).unwrap().as_str().unwrap();
         assert!(
             text.starts_with("[Everpost example.org] ERROR DISK_LOW (node 1)"),
@@ -184,4 +185,28 @@ fn each_chat_service_gets_its_payload() {
         assert!(text.len() <= 2000 && !text.contains('<'), "{text}");
         assert_eq!(payload.as_object().unwrap().len(), keys);
     }
+}
+
+#[test]
+fn ntfy_and_telegram_are_recognized_and_get_a_hostile_name_as_text() {
+    let mut site = Site::new();
+    site.run(4, 1, &[disk(Health::Error).about_node(1)]);
+    let alerts = &site.ledger.pending("down", site.now);
+    let domain = "a\r\nX-Click: b&parse_mode=HTML";
+    let request = |url: &str| {
+        let (url, format, header) = (url.to_owned(), None, None);
+        let webhook = Webhook { url, format, header };
+        webhook.request(&Notification { domain, alerts }).unwrap()
+    };
+    let ntfy = request("https://ntfy.sh/topic");
+    assert_eq!(ntfy.headers().len(), 3);
+    assert_eq!(ntfy.headers()["x-priority"], "high");
+    assert!(ntfy.body().starts_with(b"ERROR DISK_LOW (node 1)"));
+    let template = request("https://ntfy.sh/topic?tpl=1&m={{.text}}");
+    assert_eq!(template.headers()["content-type"], "application/json");
+    let telegram = request("https://api.telegram.org/bot1:x/sendMessage?chat_id=-5&parse_mode=HTML");
+    assert_eq!(telegram.uri(), "https://api.telegram.org/bot1:x/sendMessage");
+    let fields = str::from_utf8(telegram.body()).unwrap().split('&');
+    let names = Vec::from_iter(fields.map(|field| field.split_once('=').unwrap().0));
+    assert_eq!(names, ["chat_id", "text", "link_preview_options"]);
 }
