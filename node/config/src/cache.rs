@@ -4,7 +4,7 @@ use crate::{Config, IndexEngine};
 
 const MIB: u64 = 1024 * 1024;
 /// Reason: a flush of the index, and the log that a restart replays, should stay short with a large budget too.
-const FLUSH_BYTES_MAX: u64 = 16 * MIB;
+const FLUSH_BYTES_MAX: u64 = 24 * MIB;
 
 /// What each cache is told, in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -17,7 +17,8 @@ pub struct CacheSizes {
     pub spam_models: usize,
     /// The index engine's cache: 3/32. sled is told half, since it counts a page by its size on disk.
     pub index: u64,
-    /// The size at which the write-back table is flushed: 2/16 hold two tables of twice that size.
+    /// The size at which the write-back table is flushed: 2/16 hold two tables of a third more. Each flush rewrites
+    /// most pages that are keyed by a hash, so a larger table writes less for each message.
     pub index_flush: usize,
     /// Recent log entries: 1/32. The log is told half, since an entry may keep a larger buffer alive.
     pub log: usize,
@@ -51,7 +52,7 @@ impl Config {
                 .index_cache_mib
                 .map_or(index, |mib| mib.saturating_mul(MIB))
                 .max(MIB / 2),
-            index_flush: bytes((sixteenth / 2).clamp(MIB / 4, FLUSH_BYTES_MAX)),
+            index_flush: bytes((sixteenth / 4 * 3).clamp(MIB / 4, FLUSH_BYTES_MAX)),
             log: bytes(sixteenth / 4),
             search_batch: bytes(sixteenth.clamp(MIB, 8 * MIB)),
         }

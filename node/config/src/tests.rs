@@ -202,7 +202,7 @@ fn the_caches_share_one_budget_and_the_index_may_have_its_own() {
     let sizes = |more: &str| parse(&format!("{more}\n{SMALL}"), &[]).unwrap().cache_sizes();
     for (more, mib) in [("", 256), ("cache_mib = 16", 16), ("cache_mib = '512MiB'", 512)] {
         let sizes = sizes(more);
-        let doubled = sizes.index as usize + 2 * sizes.index_flush + sizes.log;
+        let doubled = sizes.index as usize + sizes.index_flush / 3 * 4 + sizes.log;
         assert_eq!(
             sizes.mailboxes + sizes.remote + sizes.spam_models + 2 * doubled,
             mib << 20

@@ -42,7 +42,7 @@ const SPACE_BYTES_MAX: usize = 48 * 1024 * 1024;
 pub struct WriteBack {
     engine: Arc<dyn KvEngine>,
     pool: Arc<dyn BlockingPool>,
-    /// The size of the active table at which it is flushed. At twice the size writers wait, so two tables hold four times as
+    /// The size of the active table at which it is flushed. At a third more, writers wait. So two tables hold 8/3 times as
     /// much at most, plus the batches that crossed the limit.
     flush_bytes: usize,
     /// See [`Self::check_space_on`].
@@ -154,7 +154,7 @@ impl WriteBack {
     /// Back-pressure. The runtime moves this thread's other tasks to another thread while it waits.
     fn make_room(&self) -> Result<(), KvError> {
         let mut written = Ok(());
-        while written.is_ok() && self.tables().active_bytes / 2 >= self.flush_bytes {
+        while written.is_ok() && self.tables().active_bytes / 4 * 3 >= self.flush_bytes {
             self.pool.run_here(&mut || written = self.write_frozen());
             self.freeze();
             self.wake.notify_one();

@@ -236,9 +236,9 @@ async fn the_last_flush_is_followed_by_one_more_checkpoint() {
 async fn a_full_disk_refuses_writes_at_the_bound_and_loses_none() {
     let engine = Arc::new(Failing::default());
     *engine.error.lock() = Some(KvError::Full);
-    let layer = over(engine.clone(), 1000);
+    let layer = over(engine.clone(), 1500);
     let accepted = (0..1000).take_while(|row| put(&layer, &format!("{row:04}"), "").is_ok());
-    assert_eq!(accepted.count(), 40, "two tables of twice the flush size");
+    assert_eq!(accepted.count(), 40, "two tables of a third more than the flush size");
     tokio::time::sleep(Duration::from_secs(10)).await;
     assert!(matches!(layer.checkpoint(), Err(KvError::Full)));
     assert_eq!((layer.damage(), all(&*layer).len()), (None, 40));
