@@ -82,8 +82,14 @@ pub(crate) fn bind_all<'a>(
         if let Some(pages) = self_service {
             https = https.merge(pages);
         }
-        let https = web::with_hsts(https, context.directory.clone(), Arc::clone(tls));
-        let routers = [("https", true, https), ("http", false, web::http_router(context))];
+        let (proxies, http) = (http_proxies(&cluster.config), web::http_router(context.clone()));
+        let proxied = proxies.only(https.clone(), http.clone());
+        let https = proxies.in_front_of(web::with_hsts(https, context.directory, Arc::clone(tls)));
+        let routers = [
+            ("https", true, https),
+            ("http", false, http),
+            ("proxied", false, proxied),
+        ];
         for (service, implicit_tls, router) in routers {
             let budget = cluster.request_memory.clone();
             let serve = move |connection: Connection| web::serve(connection, router.clone(), &budget);
@@ -91,6 +97,13 @@ pub(crate) fn bind_all<'a>(
         }
         Ok(bind.bound)
     })
+}
+
+pub(crate) fn http_proxies(config: &config::Config) -> web::Proxies {
+    web::Proxies {
+        networks: config.listen.http_proxies.clone(),
+        writes_forwarded: config.listen.forwarded_header == config::ForwardedHeader::Forwarded,
+    }
 }
 
 pub(crate) fn web_context(cluster: &Cluster) -> web::Context {
@@ -142,8 +155,9 @@ impl Binding {
             let Some(listener) = bind(&self.cluster, service, address).await? else {
                 continue;
             };
+            // One proxy may pass on mail by TCP and web requests by HTTP.
             let proxies = self.cluster.config.listen.proxies.clone();
-            let listener = ProxyListener::new(listener, move |peer| proxies.contains(peer));
+            let listener = ProxyListener::new(listener, move |peer| service != "proxied" && proxies.contains(peer));
             let has_tls = !self.cluster.config.listen.is_starttls_off(service, address);
             let listening = Listening {
                 tls: has_tls.then(|| Arc::clone(&self.tls)),
@@ -182,7 +196,7 @@ impl Binding {
         let limiter = self.limiter.listener();
         let limiter = match service {
             "smtp" | "lmtp" | "http" => limiter,
-            "https" => limiter.with_logins().raised_to(HTTPS_CONNECTIONS_PER_ADDRESS_MAX),
+            "https" | "proxied" => limiter.with_logins().raised_to(HTTPS_CONNECTIONS_PER_ADDRESS_MAX),
             _ => limiter.with_logins(),
         };
         self.bound.push((service, limiter.clone()));

@@ -709,6 +709,7 @@ impl Host {
             index_engine: config::IndexEngine::default(),
             search_index: false,
             encryption_key_file: None,
+            bootstrap: config::Bootstrap::default(),
             password: PasswordHash {
                 memory_kib: 8,
                 passes: 1,

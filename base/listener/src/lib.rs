@@ -21,7 +21,7 @@ pub use fingerprint::Fingerprint;
 pub use limiter::{Limiter, Permit};
 pub use listener::{Listener, serve_listener};
 pub use output::{Output, OutputError};
-pub use proxy::ProxyListener;
+pub use proxy::{ProxyListener, client_behind};
 pub use shutdown::{Shutdown, Stopper};
 pub use stream::{BoxStream, Connection, Listening, PlainLogin, Stream};
 pub use tls::{CertificateInfo, LoadError, ServerCertificate, ServerTls, TlsError};

@@ -1,4 +1,4 @@
-//! The PROXY protocol, version 2 (HAProxy's `proxy-protocol.txt`), by which a proxy passes on its client's address.
+//! The PROXY protocol (HAProxy's `proxy-protocol.txt`), by which a proxy passes on its client's address.
 //!
 //! A listed proxy must start every connection with the header, and nobody else's header is read (section 2: a receiver
 //! must not guess). Limits, logs and servers then see only the client's address.
@@ -57,7 +57,7 @@ impl<L: Listener, F: Fn(IpAddr) -> bool + Send + 'static> Listener for ProxyList
 
 async fn identify(mut stream: BoxStream, proxy: SocketAddr) -> Option<(BoxStream, SocketAddr)> {
     let reason = match tokio::time::timeout(HEADER_TIMEOUT, read_header(&mut stream)).await {
-        Ok(Ok(client)) => return Some((stream, peer(client, proxy))),
+        Ok(Ok(client)) => return Some((stream, client.map_or(proxy, |client| client_behind(proxy, client)))),
         Ok(Err(HeaderError::Closed(error))) => {
             // A health check that only connects.
             tracing::debug!(%proxy, %error, "connection closed before its PROXY header");
@@ -66,16 +66,21 @@ async fn identify(mut stream: BoxStream, proxy: SocketAddr) -> Option<(BoxStream
         Ok(Err(HeaderError::Invalid(reason))) => reason,
         Err(_) => "none came in time",
     };
-    let advice = "make the proxy send version 2, or remove it from listen.proxies";
+    let advice =
+        "make the proxy send one, or remove it from listen.proxies; an HTTP proxy belongs in listen.http_proxies";
     tracing::warn!(%proxy, reason, advice, "connection refused: no valid PROXY header");
     None
 }
 
-/// A client on another machine's loopback must not have the rights of this machine's.
-fn peer(client: Option<SocketAddr>, proxy: SocketAddr) -> SocketAddr {
-    let is_loopback = |address: &SocketAddr| address.ip().to_canonical().is_loopback();
-    let client = client.filter(|client| !is_loopback(client) || is_loopback(&proxy));
-    client.unwrap_or(proxy)
+/// The address of a client that a proxy names. One on another machine's loopback must not have the rights of this machine's.
+#[must_use]
+pub fn client_behind(proxy: SocketAddr, client: SocketAddr) -> SocketAddr {
+    let is_loopback = |address: SocketAddr| address.ip().to_canonical().is_loopback();
+    if is_loopback(client) && !is_loopback(proxy) {
+        proxy
+    } else {
+        client
+    }
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -86,16 +91,53 @@ enum HeaderError {
     Invalid(&'static str),
 }
 
-/// Reads the header and no byte more (section 2.2). `None` is a connection of the proxy itself.
+/// Reads the header and no byte more. `None` is a connection of the proxy itself.
 async fn read_header(stream: &mut (impl AsyncRead + Unpin)) -> Result<Option<SocketAddr>, HeaderError> {
     // Byte by byte, so that a short command of another protocol is refused at once.
-    for expected in SIGNATURE {
-        match stream.read_u8().await? {
-            byte if byte == *expected => {}
-            b'P' => return Err(HeaderError::Invalid("it looks like version 1")),
-            _ => return Err(HeaderError::Invalid("the connection starts with other data")),
+    let mut start = Vec::new();
+    while start != SIGNATURE {
+        start.push(stream.read_u8().await?);
+        if start == TEXT_SIGNATURE {
+            return read_text(stream).await.map(Some);
+        } else if !SIGNATURE.starts_with(&start) && !TEXT_SIGNATURE.starts_with(&start) {
+            return Err(HeaderError::Invalid("the connection starts with other data"));
         }
     }
+    read_binary(stream).await
+}
+
+/// Version 1 after its signature (section 2.1).
+async fn read_text(stream: &mut (impl AsyncRead + Unpin)) -> Result<SocketAddr, HeaderError> {
+    let mut line = Vec::new();
+    while !line.ends_with(
+        b"
+",
+    ) {
+        if TEXT_SIGNATURE.len() + line.len() == TEXT_BYTES_MAX {
+            return Err(HeaderError::Invalid("it is too long"));
+        }
+        line.push(stream.read_u8().await?);
+    }
+    let line = String::from_utf8_lossy(&line);
+    let fields: Vec<&str> = line
+        .strip_suffix(
+            "
+",
+        )
+        .unwrap_or_default()
+        .split(' ')
+        .collect();
+    let source = match *fields.as_slice() {
+        ["TCP4" | "TCP6", address, _, port, _] => address.parse::<IpAddr>().ok().zip(port.parse().ok()),
+        ["UNKNOWN", ..] => return Err(NOT_TCP),
+        _ => None,
+    };
+    let (address, port) = source.ok_or(HeaderError::Invalid("its line is malformed"))?;
+    Ok(SocketAddr::new(address.to_canonical(), port))
+}
+
+/// Version 2 after its signature (section 2.2).
+async fn read_binary(stream: &mut (impl AsyncRead + Unpin)) -> Result<Option<SocketAddr>, HeaderError> {
     let mut fixed = [0; 4];
     stream.read_exact(&mut fixed).await?;
     let [command, family, high, low] = fixed;
@@ -112,8 +154,7 @@ async fn read_header(stream: &mut (impl AsyncRead + Unpin)) -> Result<Option<Soc
         (LOCAL, _) => return Ok(None),
         (_, TCP_IPV4) => source::<4>(&rest),
         (_, TCP_IPV6) => source::<16>(&rest),
-        // The proxy's own address must not stand in for an unknown client: it may be trusted.
-        _ => return Err(HeaderError::Invalid("its client is not on TCP over IPv4 or IPv6")),
+        _ => return Err(NOT_TCP),
     };
     client
         .map(Some)
@@ -131,6 +172,11 @@ where
     Some(SocketAddr::new(address, u16::from_be_bytes([high, low])))
 }
 
+/// The proxy's own address must not stand in for an unknown client: it may be trusted.
+const NOT_TCP: HeaderError = HeaderError::Invalid("its client is not on TCP over IPv4 or IPv6");
+const TEXT_SIGNATURE: &[u8] = b"PROXY ";
+/// A line of version 1, with its CRLF.
+const TEXT_BYTES_MAX: usize = 107;
 const SIGNATURE: &[u8] = b"\r\n\r\n\0\r\nQUIT\n";
 const LOCAL: u8 = 0x20;
 const PROXY: u8 = 0x21;
@@ -173,6 +219,18 @@ mod tests {
             (from(7), Some("192.0.2.7:256")),
             (six("2001:db8::7"), Some("[2001:db8::7]:256")),
             (six("::ffff:192.0.2.7"), Some("192.0.2.7:256")),
+            (
+                b"PROXY TCP4 192.0.2.7 10.0.0.1 256 25\r\n".to_vec(),
+                Some("192.0.2.7:256"),
+            ),
+            (
+                b"PROXY TCP6 2001:db8::7 ::1 256 25\r\n".to_vec(),
+                Some("[2001:db8::7]:256"),
+            ),
+            (
+                b"PROXY TCP6 ::ffff:192.0.2.7 ::1 256 25\r\n".to_vec(),
+                Some("192.0.2.7:256"),
+            ),
             (header(LOCAL, 0, &[]), None),
             (header(LOCAL, TCP_IPV4, &[1; HEADER_BYTES_MAX]), None),
         ] {
@@ -198,7 +256,12 @@ mod tests {
     #[tokio::test]
     async fn anything_else_is_refused() {
         for (bytes, expected) in [
-            (b"PROXY TCP4 192.0.2.7 10.0.0.1 256 25\r\n".to_vec(), "version 1"),
+            (b"PROXY TCP4 192.0.2.7 10.0.0.1 256 25\n".to_vec(), "malformed"),
+            (b"PROXY TCP4 192.0.2.7 10.0.0.1 65536 25\r\n".to_vec(), "malformed"),
+            (b"PROXY TCP4 example.org 10.0.0.1 256 25\r\n".to_vec(), "malformed"),
+            (b"PROXY UNKNOWN\r\n".to_vec(), "not on TCP"),
+            ([TEXT_SIGNATURE, &[b'1'; 200]].concat(), "too long"),
+            (b"POST / HTTP/1.1\r\n".to_vec(), "other data"),
             (b"a NOOP\r\n".to_vec(), "other data"),
             (header(0x31, TCP_IPV4, &[0; 12]), "version or command"),
             (header(0x22, TCP_IPV4, &[0; 12]), "version or command"),

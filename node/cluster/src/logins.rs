@@ -1,9 +1,10 @@
-//! The login throttle across nodes: lists and clears bans, and shares the networks that accounts have logged in from.
+//! The login throttle across nodes: bans, and the networks that accounts have logged in from.
 //!
 //! Each node keeps that table in a file and asks other nodes for their changes. None of it needs a quorum, and no login
 //! waits for it. Nodes pass on what they learn, so one node of each other site is enough to ask. From feature
 //! level 6, the nodes of a site ask each other once and then push their changes.
 
+mod bans;
 pub(crate) mod pending;
 
 use std::collections::BTreeMap;
@@ -16,7 +17,7 @@ use admin_types::access as api;
 use core_types::{BoxFuture, Disk, DiskErrorKind, NodeId, OpenMode, codec, feature_level};
 pub use directory::ClientNetwork;
 use directory::{Ban, Directory, KnownLogin, LoginCursor};
-use futures_util::future::{join_all, join3};
+use futures_util::future::{join_all, join4};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 use transport::{Class, Handler, Peers as _, Protocol, Refused, RequestError, Rpc as _, ServiceId};
@@ -39,6 +40,8 @@ enum Request {
     Bans,
     ClearBans(Option<ClientNetwork>),
     Merge(Vec<KnownLogin>),
+    /// The sender's bans. The response has the recipient's.
+    ExchangeBans(Vec<Ban>),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -48,10 +51,13 @@ enum Response {
     Merged,
 }
 
-struct LoginsService(Directory);
+struct LoginsService(Directory, Arc<crate::membership::members::Members>);
 
 impl Handler<LoginsProtocol> for LoginsService {
-    async fn handle(&self, _: NodeId, request: Request) -> Result<Response, Refused> {
+    async fn handle(&self, from: NodeId, request: Request) -> Result<Response, Refused> {
+        if let Request::ExchangeBans(bans) = &request {
+            self.0.adopt_bans(bans, self.1.is_remote(from));
+        }
         Ok(answer(&self.0, &request).await)
     }
 }
@@ -65,6 +71,7 @@ async fn answer(directory: &Directory, request: &Request) -> Response {
             return Response::Changes(logins, next);
         }
         Request::Bans => directory.bans().await,
+        Request::ExchangeBans(_) => directory.all_bans().await,
         Request::ClearBans(network) => directory.clear_bans(*network).await,
         Request::Merge(logins) => {
             directory.known_logins().merge(logins);
@@ -94,6 +101,8 @@ pub fn clear_bans(cluster: &Cluster, network: Option<ClientNetwork>) -> BoxFutur
 async fn ask_all(cluster: &Cluster, request: &Request) -> Result<api::Bans, AdminError> {
     let directory = cluster.store.directory();
     let nodes = directory.query(|reader| reader.nodes()).await?;
+    let mut enforced = directory.all_bans().await;
+    enforced.retain(|ban| !matches!(request, Request::ClearBans(Some(network)) if *network != ban.network));
     let ids: Vec<NodeId> = nodes.iter().map(|row| row.node).collect();
     let asked = ids.into_iter().map(|node| async move {
         if node == cluster.identity.node() {
@@ -106,12 +115,8 @@ async fn ask_all(cluster: &Cluster, request: &Request) -> Result<api::Bans, Admi
     for (row, response) in nodes.iter().zip(responses) {
         let reason = match response {
             Ok(Response::Bans(bans)) => {
-                all.bans.extend(bans.iter().map(|ban| api::Ban {
-                    network: ban.network.to_string(),
-                    node: row.name.clone(),
-                    failures: ban.failures,
-                    seconds_left: ban.seconds_left,
-                }));
+                enforced.retain(|own| bans.iter().all(|ban| ban.network != own.network));
+                all.bans.extend(bans.iter().map(|ban| listed(ban, &row.name)));
                 continue;
             }
             Ok(Response::Changes(..) | Response::Merged) => "unexpected response".to_owned(),
@@ -122,8 +127,21 @@ async fn ask_all(cluster: &Cluster, request: &Request) -> Result<api::Bans, Admi
         };
         all.unanswered.push(format!("{}: {reason}", row.name));
     }
+    // The node on which these began is away, or has restarted.
+    for row in nodes.iter().filter(|row| row.node == cluster.identity.node()) {
+        all.bans.extend(enforced.iter().map(|ban| listed(ban, &row.name)));
+    }
     all.bans.sort_by(|one, other| one.network.cmp(&other.network));
     Ok(all)
+}
+
+fn listed(ban: &Ban, node: &str) -> api::Ban {
+    api::Ban {
+        network: ban.network.to_string(),
+        node: node.to_owned(),
+        failures: ban.failures,
+        seconds_left: ban.seconds_left,
+    }
 }
 
 /// Loads the table of known networks, and keeps it shared and saved. Also runs [`pending`].
@@ -136,10 +154,11 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
             "cannot read the file `{FILE}`; it is learned again from the other nodes"
         ),
     }
-    let service = Arc::new(LoginsService(directory.clone()));
+    let service = Arc::new(LoginsService(directory.clone(), Arc::clone(&cluster.members)));
     cluster.transport.register(ServiceId::LOGINS, service);
     let worker = cluster.workers.register("known-logins");
-    join3(
+    join4(
+        bans::share(&cluster, &worker),
         save_loop(&cluster, &worker),
         exchange_loop(&cluster, &worker),
         pending::run(&cluster),

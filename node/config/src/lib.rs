@@ -3,6 +3,7 @@
 //! What is not the node's own (domains, accounts, policies) is in the directory group and never here. A wrong key or
 //! value names the file, the line and what is allowed.
 
+mod bootstrap;
 mod cache;
 mod floating;
 mod listen;
@@ -25,8 +26,9 @@ use core_types::limits::UPLINKS_MAX;
 use directory::PasswordCost;
 use serde::{Deserialize, Deserializer, Serialize, de};
 
+pub use self::bootstrap::Bootstrap;
 pub use self::cache::CacheSizes;
-pub use self::listen::{Listen, Selector};
+pub use self::listen::{ForwardedHeader, Listen, Selector};
 pub use self::log::Log;
 pub use self::ports::overlaps;
 pub use self::review::Finding;
@@ -77,6 +79,9 @@ pub struct Config {
     /// The file with the key that encrypts the data directory. It must be set before the directory is first used.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub encryption_key_file: Option<PathBuf>,
+    /// How the node founds or joins a cluster by itself.
+    #[serde(default, skip_serializing_if = "Bootstrap::is_default")]
+    pub bootstrap: Bootstrap,
     /// What hashing a password costs.
     #[serde(default)]
     pub password: PasswordHash,

@@ -44,6 +44,12 @@ pub struct Listen {
     pub https: Vec<SocketAddr>,
     /// HTTP, port 80: only redirects and ACME challenges.
     pub http: Vec<SocketAddr>,
+    /// Everything that `https` serves, without TLS and only to `http_proxies`.
+    pub proxied: Vec<SocketAddr>,
+    /// The reverse proxies that name their client in a header field.
+    pub http_proxies: Networks,
+    /// Which field that is.
+    pub forwarded_header: ForwardedHeader,
     /// The console and the admin API over HTTPS. `None` stands for [`crate::ADMIN_DEFAULT`], if that port is free.
     pub admin: Option<Vec<SocketAddr>>,
     /// The clients that may use `admin`; all, if it is empty.
@@ -70,6 +76,18 @@ pub struct Listen {
     pub public: Vec<String>,
     /// The listeners that do not offer STARTTLS.
     pub no_starttls: Vec<Selector>,
+}
+
+/// The header fields in which a reverse proxy describes its client's request.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ForwardedHeader {
+    /// With `X-Forwarded-Host` and `X-Forwarded-Proto`.
+    #[default]
+    #[serde(rename = "X-Forwarded-For", alias = "x-forwarded-for")]
+    XForwardedFor,
+    /// RFC 7239.
+    #[serde(alias = "forwarded")]
+    Forwarded,
 }
 
 /// Selects among the listeners that can offer STARTTLS.
@@ -223,6 +241,13 @@ struct Section {
     managesieve: Entries,
     https: Entries,
     http: Entries,
+    proxied: Entries,
+    #[serde(
+        with = "crate::public::proxies",
+        skip_serializing_if = "crate::public::proxies::is_empty"
+    )]
+    http_proxies: Networks,
+    forwarded_header: Option<ForwardedHeader>,
     #[serde(serialize_with = "as_list")]
     admin: Option<Entries>,
     #[serde(
@@ -291,6 +316,9 @@ impl From<Section> for Listen {
             additional,
             https: section.https.addresses(EVERYWHERE),
             http: section.http.addresses(EVERYWHERE),
+            proxied: section.proxied.addresses(LOOPBACK),
+            http_proxies: section.http_proxies,
+            forwarded_header: section.forwarded_header.unwrap_or_default(),
             admin: section.admin.map(|entries| entries.addresses(LOOPBACK)),
             admin_networks: section.admin_networks,
             admin_names: section.admin_names,
@@ -327,6 +355,9 @@ impl From<Listen> for Section {
             managesieve: mail("managesieve"),
             https: mail("https"),
             http: mail("http"),
+            proxied: mail("proxied"),
+            http_proxies: listen.http_proxies.clone(),
+            forwarded_header: Some(listen.forwarded_header).filter(|header| *header != ForwardedHeader::default()),
             admin: listen
                 .admin
                 .as_ref()

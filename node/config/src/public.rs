@@ -25,13 +25,15 @@ impl Listen {
     pub fn clients(&self) -> impl Iterator<Item = (&'static str, SocketAddr)> {
         let https = self.https.iter().map(|address| ("https", *address));
         let http = self.http.iter().map(|address| ("http", *address));
-        self.mail().chain(https).chain(http)
+        let proxied = self.proxied.iter().map(|address| ("proxied", *address));
+        self.mail().chain(https).chain(http).chain(proxied)
     }
 
     /// Whether only clients on this machine can connect.
     #[must_use]
     pub fn is_loopback_only(&self) -> bool {
-        self.proxies == Networks::default() && self.clients().all(|(_, address)| address.ip().is_loopback())
+        let has_proxies = self.proxies != Networks::default() || self.http_proxies != Networks::default();
+        !has_proxies && self.clients().all(|(_, address)| address.ip().is_loopback())
     }
 
     /// Whether [`Self::public_ports`] decides about this service.
@@ -51,7 +53,8 @@ impl Listen {
             let bound = usable
                 .map(|address| address.port())
                 .min_by_key(|port| *port != standard);
-            let port = self.advertised_ports.get(service).copied().or(bound)?;
+            let of_proxy = (service == "https" && !self.proxied.is_empty()).then_some(standard);
+            let port = self.advertised_ports.get(service).copied().or(of_proxy).or(bound)?;
             (port != 0).then_some((service, port))
         };
         ADVERTISED.into_iter().filter_map(port).collect()
@@ -121,6 +124,7 @@ mod tests {
         for (text, expected) in [
             ("imaps = [9993, 993]\nsmtp = 25", vec![("imaps", 993)]),
             ("imap = 1143\npop3 = 110\nno_starttls = 'pop3'", vec![("imap", 1143)]),
+            ("proxied = 8080\nhttps = 8443", vec![("https", 443)]),
             ("https = 443\nsubmission = '127.0.0.1:2587'", vec![("https", 443)]),
             ("submission = '127.0.0.1:2587'", vec![("submission", 2587)]),
             (

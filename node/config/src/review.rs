@@ -151,6 +151,10 @@ impl Config {
             let message = format!("{exposed}: use a loopback or private address, and port 24");
             found.push(Finding::error("listen.lmtp", message));
         }
+        if !listen.proxied.is_empty() && listen.http_proxies == directory::Networks::default() {
+            let message = "it serves nobody: list the proxy's address in listen.http_proxies";
+            found.push(Finding::error("listen.proxied", message));
+        }
         let mut bound: Vec<(&str, SocketAddr)> = Vec::new();
         for (service, address) in listen
             .clients()

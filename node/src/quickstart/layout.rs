@@ -399,6 +399,7 @@ impl Layout {
             index_engine: config::IndexEngine::default(),
             search_index: true,
             encryption_key_file: None,
+            bootstrap: config::Bootstrap::default(),
             password: PasswordHash::default(),
             relay: Relay::default(),
             uplinks: Vec::new(),

@@ -83,7 +83,7 @@ fn data_dir(path: &Path) -> Option<Check> {
 
 fn ports(config: &Config) -> Vec<Check> {
     let listen = &config.listen;
-    let web = ["https", "http", "admin"].into_iter();
+    let web = ["https", "http", "proxied", "admin"].into_iter();
     let web = web.flat_map(|service| listen.addresses(service).map(move |address| (service, address)));
     let own = [("metrics", listen.metrics), ("cluster", listen.cluster)].into_iter();
     let own = own.filter_map(|(service, address)| Some((service, address?)));

@@ -24,8 +24,8 @@ pub(super) async fn start(
     let front = tls.map(|tls| acme::Front {
         tls: Arc::clone(tls),
         has_files: config.tls.is_some(),
-        has_http: !config.listen.http.is_empty(),
-        has_https: !config.listen.https.is_empty(),
+        has_http: !config.listen.http.is_empty() || !config.listen.proxied.is_empty(),
+        has_https: !config.listen.https.is_empty() || !config.listen.proxied.is_empty(),
     });
     let mut manager = acme::Manager::new(acme::Dependencies {
         authority: Arc::new(acme::Client::new(https_client(cluster)?, directory.clone())),

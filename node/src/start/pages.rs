@@ -56,6 +56,7 @@ async fn bind(node: &mut Node, api: &Arc<dyn Service>) -> Result<(), StartError>
         clock: Arc::clone(&cluster.clock),
         audit: dependencies.audit.clone(),
         networks: config.listen.admin_networks.clone(),
+        proxies: listen::http_proxies(config),
         names: config.own_names(),
         request_memory: cluster.request_memory.clone(),
         tls: Arc::clone(&tls),

@@ -167,6 +167,7 @@ fn alone() -> Config {
         index_engine: config::IndexEngine::default(),
         search_index: true,
         encryption_key_file: None,
+        bootstrap: config::Bootstrap::default(),
         password: PasswordHash {
             memory_kib: 8,
             passes: 1,

@@ -58,14 +58,15 @@ class Page(HTMLParser):
 class WebClient:
     """One browser on loopback. Each call returns a `Page`, which is also kept as `page`."""
 
-    def __init__(self, port, cookies=(), host="localhost"):
+    def __init__(self, port, cookies=(), host="localhost", source="127.0.0.1"):
         self.port, self.cookies, self.host, self.page = port, dict(cookies), host, None
-        self.tls = unverified_context()
+        self.tls, self.source = unverified_context(), source
 
     def request(self, method, path, body=None, headers=()):
         """Follows redirects within the site."""
         cookies = "; ".join(f"{name}={value}" for name, value in self.cookies.items())
-        connection = http.client.HTTPSConnection("127.0.0.1", self.port, context=self.tls, timeout=60)
+        options = {"context": self.tls, "timeout": 60, "source_address": (self.source, 0)}
+        connection = http.client.HTTPSConnection("127.0.0.1", self.port, **options)
         try:
             connection.request(
                 method, path, body, {"Host": f"{self.host}:{self.port}", "Cookie": cookies, **dict(headers)}
@@ -91,7 +92,8 @@ class WebClient:
         return self.get(links[0])
 
     def post(self, path, fields):
-        headers = {"Content-Type": "application/x-www-form-urlencoded", "Origin": f"https://{self.host}:{self.port}"}
+        origin = f"https://{self.host}:{self.port}".removesuffix(":443")
+        headers = {"Content-Type": "application/x-www-form-urlencoded", "Origin": origin}
         return self.request("POST", path, urlencode(fields, doseq=True), headers)
 
     def upload(self, path, fields, field, content):

@@ -56,7 +56,7 @@ pub(crate) fn addresses(config: &Config, findings: &Findings) -> NodeAddresses {
     let mut ports = BTreeMap::new();
     let clients = config.listen.clients().filter(|_| config.has_role(Role::Front));
     let mut listeners: Vec<_> = clients
-        .filter(|(service, _)| !Listen::is_advertised(service))
+        .filter(|(service, _)| !Listen::is_advertised(service) && *service != "proxied")
         .chain(config.listen.dns.iter().map(|address| ("dns", *address)))
         .collect();
     listeners.sort_by_key(|(_, address)| address.ip().is_loopback());

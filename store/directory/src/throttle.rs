@@ -1,7 +1,8 @@
 //! Failed logins, counted for each client network in this node's memory.
 //!
 //! Each failure delays its answer, and a network with [`FAILURES_MAX`] of them is banned. Counts halve every
-//! [`HALF_LIFE`]. Loopback (a proxy, programs of this machine) is delayed but never banned.
+//! [`HALF_LIFE`]. Loopback (a proxy, programs of this machine) is delayed but never banned. Counts are each node's own,
+//! but a node adopts the bans of the others.
 //!
 //! A device with an old password is not guessing. Its repetitions delay its own answers, and hardly count for its network.
 //!
@@ -9,6 +10,7 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use core_types::{AccountId, LruCache};
@@ -36,6 +38,8 @@ pub(crate) struct Throttle {
     networks: Mutex<BTreeMap<ClientNetwork, Count>>,
     /// When an account may next be tried from a source. Bounded by the open connections.
     turns: Mutex<BTreeMap<(AccountId, Source), Instant>>,
+    /// Rises when a ban begins or lasts considerably longer.
+    ban_changes: AtomicU64,
 }
 
 /// What a failed login has in common with its repetitions.
@@ -54,6 +58,7 @@ impl Default for Throttle {
             repeats: Mutex::new(LruCache::new(REPEATS_MAX)),
             networks: Mutex::default(),
             turns: Mutex::default(),
+            ban_changes: AtomicU64::new(0),
         }
     }
 }
@@ -66,15 +71,38 @@ struct Count {
     failures: f64,
     at: Instant,
     banned_until: Instant,
+    /// The end of the ban as the other nodes know it.
+    shared_until: Instant,
+    /// The ban began on another node.
+    is_adopted: bool,
     /// The IPv4 addresses that have failed during the ban, as one bit for each last octet.
     failed_hosts: [u128; 2],
 }
 
 impl Directory {
-    /// This node's bans, those with the most failures first.
+    /// The bans that began on this node, those with the most failures first.
     pub async fn bans(&self) -> Vec<Ban> {
+        self.effective(self.inner.throttle.bans(false)).await
+    }
+
+    /// The bans that this node enforces, including adopted ones.
+    pub async fn all_bans(&self) -> Vec<Ban> {
+        self.effective(self.inner.throttle.bans(true)).await
+    }
+
+    /// A number that rises when [`Self::all_bans`] has news for the other nodes.
+    #[must_use]
+    pub fn ban_changes(&self) -> u64 {
+        self.inner.throttle.ban_changes.load(Ordering::Relaxed)
+    }
+
+    /// Enforces another node's bans. With `passes_on`, those that are new here count among [`Self::ban_changes`].
+    pub fn adopt_bans(&self, bans: &[Ban], passes_on: bool) {
+        bans.iter().for_each(|ban| self.inner.throttle.adopt(ban, passes_on));
+    }
+
+    async fn effective(&self, mut bans: Vec<Ban>) -> Vec<Ban> {
         let allowed = self.networks(ALLOWED_NETWORKS_SETTING).await.unwrap_or_default();
-        let mut bans = self.inner.throttle.bans();
         bans.retain(|ban| !allowed.covers(ban.network.to_net()));
         bans.sort_by_key(|ban| std::cmp::Reverse(ban.failures));
         bans
@@ -163,20 +191,8 @@ impl Throttle {
     /// Adds to the count of the peer's network, and returns it.
     fn charge(&self, peer: IpAddr, weight: f64) -> f64 {
         let mut networks = self.networks.lock();
-        let now = Instant::now();
-        if networks.len() >= NETWORKS_MAX {
-            networks.retain(|_, count| count.decayed(now) >= 1.0);
-            if networks.len() >= NETWORKS_MAX {
-                networks.pop_first();
-            }
-        }
-        let network = ClientNetwork::of(peer);
-        let count = networks.entry(network).or_insert(Count {
-            failures: 0.0,
-            at: now,
-            banned_until: now,
-            failed_hosts: [0; 2],
-        });
+        let (now, network) = (Instant::now(), ClientNetwork::of(peer));
+        let count = count_of(&mut networks, network, now);
         count.failed_hosts = match count.banned_until > now {
             true => with_host(count.failed_hosts, peer),
             false => [0; 2],
@@ -185,15 +201,38 @@ impl Throttle {
         if count.failures >= FAILURES_MAX && !peer.to_canonical().is_loopback() {
             if count.banned_until <= now {
                 tracing::warn!(%network, "too many failed logins; see `everpost ban list`");
+                count.is_adopted = false;
             }
             count.banned_until = now + BAN_TIME;
+            if count.mark_shared(now) {
+                self.ban_changes.fetch_add(1, Ordering::Relaxed);
+            }
         }
         count.failures
     }
 
-    fn bans(&self) -> Vec<Ban> {
+    fn adopt(&self, ban: &Ban, passes_on: bool) {
+        let (mut networks, now) = (self.networks.lock(), Instant::now());
+        let count = count_of(&mut networks, ban.network, now);
+        let until = now + Duration::from_secs(ban.seconds_left).min(BAN_TIME);
+        if until <= count.banned_until.max(now) {
+            return;
+        }
+        if count.banned_until <= now {
+            (count.is_adopted, count.failed_hosts) = (true, [0; 2]);
+        }
+        (count.failures, count.at) = (count.decayed(now).max(ban.failures.into()), now);
+        count.banned_until = until;
+        if count.mark_shared(now) && passes_on {
+            self.ban_changes.fetch_add(1, Ordering::Relaxed);
+        }
+    }
+
+    fn bans(&self, with_adopted: bool) -> Vec<Ban> {
         let (now, networks) = (Instant::now(), self.networks.lock());
-        let banned = networks.iter().filter(|(_, count)| count.banned_until > now);
+        let banned = networks
+            .iter()
+            .filter(|(_, count)| count.banned_until > now && (with_adopted || !count.is_adopted));
         let bans = banned.map(|(network, count)| Ban {
             network: *network,
             failures: count.decayed(now).round() as u32,
@@ -201,6 +240,24 @@ impl Throttle {
         });
         bans.collect()
     }
+}
+
+/// A network's count, which is made if there is none.
+fn count_of(networks: &mut BTreeMap<ClientNetwork, Count>, network: ClientNetwork, now: Instant) -> &mut Count {
+    if networks.len() >= NETWORKS_MAX {
+        networks.retain(|_, count| count.decayed(now) >= 1.0);
+        if networks.len() >= NETWORKS_MAX {
+            networks.pop_first();
+        }
+    }
+    networks.entry(network).or_insert(Count {
+        failures: 0.0,
+        at: now,
+        banned_until: now,
+        shared_until: now,
+        is_adopted: false,
+        failed_hosts: [0; 2],
+    })
 }
 
 fn with_host([low, high]: [u128; 2], peer: IpAddr) -> [u128; 2] {
@@ -214,6 +271,15 @@ fn with_host([low, high]: [u128; 2], peer: IpAddr) -> [u128; 2] {
 }
 
 impl Count {
+    /// Whether the ban is news to the other nodes. It is not afterwards.
+    fn mark_shared(&mut self, now: Instant) -> bool {
+        let is_news = self.banned_until >= self.shared_until.max(now) + SHARED_EXTENSION_MIN;
+        if is_news {
+            self.shared_until = self.banned_until;
+        }
+        is_news
+    }
+
     fn has_failed(&self, peer: IpAddr) -> bool {
         with_host(self.failed_hosts, peer) == self.failed_hosts
     }
@@ -243,6 +309,8 @@ const DELAY_MAX: Duration = Duration::from_secs(10);
 const HALF_LIFE: Duration = Duration::from_secs(15 * 60);
 /// How long a ban lasts.
 const BAN_TIME: Duration = HALF_LIFE;
+/// By how much a ban must grow before the other nodes are told.
+const SHARED_EXTENSION_MIN: Duration = Duration::from_secs(60);
 /// The time between two attempts at one account from one address of a banned network.
 const TURN_TIME: Duration = Duration::from_secs(1);
 /// Networks that are remembered. Cost: about 120 bytes each.
@@ -270,6 +338,24 @@ mod tests {
         assert!(throttle.is_banned(attacker));
         tokio::time::advance(Duration::from_secs(1)).await;
         assert!(!throttle.is_banned(attacker));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_ban_that_nodes_pass_back_and_forth_is_news_once_and_ends_on_time() {
+        let (nodes, peer) = ([Throttle::default(), Throttle::default()], IpAddr::from([192, 0, 2, 1]));
+        for _ in 0..110 {
+            nodes[0].record_failure(peer, None);
+        }
+        for round in 0..BAN_TIME.as_secs() {
+            let (from, to) = (&nodes[usize::from(round % 2 == 1)], &nodes[usize::from(round % 2 == 0)]);
+            from.bans(true).iter().for_each(|ban| to.adopt(ban, true));
+            assert!(to.is_banned(peer) && to.is_suspect(peer));
+            assert_eq!(nodes.each_ref().map(|node| node.bans(false).len()), [1, 0]);
+            tokio::time::advance(Duration::from_secs(1)).await;
+        }
+        for node in nodes {
+            assert_eq!((node.is_banned(peer), node.ban_changes.into_inner()), (false, 1));
+        }
     }
 
     #[tokio::test(start_paused = true)]
@@ -328,7 +414,7 @@ mod tests {
             for _ in 0..101 {
                 throttle.record_failure(peer, None);
             }
-            assert!(!throttle.is_banned(peer) && throttle.bans().is_empty());
+            assert!(!throttle.is_banned(peer) && throttle.bans(true).is_empty());
             assert_eq!(throttle.record_failure(peer, None), DELAY_MAX);
         }
     }

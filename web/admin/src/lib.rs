@@ -10,14 +10,14 @@ mod framing;
 mod json;
 mod openapi;
 
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use admin::{AdminError, Kind};
 use admin_api::local::Service;
 use axum::Router;
 use axum::body::to_bytes;
-use axum::extract::Request;
+use axum::extract::{ConnectInfo, Request};
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use core_types::{BoxFuture, Clock};
@@ -41,6 +41,8 @@ pub struct Server {
     pub audit: audit::Log,
     /// The clients that are served; all, if it is empty.
     pub networks: Networks,
+    /// The reverse proxies that name their clients.
+    pub proxies: web::Proxies,
     /// The configured host names, in lower case.
     pub names: Vec<String>,
     /// The certificates, whose names are accepted too.
@@ -53,24 +55,24 @@ impl Server {
     /// Serves one connection.
     pub fn serve(self: Arc<Self>, mut connection: Connection) -> BoxFuture<'static, ()> {
         Box::pin(async move {
-            let (peer, head) = (connection.peer.ip().to_canonical(), framing::RawHead::default());
+            let (proxies, head) = (self.proxies.clone(), framing::RawHead::default());
             connection.stream = head.watch(connection.stream);
             let budget = self.request_memory.clone();
             let (directory, tls) = (self.directory.clone(), Arc::clone(&self.tls));
-            let handler = move |request: Request| async move {
+            let handler = move |ConnectInfo(peer): ConnectInfo<SocketAddr>, request: Request| async move {
                 let response = if head.has_two_lengths(request.method()) {
                     let text = "the request has more than one Content-Length or Transfer-Encoding field";
                     let refusal = refuse(StatusCode::BAD_REQUEST, text);
                     ([(header::CONNECTION, "close")], refusal).into_response()
                 } else {
-                    Box::pin(self.respond(peer, request)).await
+                    Box::pin(self.respond(peer.ip().to_canonical(), request)).await
                 };
                 head.clear();
                 response
             };
             web::serve(
                 connection,
-                web::with_hsts(Router::new().fallback(handler), directory, tls),
+                proxies.in_front_of(web::with_hsts(Router::new().fallback(handler), directory, tls)),
                 &budget,
             )
             .await;

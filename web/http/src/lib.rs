@@ -1,6 +1,6 @@
 //! The HTTPS and HTTP listeners (HTTP/1.1), and the documents that they serve without a login.
 //!
-//! A feature adds its router in [`https_router`]. Its handlers get the client's address, also behind a PROXY-protocol
+//! A feature adds its router in [`https_router`]. Its handlers get the client's address, also behind a trusted
 //! proxy, from `ConnectInfo<SocketAddr>`. A route that takes large bodies sets its own `DefaultBodyLimit`.
 //!
 //! Not here: sockets, TLS and connection limits (`listener`); certificates (`acme`); the admin API and metrics.
@@ -8,6 +8,7 @@
 mod authentication;
 mod autoconfig;
 pub mod download;
+mod forwarded;
 mod hsts;
 mod linger;
 mod mta_sts;
@@ -20,6 +21,7 @@ mod tests;
 
 pub use authentication::Authenticator;
 pub use autoconfig::DavServer;
+pub use forwarded::Proxies;
 pub use hsts::with_hsts;
 pub use linger::discard_unread;
 pub use mta_sts::MtaStsRecord;

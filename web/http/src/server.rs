@@ -62,7 +62,9 @@ pub fn serve(connection: Connection, router: Router, budget: &memory::Budget) ->
             async move {
                 reserved.clone().scope(responding).await.map(|mut response| {
                     let status = response.status().as_u16();
-                    tracing::debug!(client = %peer.ip(), %method, path, status, "HTTP request");
+                    let forwarded = response.extensions().get::<ConnectInfo<std::net::SocketAddr>>();
+                    let client = forwarded.map_or(peer, |client| client.0);
+                    tracing::debug!(client = %client.ip(), %method, path, status, "HTTP request");
                     let no_sniffing = HeaderValue::from_static("nosniff");
                     response
                         .headers_mut()
