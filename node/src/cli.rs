@@ -73,6 +73,10 @@ fn run_to_exit(mut builder: Builder, command: impl Future<Output = Result<(), Fa
 }
 
 async fn carry_out(mut cli: Cli) -> Result<(), Failure> {
+    if matches!(cli.command, ctl::cli::Command::Run) && std::env::var_os("EVERPOST_DATA_DIR").is_some() {
+        // The variables are the whole configuration.
+        cli.config.get_or_insert_with(|| "/dev/null".into());
+    }
     if let Some(path) = cli.config_for_dir() {
         cli.dir = commands::load_config(path)?.data_dir;
     } else if let Some(dir) = install::installed_data_dir(&cli) {

@@ -316,8 +316,16 @@ pub fn run(config: Config, path: &Path) -> BoxFuture<'_, Result<(), Failure>> {
             }
         };
         notify("STATUS=Starting; this may wait for the other nodes");
+        check_writable(&config.data_dir)?;
+        let bootstrap = crate::bootstrap::Bootstrap::new(&config)?;
+        tokio::pin!(stop);
+        tokio::select! {
+            biased;
+            () = &mut stop => return Ok(()),
+            joined = bootstrap.become_member() => joined?,
+        }
         let start = Node::start(config);
-        tokio::pin!(stop, start);
+        tokio::pin!(start);
         let started = tokio::select! {
             biased;
             () = &mut stop => {
@@ -343,6 +351,7 @@ pub fn run(config: Config, path: &Path) -> BoxFuture<'_, Result<(), Failure>> {
             Failure::new(exit, error.to_string())
         })?;
         notify("READY=1\nSTATUS=Serving");
+        let _bootstrap_tasks = bootstrap.spawn_tasks();
         node.measure_stalls();
         node.install_dialer();
         let restarter = node.offer_restart(Arc::clone(&program));
@@ -413,7 +422,26 @@ fn re_exec(reason: &str) -> Failure {
     )
 }
 
+/// Names the user, which in a container is not the one who made the directory.
+fn check_writable(data_dir: &Path) -> Result<(), Failure> {
+    if rustix::fs::access(data_dir, rustix::fs::Access::WRITE_OK) != Err(rustix::io::Errno::ACCESS) {
+        return Ok(());
+    }
+    let (path, uid) = (data_dir.display(), rustix::process::geteuid().as_raw());
+    let text = format!(
+        "the data directory {path}: Permission denied for uid {uid}: give it to that user with `chown -R {uid}`"
+    );
+    Err(Failure::new(Exit::Configuration, text))
+}
+
+/// Checks that a new node can use the data directory.
+pub(crate) fn check_new(config: &Config) -> Result<(), Failure> {
+    address_of(config)?;
+    check_empty(&*open(config)?, config)
+}
+
 fn open(config: &Config) -> Result<Arc<dyn Disk>, Failure> {
+    check_writable(&config.data_dir)?;
     let refused = |text: String| Failure::new(Exit::Configuration, text);
     let key = crate::keys::load(config).map_err(refused)?;
     let disk = RealDisk::open(&config.data_dir).map_err(|error| refused(error.to_string()))?;

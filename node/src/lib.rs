@@ -5,6 +5,7 @@
 mod admin_listeners;
 mod allocator;
 mod authentication;
+mod bootstrap;
 mod certificate;
 pub mod cli;
 pub mod commands;

@@ -38,7 +38,8 @@ enum Goal {
     Join { token: String, cluster: u128 },
 }
 
-struct Administrator {
+/// The first domain and its administrator.
+pub(crate) struct Administrator {
     domain: Domain,
     address: String,
     password: Option<String>,
@@ -62,7 +63,11 @@ struct Report {
 }
 
 pub(crate) async fn run(options: &Setup, path: Option<PathBuf>, json: bool) -> Result<(), Failure> {
-    let domain = options.domain.as_deref().map(parse_domain).transpose()?;
+    let domain = options
+        .domain
+        .as_deref()
+        .map(|text| parse_domain("--domain", text))
+        .transpose()?;
     let domain = domain.as_ref();
     let goal = Goal::of(options, domain)?;
     let mut destinations = alerts::from_options(options)?;
@@ -150,13 +155,14 @@ pub(crate) async fn run(options: &Setup, path: Option<PathBuf>, json: bool) -> R
     Ok(())
 }
 
-fn parse_domain(text: &str) -> Result<Domain, Failure> {
+/// `option` is where the text was given.
+pub(crate) fn parse_domain(option: &str, text: &str) -> Result<Domain, Failure> {
     let text = clean_address(text);
     let domain = Domain::parse(&text).ok().filter(|domain| !domain.is_literal());
     domain.ok_or_else(|| {
         Failure::new(
             Exit::Usage,
-            format!("--domain {text:?}: expected a name such as example.org"),
+            format!("{option} {text:?}: expected a name such as example.org"),
         )
     })
 }
@@ -180,24 +186,10 @@ impl Goal {
         let domain = domain
             .cloned()
             .ok_or_else(|| usage("add --domain or --join".to_owned()))?;
-        let mut text = clean_address(options.admin.as_deref().unwrap_or("admin"));
-        if !text.contains('@') {
-            text = format!("{text}@{domain}");
-        }
-        let address = Address::parse(&text).ok().filter(|address| address.domain == domain);
-        let address = address.ok_or_else(|| usage(format!("--admin {text:?}: expected an address in {domain}")))?;
-        for (option, name) in [("--name", &options.name), ("--site", &options.site)] {
-            let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
-            if name.is_empty() || name.len() > NAME_BYTES_MAX || !name.chars().all(is_plain) {
-                let expected = format!("expected 1 to {NAME_BYTES_MAX} letters, digits, dots, `-` or `_`");
-                return Err(usage(format!("{option} {name:?}: {expected}")));
-            }
-        }
-        Ok(Self::First(Administrator {
-            domain,
-            address: address.to_string(),
-            password: options.read_password()?,
-        }))
+        check_name("--name", &options.name)?;
+        check_name("--site", &options.site)?;
+        let admin = ("--admin", options.admin.as_deref());
+        Administrator::new(domain, admin, options.read_password()?).map(Self::First)
     }
 
     async fn create_node(&self, config: &Config, options: &Setup) -> Result<(), Failure> {
@@ -208,7 +200,50 @@ impl Goal {
     }
 }
 
+/// Checks the name of a node or a site.
+pub(crate) fn check_name(option: &str, name: &str) -> Result<(), Failure> {
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
+    if name.is_empty() || name.len() > NAME_BYTES_MAX || !name.chars().all(is_plain) {
+        let expected = format!("expected 1 to {NAME_BYTES_MAX} letters, digits, dots, `-` or `_`");
+        return Err(Failure::new(Exit::Usage, format!("{option} {name:?}: {expected}")));
+    }
+    Ok(())
+}
+
 impl Administrator {
+    /// `name` is an address or a local part, and `option` is where it was given.
+    pub(crate) fn new(
+        domain: Domain,
+        (option, name): (&str, Option<&str>),
+        password: Option<String>,
+    ) -> Result<Self, Failure> {
+        let mut text = clean_address(name.unwrap_or("admin"));
+        if !text.contains('@') {
+            text = format!("{text}@{domain}");
+        }
+        let Some(address) = Address::parse(&text).ok().filter(|address| address.domain == domain) else {
+            let text = format!("{option} {text:?}: expected an address in {domain}");
+            return Err(Failure::new(Exit::Usage, text));
+        };
+        Ok(Self {
+            domain,
+            address: address.to_string(),
+            password,
+        })
+    }
+
+    /// Creates the administrator and prints the login, on the first node of a cluster that has no account.
+    pub(crate) async fn create_in_new_cluster(self, client: &Client) -> Result<(), Failure> {
+        let is_first = retry(client, || endpoints::STATUS, &()).await?.node == 1;
+        if is_first && retry(client, || endpoints::ACCOUNTS, &()).await?.is_empty() {
+            wait_for_leaders(client).await?;
+            let mut report = Report::default();
+            self.create(client, &mut report).await?;
+            print_login(&report);
+        }
+        Ok(())
+    }
+
     /// Adds what is missing of the domain, the account and the postmaster. An existing account keeps its password.
     async fn create(self, client: &Client, report: &mut Report) -> Result<(), Failure> {
         let allow_existing = |result: Result<(), Failure>| match result {
@@ -307,12 +342,7 @@ fn name_after(name: &str, taken: &[&str]) -> String {
     names.find(|name| !taken.contains(&name.as_str())).unwrap_or_default()
 }
 
-fn print(report: &Report, status: &Status, next: &str, valid_seconds: u64) {
-    let count = status.nodes.len();
-    output::line(&format!(
-        "\nNode {} is running. Nodes in the cluster: {count}.",
-        status.node
-    ));
+fn print_login(report: &Report) {
     if let Some(admin) = &report.admin {
         output::line(&format!("Administrator: {admin}"));
     }
@@ -322,14 +352,24 @@ fn print(report: &Report, status: &Status, next: &str, valid_seconds: u64) {
     if let Some(link) = &report.admin_link {
         output::line(&format!("Console:       {link}"));
         output::line("               The link works once, and sets a separate password for the console.");
-        if let Some(port) = link
-            .strip_prefix("https://localhost:")
-            .and_then(|rest| rest.split('/').next())
-        {
-            output::line(&format!(
-                "               From another machine, first run: ssh -L {port}:127.0.0.1:{port} SERVER"
-            ));
-        }
+    }
+}
+
+fn print(report: &Report, status: &Status, next: &str, valid_seconds: u64) {
+    let count = status.nodes.len();
+    output::line(&format!(
+        "\nNode {} is running. Nodes in the cluster: {count}.",
+        status.node
+    ));
+    print_login(report);
+    let tunnelled = report
+        .admin_link
+        .as_deref()
+        .and_then(|link| link.strip_prefix("https://localhost:"));
+    if let Some(port) = tunnelled.and_then(|rest| rest.split('/').next()) {
+        output::line(&format!(
+            "               From another machine, first run: ssh -L {port}:127.0.0.1:{port} SERVER"
+        ));
     }
     output::line("");
     if report.config != Path::new(CONFIG) {
