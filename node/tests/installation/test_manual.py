@@ -29,8 +29,8 @@ from installation.manual_network import NET, SERVERS, Network
 INSTALL, QUICKSTART, PRODUCTION = (f"start/{name}" for name in ("install", "quickstart", "production"))
 BACKUP, RESTORE, CUT_OVER = "operations/backup-and-restore", "operations/restore", "guides/cut-over"
 ANN = "ann@example.org"
-# They need the compiler or a container engine. test_packages.py runs `cargo install`.
-NOT_RUN = ("cargo build", "cargo install", "podman build")
+# They need the compiler or the release files. test_packages.py runs `cargo install`, test_release_files.py the last.
+NOT_RUN = ("cargo build", "cargo install", "sha256sum")
 CONFIG, KEY = "/etc/everpost/everpost.toml", "/etc/everpost/backup.key"
 CONFIRM = [("Type restore to continue", "restore")]
 PARAMS = Parameters(
