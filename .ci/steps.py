@@ -44,7 +44,7 @@ E2E_BUILD = os.environ.get("E2E_BUILD", "debug")
 # These use failpoints, or the load generator beside the binary.
 DEBUG_ONLY = {"bench_smoke", "damage_matrix", "kill_alone", "kill_points", "large_site", "machine_changes"}
 # These change the version number in a copy of the binary.
-DEBUG_ONLY |= {"console_update", "playbook"}
+DEBUG_ONLY |= {"console_update", "containers", "playbook"}
 
 ALONE = Load.ALONE
 SLED = "E2E_ENGINE=sled"
@@ -161,6 +161,7 @@ DEFAULT = {
         e2e("outbound_tls", 15),
         e2e("trust_store", 15),
         e2e("web", 15),
+        e2e("reverse_proxy", 15, needs=["proxies"]),
         e2e("pebble", 15),
         e2e("acme_options", 10),
         e2e("acme_renewal", 15),
@@ -213,6 +214,7 @@ DEFAULT = {
     ],
     "data": [
         e2e("account_import", 15),
+        e2e("config_as_code", 15),
         e2e("transfer_api", 15),
         e2e("backup", 15, load=ALONE),
         e2e("backup_outages", 20),
@@ -229,6 +231,7 @@ DEFAULT = {
         e2e("service_keys", 20, needs=["s3", "namespace"]),
         e2e("encryption_at_rest", 15),
         e2e("setup_three", 15),
+        e2e("unattended", 15),
         e2e("webhooks", 10, needs=["ntfy"]),
         e2e("alerts", 20, "--numprocesses=8", load=ALONE),
         e2e("monitoring_rules", 10, needs=["promtool"]),
@@ -366,6 +369,11 @@ DEFAULT = {
         upgrade("spam_upgrade", 5, FIRST_RELEASE),
     ],
     "docs": [Step("rustdoc", 20, RUSTDOC, needs=("compiler",))],
+    "release": [
+        e2e("release_files", 20, needs=["namespace", "containers"], load=ALONE),
+        e2e("containers", 30, needs=["namespace", "containers"], load=ALONE),
+        e2e("helm_chart", 10, needs=["namespace", "kubernetes"]),
+    ],
     "shipped": [
         Step("release-size", 1, "release_size", "release", show_log=True),
         e2e("spam_cost", 30, load=ALONE, build="release"),
@@ -387,6 +395,7 @@ ONLY_IF_NAMED = {
         campaign("large-site", "--nodes=12", SLOW_SEEDS),
     ],
     "cuts": [e2e("uplinks", 90, "--every-order", variant="every-order", needs=["namespace"], load=ALONE)],
+    "arm64": [e2e("arm64", 30, needs=["namespace", "arm64"], load=ALONE, build="arm64")],
     "advisories": [Step("cargo-deny-advisories", 20, "check_advisories", needs=("deny",))],
     # These download packages, so they keep the machine's network.
     "packages": [

@@ -98,9 +98,9 @@ venv() {
         python3 -m venv "$1" && "$1/bin/pip" install --quiet "${@:2}"
 }
 
-# conda_forge DIRECTORY PACKAGE
+# conda_forge DIRECTORY PACKAGE...
 conda_forge() {
-    install_once "$1" micromamba create --quiet --yes --prefix "./$1" --override-channels --channel conda-forge "$2"
+    install_once "$1" micromamba create --quiet --yes --prefix "./$1" --override-channels --channel conda-forge "${@:2}"
 }
 
 # The mail, DNS, LDAP and HTTP programs that the end-to-end programs talk to.
@@ -229,6 +229,13 @@ need_libreoffice() {
     )
 }
 
+need_proxies() {
+    need_namespace && conda_forge target/traefik traefik && debian $(
+        not_installed nginx-light:nginx caddy:caddy
+        [ -e /usr/lib/nginx/modules/ngx_stream_module.so ] || echo libnginx-mod-stream
+    )
+}
+
 # Debian 12's rclone cannot send more than 100 requests a second.
 need_rclone() {
     need_namespace && conda_forge target/rclone rclone
@@ -296,4 +303,65 @@ need_deny() {
         echo 'cargo-deny is missing; install it with "cargo install cargo-deny --locked", or install micromamba'
         return 1
     fi
+}
+
+# A base image that needs no registry, with the dependencies of the image and of the Debian package.
+base_image() {
+    mkdir -p "$1" &&
+        unshare --mount debootstrap --variant=minbase --include=ca-certificates,procps,xmlsec1 bookworm "$1/root" &&
+        tar -C "$1/root" --exclude='./var/cache/apt/archives/*.deb' --exclude='./var/lib/apt/lists/*' \
+            -cf "$1/base.tar" . && rm -r "$1/root"
+}
+
+# What packaging/release calls.
+need_release_tools() {
+    debian $(not_installed dpkg-dev:dpkg-shlibdeps podman:podman runc:runc) &&
+        conda_forge target/release-tools mdbook syft actionlint
+}
+
+need_containers() {
+    need_namespace && need_release_tools && need_debootstrap &&
+        debian $(
+            not_installed docker.io:dockerd iptables:iptables curl:curl
+            [ -x /usr/lib/podman/netavark ] || echo netavark
+            [ -x /usr/lib/podman/aardvark-dns ] || echo aardvark-dns
+        ) &&
+        conda_forge target/compose docker-compose && install_once target/base-image base_image target/base-image
+}
+
+need_kubernetes() {
+    debian $(not_installed openssl:openssl) &&
+        conda_forge target/kubernetes kubernetes-helm kubernetes-server kubernetes-client etcd
+}
+
+# Unpacks Debian's Rust with the standard library for arm64, and so leaves the machine's rustc and architectures alone.
+unpack_cross_rust() (
+    mkdir -p "$1/lists/partial" && cd "$1" || exit
+    local apt=(apt-get -qq -o "Dir::State::Lists=$PWD/lists" -o "Dir::Cache=$PWD/lists" -o APT::Sandbox::User=root
+        -o "APT::Architectures::=$(dpkg --print-architecture)" -o APT::Architectures::=arm64)
+    "${apt[@]}" update && "${apt[@]}" download rustc-web libstd-rust-web-dev libstd-rust-web-dev:arm64 &&
+        "${apt[@]}" download $(dpkg-deb -f libstd-rust-web-dev_*_arm64.deb Depends | cut -d ' ' -f 1) &&
+        "${apt[@]}" download $(dpkg-deb -f libstd-rust-web-[0-9]*.deb Depends | grep -o 'libllvm[0-9]*') &&
+        printf '%s\n' ./*.deb | xargs -I{} dpkg-deb --extract {} . && rm -r lists ./*.deb || exit
+    printf '#!/bin/sh\nLD_LIBRARY_PATH="%s" exec "%s/bin/rustc" --sysroot "%s" "$@"\n' \
+        "$PWD/usr/lib/$(gcc -print-multiarch)" "$PWD/usr" "$PWD/usr" >rustc && chmod +x rustc
+)
+
+# target/rust-arm64/rustc compiles for arm64.
+need_arm64() {
+    debian $(
+        not_installed gcc-aarch64-linux-gnu:aarch64-linux-gnu-gcc qemu-user:qemu-aarch64 dpkg-dev:dpkg-shlibdeps
+        [ -e /usr/aarch64-linux-gnu/include/stdio.h ] || echo libc6-dev-arm64-cross
+        for package in libedit2 libxml2 libz3-4; do
+            dpkg -s "$package" >/dev/null 2>&1 || echo "$package"
+        done
+    ) && install_once target/rust-arm64 unpack_cross_rust target/rust-arm64
+}
+
+compile_arm64() {
+    need_arm64 &&
+        RUSTC=$PWD/target/rust-arm64/rustc CARGO_TARGET_DIR=$PWD/target/arm64 \
+            CARGO_TARGET_AARCH64_UNKNOWN_LINUX_GNU_LINKER=aarch64-linux-gnu-gcc \
+            cargo build --locked --quiet -p everpost --target aarch64-unknown-linux-gnu &&
+        aarch64-linux-gnu-strip -o "$1/everpost" target/arm64/aarch64-unknown-linux-gnu/debug/everpost
 }
