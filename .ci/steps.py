@@ -161,7 +161,7 @@ DEFAULT = {
         e2e("outbound_tls", 15),
         e2e("trust_store", 15),
         e2e("web", 15),
-        e2e("reverse_proxy", 15, needs=["proxies"]),
+        e2e("reverse_proxy", 15, needs=["namespace", "proxies"]),
         e2e("pebble", 15),
         e2e("acme_options", 10),
         e2e("acme_renewal", 15),

@@ -230,7 +230,7 @@ need_libreoffice() {
 }
 
 need_proxies() {
-    need_namespace && conda_forge target/traefik traefik && debian $(
+    conda_forge target/traefik traefik && debian $(
         not_installed nginx-light:nginx caddy:caddy
         [ -e /usr/lib/nginx/modules/ngx_stream_module.so ] || echo libnginx-mod-stream
     )

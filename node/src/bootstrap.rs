@@ -12,7 +12,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use admin_api::{NewNode, endpoints, values};
+use admin_api::{NewNode, NodeStatus, endpoints, values};
 use admin_client::{Client, Consent, Exit, Failure, Session};
 use cluster::files::IDENTITY;
 use config::Config;
@@ -208,30 +208,52 @@ async fn answer(config: Arc<Config>, request: Request) -> Response {
 async fn admit(client: Client, name: String, address: &str) -> Result<String, Failure> {
     let session = Session { client, json: false };
     let status = session.client.call(endpoints::STATUS).await?;
-    if let Some(former) = status.nodes.iter().find(|node| node.name == name) {
-        if former.is_reachable() || former.address != address {
-            let (state, at) = (&former.state, &former.address);
+    let former = status
+        .nodes
+        .iter()
+        .find(|node| node.name == name || node.address == address);
+    if let Some(former) = former {
+        if former.is_reachable() || former.address != address || former.name != name {
+            let NodeStatus {
+                name, address, state, ..
+            } = former;
             let text = format!(
-                "the name {name} belongs to the node at {at} ({state}): choose another bootstrap.name, or remove that \
-                 node with `everpost node remove`"
+                "the name {name} belongs to the node at {address} ({state}): correct bootstrap.name or \
+                 listen.cluster_advertised, or remove that node with `everpost node remove`"
             );
             return Err(Failure::new(Exit::Exists, text));
         }
-        tracing::warn!(
-            name,
-            "a node has come back with an empty data directory, and is replaced"
-        );
-        let consent = Consent {
-            dry_run: false,
-            yes: true,
-        };
-        session.remove_node(former.node, true, consent).await?;
+        remove_emptied(&session, former).await?;
     }
+    let site = former.map(|former| former.site.clone());
     let added = session
         .client
-        .send(endpoints::ADD_NODE, &NewNode { name, site: None })
+        .send(endpoints::ADD_NODE, &NewNode { name, site })
         .await?;
     Ok(added.token)
+}
+
+/// Removes a node by force, unless the others know of something that only it had.
+async fn remove_emptied(session: &Session, node: &NodeStatus) -> Result<(), Failure> {
+    let departure = session.client.call(endpoints::DEPARTURE.at(&node.node)).await?;
+    // Every unreachable node has one entry, for its spool.
+    if !departure.would_stop.is_empty() || departure.would_lose.len() > 1 {
+        let text = format!(
+            "the former node {0} cannot be replaced now: start the other nodes, mount its old volume, or see \
+             `everpost node remove {0} --force --dry-run`",
+            node.node
+        );
+        return Err(Failure::new(Exit::NotAllowed, text));
+    }
+    tracing::warn!(
+        name = node.name,
+        "a node has come back with an empty data directory, and is replaced"
+    );
+    let consent = Consent {
+        dry_run: false,
+        yes: true,
+    };
+    session.remove_node(node.node, true, consent).await
 }
 
 /// Listens on the interface of the cluster port.

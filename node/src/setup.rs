@@ -234,14 +234,22 @@ impl Administrator {
 
     /// Creates the administrator and prints the login, on the first node of a cluster that has no account.
     pub(crate) async fn create_in_new_cluster(self, client: &Client) -> Result<(), Failure> {
-        let is_first = retry(client, || endpoints::STATUS, &()).await?.node == 1;
-        if is_first && retry(client, || endpoints::ACCOUNTS, &()).await?.is_empty() {
+        if retry(client, || endpoints::STATUS, &()).await?.node == 1 && self.is_missing(client).await? {
             wait_for_leaders(client).await?;
             let mut report = Report::default();
             self.create(client, &mut report).await?;
             print_login(&report);
         }
         Ok(())
+    }
+
+    /// Whether the cluster has no account, or [`Self::create`] was interrupted.
+    async fn is_missing(&self, client: &Client) -> Result<bool, Failure> {
+        Ok(match retry(client, || endpoints::ACCOUNTS, &()).await?.as_slice() {
+            [] => true,
+            [only] if only.address.eq_ignore_ascii_case(&self.address) => !has_postmaster(client).await?,
+            _ => false,
+        })
     }
 
     /// Adds what is missing of the domain, the account and the postmaster. An existing account keeps its password.
@@ -274,8 +282,7 @@ impl Administrator {
             };
             allow_existing(retry(client, || endpoints::ADD_ACCOUNT, &account).await)?;
         }
-        let settings = retry(client, || endpoints::SETTINGS, &()).await?;
-        if settings.iter().all(|setting| setting.name != "postmaster") {
+        if !has_postmaster(client).await? {
             let postmaster = api::Setting {
                 name: "postmaster".to_owned(),
                 value: Some(self.address.clone()),
@@ -286,6 +293,11 @@ impl Administrator {
         report.admin = Some(self.address);
         Ok(())
     }
+}
+
+async fn has_postmaster(client: &Client) -> Result<bool, Failure> {
+    let settings = retry(client, || endpoints::SETTINGS, &()).await?;
+    Ok(settings.iter().any(|setting| setting.name == "postmaster"))
 }
 
 /// Sends a request, and repeats it while the node is starting or its groups elect leaders.

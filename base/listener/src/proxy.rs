@@ -109,24 +109,14 @@ async fn read_header(stream: &mut (impl AsyncRead + Unpin)) -> Result<Option<Soc
 /// Version 1 after its signature (section 2.1).
 async fn read_text(stream: &mut (impl AsyncRead + Unpin)) -> Result<SocketAddr, HeaderError> {
     let mut line = Vec::new();
-    while !line.ends_with(
-        b"
-",
-    ) {
+    while !line.ends_with(b"\n") {
         if TEXT_SIGNATURE.len() + line.len() == TEXT_BYTES_MAX {
             return Err(HeaderError::Invalid("it is too long"));
         }
         line.push(stream.read_u8().await?);
     }
     let line = String::from_utf8_lossy(&line);
-    let fields: Vec<&str> = line
-        .strip_suffix(
-            "
-",
-        )
-        .unwrap_or_default()
-        .split(' ')
-        .collect();
+    let fields: Vec<&str> = line.strip_suffix("\r\n").unwrap_or_default().split(' ').collect();
     let source = match *fields.as_slice() {
         ["TCP4" | "TCP6", address, _, port, _] => address.parse::<IpAddr>().ok().zip(port.parse().ok()),
         ["UNKNOWN", ..] => return Err(NOT_TCP),

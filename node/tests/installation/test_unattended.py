@@ -119,6 +119,10 @@ def test_one_server_is_founded_by_hand_and_grows(cluster):
     cluster.start(2)
     cluster.start(3)
     cluster.wait_whole()
+    cluster.lose_volume(3)
+    cluster.start(3, EVERPOST_BOOTSTRAP__NAME="other")
+    cluster.wait_logged(3, "the name mx3 belongs to the node at")
+    cluster.stays_empty(3)
 
 
 def test_wrong_input_is_named_without_a_file(cluster):

@@ -40,6 +40,8 @@ pub(crate) struct Throttle {
     turns: Mutex<BTreeMap<(AccountId, Source), Instant>>,
     /// Rises when a ban begins or lasts considerably longer.
     ban_changes: AtomicU64,
+    /// When the ban of a network, or of all, was last cleared. A node that has missed that must not bring it back.
+    cleared: Mutex<BTreeMap<Option<ClientNetwork>, Instant>>,
 }
 
 /// What a failed login has in common with its repetitions.
@@ -59,6 +61,7 @@ impl Default for Throttle {
             networks: Mutex::default(),
             turns: Mutex::default(),
             ban_changes: AtomicU64::new(0),
+            cleared: Mutex::default(),
         }
     }
 }
@@ -113,8 +116,7 @@ impl Directory {
         let is_meant = |other: ClientNetwork| network.is_none_or(|network| network == other);
         let mut bans = self.bans().await;
         bans.retain(|ban| is_meant(ban.network));
-        self.inner.throttle.networks.lock().retain(|other, _| !is_meant(*other));
-        *self.inner.throttle.repeats.lock() = LruCache::new(REPEATS_MAX);
+        self.inner.throttle.clear(network);
         bans
     }
 }
@@ -211,11 +213,23 @@ impl Throttle {
         count.failures
     }
 
+    fn clear(&self, network: Option<ClientNetwork>) {
+        let mut networks = self.networks.lock();
+        networks.retain(|other, _| network.is_some_and(|network| network != *other));
+        *self.repeats.lock() = LruCache::new(REPEATS_MAX);
+        let mut cleared = self.cleared.lock();
+        cleared.retain(|_, at| at.elapsed() < BAN_TIME);
+        cleared.insert(network, Instant::now());
+    }
+
     fn adopt(&self, ban: &Ban, passes_on: bool) {
         let (mut networks, now) = (self.networks.lock(), Instant::now());
         let count = count_of(&mut networks, ban.network, now);
         let until = now + Duration::from_secs(ban.seconds_left).min(BAN_TIME);
-        if until <= count.banned_until.max(now) {
+        // A ban ends `BAN_TIME` after its last failure.
+        let cleared = [None, Some(ban.network)].map(|network| self.cleared.lock().get(&network).copied());
+        let was_cleared = cleared.into_iter().flatten().any(|at| until <= at + BAN_TIME);
+        if was_cleared || until <= count.banned_until.max(now) {
             return;
         }
         if count.banned_until <= now {
@@ -355,6 +369,27 @@ mod tests {
         }
         for node in nodes {
             assert_eq!((node.is_banned(peer), node.ban_changes.into_inner()), (false, 1));
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_cleared_ban_is_not_adopted_again_until_more_logins_fail() {
+        let peer = IpAddr::from([192, 0, 2, 1]);
+        for network in [None, Some(ClientNetwork::of(peer))] {
+            let (cut_off, node) = (Throttle::default(), Throttle::default());
+            let is_adopted = || {
+                cut_off.bans(true).iter().for_each(|ban| node.adopt(ban, true));
+                node.is_banned(peer)
+            };
+            for _ in 0..110 {
+                cut_off.record_failure(peer, None);
+            }
+            assert!(is_adopted());
+            node.clear(network);
+            tokio::time::advance(Duration::from_secs(5)).await;
+            assert!(!is_adopted());
+            cut_off.record_failure(peer, None);
+            assert!(is_adopted());
         }
     }
 

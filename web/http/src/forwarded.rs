@@ -262,6 +262,7 @@ mod tests {
         assert_eq!(seen(&direct, "192.0.2.7", fields).await, "192.0.2.7 https://inner");
         assert_eq!(seen(&direct, "10.0.0.1", fields).await, "10.9.9.9 https://other");
         assert_eq!(seen(&direct, "10.0.0.1", "").await, "10.0.0.1 https://inner");
+        assert_eq!(seen(&direct, "10.0.0.1", "x-forwarded-for: unknown").await, "400");
         let only = proxies(false).only(echo("https"), echo("http"));
         assert_eq!(seen(&only, "192.0.2.7", fields).await, "403");
     }
