@@ -72,6 +72,8 @@ pub enum Entry {
         account: Box<ImportedAccount>,
         /// It is a shared mailbox or a resource, so nobody is invited to it.
         is_shared: bool,
+        /// What the line states, although the account has the default.
+        given: Given,
     },
     /// A further address of an account.
     OtherAddress {
@@ -98,6 +100,15 @@ pub enum Entry {
     Note(String),
     /// Why the line cannot be read.
     Error(String),
+}
+
+/// Tells a cell that says "no limit" or "active" from an empty one.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Given {
+    /// The line has a quota, which may be no limit.
+    pub quota: bool,
+    /// The line says whether the account is active.
+    pub state: bool,
 }
 
 /// Why a file cannot be read at all.

@@ -1,8 +1,9 @@
 //! Compares the files of an import with the cluster, and lists the requests that add what is new.
 //!
-//! Nothing that exists is changed, so an import that was interrupted is simply run again.
+//! Only differences lead to requests, so an import that was interrupted is simply run again.
 
 mod aliases;
+mod updates;
 
 use std::collections::BTreeMap;
 
@@ -14,7 +15,8 @@ use futures_util::{StreamExt, stream};
 use serde::{Deserialize, Serialize};
 
 use self::aliases::{Directory, Wanted};
-use crate::account_file::{Contents, Entry};
+pub use self::updates::Update;
+use crate::account_file::{Contents, Entry, Given};
 use crate::client::Client;
 use crate::{Exit, Failure};
 
@@ -29,6 +31,8 @@ pub struct Choices {
     pub expire_passwords: bool,
     /// A domain that will be added before the plan is carried out.
     pub planned_domain: Option<String>,
+    /// Give existing aliases and forwarding the targets of the files.
+    pub update: bool,
 }
 
 impl Choices {
@@ -87,6 +91,8 @@ pub struct Plan {
     pub steps: Vec<(Place, Step)>,
     /// The accounts of the files that exist already.
     pub existing: Vec<String>,
+    /// Those of them that differ from their lines. They have no steps.
+    pub updates: Vec<(Place, Update)>,
     /// All accounts of the files, each with its password if that is in the clear.
     pub users: Vec<(String, Option<String>)>,
     /// What is not imported, or deserves a look.
@@ -208,13 +214,17 @@ pub fn plan(
                 let file = file.clone();
                 let place = Place { file, line };
                 match entry {
-                    Entry::Account { mut account, is_shared } => match seen.insert(key(&account.address), line) {
+                    Entry::Account {
+                        mut account,
+                        is_shared,
+                        given,
+                    } => match seen.insert(key(&account.address), line) {
                         Some(first) => plan.error(&place, format!("{} is also on line {first}", account.address)),
                         None => {
                             if let Some(text) = choices.apply(&mut account, is_shared) {
                                 plan.note(&place, text.to_owned());
                             }
-                            accounts.push((place, account));
+                            accounts.push((place, account, given));
                         }
                     },
                     Entry::OtherAddress { address, account } => wanted.push(Wanted::of(place, address, account)),
@@ -228,9 +238,9 @@ pub fn plan(
                 }
             }
         }
-        for (_, account) in &mut accounts {
+        for (_, account, given) in &mut accounts {
             if let Some((_, bytes)) = quotas.remove(&key(&account.address)) {
-                account.quota_bytes = bytes;
+                (account.quota_bytes, given.quota) = (bytes, true);
             }
         }
         for (address, (place, _)) in quotas {
@@ -240,6 +250,7 @@ pub fn plan(
             );
         }
         let mut directory = Directory::read(&client, !wanted.is_empty()).await?;
+        directory.replaces_targets = choices.update;
         let planned = choices.planned_domain.and_then(|domain| directory.add_domain(&domain));
         add_accounts(&client, accounts, planned, &mut directory, &mut plan).await?;
         aliases::add(wanted, &mut directory, &mut plan);
@@ -257,13 +268,13 @@ pub fn plan(
 /// Has the node check each account. Those of a domain that is only planned cannot be checked.
 async fn add_accounts(
     client: &Client,
-    accounts: Vec<(Place, Box<ImportedAccount>)>,
+    accounts: Vec<(Place, Box<ImportedAccount>, Given)>,
     planned_domain: Option<String>,
     directory: &mut Directory,
     plan: &mut Plan,
 ) -> Result<(), Failure> {
     let mut trials: Vec<BoxFuture<'_, _>> = Vec::new();
-    for (place, account) in accounts {
+    for (place, account, given) in accounts {
         let is_planned = planned_domain.as_deref() == Some(domain_of(&key(&account.address)));
         trials.push(Box::pin(async move {
             let trial = ImportedAccount {
@@ -274,11 +285,12 @@ async fn add_accounts(
                 true => Ok(api::account_import::AccountImported::default()),
                 false => client.send(endpoints::IMPORT_ACCOUNT, &trial).await,
             };
-            (place, account, result)
+            (place, account, given, result)
         }));
     }
     let mut results = stream::iter(trials).buffered(CHECKS_AT_ONCE);
-    while let Some((place, account, result)) = results.next().await {
+    let mut existing = BTreeMap::new();
+    while let Some((place, account, given, result)) = results.next().await {
         let address = key(&account.address);
         let imported = match result {
             Ok(imported) => imported,
@@ -299,11 +311,22 @@ async fn add_accounts(
         for warning in imported.warnings {
             plan.note(&place, warning);
         }
-        directory.add_account(address);
+        directory.add_account(address.clone());
         plan.users.push((account.address.clone(), account.password.clone()));
         match imported.existed {
-            true => plan.existing.push(account.address),
+            true => {
+                plan.existing.push(account.address.clone());
+                existing.insert(address, (place, account, given));
+            }
             false => plan.steps.push((place, Step::Account(account))),
+        }
+    }
+    if !existing.is_empty() {
+        for old in client.call(endpoints::ACCOUNTS).await? {
+            if let Some((place, new, given)) = existing.remove(&key(&old.address)) {
+                plan.updates
+                    .extend(Update::of(&old, &new, given).map(|update| (place, update)));
+            }
         }
     }
     Ok(())

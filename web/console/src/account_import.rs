@@ -143,7 +143,7 @@ async fn preview(cx: Cx) -> Reply {
         invite: cx.checked("invite"),
         send_invitations: cx.checked("send"),
         expire_passwords: cx.checked("expire"),
-        planned_domain: None,
+        ..Choices::default()
     };
     let planning = import_plan::plan(client(&cx)?, vec![(String::new(), contents)], choices);
     let plan = planning.await.map_err(error_of)?;

@@ -68,17 +68,19 @@ fn entries(line: &str, separator: char, options: &Options) -> Result<Vec<Entry>,
         if separator == '|' { trim(password) } else { password },
         options.scheme.as_deref(),
     );
-    let mut entries = Vec::new();
+    let (mut entries, mut given) = (Vec::new(), super::Given::default());
     entries.extend(cells::mask_note(password));
     for field in fields.get(count - 1).copied().unwrap_or_default().split_whitespace() {
         match field.split_once('=').unwrap_or((field, "")) {
             ("nologin", _) => account.disabled = true,
-            ("userdb_quota_storage_size", size) => account.quota_bytes = cells::quota(size, "")?,
+            ("userdb_quota_storage_size", size) => (account.quota_bytes, given.quota) = (cells::quota(size, "")?, true),
             ("userdb_quota_rule", rule) => {
                 for limit in rule.strip_prefix("*:").unwrap_or_default().split(':') {
                     match limit.split_once('=') {
-                        Some(("storage", size)) => account.quota_bytes = cells::quota(size, "K")?,
-                        Some(("bytes", size)) => account.quota_bytes = cells::quota(size, "")?,
+                        Some(("storage", size)) => {
+                            (account.quota_bytes, given.quota) = (cells::quota(size, "K")?, true)
+                        }
+                        Some(("bytes", size)) => (account.quota_bytes, given.quota) = (cells::quota(size, "")?, true),
                         _ => entries.push(Entry::Note(
                             "only the quota of an account's size is imported".to_owned(),
                         )),
@@ -92,6 +94,13 @@ fn entries(line: &str, separator: char, options: &Options) -> Result<Vec<Entry>,
         }
     }
     let (account, is_shared) = (Box::new(account), false);
-    entries.insert(0, Entry::Account { account, is_shared });
+    entries.insert(
+        0,
+        Entry::Account {
+            account,
+            is_shared,
+            given,
+        },
+    );
     Ok(entries)
 }

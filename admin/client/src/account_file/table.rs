@@ -11,7 +11,7 @@ use csv::StringRecord;
 use super::cells::Secrets;
 use super::columns::Layout;
 use super::restrictions::Extras;
-use super::{Contents, DELIMITERS, Entry, FileError, Line, Options, cells, gather, postfix, workbook};
+use super::{Contents, DELIMITERS, Entry, FileError, Given, Line, Options, cells, gather, postfix, workbook};
 use crate::output::visible;
 
 pub(super) fn read(rows: &[(u64, StringRecord)], layout: &Layout, options: &Options) -> Result<Contents, FileError> {
@@ -236,7 +236,14 @@ impl Row<'_> {
             entries.extend(secret.and_then(cells::mask_note));
         }
         // Exchange disables the user of every shared mailbox, but here that would suspend its shares.
-        account.disabled = !self.is_active(&mut entries)? && (!is_shared || account.has_password());
+        let is_active = self.is_active(&mut entries)?;
+        account.disabled = !is_active && (!is_shared || account.has_password());
+        let has_state = self.cell("active").or_else(|| self.cell("disabled")).is_some()
+            || self.cells("status").any(|text| cells::is_active(text).is_some());
+        let given = Given {
+            quota: QUOTAS.iter().any(|(field, _)| self.cell(field).is_some()),
+            state: has_state && is_active != account.disabled,
+        };
         let domain = address.rsplit('@').next();
         for other in &listed.all {
             let other = cells::address(other, domain)?;
@@ -258,7 +265,14 @@ impl Row<'_> {
             entries.push(Entry::Alias { address, targets });
         }
         let account = Box::new(account);
-        entries.insert(0, Entry::Account { account, is_shared });
+        entries.insert(
+            0,
+            Entry::Account {
+                account,
+                is_shared,
+                given,
+            },
+        );
         Ok(entries)
     }
 

@@ -11,7 +11,9 @@ fn options() -> Options {
 
 fn show((line, entry): &Line) -> String {
     let text = match entry {
-        Entry::Account { account: a, is_shared } => {
+        Entry::Account {
+            account: a, is_shared, ..
+        } => {
             let mut words = vec![a.address.clone()];
             words.extend(a.password.iter().map(|it| format!("password={it}")));
             words.extend(a.password_hash.iter().map(|it| format!("hash={it}")));

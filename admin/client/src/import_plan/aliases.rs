@@ -52,6 +52,9 @@ pub(super) struct Directory {
     accounts: BTreeSet<String>,
     /// The targets of aliases, lists, forwarding and catch-alls.
     targets: BTreeMap<String, BTreeSet<String>>,
+    lists: BTreeSet<String>,
+    /// Whether existing aliases and forwarding get the targets of the files.
+    pub(super) replaces_targets: bool,
 }
 
 impl Directory {
@@ -83,6 +86,7 @@ impl Directory {
         }
         for list in client.call(endpoints::LISTS).await? {
             directory.set(&list.address, &list.members);
+            directory.lists.insert(key(&list.address));
         }
         Ok(directory)
     }
@@ -249,6 +253,8 @@ fn check(alias: &Wanted, directory: &Directory) -> Result<Option<String>, String
     }
     let domain = domain_of(&address);
     let is_account = directory.accounts.contains(&address);
+    let is_replaced =
+        directory.replaces_targets && !is_catch_all && !targets.is_empty() && !directory.lists.contains(&address);
     Ok(Some(match (alias.is_of_account, directory.is_local(&address)) {
         (true, false) => format!("aliases in {domain} are skipped: add that domain, and import again"),
         (false, false) => {
@@ -262,7 +268,9 @@ fn check(alias: &Wanted, directory: &Directory) -> Result<Option<String>, String
             ));
         }
         _ if is_there(&address, &targets, directory) => return Ok(None),
-        _ if directory.targets.contains_key(&address) => format!("{name} exists with other targets, and is unchanged"),
+        _ if directory.targets.contains_key(&address) && !is_replaced => {
+            format!("{name} exists with other targets, and is unchanged")
+        }
         _ if is_account && (alias.is_of_account || targets.is_empty()) => {
             format!("{name} is an account, and is unchanged")
         }

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use admin_api::invitations::Invitation;
 use admin_client::account_file::{self, Contents, Options};
-use admin_client::import_plan::{self, Choices, Place, Plan, Remark, Step};
+use admin_client::import_plan::{self, Choices, Place, Plan, Remark, Step, Update};
 use admin_client::output::{self, count, visible};
 use admin_client::{Client, Exit, Failure};
 use clap::Args;
@@ -47,6 +47,10 @@ pub struct AccountImport {
     /// Have each new user with a password choose another at the first login.
     #[arg(long)]
     pub(super) expire_passwords: bool,
+    /// Also change existing accounts and aliases to what the files say. Passwords stay, and so does the value of an
+    /// empty cell.
+    #[arg(long)]
+    pub(super) update: bool,
     /// Import the other lines if some have errors.
     #[arg(long)]
     pub(super) skip_invalid: bool,
@@ -64,6 +68,10 @@ pub(super) struct Report {
     dry_run: bool,
     added: Vec<Added>,
     existing: Vec<String>,
+    /// The existing accounts that `--update` changes.
+    updated: Vec<Difference>,
+    /// The existing accounts that differ from their lines, and are left as they are.
+    differing: Vec<Difference>,
     aliases: Vec<AddedAlias>,
     invitations: Vec<Invitation>,
     ignored_columns: Vec<String>,
@@ -90,6 +98,15 @@ struct Added {
     invite_to: Option<String>,
 }
 
+/// A field in which an account differs from its line. No value is an empty text.
+#[derive(Serialize)]
+struct Difference {
+    address: String,
+    field: &'static str,
+    old: String,
+    new: String,
+}
+
 #[derive(Serialize)]
 struct AddedAlias {
     address: String,
@@ -105,7 +122,7 @@ pub(super) async fn run(client: &Client, json: bool, options: AccountImport) -> 
     Ok(())
 }
 
-/// Checks the files whole, and then adds what is new.
+/// Checks the files whole, and then adds what is new and updates what differs.
 pub(super) async fn import(client: &Client, options: &AccountImport) -> Result<Report, Failure> {
     let mut paths = Vec::new();
     if let Some(path) = &options.file {
@@ -134,6 +151,7 @@ pub(super) async fn import(client: &Client, options: &AccountImport) -> Result<R
         invite: options.invite,
         send_invitations: options.send_invitations,
         expire_passwords: options.expire_passwords,
+        update: options.update,
         planned_domain: options
             .domain
             .clone()
@@ -167,7 +185,38 @@ pub(super) async fn import(client: &Client, options: &AccountImport) -> Result<R
         }
         report.add(step);
     }
+    for (place, update) in plan.updates {
+        if options.update && !options.dry_run {
+            match update.run(client).await {
+                Ok(()) => {}
+                Err(failure) if options.skip_invalid && !import_plan::is_temporary(&failure) => {
+                    let text = failure.message;
+                    report.skipped.push(Remark { place, text });
+                    report.differing.extend(differences(update));
+                    continue;
+                }
+                Err(failure) => return Err(report.interrupted(&place, &failure)),
+            }
+        }
+        match options.update {
+            true => report.updated.extend(differences(update)),
+            false => report.differing.extend(differences(update)),
+        }
+    }
     Ok(report)
+}
+
+fn differences(update: Update) -> impl Iterator<Item = Difference> {
+    update.differences.into_iter().map(move |(field, old, new)| Difference {
+        address: update.address.clone(),
+        field,
+        old,
+        new,
+    })
+}
+
+fn account_count(differences: &[Difference]) -> usize {
+    differences.chunk_by(|one, other| one.address == other.address).count()
 }
 
 /// What a file lists.
@@ -223,7 +272,11 @@ impl Report {
     /// The failure of a step, with the links so far, which a second run would not show.
     fn interrupted(&self, Place { file, line }: &Place, failure: &Failure) -> Failure {
         let added = count(self.added.len() as u64, "account");
-        let mut text = format!("{file}, line {line}: {failure}\n{added} added; the same command adds the rest");
+        let mut text = format!("{file}, line {line}: {failure}\n{added} added");
+        text += &match account_count(&self.updated) {
+            0 => "; the same command adds the rest".to_owned(),
+            updated => format!(" and {updated} updated; the same command does the rest"),
+        };
         if !import_plan::is_temporary(failure) {
             text += ", and with --skip-invalid it leaves this line out";
         }
@@ -255,6 +308,27 @@ impl Report {
         }
     }
 
+    /// Prints the differences, and the summary that begins with `added`.
+    fn print_existing(&self, added: &str) {
+        let (updated, differing) = (account_count(&self.updated), account_count(&self.differing));
+        let unchanged = self.existing.len().saturating_sub(updated + differing);
+        let mut summary = format!("{added}, {unchanged} already there and unchanged");
+        if updated + differing > 0 {
+            let cell = |text: &str| if text.is_empty() { "-" } else { text }.to_owned();
+            let row = |it: &Difference| vec![it.address.clone(), it.field.to_owned(), cell(&it.old), cell(&it.new)];
+            let rows: Vec<_> = self.updated.iter().chain(&self.differing).map(row).collect();
+            output::line("");
+            output::table(&["ADDRESS", "FIELD", "CLUSTER", "FILE"], &rows, "");
+        }
+        if updated > 0 {
+            summary += &format!(", {updated} {}updated", if self.dry_run { "would be " } else { "" });
+        }
+        if differing > 0 {
+            summary += &format!(", {differing} different from the file and left alone (--update changes that)");
+        }
+        output::line(&summary);
+    }
+
     pub(super) fn print(&self) {
         let row = |added: &Added| {
             let quota = added.quota_bytes.map_or_else(|| "-".to_owned(), output::octets);
@@ -277,8 +351,7 @@ impl Report {
             "no new accounts",
         );
         let verb = if self.dry_run { "would be added" } else { "added" };
-        let (added, existing) = (count(rows.len() as u64, "account"), self.existing.len());
-        output::line(&format!("{added} {verb}, {existing} already there and unchanged"));
+        self.print_existing(&format!("{} {verb}", count(rows.len() as u64, "account")));
         if !self.aliases.is_empty() {
             let row = |alias: &AddedAlias| vec![alias.address.clone(), alias.targets.join(", ")];
             let rows: Vec<_> = self.aliases.iter().map(row).collect();
