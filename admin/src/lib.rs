@@ -36,6 +36,7 @@ mod tenants;
 #[cfg(test)]
 mod testing;
 pub mod token_store;
+mod value_check;
 
 pub use admin_error::{AdminError, Kind};
 pub use alerts::request::{AlertHeader, AlertUrl};

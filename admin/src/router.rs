@@ -270,6 +270,7 @@ fn job_routes() -> Router<Context> {
 fn login_routes() -> Router<Context> {
     Routes(Router::new())
         .serve(endpoints::ACCESS, logins::access::show)
+        .serve(endpoints::ALL_ACCESS, logins::access::list)
         .serve(endpoints::CHANGE_ACCESS, logins::access::change)
         .serve(endpoints::CHANGE_SEND_AS, logins::access::change_send_as)
         .serve(endpoints::BANS, logins::access::list_bans)
@@ -326,6 +327,7 @@ fn setting_routes() -> Router<Context> {
         .serve(endpoints::SETTINGS, settings::list)
         .serve(endpoints::SET_SETTING, settings::set)
         .serve(endpoints::SET_SETTINGS, settings::batch::set)
+        .serve(endpoints::CHECK_VALUES, crate::value_check::check)
         .0
 }
 

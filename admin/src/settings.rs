@@ -134,6 +134,21 @@ pub(crate) async fn check_target_level(context: &Context, target: &str) -> Resul
     }
 }
 
+/// How a value would be listed, if the cluster takes it. The domains and recipients that it names may be missing.
+pub(crate) async fn listed_form(context: &Context, name: &str, text: String) -> Result<String, AdminError> {
+    let stored = match settings::find(name) {
+        Some((setting, _)) if setting.value == ValueType::LocalDomain || name == api::alerts::TO.name => {
+            let stored = stored_form(name, text);
+            validate(name, Some(&stored))?;
+            crate::alerts::validate_alert_setting(setting, &stored)
+                .map_err(|error| AdminError::new(Kind::Usage, format!("{name} {error}")))?;
+            stored
+        }
+        _ => accepted(context, name, Some(text)).await?.unwrap_or_default(),
+    };
+    Ok(without_secret(name, stored))
+}
+
 async fn check_referrals(context: &Context, text: &str) -> Result<(), AdminError> {
     let refuse = |kind, why: String| AdminError::new(kind, format!("{}: {why}", settings::REFERRALS.name));
     let servers = directory::referrals::parse(text).map_err(|why| refuse(Kind::Usage, why))?;

@@ -35,6 +35,7 @@ pub mod system_state;
 pub mod test_message;
 pub mod tokens;
 pub mod transfer;
+pub mod value_check;
 mod workers;
 
 pub use admin_types::*;

@@ -98,6 +98,8 @@ use clap::error::ErrorKind;
 use clap::parser::ValueSource;
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand, ValueEnum};
 
+pub use crate::commands::config::Config;
+
 /// A replicated mail server: every node runs every service, and every message is stored on three nodes.
 #[derive(Debug, Parser)]
 #[command(name = "everpost", version, propagate_version = true, after_help = EXIT_CODES)]
@@ -162,7 +164,7 @@ impl Cli {
         let needs_no_dir = matches!(
             self.command,
             Command::Run
-                | Command::Config(_)
+                | Command::Config(Config::Check)
                 | Command::Install(_)
                 | Command::Cluster(Cluster::Init { .. })
                 | Command::Node(Node::Join { .. })
@@ -185,7 +187,7 @@ pub enum Command {
     Install(Install),
     /// Run one node until it receives SIGTERM or SIGINT. SIGHUP reloads the TLS certificate.
     Run,
-    /// Check a node's configuration file.
+    /// Check a node's configuration file; export and apply the cluster's configuration.
     #[command(subcommand)]
     Config(Config),
     /// Show whether mail works, how many nodes may fail, and each health problem.
@@ -418,14 +420,6 @@ pub enum QuickstartCommand {
         #[arg(long, value_parser = quickstart_node)]
         node: u64,
     },
-}
-
-/// `everpost config VERB`
-#[derive(Clone, Copy, Debug, Subcommand)]
-pub enum Config {
-    /// Check the file given with `--config`, the `EVERPOST_*` variables and the TLS files, without starting a node.
-    /// Exits with 78 if anything is wrong.
-    Check,
 }
 
 /// `everpost worker VERB`

@@ -12,6 +12,7 @@ mod applications;
 mod audit;
 mod certificates;
 mod classifier;
+pub(crate) mod config;
 mod dkim;
 mod dns;
 mod domains;
@@ -309,6 +310,7 @@ impl Session {
             Command::LegalHold(command) => self.legal_hold(command).await,
             Command::Group(command) => self.group(command).await,
             Command::Setting(command) => self.setting(command).await,
+            Command::Config(command) => self.config(command).await,
             Command::Check => self.check().await,
             Command::Domain(command) => self.domain(command).await,
             Command::Dkim(command) => self.dkim(command).await,

@@ -52,7 +52,7 @@ pub(crate) async fn set_forwarding(
 }
 
 /// Refuses forwarding that would have no effect, or that exceeds what a user may enter.
-async fn check_forwarding(
+pub(crate) async fn check_forwarding(
     context: &Context,
     account: &Account,
     targets: &[Address],

@@ -78,7 +78,7 @@ pub(crate) async fn add_mailbox(State(context): State<Context>, Body(request): B
     creation::finish(&context, &row).await
 }
 
-pub(super) fn parse_rights(text: &str) -> Result<Rights, AdminError> {
+pub(crate) fn parse_rights(text: &str) -> Result<Rights, AdminError> {
     let rights = Rights::parse(trim(text)).filter(|rights| *rights != Rights::NONE);
     rights.ok_or_else(|| {
         let text = format!("{text:?} are not rights: give letters of {}", Rights::ALL);

@@ -75,7 +75,7 @@ pub(crate) async fn set_profile(
 }
 
 /// Refuses a text that a profile would not store as it is.
-fn profile_field(label: &str, text: &str) -> Result<String, AdminError> {
+pub(crate) fn profile_field(label: &str, text: &str) -> Result<String, AdminError> {
     let given = Profile {
         name: trim(text).to_owned(),
         ..Profile::default()

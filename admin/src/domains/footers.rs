@@ -39,7 +39,7 @@ pub(crate) async fn set(
 }
 
 /// Of an HTML document only the content of its body is kept.
-fn stored_form(what: &str, text: &str) -> Result<String, AdminError> {
+pub(crate) fn stored_form(what: &str, text: &str) -> Result<String, AdminError> {
     let text = text.replace("\r\n", "\n").replace('\r', "\n");
     let lower = text.to_ascii_lowercase();
     let start = lower

@@ -1,5 +1,6 @@
 //! Requests about an account's access and send-as rights, and about bans.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use admin_api::access::{self as api, AccessChange, Bans, ClearBans, Restrictions, SendAsChange};
@@ -7,7 +8,7 @@ use admin_api::values::trim;
 use admin_error::{AdminError, Kind};
 use axum::Json;
 use axum::extract::{Path, State};
-use core_types::{GroupId, feature_level};
+use core_types::{AccountId, GroupId, feature_level};
 use directory::{Access, LoginEdit, RecordType, SendAs};
 use state::records::Scope;
 use state::rows::DirectoryAccountRow;
@@ -27,10 +28,27 @@ pub(crate) async fn show(State(context): State<Context>, Path(address): Path<Str
     let account = find_account(&context, &stored_address(&context, &address).await?)
         .await?
         .account;
-    let scope = Scope::Account(account);
+    describe(&context, account).await.map(Json)
+}
+
+pub(crate) async fn list(State(context): State<Context>) -> Answer<BTreeMap<String, api::Access>> {
+    let (directory, mut all) = (context.store.directory(), BTreeMap::new());
+    directory.confirm().await?;
+    for row in directory.query(|reader| reader.accounts(None, usize::MAX)).await? {
+        let access = describe(&context, row.account).await?;
+        if access != api::Access::default() {
+            all.insert(row.address.to_string(), access);
+        }
+        tokio::task::consume_budget().await;
+    }
+    Ok(Json(all))
+}
+
+async fn describe(context: &Context, account: AccountId) -> Result<api::Access, AdminError> {
+    let (directory, scope) = (context.store.directory(), Scope::Account(account));
     let access = directory.load::<Access>(&scope, "").await?.value;
     let send_as = directory.load::<SendAs>(&scope, "").await?.value;
-    Ok(Json(api::Access {
+    Ok(api::Access {
         disabled: access.disabled,
         restrictions: Restrictions {
             read_only: access.read_only,
@@ -39,7 +57,7 @@ pub(crate) async fn show(State(context): State<Context>, Path(address): Path<Str
         },
         send_as: send_as.addresses.into_iter().collect(),
         awaits_quorum: directory.has_pending_login(account),
-    }))
+    })
 }
 
 /// The state that `account list` shows.

@@ -22,7 +22,7 @@ MAIL = READER | {"mail-admin"}
 # Every role without a tenant may call these.
 CLUSTER_VIEWS = """status check check_step versions workers backups resources history account_move without_verifier
     bans sites ping_site mirrors uplinks departure node_process groups remains certificates settings search_status
-    storage keys purge_status legal_holds scanners routes edges"""
+    storage keys purge_status legal_holds scanners routes edges all_access"""
 CLUSTER_DUTIES = {"clear_bans": USERS, "show_daily_report": READER, "send_daily_report": READER, "send_reports": MAIL}
 CLUSTER_DUTIES |= {"reputation": ANY, "reset_reputation": MAIL, "test_dns_lists": MAIL}
 CLUSTER_DUTIES |= {"large_senders": ANY, "load_large_senders": MAIL}
@@ -37,7 +37,7 @@ CLUSTER_OWNERS = """upgrade record_backup set_target remove_target set_domain_si
     set_oidc_provider test_oidc_provider remove_oidc_provider add_scanner test_scanner remove_scanner set_route
     test_route remove_route ldap_sources set_ldap_source test_ldap_source preview_ldap_sync sync_ldap_source
     remove_ldap_source link_ldap_account add_groups plan_rebalance rebalance_account rotate_id_token_key
-    stop_waiting"""
+    stop_waiting check_values"""
 CLUSTER = {
     **dict.fromkeys(CLUSTER_VIEWS.split(), ANY),
     **CLUSTER_DUTIES,

@@ -1,5 +1,7 @@
 //! The endpoints for accounts, shares, aliases and lists.
 
+use std::collections::BTreeMap;
+
 use super::*;
 
 endpoints! {
@@ -59,6 +61,9 @@ endpoints! {
     /// Show whether an account is disabled, its restrictions and its send-as rights (`account show`).
     ACCESS = Get "/v1/accounts/{address}/access", str, () => access::Access,
         policy: (ANY | SELF, Address), audit: READ;
+    /// Show the same by address, for all accounts that differ from a new one (`config export`).
+    ALL_ACCESS = Get "/v1/access", (), () => BTreeMap<String, access::Access>,
+        policy: (ANY, Cluster), audit: READ;
     /// Change an account's access and end its sessions (`account disable`, `enable`, `restrict`, `kick`).
     CHANGE_ACCESS = Put "/v1/accounts/{address}/access", str, access::AccessChange => (),
         policy: (USERS, Address), audit: act("account.access").edits(ObjectKind::Access);

@@ -161,6 +161,9 @@ endpoints! {
     /// Change several settings, all or none. Below feature level 7 they are stored one by one, in order.
     SET_SETTINGS = Post "/v1/settings/batch", (), SettingChanges => (),
         policy: (OWNER, Cluster), audit: act("setting.set");
+    /// Check settings, names and other values without storing them (`config apply`).
+    CHECK_VALUES = Post "/v1/value-check", (), Vec<value_check::ValueCheck> => Vec<value_check::CheckedValue>,
+        policy: (OWNER, Cluster), audit: READ;
 
     /// Show the state of this node's full-text index (`search status`).
     SEARCH_STATUS = Get "/v1/search", (), () => search::SearchStatus,

@@ -11,6 +11,8 @@ pub(super) const EXAMPLES: &[&str] = &[
     "cluster restart --dry-run",
     "cluster restored --config /etc/everpost/everpost.toml",
     "config check --config /etc/everpost/everpost.toml",
+    "config export cluster.toml",
+    "config apply cluster.toml --prune --dry-run",
     "cluster init --config /etc/everpost/everpost.toml --name mx1",
     "run --config /etc/everpost/everpost.toml",
     "status --config /etc/everpost/everpost.toml",
