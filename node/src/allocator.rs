@@ -12,8 +12,9 @@ use tokio::time::Instant;
 /// How long freed memory is kept for reuse. Reason: memory that is used again costs a page fault for each 4 KiB.
 const DELAY_MS: u16 = 250;
 /// How long a thread of the blocking pool waits for a job before it exits. Reason: each keeps about 1 MB of stack and
-/// partly used pages. Idle threads take jobs in turns, so with tokio's 10 s a few jobs a second keep dozens alive.
-pub(crate) const THREAD_KEEP_ALIVE: Duration = Duration::from_secs(1);
+/// partly used pages. Idle threads take jobs in turns, so with tokio's 10 s a few jobs a second keep dozens alive. It is
+/// above the 2 s between an idle node's jobs, each of which would otherwise start a thread.
+pub(crate) const THREAD_KEEP_ALIVE: Duration = Duration::from_millis(2500);
 
 /// Makes mimalloc keep less memory, where the operator has not set its options.
 pub(crate) fn configure() {

@@ -8,6 +8,7 @@ use admin_api::values::trim;
 use admin_error::{AdminError, Kind};
 use axum::Json;
 use axum::extract::{Path, State};
+use core_types::limits::SEND_AS_MAX;
 use core_types::{AccountId, GroupId, feature_level};
 use directory::{Access, LoginEdit, RecordType, SendAs};
 use state::records::Scope;
@@ -217,8 +218,6 @@ pub(crate) async fn check_level(context: &Context) -> Result<(), AdminError> {
 
 /// How long a login change waits for a quorum: longer than an election takes.
 const QUORUM_WAIT: Duration = Duration::from_secs(3);
-/// Send-as rights of one account. They are read for each of its messages.
-const SEND_AS_MAX: usize = 1000;
 
 #[cfg(test)]
 mod tests {

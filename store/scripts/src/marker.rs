@@ -26,7 +26,7 @@ pub fn sweep_markers(store: MailStore, leads: Leads, worker: Worker) -> BoxFutur
     Box::pin(async move {
         let (mut interval, mut waited) = (SWEEP_INTERVAL, Duration::ZERO);
         loop {
-            tokio::time::sleep(POLL_INTERVAL).await;
+            worker.tick(POLL_INTERVAL).await;
             waited += POLL_INTERVAL;
             let due = if has_quorum(&store) {
                 interval

@@ -12,7 +12,7 @@ use state::mailbox::Reader;
 use state::records::RecordKey;
 use tokio::sync::Mutex;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, timeout_at};
 use worker::Worker;
 
 use super::new_mail::Arrivals;
@@ -71,7 +71,7 @@ impl Supervisor {
             if let Err(error) = self.follow(&worker).await {
                 worker.start().fail(&error);
             }
-            sleep(LEADER_INTERVAL).await;
+            worker.tick(LEADER_INTERVAL).await;
         }
     }
 

@@ -11,7 +11,7 @@ use admin_api::value_check::{CheckedValue, ValueCheck, ValueKind};
 use admin_api::{alerts, endpoints, tenants};
 use admin_client::{Client, Failure};
 use core_types::limits::{
-    ACCOUNT_LOCAL_PART_BYTES_MAX, ALIAS_DEPTH_MAX, ALIAS_RECIPIENTS_MAX, LIST_BYTES_MAX, LIST_MEMBERS_MAX,
+    ACCOUNT_LOCAL_PART_BYTES_MAX, ALIAS_DEPTH_MAX, ALIAS_RECIPIENTS_MAX, LIST_BYTES_MAX, LIST_MEMBERS_MAX, SEND_AS_MAX,
 };
 
 use super::diff::{Change, DEPENDENTS};
@@ -522,7 +522,5 @@ fn receives(config: &Config, address: &str) -> bool {
     false
 }
 
-/// The node's limit on the send-as rights of one account.
-const SEND_AS_MAX: usize = 1000;
 /// About how much one request asks the node to check.
 const BATCH_BYTES: usize = 32 * 1024;
