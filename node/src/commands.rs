@@ -321,8 +321,11 @@ pub fn run(config: Config, path: &Path) -> BoxFuture<'_, Result<(), Failure>> {
         tokio::pin!(stop);
         tokio::select! {
             biased;
-            () = &mut stop => return Ok(()),
             joined = bootstrap.become_member() => joined?,
+            () = &mut stop => {
+                notify(STOPPING);
+                return Ok(());
+            }
         }
         let start = Node::start(config);
         tokio::pin!(start);
