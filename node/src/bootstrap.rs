@@ -233,11 +233,10 @@ async fn admit(client: Client, name: String, address: &str) -> Result<String, Fa
     Ok(added.token)
 }
 
-/// Removes a node by force, unless the others know of something that only it had.
+/// Removes a node by force, unless a group would have no quorum without it.
 async fn remove_emptied(session: &Session, node: &NodeStatus) -> Result<(), Failure> {
     let departure = session.client.call(endpoints::DEPARTURE.at(&node.node)).await?;
-    // Every unreachable node has one entry, for its spool.
-    if !departure.would_stop.is_empty() || departure.would_lose.len() > 1 {
+    if !departure.would_stop.is_empty() {
         let text = format!(
             "the former node {0} cannot be replaced now: start the other nodes, mount its old volume, or see \
              `everpost node remove {0} --force --dry-run`",
