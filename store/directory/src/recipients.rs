@@ -233,5 +233,5 @@ impl From<&DirectoryAccountRow> for Account {
     }
 }
 
-/// How long a negative answer waits for its confirmation: below the patience of SMTP clients.
+/// How long a negative answer waits for its confirmation: shorter than the timeouts of SMTP clients.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(5);

@@ -317,7 +317,7 @@ const REPEAT_WEIGHT: f64 = 0.01;
 const REPEATS_MAX: usize = 16_384;
 /// By how much each further failure delays its answer.
 const DELAY_STEP: Duration = Duration::from_millis(500);
-/// The longest delay: below the patience of clients.
+/// The longest delay: shorter than the timeouts of clients.
 const DELAY_MAX: Duration = Duration::from_secs(10);
 /// After which time a count is worth half.
 const HALF_LIFE: Duration = Duration::from_secs(15 * 60);
