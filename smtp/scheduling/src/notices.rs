@@ -117,7 +117,7 @@ impl Scheduling {
             topic @ (BOOK | BOOK_QUIETLY) => {
                 let manner = Manner {
                     is_quiet: topic == BOOK_QUIETLY,
-                    may_wait: age < BOOKING_PATIENCE_MILLIS,
+                    may_wait: age < BOOKING_WAIT_MILLIS,
                 };
                 return until_unchanged(|| self.book(account, subject, manner)).await;
             }
@@ -206,7 +206,7 @@ const PAUSE_MILLIS_MAX: u64 = 60_000;
 /// The longest pause of a notice that waits without being written again.
 const POLL_MILLIS_MAX: u64 = 2000;
 /// How long a request waits for a change of the booking in its way. Reason: it outlasts a deferred cancellation.
-const BOOKING_PATIENCE_MILLIS: u64 = 2 * job::DEFERRAL_MILLIS;
+const BOOKING_WAIT_MILLIS: u64 = 2 * job::DEFERRAL_MILLIS;
 /// The time from one group's merge until the others have usually been merged too.
 const MERGE_MILLIS: u64 = 20_000;
 /// If an account still exists this long after its removal was announced, the removal has failed.
