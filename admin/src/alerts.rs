@@ -89,6 +89,27 @@ pub(crate) async fn check_setting(context: &Context, name: &str, value: Option<&
     Ok(())
 }
 
+/// Refuses changes that would send the stored header field, which is one service's secret, to another server.
+pub(crate) async fn check_header_server(context: &Context, changes: &[(&str, Option<&str>)]) -> Result<(), AdminError> {
+    let change = |wanted: &str| changes.iter().find(|(name, _)| *name == wanted);
+    let (Some((_, Some(new))), None) = (change(WEBHOOK.name), change(WEBHOOK_HEADER.name)) else {
+        return Ok(());
+    };
+    let directory = context.store.directory();
+    directory.confirm().await?;
+    let stored = directory.query(|reader| Ok((reader.setting(WEBHOOK.name)?, reader.setting(WEBHOOK_HEADER.name)?)));
+    let (Some(old), Some(_)) = stored.await? else {
+        return Ok(());
+    };
+    let server = |text: &str| AlertUrl::parse(text).and_then(|url| url.uri.authority().cloned());
+    if server(&old) == server(new) {
+        return Ok(());
+    }
+    let (webhook, header) = (WEBHOOK.name, WEBHOOK_HEADER.name);
+    let text = format!("{webhook}: {header} was set for another server: run `everpost setting clear {header}` first");
+    Err(AdminError::new(Kind::NotAllowed, text))
+}
+
 /// The feature level from which every node understands a value.
 fn level(name: &str, text: &str) -> u32 {
     let is_option = name == WEBHOOK_HEADER.name

@@ -53,6 +53,7 @@ pub(crate) async fn set(
     Body(api::Setting { name, value }): Body<api::Setting>,
 ) -> Answer<()> {
     let value = accepted(&context, &name, value).await?;
+    crate::alerts::check_header_server(&context, &[(&name, value.as_deref())]).await?;
     let op = DirectoryOp::SetSetting {
         name: name.clone(),
         value: value.clone(),

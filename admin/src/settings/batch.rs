@@ -63,6 +63,8 @@ async fn check_and_store(
         let value = super::accepted(context, &name, value).await?;
         checked.push((name, value, old));
     }
+    let values = Vec::from_iter(checked.iter().map(|(name, value, _)| (name.as_str(), value.as_deref())));
+    crate::alerts::check_header_server(context, &values).await?;
     let groups = context.store.groups();
     let refusal = groups.check_level(GroupId::DIRECTORY, feature_level::SET_SETTINGS);
     let is_atomic = refusal.await.map_err(mailstore::StoreError::from)?.is_none();

@@ -116,6 +116,20 @@ def test_ntfy_takes_a_login_or_a_token(node):
         assert_hidden(node, printed, LOGIN[4:], PASSWORD, BASIC[6:], "wr0ng-one", ntfy.token)
 
 
+def test_a_token_does_not_follow_the_webhook_to_another_server(node, receiver):
+    url = f"http://{HOST}:{receiver.port}/hook"
+    with TcpServer(Recorder, requests=[]) as first:
+        configure(node, webhook=f"http://{HOST}:{first.port}/hook", webhook_header="X-Token: of-the-first")
+        code, _, error = node.ask(1, "setting", "set", "alerts.webhook", url, check=False)
+        assert code != 0 and "setting clear alerts.webhook_header" in error, error
+        node.everpost("alert", "test")
+        assert first.requests[0][2]["X-Token"] == "of-the-first" and not receiver.requests
+    node.everpost("setting", "clear", "alerts.webhook_header")
+    configure(node, webhook=url)
+    node.everpost("alert", "test")
+    assert "X-Token" not in receiver.requests[0][2]
+
+
 def test_telegram_gets_a_form_with_plain_text(node, receiver):
     url = f"http://{HOST}:{receiver.port}{BOT}"
     printed = configure(node, webhook_format="telegram", webhook=url) + failure(node)
