@@ -12,7 +12,7 @@ use crate::request::account::{self, find_account, stored_address};
 use crate::request::context::Context;
 use crate::request::json::{Answer, Body};
 use crate::request::proposal::change;
-use crate::request::site;
+use crate::request::{notes, site};
 
 pub(crate) async fn begin(
     State(context): State<Context>,
@@ -51,6 +51,12 @@ pub(crate) async fn begin(
         }
     };
     new_groups::check_formed(&context, to).await?;
+    let mirrors = context.store.directory().query(|reader| reader.mirrors()).await?;
+    let has_mirror = |group: GroupId| mirrors.iter().any(|(mirror, _)| mirror.group == group);
+    notes::add_warning((has_mirror(row.group) && !has_mirror(to)).then(|| {
+        let command = format!("everpost mirror set --account {address}");
+        format!("the new group has no mirror, so the account will lose its own: run `{command}` after the move")
+    }));
     let (account, number) = (row.account, u64::from_le_bytes(context.store.entropy().bytes()));
     change(&context, DirectoryOp::RelocateAccount { account, to, number }).await
 }

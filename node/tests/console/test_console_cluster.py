@@ -145,3 +145,18 @@ def test_a_new_group_of_a_mirrored_site_gets_a_mirror(site):
     assert len(site.json("mirror", "list")) == 1
     assert not warns()
     assert len(site.json("mirror", "list")) == 2
+
+
+@two_sites
+def test_a_move_that_ends_a_mirror_says_so(site):
+    def notes_of_move(group):
+        code, _, notes = site.ask(1, "account", "move", site.user(1), "--group", group, check=False)
+        assert code == 0, notes
+        return notes
+
+    first = site.json("account", "show", site.user(1))["group"]
+    site.ask(1, "group", "add")
+    added = max(row["group"] for row in site.json("group", "list"))
+    assert "no mirror" not in notes_of_move(added)
+    site.ask(1, "mirror", "set", "--account", site.user(1), "--at", site.status(2)["nodes"][1]["site"])
+    assert "will lose its own" in notes_of_move(first)
