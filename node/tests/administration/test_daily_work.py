@@ -249,6 +249,22 @@ def test_a_typed_password_is_not_shown(site):
     assert site.can_log_in(1, address)
 
 
+def test_a_typed_lifetime_without_a_unit_is_confirmed_first(site):
+    def stored():
+        return {row["name"]: row["value"] for row in site.json("setting", "list")}.get("hold.expire_after")
+
+    before = stored()
+    cases = ("30", "\n", before), ("6m", "no\n", before), ("90s", "", "90"), ("30", "yes\n", "30")
+    for value, answer, expected in cases:
+        terminal, its_end = pty.openpty()
+        os.write(terminal, answer.encode())
+        command = site.command_line("setting", "set", "hold.expire_after", value)
+        code = subprocess.run(command, stdin=its_end, stdout=its_end, stderr=its_end, timeout=60).returncode
+        shown = os.read(terminal, 4096).decode()
+        assert (stored(), code == 0, "Type yes" in shown) == (expected, expected != before, bool(answer)), shown
+    site.ask(1, "setting", "set", "hold.expire_after", "14d")
+
+
 def test_a_renamed_account_is_restored_and_recovered(site):
     """A new cluster gets the former address, the hold and the held mail. The blobs alone name the new address."""
     old, new, target = f"maiden@{DOMAIN}", f"wedded@{DOMAIN}", site.dir / "renamed"
