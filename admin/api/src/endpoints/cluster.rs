@@ -158,7 +158,7 @@ endpoints! {
     /// Change a setting; a `null` value clears it (`setting set`, `setting clear`).
     SET_SETTING = Put "/v1/settings", (), Setting => (),
         policy: (OWNER, Cluster), audit: act("setting.set").named(&["/name"]).edits(ObjectKind::Setting);
-    /// Change several settings, all or none. A 0.1 cluster stores them one by one until `cluster upgrade`.
+    /// Change several settings, all or none. Until `cluster upgrade`, a cluster from before 0.12 stores them singly.
     SET_SETTINGS = Post "/v1/settings/batch", (), SettingChanges => (),
         policy: (OWNER, Cluster), audit: act("setting.set");
     /// Check settings, names and other values without storing them (`config apply`).
