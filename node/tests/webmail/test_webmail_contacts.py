@@ -5,6 +5,7 @@ The cards are modelled on the exports of Apple, Google and Thunderbird.
 """
 
 import base64
+import re
 from pathlib import Path
 
 import pytest
@@ -441,7 +442,8 @@ def test_a_large_directory_is_searched_on_the_server(page, dav):
     page.server.admin("account", "import", str(accounts))
     last = f"staff.1000@{page.server.domain}"
     page.open_app("contacts")
-    page.shows(".contact-more", "Search to find more")
+    page.shows(".contact-more")
+    assert re.fullmatch(r"Search to find [\d,]+ more contacts\.", page.texts(".contact-more")[0])
     page.choose(last)
     page.go()
     page.click("#compose")
