@@ -6,6 +6,7 @@ mod layout;
 mod redb_engine;
 mod sled_engine;
 mod sled_files;
+mod sled_log;
 #[cfg(test)]
 mod sled_pages;
 mod verify;

@@ -167,12 +167,6 @@ pub const LOG_SEGMENT_BYTES: u64 = 64 * 1024 * 1024;
 pub const PROPOSE_RESERVE_BYTES: u64 = 3 * LOG_SEGMENT_BYTES;
 /// Octets of entries that one answer of the log to a follower holds at most, if it is more than one.
 pub const LOG_READ_BYTES_MAX: usize = 4 * 1024 * 1024;
-/// Batches written to the index after which the writer waits until its engine has written them. Reason: sled's seven threads
-/// can come to wait for each other for ever when each of them has a write; a batch is one at least. Cost: a wait for the
-/// disk's cache with every third batch.
-pub const INDEX_BACKLOG_BATCHES_MAX: usize = 3;
-/// The same for octets: half a MiB is a further write, and one octet written here becomes some three there.
-pub const INDEX_BACKLOG_BYTES_MAX: usize = 256 * 1024;
 /// Rows of an index batch that share one [`INDEX_WRITE_TIME_MAX`].
 pub const INDEX_BATCH_ROWS_MAX: usize = 16 * 1024;
 /// How long one write to the index may take before the node stops: a disk that freezes for seconds is none.

@@ -2,26 +2,22 @@
 //!
 //! Everything in it can be rebuilt from snapshots and logs. Its `flush` calls no fsync on Linux (it was measured: after a
 //! model of a power loss nothing that it had acknowledged was left), so a checkpoint is `flush` and then our own
-//! `fdatasync` of its file `db`, and nothing is ever acknowledged on it. Batches are atomic per tree only, which is why
-//! there is one tree.
+//! `fdatasync` of its file `db`, and nothing is ever acknowledged on it.
 //!
 //! After a power loss sled silently opens mixtures of old and new pages (some 7 of 100 in the tests). So an index is verified as a
 //! whole when it is opened, unless it was closed in order or its process was killed during the present boot ([`super::sled_files`]).
 //!
-//! sled 0.34 can hang for ever, also where nothing is damaged. Each batch is a write for one of its seven threads, and so is
-//! each half MiB; each of them takes the lock of the segments afterwards. Whoever begins a new segment holds that lock, and may
-//! wait for a file to be cut, which is the work of an eighth thread that sled does not start. So it never has as many writes
-//! before it here, as far as that can be seen from outside ([`INDEX_BACKLOG_BATCHES_MAX`], [`INDEX_BACKLOG_BYTES_MAX`]),
-//! and a write that does not end is told as damage, for which the node stops; where it cannot, a
+//! sled 0.34 hangs if it gets too far ahead of the disk, and after some failed writes. [`super::sled_log`] prevents the
+//! first. Any I/O error, and a write that does not end, count as damage, for which the node stops; where it cannot, a
 //! thread ends the process ([`SledEngine::watch`]). Locks and threads belong to the process: a new one is needed then.
 //!
-//! During a batch sled blocks all readers, and keeps a copy of the page around each changed row. So a large batch goes to a redo
-//! file first and then to sled row by row; after a crash it is written again. Readers see it in part meanwhile.
+//! sled's own batches cannot be throttled, and block all readers. So a batch of several rows goes to a redo file first and
+//! then to sled row by row; after a crash it is written again. Readers see it in part meanwhile.
 //!
 //! A new index has the packed layout ([`super::layout`]). One that an older version made keeps its plain layout.
 //!
 //! sled takes a real path: it cannot work on [`core_types::Disk`].
-//! Not used: `flush_async` and its threads, merge operators, subscribers, compression.
+//! Not used: batches, `flush_async` and its threads, merge operators, subscribers, compression.
 
 use std::fs;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -29,9 +25,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use core_types::limits::{
-    INDEX_BACKLOG_BATCHES_MAX, INDEX_BACKLOG_BYTES_MAX, INDEX_BATCH_ROWS_MAX, INDEX_WRITE_TIME_MAX,
-};
+use core_types::limits::{INDEX_BATCH_ROWS_MAX, INDEX_WRITE_TIME_MAX};
 use core_types::{Batch, KvEngine, KvError, KvRead};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
@@ -40,8 +34,9 @@ use super::cipher::Values;
 use super::directory::{self, Quarantined, REDB_FILE, from_io, restrict};
 use super::layout::{Packed, Storage, Visit};
 use super::sled_files::{self, Layout, Left, Redo};
+use super::sled_log::SledLog;
 use super::verify::verify;
-use super::watch::{self, Writing};
+use super::watch;
 
 /// The index on disk.
 pub struct SledEngine {
@@ -58,17 +53,7 @@ pub struct SledEngine {
     unfinished: OnceLock<KvError>,
     /// The first damage that was met.
     damage: OnceLock<String>,
-    /// Whoever writes holds it; sled takes one batch at a time anyway.
-    backlog: Mutex<Backlog>,
-    /// Since when somebody writes.
-    writing: Arc<Writing>,
-}
-
-/// What sled may not have written yet.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct Backlog {
-    batches: usize,
-    bytes: usize,
+    log: Arc<SledLog>,
 }
 
 impl SledEngine {
@@ -104,6 +89,7 @@ impl SledEngine {
             .map_err(from_io)?;
         restrict(&directory.join("db"), 0o600);
         let engine = Self {
+            log: Arc::new(SledLog::new(db.clone())),
             db,
             data,
             directory: directory.to_owned(),
@@ -113,8 +99,6 @@ impl SledEngine {
             redo: Mutex::new(Redo::open(directory).map_err(from_io)?),
             unfinished: OnceLock::new(),
             damage: OnceLock::new(),
-            backlog: Mutex::default(),
-            writing: Arc::default(),
         };
         let engine = engine.checked(|engine| {
             sled_files::mark_open(directory, None).map_err(from_io)?;
@@ -139,7 +123,7 @@ impl SledEngine {
             None => {
                 let mut batch = Batch::default();
                 batch.put(LAYOUT_KEY, PACKED);
-                self.write_atomically(&batch).map(|()| Layout::Packed)
+                self.write_rows(&batch).map(|()| Layout::Packed)
             }
             Some(value) if value == PACKED => Ok(Layout::Packed),
             Some(value) => Err(KvError::Damaged(format!("unknown layout {:02x?}", &*value))),
@@ -225,13 +209,13 @@ impl SledEngine {
         })
     }
 
-    /// Has a thread watch over this engine until it is dropped. `end` is called, with the reason, when a write has not ended for
-    /// [`INDEX_WRITE_TIME_MAX`] and a little longer, and is to end the process: its runtime may have no thread left that works.
+    /// Has a thread watch over this engine until it is dropped. It calls `end` with the reason, a few seconds after an I/O
+    /// error or after a write has taken [`INDEX_WRITE_TIME_MAX`]. That is to end the process, whose runtime may be blocked.
     ///
     /// # Errors
     /// [`KvError::Io`] when the system gives no thread.
     pub fn watch(&self, end: impl FnOnce(&str) + Send + 'static) -> Result<(), KvError> {
-        watch::start(Arc::downgrade(&self.writing), watch::StallLimits::default(), end).map_err(from_io)
+        watch::start(Arc::downgrade(&self.log), watch::StallLimits::default(), end).map_err(from_io)
     }
 
     /// A call of sled. What it says of damage is remembered; some damage it answers with a panic.
@@ -239,7 +223,14 @@ impl SledEngine {
         let done = catch_unwind(AssertUnwindSafe(call))
             .unwrap_or_else(|_| Err(sled::Error::ReportableBug("sled panicked".to_owned())))
             .map_err(from_sled);
-        done.inspect_err(|error| self.note_error(error))
+        done.inspect_err(|error| {
+            self.note_error(error);
+            if matches!(error, KvError::Full | KvError::Io(_)) {
+                let _ = self.unfinished.set(error.clone());
+                let _ = self.damage.set(format!("cannot read or write it: {error}"));
+                self.log.note_failure(error);
+            }
+        })
     }
 
     /// After any error the files may lack a write, so the next start verifies them.
@@ -250,62 +241,28 @@ impl SledEngine {
         }
     }
 
-    /// Writes while nobody else does.
-    fn write_alone(&self, write: impl FnOnce(&mut Backlog) -> sled::Result<()>) -> Result<(), KvError> {
-        let mut backlog = self.backlog.lock();
-        *self.writing.lock() = Some(Instant::now());
-        let written = self.guarded(|| write(&mut backlog));
-        *self.writing.lock() = None;
-        // sled keeps a large page in a file of its own. If it cannot write that, it records no error and never releases its
-        // buffer. Every later flush would wait for ever, also the one in its destructor.
-        if let Err(error @ (KvError::Full | KvError::Io(_))) = &written
-            && self.db.context.global_error().is_ok()
-        {
-            let _ = self.unfinished.set(error.clone());
-            let _ = self.damage.set(format!("cannot write it: {error}"));
-            std::mem::forget(self.db.clone());
-        }
+    /// A call of sled that the watchdog times. The caller has the right to write.
+    fn timed(&self, write: impl FnOnce() -> sled::Result<()>) -> Result<(), KvError> {
+        *self.log.writing.lock() = Some(Instant::now());
+        let written = self.guarded(write);
+        *self.log.writing.lock() = None;
         written
-    }
-
-    fn write_atomically(&self, batch: &Batch) -> Result<(), KvError> {
-        let mut writes = sled::Batch::default();
-        for (key, value) in batch.iter() {
-            match value {
-                Some(value) => writes.insert(key, value),
-                None => writes.remove(key),
-            }
-        }
-        self.write_alone(|backlog| {
-            self.db.apply_batch(writes)?;
-            backlog.batches += 1;
-            backlog.bytes += batch.iter().map(row_bytes).sum::<usize>();
-            self.limit_backlog(backlog)
-        })
     }
 
     /// Writes row by row, in key order.
     fn write_rows(&self, batch: &Batch) -> Result<(), KvError> {
         in_pieces(batch, &mut |rows, count| {
-            self.write_alone(|backlog| {
+            self.timed(|| {
                 for (key, value) in rows.take(count) {
+                    self.log.throttle()?;
                     match value {
                         Some(value) => self.db.insert(key, value)?,
                         None => self.db.remove(key)?,
                     };
-                    backlog.bytes += row_bytes((key, value));
-                    self.limit_backlog(backlog)?;
                 }
                 Ok(())
             })
         })
-    }
-
-    fn limit_backlog(&self, backlog: &mut Backlog) -> sled::Result<()> {
-        match backlog.batches < INDEX_BACKLOG_BATCHES_MAX && backlog.bytes < INDEX_BACKLOG_BYTES_MAX {
-            true => Ok(()),
-            false => self.flush(backlog),
-        }
     }
 
     /// The right to write.
@@ -315,15 +272,14 @@ impl SledEngine {
     }
 
     fn sync(&self, redo: &mut Redo) -> Result<(), KvError> {
-        self.write_alone(|backlog| self.flush(backlog))?;
+        self.timed(|| self.db.flush().map(drop))?;
         let synced = self.data.sync_data().and_then(|()| redo.finish());
         synced.map_err(from_io).inspect_err(|error| self.note_error(error))
     }
 
-    fn flush(&self, backlog: &mut Backlog) -> sled::Result<()> {
-        self.db.flush()?;
-        *backlog = Backlog::default();
-        Ok(())
+    #[cfg(test)]
+    pub(super) fn log(&self) -> &SledLog {
+        &self.log
     }
 
     fn visit_all(
@@ -412,9 +368,9 @@ impl KvEngine for SledEngine {
         let packed = packed.transpose().inspect_err(|error| self.note_error(error))?;
         let packed = packed.map(|packed| self.values.seal(packed));
         let batch = packed.as_ref().unwrap_or(batch);
-        if batch.len() <= ATOMIC_ROWS_MAX && batch.iter().map(row_bytes).sum::<usize>() <= INDEX_BACKLOG_BYTES_MAX {
+        if batch.len() <= 1 {
             redo.begin_atomic().map_err(from_io)?;
-            return self.write_atomically(batch);
+            return self.write_rows(batch);
         }
         // The batch can be written again only on top of everything before it.
         if !redo.is_idle() {
@@ -449,10 +405,8 @@ impl KvEngine for SledEngine {
     }
 
     fn damage(&self) -> Option<String> {
-        let is_stuck = self
-            .writing
-            .lock()
-            .is_some_and(|since| since.elapsed() >= INDEX_WRITE_TIME_MAX);
+        let since = *self.log.writing.lock();
+        let is_stuck = since.is_some_and(|since| since.elapsed() >= INDEX_WRITE_TIME_MAX);
         let stuck = || format!("a write has been blocked for {} s", INDEX_WRITE_TIME_MAX.as_secs());
         if is_stuck {
             sled_files::distrust(&self.directory);
@@ -482,13 +436,6 @@ fn in_pieces<'b>(batch: &'b Batch, write: &mut WritePiece<'_, 'b>) -> Result<(),
     Ok(())
 }
 
-/// What a row may cost in sled's log.
-fn row_bytes((key, value): Row<'_>) -> usize {
-    let bytes = value.map_or(0, <[u8]>::len);
-    let is_large_bucket = bytes >= LARGE_VALUE_BYTES && matches!(Storage::of(key), Storage::Bucket { .. });
-    ROW_BYTES + key.len() + if is_large_bucket { BUCKET_COST * bytes } else { bytes }
-}
-
 /// Opens an index that this process had open: sled's threads keep its lock for a moment after the last handle is dropped.
 #[cfg(test)]
 pub(crate) fn reopen(directory: &Path, cache_bytes: u64) -> SledEngine {
@@ -510,12 +457,6 @@ const PACKED: &[u8] = &[1];
 /// See [`SledEngine::count_accesses`]: values that make a page large, and the further accesses after reading a structure.
 const LARGE_VALUE_BYTES: usize = 256;
 const STRUCTURE_ACCESSES: usize = 3;
-/// Rows that sled takes as one atomic batch. Reason: all readers wait meanwhile, for about a millisecond.
-const ATOMIC_ROWS_MAX: usize = 128;
-/// What a row costs in sled beside its octets: now and then the whole page around it is written again.
-const ROW_BYTES: usize = 512;
-/// The same for a bucket, as a multiple of its size: its page holds up to 16 like it.
-const BUCKET_COST: usize = 4;
 
 fn from_sled(error: sled::Error) -> KvError {
     match error {

@@ -6,7 +6,7 @@
 //!
 //! `redo` is `state (1) | length (8) | BLAKE3 (32) | rows`. In state 0 nothing was written since the last checkpoint, and the
 //! hash is that of the list of files. In state 1 a write has begun, and length and hash are those of the rows to write
-//! again after a crash: none for a batch that sled takes atomically. A row is `key length (4) | value length (4) | key |
+//! again after a crash: none for a single row, which is atomic. A row is `key length (4) | value length (4) | key |
 //! value`, with a value length of FFFFFFFF for a deletion. Numbers are little-endian.
 //!
 //! Not here: sled itself.
@@ -133,7 +133,7 @@ impl Redo {
         self.state == State::Idle
     }
 
-    /// Before a batch that sled takes atomically.
+    /// Before a single row, which sled writes atomically.
     pub(super) fn begin_atomic(&mut self) -> io::Result<()> {
         if self.state != State::AtomicBatches {
             self.file.write_all_at(&header(WRITING, &[]), 0)?;

@@ -1,10 +1,10 @@
-//! Watches, from a thread of its own, whether a write to the index comes to an end.
+//! The watchdog of sled: a thread that notices a write that has failed or does not end.
 //!
 //! A write that hangs holds a thread of the runtime, and whoever writes next holds another. Once none is left no timer goes off
 //! and no signal is seen, so that no task of the runtime can notice it, nor end the process.
 //!
-//! For production only: a simulation has no threads, and its index does not hang. Not here: damage of which the engine speaks,
-//! which the groups look after.
+//! For production only: a simulation has no threads, and its index does not hang. Not here: corruption, which the groups
+//! look after.
 
 use std::io;
 use std::sync::Weak;
@@ -12,11 +12,8 @@ use std::thread;
 use std::time::Duration;
 
 use core_types::limits::INDEX_WRITE_TIME_MAX;
-use parking_lot::Mutex;
-use tokio::time::Instant;
 
-/// Since when somebody writes.
-pub(super) type Writing = Mutex<Option<Instant>>;
+use super::sled_log::SledLog;
 
 /// When a write counts as stalled, and how often that is checked.
 #[derive(Clone, Copy)]
@@ -37,15 +34,19 @@ impl Default for StallLimits {
 
 /// Starts the thread, which lives as long as the engine. It calls `end` once, with the reason.
 pub(super) fn start(
-    writing: Weak<Writing>,
+    log: Weak<SledLog>,
     timeout: StallLimits,
     end: impl FnOnce(&str) + Send + 'static,
 ) -> io::Result<()> {
     let watch = move || {
         loop {
             thread::sleep(timeout.pause);
-            let Some(writing) = writing.upgrade() else { return };
-            let since = *writing.lock();
+            let Some(log) = log.upgrade() else { return };
+            log.wake_waiters();
+            if let Some((error, _)) = log.failure().filter(|(_, at)| at.elapsed() >= GRACE) {
+                return end(&error.to_string());
+            }
+            let since = *log.writing.lock();
             if since.is_some_and(|since| since.elapsed() >= timeout.most) {
                 return end(&format!("a write has been blocked for {} s", timeout.most.as_secs()));
             }
@@ -57,7 +58,7 @@ pub(super) fn start(
         .map(drop)
 }
 
-/// What the runtime has, beyond the limit, to end the process by itself.
+/// What the runtime has, after an error or beyond the limit, to end the process by itself.
 const GRACE: Duration = Duration::from_secs(5);
 /// Between two looks.
 const PAUSE: Duration = Duration::from_secs(1);

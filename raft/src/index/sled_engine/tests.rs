@@ -61,29 +61,10 @@ fn what_a_checkpoint_covered_is_there_after_a_restart() {
 }
 
 #[test]
-fn sled_never_has_much_to_write() {
-    let directory = tempfile::tempdir().unwrap();
-    let engine = SledEngine::open(directory.path(), CACHE).unwrap();
-    let backlog = |bytes: usize| {
-        engine.write(&batch(&[("key", &"x".repeat(bytes))], &[])).unwrap();
-        *engine.backlog.lock()
-    };
-    for batches in 1..INDEX_BACKLOG_BATCHES_MAX {
-        assert_eq!(backlog(1000).batches, batches);
-    }
-    assert_eq!(backlog(1000), Backlog::default());
-    assert_ne!(backlog(INDEX_BACKLOG_BYTES_MAX / 2), Backlog::default());
-    assert_eq!(backlog(INDEX_BACKLOG_BYTES_MAX / 2), Backlog::default());
-    assert_ne!(backlog(1), Backlog::default());
-    engine.checkpoint().unwrap();
-    assert_eq!(*engine.backlog.lock(), Backlog::default());
-}
-
-#[test]
 fn a_write_that_does_not_end_is_damage() {
     let directory = tempfile::tempdir().unwrap();
     let engine = SledEngine::open(directory.path(), CACHE).unwrap();
-    let since = |ago| *engine.writing.lock() = Instant::now().checked_sub(ago);
+    let since = |ago| *engine.log.writing.lock() = Instant::now().checked_sub(ago);
     since(INDEX_WRITE_TIME_MAX / 2);
     assert_eq!(engine.damage(), None);
     since(INDEX_WRITE_TIME_MAX);
@@ -103,12 +84,12 @@ async fn a_write_that_holds_the_runtime_is_noticed_from_outside() {
     };
     let (tell, told) = std::sync::mpsc::channel();
     let end = move |reason: &str| tell.send(reason.to_owned()).unwrap();
-    watch::start(Arc::downgrade(&engine.writing), timeout, end).unwrap();
+    watch::start(Arc::downgrade(&engine.log), timeout, end).unwrap();
     engine.write(&batch(&[("a", "1")], &[])).unwrap();
     assert!(told.recv_timeout(timeout.most * 2).is_err(), "nobody writes");
     let mut reason = None;
     engine
-        .write_alone(|_| {
+        .timed(|| {
             reason = told.recv_timeout(Duration::from_secs(60)).ok();
             Ok(())
         })
@@ -376,4 +357,15 @@ fn nothing_hangs_after_a_large_page_could_not_be_written() {
         tell.send(failures).unwrap();
     });
     assert_eq!(told.recv_timeout(INDEX_WRITE_TIME_MAX), Ok([true; 3]));
+}
+
+/// A read may split a page, and so block the log as a write does.
+#[test]
+fn nothing_is_written_after_an_io_error_of_a_read() {
+    let directory = tempfile::tempdir().unwrap();
+    let engine = SledEngine::open(directory.path(), CACHE).unwrap();
+    let full = sled::Error::Io(std::io::ErrorKind::StorageFull.into());
+    engine.guarded(|| Err::<(), _>(full)).unwrap_err();
+    assert!(matches!(engine.checkpoint(), Err(KvError::Full)));
+    assert!(engine.damage().is_some());
 }
