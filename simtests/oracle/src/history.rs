@@ -293,6 +293,26 @@ impl Op {
         self.outcome == Outcome::Ok
     }
 
+    /// Whether it is a successful COPY that repeats an earlier one of unknown outcome. It lists only what it has copied.
+    fn may_retry_copy(&self, first: &Self) -> bool {
+        let (Action::Copy { from, to, pairs }, true) = (&self.action, self.is_ok()) else {
+            return false;
+        };
+        let Action::Copy {
+            from: first_from,
+            to: first_to,
+            pairs: tried,
+        } = &first.action
+        else {
+            return false;
+        };
+        let was_tried = |(source, _): &(u32, Option<u32>)| tried.iter().any(|(uid, _)| uid == source);
+        first.outcome == Outcome::Unknown
+            && first.invoked < self.invoked
+            && (from, to) == (first_from, first_to)
+            && pairs.iter().all(was_tried)
+    }
+
     /// Until when it must have taken effect; `None` for no bound.
     #[must_use]
     pub fn deadline(&self) -> Option<Time> {
@@ -377,12 +397,15 @@ pub struct History {
 }
 
 impl History {
-    /// The same, in which each retried APPEND begins with its first attempt of unknown outcome. The server may answer a
-    /// retry with the UID that this attempt has stored.
+    /// The same, in which each retried APPEND or COPY begins with its first attempt of unknown outcome. The server may
+    /// answer a retry with the UIDs that this attempt has stored.
     #[must_use]
     pub fn with_retries_backdated(&self) -> Self {
         let (mut ops, mut attempts) = (self.ops.clone(), std::collections::BTreeMap::new());
         for op in &mut ops {
+            if let Some(first) = self.ops.iter().find(|first| op.may_retry_copy(first)) {
+                op.invoked = first.invoked;
+            }
             let Action::Append { to, token, .. } = &op.action else {
                 continue;
             };

@@ -528,30 +528,6 @@ impl AccountMail {
         })
     }
 
-    /// Copies messages, all or none.
-    pub fn copy(
-        &self,
-        from: MailboxGuid,
-        to: MailboxGuid,
-        messages: Vec<MessageGuid>,
-    ) -> BoxFuture<'_, Result<Copied, StoreError>> {
-        Box::pin(async move {
-            let seed = self.store.inner.entropy.bytes();
-            self.transfer(
-                from,
-                to,
-                MailboxOp::Copy {
-                    account: self.account.id,
-                    from,
-                    to,
-                    messages,
-                    seed,
-                },
-            )
-            .await
-        })
-    }
-
     /// Moves messages, all or none.
     pub fn move_messages(
         &self,
@@ -574,7 +550,12 @@ impl AccountMail {
         })
     }
 
-    async fn transfer(&self, from: MailboxGuid, to: MailboxGuid, op: MailboxOp) -> Result<Copied, StoreError> {
+    pub(crate) async fn transfer(
+        &self,
+        from: MailboxGuid,
+        to: MailboxGuid,
+        op: MailboxOp,
+    ) -> Result<Copied, StoreError> {
         match self.with_keyword_room(to, || self.propose(op.clone())).await? {
             Outcome::Copied { uid_validity, uids, .. } => {
                 self.notify_transferred(from, to, &uids);

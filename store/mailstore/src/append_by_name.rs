@@ -32,13 +32,8 @@ impl AccountMail {
         internal_date: Option<UnixMillis>,
     ) -> BoxFuture<'a, Result<Option<Placed>, StoreError>> {
         Box::pin(async move {
-            let attempt = Attempt {
-                blob: message.blob(),
-                mailbox,
-                flags: flags.clone(),
-            };
-            let doubtful = &self.store().inner.doubtful_appends;
-            if doubtful.has(&attempt) || !self.can_append_by_name().await {
+            let attempt = Attempt::append(mailbox, message.blob(), flags);
+            if self.store().inner.doubts.has(attempt) || !self.can_append_by_name().await {
                 return Ok(None);
             }
             let (store, flags) = (self.store(), self.require_insert(mailbox, flags).await?);
@@ -75,7 +70,7 @@ impl AccountMail {
                 Ok(outcome) => Err(StoreError::unexpected(&outcome)),
                 Err(StoreError::Refused(_)) => Ok(None),
                 Err(StoreError::Unknown) => {
-                    doubtful.note(attempt, guid);
+                    store.note_doubts(vec![(attempt, guid)]).await;
                     Err(StoreError::Unknown)
                 }
                 Err(error) => Err(error),

@@ -127,28 +127,25 @@ impl AccountMail {
         batch: &'a mut Batch,
     ) -> BoxFuture<'a, Result<Vec<Placed>, StoreError>> {
         Box::pin(async move {
-            let doubtful = &self.store().inner.doubtful_appends;
             let (mut attempts, mut is_retry) = (Vec::new(), false);
-            for entry in &mut batch.entries {
-                let attempt = Attempt {
-                    blob: entry.appended.message.blob,
-                    mailbox,
-                    flags: entry.appended.flags.clone(),
-                };
-                if let Some(guid) = doubtful.take(&attempt) {
+            for Entry { appended, .. } in &batch.entries {
+                attempts.push(Attempt::append(mailbox, appended.message.blob, &appended.flags));
+            }
+            let first_guids = self.store().claim_doubts(&attempts).await;
+            for (entry, first) in batch.entries.iter_mut().zip(first_guids) {
+                if let Some(guid) = first {
                     entry.set_guid(guid);
                     is_retry = true;
                 }
-                attempts.push(attempt);
             }
             let result = match self.append_entries(mailbox, batch, None).await {
                 Ok(placed) if is_retry => self.append_expunged_again(mailbox, batch, placed).await,
                 result => result,
             };
             if matches!(result, Err(StoreError::Unknown)) || (is_retry && result.is_err()) {
-                for (attempt, entry) in attempts.into_iter().zip(&batch.entries) {
-                    doubtful.note(attempt, entry.appended.guid);
-                }
+                let guids = batch.entries.iter().map(|entry| entry.appended.guid);
+                let doubts = attempts.into_iter().zip(guids).collect();
+                self.store().note_doubts(doubts).await;
             }
             result
         })

@@ -19,6 +19,7 @@ mod cache;
 mod calendar_mail;
 pub mod columns;
 pub mod conditional;
+mod copy;
 mod deliver;
 mod delivered_to;
 mod durability;
@@ -154,7 +155,7 @@ struct Inner {
     daily_counts: sending::daily::Counts,
     screen: RwLock<Option<Weak<dyn sending::Screen>>>,
     last_enqueued: enqueue::LastEnqueued,
-    doubtful_appends: append_retry::DoubtfulAppends,
+    doubts: append_retry::Doubts,
     announced: remote::Announced,
     /// Groups without a replica here.
     asking: remote::RemotePeers,
@@ -246,7 +247,7 @@ impl MailStore {
             daily_counts: sending::daily::Counts::default(),
             screen: RwLock::default(),
             last_enqueued: enqueue::LastEnqueued::default(),
-            doubtful_appends: append_retry::DoubtfulAppends::default(),
+            doubts: append_retry::Doubts::default(),
             announced: remote::Announced::default(),
             asking: remote::RemotePeers::default(),
             listening: remote::Subscriptions::default(),

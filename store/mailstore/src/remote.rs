@@ -8,6 +8,7 @@
 mod bodies;
 mod change_feed;
 mod direct;
+mod doubts;
 mod location;
 mod mirror;
 mod peers;

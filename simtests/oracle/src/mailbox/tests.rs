@@ -352,3 +352,22 @@ fn a_retried_append_may_be_told_the_uid_of_its_first_attempt() {
     assert_eq!(judged(7, Outcome::Failed, (1, 2)), ["I13", "I12"]);
     assert_eq!(judged(7, Outcome::Unknown, (7, 8)), ["I13", "I12"]);
 }
+
+#[test]
+fn a_retried_copy_may_be_told_the_uid_of_its_first_attempt() {
+    let judged = |first_source, first_outcome| {
+        let copy = |pair| Action::Copy {
+            from: MailboxKey::new(inbox().account, "Work"),
+            to: inbox(),
+            pairs: vec![pair],
+        };
+        let mut history = History::new();
+        op(&mut history, (1, 2), first_outcome, copy((first_source, None)));
+        op(&mut history, (5, 6), Outcome::Ok, read(&[(1, FlagSet::default())]));
+        op(&mut history, (9, 10), Outcome::Ok, copy((7, Some(1))));
+        ids(&history)
+    };
+    assert!(judged(7, Outcome::Unknown).is_empty());
+    assert_eq!(judged(8, Outcome::Unknown), ["I13", "I12"]);
+    assert_eq!(judged(7, Outcome::Failed), ["I13", "I12"]);
+}

@@ -34,7 +34,8 @@ impl MailStore {
     async fn answer(&self, from: NodeId, request: Request) -> Result<Vec<u8>, StoreError> {
         let Request { group, timeout, ask } = request;
         let timeout = Duration::from_millis(timeout);
-        if group == GroupId::DIRECTORY || !self.is_local(group) {
+        let needs_replica = !matches!(ask, Operation::AnnounceDoubts(_) | Operation::ClaimDoubts(_));
+        if needs_replica && (group == GroupId::DIRECTORY || !self.is_local(group)) {
             // Never handed on: whoever asks knows the others as well.
             return Err(StoreError::Unavailable(format!(
                 "no replica of group {group} on this node"
@@ -109,6 +110,11 @@ impl MailStore {
                     .and_then(|index| index.progress(group, &format, &mailboxes)),
             ),
             Operation::Announce { mailbox, until } => wire::encode(&self.inner.announced.advance(mailbox, until)),
+            Operation::AnnounceDoubts(attempts) => {
+                self.inner.doubts.set_announced(from, attempts);
+                wire::encode(&())
+            }
+            Operation::ClaimDoubts(attempts) => wire::encode(&self.inner.doubts.take(&attempts)),
             Operation::OfAccount(question) => {
                 self.inner.groups.read_barrier(group, timeout).await?;
                 self.serve_relocation(group, question).await

@@ -18,6 +18,7 @@ use state::rows::MessageRow;
 use state::{Command, MailboxOp, Op, Outcome, Refusal};
 use transport::{Protocol, ServiceId};
 
+use crate::append_retry::Attempt;
 use crate::{StoreError, TextOffer, TextQuery};
 
 const VERSION: u8 = 1;
@@ -78,6 +79,11 @@ pub(crate) enum Operation {
     },
     /// Notes that the UIDs below `until` are announced to a session; the first UID that was not before.
     Announce { mailbox: MailboxGuid, until: Uid },
+    /// All of the sender's attempts with an unknown outcome. This and the next concern no group. They are sent at every
+    /// feature level, and a node before level 8 cannot decode them.
+    AnnounceDoubts(Vec<Attempt>),
+    /// For each attempt, the GUID that its retry is to use. The node forgets it.
+    ClaimDoubts(Vec<Attempt>),
 }
 
 impl Operation {
@@ -326,6 +332,11 @@ mod format_tests {
         fixtures.check::<Uid>("results/announce", VERSION);
         fixtures.check::<Vec<Option<u64>>>("results/joined-threads", VERSION);
         fixtures.check::<Option<u64>>("results/relative-thread", VERSION);
+    }
+
+    #[test]
+    fn results_of_level_8_keep_their_bytes() {
+        fixtures::v8!().check::<Vec<Option<MessageGuid>>>("results/claim-doubts", VERSION);
     }
 
     #[test]

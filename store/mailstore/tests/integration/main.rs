@@ -8,6 +8,7 @@ mod home;
 mod plans;
 mod records;
 mod relocation;
+mod retries;
 mod same_site;
 mod spool;
 mod stories;
