@@ -122,6 +122,7 @@ pub(crate) enum Support {
 impl Validator {
     pub(crate) fn new(server: String, pool: NameServerPool<Sockets>, dnssec: &Dnssec) -> Self {
         let handle = DnssecDnsHandle::with_trust_anchor(Upstream(pool.clone()), Arc::clone(&dnssec.anchors));
+        let handle = handle.nsec3_iteration_limits(Some(budget::ITERATIONS_MAX), Some(budget::ITERATIONS_MAX));
         Self {
             server,
             pool,
@@ -252,15 +253,9 @@ impl Validator {
                 response => response,
             };
             let response = match response {
-                Ok(response) if wildcard::lacks_proof(&response, &name, kind) => return Err(BOGUS.to_owned()),
+                Ok(response) if wildcard::lacks_proof(&response, &name, kind) => return Err(bogus_reason()),
                 Ok(response) => response,
-                // RFC 9276 3.2: too many NSEC3 iterations.
-                Err(NetError::Dns(ResponseError::Nsec { proof, response, .. }))
-                    if proof.is_insecure() && !has_foreign_denial(&response, &name) =>
-                {
-                    return Ok(insecure);
-                }
-                Err(NetError::Dns(ResponseError::Nsec { .. })) => return Err(BOGUS.to_owned()),
+                Err(NetError::Dns(ResponseError::Nsec { .. })) => return Err(bogus_reason()),
                 Err(error) => return Err(error.to_string()),
             };
             *ttl = cache_time(&response).min(*ttl);
@@ -289,7 +284,7 @@ impl Validator {
                     });
                 }
                 (Proof::Insecure, _) => return self.confirm_unsigned(&name).await.map(|()| insecure),
-                (Proof::Bogus | Proof::Indeterminate, _) => return Err(BOGUS.to_owned()),
+                (Proof::Bogus | Proof::Indeterminate, _) => return Err(bogus_reason()),
             }
         }
         Err("its CNAME records do not end".to_owned())
@@ -297,21 +292,16 @@ impl Validator {
 
     /// Looks for the unsigned delegation at or above a name, from the top. Each DS response is a proof by itself.
     async fn confirm_unsigned(&self, name: &Name) -> Result<(), String> {
-        let mut failure = BOGUS.to_owned();
+        let mut failure = None;
         for labels in 1..=name.iter().len() {
             let cut = name.trim_to(labels);
             match self.ask(&cut, RecordType::DS).await {
                 Ok(response) if unsigned::is_proven(&response, &cut) => return Ok(()),
-                Err(NetError::Dns(ResponseError::Nsec { proof, response, .. }))
-                    if proof.is_insecure() && !has_foreign_denial(&response, &cut) =>
-                {
-                    return Ok(());
-                }
                 Ok(_) | Err(NetError::Dns(ResponseError::Nsec { .. })) => {}
-                Err(error) => failure = error.to_string(),
+                Err(error) => failure = Some(error.to_string()),
             }
         }
-        Err(failure)
+        Err(failure.unwrap_or_else(bogus_reason))
     }
 
     async fn ask(&self, name: &Name, kind: RecordType) -> Result<DnsResponse, NetError> {
@@ -329,6 +319,11 @@ impl Validator {
     fn cache(&self) -> MutexGuard<'_, Cache> {
         self.cache.lock()
     }
+}
+
+/// Why the validation that is being polled found an answer bogus.
+fn bogus_reason() -> String {
+    budget::excess().map_or_else(|| BOGUS.to_owned(), |excess| format!("{BOGUS}: {excess}"))
 }
 
 fn owned<'a>(response: &'a DnsResponse, name: &Name, kind: RecordType) -> Vec<&'a Record> {
@@ -401,9 +396,11 @@ impl DnsHandle for Upstream {
     fn send(&self, request: DnsRequest) -> Self::Response {
         budget::count_query();
         let query = request.queries.first().cloned().unwrap_or_default();
+        let name = query.name().clone();
         let responses = self
             .0
             .send(request)
+            .inspect(move |response| budget::count_hashes(&name, authorities(response)))
             .map(move |response| match (query.query_type(), response) {
                 (RecordType::NS, Err(_)) => Err(NoRecords::new(query.clone(), ResponseCode::NoError).into()),
                 (_, Ok(response)) if response.as_buffer().len() > RESPONSE_BYTES_MAX => Err(NetError::from(format!(
@@ -417,6 +414,14 @@ impl DnsHandle for Upstream {
                 (_, response) => response.map(with_canonical_dnames),
             });
         responses.boxed()
+    }
+}
+
+fn authorities(response: &Result<DnsResponse, NetError>) -> &[Record] {
+    match response {
+        Ok(response) => &response.authorities,
+        Err(NetError::Dns(ResponseError::NoRecordsFound(denial))) => denial.authorities.as_deref().unwrap_or_default(),
+        Err(_) => &[],
     }
 }
 

@@ -45,6 +45,8 @@ WITHOUT_TLSA = {
 }
 # The options of ldns-signzone for each kind of denial.
 DENIALS = {"nsec": [], "nsec3": ["-n", "-t", "0"], "optout": ["-n", "-p", "-t", "0"]}
+# More iterations than the validator's library checks by default.
+DENIALS["iterated"] = ["-n", "-t", "150"]
 SHAPES = {f"{shape}-{denial}": (shape, denial) for shape in WITH_TLSA | WITHOUT_TLSA for denial in DENIALS}
 # The certificate is for HOST, and so is wrong for `mx.forged.test` and `mx.testing.test`.
 POLICIES = {

@@ -1,4 +1,5 @@
-//! Signed zones below the root: `tld.` with opt-out NSEC3, its child `safe.tld.`, and the unrelated `other.`.
+//! Signed zones below the root: `tld.` with opt-out NSEC3, its child `safe.tld.`, and the unrelated `other.`. A zone
+//! such as `i150.` has that many NSEC3 iterations.
 
 use hickory_proto::dnssec::rdata::{DS, NSEC3};
 use hickory_proto::dnssec::{DigestType, Nsec3HashAlgorithm};
@@ -39,6 +40,30 @@ fn delegation(root: &Root, parent: &str, zone: &str, algorithm: Algorithm) -> Ve
     root.signed_by(parent, zone, RData::DNSSEC(DNSSECRData::DS(ds)))
 }
 
+/// A zone with the host `host`, the unsigned child `plain` and the signed child `safe`. The answers for `safe` are
+/// stripped of their signatures, and its DS record is replaced by the zone's own NSEC3 records.
+fn iterated(root: &Root, owner: &str, kind: RecordType) -> Option<(Vec<Record>, Vec<Record>)> {
+    let zone = name(owner).trim_to(1).to_ascii();
+    let iterations = zone.strip_prefix('i')?.strip_suffix('.')?.parse().ok()?;
+    let (host, safe) = (format!("host.{zone}"), format!("safe.{zone}"));
+    let names: [(&str, &[RecordType]); 3] = [
+        (&zone, &[RecordType::NS, RecordType::SOA]),
+        (&host, &[RecordType::A]),
+        (&safe, &[RecordType::NS, RecordType::DS]),
+    ];
+    let answers = match (owner.strip_suffix(&zone)?, kind) {
+        ("", RecordType::DNSKEY) => root.signed_by(owner, owner, RData::DNSSEC(DNSSECRData::DNSKEY(root.dnskey()))),
+        ("", RecordType::DS) => delegation(root, ".", owner, Algorithm::ED25519),
+        ("" | "plain." | "safe.", RecordType::NS) => vec![record(owner, RData::NS(NS(name("ns."))))],
+        ("plain." | "safe.", RecordType::A) => vec![record(owner, address(2))],
+        _ => {
+            let apex = root.signed_by(&zone, &zone, soa(&zone).data);
+            return Some((Vec::new(), [apex, chain(root, &zone, iterations, &names)].concat()));
+        }
+    };
+    Some((answers, Vec::new()))
+}
+
 /// The answer and authority sections, for the queries that these zones answer.
 pub(super) fn answer(root: &Root, owner: &str, kind: RecordType) -> Option<(Vec<Record>, Vec<Record>)> {
     let expanded = |zone: &str| {
@@ -72,10 +97,10 @@ pub(super) fn answer(root: &Root, owner: &str, kind: RecordType) -> Option<(Vec<
             let nsec = RData::DNSSEC(DNSSECRData::NSEC(nsec));
             return Some((Vec::new(), root.signed_by("other.", "a.other.", nsec)));
         }
-        ("slow.other." | "slow.safe.tld.", RecordType::A) => {
+        ("slow.safe.tld.", RecordType::A) => {
             return Some((Vec::new(), chain(root, "other.", 150, &[("other.", &[])])));
         }
-        _ => return None,
+        _ => return iterated(root, owner, kind),
     };
     Some((answers, Vec::new()))
 }
@@ -86,13 +111,71 @@ async fn lookup(name: &str) -> Result<Validated, DnsError> {
 
 #[tokio::test]
 async fn valid_answers_below_an_opt_out_zone_are_accepted() {
-    for name in ["plain.tld", "plain.co.tld", "odd.tld", "slow.other"] {
+    for name in ["plain.tld", "plain.co.tld", "odd.tld"] {
         assert_eq!(lookup(name).await, Ok(Validated::Insecure), "{name}");
     }
     for (name, last) in [("host.safe.tld", 1), ("any.tld", 3)] {
         let answer = lookup(name).await;
         let (name, records) = (name.to_owned(), vec![address(last)]);
         assert_eq!(answer, Ok(Validated::Secure { name, records }));
+    }
+}
+
+#[tokio::test]
+async fn proofs_with_many_iterations_are_validated() {
+    let resolver = Root::new().resolver().await;
+    for iterations in [0, 100, 101, 499, 500] {
+        let (name, records) = (format!("host.i{iterations}"), Vec::new());
+        let denied = resolver.validated(&name, RecordType::MX).await;
+        assert_eq!(denied, Ok(Validated::Secure { name, records }));
+        let unsigned = resolver.validated(&format!("plain.i{iterations}"), RecordType::A).await;
+        assert_eq!(unsigned, Ok(Validated::Insecure), "{iterations}");
+    }
+}
+
+#[tokio::test]
+async fn many_iterations_do_not_make_a_signed_child_zone_unsigned() {
+    let resolver = Root::new().resolver().await;
+    for iterations in [0, 100, 101, 500] {
+        for (label, kind) in [
+            ("safe", RecordType::A),
+            ("safe", RecordType::MX),
+            ("_25._tcp.mx.safe", RecordType::TLSA),
+        ] {
+            let name = format!("{label}.i{iterations}");
+            assert_eq!(resolver.validated(&name, kind).await, bogus(), "{name} {kind}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn too_many_iterations_are_named_as_the_cause() {
+    let resolver = Root::new().resolver().await;
+    let why = "DNSSEC validation failed: the zone i501. has 501 NSEC3 iterations, and the limit is 500 (RFC 9276)";
+    // The second round finds hickory's cache filled.
+    for _ in 0..2 {
+        for (name, kind) in [("host.i501", RecordType::MX), ("plain.i501", RecordType::A)] {
+            let error = resolver.validated(name, kind).await.unwrap_err();
+            assert_eq!(error, DnsError::Unavailable(why.to_owned()), "{name}");
+            assert!(error.is_answer());
+        }
+        resolver.forget_failures();
+    }
+    assert_eq!(resolver.validated("forged", RecordType::A).await, bogus());
+}
+
+#[tokio::test]
+async fn hashing_counts_against_the_budget() {
+    let proof = chain(&Root::new(), "other.", 500, &[("other.", &[])]);
+    for (labels, is_allowed) in [(5, true), (100, false)] {
+        let name = name(&"a.".repeat(labels));
+        let validation = async {
+            for _ in 0..100 {
+                budget::count_hashes(&name, &proof);
+                tokio::task::yield_now().await;
+            }
+        };
+        assert_eq!(budget::limit(validation).await.is_ok(), is_allowed, "{labels}");
     }
 }
 
