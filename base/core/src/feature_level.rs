@@ -230,3 +230,5 @@ pub const OWNERSHIP_TRANSFER: u32 = 8;
 pub const POLICIES: u32 = 8;
 /// Bookings that follow their meetings, a room's time zone, and a leaver's meetings. Older nodes would drop that work.
 pub const MEETING_CHECKS: u32 = 8;
+/// The server finishes an interrupted move between accounts, or split of a series. Older nodes would not.
+pub const PENDING_WRITES: u32 = 8;

@@ -276,6 +276,24 @@ def test_closing_the_tab_during_a_move_between_accounts_leaves_no_duplicate(page
     page.shows(".toast", "Moved")
 
 
+def test_a_message_that_stays_in_another_folder_does_not_hold_up_the_move_of_others(page, ann, bob):
+    bob.append(message("Order"))
+    filed = {f"mailboxIds/{bob.mailbox('sent')}": True}
+    bob.call("Email/set", update={bob.append(message("Offer")): filed})
+    for mailbox in "INBOX", "Sent":
+        bob.share(mailbox, ann, "lrswite")
+    page.go(f"/?account={bob.account_id}&mailbox={bob.mailbox('inbox')}")
+    page.shows(".total", "2 unread")
+    page.script(HOLD_RESPONSES, "Email/copy")
+    page.click("#select-all")
+    page.click(".list-pane [data-action=delete]")
+    page.wait("the copy", lambda: page.script("return window.isHeld"), True)
+    equal((subjects(ann, "Trash"), subjects(bob, "INBOX")), (["Order"], ["Offer"]))
+    page.script("release()")
+    page.shows(".toast", "Moved")
+    equal((sorted(subjects(ann, "Trash")), mail_in(bob), subjects(bob, "Sent")), (["Offer", "Order"], [], ["Offer"]))
+
+
 def test_a_series_is_split_in_one_write(page, ann, bob):
     dav, watcher = (page.dav_of(ann) for _ in range(2))
     lines = "RRULE:FREQ=DAILY;COUNT=9", f"ORGANIZER:mailto:{ann.address}", f"ATTENDEE:mailto:{bob.address}"

@@ -1,5 +1,5 @@
 //! The outbox: submitted mail that has passed all checks and waits in its sender's account until it enters the queue.
-//! Its timer also returns snoozed mail. See `docs/design/outbox.md`.
+//! Its timer also returns snoozed mail, and finishes interrupted moves. See `docs/design/outbox.md`.
 //!
 //! One op stores a message with its queue entries, so it is submitted entirely or not at all. One compare-and-set
 //! decides between sending and canceling. Not here: the checks (crate `smtp`), and JMAP's objects (crate `jmap`).
@@ -10,6 +10,7 @@ mod decision;
 mod deposit;
 mod filing;
 mod history;
+mod moves;
 mod overdue;
 mod records;
 mod release;
@@ -26,8 +27,9 @@ use mailstore::MailStore;
 pub use deposit::{Deposit, Part};
 pub use filing::{Filing, file_submitted, shared_account};
 pub use history::{Changes, History, RecipientStatus, Status, Submission, UndoStatus};
+pub use moves::{MovedEmail, PendingMove};
 pub use overdue::overdue_entries;
-pub use records::{ITIP, list as list_records};
+pub use records::{ITIP, PENDING_WRITE, list as list_records};
 pub use scheduler::{BoxedPass, NeedsPass, SCAN_INTERVAL, STANDBY};
 pub use smtp_proto::{Enhanced, Reply};
 pub use snooze::{Snooze, return_times, snoozed_in};
@@ -40,6 +42,7 @@ pub mod record_types {
     pub use crate::deposit::Part;
     pub use crate::filing::Filing;
     pub use crate::history::{Status, Submission};
+    pub use crate::moves::Move;
     pub use crate::records::Progress;
     pub use crate::snooze::{Returns, Snooze};
 }

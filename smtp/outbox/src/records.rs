@@ -17,6 +17,8 @@ pub(crate) const MESSAGE: &str = "outbox-message";
 const ENTRIES: &str = "outbox-entries";
 /// The kind of the scheduling messages that wait to be sent. Their content is up to the crate `scheduling`.
 pub const ITIP: &str = "outbox-itip";
+/// The kind of a write to a calendar or address book that has yet to follow another. It is up to that crate too.
+pub const PENDING_WRITE: &str = "outbox-pending-write";
 const ENTRIES_VERSION: u8 = 1;
 /// In place of the version: the rest is a zstd frame of the encoded parts, which would not fit the op as they are.
 const COMPRESSED: u8 = 2;

@@ -22,7 +22,8 @@ use worker::Worker;
 
 use crate::agenda::Agenda;
 use crate::filing::{self, FILING};
-use crate::records::{self, ITIP, PROGRESS, Progress, Stage, from_json};
+use crate::moves::{self, MOVE};
+use crate::records::{self, ITIP, PENDING_WRITE, PROGRESS, Progress, Stage, from_json};
 use crate::snooze::{self, SNOOZE};
 use crate::{Outbox, release, tracking};
 
@@ -75,8 +76,9 @@ impl Outbox {
         })
     }
 
-    /// Calls `pass` for the accounts in which [`Self::run`] finds [`ITIP`] records or a [`CalendarNotice`], and again
-    /// after the time that it returns. Its second argument tells whether this node acts first. It never returns.
+    /// Calls `pass` for the accounts in which [`Self::run`] finds [`ITIP`] or [`PENDING_WRITE`] records or a
+    /// [`CalendarNotice`], and again after the time that it returns. Its second argument tells whether this node acts
+    /// first. It never returns.
     pub async fn run_itip<Pass>(&self, leads: Leads, pass: impl Fn(AccountMail, bool) -> Pass + Sync)
     where
         Pass: Future<Output = Option<Duration>> + Send + 'static,
@@ -132,7 +134,7 @@ impl Outbox {
         let run = worker.start();
         let standby = if is_first { Duration::ZERO } else { STANDBY };
         let mut results = Vec::new();
-        for kind in [PROGRESS, FILING] {
+        for kind in [PROGRESS, FILING, MOVE] {
             let records = records::list(mail, kind, "").await.unwrap_or_else(|error| {
                 results.push(Err(error));
                 Vec::new()
@@ -140,6 +142,7 @@ impl Outbox {
             for record in records {
                 results.push(match kind {
                     PROGRESS => Box::pin(self.advance(mail, &record, standby)).await,
+                    MOVE => Box::pin(moves::advance(mail, &record, standby)).await,
                     _ => Box::pin(filing::advance(mail, &record, standby)).await,
                 });
             }
@@ -150,7 +153,7 @@ impl Outbox {
             Err(StoreError::Refused(Refusal::RecordConflict(_))) => Some(RETRY_AFTER),
             Err(error) => {
                 run.fail(&format!(
-                    "cannot send or file a message of {}: {error}",
+                    "cannot send, file or move a message of {}: {error}",
                     mail.account().address
                 ));
                 Some(RETRY_AFTER)
@@ -241,8 +244,12 @@ impl Outbox {
     }
 
     fn wake_if_used(&self, view: &dyn KvRead, account: AccountId) -> Result<(), ReadError> {
-        let timed = [PROGRESS, FILING, SNOOZE].map(|kind| (kind, "", &self.wakeups));
-        let itip = [(ITIP, ""), (CalendarNotice::KIND, CalendarNotice::PREFIX)];
+        let timed = [PROGRESS, FILING, MOVE, SNOOZE].map(|kind| (kind, "", &self.wakeups));
+        let itip = [
+            (ITIP, ""),
+            (PENDING_WRITE, ""),
+            (CalendarNotice::KIND, CalendarNotice::PREFIX),
+        ];
         let itip = itip.map(|(kind, prefix)| (kind, prefix, &self.itip_wakeups));
         for (kind, prefix, wakeups) in timed.into_iter().chain(itip) {
             let page = Reader::new(view).records(account).list(kind, prefix, None, 1)?;

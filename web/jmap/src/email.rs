@@ -3,6 +3,7 @@
 mod content;
 mod create;
 mod get;
+mod moves;
 mod patch;
 mod set;
 pub(crate) mod smime;

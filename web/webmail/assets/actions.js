@@ -338,8 +338,14 @@ async function update(accountId, emails, patchOf, undo) {
  * @param {UndoSteps} undo
  */
 async function transfer(target, emails, to, undo) {
-  const isMove = !emails.some((email) => stays(target, email));
-  const { copies, errors } = await copy(target.accountId, to.accountId, emails, () => ({ [to.id]: true }), isMove);
+  const [copies, errors] = [new Map(), {}];
+  for (const isMove of [true, false]) {
+    const part = emails.filter((email) => stays(target, email) !== isMove);
+    if (!part.length) continue;
+    const done = await copy(target.accountId, to.accountId, part, () => ({ [to.id]: true }), isMove);
+    for (const [id, copyId] of done.copies) copies.set(id, copyId);
+    Object.assign(errors, done.errors);
+  }
   const moved = emails.filter(({ id }) => copies.has(id));
   /** @type {Map<string, Email>} */
   const originals = new Map(moved.map((email) => [copies.get(email.id), email]));

@@ -18,7 +18,7 @@ const PAUSE_MS = 1000;
  * @param {string} accountId
  * @param {Email[]} emails
  * @param {(email: Email) => Record<string, boolean>} mailboxIdsOf
- * @param {boolean} [isMove] The same request deletes the originals, so that closing the tab leaves no duplicates.
+ * @param {boolean} [isMove] The server deletes the originals, even if the tab is closed or a node fails.
  * @returns {Promise<{copies: Map<string, any>, errors: Record<string, {type: string}>}>}
  */
 export async function copy(fromAccountId, accountId, emails, mailboxIdsOf, isMove = false) {

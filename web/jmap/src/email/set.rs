@@ -9,6 +9,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::create::{self, Source};
+use super::moves;
 use super::patch::Patch;
 use super::snooze;
 use super::target::Target;
@@ -84,7 +85,9 @@ pub(crate) async fn copy(call: &mut Call, arguments: Object) -> Reply {
     let target = Target::open(call, &arguments.account_id, arguments.if_in_state.as_deref()).await?;
     // Clients also delete the originals in a call of their own.
     source.check_durability_of(&target.mail)?;
-    let done = create::all(&target, Source::Account(&snapshot), arguments.create.clone()).await;
+    let mut pending = Box::pin(moves::begin(&target, &snapshot, &arguments)).await?;
+    let copies = create::all(&target, Source::Account(&snapshot), arguments.create.clone());
+    let done = moves::keep_alive(pending.as_mut(), Box::pin(copies)).await;
     let new_state = target.new_state().await;
     if arguments.on_success_destroy_original {
         let originals = done
@@ -97,6 +100,9 @@ pub(crate) async fn copy(call: &mut Call, arguments: Object) -> Reply {
             ("destroy".to_owned(), originals.collect()),
         ]);
         let reply = Box::pin(set(call, implicit)).await;
+        if let Some(pending) = pending.filter(|_| moves::is_settled(&done, &reply)) {
+            pending.end().await;
+        }
         call.respond_also("Email/set", reply);
     }
     let response = CopyResponse {

@@ -120,7 +120,11 @@ async fn attempt<'a>(
 
 /// Whether each further write would wait for its timeout.
 pub(super) fn is_outage(error: &SetError) -> bool {
-    matches!(error.kind, "serverUnavailable" | "serverPartialFail")
+    is_outage_kind(error.kind)
+}
+
+pub(super) fn is_outage_kind(kind: &str) -> bool {
+    matches!(kind, "serverUnavailable" | "serverPartialFail")
 }
 
 fn plan<'a>(target: &Target<'_>, email: &'a Email, change: &Change) -> Result<Plan<'a>, SetError> {
