@@ -186,11 +186,13 @@ fn check_untyped(records: &mut Records) {
     records.binary::<outbox::record_types::Part>("outbox-entries.part");
     records.json::<outbox::record_types::Progress>("outbox");
     records.json::<outbox::record_types::Filing>("outbox-filing");
+    records.json::<outbox::record_types::Move>("outbox-move");
     records.json::<outbox::record_types::Snooze>("snooze");
     records.json::<outbox::record_types::Returns>("snooze-returns");
     records.json::<outbox::record_types::Status>("outbox-history.status");
     records.json::<outbox::record_types::Submission>("outbox-history.submission");
     records.json::<scheduling::record_types::Job>("outbox-itip");
+    records.json::<scheduling::record_types::PendingWrite>("outbox-pending-write");
     records.json::<selfservice::record_types::Rules>("sieve-script.rules");
     records.json::<webmail::record_types::Credentials>("webdav-login.plaintext");
 }

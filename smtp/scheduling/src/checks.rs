@@ -481,7 +481,7 @@ pub(crate) fn check_word(uid: &str, attendee: AccountId) -> String {
 }
 
 /// The notice for another check of a booking.
-fn recheck(place: &Place, uid: &str) -> Vec<RecordChange> {
+pub(crate) fn recheck(place: &Place, uid: &str) -> Vec<RecordChange> {
     let word = check_word(uid, place.calendar.owner().id);
     place.calendar.home().notices(MeetingCheck::TOPIC, &[word], 0)
 }

@@ -78,6 +78,10 @@ impl History {
         Self(messages)
     }
 
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
     /// What to apply in place of a message that later ones have overtaken: one request with the result of them all.
     pub(crate) fn resolve(&self, incoming: Incoming, stored: &Series) -> Result<Incoming, Refusal> {
         let (position, is_new) = (order(&incoming.message), stored.items.is_empty());

@@ -103,13 +103,15 @@ impl Scheduling {
                 let proof = self.note_host(target.owner(), target.user(), uid).await?;
                 host.change_records(vec![proof]).await?;
             }
-            let moved = source.move_to(name, condition, target, new_name, overwrite).await;
+            let moved = self
+                .move_object(source, name, condition, target, new_name, overwrite)
+                .await;
             if let (Some(uid), Err(_)) = (&hosted, &moved)
                 && target.find_uid(uid).await?.is_none()
             {
                 host.change_records(vec![end_hosting(uid)]).await?;
             }
-            Ok(moved?)
+            moved
         })
     }
 

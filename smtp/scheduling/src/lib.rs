@@ -24,8 +24,10 @@ mod job;
 mod leaver;
 mod notices;
 mod occupancy;
+mod old_bookings;
 mod organizer;
 mod party;
+mod pending;
 mod people;
 mod personal;
 mod receiving;
@@ -64,6 +66,7 @@ use crate::series::Series;
 #[doc(hidden)]
 pub mod record_types {
     pub use crate::job::Job;
+    pub use crate::pending::PendingWrite;
 }
 
 /// Scheduling for all accounts, as this node sees it. Clones share everything.
@@ -128,11 +131,12 @@ impl Scheduling {
         })
     }
 
-    /// Advances an account's jobs and notices. Returns the time until the next pass, if one is needed.
+    /// Advances an account's jobs, notices and pending writes. Returns the time until the next pass, if one is needed.
     async fn pass(&self, mail: &AccountMail, is_first: bool, worker: &Worker) -> Option<Duration> {
         let jobs = Box::pin(self.pass_jobs(mail, is_first, worker));
-        let (jobs, notices) = tokio::join!(jobs, Box::pin(self.pass_notices(mail, is_first, worker)));
-        jobs.into_iter().chain(notices).min()
+        let notices = Box::pin(self.pass_notices(mail, is_first, worker));
+        let (jobs, notices, writes) = tokio::join!(jobs, notices, Box::pin(self.pass_pending(mail, is_first, worker)));
+        [jobs, notices, writes].into_iter().flatten().min()
     }
 
     fn store(&self) -> &MailStore {

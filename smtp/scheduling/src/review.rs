@@ -2,6 +2,7 @@
 //!
 //! A *review* checks the bookings that a room has. A *survey* reads all calendars of a tenant for the meetings that a
 //! room does not know. That is costly, so each room has a record of whether one was made since it began to answer.
+//! A survey also finds the [old bookings](crate::old_bookings) whose meetings are gone.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -13,6 +14,7 @@ use groupware::{Groupware, MeetingCheck};
 use state::records::RecordKey;
 
 use crate::checks::check_word;
+use crate::old_bookings::OldBookings;
 use crate::records::{put, removal};
 use crate::{Error, Scheduling};
 
@@ -66,14 +68,23 @@ impl Scheduling {
         }
         // With an index of its own, so that those of the users stay in memory.
         let groupware = Groupware::with_cache(store.clone(), Arc::clone(store.blobs().pool()), 0);
-        let mut result = Ok(());
+        let (mut result, mut old) = (Ok(()), OldBookings::default());
+        for room in &new {
+            self.list_old_bookings(&groupware.unchecked(room).await?, &mut old)
+                .await?;
+        }
         for id in accounts {
             if let Some(account) = groupware.account(id).await? {
-                let read = async { groupware.unchecked(&account).await?.check_all_meetings(false).await };
+                let read = async {
+                    let home = groupware.unchecked(&account).await?;
+                    home.check_all_meetings(false).await?;
+                    self.spare_old_bookings(&home, &mut old).await
+                };
                 result = read.await.and(result);
             }
         }
         result?;
+        self.mark_old_bookings(old).await?;
         for room in new {
             store
                 .account(room)

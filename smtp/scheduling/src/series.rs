@@ -126,6 +126,11 @@ impl Series {
         message.to_string()
     }
 
+    /// Whether it has the PRODID that [`Self::to_message`] writes.
+    pub(crate) fn has_our_product_id(&self) -> bool {
+        self.frame.value("PRODID") == Component::calendar().value("PRODID")
+    }
+
     pub(crate) fn method(&self) -> String {
         self.frame
             .value("METHOD")

@@ -7,6 +7,7 @@ mod leavers;
 mod mail;
 mod moves;
 mod orders;
+mod pending;
 mod personal;
 mod proposals;
 mod rooms;

@@ -15,7 +15,6 @@ mod viewer;
 use axum::extract::State;
 use axum::routing::{get, post};
 use axum::{Json, Router};
-use core_types::limits::RECORD_INLINE_BYTES_MAX;
 use event::Scope;
 use groupware::{Collection, Condition, Object, Put, Rights};
 use listing::Listing;
@@ -171,34 +170,8 @@ async fn save_event(State(context): State<Context>, user: User, Input(write): In
         bytes: head,
         extra: Vec::new(),
     };
-    store_split(&context, head, tail).await?;
+    context.scheduling.split(head, tail).await?;
     Ok(Json(json!({})))
-}
-
-/// Stores the shortened series and the one that continues it.
-async fn store_split<'a>(context: &Context, head: Put<'a>, tail: Put<'a>) -> Result<(), scheduling::Error> {
-    let (scheduling, into) = (&context.scheduling, tail.collection);
-    // An op changes one account and brings one blob. Scheduling may yet add to the objects.
-    let is_small = head.bytes.len().min(tail.bytes.len()) <= RECORD_INLINE_BYTES_MAX / 2;
-    if is_small && head.collection.owner().id == into.owner().id {
-        let both = [tail, head];
-        return scheduling.put_all(&both).await;
-    }
-    // The new series comes first, so that a failure in between loses nothing. A second attempt replaces it.
-    let stored = scheduling.put(into, &tail.name, tail.bytes, &tail.condition).await?;
-    match scheduling
-        .put(head.collection, &head.name, head.bytes, &head.condition)
-        .await
-    {
-        Ok(_) => Ok(()),
-        // The write may still take effect.
-        Err(error @ scheduling::Error::Groupware(groupware::Error::Store(_))) => Err(error),
-        Err(error) => {
-            let unchanged = Condition::ETag(stored.written.entry.etag.clone());
-            scheduling.delete(into, &tail.name, &unchanged, false).await?;
-            Err(error)
-        }
-    }
 }
 
 async fn save_task(State(context): State<Context>, user: User, Input(write): Input<Write<task::Changes>>) -> Answer {
@@ -387,8 +360,10 @@ impl<'a> Calendar<'a> {
         let entry = stored.written.entry;
         if destination.id != self.id {
             let name = groupware::object_name(groupware::Kind::Calendar, &entry.summary.uid);
-            self.collection
-                .move_to(&target.name, &Condition::Exists, &destination.collection, &name, false)
+            let (from, to) = (&self.collection, &destination.collection);
+            self.context
+                .scheduling
+                .move_object(from, &target.name, &Condition::Exists, to, &name, false)
                 .await?;
         }
         Ok(Json(json!({"etag": entry.etag})))

@@ -232,7 +232,9 @@ fn renamed(object: &Object, from: String, to: Option<String>, now: i64) -> Resul
 async fn move_card(State(context): State<Context>, user: User, Input(target): Input<Target>) -> Answer {
     let from = open(&context, &user, &target.book).await?;
     let to = open(&context, &user, &target.to).await?;
-    from.move_to(&target.name, &Condition::Exists, &to, &target.name, false)
+    context
+        .scheduling
+        .move_object(&from, &target.name, &Condition::Exists, &to, &target.name, false)
         .await?;
     Ok(Json(json!({})))
 }

@@ -45,6 +45,12 @@ impl Office {
         put.await.unwrap();
     }
 
+    async fn survey(&self) {
+        let rooms = std::slice::from_ref(self.user(3));
+        self.scheduling.survey(rooms).await.unwrap();
+        self.sent().await;
+    }
+
     async fn import(&self, user: usize, text: String) -> Vec<String> {
         self.own(user).await.import(text.into()).await.unwrap();
         self.sent().await
@@ -162,6 +168,68 @@ async fn a_survey_finds_what_was_imported_before_the_upgrade() {
             .unwrap();
         assert!(office.sent().await.is_empty());
         assert_eq!(office.busy_days().await, days);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_survey_frees_the_room_of_a_meeting_that_went_before_the_upgrade() {
+    for (is_gone, is_elsewhere, days) in [(true, false, vec![]), (false, false, vec![9]), (true, true, vec![9])] {
+        let office = Office::with_room(None, false).await;
+        office.test.groups.set_level(7);
+        office.book(1, START).await;
+        if is_elsewhere {
+            // As if the organizer's address had been user 2's.
+            let meeting = office.own(1).await.get("u.ics").await.unwrap().unwrap();
+            office.import(2, String::from_utf8(meeting.bytes).unwrap()).await;
+        }
+        if is_gone {
+            office.own(1).await.delete("u.ics", &Condition::Any).await.unwrap();
+        }
+        office.test.groups.set_level(8);
+        office.scheduling.review_room(office.user(3), 0).await.unwrap();
+        office.sent().await;
+        assert_eq!(office.busy_days().await, [9]);
+        office.survey().await;
+        assert_eq!(office.busy_days().await, days);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_survey_tells_old_bookings_from_mailed_and_imported_ones() {
+    const OURS: &str = "-//Everpost//Everpost//EN";
+    let (colleague, leaver) = ("user4@example.test", "leaver@example.test");
+    for (organizer, product, way, days) in [
+        (colleague, OURS, "calendar", vec![]),
+        (leaver, OURS, "calendar", vec![]),
+        (OUTSIDER, OURS, "calendar", vec![9]),
+        (colleague, OURS, "mail", vec![9]),
+        (colleague, OURS, "import", vec![9]),
+        (colleague, "-//Other//EN", "mail", vec![9]),
+        (colleague, "-//Other//EN", "mail of long ago", vec![9]),
+    ] {
+        let office = Office::with_room(None, true).await;
+        office.test.groups.set_level(7);
+        let lines = format!("{START}|ORGANIZER:mailto:{organizer}|ATTENDEE;PARTSTAT=ACCEPTED:#user3");
+        let made_by = |text: String| text.replace("VERSION", &format!("PRODID:{product}\r\nVERSION"));
+        let (room, request) = (office.user(3), made_by(message("REQUEST", 0, &lines)));
+        if way == "import" {
+            office.import(3, made_by(event(&lines))).await;
+        } else {
+            let purpose = (way == "calendar").then_some(crate::job::Purpose::Invite);
+            let received = office.scheduling.receive(room, organizer, &request, purpose);
+            received.await.unwrap().unwrap();
+            office.sent().await;
+        }
+        if way == "mail of long ago" {
+            let mail = office.test.store.account(room);
+            let history = outbox::list_records(&mail, "itip-received", "").await.unwrap();
+            let removal = crate::records::removal("itip-received", &history[0].name);
+            mail.change_records(vec![removal]).await.unwrap();
+        }
+        office.test.groups.set_level(8);
+        assert_eq!(office.busy_days().await, [9], "{organizer} {product} {way}");
+        office.survey().await;
+        assert_eq!(office.busy_days().await, days, "{organizer} {product} {way}");
     }
 }
 
