@@ -167,6 +167,7 @@ DEFAULT = {
         e2e("acme_options", 10),
         e2e("acme_renewal", 15),
         e2e("legacy_tls", 15),
+        e2e("dns_check", 15, needs=["namespace"]),
         e2e("dns_failover", 15, needs=["namespace"], load=ALONE),
         e2e("dns_update", 15, needs=["namespace"]),
         e2e("sender_checks", 15),
@@ -199,6 +200,7 @@ DEFAULT = {
         e2e("truthful_status", 15),
         e2e("truthful_status", 20, "-k outgrown", variant="outgrown", load=Load.ONE_CORE, prefix=SLED),
         e2e("waits", 15, load=ALONE),
+        e2e("retries", 15),
         e2e("sick_nodes", 40, needs=["namespace"], load=ALONE),
         e2e("three_sites", 15, load=ALONE),
         e2e("uplinks", 15, needs=["namespace"], load=ALONE),
@@ -311,6 +313,7 @@ DEFAULT = {
         *in_both_browsers("webmail_notices"),
         *in_both_browsers("webmail_phone"),
         e2e("webmail_records", 10),
+        e2e("webmail_interrupted", 15),
         e2e("webmail_failover", 20, needs=["browser"]),
     ],
     "groupware": [
@@ -392,11 +395,15 @@ DEFAULT = {
     "deny": [Step("cargo-deny", 20, DENY, needs=("deny",))],
     "upgrade": [
         *(e2e("released_data", 5, f"--param=fixtures=node/fixtures/v{n}", variant=f"v{n}") for n in (2, 3, 4, 5, 6)),
-        e2e("released_services", 8, "--param=fixtures=node/fixtures/0.11", variant="0.11"),
-        *(upgrade("upgrade", 15, commit) for commit in RELEASES),
-        *(upgrade("upgrade", 20, commit, sites=True) for commit in RELEASES),
-        *(upgrade("upgrade", 15, commit, sled=True) for commit in REDB_RELEASES),
-        *(upgrade("upgrade", 20, commit, sites=True, sled=True) for commit in REDB_RELEASES),
+        *(
+            e2e(f"released_{name}", 8, "--param=fixtures=node/fixtures/0.11", variant="0.11")
+            for name in ("data", "records", "services")
+        ),
+        e2e("released_services", 8, "--param=fixtures=node/fixtures/0.11,node/fixtures/0.12", variant="0.12"),
+        *(upgrade("upgrade", 20, commit) for commit in RELEASES),
+        *(upgrade("upgrade", 30, commit, sites=True) for commit in RELEASES),
+        *(upgrade("upgrade", 20, commit, sled=True) for commit in REDB_RELEASES),
+        *(upgrade("upgrade", 30, commit, sites=True, sled=True) for commit in REDB_RELEASES),
         # Only 0.1 creates clusters without the spam filter.
         upgrade("spam_upgrade", 5, FIRST_RELEASE),
     ],
