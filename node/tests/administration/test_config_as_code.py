@@ -130,7 +130,7 @@ def test_an_export_rebuilds_an_empty_cluster_without_its_secrets(site):
     assert found == site.json("config", "export")
     assert found["settings"]["replace_after"] == "36h"
     assert found["domains"]["a.test"]["footer"] == 'Müller & Söhne\n"Quoted" \\ line'
-    assert found["accounts"]["one@acme.test"] == {}
+    assert found["accounts"]["one@acme.test"] == {"quota": "1GiB"}
     assert found["shares"]["bob@a.test/Projects/2026"] == {"ann@a.test": "lrs", "anyone": "read"}
     given = tomllib.loads(FILE)
     assert found["tenants"] == given["tenants"]
@@ -157,6 +157,25 @@ def test_an_export_rebuilds_an_empty_cluster_without_its_secrets(site):
     without_login = write(site, '[routes]\n"smart.test" = "mx:"')
     site.expect_exit(78, "config", "apply", without_login, error="line 2: route smart.test has a stored secret")
     assert site.can_log_in(1, USER)
+
+
+def test_a_first_default_quota_applies_to_new_accounts_and_an_export_keeps_those_without(site):
+    text = '[tenants."top/sub"]\n[domains."t.test"]\ntenant = "top/sub"\n[accounts."old@t.test"]\n[tenants.top]\n'
+    apply(site, text)
+    text += 'default_quota = "1GiB"\n[accounts."new@t.test"]\n[accounts."free@t.test"]\nquota = "none"\n'
+    apply(site, text)
+
+    def quotas(cluster):
+        return [cluster.json("account", "show", f"{name}@t.test")["quota_bytes"] for name in ("old", "new", "free")]
+
+    assert quotas(site) == [None, 2**30, None]
+    assert apply(site, text) == apply(site, export(site), "--prune") == []
+    accounts = exported(site)["accounts"]
+    assert accounts["old@t.test"] == {"quota": "none"} and accounts[USER] == {}
+    assert accounts == site.json("config", "export")["accounts"]
+    with running_site(nodes=1, users=0) as empty:
+        apply(empty, export(site))
+        assert quotas(empty) == quotas(site) and export(empty) == export(site)
 
 
 WRONG = [

@@ -68,6 +68,7 @@ impl Session {
     async fn export_config(&self, path: Option<PathBuf>) -> Result<(), Failure> {
         let mut live = live::read(&self.client, &Section::ALL).await?;
         user_groups::drop_implied(&mut live.config);
+        live.config.spell_out_missing_quotas();
         for name in &live.withheld {
             output::note(&format!("{name} is left out, because it may hold a secret"));
         }

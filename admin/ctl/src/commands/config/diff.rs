@@ -81,13 +81,7 @@ fn default(section: Section, key: &str, live: &Config, wanted: &Config) -> Optio
     match section {
         Section::UserGroups => Some(("source", live.value(section, key, "source").clone())),
         Section::Lists => Some(("posting", Value::Text("members".to_owned()))),
-        Section::Accounts => {
-            // An export may have accounts without a quota in a tenant that has got its default since.
-            let mut tenants = wanted.tenants_of(domain_of(key));
-            let had_default = tenants.any(|it| *live.value(Section::Tenants, it, "default_quota") != Value::Unset);
-            let bytes = wanted.default_quota(domain_of(key)).filter(|_| had_default)?;
-            Some(("quota", Value::Size(bytes)))
-        }
+        Section::Accounts => Some(("quota", Value::Size(wanted.default_quota(domain_of(key))?))),
         _ => None,
     }
 }

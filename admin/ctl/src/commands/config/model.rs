@@ -41,6 +41,20 @@ impl Config {
         self.tenants_of(domain)
             .find_map(|tenant| self.value(Section::Tenants, tenant, "default_quota").number())
     }
+
+    /// For an export: writes `quota = "none"` where a missing key would stand for the tenant's default.
+    pub(super) fn spell_out_missing_quotas(&mut self) {
+        let Some(mut accounts) = self.sections.remove(&Section::Accounts) else {
+            return;
+        };
+        for (key, entry) in &mut accounts {
+            if *entry.value("quota") == Value::Unset && self.default_quota(domain_of(key)).is_some() {
+                let value = Value::Text("none".to_owned());
+                entry.fields.insert("quota".to_owned(), Field { value, line: 0 });
+            }
+        }
+        self.sections.insert(Section::Accounts, accounts);
+    }
 }
 
 /// One object, such as an account.
