@@ -9,6 +9,7 @@ mod earlier;
 mod files;
 mod legal_hold;
 mod listing;
+mod one_time_links;
 mod system;
 
 use std::collections::BTreeMap;
@@ -61,6 +62,7 @@ pub(crate) struct Created {
 pub(crate) async fn read_scope(client: &Client, scope: Option<&str>) -> Result<Source, Failure> {
     // Mail moves from an outbox to the queue and on to a mailbox. In this order, it is found in one place at least.
     let (mut system, mut outages) = read_directory(client).await?;
+    one_time_links::remove(&mut system);
     if scope.is_none() {
         (system.queue, outages) = system::list_queue(client, outages).await?;
     }

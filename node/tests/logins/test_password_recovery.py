@@ -10,6 +10,7 @@ from groupware.support import bring_back, leave_alone
 from harness.jmapclient import Server, User
 from harness.site import running_site
 from harness.waiting import wait_for
+from harness.webadmin import add_administrator
 from testsite import DOMAIN, PASSWORD, ok
 
 from logins.credentials import totp
@@ -216,3 +217,36 @@ def test_a_restore_keeps_the_address_and_a_restored_account_no_spent_link(site, 
             web.get(link_in(arrives(User(server, home.address), "Choose a new password", 2)))
         web.submit(RESET, password=NEW, repeat=NEW).expect(200, user.address)
         assert new.can_log_in(1, user.address, NEW)
+
+
+@pytest.mark.own_site(nodes=1, users=1)
+def test_no_link_that_was_used_after_a_backup_works_in_the_restored_cluster(site, people, tmp_path):
+    user, home, _ = people
+    forget(site, user.address)
+    links = {
+        "recovery": ("https", link_in(arrives(home, "Choose a new password"))),
+        "invitation": ("https", site.json("account", "invite", home.address)[0]["path"]),
+        "administrator": ("admin", add_administrator(site, "anna")),
+    }
+    site.ask(1, "backup", "create", "--to", tmp_path)
+    for service, link in links.values():
+        web = site.web_client(service)
+        web.get(link).expect()
+        web.submit(link.partition("?")[0], password=NEW, repeat=NEW).expect()
+    with running_site(nodes=1, users=0) as new:
+        new.ask(1, "backup", "restore", "--from", tmp_path, "--yes")
+        statuses = {name: new.web_client(service).get(link).status for name, (service, link) in links.items()}
+        assert statuses == dict.fromkeys(links, 410)
+        new.web_client("admin").use_link(new.json("admin", "reset", "anna")["path"], NEW).expect()
+
+
+def test_a_restored_account_gets_no_recovery_address_that_was_removed(site, people, tmp_path):
+    user, home, web = people
+    site.ask(1, "backup", "create", "--to", tmp_path, "--account", user.address)
+    web.get(SECURITY)
+    web.post(f"{ADDRESS}/remove", {"_csrf": web.page.forms[1][1]["_csrf"]}).expect()
+    site.ask(1, "account", "remove", user.address, "--yes")
+    site.ask(1, "backup", "restore", "--from", tmp_path, "--yes", "--account", user.address)
+    web = site.web_client("https")
+    web.log_in(user.address, PASSWORD, "/account")
+    assert home.address not in web.get(SECURITY).expect(200, "Add a recovery address").text

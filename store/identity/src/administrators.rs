@@ -68,6 +68,11 @@ impl Administrator {
     pub fn set_password(&mut self, phc: String) {
         self.password = Some(phc);
         self.is_reset = false;
+        self.spend_link();
+    }
+
+    /// Makes the link useless.
+    pub fn spend_link(&mut self) {
         self.link.clear();
     }
 }

@@ -87,6 +87,11 @@ impl Recovery {
     /// Removes the address, and spends all codes and links.
     pub fn clear(&mut self) {
         self.address = None;
+        self.spend_all();
+    }
+
+    /// Spends all codes and links.
+    pub fn spend_all(&mut self) {
         for secret in self.codes.iter_mut().chain(&mut self.links) {
             secret.hash.clear();
         }

@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use admin_api::system_state::{AccountState, StoredRecord, SystemState};
+use directory::RecordType;
 use directory::user_groups::MEMBER_OF;
+use identity::recovery::Recovery;
 use serde::Deserialize;
 use state::directory::logins::{ACCESS_KIND, APP_PASSWORD_KIND, IMPORTED_KIND, SCRAM_KIND};
 use state::rows::{Credential, DirectoryAccountRow, Forwarding};
@@ -84,11 +86,11 @@ impl Removals {
         }
         account
             .records
-            .retain(|record| record.kind != APP_PASSWORD_KIND && !is_right(record));
+            .retain(|record| ![APP_PASSWORD_KIND, Recovery::KIND].contains(&record.kind.as_str()) && !is_right(record));
         account.forward_to.clear();
         notes.push(format!(
-            "The last credentials of {address} are no longer known, so it gets no app passwords, shares, send-as rights \
-             or forwarding. If its password was changed after the backup, change it again."
+            "The last credentials of {address} are no longer known, so it gets no app passwords, shares, send-as rights, \
+             forwarding or recovery address. If its password was changed after the backup, change it again."
         ));
         Some(BTreeSet::new())
     }
@@ -99,6 +101,7 @@ const LOGIN_KINDS: &[&str] = &[
     ACCESS_KIND,
     APP_PASSWORD_KIND,
     IMPORTED_KIND,
+    Recovery::KIND,
     SCRAM_KIND,
     "account-policy",
     "ldap-entry",
