@@ -44,15 +44,22 @@ impl Query {
         })
     }
 
-    /// Queries for the mail from and to each domain, if this one has no criterion but the time.
-    pub(crate) fn for_domains<'a>(&self, domains: impl Iterator<Item = &'a String>) -> Option<Vec<Self>> {
-        let keys = [&self.from, &self.to, &self.message_id, &self.id];
-        let both = |domain: &String| {
+    /// Whether it names one message.
+    pub(crate) const fn has_id(&self) -> bool {
+        self.message_id.is_some() || self.id.is_some()
+    }
+
+    /// Queries that together find this one's mail from and to the domains.
+    pub(crate) fn for_domains<'a>(&'a self, domains: impl Iterator<Item = &'a String>) -> impl Iterator<Item = Self> {
+        let narrowed = |domain: &String| {
             let (from, to) = (Some(format!("@{domain}")), Some(format!("@{domain}")));
-            [Self { from, ..self.clone() }, Self { to, ..self.clone() }]
+            let from = self.from.is_none().then(|| Self { from, ..self.clone() });
+            from.into_iter()
+                .chain(self.to.is_none().then(|| Self { to, ..self.clone() }))
         };
-        let is_open = keys.into_iter().all(Option::is_none);
-        is_open.then(|| domains.flat_map(both).collect())
+        // The address that it names may be in one of the domains.
+        let itself = (self.from.is_some() || self.to.is_some()).then(|| self.clone());
+        itself.into_iter().chain(domains.flat_map(narrowed))
     }
 
     /// A test of stored lines that is much cheaper than parsing them. It passes every line whose event matches.

@@ -7,13 +7,15 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use admin_types::tenants::Holdings;
 use admin_types::trace::{IncompleteNode, Trace, TraceEvent, TracedMessage};
 use core_types::{BoxFuture, NodeId};
 use futures_util::future::join_all;
+use tokio::time::Instant;
 use transport::{Class, Protocol, RequestError, Rpc};
 
-use crate::store::{Request, SCAN_TIME_MAX, TraceProtocol, decode};
-use crate::{Query, Store};
+use crate::store::{Request, Response, SCAN_TIME_MAX, TraceProtocol, decode};
+use crate::{Query, Store, tenant};
 
 /// Messages in a result, unless the search gives a limit.
 pub(crate) const MESSAGES_DEFAULT: usize = 20;
@@ -43,6 +45,18 @@ pub fn search<'a>(
     query: Query,
     limit: Option<usize>,
 ) -> BoxFuture<'a, Trace> {
+    search_within(own, rpc, members, query, limit, None)
+}
+
+/// With `domains`, only the messages that concern them count towards the limit. Others may still be in the result.
+pub(crate) fn search_within<'a>(
+    own: &'a Store,
+    rpc: &'a dyn Rpc,
+    members: Vec<Member>,
+    query: Query,
+    limit: Option<usize>,
+    domains: Option<Holdings>,
+) -> BoxFuture<'a, Trace> {
     Box::pin(async move {
         let limit = limit.unwrap_or(MESSAGES_DEFAULT).clamp(1, MESSAGES_MAX);
         let mut nodes = Nodes {
@@ -53,9 +67,9 @@ pub fn search<'a>(
         };
         // A message and its report are found separately, and shown as one.
         let wanted = 2 * limit + 1;
-        let find = Request::Find {
-            query,
-            limit: u32::try_from(wanted).unwrap_or(u32::MAX),
+        let find = match (u32::try_from(wanted).unwrap_or(u32::MAX), domains) {
+            (limit, Some(domains)) => Request::FindWithin { query, limit, domains },
+            (limit, None) => Request::Find { query, limit },
         };
         let mut hits = nodes.ask(find).await;
         hits.reverse();
@@ -95,7 +109,7 @@ impl Nodes<'_> {
         let asked = std::mem::take(&mut self.members).into_iter().map(|member| async move {
             let response = match member.node == rpc.node() {
                 true => Ok(own.answer(request.clone()).await),
-                false => TraceProtocol::call(rpc, member.node, Class::Store, request, TIMEOUT).await,
+                false => call(rpc, member.node, request).await,
             };
             (member, response)
         });
@@ -144,6 +158,28 @@ impl Nodes<'_> {
         }
         events
     }
+}
+
+/// Asks another node. One that does not know [`Request::FindWithin`] is asked for one domain after the other.
+async fn call(rpc: &dyn Rpc, node: NodeId, request: &Request) -> Result<Response, RequestError> {
+    let result = TraceProtocol::call(rpc, node, Class::Store, request, TIMEOUT).await;
+    let (Err(RequestError::Unknown(_)), Request::FindWithin { query, limit, domains }) = (&result, request) else {
+        return result;
+    };
+    let (deadline, mut all) = (Instant::now() + SCAN_TIME_MAX, Response::default());
+    for query in Vec::from_iter(query.for_domains(domains.0.keys())) {
+        if Instant::now() >= deadline {
+            all.problem = Some("its version is too old to search so many domains in time; name one".to_owned());
+            break;
+        }
+        let find = Request::Find { query, limit: *limit };
+        let found = TraceProtocol::call(rpc, node, Class::Store, &find, TIMEOUT).await?;
+        let lines = found.lines.into_iter();
+        all.lines
+            .extend(lines.filter(|line| tenant::may_concern(domains, line)));
+        all.problem = found.problem.or(all.problem);
+    }
+    Ok(all)
 }
 
 fn reason(error: &RequestError) -> String {

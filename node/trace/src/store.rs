@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use admin_types::tenants::Holdings;
 use admin_types::trace::TraceEvent;
 use core_types::{BlockingPool, BoxFuture, Clock, Disk, DiskError, NodeId, UnixMillis};
 use serde::{Deserialize, Serialize};
@@ -13,7 +14,7 @@ use transport::{Handler, Protocol, Refused, ServiceId};
 use worker::Worker;
 
 use crate::recorder::Stream;
-use crate::{Query, Recorder, files};
+use crate::{Query, Recorder, files, tenant};
 
 /// Events are collected for this long and written together. A killed process loses them.
 const BATCH_TIME: Duration = Duration::from_millis(100);
@@ -44,6 +45,12 @@ pub(crate) enum Request {
     Find { query: Query, limit: u32 },
     /// The events that have one of these as `blob` or `parent`. Of equal deferrals, only the latest.
     Fetch { blobs: Vec<String> },
+    /// Like `Find`, among the events that concern a tenant's domains. Version 0.12 cannot decode it.
+    FindWithin {
+        query: Query,
+        limit: u32,
+        domains: Holdings,
+    },
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -150,7 +157,7 @@ impl Store {
         let _turn = self.scans.acquire().await;
         response.problem = self.flush().await.map(|error| format!("it drops events: {error}"));
         let (streams, since) = match &request {
-            Request::Find { query, .. } => (Stream::ALL.as_slice(), query.since),
+            Request::Find { query, .. } | Request::FindWithin { query, .. } => (Stream::ALL.as_slice(), query.since),
             Request::Fetch { .. } => ([Stream::Mail].as_slice(), 0),
         };
         let (request, mut bytes) = (Arc::new(request), 0);
@@ -233,15 +240,18 @@ impl Scan {
     /// The lines of a segment that belong in the response, newest first.
     fn select(&mut self, request: &Request, text: &str) -> Vec<String> {
         match request {
-            Request::Find { query, limit } => self.find(query, *limit, text),
+            Request::Find { query, limit } => self.find(query, *limit, None, text),
+            Request::FindWithin { query, limit, domains } => self.find(query, *limit, Some(domains), text),
             Request::Fetch { blobs } => self.fetch(&blobs.iter().map(String::as_str).collect(), text),
         }
     }
 
-    fn find(&mut self, query: &Query, limit: u32, text: &str) -> Vec<String> {
+    fn find(&mut self, query: &Query, limit: u32, domains: Option<&Holdings>, text: &str) -> Vec<String> {
         let (may_match, mut lines) = (query.prefilter(), Vec::new());
-        for line in text.lines().rev().filter(|line| may_match(line)) {
+        let may_concern = |line: &str| domains.is_none_or(|domains| tenant::may_concern(domains, line));
+        for line in text.lines().rev().filter(|line| may_concern(line) && may_match(line)) {
             if let Some(event) = decode(line).filter(|event| query.matches(event))
+                && domains.is_none_or(|domains| tenant::concerns(domains, &event))
                 && event.field("blob").is_none_or(|blob| self.seen.insert(blob.to_owned()))
             {
                 lines.push(line.to_owned());

@@ -10,8 +10,8 @@ use admin_types::trace::{Trace, TraceEvent, TracedMessage};
 use core_types::{Address, Domain};
 use transport::Rpc;
 
-use crate::search::{MESSAGES_DEFAULT, MESSAGES_MAX};
-use crate::{Member, Query, Store, search};
+use crate::search::{MESSAGES_DEFAULT, MESSAGES_MAX, search_within};
+use crate::{Member, Query, Store};
 
 /// A tenant's view of the trace.
 #[derive(Debug)]
@@ -23,7 +23,7 @@ pub struct TenantView {
 }
 
 impl TenantView {
-    /// Like [`search`], within the view.
+    /// Like [`crate::search()`], within the view.
     pub async fn search(
         &self,
         own: &Store,
@@ -33,22 +33,14 @@ impl TenantView {
         limit: Option<usize>,
     ) -> Trace {
         let limit = limit.unwrap_or(MESSAGES_DEFAULT).clamp(1, MESSAGES_MAX);
-        // Asking for each domain keeps the mail of busy neighbours from crowding out the tenant's.
-        let (queries, wanted) = match query.for_domains(self.own.0.keys()) {
-            Some(queries) if queries.len() <= QUERIES_MAX => (queries, 2 * limit + MESSAGES_DEFAULT),
-            _ => (vec![query.clone()], MESSAGES_MAX),
+        // The nodes select by domain, so that the mail of busy neighbours does not crowd out the tenant's. An ID needs
+        // no such help, and may be in an event without addresses.
+        let (domains, wanted) = match query.has_id() {
+            true => (None, MESSAGES_MAX),
+            false => (Some(self.own.clone()), 2 * limit + MESSAGES_DEFAULT),
         };
-        let (mut messages, mut incomplete, mut members) = (Vec::new(), Vec::new(), members);
-        for narrow in queries {
-            let found = search(own, rpc, members.clone(), narrow, Some(wanted)).await;
-            messages.extend(found.messages.into_iter().flat_map(|message| self.parts(message)));
-            // A dead node is waited for once.
-            members.retain(|member| {
-                member.node == rpc.node() || found.incomplete.iter().all(|node| node.node != member.name)
-            });
-            incomplete.extend(found.incomplete);
-        }
-        incomplete.dedup();
+        let found = search_within(own, rpc, members, query.clone(), Some(wanted), domains).await;
+        let mut messages = Vec::from_iter(found.messages.into_iter().flat_map(|message| self.parts(message)));
         let mut seen = BTreeSet::new();
         messages.retain(|message| {
             let derived = message.derived.iter().flat_map(|derived| &derived.events);
@@ -57,12 +49,12 @@ impl TenantView {
                 && seen.insert(message.events.first().map(|event| (event.time, event.fields.clone())))
         });
         messages.sort_by_key(|message| Reverse(message.events.last().map(|event| event.time)));
-        let truncated = messages.len() > limit;
+        let truncated = messages.len() > limit || (messages.len() == limit && found.truncated);
         messages.truncate(limit);
         Trace {
             messages,
             truncated,
-            incomplete,
+            incomplete: found.incomplete,
         }
     }
 
@@ -119,13 +111,38 @@ impl TenantView {
     }
 
     fn owns(&self, event: &TraceEvent, address: Option<&str>) -> bool {
-        domain_of(address).is_some_and(|domain| self.own.had(domain.as_str(), event.time))
+        owns(&self.own, event, address)
     }
+}
+
+/// Whether an event is about mail to these domains, or about mail that their users may have submitted.
+pub(crate) fn concerns(domains: &Holdings, event: &TraceEvent) -> bool {
+    let account = event.field("account");
+    // The result of an outbound attempt names no user, and may come days after the submission.
+    let is_outbound = event.field("status").is_some() && account.is_none();
+    let sender = event.field("sender").filter(|_| is_outbound);
+    let addresses = [
+        account.or_else(|| event.field("recipient")),
+        event.field("user"),
+        sender,
+    ];
+    addresses.into_iter().any(|address| owns(domains, event, address))
+}
+
+/// A test of stored lines that is much cheaper than parsing them. It passes every line with an address in the domains.
+pub(crate) fn may_concern(domains: &Holdings, line: &str) -> bool {
+    let begins_with_one = |rest: &str| {
+        let name = rest.split(['"', ',']).next().unwrap_or_default().trim_end_matches('.');
+        let domain = || Domain::parse(name).is_ok_and(|domain| domains.0.contains_key(domain.as_str()));
+        domains.0.contains_key(&name.to_ascii_lowercase()) || (!name.is_ascii() && domain())
+    };
+    line.split('@').skip(1).any(begins_with_one)
+}
+
+fn owns(domains: &Holdings, event: &TraceEvent, address: Option<&str>) -> bool {
+    domain_of(address).is_some_and(|domain| domains.had(domain.as_str(), event.time))
 }
 
 fn domain_of(address: Option<&str>) -> Option<Domain> {
     Some(Address::parse(address?).ok()?.domain)
 }
-
-/// Scans of the trace for one search.
-const QUERIES_MAX: usize = 10;

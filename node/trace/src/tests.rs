@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use admin_types::tenants::Holdings;
 use admin_types::trace::{Trace, TraceSearch, TracedMessage};
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -12,12 +13,12 @@ use platform::{FaultyDisk, InlinePool, ManualClock};
 use tracing::{Dispatch, info};
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::{EnvFilter, Layer};
-use transport::{CallError, Class, Rpc, Service, ServiceId};
+use transport::{CallError, Class, Protocol, Rpc, Service, ServiceId};
 
 use crate::files::{self, DAY_MILLIS, REFUSAL_BYTES_MAX};
 use crate::recorder::Stream;
-use crate::store::{Request, Response};
-use crate::{Member, Query, Recorder, Store, search};
+use crate::store::{Request, Response, TraceProtocol};
+use crate::{Member, Query, Recorder, Store, TenantView, search};
 
 const QUEUE_ID: &str = "0123456789abcdef0123456789ab0001";
 
@@ -107,6 +108,35 @@ impl Rpc for Network {
     async fn call(&self, to: NodeId, _: Class, _: ServiceId, request: Bytes, _: Duration) -> Result<Bytes, CallError> {
         let store = self.0[&to].clone()?;
         Ok(store.serve(self.node(), request).await.unwrap())
+    }
+
+    fn is_reachable(&self, _: NodeId) -> bool {
+        true
+    }
+}
+
+/// The other node runs version 0.12, and takes this long for each request.
+struct OldNetwork(Network, Duration);
+
+#[async_trait]
+impl Rpc for OldNetwork {
+    fn node(&self) -> NodeId {
+        self.0.node()
+    }
+
+    async fn call(
+        &self,
+        to: NodeId,
+        class: Class,
+        id: ServiceId,
+        request: Bytes,
+        time: Duration,
+    ) -> Result<Bytes, CallError> {
+        tokio::time::sleep(self.1).await;
+        match TraceProtocol::decode_request(&request).unwrap() {
+            Request::FindWithin { .. } => Err(CallError::Refused("malformed: unknown variant".to_owned())),
+            _ => self.0.call(to, class, id, request, time).await,
+        }
     }
 
     fn is_reachable(&self, _: NodeId) -> bool {
@@ -268,6 +298,67 @@ async fn a_result_is_cut_at_its_limit_and_names_missing_nodes() {
             "{down:?}"
         );
     }
+}
+
+/// What a tenant with forty domains finds on node 2, as blobs, and the reasons why that may not be all.
+async fn tenant_search(rpc: &dyn Rpc, search: TraceSearch) -> (String, Vec<String>) {
+    let names = (0..40).map(|number| format!("d{number}.example"));
+    let own = Holdings(
+        names
+            .chain(["xn--bcher-kva.example".to_owned()])
+            .map(|name| (name, 0))
+            .collect(),
+    );
+    let (asked, local) = (Node::new(), std::collections::BTreeSet::new());
+    let member = Member {
+        node: NodeId(2),
+        name: "mx2".to_owned(),
+        site: "berlin".to_owned(),
+    };
+    let query = Query::parse(&search, asked.clock.now()).unwrap();
+    let view = TenantView { own, local };
+    let trace = view.search(&asked.store, rpc, vec![member], query, None).await;
+    let blobs = trace.messages.iter().map(|it| it.events[0].field("blob").unwrap());
+    (
+        blobs.collect(),
+        trace.incomplete.into_iter().map(|it| it.reason).collect(),
+    )
+}
+
+#[tokio::test(start_paused = true)]
+async fn busy_neighbours_hide_no_message_of_a_tenant() {
+    let node = Node::new();
+    let (user, news, friend) = ("ann@d9.example", "news@big.example", "friend@far.example");
+    node.logs(|| accepted("a", news, "Bob@D39.example")).await;
+    node.logs(|| accepted("b", news, "eve@b\u{fc}cher.example")).await;
+    node.logs(|| info!(event = "accepted", blob = "c", user, sender = user, recipient = friend))
+        .await;
+    for batch in 0..21 {
+        let blob = |number| format!("other-{batch}-{number}");
+        node.logs(|| (0..100).for_each(|number| accepted(&blob(number), news, friend)))
+            .await;
+    }
+    let network = || Network(BTreeMap::from([(NodeId(2), Ok(Arc::clone(&node.store)))]));
+    let networks: [&dyn Rpc; 2] = [&network(), &OldNetwork(network(), Duration::ZERO)];
+    for rpc in networks {
+        for (search, expected) in [
+            (TraceSearch::default(), "cba"),
+            (by("from", news), "ba"),
+            (by("to", friend), "c"),
+            (by("to", "bob"), "a"),
+            (by("message_id", "a@client.example"), "a"),
+        ] {
+            assert_eq!(tenant_search(rpc, search).await, (expected.to_owned(), Vec::new()));
+        }
+    }
+    let slow = OldNetwork(network(), Duration::from_secs(1));
+    let (_, reasons) = tenant_search(&slow, TraceSearch::default()).await;
+    assert!(reasons.concat().contains("so many domains"), "{reasons:?}");
+
+    // Nor does a flood to others that forges the tenant's address.
+    node.logs(|| (0..200).for_each(|number| accepted(&format!("forged-{number}"), user, friend)))
+        .await;
+    assert_eq!(tenant_search(&network(), TraceSearch::default()).await.0, "cba");
 }
 
 #[tokio::test(start_paused = true)]
