@@ -6,7 +6,7 @@ pub(crate) mod journals;
 pub(crate) mod level;
 mod mail;
 mod objects;
-mod rights;
+pub(crate) mod rights;
 pub(crate) mod rollback;
 
 use std::time::Duration;

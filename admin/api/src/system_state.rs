@@ -377,6 +377,9 @@ pub enum RestoreStep {
         mailboxes: Vec<String>,
         /// The names that it is subscribed to.
         subscriptions: Vec<String>,
+        /// Whether only a part is restored. Its rights across tenants then end. Version 0.12 does not send it.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        partial: Option<bool>,
     },
     /// Sets an alias.
     Alias(AliasState),

@@ -32,6 +32,7 @@ use crate::request::drive::has_files;
 use crate::request::json::{Answer, Body};
 use crate::request::names::parse_domain;
 use crate::request::{group_requests, proposal, site};
+use crate::retention::rights::revoke_foreign;
 
 /// The size of a request: the largest message in hexadecimal, and its queue entry.
 pub(crate) const BODY_BYTES_MAX: usize = 128 * 1024 * 1024;
@@ -65,7 +66,8 @@ pub(crate) async fn step(State(context): State<Context>, Body(step): Body<Restor
             address,
             mailboxes,
             subscriptions,
-        } => activate(context, &address, mailboxes, subscriptions).await?,
+            partial,
+        } => activate(context, &address, mailboxes, subscriptions, partial).await?,
         RestoreStep::Alias(alias) => {
             let (address, targets) = (address(&alias.address)?, addresses(&alias.targets)?);
             change(context, DirectoryOp::SetAlias { address, targets }).await?;
@@ -181,6 +183,7 @@ async fn activate(
     text: &str,
     mailboxes: Vec<String>,
     subscriptions: Vec<String>,
+    partial: Option<bool>,
 ) -> Result<(), AdminError> {
     let row = find_account(context, &address(text)?).await?;
     if row.active {
@@ -202,13 +205,11 @@ async fn activate(
         }
     }
     let (directory, scope) = (context.store.directory(), Scope::Account(row.account));
-    // Only a partial restore gives an account this record, and only then can its lists be newer than the backup.
-    if directory
-        .record(&scope, &RecordKey::new("oidc-subject", ""))
-        .await?
-        .is_some()
-    {
-        directory.leave_unlisted(&login_of(&row)).await?;
+    // For a client that does not say: a partial restore gives each account that it creates this record.
+    let subject = directory.record(&scope, &RecordKey::new("oidc-subject", "")).await?;
+    // Only after a partial restore can the tenants and lists be newer than the account's rights.
+    if partial.unwrap_or_else(|| subject.is_some()) {
+        Box::pin(revoke_foreign(&context.store, &login_of(&row))).await?;
     }
     change(context, DirectoryOp::ActivateAccount { account: row.account }).await?;
     // Its calendars were written record by record, which books no room.

@@ -1,4 +1,4 @@
-//! Keeps an undeleted account within its tenant. A domain may have changed hands since the account was removed.
+//! Keeps an undeleted or restored account within its tenant. A domain may have changed hands in its absence.
 
 use admin_error::AdminError;
 use core_types::{AccountId, Domain};
@@ -12,7 +12,7 @@ use crate::request::account::login_of;
 
 /// Ends the account's send-as rights in other tenants' domains, and the shares between it and their accounts and
 /// groups. It also leaves the groups whose lists have dropped it meanwhile.
-pub(super) async fn revoke_foreign(store: &MailStore, account: &Account) -> Result<(), AdminError> {
+pub(crate) async fn revoke_foreign(store: &MailStore, account: &Account) -> Result<(), AdminError> {
     let (directory, scope) = (store.directory(), Scope::Account(account.id));
     directory.confirm().await?;
     let tenant = of_domain(directory, &account.address.domain).await?;

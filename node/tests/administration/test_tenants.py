@@ -1,13 +1,16 @@
 """Tenant quotas, usage reports, branding, domains that change hands, and the paged account listing."""
 
 import csv
+import json
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
+from pathlib import Path
 
 import pytest
 from harness.certificates import make_certificates
 from harness.messages import GTUBE
 from harness.parameters import Parameters
+from harness.site import running_site
 from harness.waiting import wait_for
 from harness.webadmin import console
 from harness.webclient import WebClient
@@ -219,6 +222,64 @@ def test_undelete_brings_back_no_rights_in_another_tenant(site):
     assert not taker("shares"), taker("shares")
     assert [it["user"] for it in giver("shares")] == [colleague, removed]
     assert giver("access", removed)["send_as"] == [colleague]
+
+
+def test_a_partial_restore_brings_back_no_rights_in_another_tenant(site, tmp_path):
+    lender, heir = tenant(site, "lender", "lender.test"), tenant(site, "heir", "heir.test")
+    for domain in "passed.lender.test", "emptied.lender.test":
+        lender("add_domain", domain=domain)
+    stays, passes, group = "a@lender.test", "a@passed.lender.test", "crew@emptied.lender.test"
+    colleagues = {stays: "b@lender.test", passes: "b@passed.lender.test"}
+    for address in *colleagues, *colleagues.values():
+        lender("import_account", address=address)
+    for address in colleagues:
+        lender("add_share", address, users=[*colleagues.values()], rights="lr")
+        lender("change_send_as", address, grant=[*colleagues.values()])
+    lender("add_user_group", name=group, members=[colleagues[stays]])
+    lender("change_user_group", group, send_as={"grant": [*colleagues.values()]})
+    site.ask(1, "backup", "create", "--to", tmp_path)
+    for address in colleagues:
+        lender("remove_account", address)
+    site.ask(1, "tenant", "assign", "passed.lender.test", "heir")
+    restore = "backup", "restore", "--from", tmp_path, "--yes"
+    for api, address in (lender, stays), (heir, passes):
+        site.ask(1, *restore, "--account", address)
+        assert [it["user"] for it in site.root("shares", owner=address)] == [colleagues[address]]
+        assert api("access", address)["send_as"] == [colleagues[address]]
+    site.ask(1, *restore, "--domain", "emptied.lender.test")
+    assert site.root("user_group", group)["send_as"] == [colleagues[stays]]
+
+
+def test_a_whole_restore_keeps_the_owners_grants_across_tenants(tmp_path):
+    with running_site(nodes=1, users=1) as old, running_site(nodes=1, users=0) as new:
+        old.add_tenant("guest", "guest.test")
+        old.ask(1, "account", "add", "a@guest.test", "--password", PASSWORD)
+        old.ask(1, "backup", "create", "--to", tmp_path / "first")
+        # An account that was once restored by itself looks like one of a partial restore.
+        old.ask(1, "account", "remove", "a@guest.test", "--yes")
+        old.ask(1, "backup", "restore", "--from", tmp_path / "first", "--yes", "--account", "a@guest.test")
+        old.ask(1, "share", "add", "a@guest.test", old.user(1))
+        old.ask(1, "backup", "create", "--to", tmp_path / "second")
+        new.ask(1, "backup", "restore", "--from", tmp_path / "second", "--yes")
+        assert [it["user"] for it in new.json("share", "list")] == [old.user(1)]
+
+
+def test_the_trace_of_a_tenant_with_many_domains_is_not_crowded_out(site):
+    many = tenant(site, "many", "many.test")
+    for number in range(11):
+        many("add_domain", domain=f"d{number}.many.test")
+    sender, recipient = "news@outside.test", "ann@d7.many.test"
+    many("import_account", address=recipient)
+    for address in recipient, site.user(1):
+        site.send(sender, [address], message(address), node=2)
+    # Sending so many messages would take minutes, so the neighbour's is repeated in the node's trace.
+    event = site.root("trace", to=site.user(1), limit=1)["messages"][0]["events"][0]
+    with max(Path(site.node(2)["dir"]).glob("trace/mail-*")).open("a") as file:
+        file.writelines(json.dumps(event | {"blob": f"{number:064x}"}) + "\n" for number in range(2100))
+    assert site.root("trace", limit=1000, to=DOMAIN)["truncated"]
+    for search in {}, {"from": sender}:
+        found = many("trace", **search)
+        assert [it["events"][0]["recipient"] for it in found["messages"]] == [recipient] and not found["incomplete"]
 
 
 def test_notices_about_others_go_to_no_tenant(site):

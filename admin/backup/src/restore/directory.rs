@@ -203,6 +203,7 @@ pub(super) async fn finish_account(
         address,
         mailboxes,
         subscriptions,
+        partial: Some(!plan.is_whole),
     })
 }
 

@@ -1,8 +1,9 @@
 //! Keeps a partial restore from reviving shares and forwarding rules that were revoked after the backup.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use admin_api::system_state::{GRANT_KINDS, StoredRecord, grant_digest};
+use admin_api::system_state::{DomainState, GRANT_KINDS, RecordValue, StoredRecord, domain_of, grant_digest};
+use directory::{Ownership, RecordType, SendAs};
 
 /// Removes the grants that a removed account no longer had, given the digests of those that it had. A script that has
 /// changed stays, but is not active. Returns whether anything was removed.
@@ -21,4 +22,27 @@ pub(super) fn drop_revoked(records: &mut Vec<StoredRecord>, kept: &BTreeSet<Stri
         _ => !is_revoked(record),
     });
     records.len() < count
+}
+
+/// Removes the send-as rights that the groups of restored domains have in other tenants' domains. The node does the
+/// same for each account that it activates.
+pub(super) fn drop_foreign_senders(restored: &mut [DomainState], live: &[DomainState]) {
+    let tenant_of = |domain: &DomainState| {
+        let record = domain.records.iter().find(|record| record.kind == Ownership::KIND)?;
+        let ownership: Ownership = serde_json::from_slice(&record.value.bytes()?).ok()?;
+        Some((domain.name.clone(), ownership.tenant))
+    };
+    // A restored record replaces the cluster's.
+    let tenants = BTreeMap::from_iter(live.iter().chain(&*restored).filter_map(tenant_of));
+    let tenant = |domain: &str| tenants.get(domain).and_then(Option::as_deref);
+    for DomainState { name, records, .. } in restored {
+        for record in records.iter_mut().filter(|record| record.kind == SendAs::KIND) {
+            if let Ok(mut rights) = serde_json::from_slice::<SendAs>(&record.value.bytes().unwrap_or_default()) {
+                rights
+                    .addresses
+                    .retain(|sender| tenant(domain_of(sender)) == tenant(name));
+                record.value = RecordValue::new(serde_json::to_vec(&rights).unwrap_or_default());
+            }
+        }
+    }
 }

@@ -14,7 +14,7 @@ use core_types::{Address, Domain, MailboxName};
 use super::choice::{self, Wanted};
 use super::credentials::Removals;
 use super::directory::{COLLECTOR, MIGRATION, Progress};
-use super::grants::drop_revoked;
+use super::grants::{drop_foreign_senders, drop_revoked};
 use super::identity::{Accounts, Match};
 use super::missing::{self, Selection};
 use super::numbers;
@@ -388,6 +388,7 @@ impl Plan {
         // A domain that is in use keeps its keys and settings.
         let used: BTreeSet<&str> = addresses(cluster).map(|(address, _)| domain_of(address)).collect();
         self.state.domains.retain(|domain| !used.contains(domain.name.as_str()));
+        drop_foreign_senders(&mut self.state.domains, &cluster.domains);
         let domains = cluster.domains.iter().chain(&self.state.domains);
         let domains: BTreeSet<&str> = domains.map(|domain| domain.name.as_str()).collect();
         self.state.lists.retain(|list| {
