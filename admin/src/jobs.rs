@@ -12,9 +12,9 @@ use admin_api::values::{clean_address, trim};
 use admin_error::{AdminError, Kind};
 use axum::Json;
 use axum::extract::{Path, State};
-use core_types::{GroupId, NodeId, feature_level};
+use core_types::{NodeId, feature_level};
 
-use self::validation::{check_size, usage};
+use self::validation::{check_size, require_level, usage};
 use crate::backend::operations::ApprovedJob;
 use crate::request::account::find_account;
 use crate::request::context::{Context, operations};
@@ -53,14 +53,12 @@ pub(crate) async fn start(State(context): State<Context>, Body(mut request): Bod
     };
     check_options(&request, location.kind)?;
     if kind == JobKind::RotateKey {
-        let level = context
-            .store
-            .groups()
-            .check_level(GroupId::DIRECTORY, feature_level::SERVICE_KEYS)
-            .await;
-        if let Some(refusal) = level.map_err(mailstore::StoreError::from)? {
-            return Err(refusal.into());
-        }
+        require_level(&context, feature_level::SERVICE_KEYS).await?;
+    }
+    if request.folder.is_some() || request.overwrite {
+        check_file_options(&request)?;
+        // An older node would ignore them, and restore the whole account.
+        require_level(&context, feature_level::FILE_DESKTOPS).await?;
     }
     if let (JobKind::Import, Some(address)) = (kind, &request.scope) {
         let account = find_account(&context, &parse_address(address)?).await?;
@@ -167,6 +165,17 @@ fn check_options(request: &NewJob, location: LocationKind) -> Result<(), AdminEr
         JobKind::RemoveNode if is_whole => "name the node",
         JobKind::RemoveSite | JobKind::FailOver if is_whole => "name the site",
         _ => return Ok(()),
+    }))
+}
+
+/// The rules of `backup restore` for `--folder` and `--overwrite`.
+fn check_file_options(request: &NewJob) -> Result<(), AdminError> {
+    Err(usage(match &request.scope {
+        _ if request.kind != JobKind::Restore => "only a restore takes `folder` and `overwrite`",
+        _ if request.mailbox.is_some() || request.into.is_some() => "give either options for mail or options for files",
+        None => "name the account whose files are restored",
+        Some(scope) if request.folder.is_some() && !scope.contains('@') => "name the account whose folder is restored",
+        Some(_) => return Ok(()),
     }))
 }
 

@@ -22,6 +22,12 @@ pub struct NewJob {
     pub mailbox: Option<String>,
     /// Restore: put the messages below this mailbox.
     pub into: Option<String>,
+    /// Restore: only this folder of an account's files, and no mail. `/` stands for all files.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub folder: Option<String>,
+    /// Restore: also give changed files the content of the backup.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub overwrite: bool,
     /// Import: the login name on the IMAP server, if it is not the account's address.
     pub user: Option<String>,
     /// Import: the password on the IMAP server. It is neither stored nor shown.

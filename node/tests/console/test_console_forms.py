@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 from harness.bucket import BucketHandler, MockBucket
+from harness.filesclient import FilesClient
 from harness.mocks import HttpHandler, SmtpHandler, TcpServer
 from harness.waiting import wait_for
 from harness.webadmin import console
@@ -18,6 +19,7 @@ from outside import NameServer
 from testsite import DOMAIN, PASSWORD, message
 
 from console.crawl import crawl
+from console.jobs import carry_out, start
 
 LOCALES = Path(__file__).resolve().parents[3] / "web/ui/locales"
 CHOSEN = "a long password of my own"
@@ -106,6 +108,37 @@ def test_a_team_mailbox_has_members_who_answer_as_it(site, web):
     assert may_send_as(site, bob, info)
     web.submit("/shares/remove", owner=info, user=bob).expect(200, "Removed")
     assert not may_send_as(site, bob, info)
+
+
+def test_an_older_account_is_marked_as_a_teams(site, web):
+    older = f"older@{DOMAIN}"
+    site.ask(1, "account", "add", older, "--password", PASSWORD)
+    web.get(f"/accounts/show?address={older}")
+    web.follow("/shares/members")
+    # The second time, the form is sent as it is shown.
+    for fields, is_shared in ({"shared": "on"}, True), ({}, True), ({"shared": []}, False):
+        web.submit("/shares/shared", **fields).expect(200, "Saved")
+        assert site.json("account", "show", older).get("shared", False) is is_shared
+
+
+def test_a_folder_of_files_is_restored_and_overwritten_on_request(site, web, tmp_path):
+    files, address = FilesClient(site, 6), site.user(6)
+    files.create({"Work/": None, "Work/plan": b"saved", "other": b"saved"})
+    site.ask(1, "backup", "create", "--to", tmp_path, "--account", address)
+    site.ask(1, "target", "set", "files", "backup", tmp_path)
+    files.create({"Work/plan": b"changed", "other": b"changed"})
+    web.get("/backups/contents?target=files")
+    page = web.follow("/backups/restore").expect(200, "folder of files").path
+    for wrong, text in ({"scope": DOMAIN}, "name the account"), ({"into": "Old"}, "either"):
+        web.get(page)
+        assert text in web.submit("/jobs/start", folder="Work", **wrong).expect(400).text.lower()
+    for fields, content in ({}, b"changed"), ({"overwrite": "on"}, b"saved"):
+        start(web, page, folder="Work", **fields)
+        carry_out(web)
+        assert [files.read("Work/plan"), files.read("other")] == [content, b"changed"]
+    site.ask(1, "job", "start", "restore", address, "--target", "files", "--folder", "/", "--overwrite", "--yes")
+    assert files.read("other") == b"saved"
+    site.ask(1, "target", "remove", "files")
 
 
 def test_a_colleague_gets_a_name_groups_and_an_invitation(site, web):

@@ -161,6 +161,8 @@ async fn restore(cx: Cx) -> Reply {
         .field(jobs::scope_field(&cx).value(cx.value("scope")))
         .field(Field::text("mailbox", cx.t("backups.mailbox")))
         .field(Field::text("into", cx.t("backups.into")).hint(cx.t("backups.into_hint")))
+        .field(Field::text("folder", cx.t("backups.folder")).hint(cx.t("backups.folder_hint")))
+        .field(Field::checkbox("overwrite", cx.t("backups.overwrite"), false).hint(cx.t("backups.overwrite_hint")))
         .field(Field::checkbox("force", cx.t("backups.skip_corrupt"), false));
     Page::new(&cx, cx.t("job_kind.restore"))
         .back(ui::url("/backups/contents", &[("target", target)]), label(&cx, target))

@@ -119,6 +119,8 @@ async fn start(cx: Cx) -> Reply {
         at: cx.optional("at"),
         mailbox: cx.optional("mailbox"),
         into: cx.optional("into"),
+        folder: cx.optional("folder"),
+        overwrite: cx.checked("overwrite"),
         user: cx.optional("user"),
         password: Some(cx.raw("password").to_owned()).filter(|text| !text.is_empty()),
         new_key_file: cx.optional("new_key_file"),

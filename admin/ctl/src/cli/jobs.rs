@@ -46,6 +46,12 @@ pub struct JobStart {
     /// Restore the messages below this mailbox.
     #[arg(long, value_name = "FOLDER")]
     pub into: Option<String>,
+    /// Restore only this folder of an account's files, and no mail. `/` stands for all files.
+    #[arg(long, value_name = "PATH")]
+    pub folder: Option<String>,
+    /// In a restore, also give changed files the content of the backup.
+    #[arg(long)]
+    pub overwrite: bool,
     /// The login name on the IMAP server (default: the account's address).
     #[arg(long)]
     pub user: Option<String>,

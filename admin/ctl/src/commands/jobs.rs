@@ -56,6 +56,8 @@ impl Session {
             at: options.at,
             mailbox: options.mailbox,
             into: options.into,
+            folder: options.folder,
+            overwrite: options.overwrite,
             user: options.user,
             password: options.password_file.as_deref().map(read).transpose()?,
             new_key_file: options.new_key_file,

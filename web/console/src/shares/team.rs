@@ -5,20 +5,21 @@
 use admin_api::access::SendAsChange;
 use admin_api::accounts::NewSharedMailbox;
 use admin_api::endpoints;
-use admin_api::shares::{NewShare, ShareRemoval, ShareSearch, SharesChanged, WRITE_RIGHTS};
+use admin_api::shares::{NewShare, ShareRemoval, ShareSearch, SharedAccount, SharesChanged, WRITE_RIGHTS};
 use admin_api::user_groups::{GROUP_PREFIX, UserGroupChange};
 use axum::Router;
 use ui::{Card, Cx, Error, Field, Form, Page, Reply, Tone};
 
 use crate::groups::is_same;
 use crate::lists::missing_from;
-use crate::routing::get_post;
+use crate::routing::{get_post, post};
 use crate::{accounts, domains, may, picker, stale, user_groups};
 
 pub(super) fn routes() -> Router {
     Router::new()
         .route(NEW, get_post(show_new, add))
         .route(EDIT, get_post(show, save))
+        .route(MARK, post(mark))
 }
 
 /// The page with a mailbox's members.
@@ -185,10 +186,22 @@ async fn show(cx: Cx) -> Reply {
         .field(Field::text("name", cx.t("common.name")).value(name));
     let addresses = Vec::from_iter(members.iter().map(|member| member.0.clone()));
     let form = with_members(&cx, form, people, &addresses, all_answer(&members));
+    let mark = Form::new(&cx, MARK, cx.t("common.save"))
+        .hidden("address", address)
+        .enabled(may(&cx, &endpoints::SET_SHARED))
+        .field(Field::checkbox("shared", cx.t("team.mark"), account.shared).hint(cx.t("team.mark_hint")));
     page(&cx, address.clone())
         .action(ui::link_button(accounts::url(address), cx.t("colleague.open")))
         .with(Card::plain().with(form))
+        .with(Card::plain().with(mark))
         .reply()
+}
+
+async fn mark(cx: Cx) -> Reply {
+    let (address, shared) = (cx.required("address")?, cx.checked("shared"));
+    cx.send(endpoints::SET_SHARED.at(&address), &SharedAccount { shared })
+        .await?;
+    cx.back("common.saved")
 }
 
 async fn save(cx: Cx) -> Reply {
@@ -264,3 +277,4 @@ async fn change(
 
 pub(crate) const NEW: &str = "/shares/mailbox";
 const EDIT: &str = "/shares/members";
+const MARK: &str = "/shares/shared";
