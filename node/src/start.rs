@@ -420,7 +420,7 @@ impl Node {
                 jmap::start_workers(self, login, &filter);
             }
         }
-        self.backend.zones.start(&mut self.tasks).await
+        self.backend.zones.start(self.tls.clone(), &mut self.tasks).await
     }
 }
 

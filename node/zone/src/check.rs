@@ -1,4 +1,6 @@
 //! Compares a domain's records with DNS. A record that does the same job in another way is accepted.
+//!
+//! Not here: the parent zone's glue (`glue`), and the comparison of TLSA records with certificates (`tlsa`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -33,7 +35,9 @@ pub(crate) struct Checker<'a> {
     pub(crate) wanted: &'a [Entry],
 }
 
-enum Verdict {
+/// The worst is the greatest.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Verdict {
     Fine,
     /// Mail works without the record, or with the one that was found.
     Optional(String),
@@ -145,15 +149,10 @@ impl Checker<'_> {
             _ => "It is not an address of this cluster, so mail over IPv6 goes elsewhere: remove it.",
         };
         (!found.is_empty()).then(|| DnsFinding {
-            name,
-            kind: kind.to_string(),
-            state: FindingState::Wrong,
             required: kind == RecordType::TLSA || self.view.is_public(),
             found: found.iter().map(text).collect(),
-            wanted: Vec::new(),
             why: why.to_owned(),
-            mistake: None,
-            omitted_smart_host: None,
+            ..finding(&name, &kind.to_string(), FindingState::Wrong)
         })
     }
 
@@ -180,21 +179,17 @@ impl Checker<'_> {
         let detail = if state == FindingState::Missing { "" } else { &detail };
         let purposes: BTreeSet<&str> = group.iter().map(|entry| entry.purpose.as_str()).collect();
         Some(DnsFinding {
-            name: plain(&first.name),
-            kind: first.kind().to_string(),
-            state,
             required,
             found: found.iter().map(text).collect(),
             wanted: group.iter().map(|entry| entry.value.clone()).collect(),
             why: format!("{} {detail}", Vec::from_iter(purposes).join(" "))
                 .trim()
                 .to_owned(),
-            mistake: None,
-            omitted_smart_host: None,
+            ..finding(&plain(&first.name), &first.kind().to_string(), state)
         })
     }
 
-    async fn lookup(&self, name: &str, kind: RecordType) -> Result<Vec<RData>, String> {
+    pub(crate) async fn lookup(&self, name: &str, kind: RecordType) -> Result<Vec<RData>, String> {
         let mut records = or_empty(self.dns.lookup(name, kind).await)?.records;
         records.retain(|record| record.record_type() == kind);
         records.truncate(RECORDS_MAX);
@@ -237,7 +232,7 @@ impl Checker<'_> {
             (Role::Alias, _) => Verdict::optional(is_complete || self.is_ours(&name).await?, "It leads elsewhere."),
             (Role::Srv | Role::Dav, RecordType::SRV) => self.judge_srv(first, found).await?,
             (_, RecordType::TLSA) if present == 0 && !found.is_empty() => Verdict::Required(
-                "No record matches the certificate, so senders that use DANE hold mail back.".to_owned(),
+                "None of the wanted records is published, so senders that use DANE may hold mail back.".to_owned(),
             ),
             (Role::Feature, RecordType::TXT) => {
                 let is_key = is_under(first, "_domainkey");
@@ -395,6 +390,21 @@ fn tag(text: &str, name: &str) -> Option<String> {
 
 fn is_under(entry: &Entry, label: &str) -> bool {
     entry.name.iter().any(|own| own == label.as_bytes())
+}
+
+/// A finding that is not required, and has no values yet.
+pub(crate) fn finding(name: &str, kind: &str, state: FindingState) -> DnsFinding {
+    DnsFinding {
+        name: name.to_owned(),
+        kind: kind.to_owned(),
+        state,
+        required: false,
+        found: Vec::new(),
+        wanted: Vec::new(),
+        why: String::new(),
+        mistake: None,
+        omitted_smart_host: None,
+    }
 }
 
 /// An answer in which a name that does not exist has no records.

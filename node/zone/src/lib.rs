@@ -11,6 +11,7 @@ mod check;
 mod commands;
 mod discovery;
 mod dyndns;
+mod glue;
 mod lookup;
 mod outdated;
 mod parent;
@@ -27,6 +28,7 @@ mod smart_hosts;
 mod stored;
 #[cfg(test)]
 mod testing;
+mod tlsa;
 mod transition;
 mod tsig;
 mod update;
@@ -34,7 +36,7 @@ mod workers;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use admin_api::dns::DnsRecord;
@@ -44,6 +46,7 @@ use core_types::{BoxFuture, Domain, NodeId};
 use directory::Directory;
 use dns::{Dns, RecordSource};
 use hickory_proto::rr::Name;
+use listener::ServerTls;
 use outbound::{ClientTls, https};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
@@ -69,6 +72,8 @@ pub struct Zones {
     cluster: Arc<Cluster>,
     dns: Arc<dyn Dns>,
     sources: Vec<Arc<dyn RecordSource>>,
+    /// Set at the start, on a node that serves clients.
+    tls: OnceLock<Arc<ServerTls>>,
     shared: Mutex<Shared>,
     /// Has the node find its addresses again at once.
     rediscover: Notify,
@@ -143,6 +148,7 @@ impl Zones {
             cluster: Arc::clone(cluster),
             dns: dns.map_err(|error| StartError::Configuration(format!("relay.dns: {error}")))?,
             sources,
+            tls: OnceLock::new(),
             shared: Mutex::new(Shared {
                 unsaved: on_disk.unsaved.clone(),
                 on_disk,
@@ -153,12 +159,19 @@ impl Zones {
     }
 
     /// Binds the `dns` listeners and starts the background loops. Call it once the node accepts mail: its addresses
-    /// enter the answers from then on.
+    /// enter the answers from then on. `tls` has the certificates of its listeners.
     ///
     /// # Errors
     /// [`StartError::Bind`].
-    pub fn start<'a>(self: &'a Arc<Self>, tasks: &'a mut JoinSet<()>) -> BoxFuture<'a, Result<(), StartError>> {
+    pub fn start<'a>(
+        self: &'a Arc<Self>,
+        tls: Option<Arc<ServerTls>>,
+        tasks: &'a mut JoinSet<()>,
+    ) -> BoxFuture<'a, Result<(), StartError>> {
         Box::pin(async move {
+            if let Some(tls) = tls {
+                self.tls.get_or_init(|| tls);
+            }
             if !self.cluster.config.listen.dns.is_empty() {
                 tasks.spawn(server::Sockets::bind(self).await?.follow_interfaces());
                 tasks.spawn(outdated::watch(Arc::clone(self)));

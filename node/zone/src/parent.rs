@@ -1,4 +1,4 @@
-//! Asks a zone's parent for its DS records.
+//! Asks a zone's parent for its DS records and its referral.
 //!
 //! The parent's name servers are asked directly, because a resolver has a cached answer and only the rest of its TTL.
 
@@ -20,10 +20,12 @@ use crate::{Zones, probe};
 /// The TTL of a DS record where it cannot be measured, in seconds. Most registries have a day or less.
 pub(crate) const ASSUMED_TTL: u32 = 2 * 24 * 3600;
 /// For finding the parent's name servers, and for the resolver's answer.
-const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
+pub(crate) const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
 /// Name servers that are asked, and addresses of each.
 const SERVERS_MAX: usize = 13;
 const ADDRESSES_MAX: usize = 2;
+/// The port of name servers.
+pub(crate) const PORT: u16 = 53;
 
 /// The DS records that any of the parent's name servers has.
 #[derive(Default)]
@@ -53,9 +55,9 @@ impl ParentDs {
 
 /// Falls back on the resolver if no name server answers, as behind a firewall.
 pub(crate) async fn ds_records(zones: &Zones, apex: &Name) -> Result<ParentDs, String> {
-    let servers = timeout(LOOKUP_TIMEOUT, servers(zones, apex)).await.unwrap_or_default();
-    let queries: Vec<_> = servers.into_iter().map(|server| ask(zones, server, apex)).collect();
-    let responses: Vec<Message> = join_all(queries).await.into_iter().flatten().collect();
+    let servers = servers(zones, apex).await.unwrap_or_default();
+    let mut responses = ask_all(zones, servers, apex, RecordType::DS).await;
+    responses.retain(|response| response.authoritative);
     let mut found = ParentDs::default();
     if responses.is_empty() {
         let name = plain(apex);
@@ -74,12 +76,16 @@ pub(crate) async fn ds_records(zones: &Zones, apex: &Name) -> Result<ParentDs, S
     Ok(found)
 }
 
-async fn servers(zones: &Zones, apex: &Name) -> Vec<SocketAddr> {
+/// The addresses of the parent's name servers. There are none if no zone above `apex` has NS records.
+pub(crate) async fn servers(zones: &Zones, apex: &Name) -> Result<Vec<SocketAddr>, String> {
+    let found = timeout(LOOKUP_TIMEOUT, find_servers(zones, apex)).await;
+    found.unwrap_or_else(|_| Err("timeout".to_owned()))
+}
+
+async fn find_servers(zones: &Zones, apex: &Name) -> Result<Vec<SocketAddr>, String> {
     let mut servers = Vec::new();
-    for parent in Vec::from_iter(ancestors(apex).skip(1)) {
-        let Ok(answer) = or_empty(zones.dns.lookup(&plain(&parent), RecordType::NS).await) else {
-            break;
-        };
+    for parent in Vec::from_iter(ancestors(apex).skip(1).map(|name| plain(&name))) {
+        let answer = or_empty(zones.dns.lookup(&parent, RecordType::NS).await)?;
         if answer.records.is_empty() {
             continue;
         }
@@ -88,20 +94,34 @@ async fn servers(zones: &Zones, apex: &Name) -> Vec<SocketAddr> {
                 && let Ok(found) = zones.dns.addresses(&plain(&host.0)).await
             {
                 let addresses = found.known.into_iter().take(ADDRESSES_MAX);
-                servers.extend(addresses.map(|address| SocketAddr::new(address, 53)));
+                servers.extend(addresses.map(|address| SocketAddr::new(address, PORT)));
             }
+        }
+        if servers.is_empty() {
+            return Err(format!("no name server of {parent} has an address"));
         }
         break;
     }
-    servers.retain(|server| outbound::is_public(server.ip()) || zones.cluster.config.relay.allow_private);
-    servers
+    Ok(servers)
 }
 
-/// An authoritative response over TCP.
-async fn ask(zones: &Zones, server: SocketAddr, apex: &Name) -> Option<Message> {
+/// The responses that come and are no errors. A private address is asked only with `relay.allow_private`.
+pub(crate) async fn ask_all(
+    zones: &Zones,
+    mut servers: Vec<SocketAddr>,
+    apex: &Name,
+    kind: RecordType,
+) -> Vec<Message> {
+    servers.retain(|server| outbound::is_public(server.ip()) || zones.cluster.config.relay.allow_private);
+    let queries = Vec::from_iter(servers.into_iter().map(|server| ask(zones, server, apex, kind)));
+    join_all(queries).await.into_iter().flatten().collect()
+}
+
+/// A query without recursion. It uses TCP, so that a referral has all its glue (RFC 9471).
+async fn ask(zones: &Zones, server: SocketAddr, apex: &Name, kind: RecordType) -> Option<Message> {
     let id = u16::from_le_bytes(zones.cluster.entropy.bytes());
     let mut query = Message::new(id, MessageType::Query, OpCode::Query);
-    query.add_query(Query::query(apex.clone(), RecordType::DS));
+    query.add_query(Query::query(apex.clone(), kind));
     let exchange = async {
         let mut stream = zones.cluster.uplinks.outbound().connect(server).await.ok()?;
         write_frame(&mut stream, &query).await.ok()?;
@@ -109,5 +129,5 @@ async fn ask(zones: &Zones, server: SocketAddr, apex: &Name) -> Option<Message> 
     };
     let response = timeout(probe::TIMEOUT, exchange).await.ok()??;
     let is_answer = matches!(response.response_code, ResponseCode::NoError | ResponseCode::NXDomain);
-    (is_answer && response.id == id && response.authoritative).then_some(response)
+    (is_answer && response.id == id).then_some(response)
 }

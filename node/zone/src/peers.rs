@@ -1,4 +1,5 @@
-//! The RPC service by which nodes ask each other which of their addresses work, and probe for each other.
+//! The RPC service by which nodes ask each other which of their addresses work and which certificates they serve, and
+//! probe for each other.
 //!
 //! Nodes poll each other. Across a metered uplink, a node instead sends its report when that changes, and the report
 //! stands while the transport reaches the node.
@@ -17,6 +18,7 @@ use transport::{Class, Handler, Protocol, Refused, Rpc, ServiceId};
 use crate::addresses::{NodeAddresses, State, View};
 use crate::probe::{self, Greeting};
 use crate::stored::Snapshot;
+use crate::tlsa::Chains;
 use crate::{Zones, dyndns};
 
 /// How long a node may take to report.
@@ -79,12 +81,15 @@ enum Request {
     Probe(IpAddr),
     /// As `Report`, with the caller's own. It needs [`Snapshot::is_upgraded`].
     Exchange(String),
+    /// The certificates for a client that asks for this host name.
+    Chains(String),
 }
 
 #[derive(Serialize, Deserialize)]
 enum Response {
     Report(String),
     Probed(Greeting),
+    Chains(Chains),
 }
 
 struct ZoneService(Arc<Zones>);
@@ -113,6 +118,9 @@ impl Handler<ZoneProtocol> for ZoneService {
                     .ok_or_else(|| Refused::because("the uplink may be down"))
             }
             Request::Probe(_) => Err(Refused::because("the address is private")),
+            Request::Chains(host) => Chains::served(zones, &host)
+                .map(Response::Chains)
+                .ok_or_else(|| Refused::because("the node serves no clients")),
         }
     }
 }
@@ -134,6 +142,28 @@ pub(crate) async fn probe(zones: &Zones, by: NodeId, address: IpAddr) -> Option<
         Ok(Response::Probed(greeting)) => Some(greeting),
         _ => None,
     }
+}
+
+/// The certificates that a node serves for a host name. `None` if it serves none, is down, or is of an older version.
+pub(crate) async fn chains(zones: &Zones, node: NodeId, host: &str) -> Option<Chains> {
+    if node == zones.node() {
+        return Chains::served(zones, host);
+    }
+    let (rpc, request) = (zones.cluster.transport.as_ref(), Request::Chains(host.to_owned()));
+    match ZoneProtocol::call(rpc, node, Class::Store, &request, REPORT_TIMEOUT).await {
+        Ok(Response::Chains(chains)) => Some(chains),
+        _ => None,
+    }
+}
+
+/// The addresses of each member, from its last report or else from the directory.
+pub(crate) fn members(zones: &Zones, snapshot: &Snapshot) -> BTreeMap<NodeId, NodeAddresses> {
+    let shared = zones.shared();
+    let members = snapshot.nodes.iter().map(|(node, (_, stored))| {
+        let reported = shared.reports.get(node).map(|(_, report)| &report.addresses);
+        (*node, reported.unwrap_or(stored).clone())
+    });
+    members.collect()
 }
 
 fn own_report(zones: &Zones) -> Option<Report> {

@@ -2,7 +2,8 @@
 //!
 //! They are separate so that a write, which waits for a quorum, never delays an answer.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,6 +11,7 @@ use admin_api::dns::{DnsFinding, FindingState};
 use admin_error::{AdminError, Kind};
 use core_types::{Domain, GroupId, feature_level};
 use directory::{RecordError, is_reserved_name};
+use futures_util::future::join3;
 use state::Refusal;
 use state::records::Scope;
 use tokio::time::{Instant, sleep};
@@ -20,7 +22,7 @@ use crate::authority::{Catalog, Key};
 use crate::check::Checker;
 use crate::plan::{Plan, plan};
 use crate::stored::{ParentServers, Published, Snapshot, ZoneSettings};
-use crate::{Shared, Zones, peers, probe, rollover, update};
+use crate::{Shared, Zones, glue, peers, probe, rollover, tlsa, update};
 
 /// Between two passes.
 pub(crate) const INTERVAL: Duration = Duration::from_secs(2);
@@ -303,6 +305,9 @@ pub(crate) async fn check_daily(zones: Arc<Zones>) {
         let Some(snapshot) = zones.snapshot().filter(|snapshot| !snapshot.is_check_off) else {
             continue;
         };
+        if snapshot.serves_dns() {
+            schedule.note_addresses(peers::view(&zones, &snapshot).all());
+        }
         let (run, due) = (worker.start(), schedule.due(&snapshot));
         let is_recent = checked_at.is_some_and(|at| at.elapsed() < CHECK_INTERVAL);
         if due.is_empty() || is_recent && zones.cluster.uplinks.is_metered_only() {
@@ -326,20 +331,32 @@ pub(crate) async fn check_daily(zones: Arc<Zones>) {
 
 /// When each domain is checked next.
 #[derive(Default)]
-struct Schedule(BTreeMap<Domain, Instant>);
+struct Schedule {
+    next: BTreeMap<Domain, Instant>,
+    addresses: BTreeSet<IpAddr>,
+}
 
 impl Schedule {
+    /// Brings the checks forward when the cluster has lost an address, which may still be glue.
+    fn note_addresses(&mut self, addresses: BTreeSet<IpAddr>) {
+        if !self.addresses.is_subset(&addresses) {
+            let soon = Instant::now() + RECHECK_INTERVAL;
+            self.next.values_mut().for_each(|at| *at = soon.min(*at));
+        }
+        self.addresses = addresses;
+    }
+
     fn due(&mut self, snapshot: &Snapshot) -> Vec<Domain> {
         let now = Instant::now();
-        self.0.retain(|domain, _| snapshot.domains.contains_key(domain));
+        self.next.retain(|domain, _| snapshot.domains.contains_key(domain));
         for domain in snapshot
             .domains
             .keys()
             .filter(|domain| !is_reserved_name(domain.as_str()))
         {
-            self.0.entry(domain.clone()).or_insert(now + RECHECK_INTERVAL);
+            self.next.entry(domain.clone()).or_insert(now + RECHECK_INTERVAL);
         }
-        let due = self.0.iter().filter(|(_, at)| **at <= now);
+        let due = self.next.iter().filter(|(_, at)| **at <= now);
         due.map(|(domain, _)| domain.clone()).collect()
     }
 
@@ -348,7 +365,7 @@ impl Schedule {
             .iter()
             .all(|one| !one.required && one.state != FindingState::Unknown);
         let pause = if is_clean { CHECK_INTERVAL } else { RECHECK_INTERVAL };
-        self.0.insert(domain, Instant::now() + pause);
+        self.next.insert(domain, Instant::now() + pause);
     }
 }
 
@@ -391,14 +408,22 @@ pub(crate) async fn check(
     };
     let wanted = &checker.adapted(snapshot.split.contains(domain)).await;
     let checker = Checker { wanted, ..checker };
-    let mut findings = checker.run().await;
+    let local = snapshot.domains.get(domain);
+    let (mut findings, pins, glue) = join3(checker.run(), tlsa::compare(zones, snapshot, &checker, domain), async {
+        glue::check(zones, &checker, &local?.apex()).await
+    })
+    .await;
     checker.diagnose(domain.as_str(), &mut findings).await;
+    for comparison in pins {
+        comparison.apply(&mut findings);
+    }
+    findings.extend(glue);
     if let Some(smart_host) = snapshot.smart_hosts.get(domain) {
         smart_host
             .judge(checker.dns, view, domain.as_str(), &mut findings)
             .await;
     }
-    if let Some(local) = snapshot.domains.get(domain) {
+    if let Some(local) = local {
         rollover::accept_either_ds(local, &mut findings);
     }
     let is_watched = !snapshot.is_check_off && !is_reserved_name(domain.as_str()) && !is_local_only(zones);
@@ -408,12 +433,21 @@ pub(crate) async fn check(
 
 /// Raises or clears a domain's health check. A lookup without an answer does neither.
 fn note_findings(shared: &mut Shared, domain: &Domain, findings: &[DnsFinding], is_watched: bool) {
-    let wrong = findings.iter().filter(|one| one.required);
-    let wrong: Vec<String> = wrong.map(|one| format!("{} {}", one.name, one.kind)).collect();
+    let label = |one: &DnsFinding| format!("{} {}", one.name, one.kind);
+    let unknown = || findings.iter().filter(|one| one.state == FindingState::Unknown);
+    let mut wrong = Vec::from_iter(findings.iter().filter(|one| one.required).map(label));
+    for earlier in shared.wrong_records.remove(domain).unwrap_or_default() {
+        let is_unanswered = match findings.iter().any(|one| label(one) == earlier) {
+            true => unknown().any(|one| label(one) == earlier),
+            // A leftover record has no finding when its lookup fails. Glue does not come from the resolver.
+            false => unknown().any(|one| one.kind != glue::KIND),
+        };
+        if is_unanswered && !wrong.contains(&earlier) {
+            wrong.push(earlier);
+        }
+    }
     if !wrong.is_empty() && is_watched {
         shared.wrong_records.insert(domain.clone(), wrong);
-    } else if findings.iter().all(|one| one.state != FindingState::Unknown) {
-        shared.wrong_records.remove(domain);
     }
 }
 
@@ -423,7 +457,8 @@ mod tests {
     use dns::RecordType;
 
     use super::*;
-    use crate::testing::{FakeDns, domain, snapshot, view};
+    use crate::check::finding;
+    use crate::testing::{FakeDns, addresses, domain, snapshot, view};
 
     #[tokio::test(start_paused = true)]
     async fn the_daily_check_warns_of_a_missing_mx_until_it_is_back() {
@@ -452,5 +487,46 @@ mod tests {
         let text = "DNS records of office.org are missing or wrong: office.org MX.";
         let warning = vec![HealthCode::DnsRecordsWrong.check(text.to_owned())];
         assert_eq!(runs, [(15, vec![]), (1455, warning), (1470, vec![]), (2910, vec![])]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_lost_address_brings_the_check_forward() {
+        let (snapshot, mut schedule, mut runs) = (snapshot(&["office.org"]), Schedule::default(), Vec::new());
+        for minute in 0..1000 {
+            schedule.note_addresses(addresses(match minute {
+                0..100 => "192.0.2.1",
+                100..200 => "192.0.2.1 192.0.2.2",
+                200..210 => "192.0.2.3 192.0.2.2",
+                _ => "192.0.2.4 192.0.2.2",
+            }));
+            for domain in schedule.due(&snapshot) {
+                schedule.checked(domain, &[]);
+                runs.push(minute);
+            }
+            sleep(Duration::from_secs(60)).await;
+        }
+        assert_eq!(runs, [15, 215]);
+    }
+
+    #[test]
+    fn a_warning_lasts_until_its_own_record_is_answered() {
+        use FindingState::{Ok, Unknown, Wrong};
+        let (mut shared, domain) = (Shared::default(), domain("office.org"));
+        for (mx, glue, expected) in [
+            (Unknown, Unknown, ""),
+            (Ok, Wrong, "a glue"),
+            (Unknown, Unknown, "a glue"),
+            (Wrong, Unknown, "a MX, a glue"),
+            (Ok, Unknown, "a glue"),
+            (Unknown, Ok, ""),
+        ] {
+            let findings = [("MX", mx), (glue::KIND, glue)].map(|(kind, state)| DnsFinding {
+                required: state == Wrong,
+                ..finding("a", kind, state)
+            });
+            note_findings(&mut shared, &domain, &findings, true);
+            let warned = shared.wrong_records.get(&domain).cloned().unwrap_or_default();
+            assert_eq!(warned.join(", "), expected, "{mx:?} {glue:?}");
+        }
     }
 }

@@ -89,7 +89,11 @@ impl Dane {
         self.records.iter().any(Tlsa::is_usable)
     }
 
-    pub(super) fn verify(&self, chain: &[CertificateDer<'_>], now: UnixTime) -> Result<(), Failure> {
+    /// Checks a server's chain, its own certificate first.
+    ///
+    /// # Errors
+    /// There are usable records, and none of them authenticates the chain.
+    pub fn verify(&self, chain: &[CertificateDer<'_>], now: UnixTime) -> Result<(), Failure> {
         let chain = chain.get(..CHAIN_LENGTH_MAX).unwrap_or(chain);
         let of_usage = |usage: u8| {
             let records = self.records.iter();
@@ -116,7 +120,9 @@ impl Dane {
 }
 
 impl Tlsa {
-    fn new(record: RData) -> Option<Self> {
+    /// `None` for a record of another type.
+    #[must_use]
+    pub fn new(record: RData) -> Option<Self> {
         let RData::TLSA(record) = record else { return None };
         Some(Self {
             usage: record.cert_usage.into(),
@@ -127,7 +133,8 @@ impl Tlsa {
     }
 
     /// RFC 7672 3.1.3: the PKIX usages 0 and 1 are not for SMTP.
-    fn is_usable(&self) -> bool {
+    #[must_use]
+    pub fn is_usable(&self) -> bool {
         let has_length = matches!((self.matching, self.data.len()), (0, 1..) | (1, 32) | (2, 64));
         matches!(self.usage, DANE_TA | DANE_EE) && self.selector <= 1 && has_length
     }
