@@ -394,7 +394,7 @@ DEFAULT = {
     "fuzz": [Step("fuzz-targets", 45, FUZZ, "fuzzer", load=Load.ONE_CORE, isolated=True)],
     "deny": [Step("cargo-deny", 20, DENY, needs=("deny",))],
     "upgrade": [
-        *(e2e("released_data", 5, f"--param=fixtures=node/fixtures/v{n}", variant=f"v{n}") for n in (2, 3, 4, 5, 6)),
+        *(e2e("released_data", 5, f"--param=fixtures=node/fixtures/v{n}", variant=f"v{n}") for n in range(1, 7)),
         *(
             e2e(f"released_{name}", 8, "--param=fixtures=node/fixtures/0.11", variant="0.11")
             for name in ("data", "records", "services")

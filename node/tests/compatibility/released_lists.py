@@ -5,7 +5,12 @@ import json
 import shlex
 import string
 
+from harness.cluster import FIXTURES
 from harness.site import http_request
+
+# The folders of the releases, oldest first. That of 0.1 has only its interface and its data.
+RELEASES = [FIXTURES.with_name(name) for name in ("0.11", "0.12", "0.13")]
+INTERFACES = [FIXTURES, *RELEASES]
 
 
 class Lists:

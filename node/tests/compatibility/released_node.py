@@ -5,16 +5,15 @@ import os
 import socket
 import subprocess
 
-from harness.cluster import FIXTURES
+from harness.cluster import read_account
 from harness.davclient import DavClient
-from harness.filesclient import FilesClient
+from harness.filesclient import FilesClient, SyncClient
 from harness.jmapclient import Server, User
 from testsite import DOMAIN, PASSWORD, need, ok, run_program
 
 from compatibility.fixture_cluster import CLUSTER_PORT, FIXTURE_TIME, FixtureCluster
 from compatibility.released_lists import admin_request
 
-RELEASES = [FIXTURES.with_name(name) for name in ("0.11", "0.12")]
 USER1, USER2, USER3 = (f"user{number}@{DOMAIN}" for number in (1, 2, 3))
 # The stored LDAP source, scanner and providers name this port. The lock of `FixtureCluster` covers it.
 SERVER_PORT = CLUSTER_PORT + 3
@@ -66,8 +65,22 @@ route accounts
 saml list
 sender large list
 """
+LISTINGS_OF_LEVEL_8 = f"""
+account bookers room@{DOMAIN}
+account namespace limited@{DOMAIN}
+account policy limited@{DOMAIN}
+account rights {USER2}
+account show sales@{DOMAIN}
+collector list
+policy show
+share list --all
+temporary-alias list {USER1}
+user-group list
+user-group show staff@{DOMAIN}
+"""
 # Workers rewrite these as time passes, or when the node starts on other ports.
 VOLATILE_KINDS = {"acme-node", "daily-report", "expiry-clock", "hold-clock", "ldap-sync", "node-addresses"}
+VOLATILE_KINDS |= {"collector-status"}
 
 
 class FixtureNode(FixtureCluster):
@@ -128,7 +141,8 @@ def read_views(node, level, left_out=()):
         if not line.startswith(left_out):
             views[line] = node.json(*line.split())
     views["hold list"] = views["hold list"]["messages"]
-    views["IMAP mail"] = node.read_mail(1, USER1, PASSWORD)
+    with node.login(1, USER1, PASSWORD) as client:
+        views["IMAP mail"] = read_account(client, only_selectable=True)
     with node.login(1, USER2, PASSWORD) as client:
         views["IMAP shared mailboxes"] = sorted(line.decode() for line in ok(client.list()))
     for address in (USER1, USER2):
@@ -140,7 +154,10 @@ def read_views(node, level, left_out=()):
     for kind in ("Mailbox", "Identity", "VacationResponse", "SieveScript", "EmailSubmission", "PushSubscription"):
         views[f"JMAP {kind}"] = {item["id"]: item for item in user.call(f"{kind}/get")["list"]}
     views["OIDC keys"] = json.loads(node.web_client("https").get("/oidc/jwks").expect().html)
-    return views | (read_level_7(node) if level >= 7 else {})
+    if level >= 8:
+        # It lists the sessions, and these views add one.
+        del views["records web-login"][f"{USER1}/"]
+    return views | (read_level_7(node) if level >= 7 else {}) | (read_level_8(node) if level >= 8 else {})
 
 
 def read_level_7(node):
@@ -152,6 +169,24 @@ def read_level_7(node):
     browser = user.browser()
     for path in ("preferences", "drive/deleted?path=", "drive/shares?path=Work", "drive/links?path=Work/plan.txt"):
         views[f"webmail {path}"] = browser.http("GET", f"/mail/api/{path}").expect(200).json()
+    return views
+
+
+def read_level_8(node):
+    views = {line: node.json(*line.split()) for line in LISTINGS_OF_LEVEL_8.strip().splitlines()}
+    # The collector tries its server again when the node starts.
+    for collector in views["collector list"]:
+        del collector["checked"], collector["problem"]
+    views["transferred files"] = {path: (it or b"").decode() for path, it in FilesClient(node, 2).tree().items()}
+    client = SyncClient(node, 1)
+    members = client.listing() | client.listing("Synced/")
+    views["sync ETags and ids"] = {path: list(member) for path, member in members.items()}
+    views["checksum"] = client.request("GET", "Synced/notes.txt").expect(200).headers["OC-Checksum"]
+    browser = node.jmap(USER1).browser()
+    for path in ("drive/deleted?path=&versions=true", "drive/rollback/last?path=Synced"):
+        views[f"webmail {path}"] = browser.http("GET", f"/mail/api/{path}").expect(200).json()
+    with node.login(1, f"limited@{DOMAIN}", PASSWORD) as client:
+        views["IMAP prefix"] = sorted(line.decode() for line in ok(client.list()))
     return views
 
 

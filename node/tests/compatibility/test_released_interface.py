@@ -2,8 +2,7 @@
 
 The lists in node/fixtures/*/interface/ hold one fact a line: commands and flags, exit codes, `--json` keys, admin
 routes, metrics and health codes. No wording of help or messages is compared. `write=yes` adds what the binary shows to
-the newest lists; routes.txt, health.txt and everpost.toml come from the sources. test_released_services.py checks the
-rest.
+the newest lists, as pin_release.py does for a release. test_released_services.py checks the rest.
 """
 
 import json
@@ -16,15 +15,14 @@ import tempfile
 from pathlib import Path
 
 import pytest
-from harness.cluster import FIXTURES, Cluster
+from harness.cluster import Cluster
 from harness.parameters import Parameters
 from harness.site import running_site
 from harness.waiting import wait_for
 from testsite import message, run_program
 
-from compatibility.released_lists import Lists, admin_request
+from compatibility.released_lists import INTERFACES, Lists, admin_request
 
-RELEASES = [FIXTURES, FIXTURES.with_name("0.11"), FIXTURES.with_name("0.12")]
 # Each is run with `--json` on a healthy cluster, in this order. The words before `|` name the command in the lists.
 COMMANDS = """
 domain add | other.test
@@ -114,9 +112,9 @@ uplink drain | --node 1 wan --undo
 """
 # Objects that do not exist, so that a request changes nothing.
 PLACEHOLDERS = {"domain": "none.test", "address": "none@none.test", "site": "none", "group": "99", "node": "99"}
-PLACEHOLDERS |= dict.fromkeys(("id", "name", "tenant", "blob"), "none")
+PLACEHOLDERS |= dict.fromkeys(("id", "name", "tenant", "blob", "edge"), "none")
 PARAMS = Parameters(
-    fixtures=RELEASES,  # directories with interface/
+    fixtures=INTERFACES,  # directories with interface/
     write=False,  # add what the binary shows to the lists
 )
 

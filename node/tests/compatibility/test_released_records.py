@@ -12,14 +12,16 @@ import signal
 import pytest
 from harness.cluster import assert_same
 from harness.davclient import DavClient, card
-from harness.filesclient import FilesClient
+from harness.filesclient import FilesClient, SyncClient
 from harness.parameters import Parameters
 from harness.waiting import wait_for
 from harness.webadmin import ADMIN_PASSWORD, Api
+from logins.devices import SECURITY, Device
 from testsite import DOMAIN, PASSWORD, ok
 
 from compatibility.fixture_cluster import FIXTURE_TIME, assert_no_repairs, known_keys
-from compatibility.released_node import RELEASES, USER1, USER2, USER3, FixtureNode, read_views
+from compatibility.released_lists import RELEASES
+from compatibility.released_node import USER1, USER2, USER3, FixtureNode, read_views
 
 # A restore leaves out deleted data, the outbox, the audit log, and what describes the old cluster.
 NOT_RESTORED = (
@@ -33,13 +35,18 @@ NOT_RESTORED = (
     "records file-location",
     "records job-targets",
     "records removed-",
+    "records transfer",
+    "sync ETags",
+    "webmail drive/rollback",
 )
 # It chooses new groups, frees the quota of what it leaves out, knows no logins, and restarts the expiry of held mail.
 CHANGED_BY_RESTORE = {"account": ("group", "used_bytes", "last_login"), "hold": ("group", "expires")}
+CHANGED_BY_RESTORE["collector"] = ("collected",)
 PARAMS = Parameters(fixtures=RELEASES[-1])  # the directory with records.json
 
 
 def assert_views(found, expected):
+    differences = []
     for name, view in expected.items():
         if name.startswith("filter show"):
             # A newer binary may list more keys, after the released ones.
@@ -49,11 +56,16 @@ def assert_views(found, expected):
             for key, record in view.items():
                 profile = known_keys(json.loads(found[name][key]["text"]), json.loads(record["text"]))
                 found[name][key]["text"] = json.dumps(profile, separators=(",", ":"))
-        assert_same(known_keys(found.get(name), view), view, name)
+        try:
+            assert_same(known_keys(found.get(name), view), view, name)
+        except AssertionError as difference:
+            differences.append(str(difference).splitlines()[0])
+    assert not differences, "\n".join(differences)
 
 
 EXPECTED = {"level": 6} | json.loads((PARAMS.fixtures / "records.json").read_text())
 TIMED = {"Snoozed": 1, "Reminder": 1} if EXPECTED["level"] >= 7 else {}
+has_level_8 = pytest.mark.skipif(EXPECTED["level"] < 8, reason="the release has none")
 new_cluster = pytest.mark.site("new cluster", kind=FixtureNode)
 pytestmark = [pytest.mark.site(kind=FixtureNode), pytest.mark.story, pytest.mark.configured_engine]
 
@@ -75,6 +87,18 @@ def test_passwords_tokens_and_links_work(node, expected):
     credentials_work(node, expected)
 
 
+@has_level_8
+def test_a_remembered_device_and_a_chunked_upload_are_still_valid(node, expected):
+    device = Device(node)
+    device.cookies = expected["device_cookies"]
+    device.get(SECURITY).expect(200, f"collected@{DOMAIN}")
+    client = SyncClient(node, 1)
+    target = {"destination": f"{client.url}Synced/chunked.txt"}
+    client.upload_request("PUT", "begun/00002", b"and ended", **target).expect(201)
+    client.upload_request("MOVE", "begun/.file", **target).expect(201)
+    assert client.read("Synced/chunked.txt") == b"begun and ended"
+
+
 def test_a_sync_token_and_an_upload_are_still_valid(node, expected):
     client = DavClient(node, USER1)
     path = client.address_book + "new.vcf"
@@ -84,7 +108,7 @@ def test_a_sync_token_and_an_upload_are_still_valid(node, expected):
     assert node.jmap(USER1).download(expected["upload"]).expect(200).body == b"uploaded"
 
 
-def credentials_work(node, expected):
+def credentials_work(node, expected, is_restored=False):
     node.login(1, USER1, expected["app_password"]).logout()
     node.login(1, f"imported@{DOMAIN}", PASSWORD).logout()
     # The LDAP server is down, so this takes the cached password.
@@ -104,8 +128,15 @@ def credentials_work(node, expected):
     if expected["level"] >= 7:
         assert node.web_client("https").get(f"/s/{expected['file_link']}?download=1").expect().html == "second"
         assert DavClient(node, USER2).get(FilesClient(node, 1).root + "Work/plan.txt").expect(200).body == b"second"
-        node.web_client("https").get(expected["invitation"]).expect(200, f"invited@{DOMAIN}")
+        # From 0.13 on, a backup leaves out one-time links.
+        invitation = (410,) if is_restored and expected["level"] >= 8 else (200, f"invited@{DOMAIN}")
+        node.web_client("https").get(expected["invitation"]).expect(*invitation)
         node.login(1, f"former@{DOMAIN}", PASSWORD).logout()
+    if expected["level"] >= 8:
+        assert node.web_client("https").get(f"/s/{expected['transferred_link']}?download=1").expect().html == "left"
+        scoped = DavClient(node, USER1, password=expected["files_password"])
+        assert scoped.get(f"/dav/files/sales@{DOMAIN}/prices.txt").expect(200).body == b"prices"
+        assert scoped.propfind(scoped.calendar, "d:getetag").status in (401, 403)
 
 
 def test_nothing_was_quarantined(node):
@@ -151,12 +182,26 @@ def test_mail_calendars_contacts_and_records_are_restored(node, expected):
     # A restore raises UIDNEXT beyond the UIDs that the old cluster may have given out after the backup.
     for name, mailbox in views["IMAP mail"].items():
         assert found["IMAP mail"][name]["uidnext"] > mailbox.pop("uidnext"), name
+    for record in views.get("records collector", {}).values():
+        record["text"] = record["text"].replace('"is_paused":false', '"is_paused":true')
+    if expected["level"] >= 8:
+        assert_links_are_spent(found, views)
     assert_views(found, views)
+
+
+def assert_links_are_spent(found, views):
+    """From 0.13 on, a backup has no one-time links. Takes the records that had them out of `views`."""
+    del views["records invitation"]
+    assert "records invitation" not in found
+    for name, spent in ("records administrator", {"link": ""}), ("records password-recovery", {}):
+        for key, record in views.pop(name).items():
+            value = json.loads(record["text"]) | spent
+            assert_same(known_keys(json.loads(found[name][key]["text"]), value), value, name)
 
 
 @new_cluster
 def test_restored_passwords_tokens_and_links_work(node, expected):
-    credentials_work(node, expected)
+    credentials_work(node, expected, is_restored=True)
 
 
 @new_cluster

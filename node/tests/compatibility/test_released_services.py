@@ -2,7 +2,7 @@
 
 As in test_released_interface.py, additions pass, and removals and renames fail. The node runs on the last release's
 data, so that listings have rows. The lists are in node/fixtures/*/services/. `write=yes` adds what the binary shows to
-the last; commands.txt, settings.txt and the routes in web.txt come from the sources.
+the last, as pin_release.py does for a release. commands.txt and settings.txt are written by hand.
 """
 
 import contextlib
@@ -16,16 +16,19 @@ from harness.davclient import event
 from harness.parameters import Parameters
 from testsite import DOMAIN, PASSWORD, run_program
 
-from compatibility.released_lists import Lists
-from compatibility.released_node import RELEASES, SERVER_PORT, FixtureNode
+from compatibility.released_lists import RELEASES, Lists
+from compatibility.released_node import SERVER_PORT, FixtureNode
+from compatibility.web_routes import declared_routes
 from compatibility.writing import text
 
 FILES = {"accounts.csv": f"address,password\nnew@{DOMAIN},{PASSWORD}\n", "keep.sieve": "keep;", "secret.txt": PASSWORD}
 FILES["old.mbox"] = "From sender@outside.test Sun Jun 15 15:00:00 2025\n" + text("mbox").decode()
 FILES["maildir/cur/first:2,S"] = text("maildir").decode()
-FILES |= {"event.ics": event("imported"), "large.txt": "large.test\n"}
+FILES |= {"event.ics": event("imported"), "large.txt": "large.test\n", "login.txt": f"user:{PASSWORD}"}
+FILES["cluster.toml"] = f'[accounts."applied@{DOMAIN}"]\nname = "Applied"\n'
 FILES["users.csv"] = f"address,password\naway@split.test,{PASSWORD}\n"
-SECRET_SETTINGS = {"alerts.heartbeat", "alerts.webhook"}
+SECRET_SETTINGS = {"alerts.heartbeat", "alerts.webhook", "alerts.webhook_header", "acme.eab_mac_key"}
+SECRET_SETTINGS |= {"backup.key", "backup.s3_credentials"}
 PARAMS = Parameters(
     fixtures=RELEASES,  # directories with services/
     write=False,  # add what the binary shows to the lists
@@ -69,6 +72,19 @@ class Services(Lists):
             response = connection.getresponse()
             response.read()
             return response.status, response.headers.get("Allow", "")
+
+    def probe(self, listener, route, method):
+        """Notes a route with its status, if the node has it."""
+        path = re.sub(r"\{.*?\}", "none", route)
+        status, allowed = self.fetch(listener, method, path)
+        # Where the object is missing, only the answer to a wrong method tells the route from an unknown path.
+        has_path = status != 404 or self.fetch(listener, "POST", path)[0] == 405
+        has_path = has_path or method in self.fetch(listener, "PUT", path)[1]
+        # Behind a login, only `Allow` shows that a method has no handler. DAV's methods are served as a fallback.
+        is_served = has_path and (not allowed or method == "PROPFIND")
+        if is_served:
+            self.seen["web"].add(f"{listener} {route} {method} {status}")
+        return is_served
 
     def placeholders(self):
         node = self.cluster
@@ -123,14 +139,10 @@ def test_json_of_requests_and_responses(services):
 def test_web_routes(services):
     """A line of web.txt has a listener, a path, a method, and the status for a client that is not logged in."""
     for line in services.pinned("web"):
-        listener, route, method, _ = line.split()
-        path = re.sub(r"\{.*?\}", "none", route)
-        status, allowed = services.fetch(listener, method, path)
-        # Where the object is missing, only the answer to a wrong method tells the route from an unknown path.
-        has_path = status != 404 or services.fetch(listener, "POST", path)[0] == 405
-        # Behind a login, only `Allow` shows that a method has no handler. DAV's methods are served as a fallback.
-        if has_path and (not allowed or method == "PROPFIND"):
-            services.seen["web"].add(f"{listener} {route} {method} {status}")
+        services.probe(*line.split()[:3])
+    if services.write:
+        absent = [(file, routes) for file, routes in declared_routes() if not sum(services.probe(*it) for it in routes)]
+        assert not absent, f"correct MOUNTS in web_routes.py for these: {absent}"
     services.compare("web")
 
 
@@ -143,6 +155,8 @@ def test_commands_run(services):
     for line in "".join((folder / "commands.txt").read_text() for folder in services.folders).splitlines():
         if "$job" in line:
             values["job"] = node.json("job", "list")["jobs"][0]["id"]
+        if "$alias" in line:
+            values["alias"] = node.json("temporary-alias", "list", f"user1@{DOMAIN}")["aliases"][0]["address"]
         services.run(line, **values)
 
 
@@ -158,7 +172,7 @@ def test_settings(services):
     """A line of settings.txt has a name and a value, which must be accepted and then listed."""
     node = services.cluster
     for line in sorted(services.pinned("settings")):
-        name, value = string.Template(line).substitute(services.placeholders()).split()
+        name, value = string.Template(line).substitute(services.placeholders()).split(maxsplit=1)
         node.api("PUT", "/v1/settings", {"name": name, "value": value})
         listed = {setting["name"]: setting["value"] for setting in node.api("GET", "/v1/settings")}
         assert listed.get(name) == ("***" if name in SECRET_SETTINGS else value), (line, listed.get(name))

@@ -3,7 +3,8 @@
 import pytest
 from logins.devices import DAY, SECURITY, Device
 
-from compatibility.released_node import RELEASES, USER1, FixtureNode
+from compatibility.released_lists import RELEASES
+from compatibility.released_node import USER1, FixtureNode
 
 FORGOT = "/account/login/forgot"
 SETTINGS = {"login.remember_for": "30d", "login.password_recovery": "on"}
@@ -20,7 +21,7 @@ def assert_both_are_off(node):
 
 
 def test_both_begin_after_the_upgrade(node):
-    node.open(RELEASES[-1])
+    node.open(RELEASES[1])
     assert node.json("cluster", "upgrade", "--dry-run")["level"] == 7
     for name, value in {**SETTINGS, "console.offer_setup": "off", "dns.smart_host_spf.*": "none"}.items():
         code, _, error = node.ask(1, "setting", "set", name, value, check=False)

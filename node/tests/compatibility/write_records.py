@@ -9,14 +9,16 @@ import os
 import re
 import shlex
 import signal
+import socketserver
 import time
 from pathlib import Path
 from unittest import mock
 
 import pytest
+from groupware.invitation_support import imip, meeting
 from harness.certificates import make_certificates, server_context
 from harness.davclient import DavClient, card, event, task
-from harness.filesclient import FilesClient
+from harness.filesclient import FilesClient, SyncClient
 from harness.jmapclient import message
 from harness.mocks import HttpHandler, TcpServer
 from harness.parameters import Parameters
@@ -24,6 +26,7 @@ from harness.waiting import wait_for
 from harness.webadmin import console, token
 from jmap.alarms import alarm, utc
 from jmap.jmap_later import snooze
+from logins.devices import SECURITY, Device
 from logins.ldap_servers import BASE, SERVICE, SERVICE_PASSWORD, Slapd, ldif
 from testsite import DOMAIN, PASSWORD, need, ok, run_program
 
@@ -98,6 +101,31 @@ route set split.test smtp://{SERVER}
 route accounts --away away@split.test
 key rotate session --yes
 key rotate links --yes
+account add sales@{DOMAIN} --shared
+account add limited@{DOMAIN} --password {PASSWORD}
+account add leaver@{DOMAIN} --password {PASSWORD}
+account add collected@{DOMAIN} --password {PASSWORD}
+account add gone@{DOMAIN} --password {PASSWORD}
+account send-as limited@{DOMAIN} --grant gone@{DOMAIN}
+account remove gone@{DOMAIN} --yes
+user-group add staff@{DOMAIN} {USER1} {USER2}
+user-group send-as staff@{DOMAIN} --grant sales@{DOMAIN}
+share add sales@{DOMAIN} staff@{DOMAIN} --access write
+account resource room@{DOMAIN} room --max-length 8h --time-zone Europe/Berlin
+account bookers room@{DOMAIN} --only staff@{DOMAIN}
+account policy limited@{DOMAIN} --protocols imap,smtp --send-only --end-date 90d
+account namespace limited@{DOMAIN} --prefix INBOX.
+account set limited@{DOMAIN} --hidden
+application set intranet --link https://intranet.test/ --redirect-uri https://intranet.test/in --only staff@{DOMAIN}
+policy set --domain {DOMAIN} --temporary-aliases on --hyphen-subaddresses on
+policy set --tenant acme --link-password required --link-lifetime 30d
+temporary-alias add {USER1} --note shop
+route set relayed.test smtp://{SERVER} --rewrite foreign --sender {USER1}
+setting set files.refuse_case_conflicts on
+setting set login.password_recovery on
+setting set alerts.to collected@{DOMAIN}
+alert test
+setting clear alerts.to
 """
 SAML_METADATA = """<EntityDescriptor xmlns="urn:oasis:names:tc:SAML:2.0:metadata" entityID="https://idp.test/">
 <IDPSSODescriptor protocolSupportEnumeration="urn:oasis:names:tc:SAML:2.0:protocol">
@@ -128,6 +156,7 @@ def test_write_directory(node, expected):
     console(node, "owner")
     expected["token"] = token(node, "owner").token
     expected["app_password"] = node.json("app-password", "add", USER1, "phone")["password"]
+    expected["files_password"] = node.json("app-password", "add", USER1, "sync", "--protocols", "files")["password"]
     expected["invitation"] = re.search(r"/account/\S+", node.everpost("account", "invite", f"invited@{DOMAIN}"))[0]
 
 
@@ -153,6 +182,25 @@ def test_write_saml(node):
     node.write_files({"idp.xml": SAML_METADATA.format((node.outside / "server.pem").read_text().split("-----")[2])})
     hosts = ["--domain", "split.test", "--user-host", "mail.split.test"]
     node.everpost("saml", "set", "partners", "--metadata", "idp.xml", *hosts, "--encryption", "on")
+
+
+class Pop3(socketserver.StreamRequestHandler):
+    """A mailbox with one message."""
+
+    def handle(self):
+        mail = text("collected")
+        lists = {b"CAPA": b"USER\r\nUIDL\r\n", b"UIDL": b"1 first\r\n", b"LIST": b"1 %d\r\n" % len(mail), b"RETR": mail}
+        self.wfile.write(b"+OK\r\n")
+        for line in self.rfile:
+            body = lists.get(line[:4].upper())
+            self.wfile.write(b"+OK\r\n" + (body.replace(b"\n.", b"\n..") + b".\r\n" if body else b""))
+
+
+def test_write_collector(node):
+    source = ["--pop3", SERVER, "--tls", "none", "--password-file", "secret.txt", "--interval", "7d"]
+    with TcpServer(Pop3, port=SERVER_PORT):
+        node.everpost("collector", "set", f"collected@{DOMAIN}", *source)
+    assert "collected" in str(node.read_mail(1, f"collected@{DOMAIN}", PASSWORD)["INBOX"])
 
 
 def test_write_ldap(node):
@@ -240,6 +288,18 @@ def test_write_groupware(node, expected):
     expected["sync_token"] = owner.sync(owner.address_book)[1]
 
 
+def test_write_meetings(node):
+    """One that is canceled, one in a team's calendar, and one whose request came by mail."""
+    client, guest = DavClient(node, USER1), DavClient(node, USER2)
+    for uid, calendar in ("canceled", client.calendar), ("hosted", f"/dav/calendars/sales@{DOMAIN}/default/"):
+        client.put(f"{calendar}{uid}.ics", meeting(uid, USER1, [USER2])).expect(201)
+        wait_for("the invitation", lambda uid=uid: f"UID:{uid}" in str(guest.objects(guest.calendar)), 60, 0.3)
+    client.delete(client.calendar + "canceled.ics").expect(204)
+    request = imip(USER2, "REQUEST", meeting("mailed", USER2, [USER1]), To=USER1)
+    node.submit(2, [USER1], request)
+    wait_for("the mailed invitation", lambda: "UID:mailed" in str(client.objects(client.calendar)), 60, 0.3)
+
+
 def test_write_drive(node, expected):
     drive, browser = FilesClient(node, 1), node.jmap(USER1).browser()
     drive.create({"Work/": None, "Work/plan.txt": b"first", "Entwürfe/": None, "empty": b""})
@@ -252,6 +312,54 @@ def test_write_drive(node, expected):
     post("drive/shares?path=Work", grantee=USER2, rights="read").expect(200)
     expected["file_link"] = post("drive/links?path=Work/plan.txt").expect(200).json()["token"]
     post("preferences", layout="list").expect(200)
+
+
+def test_write_sync(node):
+    """Folders with ids and stamps, checksums, a rollback, and an upload that has only begun."""
+    client = SyncClient(node, 1)
+    client.create({"Moved/": None, "Moved/notes.txt": b"notes"})
+    client.move("Moved/", "Synced/").expect(201)
+    time.sleep(3)
+    client.create({"Synced/notes.txt": b"encrypted"})
+    node.everpost("roll-back", USER1, "Synced", "--at", "2s", "--yes")
+    assert client.read("Synced/notes.txt") == b"notes"
+    target = {"destination": f"{client.url}Synced/chunked.txt"}
+    client.upload_request("MKCOL", "begun", **target).expect(201)
+    client.upload_request("PUT", "begun/00001", b"begun ", **target).expect(201)
+    client.dav.request("PUT", f"/dav/files/sales@{DOMAIN}/prices.txt", b"prices").expect(201)
+    client.dav.property(client.root, "oc:data-fingerprint")
+
+
+def test_write_transfer(node, expected):
+    leaver = f"leaver@{DOMAIN}"
+    client, browser = DavClient(node, leaver), node.jmap(leaver).browser()
+    client.request("PUT", f"/dav/files/{leaver}/left.txt", b"left").expect(201)
+    booking = event("booking", "Booking", f"ORGANIZER:mailto:{leaver}", f"ATTENDEE;RSVP=TRUE:mailto:room@{DOMAIN}")
+    node.everpost("user-group", "members", f"staff@{DOMAIN}", "--add", leaver)
+    client.put(client.calendar + "booking.ics", booking).expect(201)
+    wait_for("the booking", lambda: "ACCEPTED" in client.get(client.calendar + "booking.ics").text, 60)
+    link = browser.http("POST", "/mail/api/drive/links?path=left.txt", "{}", {"Content-Type": "application/json"})
+    expected["transferred_link"] = link.expect(200).json()["token"]
+    node.everpost("account", "hand-over", leaver, USER2, "--transfer", timeout=240)
+
+
+def test_write_self_help(node, expected):
+    """A remembered device, and a confirmed recovery address."""
+    device, home, action = Device(node).enter(USER2, remember=True), f"collected@{DOMAIN}", f"{SECURITY}/address"
+    device.get(action)
+    device.submit(action, address=home, current=PASSWORD).expect()
+
+    def code():
+        texts = [it["text"] for it in node.read_mail(1, home, PASSWORD)["INBOX"]["messages"].values()]
+        return [found for it in texts if "Subject: Confirm" in it for found in re.findall(r"\s(\d{8})\b", it)]
+
+    device.submit(f"{action}/confirm", code=wait_for("the code", code, 60)[0]).expect(200, home)
+    expected["device_cookies"] = device.cookies
+
+
+def test_write_go_live(node):
+    """Without `--to`, it only asks the test's DNS server, and fails."""
+    assert "steps" in json.loads(node.everpost("--json", "go-live", DOMAIN, check=False)[1])
 
 
 def test_write_thread(node):

@@ -4,7 +4,8 @@ import json
 
 import pytest
 from backup.clusters import new_cluster, restore
-from compatibility.released_node import RELEASES, USER1, FixtureNode
+from compatibility.released_lists import RELEASES
+from compatibility.released_node import USER1, FixtureNode
 from harness.jmapclient import Server, User, equal, message
 from harness.waiting import wait_for
 from jmap.jmap_later import keywords, places, schedule, snooze, soon
