@@ -67,6 +67,10 @@ pub(crate) async fn set_profile(
     };
     let mut has_changed = new != old;
     if let Some(hidden) = request.hidden {
+        if hidden {
+            // An older node would keep listing the account.
+            crate::settings::check_level(&context, feature_level::POLICIES).await?;
+        }
         has_changed |= directory.set_hidden(row.account, hidden).await?;
     }
     notes::set_unchanged(!has_changed);
