@@ -6,28 +6,72 @@ One node is rolled back while the versions are mixed, and another after all node
 The load is deliveries, APPENDs, flag changes and relayed mail on every node. While a node restarts, no other node
 refuses anything for more than 3 s. A slow answer has the same bound with `strict=yes`, and three times as much without,
 for machines under load. With `sites=yes` there are two sites of three nodes, and the second mirrors the first.
+
+From 0.12 on, the load also saves files, and each step changes files, links, shares and room bookings through two nodes.
+From 0.11 on, backups from before, during and after the upgrade share one target, and restore into new clusters.
 """
 
+import copy
+import http.client
 import re
 import shutil
 import signal
+import string
 import subprocess
 import threading
 import time
 from pathlib import Path
 
 import pytest
-from harness.cluster import WORLD, Cluster, assert_same, read_queue
+from harness.cluster import WORLD, assert_same, read_queue
+from harness.filesclient import FilesClient, SyncClient
 from harness.parameters import Parameters
+from harness.site import running_site
 from harness.waiting import wait_for
 from load import Load
 from survivor import TOLERANCE
 from testsite import DOMAIN, PASSWORD, message, ok
 
+from compatibility.upgrade_office import GUEST, OWNER, ROOM, Office, WebCluster
+
 GAP_MAX = 3.0
 OWN_PASSWORD = "not the usual one"
 # The highest feature level of each release.
-LEVELS = {"0.1": 1, "0.11": 6, "0.12": 7}
+LEVELS = {"0.1": 1, "0.11": 6, "0.12": 7, "0.13": 8}
+# The user whose files the load saves.
+SAVER = 23
+# Commands that need level 8.
+LEVEL_8 = f"""
+user-group add staff@{DOMAIN} user1@{DOMAIN}
+policy set --domain {DOMAIN} --temporary-aliases on
+temporary-alias add user1@{DOMAIN}
+account policy user2@{DOMAIN} --end-date 90d
+account shared spare@{DOMAIN}
+account set spare@{DOMAIN} --hidden
+account namespace spare@{DOMAIN} --prefix INBOX.
+app-password add user1@{DOMAIN} sync --protocols files
+collector set spare@{DOMAIN} --imap $imap --tls none --password-file $secret --no-wait
+route set fallback smtp://$relay
+setting set files.refuse_case_conflicts on
+setting set login.remember_for 30d
+"""
+# The same, with the room and the files of `Office`.
+LEVEL_8_OFFICE = f"""
+account bookers {ROOM} --only user{OWNER}@{DOMAIN} user{GUEST}@{DOMAIN}
+account resource {ROOM} room --time-zone Europe/Berlin
+roll-back user{SAVER}@{DOMAIN} / --at 1s --dry-run
+account hand-over spare@{DOMAIN} user{GUEST}@{DOMAIN} --transfer
+"""
+# These are on in a new cluster.
+NEW_DEFAULTS = (
+    "submission.pacing",
+    "relay.replace_senders",
+    "filter.campaigns",
+    "login.remember_for",
+    "sharing.notify",
+    "files.office_login",
+    "backup.metered",
+)
 PARAMS = Parameters(
     released=Path,  # the binary of an earlier release
     sites=False,  # two sites with a mirror
@@ -46,21 +90,26 @@ def current_level():
     return int(re.search(r"const FEATURE_LEVEL: u32 = (\d+);", source)[1])
 
 
-class RelayLoad(Load):
-    """The load, and on each node a client that submits mail for another domain."""
+class UpgradeLoad(Load):
+    """The load, and on each node a client that submits mail for another domain, and one that saves files."""
 
-    def __init__(self, site, seed, pause):
+    def __init__(self, site, seed, pause, files):
         super().__init__(site, seed, pause)
         self.relayed = set()
+        # The contents that each file may have. None stands for no file.
+        self.saved = {}
         for node in range(1, site.count + 1):
-            self.successes[node, "relay"] = []
-            thread = threading.Thread(target=self._work, args=(node, "relay"), name=f"relay-{node}", daemon=True)
-            self.threads.append(thread)
+            for kind in ("relay", "save") if files else ("relay",):
+                self.successes[node, kind] = []
+                thread = threading.Thread(target=self._work, args=(node, kind), name=f"{kind}-{node}", daemon=True)
+                self.threads.append(thread)
 
     def _operation(self, kind):
-        return self._relay if kind == "relay" else super()._operation(kind)
+        return {"relay": self._relay, "save": self._save}.get(kind) or super()._operation(kind)
 
     def _open(self, node, kind):
+        if kind == "save":
+            return None
         if kind != "relay":
             return super()._open(node, kind)
         session = self.site.smtp(node, "submission", timeout=self.timeout)
@@ -70,6 +119,22 @@ class RelayLoad(Load):
     def _relay(self, node, session, rng, ident):
         assert not session.sendmail(self.site.user(node), ["somebody@world.test"], message(ident), ["BODY=8BITMIME"])
         self.relayed.add(ident)
+
+    def _save(self, node, _, rng, ident):
+        path, content = f"Load/{node}-{rng.randrange(3)}.txt", ident.encode() * rng.randrange(1, 500)
+        self.saved.setdefault(path, [None]).append(content)
+        try:
+            FilesClient(self.site, SAVER, node).create({path: content})
+        except http.client.HTTPException as error:
+            raise OSError(repr(error)) from error
+        self.saved[path] = [content]
+        time.sleep(2 * self.pause)
+
+    def check(self, node, whole=False, timeout=60):
+        super().check(node, whole, timeout)
+        found = FilesClient(self.site, SAVER, node).tree("Load/") if self.saved else {}
+        wrong = [path for path in found | self.saved if found.get(path) not in self.saved.get(path, [])]
+        assert not wrong, f"node {node} lacks the last save of {wrong}"
 
     def longest_refusal(self, begin, end, nodes):
         """The longest time from a failure on one of these nodes to the same client's next success."""
@@ -90,6 +155,9 @@ class Upgrade:
         self.nodes = range(1, 3 * sites + 1)
         # The load leaves this user's mail alone.
         self.idle_user = Load.users(len(self.nodes)) + 1
+        self.office = Office(cluster) if self.old_level >= LEVELS["0.12"] else None
+        # The id of each backup, with the book of the office at that time.
+        self.backups, self.target = {}, cluster.dir / "backup"
 
     def wait_for_mirrors(self):
         def current():
@@ -122,7 +190,42 @@ class Upgrade:
         self.wait_for_successes()
         end = time.monotonic()
         self.assert_served(begin, end, node)
+        self.work(node)
         self.check(node)
+
+    def work(self, node):
+        """A round of the office through a node and the next one, which at times run different versions."""
+        if self.office:
+            other = node % len(self.nodes) + 1
+            self.office.work(node, other)
+            self.office.check(other)
+
+    def back_up(self, name, binary, node):
+        self.load.hold()
+        usual, self.cluster.binary = self.cluster.binary, binary
+        self.cluster.everpost("backup", "create", "--to", self.target, node=node, timeout=300)
+        listed = self.cluster.json("backup", "list", "--from", self.target)
+        (ident,) = {row["id"] for row in listed} - {ident for ident, _ in self.backups.values()}
+        self.backups[name] = ident, self.office and copy.deepcopy(self.office.book)
+        self.cluster.binary = usual
+
+    def level_8_commands(self, node):
+        """Runs them with the new binary. Yields each with its exit code and its error."""
+        cluster, secret = self.cluster, self.cluster.dir / "secret.txt"
+        secret.write_text(PASSWORD)
+        values = {"imap": cluster.node(1)["imap"], "relay": f"{WORLD}:{cluster.relay_port}", "secret": secret}
+        text = string.Template(LEVEL_8 + (LEVEL_8_OFFICE if self.office else "")).substitute(values)
+        usual, cluster.binary = cluster.binary, self.new
+        for line in filter(None, text.splitlines()):
+            code, _, error = cluster.everpost(*line.split(), node=node, check=False)
+            yield line, code, error
+        cluster.binary = usual
+
+    def assert_level_8_is_refused(self, node):
+        unclear = [it for it in self.level_8_commands(node) if it[1] == 0 or "cluster upgrade" not in it[2]]
+        assert not unclear, "\n".join(map(str, unclear))
+        if self.office:
+            SyncClient(self.cluster, OWNER, node).dav.get("/status.php", authorization=None).expect(404)
 
     def assert_served(self, begin, end, node=None):
         load = self.load
@@ -150,6 +253,8 @@ class Upgrade:
         for user, uids in seen.items():
             assert_same({ident: load.seen[user].get(ident) for ident in uids}, uids, f"UIDs of user {user}")
         assert_same(self.state(node), self.before, f"node {node}")
+        if self.office:
+            self.office.check(node)
 
     def finish(self):
         self.cluster.binary = self.new
@@ -161,11 +266,13 @@ class Upgrade:
 NODES = range(1, 7 if PARAMS.sites else 4)
 FIRST, SECOND, *OTHERS = NODES
 LAST = NODES[-1]
-raises_the_level = pytest.mark.skipif(
-    PARAMS.released is not None and level_of(PARAMS.released) == current_level(), reason="the release has this level"
-)
+OLD_LEVEL = level_of(PARAMS.released) if PARAMS.released else 0
+raises_the_level = pytest.mark.skipif(OLD_LEVEL == current_level(), reason="the release has this level")
+reaches_level_8 = pytest.mark.skipif(OLD_LEVEL >= 8, reason="the release has level 8")
+has_backups = pytest.mark.skipif(OLD_LEVEL < LEVELS["0.11"], reason="the release has no backups")
+has_files = pytest.mark.skipif(OLD_LEVEL < LEVELS["0.12"], reason="the release has no files")
 pytestmark = [
-    pytest.mark.site(kind=Cluster, binary=PARAMS.released),
+    pytest.mark.site(kind=WebCluster, binary=PARAMS.released, https=OLD_LEVEL >= LEVELS["0.12"]),
     pytest.mark.story,
     pytest.mark.skipif(not PARAMS.released, reason="needs --param released=BINARY"),
 ]
@@ -188,6 +295,11 @@ def test_the_released_binary_starts_a_cluster(upgrade):
     cluster.everpost("setting", "set", "submission.recipients_per_5min", 1_000_000)
     for user in range(1, upgrade.idle_user + 1):
         cluster.add_users([user], "--site", f"site-{1 + (user - 1) % upgrade.sites}")
+    cluster.everpost("account", "add", f"spare@{DOMAIN}", "--password", PASSWORD)
+    if upgrade.office:
+        cluster.add_users([SAVER], "--site", "site-1")
+        FilesClient(cluster, SAVER).create({"Load/": None})
+        upgrade.office.set_up(upgrade.sites)
     if upgrade.sites > 1:
         cluster.everpost("mirror", "set", "--site", "site-1", "--at", "site-2")
         upgrade.wait_for_mirrors()
@@ -207,15 +319,32 @@ def test_it_takes_mail_and_load(upgrade):
     cluster.everpost("queue", "hold", "--recipient", "held@busy.test")
     upgrade.before = upgrade.state(1)
     assert len(upgrade.before["queue"]) == 2, upgrade.before["queue"]
-    upgrade.load = RelayLoad(cluster, "upgrade", pause=0.15 * len(upgrade.nodes) / 3)
+    upgrade.load = UpgradeLoad(cluster, "upgrade", pause=0.15 * len(upgrade.nodes) / 3, files=bool(upgrade.office))
     upgrade.load.start()
     upgrade.wait_for_successes()
+    upgrade.work(FIRST)
     upgrade.check()
+
+
+@has_backups
+def test_it_makes_a_backup(upgrade):
+    upgrade.back_up("before", upgrade.old, FIRST)
 
 
 @pytest.mark.parametrize("node", [FIRST, SECOND])
 def test_a_node_is_upgraded(upgrade, node):
     upgrade.replace(node, upgrade.new)
+
+
+@reaches_level_8
+def test_a_new_node_refuses_new_features_while_an_old_one_runs(upgrade):
+    upgrade.assert_level_8_is_refused(FIRST)
+
+
+@has_backups
+def test_a_new_node_continues_the_backup_and_the_released_binary_reads_it(upgrade):
+    upgrade.back_up("during", upgrade.new, FIRST)
+    upgrade.cluster.everpost("backup", "verify", "--from", upgrade.target, node=LAST, timeout=300)
 
 
 def test_the_first_node_is_rolled_back(upgrade):
@@ -261,11 +390,11 @@ def test_cluster_upgrade_raises_the_level(upgrade):
     # Commands that need a level above the release's.
     if upgrade.old_level < LEVELS["0.12"]:
         commands = [("key", "rotate", kind, "--yes") for kind in ("node", "authority", "session", "links")]
-    else:
-        commands = [("route", "set", "fallback", f"smtp://{WORLD}:{cluster.relay_port}")]
-    for command in commands:
-        code, _, error = cluster.everpost(*command, check=False)
-        assert code != 0 and "cluster upgrade" in error, (command, code, error)
+        for command in commands:
+            code, _, error = cluster.everpost(*command, check=False)
+            assert code != 0 and "cluster upgrade" in error, (command, code, error)
+    if upgrade.old_level < 8:
+        upgrade.assert_level_8_is_refused(last)
     upgrade.load.go_on()
     upgrade.wait_for_successes()
     begin = time.monotonic()
@@ -276,7 +405,43 @@ def test_cluster_upgrade_raises_the_level(upgrade):
     upgrade.wait_for_successes()
     upgrade.assert_served(begin, time.monotonic())
     assert "nothing to upgrade" in cluster.everpost("cluster", "upgrade")
+    upgrade.work(last)
     upgrade.check()
+
+
+@reaches_level_8
+def test_new_policies_start_off(upgrade):
+    cluster = upgrade.cluster
+    values = {row["name"]: row["value"] for row in cluster.json("setting", "list")}
+    assert not {name: values[name] for name in NEW_DEFAULTS if values.get(name) is not None}
+    code, _, error = cluster.everpost("temporary-alias", "add", cluster.user(1), check=False)
+    assert code != 0 and "cluster upgrade" not in error, (code, error)
+
+
+@has_files
+def test_a_sync_client_sees_changes_in_folders_from_before_the_upgrade(upgrade):
+    office, client = upgrade.office, SyncClient(upgrade.cluster, OWNER, SECOND)
+
+    def pull(known):
+        known = client.pull(known)
+        assert_same({path: content for path, (_, content) in known.items()}, office.book.tree, "the synced copy")
+        return known
+
+    known = pull({})
+    for change in (
+        lambda: office.overwrite(FIRST, "Team/Round 1/Entwürfe/idea.txt", b"a later idea"),
+        lambda: office.delete(LAST, "Team/Round 2/Entwürfe/idea.txt"),
+        lambda: office.move(FIRST, "Team/Round 1/", "Team/Round 2/Entwürfe/First round/"),
+        lambda: office.create(LAST, {"Team/Round 2/Entwürfe/First round/Entwürfe/new.txt": b"new"}),
+    ):
+        change()
+        known = pull(known)
+    office.check(SECOND)
+
+
+@has_backups
+def test_the_upgraded_cluster_continues_the_backup(upgrade):
+    upgrade.back_up("after", upgrade.new, SECOND)
 
 
 @raises_the_level
@@ -337,6 +502,17 @@ def test_all_mail_for_other_domains_is_sent_once(upgrade):
     assert len(sent) == len(set(sent)), f"sent twice: {sorted(ident for ident in sent if sent.count(ident) > 1)}"
 
 
+@has_files
+def test_versions_and_deleted_files_of_every_step_are_restored(upgrade):
+    upgrade.office.restore_all(LAST)
+
+
+@reaches_level_8
+def test_the_new_features_work(upgrade):
+    failed = [it for it in upgrade.level_8_commands(SECOND) if it[1] != 0]
+    assert not failed, "\n".join(map(str, failed))
+
+
 @pytest.mark.skipif(not PARAMS.sites, reason="needs --param sites=yes")
 def test_the_mirror_is_current(upgrade):
     upgrade.wait_for_mirrors()
@@ -344,3 +520,21 @@ def test_the_mirror_is_current(upgrade):
 
 def test_the_check_is_clean(site):
     site.wait_clean()
+
+
+@has_backups
+@pytest.mark.parametrize("name", ["before", "during", "after"])
+def test_a_backup_is_restored_into_a_new_cluster(upgrade, name):
+    for node in upgrade.nodes:
+        upgrade.cluster.end(node, signal.SIGTERM)
+    ident, book = upgrade.backups[name]
+    with running_site(WebCluster) as cluster:
+        cluster.start_outside()
+        cluster.add_node(mailbox_groups=1)
+        cluster.everpost("backup", "restore", "--from", upgrade.target, "--id", ident, "--yes", timeout=600)
+        found = cluster.read_mail(1, cluster.user(upgrade.idle_user), OWN_PASSWORD)
+        for mailbox, expected in upgrade.before["mail"].items():
+            # A restore raises UIDNEXT.
+            assert_same(found[mailbox] | {"uidnext": expected["uidnext"]}, expected, mailbox)
+        if book:
+            Office(cluster, book).check(1, retained=False)
