@@ -55,6 +55,30 @@ pub trait Dns: Send + Sync {
         )))
     }
 
+    /// [`Self::lookup`] without this machine's hosts file, for checking what others find in DNS.
+    ///
+    /// # Errors
+    /// [`DnsError`].
+    async fn published(&self, name: &str, kind: RecordType) -> Result<Answer, DnsError> {
+        self.lookup(name, kind).await
+    }
+
+    /// [`Self::addresses`] without the hosts file.
+    ///
+    /// # Errors
+    /// [`DnsError`].
+    async fn published_addresses(&self, host: &str) -> Result<Addresses, DnsError> {
+        self.addresses(host).await
+    }
+
+    /// [`Self::names`] without the hosts file.
+    ///
+    /// # Errors
+    /// [`DnsError`].
+    async fn published_names(&self, address: IpAddr) -> Result<Vec<String>, DnsError> {
+        self.names(address).await
+    }
+
     /// The records of one type, validated by DNSSEC. To a resolver that cannot validate, all names are unsigned.
     ///
     /// # Errors

@@ -6,6 +6,8 @@
 //!
 //! An empty answer means that there is no such record, with or without an SOA record (RFC 2308 2.2). A referral and a
 //! chain of CNAME records that does not end are temporary failures. Names are asked for without search domains.
+//!
+//! The hosts file answers before any server does, except for [`Dns::published`] and its siblings.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -15,11 +17,12 @@ use std::time::Duration;
 use async_trait::async_trait;
 use core_types::Domain;
 use core_types::limits::RELAY_DNS_TIMEOUT;
-use hickory_resolver::config::{ConnectionConfig, NameServerConfig, ResolverConfig, ResolverOpts};
+use hickory_resolver::config::{ConnectionConfig, NameServerConfig, ResolveHosts, ResolverConfig, ResolverOpts};
+use hickory_resolver::lookup::Lookup;
 use hickory_resolver::net::{DnsError as ResponseError, NetError, NoRecords};
-use hickory_resolver::proto::op::ResponseCode;
+use hickory_resolver::proto::op::{Query, ResponseCode};
 use hickory_resolver::proto::rr::{Name, RData, RecordType};
-use hickory_resolver::{NameServerPool, PoolContext, TlsConfig, system_conf};
+use hickory_resolver::{Hosts, NameServerPool, PoolContext, TlsConfig, system_conf};
 use parking_lot::Mutex;
 
 use crate::cache::Cache;
@@ -32,6 +35,7 @@ pub struct Resolver {
     servers: Arc<Mutex<Servers>>,
     /// Not there where the configuration names the servers.
     system: Option<System>,
+    uses_hosts: bool,
 }
 
 /// What the system says of its servers; on most it stands in a file.
@@ -41,6 +45,7 @@ type System = Arc<dyn Fn() -> Result<(ResolverConfig, ResolverOpts), NetError> +
 #[derive(Clone)]
 struct Servers {
     addresses: Vec<SocketAddr>,
+    hosts: Arc<Hosts>,
     in_order: Arc<[Server]>,
     /// How often each is asked at most.
     rounds: usize,
@@ -81,6 +86,7 @@ impl Resolver {
         Ok(Self {
             servers: Arc::new(Mutex::new(Servers::named(servers, dnssec, source)?)),
             system: None,
+            uses_hosts: true,
         })
     }
 
@@ -92,7 +98,16 @@ impl Resolver {
         Ok(Self {
             servers: Arc::new(Mutex::new(servers)),
             system: Some(system),
+            uses_hosts: true,
         })
+    }
+
+    fn without_hosts(&self) -> Self {
+        Self {
+            servers: Arc::clone(&self.servers),
+            system: self.system.clone(),
+            uses_hosts: false,
+        }
     }
 
     async fn records(&self, name: &str, kind: RecordType) -> Result<Vec<RData>, DnsError> {
@@ -104,6 +119,11 @@ impl Resolver {
 
     async fn answer(&self, name: Name, kind: RecordType, skips_lame: bool) -> Result<Answer, DnsError> {
         let servers = self.servers.lock().clone();
+        if self.uses_hosts
+            && let Some(found) = servers.hosts.lookup_static_host(&Query::query(name.clone(), kind))
+        {
+            return Ok(answer_of(&found, kind));
+        }
         let found = servers.records(name.clone(), kind, skips_lame).await;
         if matches!(found, Err(DnsError::Unavailable(_)))
             && let Some(others) = self.others_than(&servers).await
@@ -150,10 +170,12 @@ impl Servers {
         let rounds = rounds_in_time.count().min(options.attempts.saturating_add(1));
         options.attempts = 0;
         options.cache_size = 0;
+        options.use_hosts_file = ResolveHosts::Never;
         let servers = config.name_servers().iter();
         let in_order = servers.map(|server| Server::new(server, &options, &dnssec, source));
         Ok(Self {
             addresses: addresses(&config),
+            hosts: Arc::new(Hosts::from_system().unwrap_or_default()),
             in_order: in_order.collect::<io::Result<_>>()?,
             rounds,
             dnssec,
@@ -246,12 +268,7 @@ impl Server {
 
     async fn ask(&self, mut name: Name, kind: RecordType) -> Result<Answer, NetError> {
         name.set_fqdn(true);
-        let found = self.resolver.lookup(name, kind).await?;
-        let of_kind = found.answers().iter().filter(|record| record.record_type() == kind);
-        Ok(Answer {
-            records: of_kind.map(|record| record.data.clone()).collect(),
-            ttl: seconds(found.answers().iter().map(|record| record.ttl).min()),
-        })
+        Ok(answer_of(&self.resolver.lookup(name, kind).await?, kind))
     }
 
     /// Whether the server resolves nothing: its answer is empty even for the root's name servers.
@@ -349,6 +366,18 @@ impl Dns for Resolver {
             .await
     }
 
+    async fn published(&self, name: &str, kind: RecordType) -> Result<Answer, DnsError> {
+        self.without_hosts().lookup(name, kind).await
+    }
+
+    async fn published_addresses(&self, host: &str) -> Result<Addresses, DnsError> {
+        self.without_hosts().addresses(host).await
+    }
+
+    async fn published_names(&self, address: IpAddr) -> Result<Vec<String>, DnsError> {
+        self.without_hosts().names(address).await
+    }
+
     async fn validated(&self, name: &str, kind: RecordType) -> Result<Validated, DnsError> {
         let mut name = Name::from_ascii(name).map_err(|_| DnsError::NoSuchName)?;
         name.set_fqdn(true);
@@ -391,6 +420,14 @@ fn literal_name(text: &str) -> Option<Name> {
     text.bytes().all(|byte| matches!(byte, b' '..=b'~')).then_some(name)
 }
 
+fn answer_of(found: &Lookup, kind: RecordType) -> Answer {
+    let of_kind = found.answers().iter().filter(|record| record.record_type() == kind);
+    Answer {
+        records: of_kind.map(|record| record.data.clone()).collect(),
+        ttl: seconds(found.answers().iter().map(|record| record.ttl).min()),
+    }
+}
+
 fn seconds(ttl: Option<u32>) -> Duration {
     Duration::from_secs(ttl.unwrap_or(0).into())
 }
@@ -423,7 +460,7 @@ const TIME_FOR_ALL: Duration = Duration::from_secs(RELAY_DNS_TIMEOUT.as_secs() *
 mod tests {
     use std::sync::atomic::{AtomicUsize, Ordering};
 
-    use hickory_resolver::proto::op::{Message, OpCode, Query};
+    use hickory_resolver::proto::op::{Message, OpCode};
     use hickory_resolver::proto::rr::Record;
     use hickory_resolver::proto::rr::rdata::{A, CNAME, MX, NS, NULL, SOA};
     use tokio::net::UdpSocket;
@@ -549,6 +586,27 @@ mod tests {
 
     async fn exchangers(resolver: &Resolver, domain: &str) -> Result<Vec<MailExchanger>, DnsError> {
         resolver.mail_exchangers(&Domain::parse(domain).unwrap()).await
+    }
+
+    #[tokio::test]
+    async fn the_hosts_file_does_not_hide_what_is_published() {
+        let (resolver, local) = (resolver().await, IpAddr::from([192, 0, 2, 77]));
+        let mut hosts = Hosts::default();
+        hosts.read_hosts_conf(b"192.0.2.77 mx.example\n".as_slice()).unwrap();
+        resolver.servers.lock().hosts = Arc::new(hosts);
+        // The second round has the cache.
+        for _ in 0..2 {
+            assert_eq!(resolver.addresses("mx.example").await.unwrap().known, [local]);
+            assert_eq!(resolver.names(local).await.unwrap(), ["mx.example"]);
+            let published = resolver.published_addresses("mx.example").await.unwrap();
+            assert_eq!(published.known, [IpAddr::from([192, 0, 2, 1])]);
+            let published = resolver.published("mx.example", RecordType::A).await.unwrap();
+            assert_eq!(published.records, [RData::A(A::new(192, 0, 2, 1))]);
+            assert!(matches!(
+                resolver.published_names(local).await,
+                Err(DnsError::NoSuchName)
+            ));
+        }
     }
 
     #[tokio::test]

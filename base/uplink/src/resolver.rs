@@ -172,6 +172,21 @@ impl Dns for Resolver {
             .await
     }
 
+    async fn published(&self, name: &str, kind: RecordType) -> Result<Answer, DnsError> {
+        self.ask(|dns| Box::pin(async move { dns.published(name, kind).await }))
+            .await
+    }
+
+    async fn published_addresses(&self, host: &str) -> Result<Addresses, DnsError> {
+        self.ask(|dns| Box::pin(async move { dns.published_addresses(host).await }))
+            .await
+    }
+
+    async fn published_names(&self, address: IpAddr) -> Result<Vec<String>, DnsError> {
+        self.ask(|dns| Box::pin(async move { dns.published_names(address).await }))
+            .await
+    }
+
     async fn validated(&self, name: &str, kind: RecordType) -> Result<Validated, DnsError> {
         self.ask(|dns| Box::pin(async move { dns.validated(name, kind).await }))
             .await

@@ -15,7 +15,7 @@ const ADDRESSES_MAX: usize = 4;
 /// DNS does not say.
 pub(super) async fn trouble(dns: &dyn Dns, exit: &Exit, public: Option<IpAddr>) -> Result<Option<String>, String> {
     let name = &exit.hostname;
-    let Addresses { mut known, missing } = answer(dns.addresses(name).await)?;
+    let Addresses { mut known, missing } = answer(dns.published_addresses(name).await)?;
     let is_its_kind = |address: &IpAddr| address.is_ipv6() == exit.is_ipv6;
     // Other sites may see it through a VPN.
     let public = public.filter(|address| is_its_kind(address) && outbound::is_public(*address));
@@ -31,7 +31,7 @@ pub(super) async fn trouble(dns: &dyn Dns, exit: &Exit, public: Option<IpAddr>) 
         };
     }
     for address in known.into_iter().take(ADDRESSES_MAX) {
-        let names = answer(dns.names(address).await)?;
+        let names = answer(dns.published_names(address).await)?;
         if !names.contains(name) {
             return Ok(Some(match names.iter().min() {
                 Some(other) => format!("the PTR record of {address} names {other}, not {name}"),

@@ -139,7 +139,7 @@ fn ports(config: &Config) -> Vec<Check> {
 /// The host's addresses, their PTR records, and the domain's MX.
 async fn records(dns: &dyn Dns, hostname: &str, domain: Option<&Domain>) -> Result<Vec<Check>, String> {
     let check = |severity, text: String| Check::new("dns", severity, text);
-    let addresses: Vec<IpAddr> = or_empty(dns.addresses(hostname).await)?.known;
+    let addresses: Vec<IpAddr> = or_empty(dns.published_addresses(hostname).await)?.known;
     let mut checks = Vec::new();
     if addresses.is_empty() {
         checks.push(check(
@@ -154,7 +154,7 @@ async fn records(dns: &dyn Dns, hostname: &str, domain: Option<&Domain>) -> Resu
             checks.push(check(Health::Warning, text));
             continue;
         }
-        let names = dns.names(address).await.unwrap_or_default();
+        let names = dns.published_names(address).await.unwrap_or_default();
         checks.push(match names.iter().any(|name| name.eq_ignore_ascii_case(hostname)) {
             true => check(
                 Health::Ok,
@@ -171,7 +171,7 @@ async fn records(dns: &dyn Dns, hostname: &str, domain: Option<&Domain>) -> Resu
         // The MX record usually names the whole cluster, and that name has the address of each node.
         let mut is_exchanger = exchangers.iter().any(|mx| mx.host.eq_ignore_ascii_case(hostname));
         for mx in &exchangers {
-            let found = dns.addresses(&mx.host).await.unwrap_or_default();
+            let found = dns.published_addresses(&mx.host).await.unwrap_or_default();
             is_exchanger |= found.known.iter().any(|address| addresses.contains(address));
         }
         checks.push(match is_exchanger {

@@ -190,7 +190,7 @@ impl Checker<'_> {
     }
 
     pub(crate) async fn lookup(&self, name: &str, kind: RecordType) -> Result<Vec<RData>, String> {
-        let mut records = or_empty(self.dns.lookup(name, kind).await)?.records;
+        let mut records = or_empty(self.dns.published(name, kind).await)?.records;
         records.retain(|record| record.record_type() == kind);
         records.truncate(RECORDS_MAX);
         Ok(records)
@@ -265,9 +265,9 @@ impl Checker<'_> {
         }
         let mut ours = self.view.all();
         if !self.view.is_public() {
-            ours.extend(or_empty(self.dns.addresses(self.names.client.as_str()).await)?.known);
+            ours.extend(or_empty(self.dns.published_addresses(self.names.client.as_str()).await)?.known);
         }
-        let found = or_empty(self.dns.addresses(host).await)?.known;
+        let found = or_empty(self.dns.published_addresses(host).await)?.known;
         Ok(found.iter().any(|address| ours.contains(address)))
     }
 

@@ -63,7 +63,7 @@ fn candidates(view: &View, host: &str) -> BTreeSet<IpAddr> {
 }
 
 async fn resolve(zones: &Zones, host: &str) -> Vec<IpAddr> {
-    let found = timeout(RESOLVE_TIMEOUT, zones.dns.addresses(host)).await;
+    let found = timeout(RESOLVE_TIMEOUT, zones.dns.published_addresses(host)).await;
     found
         .ok()
         .and_then(Result::ok)

@@ -59,11 +59,11 @@ fn senders(view: &View, primary: &str) -> BTreeMap<IpAddr, Vec<String>> {
 
 /// Returns the one of `names` that the PTR record has.
 async fn look_up(dns: &dyn Dns, address: IpAddr, names: &[String]) -> Result<(Option<String>, Reverse), String> {
-    let found = or_empty(dns.names(address).await)?;
+    let found = or_empty(dns.published_names(address).await)?;
     let Some(name) = names.iter().find(|name| found.contains(name)) else {
         return Ok((None, found.into_iter().min().map_or(Reverse::Missing, Reverse::Other)));
     };
-    let reverse = match or_empty(dns.addresses(name).await)?.known.contains(&address) {
+    let reverse = match or_empty(dns.published_addresses(name).await)?.known.contains(&address) {
         true => Reverse::Confirmed,
         false => Reverse::Unconfirmed,
     };

@@ -194,7 +194,7 @@ impl Target {
         }
         let mut addresses: Vec<IpAddr> = Vec::new();
         if members.values().all(|node| node.hostname != self.host) {
-            addresses = or_empty(checker.dns.addresses(&self.host).await)?.known;
+            addresses = or_empty(checker.dns.published_addresses(&self.host).await)?.known;
         }
         let has_name = |one: &Endpoint| one.hostname.as_ref() == Some(&self.host) || addresses.contains(&one.address);
         let named = serving.filter(|(_, node)| node.hostname == self.host || node.endpoints.iter().any(has_name));
