@@ -29,13 +29,14 @@ class Network:
         for address in SERVERS, CA, S3, OTHER:
             ip("address", "add", f"{address}/24", "dev", "switch")
         ip("link", "set", "switch", "up")
-        zones = {"org": [], "example.org": [], CA_NAME: [f"@ A {CA}"], "example.net": [f"s3 A {S3}"]}
+        zones = {"org": [], "example.org": [], CA_NAME: [f"@ A {CA}"]}
+        zones["example.net"] = [f"s3 A {S3}", f"backups.s3 A {S3}"]
         zones["other.example"] = ["@ MX 10 @", f"@ A {OTHER}", '@ TXT "v=spf1 +all"']
         names = {f"{NET}.1{number}": f"mx{number}.example.org" for number in (1, 2, 3)}
         self.dns = self.start(NameServer(self, [], names, zones, SERVERS))
         self.zone = folder / "dns/example.org.zone"
         self.empty_zone = self.zone.read_text()
-        self.start(Sink(self, OTHER))
+        self.other_server = self.start(Sink(self, OTHER))
 
     def address(self, number, _):
         return f"{NET}.1{number}", 25
@@ -53,10 +54,10 @@ class Network:
         # Resolvers keep the zone's answers, also the negative ones, for a second.
         time.sleep(2)
 
-    def proxy(self, name, address, backend):
+    def proxy(self, name, address, backend, aliases=()):
         """HAProxy, with a certificate that the machines trust."""
         pem, config = self.outside / f"{name}.pem", self.outside / f"{name}.cfg"
-        pem.write_text("".join(file.read_text() for file in self.authority.issue(name)))
+        pem.write_text("".join(file.read_text() for file in self.authority.issue(name, *aliases)))
         config.write_text(f"global\nmaxconn 200\nlisten web\nmode http\nbind {address}:443 ssl crt {pem}\n{backend}\n")
         self.start(Program([need("haproxy"), "-f", config], self.outside / "haproxy.log"))
         wait_for("HAProxy", lambda: listens(address, 443), 30)
@@ -79,8 +80,8 @@ class Network:
             return response.read().decode()
 
     def start_s3(self):
-        server = self.start(Seaweed(self.outside / "s3", "backups"))
-        self.proxy("s3.example.net", S3, f"server s3 127.0.0.1:{server.port}")
+        server = self.start(Seaweed(self.outside / "s3", "backups", ["-s3.domainName=s3.example.net"]))
+        self.proxy("s3.example.net", S3, f"server s3 127.0.0.1:{server.port}", ["*.s3.example.net"])
 
     def start_old_server(self, users):
         old = self.start(OldOffice(self, users, "example.org"))

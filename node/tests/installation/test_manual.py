@@ -4,6 +4,7 @@ The commands come from the pages. A code block that is neither used nor listed i
 """
 
 import contextlib
+import email.message
 import imaplib
 import os
 import re
@@ -12,15 +13,17 @@ import shutil
 import smtplib
 import subprocess
 import tempfile
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
+from harness.dovecot import COMMON_CONFIG
 from harness.guides import ROOT, blocks
 from harness.parameters import Parameters
 from harness.seaweed import CREDENTIALS
 from harness.site import on_failure
 from harness.waiting import wait_for
-from migration.old_office import DOVECOT, RIGHTS
+from migration.old_office import RIGHTS
 from testsite import PASSWORD, fetch_all, message, ok, run_program
 
 from installation.debian_hosts import ENVIRONMENT, Host
@@ -32,6 +35,7 @@ ANN = "ann@example.org"
 # They need the compiler or the release files. test_packages.py runs `cargo install`, test_release_files.py the last.
 NOT_RUN = ("cargo build", "cargo install", "sha256sum")
 CONFIG, KEY = "/etc/everpost/everpost.toml", "/etc/everpost/backup.key"
+QUICKSTART_FILES = "everpost-data/node-3/blobs/*/*/*.eml.zst"
 CONFIRM = [("Type restore to continue", "restore")]
 PARAMS = Parameters(
     system=Path("target/debian-system"),  # see need_debian_system
@@ -105,6 +109,26 @@ class Administrator:
             text = message(ident).replace(b"outside.test", b"other.example")
             client.sendmail("sender@other.example", [ANN], text)
 
+    def answer(self, address):
+        """Answers the first message that this address at another provider gets."""
+
+        def taken():
+            return [text for to, text in self.network.other_server.transactions() if address.encode() in to]
+
+        text = wait_for(f"a message to {address}", taken, 120)[0]
+        question = email.message_from_bytes(text.split(b"\n", 1)[1])
+        reply = email.message.EmailMessage()
+        reply["From"], reply["To"], reply["Subject"] = address, question["From"], f"Re: {question['Subject']}"
+        reply["In-Reply-To"] = question["Message-ID"]
+        reply.set_content("It has arrived.")
+        with smtplib.SMTP(self.hosts[0].address, local_hostname="other.example", timeout=120) as client:
+            client.send_message(reply)
+
+    def curl(self, path, options=""):
+        """A request for one of Ann's files."""
+        url = f"https://mail.example.org/dav/files/{ANN}/{path}"
+        return self.type(f"curl -fsS -u {shlex.quote(f'{ANN}:{PASSWORD}')} {options} {url}")
+
     def records(self, page):
         zone = self.follow(page, "domain dns")
         return [line for line in zone.splitlines() if re.search(r"^\S+ \d+ IN (?!SOA|NS)", line)]
@@ -160,6 +184,8 @@ def test_the_quickstart(admin):
         ("domain add", " IN MX ", "<port>11993</port>"),
         ("quickstart stop", "stopped"),
     ]:
+        if text == "zstd":
+            wait_for("both files", lambda: len([*admin.file("/root").glob(QUICKSTART_FILES)]) == 2, 45, 1)
         screen = admin.follow(QUICKSTART, text)
         assert all(it in screen for it in shown), screen
 
@@ -192,7 +218,6 @@ def test_publishing_the_domain(admin):
     admin.follow(PRODUCTION, "domain check")
     admin.follow(PRODUCTION, "cert enable")
     admin.wait_trusted("mail.example.org")
-    assert "accepted" in admin.follow(PRODUCTION, "route test")
     admin.send(admin.hosts[0].address, "published")
     assert len(admin.mail()) == 1
 
@@ -201,9 +226,14 @@ def test_backing_up(admin):
     with admin.imap() as client:
         ok(client.create("Projects"))
         ok(client.append("Projects", None, None, message("project")))
+    admin.curl("Documents", "-X MKCOL")
+    admin.curl("Documents/plan.txt", "-X PUT -d saved")
     assert "no problems found" in admin.follow(BACKUP, "key generate")
     admin.network.start_s3()
-    assert "accounts: 2" in admin.type(admin.read(BACKUP, "s3://").replace("...", "{}").format(*CREDENTIALS.values()))
+    to_bucket = admin.read(BACKUP, "s3://").replace("...", "{}").format(*CREDENTIALS.values())
+    assert "accounts: 2" in admin.type(to_bucket)
+    virtual = admin.read(BACKUP, "addressing=virtual").strip()
+    assert "accounts: 2" in admin.type(re.sub("s3://[^']+", virtual, to_bucket))
     assert "backups kept: 1" in admin.follow(BACKUP, "prune")
     admin.follow(BACKUP, "catalog()")
     [(uid, text)] = admin.mail()
@@ -226,6 +256,17 @@ def test_scheduling_backups(admin):
     assert f"removed: backup {oldest}" in admin.type(remove, answers=[("Type yes", "yes")])
 
 
+def test_going_live(admin):
+    """Each machine has one disk, so the check refuses the backup. Its /etc/hosts names it otherwise than DNS."""
+    with ThreadPoolExecutor() as partner:
+        answered = partner.submit(admin.answer, "you@other.example")
+        screen = admin.follow(PRODUCTION, "go-live", code=1)
+        answered.result()
+    passed = re.findall(r"(?m)^ok +(\w+(?: DNS)?) ", screen)
+    assert passed == ["DNS", "Reverse DNS", "Sending", "Certificate", "Receiving", "Alerts"], screen
+    assert re.search(r"(?m)^FAILED +Backup .*disk", screen), screen
+
+
 def test_restoring_a_part(admin):
     [(_, text)] = admin.mail("Projects")
     commands = admin.read(RESTORE, "--account").strip().splitlines()
@@ -234,6 +275,9 @@ def test_restoring_a_part(admin):
             ok(client.delete("Projects"))
         admin.type(re.sub(r"--at \d+", "--at 2999", command), answers=CONFIRM)
         assert [it for _, it in admin.mail(folder)] == [text]
+    admin.curl("Documents/plan.txt", "-X PUT -d changed")
+    admin.follow(RESTORE, "--overwrite", answers=CONFIRM)
+    assert admin.curl("Documents/plan.txt") == "saved"
 
 
 def test_restoring_the_whole_system(admin):
@@ -256,7 +300,7 @@ def test_migrating_a_domain(admin):
     """The old server's clients call it mail.example.org."""
     assert admin.read(CUT_OVER, "[migration]").strip() in RIGHTS
     master = admin.read(CUT_OVER, "passdb").strip().replace("{", "{{").replace("}", "}}")
-    assert master.replace("/etc/dovecot", "{here}") in DOVECOT
+    assert master.replace("/etc/dovecot", "{here}") in COMMON_CONFIG
     host, clients, mx = f"old A {SERVERS}", f"mail A {SERVERS}", "@ MX 10 mail"
     admin.network.publish([host, clients, mx])
     old = admin.network.start_old_server([ANN, "admin@example.org"])
