@@ -2,7 +2,7 @@
 //!
 //! Up to [`MESSAGES_PER_OP_MAX`] messages are one atomic op; more go in steps. A COPY whose step fails expunges the copies
 //! of the earlier steps. A MOVE stops, with each message in exactly one of the mailboxes (RFC 6851 3.3).
-//! Between accounts no step is atomic, and a MOVE that stops may leave the messages of one step in both.
+//! Between accounts no step is atomic, so the store records each step of a MOVE and finishes it after a failure.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -178,7 +178,7 @@ async fn expunge_copies(mail: &AccountMail, target: MailboxGuid, step: &Copied) 
     mail.expunge(target, &copies, false).await.map(drop)
 }
 
-/// Messages per step where each takes a commit. Reason: a MOVE that fails can leave so many in both mailboxes.
+/// Messages per step where each takes a commit. Reason: a failure leaves so many in both mailboxes for a minute.
 const SLOW_STEP_MESSAGES: usize = 20;
 /// What failed the COPY may fail the undo too; these attempts outlast a change of leader.
 const UNDO_ATTEMPTS: u32 = 5;

@@ -457,9 +457,20 @@ async fn a_failed_transfer_loses_nothing_and_a_failed_copy_leaves_nothing() {
     count(&mut owner, "Team", 1).await;
     count(&mut guest, "INBOX", 30).await;
 
-    // The source may expunge after the command has failed, so the copies stay.
+    // Nothing is copied until the source has recorded the move.
     test.groups.hang(accounts[1].group);
     guest.fails(&command, "NO [UNAVAILABLE]").await;
+    test.groups.go_on(accounts[1].group).unwrap();
+    count(&mut owner, "Team", 1).await;
+
+    // The source may expunge after the command has failed, so the copies stay.
+    let before = mail.quota().await.unwrap().message_count;
+    tokio::join!(guest.fails(&command, "NO [UNAVAILABLE]"), async {
+        while mail.quota().await.unwrap().message_count == before {
+            tokio::task::yield_now().await;
+        }
+        test.groups.hang(accounts[1].group);
+    });
     test.groups.go_on(accounts[1].group).unwrap();
     count(&mut owner, "Team", 3).await;
     count(&mut guest, "INBOX", 28).await;

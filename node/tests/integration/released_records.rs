@@ -186,7 +186,7 @@ fn check_untyped(records: &mut Records) {
     records.binary::<outbox::record_types::Part>("outbox-entries.part");
     records.json::<outbox::record_types::Progress>("outbox");
     records.json::<outbox::record_types::Filing>("outbox-filing");
-    records.json::<outbox::record_types::Move>("outbox-move");
+    records.json::<mailstore::record_types::Move>("outbox-move");
     records.json::<outbox::record_types::Snooze>("snooze");
     records.json::<outbox::record_types::Returns>("snooze-returns");
     records.json::<outbox::record_types::Status>("outbox-history.status");

@@ -1,4 +1,4 @@
-"""A node dies between the two writes of a webmail's request, and the page never retries. The other nodes finish it."""
+"""A node dies between the two writes of a request, and the client never retries. The other nodes finish it."""
 
 import json
 from concurrent.futures import ThreadPoolExecutor
@@ -53,6 +53,19 @@ def test_a_move_between_accounts_leaves_each_message_in_one(server, interrupt):
     move = {"fromAccountId": owner.account_id, "create": create, "onSuccessDestroyOriginal": True}
     source, target = owner.on(2), user.on(2)
     interrupt(lambda: user.call("Email/copy", **move), lambda: len(inbox(target)) >= 15)
+    wait_for("the end of the move", lambda: len(inbox(source)) + len(inbox(target)) <= len(before), 90, pause=1)
+    equal(sorted(subjects(source) + subjects(target)), before)
+    assert inbox(source), "what was not copied stays"
+
+
+def test_an_imap_move_between_accounts_leaves_each_message_in_one(server, interrupt):
+    owner, user = server.user(), server.user()
+    for number in range(100):
+        ok(owner.imap().append("INBOX", None, None, message(f"Order {number}")))
+    owner.share("INBOX", user, "lrswite")
+    before, source, target, imap = sorted(subjects(owner)), owner.on(2), user.on(2), user.imap()
+    ok(imap.select(f'"Other Users/{owner.address}/INBOX"'))
+    interrupt(lambda: imap.uid("MOVE", "1:*", "INBOX"), lambda: 0 < len(inbox(target)) % 20 < 12)
     wait_for("the end of the move", lambda: len(inbox(source)) + len(inbox(target)) <= len(before), 90, pause=1)
     equal(sorted(subjects(source) + subjects(target)), before)
     assert inbox(source), "what was not copied stays"

@@ -10,7 +10,6 @@ mod decision;
 mod deposit;
 mod filing;
 mod history;
-mod moves;
 mod overdue;
 mod records;
 mod release;
@@ -27,7 +26,6 @@ use mailstore::MailStore;
 pub use deposit::{Deposit, Part};
 pub use filing::{Filing, file_submitted, shared_account};
 pub use history::{Changes, History, RecipientStatus, Status, Submission, UndoStatus};
-pub use moves::{MovedEmail, PendingMove};
 pub use overdue::overdue_entries;
 pub use records::{ITIP, PENDING_WRITE, list as list_records};
 pub use scheduler::{BoxedPass, NeedsPass, SCAN_INTERVAL, STANDBY};
@@ -42,7 +40,6 @@ pub mod record_types {
     pub use crate::deposit::Part;
     pub use crate::filing::Filing;
     pub use crate::history::{Status, Submission};
-    pub use crate::moves::Move;
     pub use crate::records::Progress;
     pub use crate::snooze::{Returns, Snooze};
 }

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use core_types::{AccountId, BoxFuture, GroupId, KvRead, Leads};
 use directory::Account;
+use mailstore::pending_move::{self, MOVE};
 use mailstore::{AccountMail, CalendarNotice, StoreError};
 use parking_lot::Mutex;
 use state::mailbox::Reader;
@@ -22,7 +23,6 @@ use worker::Worker;
 
 use crate::agenda::Agenda;
 use crate::filing::{self, FILING};
-use crate::moves::{self, MOVE};
 use crate::records::{self, ITIP, PENDING_WRITE, PROGRESS, Progress, Stage, from_json};
 use crate::snooze::{self, SNOOZE};
 use crate::{Outbox, release, tracking};
@@ -142,7 +142,7 @@ impl Outbox {
             for record in records {
                 results.push(match kind {
                     PROGRESS => Box::pin(self.advance(mail, &record, standby)).await,
-                    MOVE => Box::pin(moves::advance(mail, &record, standby)).await,
+                    MOVE => pending_move::advance(mail, &record, standby).await,
                     _ => Box::pin(filing::advance(mail, &record, standby)).await,
                 });
             }

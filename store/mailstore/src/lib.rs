@@ -38,6 +38,7 @@ mod log;
 mod message;
 mod metadata;
 pub mod order;
+pub mod pending_move;
 mod plan;
 mod preferences;
 mod prepared;
@@ -115,6 +116,7 @@ pub mod record_types {
     pub use crate::archive::Journal;
     pub use crate::durability::Policy;
     pub use crate::expiry::ExpiryClock;
+    pub use crate::pending_move::Move;
     pub use crate::plan::tracking::Bucket;
     pub use crate::retention::records::{LegalHold, PurgeJob, PurgeProgress, RemovedAccount};
     pub use crate::sending::daily::DailyCount;

@@ -2,15 +2,17 @@
 //! trash of a full account.
 //!
 //! Each message is stored anew, with receipts from the target's group, like an appended one. A move expunges its
-//! sources only after that. So a failure can leave a message in both mailboxes, but never in neither.
+//! sources only after that. So a failure never leaves a message in neither mailbox. It can leave one in both, until
+//! the server finishes the [`PendingMove`].
 
 use std::time::Duration;
 
-use core_types::{BoxFuture, MailboxGuid, MessageGuid, UidValidity};
+use core_types::{BoxFuture, MailboxGuid, MessageGuid, UidValidity, feature_level};
 use state::rows::MessageRow;
 
 use super::Rights;
 use crate::account::Copied;
+use crate::pending_move::{MovedEmail, PendingMove};
 use crate::{AccountMail, Ingested, StoreError};
 
 /// A copy or move between two mailboxes that the user's rights allow. Each step checks them again.
@@ -85,8 +87,36 @@ impl Transfer {
 
     async fn step_by_message(&self, messages: &[MessageGuid]) -> Result<Copied, StoreError> {
         let rows = self.originals(messages).await?;
+        let mut pending = self.record_move(&rows).await?;
+        let outcome = PendingMove::keep_alive(pending.as_mut(), Box::pin(self.transfer_each(&rows))).await;
+        if let Some(pending) = pending.filter(|_| !matches!(outcome, Err(StoreError::Unknown))) {
+            pending.end().await;
+        }
+        outcome
+    }
+
+    async fn record_move(&self, rows: &[MessageRow]) -> Result<Option<PendingMove>, StoreError> {
+        let groups = self.source.store().groups();
+        if !self.is_move || rows.is_empty() || groups.level().await? < feature_level::PENDING_WRITES {
+            return Ok(None);
+        }
+        // An earlier message with the same bytes must not count as a copy.
+        self.target.sync().await?;
+        let destination = self.target.unchecked().mailbox(self.to).await?;
+        let uid_next = destination.ok_or(state::Refusal::NoSuchMailbox)?.uid_next;
+        let email = |row: &MessageRow| MovedEmail {
+            blob: row.blob,
+            originals: vec![(self.from, row.guid)],
+            destinations: vec![(self.to, uid_next)],
+        };
+        let emails = rows.iter().map(email).collect();
+        let pending = PendingMove::begin(&self.source, self.target.account().id, emails).await?;
+        Ok(Some(pending))
+    }
+
+    async fn transfer_each(&self, rows: &[MessageRow]) -> Result<Copied, StoreError> {
         let mut copies = Vec::new();
-        let copied = match self.copy_each(&rows, &mut copies).await {
+        let copied = match self.copy_each(rows, &mut copies).await {
             Ok(copied) => copied,
             Err(error) if self.target.undo_copies(self.to, &copies).await => return Err(error),
             Err(_) => return Err(StoreError::Unknown),

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use core_types::{MailboxGuid, feature_level};
 use emails::Snapshot;
 use jmap_proto::{CopyArguments, Object, SetResponse};
+use mailstore::pending_move::{MovedEmail, PendingMove};
 use mailstore::{Rights, StoreError};
-use outbox::{MovedEmail, PendingMove};
 use serde_json::Value;
 
 use super::target::Target;
@@ -48,16 +48,6 @@ pub(super) async fn begin(
     }
     let pending = PendingMove::begin(source, target.mail.account().id, emails).await?;
     Ok(Some(pending))
-}
-
-/// Keeps the server from finishing a move while its request is still copying.
-pub(super) async fn keep_alive<T>(pending: Option<&mut PendingMove>, copies: impl Future<Output = T>) -> T {
-    let Some(pending) = pending else { return copies.await };
-    tokio::select! {
-        biased;
-        done = copies => done,
-        never = pending.keep_alive() => match never {},
-    }
 }
 
 /// Whether no outage has left a copy or a deletion in doubt. `destroyed` is the reply of the implicit Email/set.

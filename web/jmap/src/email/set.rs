@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use jmap_proto::{
     CopyArguments, CopyResponse, MethodError, OBJECTS_IN_SET_MAX, Object, SetArguments, SetError, check_state,
 };
+use mailstore::pending_move::PendingMove;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -87,7 +88,7 @@ pub(crate) async fn copy(call: &mut Call, arguments: Object) -> Reply {
     source.check_durability_of(&target.mail)?;
     let mut pending = Box::pin(moves::begin(&target, &snapshot, &arguments)).await?;
     let copies = create::all(&target, Source::Account(&snapshot), arguments.create.clone());
-    let done = moves::keep_alive(pending.as_mut(), Box::pin(copies)).await;
+    let done = PendingMove::keep_alive(pending.as_mut(), Box::pin(copies)).await;
     let new_state = target.new_state().await;
     if arguments.on_success_destroy_original {
         let originals = done

@@ -8,15 +8,14 @@ use std::time::Duration;
 
 use core_types::{AccountId, BlobId, BoxFuture, Flags, MailboxGuid, MessageGuid, Uid, UnixMillis};
 use directory::Account;
-use mailstore::{AccountMail, StoreError};
 use serde::{Deserialize, Serialize};
 use state::Refusal;
-use state::records::{Expected, Record, RecordKey};
+use state::records::{Expected, MergePolicy, Record, RecordChange, RecordKey};
 
-use crate::records::{delete, put};
+use crate::{AccountMail, StoreError};
 
 /// The kind of a [`Move`], under a random name.
-pub(crate) const MOVE: &str = "outbox-move";
+pub const MOVE: &str = "outbox-move";
 
 /// The emails that one request moves out of an account.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -64,8 +63,17 @@ impl PendingMove {
         Box::pin(async move { pending.renew().await.map(|()| pending) })
     }
 
-    /// Renews the lease for as long as it is polled. It never returns.
-    pub fn keep_alive(&mut self) -> BoxFuture<'_, std::convert::Infallible> {
+    /// Keeps the server from finishing the move while its request is still copying.
+    pub async fn keep_alive<T>(pending: Option<&mut Self>, copies: impl Future<Output = T>) -> T {
+        let Some(pending) = pending else { return copies.await };
+        tokio::select! {
+            biased;
+            done = copies => done,
+            never = pending.renew_forever() => match never {},
+        }
+    }
+
+    fn renew_forever(&mut self) -> BoxFuture<'_, std::convert::Infallible> {
         Box::pin(async move {
             loop {
                 tokio::time::sleep(Duration::from_millis(LEASE_MILLIS / 3)).await;
@@ -79,7 +87,7 @@ impl PendingMove {
 
     /// Deletes the record of a move whose outcome is known.
     pub async fn end(self) {
-        let removal = delete(MOVE, &self.name, Expected::Any);
+        let removal = removal(&self.name, Expected::Any);
         if let Err(error) = self.source.change_records(vec![removal]).await {
             tracing::debug!(%error, "cannot delete the record of a move; it will expire");
         }
@@ -88,17 +96,25 @@ impl PendingMove {
     async fn renew(&mut self) -> Result<(), StoreError> {
         self.record.lease = self.source.store().clock().now().saturating_add(LEASE_MILLIS);
         let bytes = serde_json::to_vec(&self.record).map_err(|error| StoreError::Internal(error.to_string()))?;
-        let change = |value| put(MOVE, &self.name, Expected::Any, value);
+        // Like the removal, it waives the quota: mail must be able to leave a full account.
+        let change = |value| RecordChange {
+            value: Some(value),
+            ..removal(&self.name, Expected::Any)
+        };
         self.source.put_bytes(&bytes, change).await.map(drop)
     }
 }
 
 /// Finishes a move whose lease has expired. Returns the time until this node's turn, if it has to wait for that.
-pub(crate) async fn advance(
-    mail: &AccountMail,
-    record: &Record,
+pub fn advance<'a>(
+    mail: &'a AccountMail,
+    record: &'a Record,
     standby: Duration,
-) -> Result<Option<Duration>, StoreError> {
+) -> BoxFuture<'a, Result<Option<Duration>, StoreError>> {
+    Box::pin(finish_if_due(mail, record, standby))
+}
+
+async fn finish_if_due(mail: &AccountMail, record: &Record, standby: Duration) -> Result<Option<Duration>, StoreError> {
     let moved: Move = serde_json::from_slice(&mail.read_value(&record.value).await?)
         .map_err(|error| StoreError::Internal(format!("cannot read the move {}: {error}", record.name)))?;
     let now = Duration::from_millis(mail.store().clock().now().0);
@@ -120,7 +136,7 @@ pub(crate) async fn advance(
             }
         }
     }
-    let removal = delete(MOVE, &record.name, Expected::Version(record.version));
+    let removal = removal(&record.name, Expected::Version(record.version));
     mail.change_records(vec![removal]).await?;
     Ok(None)
 }
@@ -163,6 +179,10 @@ async fn copied_originals(
         }
     }
     Ok(originals)
+}
+
+fn removal(name: &str, expected: Expected) -> RecordChange {
+    RecordChange::delete(RecordKey::new(MOVE, name), expected, MergePolicy::IslandWins)
 }
 
 /// Reason: it outlasts a failover, and so the last copy that a failed node has proposed.
