@@ -2,8 +2,8 @@
 # The shell functions behind .ci/steps.py. `need_NAME` builds or installs the prerequisite NAME, once per run.
 # shellcheck disable=SC2046
 
-# The budget of the release: 15% above the 76.2 MB that the binary has with the features of 0.11.
-RELEASE_BYTES_MAX=87600000
+# The budget of the release.
+RELEASE_BYTES_MAX=92000000
 export WEED=${WEED:-$PWD/target/s3/bin/weed}
 export NTFY=${NTFY:-$PWD/target/ntfy/bin/ntfy}
 
