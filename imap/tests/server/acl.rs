@@ -5,6 +5,7 @@ use std::time::Duration;
 use core_types::{Domain, Flags, GroupId, MailboxName, ModSeq, Uid};
 use directory::{Access, Account};
 use mailstore::acl::Grantee;
+use mailstore::pending_move;
 use mailstore::{Rights, StoreError};
 use state::command::FlagChange;
 use state::records::{DirectoryChange, Expected, RecordKey, Scope};
@@ -454,14 +455,24 @@ async fn a_failed_transfer_loses_nothing_and_a_failed_copy_leaves_nothing() {
         tokio::time::sleep(Duration::from_secs(1)).await;
         test.set_available(accounts[0].group, true);
     });
-    count(&mut owner, "Team", 1).await;
+    // That copy stays, since the server may be finishing the move.
+    count(&mut owner, "Team", 2).await;
     count(&mut guest, "INBOX", 30).await;
+    test.clock.advance(60_000);
+    let source = test.store.account(&accounts[1]);
+    for record in source.records(pending_move::MOVE, "", None, 10).await.unwrap().records {
+        let wait = pending_move::advance(&source, &record, Duration::ZERO).await;
+        assert_eq!(wait.unwrap(), None);
+    }
+    guest.ok("NOOP").await;
+    count(&mut owner, "Team", 2).await;
+    count(&mut guest, "INBOX", 29).await;
 
     // Nothing is copied until the source has recorded the move.
     test.groups.hang(accounts[1].group);
     guest.fails(&command, "NO [UNAVAILABLE]").await;
     test.groups.go_on(accounts[1].group).unwrap();
-    count(&mut owner, "Team", 1).await;
+    count(&mut owner, "Team", 2).await;
 
     // The source may expunge after the command has failed, so the copies stay.
     let before = mail.quota().await.unwrap().message_count;
@@ -472,8 +483,8 @@ async fn a_failed_transfer_loses_nothing_and_a_failed_copy_leaves_nothing() {
         test.groups.hang(accounts[1].group);
     });
     test.groups.go_on(accounts[1].group).unwrap();
-    count(&mut owner, "Team", 3).await;
-    count(&mut guest, "INBOX", 28).await;
+    count(&mut owner, "Team", 4).await;
+    count(&mut guest, "INBOX", 27).await;
 }
 
 #[tokio::test(start_paused = true)]

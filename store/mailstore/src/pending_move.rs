@@ -2,6 +2,7 @@
 //!
 //! The request stores a record in the source account before it copies, and renews it while it runs. If the record
 //! expires, any node expunges the originals whose bytes have arrived in the target. It never copies.
+//! A request must therefore never remove the copies of a recorded email.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

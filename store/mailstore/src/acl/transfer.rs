@@ -66,8 +66,8 @@ impl Transfer {
         self.is_atomic
     }
 
-    /// Copies or moves those of these messages that are still there. If a copy fails, the step's other copies are
-    /// removed; [`StoreError::Unknown`] says that some may remain.
+    /// Copies or moves those of these messages that are still there. If a copy fails, a recorded move keeps what it
+    /// has moved. Otherwise the step's other copies are removed; [`StoreError::Unknown`] says that some may remain.
     pub fn step(&self, messages: Vec<MessageGuid>) -> BoxFuture<'_, Result<Copied, StoreError>> {
         Box::pin(async move {
             match (self.is_atomic, self.is_move) {
@@ -87,12 +87,34 @@ impl Transfer {
 
     async fn step_by_message(&self, messages: &[MessageGuid]) -> Result<Copied, StoreError> {
         let rows = self.originals(messages).await?;
-        let mut pending = self.record_move(&rows).await?;
-        let outcome = PendingMove::keep_alive(pending.as_mut(), Box::pin(self.transfer_each(&rows))).await;
-        if let Some(pending) = pending.filter(|_| !matches!(outcome, Err(StoreError::Unknown))) {
+        let Some(mut pending) = self.record_move(&rows).await? else {
+            return Box::pin(self.transfer_all_or_none(&rows)).await;
+        };
+        let outcome = PendingMove::keep_alive(Some(&mut pending), Box::pin(self.move_recorded(&rows))).await;
+        if !matches!(outcome, Err(StoreError::Unknown)) {
             pending.end().await;
         }
         outcome
+    }
+
+    /// Never removes a copy, because another node may already have expunged its original.
+    async fn move_recorded(&self, rows: &[MessageRow]) -> Result<Copied, StoreError> {
+        let mut copies = Vec::new();
+        let outcome = self.copy_each(rows, &mut copies).await;
+        let in_doubt = usize::from(matches!(outcome, Err(StoreError::Unknown)));
+        let copied = rows.get(..copies.len().saturating_sub(in_doubt));
+        self.expunge_originals(copied.unwrap_or_default()).await?;
+        outcome
+    }
+
+    /// The copies stay whatever becomes of this: it may have taken effect although it failed.
+    async fn expunge_originals(&self, rows: &[MessageRow]) -> Result<(), StoreError> {
+        let originals: Vec<MessageGuid> = rows.iter().map(|row| row.guid).collect();
+        if !originals.is_empty() {
+            let expunged = self.source.expunge(self.from, &originals, false).await;
+            expunged.map_err(|_| StoreError::Unknown)?;
+        }
+        Ok(())
     }
 
     async fn record_move(&self, rows: &[MessageRow]) -> Result<Option<PendingMove>, StoreError> {
@@ -114,7 +136,7 @@ impl Transfer {
         Ok(Some(pending))
     }
 
-    async fn transfer_each(&self, rows: &[MessageRow]) -> Result<Copied, StoreError> {
+    async fn transfer_all_or_none(&self, rows: &[MessageRow]) -> Result<Copied, StoreError> {
         let mut copies = Vec::new();
         let copied = match self.copy_each(rows, &mut copies).await {
             Ok(copied) => copied,
@@ -122,10 +144,7 @@ impl Transfer {
             Err(_) => return Err(StoreError::Unknown),
         };
         if self.is_move {
-            let originals: Vec<MessageGuid> = rows.iter().map(|row| row.guid).collect();
-            // The copies stay whatever becomes of this: it may have taken effect although it failed.
-            let expunged = self.source.expunge(self.from, &originals, false).await;
-            expunged.map_err(|_| StoreError::Unknown)?;
+            self.expunge_originals(rows).await?;
         }
         Ok(copied)
     }

@@ -35,7 +35,9 @@ pub(super) async fn begin(
         let originals = Vec::from_iter(email.copies.iter().map(|(mailbox, row)| (*mailbox, row.guid)));
         let may_delete = |mailbox: MailboxGuid| permissions.rights(mailbox).contains(Rights::DELETE);
         let destination = |id: &String| target.mailbox(id).and_then(|it| Some((it, *uid_next.get(&it)?)));
-        let destinations = object.get("mailboxIds")?.as_object()?.keys().map(destination);
+        // A failed copy into several mailboxes is removed again, so its original must stay.
+        let mailbox_ids = object.get("mailboxIds")?.as_object().filter(|ids| ids.len() == 1)?;
+        let destinations = mailbox_ids.keys().map(destination);
         originals.iter().all(|it| may_delete(it.0)).then_some(MovedEmail {
             blob: email.row.blob,
             destinations: destinations.collect::<Option<_>>()?,
