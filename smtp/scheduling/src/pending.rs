@@ -66,6 +66,8 @@ impl Scheduling {
                 let both = [tail, head];
                 return self.put_all(&both).await;
             }
+            let mail = self.store().account(from.owner());
+            let earlier = outbox::list_records(&mail, PENDING_WRITE, "").await?;
             let pending = self.record_split(&head, &tail).await?;
             // A second attempt replaces the new series.
             let stored = match self.put(into, &tail.name, tail.bytes, &tail.condition).await {
@@ -78,8 +80,11 @@ impl Scheduling {
                 Err(error) if !may_take_effect(&error) => {
                     // This fails if a node has shortened the old series meanwhile. The new one must then stay.
                     self.withdraw(from, pending).await?;
-                    let unchanged = Condition::ETag(stored.written.entry.etag.clone());
-                    self.delete(into, &tail.name, &unchanged, false).await?;
+                    // So must it if the record of an earlier attempt can shorten the old series.
+                    if earlier.is_empty() {
+                        let unchanged = Condition::ETag(stored.written.entry.etag.clone());
+                        self.delete(into, &tail.name, &unchanged, false).await?;
+                    }
                     Err(error)
                 }
                 result => result,

@@ -110,6 +110,19 @@ async fn a_finished_or_refused_split_leaves_no_record() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_refused_second_attempt_leaves_the_new_series_to_the_first() {
+    let office = Office::with_daily_meeting().await;
+    office.interrupt_split(true).await;
+    let (own, team) = (office.own(1).await, office.team(1).await);
+    let (mut head, tail) = halves(&own, &team);
+    head.bytes = series(2).replace("UID:u", "UID:other").into();
+    assert!(office.scheduling.split(head, tail).await.is_err());
+    office.time_out(1).await;
+    assert!(stored(office.own(1).await).await.contains("COUNT=2"));
+    assert!(!stored(office.team(1).await).await.is_empty());
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_interrupted_move_is_finished_only_if_the_same_object_has_arrived() {
     for (arrived, is_moved) in [(Some(START), true), (Some(LATER), false), (None, false)] {
         let (office, any) = (Office::new().await, Condition::Any);
