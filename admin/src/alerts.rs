@@ -92,7 +92,7 @@ pub(crate) async fn check_setting(context: &Context, name: &str, value: Option<&
 /// Refuses changes that would send the stored header field, which is one service's secret, to another server.
 pub(crate) async fn check_header_server(context: &Context, changes: &[(&str, Option<&str>)]) -> Result<(), AdminError> {
     let change = |wanted: &str| changes.iter().find(|(name, _)| *name == wanted);
-    let (Some((_, Some(new))), None) = (change(WEBHOOK.name), change(WEBHOOK_HEADER.name)) else {
+    let (Some((_, new)), None) = (change(WEBHOOK.name), change(WEBHOOK_HEADER.name)) else {
         return Ok(());
     };
     let directory = context.store.directory();
@@ -102,11 +102,11 @@ pub(crate) async fn check_header_server(context: &Context, changes: &[(&str, Opt
         return Ok(());
     };
     let server = |text: &str| AlertUrl::parse(text).and_then(|url| url.uri.authority().cloned());
-    if server(&old) == server(new) {
+    if server(&old) == new.and_then(server) {
         return Ok(());
     }
     let (webhook, header) = (WEBHOOK.name, WEBHOOK_HEADER.name);
-    let text = format!("{webhook}: {header} was set for another server: run `everpost setting clear {header}` first");
+    let text = format!("{webhook}: {header} is for the present server: run `everpost setting clear {header}` first");
     Err(AdminError::new(Kind::NotAllowed, text))
 }
 

@@ -120,8 +120,9 @@ def test_a_token_does_not_follow_the_webhook_to_another_server(node, receiver):
     url = f"http://{HOST}:{receiver.port}/hook"
     with TcpServer(Recorder, requests=[]) as first:
         configure(node, webhook=f"http://{HOST}:{first.port}/hook", webhook_header="X-Token: of-the-first")
-        code, _, error = node.ask(1, "setting", "set", "alerts.webhook", url, check=False)
-        assert code != 0 and "setting clear alerts.webhook_header" in error, error
+        for change in ("set", "alerts.webhook", url), ("clear", "alerts.webhook"):
+            code, _, error = node.ask(1, "setting", *change, check=False)
+            assert code != 0 and "setting clear alerts.webhook_header" in error, error
         node.everpost("alert", "test")
         assert first.requests[0][2]["X-Token"] == "of-the-first" and not receiver.requests
     node.everpost("setting", "clear", "alerts.webhook_header")
