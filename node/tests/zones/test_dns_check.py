@@ -149,6 +149,16 @@ def test_outdated_glue_raises_a_warning(site, resolver):
     assert not warning(site)
 
 
+def test_a_firewall_before_the_parent_does_not_fail_the_check(site, resolver):
+    rule = f"ip daddr {PARENT} tcp dport 53 reject with tcp reset"
+    run_program(need("nft"), f"add table ip wall {{ chain input {{ type filter hook input priority 0; {rule}; }}; }}")
+    try:
+        code, findings = check(site)
+    finally:
+        run_program("nft", "delete table ip wall")
+    assert (code, findings[ZONE, "glue"]["state"]) == (0, "unknown"), findings
+
+
 def test_a_dead_resolver_neither_raises_nor_clears_the_warning(site, resolver):
     def check_without_resolver():
         resolver.child.send_signal(signal.SIGSTOP)

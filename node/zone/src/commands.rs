@@ -60,9 +60,9 @@ impl DomainDns<AdminError> for Zones {
         let (snapshot, view) = self.current(domain).await?;
         let plan = plan(&snapshot, &view.all_open());
         let findings = workers::check(self, &snapshot, &view, &plan, domain).await;
-        let ok = findings
-            .iter()
-            .all(|one| !one.required && one.state != FindingState::Unknown);
+        // A firewall may keep a healthy cluster from the parent's name servers.
+        let is_answered = |one: &api::DnsFinding| one.state != FindingState::Unknown || one.kind == crate::glue::KIND;
+        let ok = findings.iter().all(|one| !one.required && is_answered(one));
         let notes = self.notes(&snapshot, &view, domain);
         let mut recommendations = Vec::new();
         for (setting, advice) in admin_api::senders::RECOMMENDED {
