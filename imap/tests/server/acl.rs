@@ -474,14 +474,10 @@ async fn a_failed_transfer_loses_nothing_and_a_failed_copy_leaves_nothing() {
     test.groups.go_on(accounts[1].group).unwrap();
     count(&mut owner, "Team", 2).await;
 
-    // The source may expunge after the command has failed, so the copies stay.
-    let before = mail.quota().await.unwrap().message_count;
-    tokio::join!(guest.fails(&command, "NO [UNAVAILABLE]"), async {
-        while mail.quota().await.unwrap().message_count == before {
-            tokio::task::yield_now().await;
-        }
-        test.groups.hang(accounts[1].group);
-    });
+    // The source may expunge after the command has failed, so the copies stay. Without a record, that is its first op.
+    test.groups.set_level(core_types::feature_level::PENDING_WRITES - 1);
+    test.groups.hang(accounts[1].group);
+    guest.fails(&command, "NO [UNAVAILABLE]").await;
     test.groups.go_on(accounts[1].group).unwrap();
     count(&mut owner, "Team", 4).await;
     count(&mut guest, "INBOX", 27).await;
