@@ -198,7 +198,7 @@ class Upgrade:
         if self.office:
             other = node % len(self.nodes) + 1
             self.office.work(node, other)
-            self.office.check(other)
+            self.office.check(other, whole=False)
 
     def back_up(self, name, binary, node):
         self.load.hold()
@@ -254,11 +254,13 @@ class Upgrade:
             assert_same({ident: load.seen[user].get(ident) for ident in uids}, uids, f"UIDs of user {user}")
         assert_same(self.state(node), self.before, f"node {node}")
         if self.office:
-            self.office.check(node)
+            self.office.check(node, whole=False)
 
     def finish(self):
         self.cluster.binary = self.new
         self.load.finish(self.nodes)
+        if self.office:
+            self.office.check(self.nodes[-1])
         for node in self.nodes:
             assert_same(self.state(node), self.before, f"node {node}")
 

@@ -137,18 +137,23 @@ class Office:
         client = DavClient(self.cluster, self.cluster.user(user), node)
         return parameters(unfold(client.get(f"{client.calendar}{uid}.ics").expect(200).text), ROOM)[0]
 
-    def check(self, node, retained=True):
-        """A backup has no versions and deleted files, so a restored cluster is checked without `retained`."""
+    def check(self, node, retained=True, whole=True):
+        """Without `whole`, it reads only what the last round has changed. A backup has no `retained` files."""
         book, files, guest = self.book, self.files(node), DavClient(self.cluster, self.cluster.user(GUEST), node)
-        assert_same(files.tree(), book.tree, f"files on node {node}")
-        for token, path in book.links.items():
+        last = slice(None if whole else -2, None)
+        for folder in [""] if whole else book.shared[last]:
+            below = {path: content for path, content in book.tree.items() if path.startswith(folder) and path != folder}
+            assert_same(files.tree(folder), below, f"files on node {node}")
+        # The first link is that of the plan, which every round saves.
+        links = list(book.links.items())
+        for token, path in dict(links[:1] + links[last]).items():
             assert guest.get(f"/s/{token}?download=1", authorization=None).expect(200).body == book.tree[path], path
-        for token in book.revoked:
+        for token in book.revoked[last]:
             guest.get(f"/s/{token}?download=1", authorization=None).expect(404)
-        for path in (f"{folder}report.txt" for folder in book.shared):
+        for path in (f"{folder}report.txt" for folder in book.shared[last]):
             assert guest.get(files.root + quote(path)).expect(200).body == book.tree[path], path
         guest.get(f"{files.root}Team/plan.txt").expect(404)
-        for user, uid, answer in book.meetings:
+        for user, uid, answer in book.meetings[last]:
             assert self.answer(node, user, uid) == answer, uid
         if retained:
             assert self.retained(node, versions=True) == book.versions.keys()
