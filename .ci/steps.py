@@ -167,7 +167,7 @@ DEFAULT = {
         e2e("acme_options", 10),
         e2e("acme_renewal", 15),
         e2e("legacy_tls", 15),
-        e2e("dns_check", 15, needs=["internet"]),
+        e2e("dns_check", 15, needs=["namespace", "internet"]),
         e2e("dns_failover", 15, needs=["namespace"], load=ALONE),
         e2e("dns_update", 15, needs=["namespace"]),
         e2e("sender_checks", 15),
