@@ -223,7 +223,7 @@ need_litmus() {
 }
 
 need_nextcloudcmd() {
-    debian $(not_installed nextcloudcmd:nextcloud-desktop-cmd)
+    debian $(not_installed nextcloud-desktop-cmd:nextcloudcmd)
 }
 
 need_gvfs() {
