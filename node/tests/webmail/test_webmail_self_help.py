@@ -140,7 +140,7 @@ def test_files_have_icons_by_type_and_pictures_open_in_the_page(page):
     icons = page.script("return [...document.querySelectorAll('.drive-rows a path')].map(it => it.getAttribute('d'))")
     equal(len(set(icons)), 5)
     assert page.script(LEFT, "[data-name=f] input") < page.script(LEFT, "[data-name=f] a")
-    page.has(".drive .toolbar button:not([hidden])", "New folder", "Sort", "Other apps")
+    page.has(".drive .toolbar button:not([hidden])", "New folder", "Sort", "Other apps", "Roll back")
     page.click("[data-name='a.png'] a")
     page.wait("the picture", lambda: page.script("return document.querySelector('.viewer img')?.naturalWidth"), 1)
     page.click(".viewer [data-tool=right]")
