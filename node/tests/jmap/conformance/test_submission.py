@@ -44,7 +44,8 @@ def test_submission_send(server):
     equal((found["undoStatus"], found["dsnBlobIds"], found["mdnBlobIds"]), ("final", [], []))
     assert in_days(-1) < found["sendAt"] <= in_days(0), found
     for data in (received(local), far.wait(hidden)[1]):
-        assert hidden.encode() not in data and b"Received: from jmap" in data and b"ESMTPSA" in data, data
+        assert hidden.encode() not in data, data
+        assert b"Received: from authenticated-user" in data and b"ESMTPSA" in data, data
     assert b"DKIM-Signature:" in far.wait(hidden)[1]
     equal(cancel(user, found["id"]), "cannotUnsend")
 
