@@ -178,7 +178,9 @@ def test_a_dead_node_is_one_entry_and_counts_its_files_when_it_returns(site, web
     causes = {check["code"]: check.get("cause") for check in site.status(1)["checks"]}
     assert causes["BLOBS_UNDER_REPLICATED"] == "NODE_UNREACHABLE:node/3", causes
     page = web.get("/").expect(200, "A node is unreachable").text
-    assert "fewer than three copies" not in page and "Start it" not in page, page
+    plain, _, details = page.partition("Technical details")
+    assert "fewer than three copies" not in page and "Start it" not in plain, page
+    assert "As a result (BLOBS_UNDER_REPLICATED)" in details, page
     assert "1 problem needs" in report(site)["subject"], report(site)
     site.start(3)
     site.wait_serving(3)

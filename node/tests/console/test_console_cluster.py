@@ -145,6 +145,10 @@ def test_a_new_group_of_a_mirrored_site_gets_a_mirror(site):
     assert len(site.json("mirror", "list")) == 1
     assert not warns()
     assert len(site.json("mirror", "list")) == 2
+    # The removal is refused until the new group has reported that it lacks nothing.
+    removal = "mirror", "remove", "--site", site.status(1)["nodes"][0]["site"], "--yes"
+    wait_for("the removal", lambda: site.ask(1, *removal, check=False)[0] == 0, 120, 1)
+    assert site.json("mirror", "list") == []
 
 
 @two_sites

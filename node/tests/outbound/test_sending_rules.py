@@ -277,6 +277,15 @@ def test_a_scanner_outage_uses_up_no_daily_limit(server):
     equal(codes + [submit(user, [to])[:3] for _ in range(3)], ["451"] * 3 + ["250", "250", "450"])
 
 
+@pytest.fixture
+def no_pacing(server):
+    """Mail over the five-minute limit is refused, which shows what has been counted."""
+    server.admin("setting", "set", "submission.pacing", "off")
+    yield
+    server.admin("setting", "set", "submission.pacing", "on")
+
+
+@pytest.mark.usefixtures("no_pacing")
 def test_a_large_alias_counts_up_to_the_list_weight(server):
     user, far, alias = server.user(), remote(server), f"club@{DOMAIN}"
     members = [far.address() for _ in range(70)]
@@ -289,6 +298,7 @@ def test_a_large_alias_counts_up_to_the_list_weight(server):
     equal({len(far.received(it)) for it in members}, {7})
 
 
+@pytest.mark.usefixtures("no_pacing")
 def test_a_colleagues_own_targets_count_in_full(server):
     user, helpers, far = server.user(), [server.user(), server.user()], remote(server)
     for helper in helpers:
