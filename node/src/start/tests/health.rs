@@ -82,7 +82,9 @@ async fn an_overdue_scrub_and_an_expiring_node_certificate_are_reported() {
         ..environment(&disk, &Arc::default())
     };
     let node = Node::start_on(alone(), environment).await.unwrap();
-    while !disk.paths().iter().any(|path| path == "scrub") {
+    // If the clock jumped before the schedule had begun, the scrub would run at once.
+    let tomorrow = clock.now().saturating_add(DAY);
+    while node.cluster.health.scrub.age(tomorrow).is_zero() {
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     clock.advance(13 * DAY);
