@@ -165,6 +165,7 @@ def main():
         site = stack.enter_context(run.site(OutsideSite, users=3))
         sinks = site and run.case("the outside starts", start_outside, site, stack)
         if sinks:
+            site.everpost("setting", "set", "submission.pacing", "off")
             for test in (
                 send_to_all, others_are_not_delayed, one_limit_for_all_nodes, slow_and_old_ones_get_it, refusals_come_back, the_rest_waits,
                 memory_is_bounded,
