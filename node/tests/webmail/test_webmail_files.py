@@ -257,8 +257,13 @@ def test_a_folder_is_shared_and_its_owner_ends_a_lock(page, drive):
     page.click(f"[data-grantee='{bob.user.address}'] [value=write]")
     wait_for("the right to write", lambda: bob.request("folder", owner=owner, path="Team").json()["mayWrite"])
     bob.request("file", owner=owner, path="Private/diary").expect(404)
-    for route, body in ("links", {}), ("links", None), ("deleted", None), ("shares", None):
+    for route, body in ("links", {}), ("links", None), ("shares", None):
         bob.request(route, body, owner=owner, path="Team").expect(403)
+    for who, name in (drive, "Team/by Ann"), (bob, "Team/by Bob"):
+        drive.put(name)
+        who.request("delete", {}, owner=owner, path=name).expect(200)
+    deleted = bob.request("deleted", owner=owner, path="Team").expect(200).json()["items"]
+    equal([it["path"] for it in deleted], ["/Team/by Bob"])
     bob.user.http("LOCK", f"/dav/files/{ann.address}/Team/plan", LOCK).expect(200)
     page.keys(ESCAPE)
     page.click(".drive-side [href$=shares]")
