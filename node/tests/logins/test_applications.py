@@ -417,15 +417,6 @@ def test_a_survivor_logs_users_in(cluster, app):
     assert app.log_in(fresh)["userinfo"]["sub"] == subject
 
 
-def test_codes_and_tokens_expire(cluster, app):
-    web = cluster.user()
-    token, form = app.log_in(web), app.grant(web)
-    cluster.site.travel(0.1)
-    assert app.redeem(form) == INVALID_GRANT and cluster.user_info(token["access_token"]).status_code == 200
-    cluster.site.travel(1)
-    assert cluster.user_info(token["access_token"]).status_code == 401 and "code" in app.answer(web)
-
-
 def test_an_application_is_limited_to_a_group(cluster):
     app, member, other = Application(cluster, "payroll"), cluster.user(), cluster.user()
     group = "accounting@example.test"
@@ -444,3 +435,13 @@ def test_an_application_is_limited_to_a_group(cluster):
     assert app.answer(other, prompt="none")["error"] == "access_denied"
     cluster.change("application", "set", "payroll", "--everyone")
     app.log_in(other)
+
+
+def test_codes_and_tokens_expire(cluster, app):
+    """This test is the last, because the nodes' clocks stay ahead."""
+    web = cluster.user()
+    token, form = app.log_in(web), app.grant(web)
+    cluster.site.travel(0.1)
+    assert app.redeem(form) == INVALID_GRANT and cluster.user_info(token["access_token"]).status_code == 200
+    cluster.site.travel(1)
+    assert cluster.user_info(token["access_token"]).status_code == 401 and "code" in app.answer(web)

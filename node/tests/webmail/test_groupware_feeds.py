@@ -41,7 +41,7 @@ def serving(address: str) -> Iterator[int]:
 
 def newer_zones(site: Site) -> str:
     """Writes a database which says that Berlin is three hours ahead of UTC all year."""
-    directory = site.dir / "zones"
+    directory = site.outside / "zones"
     part = b"TZif2" + bytes(15) + struct.pack(">6I", 0, 0, 0, 0, 1, 4) + bytes(6) + b"UTC\0"
     (directory / "Europe").mkdir(parents=True, exist_ok=True)
     (directory / "Europe/Berlin").write_bytes(part * 2 + b"\n<+03>-3\n")
