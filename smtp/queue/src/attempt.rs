@@ -4,11 +4,13 @@
 //! recipient here waiting, and the next attempt repeats the same GUIDs. What another server has taken is called done in any case. How the
 //! group is told: [`crate::finish`].
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use core_types::limits::{QUEUE_ATTEMPT_TIME, QUEUE_FIRST_RETRY, QUEUE_LEASE, QUEUE_REPLY_CHARS_MAX};
 use core_types::{Address, NodeId, QueueId, UnixMillis};
+use listener::Shutdown;
 use mailauth::Provenance;
 use mailstore::{HeaderKeys, StoreError, ToQueue};
 use relay::{Fate, Outcome, Status};
@@ -21,6 +23,7 @@ use crate::batch::Seat;
 use crate::body::QueuedBody;
 use crate::dsn::{Action, Origin, Reported};
 use crate::finish::{AttemptReport, Finished, UncommittedResult};
+use crate::permission::LeaseCheck;
 use crate::remote::RelayResult;
 use crate::report::{Elsewhere, Reporter};
 use crate::schedule::{is_expired, is_late, millis, pause, throttled_pause, until_news, vary};
@@ -33,7 +36,8 @@ use crate::{claim, lease, local, paced, remote, split};
 /// An entry with what is to be done for it now.
 struct Attempt<'a> {
     worker: &'a Worker,
-    times: &'a Times,
+    times: &'a Arc<Times>,
+    shutdown: &'a Shutdown,
     start: &'a Start,
     entry: &'a QueueEntry,
     /// Its recipients have their mailboxes here: they always had, or they have moved here while it waited.
@@ -51,7 +55,8 @@ struct Attempt<'a> {
 /// [`StoreError`] when the entry cannot be read: nothing was tried.
 pub(crate) async fn attempt(
     worker: &Worker,
-    times: &Times,
+    times: &Arc<Times>,
+    shutdown: &Shutdown,
     start: &Start,
     seat: Seat,
 ) -> Result<(End, Option<UncommittedResult>), StoreError> {
@@ -100,6 +105,7 @@ pub(crate) async fn attempt(
     let attempt = Attempt {
         worker,
         times,
+        shutdown,
         start,
         entry: &entry,
         is_here,
@@ -267,15 +273,14 @@ impl Attempt<'_> {
         match &self.entry.destination {
             Destination::Remote(domain) if !self.is_here => {
                 let to = (domain, self.waiting.as_slice());
-                remote::hand_over(
-                    self.worker,
-                    self.start.entry.group,
-                    self.entry,
-                    to,
-                    (self.leased_at, until),
-                    seat,
-                )
-                .await
+                let check = Arc::new(LeaseCheck {
+                    worker: self.worker.clone(),
+                    times: Arc::clone(self.times),
+                    shutdown: self.shutdown.clone(),
+                    entry: self.start.entry,
+                    leased_at: self.leased_at,
+                });
+                remote::hand_over(self.worker, self.entry, to, check, until, seat).await
             }
             Destination::Local | Destination::Remote(_) => {
                 drop(seat);

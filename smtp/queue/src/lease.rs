@@ -56,10 +56,12 @@ pub(crate) async fn run(worker: Worker, times: Arc<Times>, leases: Arc<Leases>) 
     }
 }
 
-async fn renew(worker: &Worker, times: &Times, group: GroupId, ids: Vec<QueueId>) {
+/// Renews those of the leases that are this node's. Returns whether the group has committed that.
+pub(crate) async fn renew(worker: &Worker, times: &Times, group: GroupId, ids: Vec<QueueId>) -> bool {
     if !is_renewable(worker, group).await {
-        return;
+        return false;
     }
+    let mut is_committed = true;
     for entries in ids.chunks(QUEUE_POSTPONED_MAX) {
         let now = times.now(&worker.store, group).await;
         let op = MailboxOp::RenewAttempts {
@@ -69,8 +71,10 @@ async fn renew(worker: &Worker, times: &Times, group: GroupId, ids: Vec<QueueId>
         };
         if let Err(error) = worker.store.propose_queue_op(group, op, now).await {
             tracing::debug!(%group, %error, "cannot renew the leases of delivery attempts");
+            is_committed = false;
         }
     }
+    is_committed
 }
 
 const RENEW_EVERY: Duration = Duration::from_secs(QUEUE_LEASE.as_secs() / 3);

@@ -26,6 +26,7 @@ pub mod lists;
 mod local;
 mod oauth;
 mod paced;
+mod permission;
 mod probe;
 mod rate_limit;
 mod reconnect;

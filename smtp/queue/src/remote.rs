@@ -1,14 +1,10 @@
 //! Recipients in another domain: what the relay client needs to hand a message over.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use admin_types::settings::TLS_REQUIRED;
-use async_trait::async_trait;
-use core_types::{Address, Domain, GroupId, Leads, NodeId, QueueId};
-use mailstore::MailStore;
+use core_types::{Address, Domain};
 use relay::{Envelope, Fate, Outcome, Permission, Recipient, Status};
-use state::mailbox::Reader;
 use state::rows::{QueueEntry, QueuedRecipient};
 use tokio::time::Instant;
 
@@ -18,7 +14,7 @@ use crate::routes::RouteNames;
 use crate::signatures::{self, Edited};
 use crate::transfer::Transfer;
 use crate::worker::Worker;
-use crate::{claim, identity, replies, split};
+use crate::{identity, replies, split};
 
 /// The result of relaying a message.
 pub(crate) struct RelayResult {
@@ -35,10 +31,10 @@ pub(crate) struct RelayResult {
 /// Hands a message over, once.
 pub(crate) async fn hand_over(
     worker: &Worker,
-    group: GroupId,
     entry: &QueueEntry,
     (domain, waiting): (&Domain, &[(u32, &QueuedRecipient)]),
-    (leased_at, deadline): (Option<Instant>, Instant),
+    permission: Arc<dyn Permission>,
+    deadline: Instant,
     seat: Seat,
 ) -> RelayResult {
     // This says nothing about the domain.
@@ -83,14 +79,6 @@ pub(crate) async fn hand_over(
     let mut envelope = envelope(entry, reverse_path, waiting);
     // RFC 6531 3.4: the sender's program may have said it for nothing.
     envelope.smtputf8 &= !body.has_ascii_header;
-    let permission = Arc::new(LeadershipCheck {
-        store: worker.store.clone(),
-        leads: Arc::clone(&worker.leads),
-        node: worker.node,
-        group,
-        entry: entry.id,
-        leased_at,
-    });
     let transfer = Transfer {
         directory,
         relay: worker.relay.as_ref(),
@@ -187,43 +175,6 @@ fn envelope(entry: &QueueEntry, reverse_path: Option<Address>, waiting: &[(u32, 
         recipients: recipients.collect(),
     }
 }
-
-/// Asks the group's majority whether this node still leads it, and whether the attempt is still its own: the entry may have been
-/// held or dropped meanwhile. A node that is alone has nobody to ask, and gives away only what is left to it.
-struct LeadershipCheck {
-    store: MailStore,
-    leads: Leads,
-    node: NodeId,
-    group: GroupId,
-    entry: QueueId,
-    /// When `AttemptStarted` was proposed, if it was.
-    leased_at: Option<Instant>,
-}
-
-#[async_trait]
-impl Permission for LeadershipCheck {
-    async fn may_finish(&self) -> bool {
-        let groups = self.store.groups();
-        let is_confirmed = self.leased_at.is_some_and(|at| at.elapsed() < CONFIRMED_FOR)
-            || groups.has_led_within(self.group, CONFIRMED_FOR)
-            || groups.read_barrier(self.group, CONFIRM_TIMEOUT).await.is_ok();
-        if !is_confirmed || !(self.leads)(self.group) {
-            return false;
-        }
-        let entry = groups.query(self.group, |view| Reader::new(view).queue_entry(self.entry));
-        let is_ours = entry
-            .await
-            .ok()
-            .flatten()
-            .is_some_and(|entry| entry.held.is_none() && entry.attempt.is_some_and(|(node, _)| node == self.node));
-        is_ours && claim::is_free(groups.as_ref(), self.group, self.entry).await
-    }
-}
-
-/// How long the group may take to confirm its leader. The other side waits meanwhile, for minutes if need be (RFC 5321 4.5.3.2).
-const CONFIRM_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long a request that a quorum has acknowledged stands for that confirmation. The lease keeps other nodes away for far longer.
-const CONFIRMED_FOR: Duration = Duration::from_millis(250);
 
 #[cfg(test)]
 mod tests {

@@ -70,6 +70,7 @@ pub fn run(mut worker: Worker, shutdown: Shutdown) -> BoxFuture<'static, ()> {
         let mut watch = worker.store.watch_queue();
         let mut rounds = Rounds {
             worker,
+            shutdown: shutdown.clone(),
             times: Arc::default(),
             leases: Arc::default(),
             lanes: Scheduler::default(),
@@ -122,6 +123,7 @@ pub fn run(mut worker: Worker, shutdown: Shutdown) -> BoxFuture<'static, ()> {
 
 struct Rounds {
     worker: Worker,
+    shutdown: Shutdown,
     times: Arc<Times>,
     leases: Arc<Leases>,
     lanes: Scheduler,
@@ -294,8 +296,8 @@ impl Rounds {
             for (seat, start) in Seat::all(starts.len()).zip(starts) {
                 self.leases.lock().insert(start.entry);
                 self.worker.counters.under_way.fetch_add(1, Ordering::Relaxed);
-                self.tasks
-                    .spawn(attempt(self.worker.clone(), Arc::clone(&self.times), start, seat));
+                let (worker, times, shutdown) = (self.worker.clone(), Arc::clone(&self.times), self.shutdown.clone());
+                self.tasks.spawn(attempt(worker, times, shutdown, start, seat));
             }
         }
         while let Some(postponed) = self.lanes.take_postponed() {
@@ -353,10 +355,10 @@ impl Rounds {
     }
 }
 
-async fn attempt(worker: Worker, times: Arc<Times>, start: Start, seat: Seat) -> Ended {
+async fn attempt(worker: Worker, times: Arc<Times>, shutdown: Shutdown, start: Start, seat: Seat) -> Ended {
     let entry = start.entry;
     // Whatever goes wrong: the entry must not count as under way for ever.
-    let attempt = AssertUnwindSafe(attempt::attempt(&worker, &times, &start, seat)).catch_unwind();
+    let attempt = AssertUnwindSafe(attempt::attempt(&worker, &times, &shutdown, &start, seat)).catch_unwind();
     let (end, untold) = match attempt.await {
         Ok(Ok(ended)) => ended,
         Ok(Err(error)) => {

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use core_types::{Clock, GroupId, NodeId};
-use listener::Shutdown;
+use listener::{Shutdown, Stopper};
 use mailstore::testing::TestStore;
 use queue::Worker;
 use queue::testing::{FakeRelay, deferred, sent, silent};
@@ -56,6 +56,37 @@ async fn a_lease_lasts_while_its_node_lives_whatever_clocks_do_and_ends_soon_aft
     old.abort();
     live(&test, 35 * SECOND).await;
     assert_eq!(relay.taken().len(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_former_leader_finishes_its_attempt_unless_it_is_cut_off_or_stops() {
+    for (is_cut_off, stops, taken) in [(false, false, 1), (true, false, 0), (false, true, 0)] {
+        let test = TestStore::new(1).await;
+        let relay = Arc::new(FakeRelay::taking().with_latency(|_| 4 * SECOND));
+        let leads = Arc::new(AtomicBool::new(true));
+        let still_leads = Arc::clone(&leads);
+        let old = Worker {
+            node: NodeId(9),
+            leads: Arc::new(move |_| still_leads.load(Ordering::Relaxed)),
+            ..worker_with(&test, &relay)
+        };
+        let (stopper, shutdown) = Stopper::new();
+        tokio::spawn(queue::run(old, shutdown));
+        sent_to(&test, &submitted(&test), &["a@one.example"], 0).await;
+        let group = entries(&test).await[0].0;
+        tokio::time::sleep(2 * SECOND).await;
+        assert_eq!((relay.attempts().len(), relay.taken().len()), (1, 0));
+        leads.store(false, Ordering::Relaxed);
+        test.groups.set_leader(NodeId(1));
+        test.groups.set_available(group, !is_cut_off);
+        if stops {
+            stopper.stop();
+        }
+        live(&test, 30 * SECOND).await;
+        test.groups.set_available(group, true);
+        assert_eq!(relay.taken().len(), taken, "cut off: {is_cut_off}, stops: {stops}");
+        assert_eq!(entries(&test).await.len(), 1 - taken);
+    }
 }
 
 #[tokio::test(start_paused = true)]
