@@ -77,6 +77,25 @@ impl Through {
         }
     }
 
+    /// Abandons the work if the node belongs to this site and seems dead, so that another one can take the traffic. Between
+    /// sites, it is more often a link that fails, and another link takes over.
+    async fn unless_dead<T>(&self, work: impl Future<Output = Result<T, CallError>>) -> Result<T, CallError> {
+        let dead = async {
+            let mut reached = Instant::now();
+            while reached.elapsed() < DEAD_AFTER {
+                sleep(LIVENESS_INTERVAL).await;
+                if self.rpc.is_remote(self.node) || self.rpc.is_reachable(self.node) {
+                    reached = Instant::now();
+                }
+            }
+        };
+        tokio::select! {
+            biased;
+            result = work => result,
+            () = dead => Err(CallError::Unreachable(self.node)),
+        }
+    }
+
     /// Opens a connection, which holds the permit until it ends.
     pub(super) async fn open(&self, to: SocketAddr, permit: Option<OwnedSemaphorePermit>) -> io::Result<BoxStream> {
         let (id, uplink) = (u128::from_le_bytes(self.entropy.bytes()), self.uplink.clone());
@@ -101,16 +120,21 @@ impl Through {
 
     /// Asks until it is done, or the node has not been heard for long: a connection that ends behind the final dot has a message sent twice.
     async fn insist(&self, request: &Request) -> io::Result<Response> {
-        let mut heard = Instant::now();
-        loop {
-            match self.ask(request).await {
-                Ok(Response::NotYet) => heard = Instant::now(),
-                Ok(answer) => return Ok(answer),
-                Err(CallError::Refused(why)) => return Err(io::Error::other(why)),
-                Err(error) if heard.elapsed() >= ABANDONED_AFTER => return Err(io::Error::other(error)),
-                Err(_) => sleep(PAUSE).await,
+        let retries = async {
+            let mut heard = Instant::now();
+            loop {
+                match self.ask(request).await {
+                    Ok(Response::NotYet) => heard = Instant::now(),
+                    Err(CallError::Refused(why)) => return Err(CallError::Refused(why)),
+                    Err(_) if heard.elapsed() < ABANDONED_AFTER => sleep(PAUSE).await,
+                    result => return result,
+                }
             }
-        }
+        };
+        self.unless_dead(retries).await.map_err(|error| match error {
+            CallError::Refused(why) => io::Error::other(why),
+            error => io::Error::other(error),
+        })
     }
 
     /// Carries octets both ways until either side ends.
@@ -181,14 +205,16 @@ impl Outbound for Through {
 impl Dns for Through {
     async fn mail_exchangers(&self, domain: &Domain) -> Result<Vec<MailExchanger>, DnsError> {
         let record = |(preference, host)| MailExchanger { preference, host };
-        match self.ask(&Request::MailExchangers(domain.clone())).await {
+        let request = Request::MailExchangers(domain.clone());
+        match self.unless_dead(self.ask(&request)).await {
             Ok(Response::MailExchangers(records)) => Ok(records.into_iter().map(record).collect()),
             other => Err(self.unanswered(other)),
         }
     }
 
     async fn addresses(&self, host: &str) -> Result<Addresses, DnsError> {
-        match self.ask(&Request::Addresses(host.to_owned())).await {
+        let request = Request::Addresses(host.to_owned());
+        match self.unless_dead(self.ask(&request)).await {
             Ok(Response::Addresses(known, missing)) => Ok(Addresses { known, missing }),
             other => Err(self.unanswered(other)),
         }
@@ -390,6 +416,9 @@ const WAIT: Duration = Duration::from_secs(10);
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// After so long without a word of the other node either one gives a connection up.
 const ABANDONED_AFTER: Duration = Duration::from_secs(90);
+/// How long a node of this site may be unreachable. By then the list of gateways has changed too, so the retry is immediate.
+const DEAD_AFTER: Duration = Duration::from_secs(5);
+const LIVENESS_INTERVAL: Duration = Duration::from_secs(1);
 /// Before a node that was not reached is asked again.
 const PAUSE: Duration = Duration::from_millis(250);
 /// For how long a server is still heard that takes nothing more.

@@ -1,5 +1,7 @@
 //! Connections through another node, over a link that loses requests and answers.
 
+use std::ops::Range;
+
 use platform::SeededEntropy;
 use tokio::sync::mpsc;
 use transport::Service;
@@ -31,6 +33,46 @@ impl Dns for World {
 
 /// Loses a quarter of the requests, and of another quarter the answer.
 struct Lossy(Arc<Tunnels>, Arc<dyn Entropy>);
+
+/// A link that carries nothing during an outage.
+struct Interrupted {
+    link: Arc<dyn Rpc>,
+    outage: Range<Instant>,
+    is_remote: bool,
+}
+
+#[async_trait]
+impl Rpc for Interrupted {
+    fn node(&self) -> NodeId {
+        self.link.node()
+    }
+
+    async fn call(
+        &self,
+        to: NodeId,
+        class: Class,
+        service: ServiceId,
+        request: Bytes,
+        limit: Duration,
+    ) -> Result<Bytes, CallError> {
+        if self.is_reachable(to) {
+            let answer = self.link.call(to, class, service, request, limit).await;
+            if self.is_reachable(to) {
+                return answer;
+            }
+        }
+        sleep(limit).await;
+        Err(CallError::NoAnswer(to))
+    }
+
+    fn is_reachable(&self, _: NodeId) -> bool {
+        !self.outage.contains(&Instant::now())
+    }
+
+    fn is_remote(&self, _: NodeId) -> bool {
+        self.is_remote
+    }
+}
 
 #[async_trait]
 impl Rpc for Lossy {
@@ -107,6 +149,43 @@ async fn a_connection_stays_while_it_is_wanted_and_no_longer() {
         tunnels.close_forsaken();
         let mut server = servers.recv().await.unwrap();
         assert_eq!(timeout(WAIT, server.read(&mut [0])).await.unwrap().unwrap(), 0);
+    }
+}
+
+/// Nodes whose link fails after [`WAIT`].
+fn with_outage(length: Duration, is_remote: bool) -> (Through, mpsc::UnboundedReceiver<DuplexStream>, Instant) {
+    let (mut through, _, servers) = nodes(1);
+    let begin = Instant::now() + WAIT;
+    through.rpc = Arc::new(Interrupted {
+        link: through.rpc,
+        outage: begin..begin + length,
+        is_remote,
+    });
+    (through, servers, begin)
+}
+
+#[tokio::test(start_paused = true)]
+async fn connections_and_lookups_end_soon_after_a_node_of_the_site_dies() {
+    let (through, _servers, begin) = with_outage(10 * ABANDONED_AFTER, false);
+    let mut client = through.connect(server(25)).await.unwrap();
+    assert_eq!(client.read(&mut [0]).await.unwrap(), 0);
+    assert!(begin.elapsed() < Duration::from_secs(7), "{:?}", begin.elapsed());
+
+    let begin = Instant::now();
+    let (opened, found) = tokio::join!(through.connect(server(25)), through.addresses("mx.example"));
+    assert!(opened.is_err() && matches!(found, Err(DnsError::Unavailable(_))));
+    assert!(begin.elapsed() < Duration::from_secs(7), "{:?}", begin.elapsed());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_connection_outlives_a_pause_within_the_site_and_an_outage_between_sites() {
+    for (seconds, is_remote) in [(3, false), (40, true)] {
+        let (through, mut servers, begin) = with_outage(Duration::from_secs(seconds), is_remote);
+        let mut client = through.connect(server(25)).await.unwrap();
+        let mut server = servers.recv().await.unwrap();
+        tokio::time::sleep_until(begin).await;
+        server.write_all(b"2").await.unwrap();
+        assert_eq!(client.read_u8().await.unwrap(), b'2');
     }
 }
 
