@@ -23,7 +23,7 @@ fn an_index_is_private_even_if_it_was_world_readable() {
     let directory = tempfile::tempdir().unwrap();
     let paths = [directory.path().join("index"), directory.path().join("index/db")];
     for _ in 0..2 {
-        drop(SledEngine::open(&paths[0], CACHE).unwrap());
+        drop(reopen(&paths[0], CACHE));
         let modes = paths.each_ref().map(|path| fs::metadata(path).unwrap().mode() & 0o777);
         assert_eq!(modes, [0o700, 0o600]);
         for path in &paths {
@@ -116,16 +116,18 @@ fn with_a_row_that_cannot_be(path: &Path) -> SledEngine {
 }
 
 /// Opens an index that this process had open, see [`reopen`].
-fn open_again(path: &Path) -> (SledEngine, Option<Quarantined>) {
+fn once_unlocked<T>(open: impl Fn() -> Result<T, KvError>) -> Result<T, KvError> {
     for _ in 0..500 {
-        match SledEngine::open_or_quarantine(path, CACHE) {
-            Err(error) if error.to_string().contains("lock") => {
-                std::thread::sleep(Duration::from_millis(10));
-            }
-            opened => return opened.unwrap(),
+        match open() {
+            Err(error) if error.to_string().contains("acquire lock") => std::thread::sleep(Duration::from_millis(10)),
+            opened => return opened,
         }
     }
     panic!("sled does not let go of its lock");
+}
+
+fn open_again(path: &Path) -> (SledEngine, Option<Quarantined>) {
+    once_unlocked(|| SledEngine::open_or_quarantine(path, CACHE)).unwrap()
 }
 
 #[test]
@@ -205,7 +207,7 @@ fn damage_that_is_met_while_the_index_is_used_is_remembered_and_verified_at_the_
         .unwrap()
         .set_modified(written)
         .unwrap();
-    let engine = match SledEngine::open_told(&path, 1 << 18, Values::default()) {
+    let engine = match once_unlocked(|| SledEngine::open_told(&path, 1 << 18, Values::default())) {
         Ok((engine, was_closed)) => {
             assert!(was_closed);
             engine
