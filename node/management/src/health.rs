@@ -217,10 +217,11 @@ pub(crate) fn few_voters(planned: &[GroupRow], sites: &[SiteRow]) -> Vec<Check> 
 
 fn of_blobs(cluster: &Cluster, blobs: &BlobStatus, checks: &mut Vec<Check>) {
     if blobs.under_replicated > 0 {
-        checks.push(
-            HealthCode::BlobsUnderReplicated
-                .check(format!("{} messages are under-replicated.", blobs.under_replicated)),
-        );
+        let messages = match blobs.under_replicated {
+            1 => "1 message is".to_string(),
+            count => format!("{count} messages are"),
+        };
+        checks.push(HealthCode::BlobsUnderReplicated.check(format!("{messages} under-replicated.")));
         // Only the leaders know; and who lacks nothing any more is of no interest.
         let groups = cluster.groups.list();
         let deaf: BTreeSet<NodeId> = groups
