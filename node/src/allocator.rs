@@ -11,6 +11,9 @@ use tokio::time::Instant;
 
 /// How long freed memory is kept for reuse. Reason: memory that is used again costs a page fault for each 4 KiB.
 const DELAY_MS: u16 = 250;
+/// Reason: a release costs more than the rest of an idle wake-up. A busy thread parks so often within the delay, and an
+/// idle one in a few seconds.
+const PARKS_PER_RELEASE: u32 = 48;
 /// How long a thread of the blocking pool waits for a job before it exits. Reason: each keeps about 1 MB of stack and
 /// partly used pages. Idle threads take jobs in turns, so with tokio's 10 s a few jobs a second keep dozens alive. It is
 /// above the 2 s between an idle node's jobs, each of which would otherwise start a thread.
@@ -36,8 +39,19 @@ pub(crate) fn purge_immediately() {
     }
 }
 
-/// Frees this thread's empty pages and purges what has been free for the delay. For a thread that is about to wait.
-pub(crate) fn release() {
+/// For a worker thread of the runtime that is about to wait.
+pub(crate) fn release_on_park() {
+    thread_local! {
+        static PARKS: Cell<u32> = const { Cell::new(0) };
+    }
+    PARKS.set((PARKS.get() + 1) % PARKS_PER_RELEASE);
+    if PARKS.get() == 0 {
+        release();
+    }
+}
+
+/// Frees this thread's empty pages and purges what has been free for the delay.
+fn release() {
     thread_local! {
         static LAST: Cell<Option<Instant>> = const { Cell::new(None) };
     }

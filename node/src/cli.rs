@@ -44,8 +44,9 @@ pub fn main() -> ExitCode {
 /// Runs a command on a new runtime, and reports its failure.
 fn run_to_exit(mut builder: Builder, command: impl Future<Output = Result<(), Failure>>, json: bool) -> ExitCode {
     allocator::configure();
+    worker::Ticks::share_origin();
     builder
-        .on_thread_park(allocator::release)
+        .on_thread_park(allocator::release_on_park)
         .thread_keep_alive(allocator::THREAD_KEEP_ALIVE);
     let runtime = match builder.enable_all().build() {
         Ok(runtime) => runtime,

@@ -103,6 +103,7 @@ struct Inner {
     group_locks: Mutex<BTreeMap<GroupId, Arc<tokio::sync::Mutex<()>>>>,
     /// When this router was created.
     started_at: Instant,
+    ticks: worker::Ticks,
 }
 
 /// How this node serves a group.
@@ -182,6 +183,7 @@ impl GroupRouter {
             remote_merge_at: Mutex::default(),
             group_locks: Mutex::default(),
             started_at: Instant::now(),
+            ticks: worker::Ticks::default(),
         };
         Self { inner: Arc::new(inner) }
     }

@@ -13,7 +13,8 @@ use bytes::{Bytes, BytesMut};
 use core_types::NodeId;
 use core_types::limits::{FRAME_BYTES_MAX, JOIN_BYTES_MAX, PEER_CLASS_BYTES_MAX};
 use futures_util::FutureExt;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
+use worker::Ticks;
 
 use crate::channel::{self, Channel, Kind, Message};
 use crate::flow::{Direction, unless_stalled};
@@ -230,8 +231,9 @@ async fn announce_routes(link: &Link) {
 /// Keep-alives bring something every half second; a peer that is silent for two looks is gone or cut off.
 async fn watch_idle(inner: &Arc<Inner>, link: &Arc<Link>) {
     let (mut received, mut silent_ticks) = (0, 0_u32);
+    let ticks = Ticks::default();
     loop {
-        sleep(SILENCE_TICK).await;
+        ticks.next_spaced(SILENCE_TICK).await;
         let now = link.received_count();
         silent_ticks = if now == received {
             silent_ticks.saturating_add(1)

@@ -4,6 +4,7 @@
 //! waits with [`Worker::tick`]. Times come from tokio's clock.
 
 mod idle_gate;
+mod ticks;
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -15,20 +16,20 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, Sleep};
 
 pub use crate::idle_gate::IdleGate;
+pub use crate::ticks::Ticks;
 
 /// The workers of one node.
 #[derive(Debug, Default)]
 pub struct Workers {
     histories: Mutex<BTreeMap<String, Arc<Mutex<History>>>>,
-    /// The time from which all workers count their ticks.
-    origin: OnceLock<Instant>,
+    ticks: OnceLock<Ticks>,
 }
 
 /// A loop's entry in [`Workers`]. The loop counts as stopped once this is dropped.
 #[derive(Debug)]
 pub struct Worker {
     history: Arc<Mutex<History>>,
-    origin: Instant,
+    ticks: Ticks,
 }
 
 /// One pass of a loop. It ends when it is dropped.
@@ -84,7 +85,7 @@ impl Workers {
     pub fn register(&self, name: &str) -> Worker {
         Worker {
             history: Arc::clone(self.histories.lock().entry(name.to_owned()).or_default()),
-            origin: *self.origin.get_or_init(Instant::now),
+            ticks: *self.ticks.get_or_init(Ticks::default),
         }
     }
 
@@ -112,14 +113,9 @@ impl Workers {
 }
 
 impl Worker {
-    /// Sleeps until the next multiple of `period`, so for `period` at most.
-    ///
-    /// Waking a thread costs more than most idle passes. Workers whose periods are multiples of 250 ms share their
-    /// wake-ups.
+    /// Sleeps until the next multiple of `period`, so for `period` at most. All workers count from the same origin.
     pub fn tick(&self, period: Duration) -> Sleep {
-        let now = Instant::now();
-        let past = (now - self.origin).as_nanos() % period.as_nanos().max(1);
-        tokio::time::sleep_until(now + (period - Duration::from_nanos(u64::try_from(past).unwrap_or(0))))
+        self.ticks.next(period)
     }
 
     /// Starts a run.

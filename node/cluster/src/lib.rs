@@ -128,8 +128,13 @@ impl Cluster {
     }
 
     /// The stored value of a cluster setting, from the local replica of the directory.
-    async fn setting(&self, name: &str) -> Result<Option<String>, LookupError> {
+    pub async fn setting(&self, name: &str) -> Result<Option<String>, LookupError> {
         self.store.directory().query(|reader| reader.setting(name)).await
+    }
+
+    /// The log index that the local replica of the directory has applied. What it holds changes only with that.
+    pub fn directory_index(&self) -> Option<u64> {
+        self.groups.group(GroupId::DIRECTORY)?.applied_index()
     }
 
     /// Wakes the tasks that wait for a change of replicas or connections.

@@ -265,7 +265,7 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
             }
         }
         run.finish();
-        worker.tick(PAUSE).await;
+        worker.tick(gate.pause(PAUSE)).await;
     }
 }
 
@@ -557,7 +557,7 @@ const SPREAD_INTERVAL: Duration = Duration::from_secs(10);
 const DRAIN_SPREAD_INTERVAL: Duration = Duration::from_secs(1);
 /// A group frees the slots of retired replicas once more than these are taken. The rest is room for removed nodes.
 const SLOTS_KEPT: usize = 16;
-/// Between two rounds.
+/// Between two rounds, while something changes.
 const PAUSE: Duration = Duration::from_millis(250);
 
 #[cfg(test)]

@@ -26,6 +26,7 @@ use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 use transport::{Rpc as _, ServiceId};
+use worker::IdleGate;
 
 use crate::Cluster;
 use crate::error::ClusterError;
@@ -77,11 +78,17 @@ pub(crate) fn spawn_all(cluster: &Arc<Cluster>, tasks: &mut JoinSet<()>) {
     let cluster = Arc::clone(cluster);
     let worker = cluster.workers.register("mirrors");
     tasks.spawn(async move {
-        let mut last_poll = None;
+        let (mut last_poll, mut gate) = (None, IdleGate::default());
+        let mut may_have_mirrors = true;
         loop {
             worker.tick(POLL_INTERVAL).await;
+            if !gate.is_due(cluster.directory_index()) && !may_have_mirrors {
+                continue;
+            }
             let run = worker.start();
-            if let Err(error) = poll_mirrors(&cluster, &mut last_poll).await {
+            let polled = poll_mirrors(&cluster, &mut last_poll).await;
+            may_have_mirrors = !matches!(polled, Ok(0));
+            if let Err(error) = polled {
                 run.fail(&error);
                 tracing::debug!(%error, "cannot poll the mirrors now");
             }
@@ -93,7 +100,8 @@ pub(crate) fn spawn_all(cluster: &Arc<Cluster>, tasks: &mut JoinSet<()>) {
 type LastPoll = Option<(Instant, Vec<NodeId>)>;
 
 /// Starts the failovers that are due, refreshes the mirrors' lag, and deletes the replicas of ended mirrors.
-async fn poll_mirrors(cluster: &Arc<Cluster>, last_poll: &mut LastPoll) -> Result<(), AdminError> {
+/// Returns the number of mirrors that concern this site.
+async fn poll_mirrors(cluster: &Arc<Cluster>, last_poll: &mut LastPoll) -> Result<usize, AdminError> {
     let mut layout = read_layout(cluster).await?;
     layout
         .mirrors
@@ -116,7 +124,8 @@ async fn poll_mirrors(cluster: &Arc<Cluster>, last_poll: &mut LastPoll) -> Resul
     }
     decommission::remove_ended_mirrors(cluster, &layout)
         .await
-        .map_err(failed)
+        .map_err(failed)?;
+    Ok(layout.mirrors.len())
 }
 
 async fn read_layout(cluster: &Cluster) -> Result<ClusterLayout, AdminError> {

@@ -24,6 +24,7 @@ use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{sleep, timeout};
 use transport::{NodeIdentity, Socket};
 use uplink::Uplinks;
+use worker::IdleGate;
 
 /// The cluster's edges, in the order in which they were added.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -96,17 +97,19 @@ impl Edges {
     pub fn run(self: Arc<Self>) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             let worker = self.host.cluster.workers.register("edges");
-            let mut tasks = JoinSet::new();
+            let (mut tasks, mut gate) = (JoinSet::new(), IdleGate::default());
             loop {
                 let run = worker.start();
-                match self.load().await {
-                    Ok(record) => {
-                        let clients = self.reconcile(record.value.edges, &mut tasks);
-                        self.publish(&clients);
+                if gate.is_due(self.host.cluster.directory_index()) || !self.clients.lock().is_empty() {
+                    match self.load().await {
+                        Ok(record) => {
+                            let clients = self.reconcile(record.value.edges, &mut tasks);
+                            self.publish(&clients);
+                        }
+                        // The replica is not open yet, or is being repaired.
+                        Err(RecordError::Lookup(_)) => {}
+                        Err(error) => run.fail(&error),
                     }
-                    // The replica is not open yet, or is being repaired.
-                    Err(RecordError::Lookup(_)) => {}
-                    Err(error) => run.fail(&error),
                 }
                 run.finish();
                 tokio::select! {

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use admin_api::backup::TARGET;
 use backup::schedule::Schedule;
 use cluster::Cluster;
 use tokio::task::JoinSet;
@@ -15,6 +16,11 @@ pub(super) fn start(cluster: &Arc<Cluster>, tasks: &mut JoinSet<()>) {
         let mut failed_in_epoch = None;
         loop {
             tokio::time::sleep(POLL_INTERVAL).await;
+            // Costs far less than the schedule's request for the settings.
+            if matches!(cluster.setting(TARGET.name).await, Ok(None)) {
+                schedule = Schedule::new(&cluster.config.data_dir);
+                continue;
+            }
             let epoch = cluster.uplinks.epoch();
             // A line has failed or returned since the failed run began.
             if failed_in_epoch.take_if(|failed| *failed != epoch).is_some() {

@@ -16,6 +16,7 @@ use state::Refusal;
 use state::records::Scope;
 use tokio::time::{Instant, sleep};
 use uplink::TargetKind;
+use worker::IdleGate;
 
 use crate::addresses::{NodeAddresses, View};
 use crate::authority::{Catalog, Key};
@@ -47,10 +48,12 @@ pub(crate) async fn follow(zones: Arc<Zones>) {
     let serves = !zones.cluster.config.listen.dns.is_empty();
     let mut built: Option<(Arc<Snapshot>, View, Arc<Plan>, u32)> = None;
     let (mut read_at, mut is_confirmed) = (Instant::now(), false);
-    let mut outdated = None;
+    let (mut outdated, mut gate) = (None, IdleGate::default());
     loop {
         let (run, begin) = (worker.start(), Instant::now());
-        if begin >= read_at {
+        // Only a node that serves or sends records reads more than its replica of the directory.
+        let reads_more = serves || zones.snapshot().is_none_or(|known| known.sends_updates());
+        if begin >= read_at && (gate.is_due(zones.cluster.directory_index()) || reads_more) {
             // Before the read, so that the snapshot is at least as new as the check.
             let checked = zones.shared().outdated.clone();
             if checked != outdated {

@@ -3,7 +3,8 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use tokio::time::{Instant, MissedTickBehavior};
+use tokio::time::Instant;
+use worker::Ticks;
 
 use super::{Groups, HELD_LOG_FACTOR, Inner};
 use crate::group::Group;
@@ -15,6 +16,7 @@ const SCRUB_PARTS: u32 = 8;
 /// index: one that hangs is damaged, too. One that holds every thread of the runtime is not seen from here
 /// ([`crate::index::SledEngine::watch`]).
 pub(super) async fn watch_index(inner: Weak<Inner>) {
+    let ticks = Ticks::default();
     loop {
         let Some(present) = inner.upgrade() else { return };
         if let Some(reason) = present.dependencies.engine.damage() {
@@ -25,7 +27,7 @@ pub(super) async fn watch_index(inner: Weak<Inner>) {
         }
         let pause = present.config.maintenance_interval;
         drop(present);
-        tokio::time::sleep(pause).await;
+        ticks.next(pause).await;
     }
 }
 
@@ -144,14 +146,15 @@ pub(super) async fn maintain(inner: Weak<Inner>) {
     let Some(config) = inner.upgrade().map(|inner| Arc::clone(&inner.config)) else {
         return;
     };
-    let mut ticks = tokio::time::interval(config.maintenance_interval);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let ticks = Ticks::default();
+    let mut tick = tokio::time::sleep(Duration::ZERO);
     let mut digests_at = Instant::now() + config.digest_interval;
     // Not on all nodes at once: were a defect to make all replicas look corrupt, the first to go leaves too few voters for the next.
     let part = u32::try_from(config.node.0 % u64::from(SCRUB_PARTS)).unwrap_or(0);
     let (mut scrubbed, mut scrub_at) = (0, Instant::now() + config.scrub_interval * part / SCRUB_PARTS);
     loop {
-        ticks.tick().await;
+        tick.await;
+        tick = ticks.next_spaced(config.maintenance_interval);
         let Some(inner) = inner.upgrade() else { return };
         let groups = Groups {
             inner: Arc::clone(&inner),

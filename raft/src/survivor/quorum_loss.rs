@@ -23,6 +23,7 @@ use tokio::sync::watch;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, Interval, MissedTickBehavior};
 use transport::Class;
+use worker::Ticks;
 
 use super::error::SurvivorError;
 use super::follower::Follower;
@@ -136,7 +137,7 @@ impl GroupRouter {
             // Each group has its own task, so that a long merge delays no other group.
             let mut tasks = JoinSet::new();
             let mut watchers: BTreeMap<GroupId, AbortHandle> = BTreeMap::new();
-            let mut polls = poll_interval(self.inner.started_at);
+            let mut polls = poll_interval(self.inner.ticks);
             loop {
                 polls.tick().await;
                 while tasks.try_join_next().is_some() {}
@@ -166,7 +167,7 @@ impl GroupRouter {
         self.inner.barriers.raise(id);
         let mut absent = AbsentSurvivors::new();
         let mut clearing = JoinSet::new();
-        let mut polls = poll_interval(self.inner.started_at);
+        let mut polls = poll_interval(self.inner.ticks);
         loop {
             polls.tick().await;
             let current = *settings.borrow();
@@ -206,8 +207,8 @@ impl GroupRouter {
 }
 
 /// Ticks at once, and then together with all others of the same origin, so that an idle node wakes only once.
-fn poll_interval(origin: Instant) -> Interval {
-    let mut polls = tokio::time::interval_at(origin, POLL_INTERVAL);
+fn poll_interval(ticks: Ticks) -> Interval {
+    let mut polls = tokio::time::interval_at(ticks.origin(), POLL_INTERVAL);
     polls.set_missed_tick_behavior(MissedTickBehavior::Skip);
     polls
 }
@@ -361,7 +362,7 @@ impl GroupRouter {
         let Some(after) = after else {
             return std::future::pending().await;
         };
-        let mut polls = poll_interval(self.inner.started_at);
+        let mut polls = poll_interval(self.inner.ticks);
         loop {
             polls.tick().await;
             self.record_lost_replicas(group, detector, after).await;

@@ -19,7 +19,7 @@ use tokio::sync::Notify;
 use tokio::sync::broadcast::error::RecvError;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout_at};
-use worker::Worker;
+use worker::{Ticks, Worker};
 
 use crate::agenda::Agenda;
 use crate::filing::{self, FILING};
@@ -193,6 +193,7 @@ impl Outbox {
 
     async fn watch_groups(&self) {
         let (mut watched, mut watchers) = (BTreeSet::new(), JoinSet::new());
+        let ticks = Ticks::default();
         loop {
             while let Some(Ok(group)) = watchers.try_join_next() {
                 watched.remove(&group);
@@ -208,7 +209,7 @@ impl Outbox {
                     });
                 }
             }
-            tokio::time::sleep(GROUPS_INTERVAL).await;
+            ticks.next(GROUPS_INTERVAL).await;
         }
     }
 

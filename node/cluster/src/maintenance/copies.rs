@@ -24,7 +24,7 @@ use tokio::sync::broadcast::error::RecvError;
 use tokio::sync::{OwnedMutexGuard, watch};
 use tokio::time::Instant;
 use transport::Rpc;
-use worker::Run;
+use worker::{IdleGate, Run};
 
 use self::checkpoints::Tracked;
 use crate::Cluster;
@@ -356,13 +356,12 @@ fn replica_state(cluster: &Cluster) -> ReplicaState {
 /// quickly.
 pub(crate) async fn watch_replicas(cluster: Arc<Cluster>) {
     let worker = cluster.workers.register("blob-repair-trigger");
-    let mut before = replica_state(&cluster);
+    let mut gate = IdleGate::default();
+    gate.note(replica_state(&cluster));
     loop {
-        worker.tick(REPLICA_POLL).await;
+        worker.tick(gate.pause(REPLICA_POLL)).await;
         let _run = worker.start();
-        let now = replica_state(&cluster);
-        if now != before {
-            before = now;
+        if gate.note(replica_state(&cluster)) {
             cluster.notify_replica_change();
         }
     }
@@ -384,5 +383,5 @@ const REPAIR_EVERY: Duration = Duration::from_secs(2);
 const REPAIR_FIRST: Duration = Duration::from_millis(500);
 /// The timeout of a read barrier.
 const BARRIER_TIMEOUT: Duration = Duration::from_secs(5);
-/// Between two checks of memberships and connections.
+/// Between two checks of memberships and connections, while they change.
 const REPLICA_POLL: Duration = Duration::from_millis(250);

@@ -131,7 +131,7 @@ pub(super) async fn run(cluster: Arc<Cluster>) {
     let mut transfers = Transfers::default();
     for (sequence, interval) in (0_u64..).zip(INTERVALS_MILLIS.into_iter().cycle()) {
         monitor.start_probe(&cluster, sequence);
-        let due = Instant::now() + Duration::from_millis(interval);
+        let due = Instant::now() + Duration::from_millis(interval) * monitor.slowdown();
         let timer = cluster.health.vitals.thread_timer.get();
         let timer = timer.map(|start| start(due - Instant::now()));
         sleep_until(due).await;
@@ -237,11 +237,18 @@ struct Monitor {
     probes_write: bool,
     /// Consecutive samples during which the disk was written.
     writing_samples: u32,
+    /// Consecutive samples during which it was not.
+    idle_samples: u32,
     /// Consecutive failed probes, and the last error.
     failures: Option<(u32, String)>,
 }
 
 impl Monitor {
+    /// By how much the time between two samples is multiplied.
+    fn slowdown(&self) -> u32 {
+        if self.idle_samples >= SLOWDOWN_SAMPLES { 2 } else { 1 }
+    }
+
     fn start_probe(&mut self, cluster: &Cluster, sequence: u64) {
         let started = Instant::now();
         if cluster.health.vitals.is_probe_requested.swap(false, Ordering::Relaxed)
@@ -257,12 +264,11 @@ impl Monitor {
             self.last_active = Some(started);
         }
         let is_active = self.probes_write || is_recent(self.last_active);
-        self.writing_samples = if is_active {
-            self.writing_samples.saturating_add(1)
-        } else {
-            0
+        (self.writing_samples, self.idle_samples) = match is_active {
+            true => (self.writing_samples.saturating_add(1), 0),
+            false => (0, self.idle_samples.saturating_add(1)),
         };
-        if self.probe.is_empty() && (is_active || sequence.is_multiple_of(IDLE_SAMPLES)) {
+        if self.probe.is_empty() && (is_active || sequence.is_multiple_of((IDLE_SAMPLES / self.slowdown()).into())) {
             let probe = cluster.groups.probe_disk(self.probes_write);
             self.probe_started = Some(started);
             self.probe.spawn(async move { (probe.await, started.elapsed()) });
@@ -307,8 +313,10 @@ impl Monitor {
 
 /// Between two samples. They vary, so that periodic pauses of the process cannot fall between them.
 const INTERVALS_MILLIS: [u64; 5] = [330, 570, 410, 650, 490];
-/// An idle node probes its disk once in so many samples, and writes nothing.
-const IDLE_SAMPLES: u64 = 4;
+/// An idle node probes its disk once in the time of so many samples, and writes nothing.
+const IDLE_SAMPLES: u32 = 4;
+/// After so many idle samples, a node takes half as many.
+const SLOWDOWN_SAMPLES: u32 = 20;
 /// A write of the log that takes so long makes the probes write too.
 const DOUBTFUL_LOG_DELAY: Duration = Duration::from_millis(100);
 /// How long probes go on after the last reason for them.

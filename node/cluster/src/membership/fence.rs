@@ -312,9 +312,11 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
                 cluster.groups.next_heartbeat().await;
             }
             report_position(&cluster, &mut reports).await;
-            let fence = Arc::clone(&cluster.fence);
-            let disk = Arc::clone(&cluster.disk);
-            cluster.log.pool().execute(Box::new(move || fence.write(disk.as_ref())));
+            if !cluster.fence.remembered().is_written {
+                let fence = Arc::clone(&cluster.fence);
+                let disk = Arc::clone(&cluster.disk);
+                cluster.log.pool().execute(Box::new(move || fence.write(disk.as_ref())));
+            }
         }
         run.finish();
         worker

@@ -36,8 +36,7 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
     let mut gate = IdleGate::default();
     let mut state = Retirement::default();
     loop {
-        let directory = cluster.groups.group(GroupId::DIRECTORY);
-        if gate.is_due(directory.map(|directory| directory.applied_index())) {
+        if gate.is_due(cluster.directory_index()) {
             let run = worker.start();
             if let Err(error) = state.round(&cluster).await {
                 run.fail(&error);
