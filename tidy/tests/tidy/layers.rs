@@ -131,6 +131,7 @@ const SIDEWAYS: &[(&str, &str)] = &[
     ("files", "identity"),
     ("queue", "relay"),
     ("queue", "mailauth"),
+    ("transport", "worker"),
     ("raft", "consensus"),
     ("blobstore", "consensus"),
     ("smtp_proto", "sasl"),
