@@ -62,6 +62,7 @@ class Machines(Site):
             self.everpost("domain", "add", DOMAIN)
             for user in range(1, users + 1):
                 self.add_user(user)
+            wait_for("the voters", self.has_voters, 60, 0.2)
             self.wait_equal()
         except Exception:
             self.show_logs()
@@ -69,6 +70,11 @@ class Machines(Site):
             self.close(False)
             raise
         print(f"        {nodes} machines, {users} users, {self.dir}, ready after {time.monotonic() - begin:.1f} s", flush=True)
+
+    def has_voters(self):
+        """A node that has joined is a learner at first. Until it votes, a cut leaves neither side a quorum."""
+        groups = [group for group in self.status(1)["groups"] if group["group"] != 0 and group["role"] != "remote"]
+        return all(len(group["voters"]) >= min(self.replica_count(1), 3) for group in groups)
 
     def lan(self, number):
         """The switch of a machine, and how the addresses there begin."""
