@@ -442,7 +442,8 @@ fn shown(group: GroupId, entry: &QueueEntry, standing: Standing) -> api::QueueEn
         recipients: entry.recipients.iter().map(shown_recipient).collect(),
         size: entry.size,
         state: state_of(standing),
-        attempts: entry.attempts,
+        // The entry counts an attempt under its first lease only when that attempt ends.
+        attempts: entry.attempts.max(u32::from(attempt.is_some())),
         created: entry.created.0,
         next_attempt: entry.next_attempt.0,
         expires: entry.deadline().0,

@@ -124,6 +124,29 @@ async fn what_the_filter_holds_is_found_only_by_its_id() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_attempt_under_way_is_counted_with_either_kind_of_lease() {
+    let (test, context, _) = site().await;
+    queued(&test, "a@here.example", &["x@one.example"]).await;
+    let group = GroupId(found(&context, json!({})).await.entries[0].group);
+    let read = test
+        .store
+        .groups()
+        .query(group, |view| Reader::new(view).queue(None, 1));
+    let mut entry = read.await.unwrap().remove(0);
+    entry.attempt = Some((core_types::NodeId(1), UnixMillis(1)));
+    for (stored, standing, expected) in [
+        (0, Standing::UnderWay, 1),
+        (1, Standing::UnderWay, 1),
+        (2, Standing::UnderWay, 2),
+        // A first lease that expired unused.
+        (0, Standing::Waiting, 0),
+    ] {
+        entry.attempts = stored;
+        assert_eq!(shown(group, &entry, standing).attempts, expected, "{standing:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_filter_that_makes_no_sense_is_refused() {
     let (_test, context, _) = site().await;
     for (filter, kind) in [
