@@ -406,7 +406,7 @@ async fn reconcile(
         }
     }
     for node in new {
-        tracing::info!(group = %id, %node, "replica added");
+        tracing::info!(group = %id, %node, "adding a replica");
         group.add_learner(node).await?;
     }
     if !departed.is_empty() {
@@ -440,7 +440,7 @@ async fn reconcile(
         Step::Done | Step::Wait(_) => {}
         Step::TransferLeader(to) => group.transfer_leader(to).await?,
         Step::Voters(voters) => {
-            tracing::info!(group = %id, ?voters, "voters changed");
+            tracing::info!(group = %id, ?voters, "changing the voters");
             group.change_voters_keeping(&voters, membership.index).await?;
         }
     }
