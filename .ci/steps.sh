@@ -19,28 +19,12 @@ need_build() {
 }
 
 compile_release() {
-    local artifacts linked
-    artifacts=$(cargo build --release --locked --quiet --message-format json-render-diagnostics) &&
-        cp target/release/everpost "$1" &&
-        linked=$(cargo tree --locked -e normal,no-proc-macro --prefix none --format '{lib}' | awk 'NF {print $1}') &&
-        grep -o '[^"]*\.rlib' <<<"$artifacts" | crate_sizes | grep -wF "$linked" >"$1/crate-sizes"
-}
-
-# Reads paths of rlibs, and prints the bytes of code and data in each with the crate's name.
-crate_sizes() {
-    local rlib name
-    while read -r rlib; do
-        name=${rlib##*/lib}
-        size --totals "$rlib" 2>/dev/null | awk -v name="${name%%[-.]*}" 'END {print $1 + $2, name}'
-    done
-    return 0
+    cargo build --release --locked --quiet && cp target/release/everpost "$1"
 }
 
 release_size() {
     local bytes
     bytes=$(stat -c %s "$OUT/release/everpost") || return
-    echo "the ten largest crates, before the linker drops unused code:"
-    sort -rn "$OUT/release/crate-sizes" | awk 'NR <= 10 {printf "%6.1f MB  %s\n", $1 / 1e6, $2}'
     echo "the release binary has $bytes bytes; the limit is $RELEASE_BYTES_MAX"
     [ "$bytes" -le "$RELEASE_BYTES_MAX" ]
 }
