@@ -80,7 +80,19 @@ def test_the_node_starts(node):
 
 
 def test_mail_calendars_contacts_and_records_are_there(node, expected):
-    assert_views(read_views(node, expected["level"]), expected["views"])
+    grown = wait_for_collectors(node) if expected["level"] >= 8 else set()
+    found = read_views(node, expected["level"])
+    for account, released in zip(found["account list"], expected["views"]["account list"], strict=True):
+        if account["address"] in grown:
+            assert 0 < account["used_bytes"] - released["used_bytes"] < 200, account
+            account["used_bytes"] = released["used_bytes"]
+    assert_views(found, expected["views"])
+
+
+def wait_for_collectors(node):
+    """Their servers are down, so each stores an error, which counts towards its account. Returns the addresses."""
+    wait_for("the collectors' errors", lambda: all(it["problem"] for it in node.json("collector", "list")), 60)
+    return {collector["account"] for collector in node.json("collector", "list")}
 
 
 def test_passwords_tokens_and_links_work(node, expected):
