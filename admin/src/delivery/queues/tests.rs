@@ -92,19 +92,25 @@ async fn entries_are_found_by_what_they_are_and_come_in_pages() {
     assert_eq!(ids, in_order);
 }
 
-#[tokio::test(start_paused = true)]
-async fn what_the_filter_holds_is_found_only_by_its_id() {
-    let (test, context, _) = site().await;
-    queued(&test, "a@here.example", &["x@one.example"]).await;
-    let group = GroupId(found(&context, json!({})).await.entries[0].group);
+/// Queues one message, and returns its stored entry.
+async fn one_entry(test: &TestStore, context: &Context) -> (GroupId, QueueEntry) {
+    queued(test, "a@here.example", &["x@one.example"]).await;
+    let group = GroupId(found(context, json!({})).await.entries[0].group);
     let read = test
         .store
         .groups()
         .query(group, |view| Reader::new(view).queue(None, 1));
+    (group, read.await.unwrap().remove(0))
+}
+
+#[tokio::test(start_paused = true)]
+async fn what_the_filter_holds_is_found_only_by_its_id() {
+    let (test, context, _) = site().await;
+    let (group, entry) = one_entry(&test, &context).await;
     let held = QueueEntry {
         id: QueueId([7; 16]),
         held: Some("held by a filter: virus: Eicar".to_owned()),
-        ..read.await.unwrap().remove(0)
+        ..entry
     };
     test.store
         .propose(group, MailboxOp::EnqueueAll(vec![held]))
@@ -126,13 +132,7 @@ async fn what_the_filter_holds_is_found_only_by_its_id() {
 #[tokio::test(start_paused = true)]
 async fn an_attempt_under_way_is_counted_with_either_kind_of_lease() {
     let (test, context, _) = site().await;
-    queued(&test, "a@here.example", &["x@one.example"]).await;
-    let group = GroupId(found(&context, json!({})).await.entries[0].group);
-    let read = test
-        .store
-        .groups()
-        .query(group, |view| Reader::new(view).queue(None, 1));
-    let mut entry = read.await.unwrap().remove(0);
+    let (group, mut entry) = one_entry(&test, &context).await;
     entry.attempt = Some((core_types::NodeId(1), UnixMillis(1)));
     for (stored, standing, expected) in [
         (0, Standing::UnderWay, 1),
