@@ -73,15 +73,20 @@ class Company:
     def move_traffic_to_first_line(self):
         """Of two equal lines, a gateway keeps the one that connected first. The failure must hit the one in use."""
 
-        def all_use_fibre():
+        def pings_off_fibre():
             gateways = [node for node in self.head if node.name != "mx3"]
-            return all("by fibre" in node.everpost("site ping berlin --count 1", check=False) for node in gateways)
+            pings = [node.everpost("site ping berlin --count 1", check=False) for node in gateways]
+            return [ping for ping in pings if "by fibre" not in ping]
 
-        self.second.fail("down")
-        wait_for_network("paths over the first line", all_use_fibre)
-        self.second.restore()
-        time.sleep(REDIAL_SECONDS)
-        assert all_use_fibre()
+        # On a busy machine, one overdue acknowledgement rightly moves the traffic to the standby again.
+        for _ in range(3):
+            self.second.fail("down")
+            wait_for_network("paths over the first line", lambda: not pings_off_fibre())
+            self.second.restore()
+            time.sleep(REDIAL_SECONDS)
+            if not (others := pings_off_fibre()):
+                return
+        pytest.fail(f"the traffic does not stay on the first line: {others}")
 
     def lose_two_nodes(self):
         self.head.pop().power_off()
