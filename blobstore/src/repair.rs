@@ -103,7 +103,7 @@ pub struct Repair {
     fetched: u64,
     /// With all, again and again.
     background: Option<Walk>,
-    /// When the next background page is due, and when a pass is to include the other nodes again.
+    /// When the next background page is due, and the earliest time of a pass that includes the other nodes.
     pass_at: Instant,
     peers_at: Instant,
     /// At a mirror: since when the neighbours have had nothing of what this node lacks.
@@ -334,19 +334,20 @@ impl Repair {
             }
         }
         self.copies.settle();
+        let whole_pass = REST_PER_BLOB.saturating_mul(u32::try_from(self.store.status().blobs).unwrap_or(u32::MAX));
         let is_healthy = !self.has_missing_blobs() && self.report() == RepairReport::default();
         if self.soon.is_none() && is_healthy && self.comparable(self.copies.due()).is_empty() {
             let now = Instant::now();
+            let large_store_delay = (whole_pass * PASSES_PER_PEER_PASS).saturating_sub(PEERS_INTERVAL);
             if now < self.pass_at {
                 return Ok(Compared::End);
-            } else if self.background.is_none() && now < self.peers_at {
+            } else if self.background.is_none() && now < self.peers_at + large_store_delay {
                 self.background = Some(Walk::new(BTreeSet::from([self.rpc.node()])));
             } else if self.background.is_none() {
                 self.peers_at = now + PEERS_INTERVAL;
             }
         }
         let compared = self.compare(references).await?;
-        let whole_pass = REST_PER_BLOB.saturating_mul(u32::try_from(self.store.status().blobs).unwrap_or(u32::MAX));
         let pages = u32::try_from(self.copies.total() / BLOB_PAGE_MAX as u64).unwrap_or(u32::MAX);
         if compared == Compared::End {
             self.pass_at = Instant::now() + whole_pass.min(REST_MAX);
@@ -550,6 +551,9 @@ const REST_PER_BLOB: Duration = Duration::from_millis(50);
 const REST_MAX: Duration = Duration::from_secs(3600);
 /// Between two background passes that include the other nodes, at least.
 const PEERS_INTERVAL: Duration = Duration::from_secs(600);
+/// In a large store, one background pass in so many includes the other nodes. Reason: it makes each of them check its
+/// files too.
+const PASSES_PER_PEER_PASS: u32 = 10;
 /// Blobs that come from another site at a time. Reason: each frame has to come in its time over a line of 256 KiB a second.
 const WAN_FETCHES: usize = 4;
 /// How long a mirror's node waits for the one that fetches for its site: that one's disk may be full. Reason: the largest message takes nearly as

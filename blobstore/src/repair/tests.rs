@@ -600,6 +600,30 @@ async fn a_healthy_node_rests_and_seldom_asks_its_peers() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_large_store_asks_its_peers_in_one_pass_of_ten() {
+    const BLOBS: u32 = 2400;
+    let mut cluster = Cluster::new(3).await;
+    cluster.deliver(&[1, 2, 3]).await;
+    cluster.round(NodeId(1)).await;
+    let node = cluster.nodes.get_mut(&NodeId(1)).unwrap();
+    for number in 1..BLOBS {
+        put(&node.store, format!("message {number} of another group").as_bytes())
+            .await
+            .unwrap();
+    }
+    let mut with_peers = Vec::new();
+    for pass in 1..=30 {
+        tokio::time::advance(REST_PER_BLOB * BLOBS).await;
+        cluster.net.asked.lock().clear();
+        while node.repair.compare_when_due(&cluster.referenced).await.unwrap() != Compared::End {}
+        if !cluster.net.asked.lock().is_empty() {
+            with_peers.push(pass);
+        }
+    }
+    assert_eq!(with_peers, [5, 15, 25]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_voter_that_receipts_name_in_advance_is_counted_and_fetches_the_blob() {
     let mut cluster = Cluster::new(3).await;
     let id = cluster.deliver(&[1, 2]).await;
