@@ -104,6 +104,8 @@ def measure_join(store: Store, _: int) -> Figures:
         wait_for("the fill", lambda: store.is_filled(2) and store.is_filled(3), HOURS, 2)
         wait_for("the votes", lambda: all(len(it["voters"]) == 3 for it in store.ask("group", "list")), HOURS, 2)
     store.wait_for_index()
+    # The new nodes still derive their column files, which the next step must not count.
+    wait_until_idle(store.pids, 5)
     disk = int(run("du", "-sB1", store.data(1), timeout=HOURS).split()[0])
     return {"Two nodes join at once, s": cost["s"], "Disk of a node, GB": disk / 1e9}
 
