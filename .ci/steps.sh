@@ -309,9 +309,14 @@ base_image() {
             -cf "$1/base.tar" . && rm -r "$1/root"
 }
 
+# The notices need `cargo metadata`, which reads more crates than a build downloads. The steps cannot download them.
+need_crates() {
+    cargo fetch --locked --quiet
+}
+
 # What packaging/release calls.
 need_release_tools() {
-    debian $(not_installed dpkg-dev:dpkg-shlibdeps podman:podman runc:runc) &&
+    need_crates && debian $(not_installed dpkg-dev:dpkg-shlibdeps podman:podman runc:runc) &&
         conda_forge target/release-tools mdbook syft actionlint
 }
 
@@ -345,7 +350,7 @@ unpack_cross_rust() (
 
 # target/rust-arm64/rustc compiles for arm64.
 need_arm64() {
-    debian $(
+    need_crates && debian $(
         not_installed gcc-aarch64-linux-gnu:aarch64-linux-gnu-gcc qemu-user:qemu-aarch64 dpkg-dev:dpkg-shlibdeps
         [ -e /usr/aarch64-linux-gnu/include/stdio.h ] || echo libc6-dev-arm64-cross
         for package in libedit2 libxml2 libz3-4; do
