@@ -23,7 +23,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use core_types::{Disk, NodeId, SiteId};
+use core_types::{BlockingPool, Disk, NodeId, SiteId};
 use parking_lot::{Mutex, MutexGuard};
 use raft::images::{IN_USE, OLDER_IMAGE};
 use raft::log::{GroupKey, LogPosition};
@@ -47,6 +47,8 @@ struct PeerPositions {
     nodes: BTreeMap<NodeId, LogPosition>,
     /// Whether the file has the current `nodes`.
     is_written: bool,
+    /// Whether a save is queued or running.
+    is_saving: bool,
     /// The position of this node that each peer has acknowledged since that peer started.
     reported: BTreeMap<NodeId, LogPosition>,
     /// For each peer, the nonce of the first start that this process saw, and whether the peer has restarted since.
@@ -76,6 +78,7 @@ impl Fence {
             remembered: Mutex::new(PeerPositions {
                 nodes: file.unwrap_or_default().nodes.into_iter().collect(),
                 is_written: true,
+                is_saving: false,
                 reported: BTreeMap::new(),
                 starts: BTreeMap::new(),
             }),
@@ -161,6 +164,22 @@ impl Fence {
         }
         self.mark_checked_by(node);
         true
+    }
+
+    /// Saves changed positions in the background. Saves share a temporary file, so only one runs at a time.
+    fn start_save(self: &Arc<Self>, disk: &Arc<dyn Disk>, pool: &dyn BlockingPool) {
+        {
+            let mut remembered = self.remembered();
+            if remembered.is_written || remembered.is_saving {
+                return;
+            }
+            remembered.is_saving = true;
+        }
+        let (fence, disk) = (Arc::clone(self), Arc::clone(disk));
+        pool.execute(Box::new(move || {
+            fence.write(disk.as_ref());
+            fence.remembered().is_saving = false;
+        }));
     }
 
     /// Saves the positions if they have changed.
@@ -312,11 +331,7 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
                 cluster.groups.next_heartbeat().await;
             }
             report_position(&cluster, &mut reports).await;
-            if !cluster.fence.remembered().is_written {
-                let fence = Arc::clone(&cluster.fence);
-                let disk = Arc::clone(&cluster.disk);
-                cluster.log.pool().execute(Box::new(move || fence.write(disk.as_ref())));
-            }
+            cluster.fence.start_save(&cluster.disk, cluster.log.pool().as_ref());
         }
         run.finish();
         worker
@@ -502,6 +517,33 @@ mod tests {
         let fence = Fence::open(&disk);
         assert_eq!(fence.remember(NodeId(2), at(4, 40, 1)), Some(at(3, 30, 20)));
         assert_eq!(fence.remember(NodeId(2), at(4, 40, 1)), Some(at(4, 40, 1)));
+    }
+
+    /// A pool whose jobs wait until the test runs them, as on a stalled disk.
+    #[derive(Default)]
+    struct StalledPool(Mutex<Vec<Box<dyn FnOnce() + Send>>>);
+
+    impl BlockingPool for StalledPool {
+        fn execute(&self, job: Box<dyn FnOnce() + Send>) {
+            self.0.lock().push(job);
+        }
+    }
+
+    #[test]
+    fn saves_do_not_overlap_on_a_stalled_disk() {
+        let disk: Arc<dyn Disk> = Arc::new(FaultyDisk::new());
+        let (fence, pool) = (Fence::open(disk.as_ref()), StalledPool::default());
+        for positions in [[10, 20], [30, 40]] {
+            for seq in positions {
+                fence.remember(NodeId(2), at(3, 30, seq));
+                fence.start_save(&disk, &pool);
+            }
+            let mut jobs = std::mem::take(&mut *pool.0.lock());
+            assert_eq!(jobs.len(), 1);
+            jobs.remove(0)();
+            let saved = Fence::open(disk.as_ref()).remember(NodeId(2), NO_POSITION);
+            assert_eq!(saved, Some(at(3, 30, positions[1])));
+        }
     }
 
     /// A connection that loses its first responses.
