@@ -15,6 +15,7 @@ from replication.support import injected
 # Enough for node 1 to lead the group of some of them.
 USERS = range(1, 9)
 SENT = message("retried")
+OUTAGES_MAX = 10
 
 pytestmark = pytest.mark.own_site(users=len(USERS))
 
@@ -53,17 +54,24 @@ def count(site, user):
     return retry(lambda: len(site.messages(2, user, "Archive")), (AssertionError, OSError), 90)
 
 
+def fail_commands(site, clients, command, outage):
+    """Runs the command in each session during an outage. Returns whether one took effect in spite of its NO."""
+    with outage(site), ThreadPoolExecutor(len(USERS)) as pool:
+        answers = list(pool.map(command, clients))
+    assert all(status == "NO" and b"[UNAVAILABLE]" in text for status, [text] in answers), answers
+    site.wait_equal(120)
+    return any(count(site, user) for user in USERS)
+
+
 def check_retry(site, command, outage):
     site.ask(1, "setting", "set", "survivor_after", "never")
     site.deliver(1, USERS, SENT)
     site.wait_equal()
     clients = [site.imap(1, user, select="INBOX") for user in USERS]
-    with outage(site), ThreadPoolExecutor(len(USERS)) as pool:
-        answers = list(pool.map(command, clients))
-    assert all(status == "NO" and b"[UNAVAILABLE]" in text for status, [text] in answers), answers
-    site.wait_equal(120)
-    assert any(count(site, user) for user in USERS), "no command took effect"
-    # Only the first request after the NO is a retry.
+    # An outage can also stop every command before its entry is written.
+    took_effect = (fail_commands(site, clients, command, outage) for _ in range(OUTAGES_MAX))
+    assert any(took_effect), "no command took effect"
+    # Only the first request after the last NO is a retry.
     for expected, node in enumerate([2, 2, 1], 1):
         for user in USERS:
             with site.imap(node, user, select="INBOX") as client:
