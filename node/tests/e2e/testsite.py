@@ -22,6 +22,8 @@ import time
 import traceback
 from pathlib import Path
 
+import timing
+
 PASSWORD = "secret"
 DOMAIN = "example.test"
 SERVICES = (24, 25, 80, 110, 143, 190, 443, 444, 465, 587, 993, 995)
@@ -387,6 +389,7 @@ def is_free(port):
 
 def wait_for(what, condition, timeout, pause=0.05):
     """Waits until the condition holds; its value."""
+    timeout = timing.limit(timeout)
     deadline = time.monotonic() + timeout
     while True:
         value = condition()

@@ -3,6 +3,8 @@
 import time
 from concurrent.futures import ThreadPoolExecutor
 
+import timing
+
 
 class Stopwatch:
     """Starts when it is made. Leaving its `with` block waits for all expectations, and fails if any was missed."""
@@ -20,7 +22,7 @@ class Stopwatch:
             action(*arguments)
             return time.monotonic() - self._start
 
-        self._expectations.append((what, limit_seconds, self._pool.submit(timed)))
+        self._expectations.append((what, timing.limit(limit_seconds), self._pool.submit(timed)))
 
     def __enter__(self):
         return self

@@ -6,6 +6,8 @@ import socket
 import threading
 import time
 
+import timing
+
 
 class NotYet(Exception):
     """Lets a condition say what it found, for the message of a timeout."""
@@ -17,6 +19,7 @@ class WaitTimeout(TimeoutError):
 
 def wait_for(what, condition, timeout=60, pause=0.05, ignore=()):
     """Returns the first true result of `condition`. The exceptions in `ignore` count as "not yet"."""
+    timeout = timing.limit(timeout)
     deadline = time.monotonic() + timeout
     while True:
         try:
