@@ -4,8 +4,8 @@ One node is rolled back while the versions are mixed, and another after all node
 `cluster upgrade` is refused until the last node runs the new binary. After it, the released binary is refused.
 
 The load is deliveries, APPENDs, flag changes and relayed mail on every node. While a node restarts, no other node
-refuses anything for more than 3 s. A slow answer has the same bound with `strict=yes`, and three times as much without,
-for machines under load. With `sites=yes` there are two sites of three nodes, and the second mirrors the first.
+refuses anything or keeps a client waiting for more than 3 s. `timing.limit` widens that bound on a busy machine.
+With `sites=yes` there are two sites of three nodes, and the second mirrors the first.
 
 From 0.12 on, the load also saves files, and each step changes files, links, shares and room bookings through two nodes.
 From 0.11 on, backups from before, during and after the upgrade share one target, and restore into new clusters.
@@ -23,13 +23,13 @@ import time
 from pathlib import Path
 
 import pytest
+import timing
 from harness.cluster import WORLD, assert_same, read_queue
 from harness.filesclient import FilesClient, SyncClient
 from harness.parameters import Parameters
 from harness.site import running_site
 from harness.waiting import wait_for
 from load import Load
-from survivor import TOLERANCE
 from testsite import DOMAIN, PASSWORD, message, ok
 
 from compatibility.upgrade_office import GUEST, OWNER, ROOM, Office, WebCluster
@@ -75,7 +75,7 @@ NEW_DEFAULTS = (
 PARAMS = Parameters(
     released=Path,  # the binary of an earlier release
     sites=False,  # two sites with a mirror
-    strict=False,  # fail above the bounds, not only above three times as much
+    pause=0.15,  # seconds between the operations of each client, with one site
 )
 
 
@@ -148,9 +148,8 @@ class UpgradeLoad(Load):
 
 
 class Upgrade:
-    def __init__(self, cluster, new, sites, tolerance):
+    def __init__(self, cluster, new, sites):
         self.cluster, self.old, self.new, self.sites = cluster, cluster.binary, new, sites
-        self.tolerance = tolerance
         self.old_level, self.new_level = level_of(self.old), current_level()
         self.nodes = range(1, 3 * sites + 1)
         # The load leaves this user's mail alone.
@@ -185,6 +184,10 @@ class Upgrade:
         begin = time.monotonic()
         cluster.end(node, signal.SIGTERM)
         assert cluster.children[node].returncode == 0, f"exit {cluster.children[node].returncode}"
+        if not timing.IS_QUIET:
+            # The widened bound alone would also pass nodes that wait for this one's return.
+            others, stopped = set(self.nodes) - {node}, time.monotonic()
+            wait_for("successes on the other nodes", lambda: load.works(others, stopped), GAP_MAX)
         cluster.start(node, binary)
         cluster.wait_for_leaders(node)
         self.wait_for_successes()
@@ -234,7 +237,7 @@ class Upgrade:
         gap, where = load.longest_gap(begin, end, others)
         away = f"; node away for {load.longest_gap(begin, end, [node])[0]:.1f} s" if node else ""
         print(f"        refused for {refused:.1f} s, longest wait {gap:.1f} s at {where}{away}", flush=True)
-        assert refused <= GAP_MAX and gap <= self.tolerance * GAP_MAX, load.refusals
+        assert max(refused, gap) <= timing.limit(GAP_MAX), load.refusals
 
     def data_dir(self, node):
         return Path(self.cluster.node(node)["dir"])
@@ -282,7 +285,7 @@ pytestmark = [
 
 @pytest.fixture(scope="module")
 def upgrade(site):
-    return Upgrade(site, PARAMS.binary, 2 if PARAMS.sites else 1, 1 if PARAMS.strict else TOLERANCE)
+    return Upgrade(site, PARAMS.binary, 2 if PARAMS.sites else 1)
 
 
 def test_the_released_binary_starts_a_cluster(upgrade):
@@ -321,7 +324,8 @@ def test_it_takes_mail_and_load(upgrade):
     cluster.everpost("queue", "hold", "--recipient", "held@busy.test")
     upgrade.before = upgrade.state(1)
     assert len(upgrade.before["queue"]) == 2, upgrade.before["queue"]
-    upgrade.load = UpgradeLoad(cluster, "upgrade", pause=0.15 * len(upgrade.nodes) / 3, files=bool(upgrade.office))
+    pause = PARAMS.pause * upgrade.sites
+    upgrade.load = UpgradeLoad(cluster, "upgrade", pause=pause, files=bool(upgrade.office))
     upgrade.load.start()
     upgrade.wait_for_successes()
     upgrade.work(FIRST)
@@ -453,7 +457,7 @@ def test_the_released_binary_is_refused(upgrade):
     data, aside = upgrade.data_dir(last), cluster.dir / "aside"
     cluster.end(last, signal.SIGTERM)
     command = [upgrade.old, "run", "--config", cluster.config(last)]
-    ended = subprocess.run(command, capture_output=True, text=True, timeout=30, check=False)
+    ended = subprocess.run(command, capture_output=True, text=True, timeout=timing.limit(30), check=False)
     words = ["identity", "version 2"] if upgrade.old_level == 1 else [f"has format version {upgrade.new_level}"]
     assert ended.returncode != 0 and all(word in ended.stderr for word in words), ended
 

@@ -8,6 +8,7 @@ import subprocess
 import tempfile
 from pathlib import Path
 
+import timing
 from testsite import Run, message, wait_for
 
 GOOD = 'data_dir = "{dir}/data"\n[listen]\nimap = "127.0.0.1:{port}"\n'
@@ -16,7 +17,7 @@ GOOD = 'data_dir = "{dir}/data"\n[listen]\nimap = "127.0.0.1:{port}"\n'
 def start(binary, *arguments, timeout=20, **environment):
     """Exit status and everything that was printed. A program that goes on running is a failure."""
     done = subprocess.run(
-        [str(binary), *(str(argument) for argument in arguments)], capture_output=True, text=True, timeout=timeout,
+        [str(binary), *(str(argument) for argument in arguments)], capture_output=True, text=True, timeout=timing.limit(timeout),
         env={**os.environ, **environment}, stdin=subprocess.DEVNULL,
     )
     return done.returncode, done.stdout + done.stderr
@@ -105,8 +106,8 @@ def garbage_on_the_cluster_port(site):
             attacker.sendto(data, (host, port))
     for number in range(1, 11):
         site.deliver(1, [1], message(f"after-garbage-{number}"))
-    states = {node["node"]: node["state"] for node in site.status(1)["nodes"]}
-    assert len(states) == site.count and "unreachable" not in states.values(), states
+    states = lambda: [node["state"] for node in site.status(1)["nodes"]]
+    wait_for("reachable nodes", lambda: len(found := states()) == site.count and "unreachable" not in found, 0, 0.5)
 
 
 def a_quickstart_is_stopped_and_started_again(site):

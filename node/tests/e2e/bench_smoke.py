@@ -3,13 +3,14 @@
 import json
 import subprocess
 
+import timing
 from testsite import Run
 
 
 def bench(run, site, *arguments):
     program = run.args.binary.parent / "everpost-bench"
     command = [str(program), "--quickstart", str(site.dir / "quickstart.json"), "--json", *arguments]
-    done = subprocess.run(command, capture_output=True, text=True, timeout=300)
+    done = subprocess.run(command, capture_output=True, text=True, timeout=timing.limit(300))
     assert done.stdout.startswith("{"), (done.stdout, done.stderr)
     return json.loads(done.stdout)
 

@@ -1,7 +1,6 @@
 """A cut through a site of three machines: both sides take mail into the same mailbox, and all of it is everywhere afterwards.
 
-Each machine has a network of its own. The bounds are those of docs/survivor-mode.md; the test fails only above three times as much, with
-`--strict` above the bounds themselves.
+Each machine has a network of its own. The bounds are those of docs/survivor-mode.md. `timing.limit` widens them on a busy machine.
 """
 
 import time
@@ -9,14 +8,13 @@ import time
 from load import Load, fetch_flags
 from machines import Machines, own_network
 from mbsync import Mbsync
-from survivor import held, tolerance, view, wait_same
+from survivor import held, view, wait_same
 from testsite import Run, ok, wait_for
 
 
 class Story:
-    def __init__(self, site, times):
+    def __init__(self, site):
         self.site = site
-        self.times = times
         self.load = Load(site, "cut", pause=0.1)
         self.load.timeout = 60
         # Both sides add mail, so some of it gets new UIDs.
@@ -35,11 +33,11 @@ class Story:
         old = min(view(self.site, 3)[1])
         self.site.cut([1, 2], [3])
         begin = time.monotonic()
-        held(load, 3, self.times)
+        held(load, 3)
         alone = time.monotonic()
-        time.sleep(seconds)
+        wait_for("successes at both sides", lambda: load.works((1, 2, 3), alone), seconds)
+        time.sleep(max(0, alone + seconds - time.monotonic()))
         load.hold()
-        assert load.works((1, 2, 3), alone), "a side takes nothing"
         refused = [text for moment, text in load.failures.get(3, []) if moment > begin]
         assert not refused, refused[:5]
         sides = {node: set(view(self.site, node)[1].values()) for node in self.copies}
@@ -56,7 +54,7 @@ class Story:
     def merges(self):
         begin = time.monotonic()
         self.site.heal()
-        wait_same(self.load, begin, self.times)
+        wait_same(self.load, begin)
         with self.site.imap(2, 1, select="INBOX") as client:
             assert fetch_flags(client)[self.old] == {"\\Flagged", "\\Answered"}
 
@@ -81,10 +79,10 @@ def main():
     own_network()
     run = Run(__doc__)
     run.parser.add_argument("--seconds", type=float, default=5, help="how long both sides take mail, once the smaller one does")
-    times = tolerance(run)
+    run.parse()
     with run.site(Machines, users=Load.users(3)) as site:
         if site:
-            story = Story(site, times)
+            story = Story(site)
             run.case("three machines under load", story.begins)
             run.case("both sides take mail", story.both_sides, run.args.seconds)
             run.case("the sides are merged", story.merges)

@@ -11,6 +11,7 @@ import signal
 import threading
 from pathlib import Path
 
+import timing
 from damage_matrix import damage
 from processes import ProcessSite
 from testsite import Run, check_stored, fetch_all, message, ok, wait_for
@@ -48,7 +49,7 @@ class Story:
         for thread in threads:
             thread.start()
         for thread in threads:
-            thread.join(90)
+            thread.join(timing.limit(90))
         assert sorted(done) == sorted(new), f"{done} of {new} were taken"
         return new
 
@@ -165,9 +166,11 @@ def main():
             story = Story(site, rng)
             story.deliver(1, 3)
             site.everpost("setting", "set", "survivor_after", "never")
+            site.wait_equal()
             for way in SPOOL_WAYS:
                 run.case(f"spooled mail, {way}", story.spool, way)
             site.everpost("setting", "set", "survivor_after", SURVIVOR_AFTER)
+            site.wait_equal()
             for way in ISLAND_WAYS:
                 run.case(f"a survivor's journal, {way}", story.island, way)
             run.case("all copies agree", site.wait_equal)

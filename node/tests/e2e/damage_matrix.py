@@ -20,6 +20,7 @@ import threading
 import time
 from pathlib import Path
 
+import timing
 from blobs import decode, verify_blobs
 from load import fetch_bodies, fetch_ids
 from processes import ProcessSite
@@ -129,7 +130,7 @@ class Reader:
 
     def end(self):
         self.ended.set()
-        self.thread.join(60)
+        self.thread.join(timing.limit(60))
         assert not self.problems, f"a wrong answer while it was being repaired: {self.problems[:10]}"
 
 

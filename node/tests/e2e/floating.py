@@ -1,6 +1,6 @@
 """The floating address of three machines: one live node has it, down to the last one, and clients are told where it is.
 
-The test fails only above three times the bounds of docs/sites.md, with `--strict` above the bounds themselves.
+The bounds are those of docs/sites.md. `timing.limit` widens them on a busy machine.
 """
 
 import imaplib
@@ -8,7 +8,6 @@ import time
 from pathlib import Path
 
 from machines import NET, Machines, ip, own_network
-from survivor import tolerance
 from testsite import PASSWORD, Run, run_program, wait_for
 
 ADDRESS = f"{NET}.100"
@@ -32,8 +31,8 @@ class Floating(Machines):
 
 
 class Story:
-    def __init__(self, site, times):
-        self.site, self.times = site, times
+    def __init__(self, site):
+        self.site = site
         self.holder = None
 
     def moves(self, bound):
@@ -42,7 +41,7 @@ class Story:
             return len(holders) == 1 and holders != [self.holder] and holders[0]
 
         begin = time.monotonic()
-        self.holder, before = wait_for("another holder, and no second one", other, self.times * bound), self.holder
+        self.holder, before = wait_for("another holder, and no second one", other, bound), self.holder
         if before:
             print(f"        from node {before} to node {self.holder} after {time.monotonic() - begin:.1f} s, the bound is {bound} s", flush=True)
             # Nothing was sent there meanwhile: only an announcement can have told this machine.
@@ -94,10 +93,10 @@ class Story:
 def main():
     own_network()
     run = Run(__doc__)
-    times = tolerance(run)
+    run.parse()
     with run.site(Floating, users=1) as site:
         if site:
-            story = Story(site, times)
+            story = Story(site)
             run.case("one node has the address", story.moves, 3)
             run.case("it reaches clients, but no other node", story.is_isolated)
             run.case("its wire is pulled", story.wire_is_pulled)

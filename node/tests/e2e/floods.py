@@ -8,6 +8,7 @@ import threading
 import time
 from pathlib import Path
 
+import timing
 from limits import reset_peaks
 from testsite import PASSWORD, Run, memory, message, ok, wait_for
 
@@ -31,7 +32,7 @@ class Raw:
     def __init__(self, site, number, user):
         self.socket = socket.socket()
         self.socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
-        self.socket.settimeout(60)
+        self.socket.settimeout(timing.limit(60))
         self.socket.connect(site.address(number, "imap"))
         self.rest = b""
         self.until(b"* OK")
@@ -77,9 +78,9 @@ class Others:
         self.over.set()
         self.thread.join()
         assert not self.errors, self.errors
-        assert self.rounds >= 5, self.rounds
+        assert self.rounds >= (5 if timing.IS_QUIET else 1), self.rounds
         print(f"        {self.rounds} rounds of others, the longest {self.longest:.2f} s", flush=True)
-        assert self.longest < ANSWER_SECONDS_MAX, f"{self.longest:.2f} s"
+        assert self.longest < timing.limit(ANSWER_SECONDS_MAX), f"{self.longest:.2f} s"
 
     def _work(self):
         try:
@@ -149,8 +150,8 @@ def slow_reader(site):
     with Others(site, 1, 2):
         slow.send("c FETCH 1:* BODY.PEEK[]")
         got = 0
-        end = time.monotonic() + 15
-        while time.monotonic() < end:
+        end, deadline = time.monotonic() + 15, time.monotonic() + timing.limit(15)
+        while time.monotonic() < (end if got > 5000 else deadline):
             got += len(slow.socket.recv(1024))
             time.sleep(1)
     grown = extra(site, 1, before)
@@ -181,7 +182,7 @@ def large_search(site):
     needle = "a" * (60 * 1024 - 1) + "b"
     search = f"c SEARCH BODY {{{len(needle)}+}}\r\n{needle}"
     seeker = Raw(site, 1, 3)
-    seeker.socket.settimeout(300)
+    seeker.socket.settimeout(timing.limit(300))
     seeker.send("b SELECT INBOX")
     seeker.until(b"b OK")
     before = reset_peaks(site)

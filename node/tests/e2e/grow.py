@@ -16,6 +16,7 @@ import subprocess
 import threading
 import time
 
+import timing
 from blobs import decode, ident_of
 from load import fetch_ids
 from testsite import Run, Site, alive, message, wait_for
@@ -71,7 +72,7 @@ class GrowingSite(Site):
         for number in numbers:
             if number in self.processes:
                 os.kill(self.processes[number].pid, signal.SIGKILL)
-                self.processes[number].wait(10)
+                self.processes[number].wait(timing.limit(10))
             else:
                 super().kill(number)
 
@@ -115,7 +116,7 @@ class GrowingSite(Site):
 
     def end_of(self, number, timeout=60):
         """How the process of a node that was added here ended."""
-        return self.processes[number].wait(timeout)
+        return self.processes[number].wait(timing.limit(timeout))
 
 
 class Deliveries:
@@ -135,7 +136,7 @@ class Deliveries:
     def end(self):
         self.ended.set()
         for thread in self.threads:
-            thread.join(90)
+            thread.join(timing.limit(90))
 
     def work(self, name):
         rng, number = random.Random(name), 0
@@ -303,13 +304,13 @@ def move_by_hand(site):
     site.ask(site.any(), "group", "unpin", "--group", 1)
 
 
-def moves_while_nodes_die(site, copies, seed):
+def moves_while_nodes_die(site, copies, seed, count):
     """Voters move while their leaders, old and new, are killed at any moment: every move comes to its end."""
     rng = random.Random(seed)
     # Nothing else moves meanwhile.
     for group in site.groups():
         site.ask(site.any(), "group", "pin", "--group", group["group"])
-    for _ in range(5):
+    for _ in range(count):
         wait_for("groups at rest", site.places, 60, 0.5)
         group = rng.choice(site.groups())
         source = rng.choice(group["voters"])
@@ -414,19 +415,21 @@ def green(site):
 def main():
     run = Run(__doc__)
     run.parser.add_argument("--nodes", type=int, default=7, help="to how many nodes the site grows; 5 at least")
+    run.parser.add_argument("--moves", type=int, default=5, help="how many voters move while a node is killed")
+    run.parser.add_argument("--pause", type=float, default=0.25, help="seconds between the deliveries of each of three clients")
     run.parser.add_argument("--seed", type=int, default=random.randrange(10**6))
     args = run.parse()
     print(f"        seed {args.seed}, {args.nodes} nodes")
     with run.site(users=USERS, kind=GrowingSite, room=args.nodes + 1) as site:
         if site:
-            load = Deliveries(site, args.seed)
+            load = Deliveries(site, args.seed, pause=args.pause)
             copies = Copies(site, load)
             load.start()
             steps = [
                 ("three are not drained", three_stay_three, site),
                 (f"grows to {args.nodes} nodes", grow, site, copies, args.nodes),
                 ("a group is moved by hand", move_by_hand, site),
-                ("voters move while nodes die", moves_while_nodes_die, site, copies, args.seed),
+                ("voters move while nodes die", moves_while_nodes_die, site, copies, args.seed, args.moves),
                 ("a drain is taken back", drain_is_taken_back, site),
                 ("a node is drained and removed", drain_and_remove, site, copies, 1),
                 ("a dead voter is replaced by itself", replaced_by_itself, site, copies),

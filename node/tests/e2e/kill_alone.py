@@ -12,10 +12,11 @@ import sys
 import threading
 import time
 
+import timing
 from kill_points import check_command, print_deaths
 from load import Load
 from processes import ProcessSite
-from testsite import Run, wait_for
+from testsite import Run
 
 WRITTEN = ("create.before", "create.after", "write.before", "write.torn", "write.after", "sync.before", "sync.after")
 RENAMED = ("rename.before", "rename.after")
@@ -49,18 +50,18 @@ def one_round(site, load, rng, area, point):
         site.end(number, signal.SIGKILL)
     begin = time.monotonic()
     clients = operate(load, victim, area, f"{area}-{name}-{rng.randrange(10**9)}")
-    died = dies(site, victim, ALONE_SECONDS)
+    died = site.dies_within(victim, ALONE_SECONDS)
     if not died:
         for number in others:
             site.start(number)
-        died = dies(site, victim, TOGETHER_SECONDS)
+        died = site.dies_within(victim, TOGETHER_SECONDS)
     print(f"        {'died' if died else 'did not die'} after {time.monotonic() - begin:.1f} s: node {victim} at {spec}", flush=True)
     if died:
         code = site.children[victim].poll()
         assert code == -signal.SIGKILL, f"node {victim} ended by itself: {code}"
     site.end(victim, signal.SIGKILL)
     for client in clients:
-        client.join(90)
+        client.join(timing.limit(90))
     for number in [victim, *others]:
         if site.is_dead(number):
             site.start(number)
@@ -82,13 +83,6 @@ def operate(load, node, area, ident):
     for client in clients:
         client.start()
     return clients
-
-
-def dies(site, number, seconds):
-    try:
-        return wait_for("its end", lambda: site.is_dead(number), seconds)
-    except TimeoutError:
-        return False
 
 
 def verify(site, load):
@@ -136,6 +130,7 @@ def main():
             if args.islands and not run.failed:
                 load.may_renumber = True
                 site.everpost("setting", "set", "survivor_after", SURVIVOR_AFTER)
+                site.wait_equal()
                 # The setting is looked at every second.
                 time.sleep(2)
                 rounds(run, site, load, rng, "islands", args.islands)

@@ -7,13 +7,13 @@ every blob of every node is decoded and hashed.
 import random
 import time
 
+import timing
 from blobs import verify_blobs
 from load import Load
 from testsite import Run, wait_for
 
-# What the issue asks for; a machine under load may be this much slower before the test fails.
+# Seconds without a success at the nodes that stay up.
 OUTAGE_MAX = 3.0
-OUTAGE_TOLERANCE = 3.0
 
 
 def leaders(site, number):
@@ -32,7 +32,10 @@ def one_round(site, load, rng, number, gaps):
     others = [node for node in nodes if node != victim]
     begin = time.monotonic()
     site.kill(victim)
+    down = time.monotonic()
     time.sleep(rng.uniform(4.0, 6.0))
+    # The widened bound alone would also pass nodes that wait for the victim's return.
+    wait_for("successes without the victim", lambda: load.works(others, down + 1), OUTAGE_MAX)
     back = time.monotonic()
     site.restart(victim)
     started = time.monotonic() - back
@@ -49,7 +52,7 @@ def one_round(site, load, rng, number, gaps):
         f"started in {started:.1f} s, equal after {caught_up:.1f} s",
         flush=True,
     )
-    assert gap < OUTAGE_MAX * OUTAGE_TOLERANCE, f"an outage of {gap:.1f} s at {where}"
+    assert gap < timing.limit(OUTAGE_MAX), f"an outage of {gap:.1f} s at {where}"
 
 
 def everything_is_there_once(site, load):

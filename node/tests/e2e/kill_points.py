@@ -6,13 +6,13 @@ and the copies agree. A table says in the end at which points nodes died.
 """
 
 import collections
-import contextlib
 import os
 import random
 import signal
 import sys
 import time
 
+import timing
 from blobs import verify_blobs
 from load import Load
 from moves import Moves
@@ -94,7 +94,9 @@ def die(site, chooser, rng, victims):
             site.end(victim, rng.choice((signal.SIGTERM, signal.SIGKILL)))
             specs[victim] = chooser.spec(point)
             site.start(victim, specs[victim])
-        while waiting and time.monotonic() - begin < LIMIT_SECONDS:
+        # The earlier tries often miss their points, so only the last one allows for a busy machine.
+        seconds = timing.limit(LIMIT_SECONDS) if attempt == TRIES - 1 else LIMIT_SECONDS
+        while waiting and time.monotonic() - begin < seconds:
             for victim in [victim for victim in waiting if site.is_dead(victim)]:
                 code = site.children[victim].poll()
                 assert code == -signal.SIGKILL, f"node {victim} ended by itself, {code}, armed with {specs[victim]}"
@@ -116,8 +118,7 @@ def die_while_starting(site, rng, victim):
     point, area = rng.choice(START_POINTS)
     spec = f"{point}@{area}:{rng.randint(1, 12)}"
     site.start(victim, spec)
-    with contextlib.suppress(TimeoutError):
-        wait_for("the end at its start", lambda: site.is_dead(victim), 4, 0.02)
+    site.dies_within(victim, 4)
     print(f"        {'died' if site.is_dead(victim) else 'did not die'} while it started: node {victim} at {spec}", flush=True)
     if site.is_dead(victim):
         code = site.children[victim].poll()

@@ -13,6 +13,7 @@ import smtplib
 import threading
 import time
 
+import timing
 from testsite import message, ok, wait_for
 
 # What a client may see of a server that goes away.
@@ -80,7 +81,7 @@ class Load:
         self.ended.set()
         self.running.set()
         for thread in self.threads:
-            thread.join(90)
+            thread.join(timing.limit(90))
 
     def finish(self, nodes):
         """Goes on until all these nodes take mail again, ends, and checks that each of them has everything."""
@@ -219,7 +220,7 @@ class Load:
         """Reads all mail at one node and compares it with the book."""
         if whole:
             self.seen.clear()
-        deadline = time.monotonic() + timeout
+        deadline = time.monotonic() + timing.limit(timeout)
         while True:
             self._read_mail(node)
             problems = self._problems()

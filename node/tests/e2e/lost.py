@@ -56,6 +56,7 @@ class Story:
         for node in (1, 2, 3):
             self.deliver(node)
         self.site.wait_equal()
+        wait_for("a blob file at the third node", lambda: self.site.blob_files(3), 60, 0.2)
         # The third one stands still, and does not hear of what the others take.
         third = self.site.node(3)["pid"]
         os.kill(third, signal.SIGSTOP)

@@ -12,6 +12,7 @@ import tempfile
 import time
 from pathlib import Path
 
+import timing
 from testsite import DOMAIN, PASSWORD, Site, alive, wait_for
 
 PORTS = {"smtp": 25, "submission": 587, "lmtp": 24, "imap": 143, "pop3": 110}
@@ -132,14 +133,14 @@ class Machines(Site):
     def on(self, number, *arguments):
         """Runs the program on a machine."""
         command = [*self.inside(number), str(self.binary), *map(str, arguments)]
-        done = subprocess.run(command, capture_output=True, text=True, timeout=60)
+        done = subprocess.run(command, capture_output=True, text=True, timeout=timing.limit(60))
         if done.returncode != 0:
             raise RuntimeError(f"{' '.join(command)}: exit {done.returncode}\n{done.stdout[-2000:]}{done.stderr[-4000:]}")
 
     def everpost(self, *arguments, timeout=60, check=True, node=1):
         """Runs the program against a node; its standard output."""
         command = [str(self.binary), "--dir", self.node(node)["dir"], *map(str, arguments)]
-        done = subprocess.run(command, capture_output=True, text=True, timeout=timeout)
+        done = subprocess.run(command, capture_output=True, text=True, timeout=timing.limit(timeout))
         if check and done.returncode != 0:
             raise RuntimeError(f"{' '.join(command)}: exit {done.returncode}\n{done.stdout[-2000:]}{done.stderr[-4000:]}")
         return done.stdout if check else (done.returncode, done.stdout, done.stderr)
@@ -162,7 +163,7 @@ class Machines(Site):
     def kill(self, *numbers):
         for number in numbers:
             self.processes[number].kill()
-            self.processes[number].wait(30)
+            self.processes[number].wait(timing.limit(30))
 
     def cut(self, *sides):
         """Machines reach only those of their own side; the switch reaches all."""
@@ -188,7 +189,7 @@ class Machines(Site):
                 process.terminate()
         for process in self.processes.values():
             try:
-                process.wait(30)
+                process.wait(timing.limit(30))
             except subprocess.TimeoutExpired:
                 process.kill()
         for holder in self.networks.values():

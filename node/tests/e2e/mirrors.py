@@ -123,7 +123,7 @@ class Story:
         self.send(6, 1, "waits")
         self.warns(1, "MIRROR_LAG")
         time.sleep(5)
-        assert self.inbox(4, 1) == self.before
+        assert wait_for("a readable mirror", lambda: self.inbox(4, 1), 0, 0.5) == self.before
         with self.site.imap(4, 1) as client:
             try:
                 client.select("INBOX")

@@ -9,6 +9,7 @@ import re
 import threading
 import time
 
+import timing
 from load import FAILURES, RETRY_PAUSE, Load, fetch_bodies, fetch_ids
 from testsite import message, ok, wait_for
 
@@ -48,7 +49,7 @@ class Moves:
         self.ended.set()
         self.running.set()
         for thread in self.threads:
-            thread.join(90)
+            thread.join(timing.limit(90))
 
     def _work(self, node):
         rng = random.Random(f"{self.seed}-moves-{node}")

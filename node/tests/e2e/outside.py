@@ -19,6 +19,7 @@ import threading
 import time
 from pathlib import Path
 
+import timing
 from submit import send
 from testsite import DOMAIN, PASSWORD, Site, Skipped, alive, need, run_program, wait_for
 
@@ -364,7 +365,7 @@ class Postfix:
 
     def submit(self, sender, recipients, text):
         """Hands a message over as one of its users does."""
-        with contextlib.closing(smtplib.SMTP(self.submission, self.port, timeout=30)) as client:
+        with contextlib.closing(smtplib.SMTP(self.submission, self.port, timeout=timing.limit(30))) as client:
             refused = client.sendmail(sender, recipients, text, ["BODY=8BITMIME"])
             assert not refused, refused
             client.quit()

@@ -3,6 +3,7 @@
 import contextlib
 import os
 import subprocess
+import time
 from pathlib import Path
 
 from testsite import Site, alive, wait_for
@@ -27,6 +28,13 @@ class ProcessSite(Site):
     def is_dead(self, number):
         child = self.children.get(number)
         return child.poll() is not None if child else not alive(self.node(number)["pid"])
+
+    def dies_within(self, number, seconds):
+        """Whether a node ends in this time. It often does not, so the time is the same on a busy machine."""
+        deadline = time.monotonic() + seconds
+        while not self.is_dead(number) and time.monotonic() < deadline:
+            time.sleep(0.02)
+        return self.is_dead(number)
 
     def end(self, number, kind):
         """Ends a node, in order or not."""

@@ -17,6 +17,7 @@ import tempfile
 import time
 from pathlib import Path
 
+import timing
 from mbsync import Mbsync
 from testsite import (
     PASSWORD, Run, check_stored, fetch_all, find_message, message, need, ok, run_program, wait_for,
@@ -37,7 +38,7 @@ def smtp_in_imap_and_pop3_out(site):
 
 
 def pop3_only_message(site, node, user):
-    client = poplib.POP3(*site.address(node, "pop3"), timeout=30)
+    client = poplib.POP3(*site.address(node, "pop3"), timeout=timing.limit(30))
     client.user(site.user(user))
     client.pass_(PASSWORD)
     assert client.stat()[0] == 1, client.stat()
@@ -106,22 +107,22 @@ def tls_on_every_port(site):
         assert not client.sendmail("sender@outside.test", [site.user(TLS)], sent)
         client.quit()
     host, port = site.address(2, "imaps")
-    client = imaplib.IMAP4_SSL(host, port, ssl_context=context, timeout=30)
+    client = imaplib.IMAP4_SSL(host, port, ssl_context=context, timeout=timing.limit(30))
     client.login(site.user(TLS), PASSWORD)
     ok(client.select("INBOX"))
     check_stored(find_message(client, "tls-1"), sent)
     client.logout()
-    client = imaplib.IMAP4(*site.address(3, "imap"), timeout=30)
+    client = imaplib.IMAP4(*site.address(3, "imap"), timeout=timing.limit(30))
     client.starttls(context)
     client.login(site.user(TLS), PASSWORD)
     client.logout()
     host, port = site.address(3, "pop3s")
-    client = poplib.POP3_SSL(host, port, context=context, timeout=30)
+    client = poplib.POP3_SSL(host, port, context=context, timeout=timing.limit(30))
     client.user(site.user(TLS))
     client.pass_(PASSWORD)
     assert client.stat()[0] == 1
     client.quit()
-    client = poplib.POP3(*site.address(1, "pop3"), timeout=30)
+    client = poplib.POP3(*site.address(1, "pop3"), timeout=timing.limit(30))
     client.stls(context)
     client.user(site.user(TLS))
     client.pass_(PASSWORD)
@@ -138,7 +139,7 @@ def a_renewed_certificate_is_used_at_once(site):
 
     def served():
         """By all nodes: they have one certificate."""
-        return {ssl.get_server_certificate(site.address(node, "imaps"), timeout=30).strip() for node in nodes}
+        return {ssl.get_server_certificate(site.address(node, "imaps"), timeout=timing.limit(30)).strip() for node in nodes}
 
     def use(pem):
         for name, path in files.items():
@@ -170,7 +171,7 @@ def submission_with_a_login(site):
         assert not client.sendmail(site.user(SUBMISSION), [site.user(SUBMISSION)], sent)
         client.quit()
     host, port = site.address(2, "submissions")
-    with contextlib.closing(smtplib.SMTP_SSL(host, port, context=context, timeout=30)) as client:
+    with contextlib.closing(smtplib.SMTP_SSL(host, port, context=context, timeout=timing.limit(30))) as client:
         client.login(site.user(SUBMISSION), PASSWORD)
         second = sent.replace(b"submission-1", b"submission-2")
         assert not client.sendmail(site.user(SUBMISSION), [site.user(SUBMISSION)], second)
@@ -182,7 +183,7 @@ def submission_with_a_login(site):
         code, text = client.mail("somebody@elsewhere.test")
         assert code == 553, (code, text)
         client.quit()
-    with contextlib.closing(smtplib.SMTP_SSL(host, port, context=context, timeout=30)) as client:
+    with contextlib.closing(smtplib.SMTP_SSL(host, port, context=context, timeout=timing.limit(30))) as client:
         try:
             client.login(site.user(SUBMISSION), "wrong")
         except smtplib.SMTPAuthenticationError as error:
@@ -206,7 +207,7 @@ def lmtp_answers_for_each_recipient(site):
 
 def idle_hears_of_a_delivery_at_another_node(site):
     slowest = 0.0
-    with contextlib.closing(socket.create_connection(site.address(2, "imap"), timeout=30)) as client:
+    with contextlib.closing(socket.create_connection(site.address(2, "imap"), timeout=timing.limit(30))) as client:
         file = client.makefile("rb")
         file.readline()
         client.sendall(f'a LOGIN {site.user(IDLE)} {PASSWORD}\r\nb SELECT INBOX\r\n'.encode())
@@ -225,7 +226,7 @@ def idle_hears_of_a_delivery_at_another_node(site):
         while not file.readline().startswith(b"c OK"):
             pass
     print(f"        slowest notice after {slowest * 1000:.0f} ms")
-    assert slowest < 1.0, f"{slowest} s"
+    assert slowest < timing.limit(1.0), f"{slowest} s"
 
 
 def refusals(site):

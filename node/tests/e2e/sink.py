@@ -8,6 +8,7 @@ import contextlib
 import smtplib
 import time
 
+import timing
 from dsn import report_about, reports
 from outside import Babbler, DeafHost, NameServer, OutsideSite, Sink
 from testsite import PASSWORD, Run, memory, message, wait_for
@@ -80,7 +81,7 @@ def others_are_not_delayed(site, sinks):
         slowest = max(slowest, time.monotonic() - begin)
         time.sleep(0.1)
     print(f"        slowest after {slowest * 1000:.0f} ms")
-    assert slowest < DELAY_MAX, f"{slowest:.1f} s"
+    assert slowest < timing.limit(DELAY_MAX), f"{slowest:.1f} s"
 
 
 def one_limit_for_all_nodes(site, sinks):

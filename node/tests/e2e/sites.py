@@ -13,6 +13,7 @@ import signal
 import threading
 import time
 
+import timing
 from survivor import Idle
 from testsite import PASSWORD, Run, check_stored, message, ok, wait_for
 
@@ -101,7 +102,7 @@ class Story:
         idle = Idle(self.site.address(HERE, "imap"), self.site.user(4))
         time.sleep(1)
         before = len(bodies(self.site, THERE, 4)[1])
-        idle.socket.settimeout(10)
+        idle.socket.settimeout(timing.limit(10))
         ident = self.next()
         begin = time.monotonic()
         self.site.deliver(THERE, [4], message(ident))
@@ -202,7 +203,7 @@ class Story:
         print(f"        all is there {time.monotonic() - begin:.1f} s after the site is back", flush=True)
         idents = [one for one, _ in bodies(self.site, 5, 2)[1].values()]
         assert len(idents) == len(set(idents)), "twice"
-        assert longest < 3, longest
+        assert longest < timing.limit(3), longest
 
     def starts_alone(self):
         """A site that reaches no other one starts, logs its people in, and takes and shows their mail."""

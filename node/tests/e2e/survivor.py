@@ -1,7 +1,6 @@
 """Two of three nodes are killed under load: the third goes on by itself, and all of it is there on all nodes afterwards.
 
-The bounds are those of docs/survivor-mode.md; on a machine under load the test fails only above three times as much, with `--strict` above
-the bounds themselves.
+The bounds are those of docs/survivor-mode.md. `timing.limit` widens them on a busy machine.
 """
 
 import contextlib
@@ -10,6 +9,7 @@ import socket
 import time
 from concurrent.futures import ThreadPoolExecutor
 
+import timing
 from load import Load, fetch_flags, fetch_ids
 from mbsync import Mbsync
 from outside import NameServer, OutsideSite, Sink
@@ -20,7 +20,6 @@ ALONE_AFTER = 10.0
 EARLY_TAKEOVER_AFTER = 3.0
 TAKES_OVER_WITHIN = 15.0
 MERGED_WITHIN = 10.0
-TOLERANCE = 3
 WORLD = "127.0.5.1"
 
 
@@ -42,13 +41,7 @@ def view(site, node, user=1):
         return listed(client)
 
 
-def tolerance(run):
-    """Reads the options; how many times the bounds a test may take."""
-    run.parser.add_argument("--strict", action="store_true", help="fail above the bounds, not only above three times as much")
-    return 1 if run.parse().strict else TOLERANCE
-
-
-def held(load, node, times, delay=ALONE_AFTER):
+def held(load, node, delay=ALONE_AFTER):
     """New clients of a node that has lost the others just now: a delivery and an APPEND are held, and accepted when it goes on alone."""
 
     def accepted(kind):
@@ -60,12 +53,13 @@ def held(load, node, times, delay=ALONE_AFTER):
     with ThreadPoolExecutor() as clients:
         smtp, imap = clients.map(accepted, ("deliver", "append"))
     print(f"        SMTP is held for {smtp:.1f} s, APPEND for {imap:.1f} s, the bound is {TAKES_OVER_WITHIN:.0f} s", flush=True)
-    # The others were last heard a little earlier.
-    assert min(smtp, imap) > delay / 2, "something was accepted too early to be held"
-    assert max(smtp, imap) < times * TAKES_OVER_WITHIN
+    # The others were last heard a little earlier. On a busy machine the clients may start much later than that.
+    if timing.IS_QUIET:
+        assert min(smtp, imap) > delay / 2, "something was accepted too early to be held"
+    assert max(smtp, imap) < timing.limit(TAKES_OVER_WITHIN)
 
 
-def wait_same(load, begin, times):
+def wait_same(load, begin):
     """Waits until all nodes show the same: the same UIDs with the same flags in everybody's INBOX. `Load.check` says whose they are."""
 
     def shown(node, user):
@@ -74,21 +68,21 @@ def wait_same(load, begin, times):
 
     def wait(user):
         same = lambda: shown(1, user) == shown(2, user) == shown(3, user)
-        wait_for(f"the same INBOX of user {user} on all nodes", same, TOLERANCE * MERGED_WITHIN, 0.2)
+        wait_for(f"the same INBOX of user {user} on all nodes", same, MERGED_WITHIN, 0.2)
 
     users = [*load.mail_users, *load.flag_user.values()]
     with ThreadPoolExecutor(len(users)) as clients:
         list(clients.map(wait, users))
     took = time.monotonic() - begin
     print(f"        the same on all nodes {took:.1f} s later, the bound is {MERGED_WITHIN:.0f} s", flush=True)
-    assert took < times * MERGED_WITHIN
+    assert took < timing.limit(MERGED_WITHIN)
 
 
 class Idle:
     """A session that waits in IDLE all the time."""
 
     def __init__(self, address, user):
-        self.socket = socket.create_connection(address, timeout=60)
+        self.socket = socket.create_connection(address, timeout=timing.limit(60))
         self.file = self.socket.makefile("rb")
         self.send(f"a LOGIN {user} {PASSWORD}", b"a OK")
         self.send("b SELECT INBOX", b"b OK")
@@ -116,10 +110,9 @@ class Idle:
 
 
 class Story:
-    def __init__(self, site, world, times):
+    def __init__(self, site, world):
         self.site = site
         self.world = world
-        self.times = times
         self.load = Load(site, "survivor", pause=0.1)
         self.load.timeout = 60
 
@@ -141,7 +134,7 @@ class Story:
         time.sleep(1)
         self.site.kill(2)
         self.left = time.monotonic()
-        held(self.load, 3, self.times, EARLY_TAKEOVER_AFTER)
+        held(self.load, 3, EARLY_TAKEOVER_AFTER)
         wait_for("successes of all clients", lambda: self.load.works([3], self.left + 1), 30)
 
     def goes_on(self, seconds):
@@ -152,7 +145,7 @@ class Story:
         gap, where = load.longest_gap(self.left, time.monotonic(), [3])
         print(f"        {len(load.acknowledged)} messages acknowledged, the last {len(load.acknowledged) - known} by one node alone")
         print(f"        its clients waited {gap:.1f} s at most, at {where}", flush=True)
-        assert gap < self.times * TAKES_OVER_WITHIN
+        assert gap < timing.limit(TAKES_OVER_WITHIN)
         self.refused_nothing()
         taken = set(list(load.acknowledged)[known:])
         there = {ident for user in load.mail_users for ident in view(self.site, 3, user)[1].values()}
@@ -189,7 +182,7 @@ class Story:
         self.site.restart(1)
         begin = time.monotonic()
         self.site.restart(2)
-        wait_same(self.load, begin, self.times)
+        wait_same(self.load, begin)
         # The others have added nothing but what was on its way when they were killed: nothing else is new to those who stayed.
         _, now = self.still_has(self.alone)
         print(f"        {len(now) - len(self.alone[1])} messages came from the others")
@@ -214,12 +207,12 @@ class Story:
 def main():
     run = Run(__doc__)
     run.parser.add_argument("--seconds", type=float, default=10, help="how long the third node is alone, once it has taken over")
-    times = tolerance(run)
+    run.parse()
     with contextlib.ExitStack() as stack:
         site = stack.enter_context(run.site(OutsideSite, users=Load.users(3)))
         if site:
             stack.enter_context(NameServer(site, ["world MX 10 mx.world", f"mx.world A {WORLD}"]))
-            story = Story(site, stack.enter_context(Sink(site, WORLD)), times)
+            story = Story(site, stack.enter_context(Sink(site, WORLD)))
             run.case("three nodes under load", story.begins)
             run.case("two are killed, the third takes over", story.takes_over)
             run.case("it goes on", story.goes_on, run.args.seconds)

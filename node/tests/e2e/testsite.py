@@ -111,7 +111,7 @@ class Run:
 
 
 class Site:
-    """The nodes of one `everpost quickstart`."""
+    """The nodes of one `everpost quickstart`. The methods apply `timing.limit` to their timeouts."""
 
     def __init__(self, binary, nodes=3, users=4, room=None, sites=1, front_nodes=0):
         """`nodes` are those of each site; `room` is for how many nodes there have to be ports, where more will come."""
@@ -148,7 +148,7 @@ class Site:
         # Into files, not pipes: nodes that are left running would hold a pipe open.
         with tempfile.TemporaryFile("w+") as out, tempfile.TemporaryFile("w+") as err:
             environment = {**os.environ, **self.environment()}
-            done = subprocess.run(command, stdin=subprocess.DEVNULL, stdout=out, stderr=err, timeout=timeout, env=environment)
+            done = subprocess.run(command, stdin=subprocess.DEVNULL, stdout=out, stderr=err, timeout=timing.limit(timeout), env=environment)
             out.seek(0)
             err.seek(0)
             stdout, stderr = out.read(), err.read()
@@ -159,7 +159,7 @@ class Site:
     def ask(self, number, *arguments, timeout=240, check=True):
         """Runs a command against one node."""
         command = [str(self.binary), "--dir", self.node(number)["dir"]] + [str(argument) for argument in arguments]
-        done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=timeout)
+        done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=timing.limit(timeout))
         if check and done.returncode != 0:
             raise RuntimeError(f"{' '.join(command)}: exit {done.returncode}\n{done.stdout[-4000:]}{done.stderr[-4000:]}")
         return done.stdout if check else (done.returncode, done.stdout, done.stderr)
@@ -220,7 +220,7 @@ class Site:
     def status(self, number):
         """`everpost status --json` of one node."""
         command = [str(self.binary), "--dir", self.node(number)["dir"], "--json", "status"]
-        done = subprocess.run(command, capture_output=True, text=True, timeout=30)
+        done = subprocess.run(command, capture_output=True, text=True, timeout=timing.limit(30))
         if not done.stdout.lstrip().startswith("{"):
             raise RuntimeError(f"status of node {number}: exit {done.returncode}: {done.stdout[-500:]}{done.stderr[-1000:]}")
         status = json.loads(done.stdout)
@@ -267,14 +267,14 @@ class Site:
     # Clients.
 
     def imap(self, number, user, timeout=60, select=None):
-        client = imaplib.IMAP4(*self.address(number, "imap"), timeout=timeout)
+        client = imaplib.IMAP4(*self.address(number, "imap"), timeout=timing.limit(timeout))
         client.login(self.user(user), PASSWORD)
         if select:
             ok(client.select(select))
         return client
 
     def smtp(self, number, service="smtp", timeout=60):
-        client = (smtplib.LMTP if service == "lmtp" else smtplib.SMTP)(*self.address(number, service), timeout=timeout)
+        client = (smtplib.LMTP if service == "lmtp" else smtplib.SMTP)(*self.address(number, service), timeout=timing.limit(timeout))
         client.ehlo_or_helo_if_needed()
         return client
 
@@ -445,7 +445,7 @@ def need(program):
 
 
 def run_program(*command, timeout=120, **options):
-    done = subprocess.run([str(part) for part in command], capture_output=True, timeout=timeout, **options)
+    done = subprocess.run([str(part) for part in command], capture_output=True, timeout=timing.limit(timeout), **options)
     assert done.returncode == 0, f"{command[0]}: exit {done.returncode}\n{done.stdout[-2000:]!r}\n{done.stderr[-2000:]!r}"
     return done.stdout
 

@@ -1,7 +1,6 @@
 """Two sites of three machines with two ISPs each, and a witness: whatever happens to the lines, mail goes on, and nothing is lost or comes twice.
 
-`wan.py` says what stands where. Times are printed with their bounds; the test fails only above three times as much, with `--strict` above the
-bounds themselves.
+`wan.py` says what stands where. Times are printed with their bounds. `timing.limit` widens those on a busy machine.
 """
 
 import collections
@@ -14,8 +13,8 @@ import threading
 import time
 import urllib.request
 
+import timing
 from machines import own_network
-from survivor import tolerance
 from testsite import Run, alive, fetch_all, message, ok, wait_for
 from wan import GATEWAYS, SITES, Capture, Wan, site_of
 
@@ -139,15 +138,15 @@ class Load:
     def __exit__(self, *_):
         self.stopped.set()
         for thread in self.threads:
-            thread.join(130)
+            thread.join(timing.limit(130))
         for client in self.clients:
             with contextlib.suppress(OSError):
                 client.shutdown()
 
 
 class Story:
-    def __init__(self, site, times):
-        self.site, self.times = site, times
+    def __init__(self, site):
+        self.site = site
         self.book = Book(site)
         self.load, self.wrong = None, []
 
@@ -176,6 +175,10 @@ class Story:
         begin = time.monotonic()
         happen()
         time.sleep(seconds)
+        # On a busy machine the clients may not have had a turn yet.
+        wanted = {(kind, user) for kind in (("local", "call") if has_link else ("local",)) for user in HOME}
+        begun = lambda: {(step.kind, step.user) for step in self.load.steps if step.begin > begin + 0.02}
+        wait_for("a new step of each client", lambda: wanted <= begun(), 130)
         steps = self.load.since(begin, ("local", "call", "write") if has_link else ("local",))
         longest = lambda *kinds: max(step.end - max(step.begin, begin) for step in steps if step.kind in kinds)
         found = [("within a site", longest("local"), local)]
@@ -185,7 +188,7 @@ class Story:
             first = max(min((step.end for step in new if step.user == user), default=math.inf) for user in HOME)
             found += [("new calls after", first - begin, NEW), ("the longest call", longest("call", "write"), ALL)]
         print(f"        {name}: " + ", ".join(f"{what} {took:.2f} s (bound {bound})" for what, took, bound in found), flush=True)
-        self.wrong += [f"{name}: {what} {took:.2f} s" for what, took, bound in found if took > self.times * bound]
+        self.wrong += [f"{name}: {what} {took:.2f} s" for what, took, bound in found if took > timing.limit(bound)]
         self.wrong += [f"{name}: {step.error}" for step in steps if step.error]
 
     def ordinary(self):
@@ -290,10 +293,10 @@ def main():
     own_network()
     run = Run(__doc__)
     run.parser.add_argument("--every-order", action="store_true", help="the three cuts in each order and of each kind, and nothing else")
-    times = tolerance(run)
+    run.parse()
     with run.site(Wan) as site:
         if site:
-            story = Story(site, times)
+            story = Story(site)
             run.case("mail between the sites", story.ordinary)
             if run.args.every_order:
                 for order, kind in itertools.product(itertools.permutations(CUTS), KINDS):
