@@ -12,4 +12,6 @@ return axe.run({resultTypes: ['violations']}).then(({violations}) => [
 
 
 def violations(browser):
-    return browser.script(AXE.read_text() + ";" + AUDIT)
+    """Loads axe-core only into a page that lacks it, because it is half a megabyte of script."""
+    found = browser.script("if (typeof axe === 'undefined') return null;" + AUDIT)
+    return browser.script(AXE.read_text() + ";" + AUDIT) if found is None else found

@@ -8,6 +8,8 @@ import time
 
 import timing
 
+PAUSE_MIN, PAUSE_MAX = 0.05, 0.5
+
 
 class NotYet(Exception):
     """Lets a condition say what it found, for the message of a timeout."""
@@ -17,10 +19,13 @@ class WaitTimeout(TimeoutError):
     """No enclosing `wait_for` ignores it."""
 
 
-def wait_for(what, condition, timeout=60, pause=0.05, ignore=()):
-    """Returns the first true result of `condition`. The exceptions in `ignore` count as "not yet"."""
-    timeout = timing.limit(timeout)
-    deadline = time.monotonic() + timeout
+def wait_for(what, condition, timeout=60, pause=None, ignore=()):
+    """Returns the first true result of `condition`. The exceptions in `ignore` count as "not yet".
+
+    Many conditions start a process. So on a busy machine, the default pause grows with the time already waited.
+    """
+    timeout, begin = timing.limit(timeout), time.monotonic()
+    deadline = begin + timeout
     while True:
         try:
             if last := condition():
@@ -32,7 +37,11 @@ def wait_for(what, condition, timeout=60, pause=0.05, ignore=()):
         if time.monotonic() > deadline:
             cause = last if isinstance(last, Exception) else None
             raise WaitTimeout(f"{what}: not within {timeout} s; last result: {last!r}") from cause
-        time.sleep(pause)
+        time.sleep(_default_pause(time.monotonic() - begin) if pause is None else pause)
+
+
+def _default_pause(waited):
+    return PAUSE_MIN if timing.IS_QUIET else min(max(waited / 20, PAUSE_MIN), PAUSE_MAX)
 
 
 def retry(call, errors, timeout, pause=0.5):

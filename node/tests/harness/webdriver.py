@@ -5,6 +5,7 @@ import http.client
 import json
 import os
 
+import timing
 from outside import Program
 from testsite import is_free, need
 
@@ -14,6 +15,17 @@ from .waiting import NotYet, wait_for
 ELEMENT = "element-6066-11e4-a52e-4f735466cecf"
 BACKSPACE, TAB, ENTER, SHIFT, CONTROL, ESCAPE = "\ue003", "\ue004", "\ue007", "\ue008", "\ue009", "\ue00c"
 END, HOME, RIGHT, DOWN, DELETE = "\ue010", "\ue011", "\ue014", "\ue015", "\ue017"
+UNUSED_FEATURES = (
+    "InitialWebUI",
+    "MediaRouter",
+    "OptimizationHints",
+    "PreloadTopChromeWebUI",
+    "SpareRendererForSitePerProcess",
+    "Translate",
+    "WebUIOmniboxAimPopup",
+    "WebUIOmniboxFullPopup",
+    "WebUIOmniboxPopup",
+)
 OPTIONS = (
     "--headless=new",
     "--window-size=1600,1000",
@@ -23,6 +35,11 @@ OPTIONS = (
     "--disable-component-update",
     "--disable-sync",
     "--no-first-run",
+    # These save CPU time: no emulated GPU, no animation frames, and no processes for the browser's own interface.
+    "--disable-software-rasterizer",
+    "--disable-smooth-scrolling",
+    "--force-prefers-reduced-motion",
+    "--disable-features=" + ",".join(UNUSED_FEATURES),
 )
 
 
@@ -60,7 +77,7 @@ class Browser(Program):
         else:
             driver = [need("chromedriver")]
             wanted = chromium_capabilities(directory, hosts, proxy_port, self.downloads, self.chromium_options)
-        capabilities = {"alwaysMatch": wanted}
+        capabilities = {"alwaysMatch": {**wanted, "timeouts": {"script": timing.limit(30) * 1000}}}
         super().__init__(["env", f"HOME={directory}", *driver, f"--port={port}"], directory / "driver.log")
         try:
             wait_for("the browser's driver", lambda: not is_free(port), 60)
@@ -70,7 +87,7 @@ class Browser(Program):
             raise
 
     def call(self, method, path, **body):
-        connection = http.client.HTTPConnection("127.0.0.1", self.port, timeout=180)
+        connection = http.client.HTTPConnection("127.0.0.1", self.port, timeout=timing.limit(180))
         connection.request(method, f"/session{self.session}{path}", json.dumps(body) if method == "POST" else None)
         with connection.getresponse() as response:
             value = json.load(response)["value"]
