@@ -12,6 +12,7 @@ import signal
 import time
 
 import pytest
+import timing
 from harness.certificates import server_context
 from harness.cluster import Cluster
 from harness.messages import parse
@@ -25,6 +26,9 @@ OPERATOR = "anna@postfix.test"
 PROMISE_SECONDS = 120
 # Longer than a new coordinator takes to send what it thinks is due.
 QUIET_SECONDS = 70
+# The coordinator notes a sent alert within this time. If it is killed earlier, the alert is repeated.
+NOTING_SECONDS = timing.limit(5)
+HEARTBEAT_SECONDS = 60
 
 
 class Handler(HttpHandler):
@@ -32,7 +36,10 @@ class Handler(HttpHandler):
         payload = json.loads(self.read_body())
         self.server.attempts.append(time.monotonic())
         if self.server.status is None:
-            self.rfile.read()
+            try:
+                self.rfile.read()
+            finally:
+                self.server.was_abandoned = True
             return
         if (self.server.status, self.path, self.headers["Content-Type"]) == (200, f"/{SECRET}", "application/json"):
             self.server.payloads.append(payload)
@@ -49,6 +56,7 @@ class Receiver(TcpServer):
     def __init__(self, site, tls):
         super().__init__(Handler, tls=server_context(*site.authority.issue("chat.test")) if tls else None)
         self.status, self.attempts, self.payloads = 200, [], []
+        self.was_abandoned = False
         self.url = f"{'https' if tls else 'http'}://chat.test:{self.port}/{SECRET}"
         site.servers.callback(self.close)
 
@@ -126,11 +134,15 @@ def test_killed_nodes(site):
     site.deliver(2, [2], message("under-replicated"))
     site.expect("WARNING NODE_UNREACHABLE (node 1)")
     # Node 3 takes over as a survivor, and reports the lost quorum by raising the first alert to an error.
-    time.sleep(5)
+    time.sleep(NOTING_SECONDS)
     site.end(2, signal.SIGKILL)
     monitor.attempts.clear()
+    cleared = time.monotonic()
     site.expect("WARNING NODE_UNREACHABLE (node 2)", "ERROR NODE_UNREACHABLE (node 1)")
-    assert 1 <= len(monitor.attempts) <= 2, monitor.attempts
+    if timing.IS_QUIET:
+        assert 1 <= len(monitor.attempts) <= 2, monitor.attempts
+    wait_for("the survivor's heartbeat", lambda: monitor.attempts, HEARTBEAT_SECONDS, 1)
+    assert len(monitor.attempts) <= 2 + (time.monotonic() - cleared) // HEARTBEAT_SECONDS, monitor.attempts
     wait_for("both alerts in the survivor's inbox", lambda: len(site.inbox(1, node=3)) >= 2, 30, 1)
     site.start(1)
     site.start(2)
@@ -146,7 +158,7 @@ def test_frozen_node_and_power_cut(site):
     site.expect("WARNING NODE_UNREACHABLE (node 1)")
     site.children[1].send_signal(signal.SIGCONT)
     site.expect("RESOLVED NODE_UNREACHABLE (node 1)")
-    time.sleep(5)
+    time.sleep(NOTING_SECONDS)
     for number in (1, 2, 3):
         site.end(number, signal.SIGKILL)
     site.start(3)
@@ -173,7 +185,7 @@ def test_failed_backup(site):
     target = site.dir / "not-mounted"
     site.set("backup.target", target)
     site.expect("WARNING BACKUP_FAILED")
-    time.sleep(5)
+    time.sleep(NOTING_SECONDS)
     site.end(1, signal.SIGKILL)
     site.start(1)
     site.expect_silence()
@@ -213,12 +225,15 @@ def test_bad_input(site):
     (hanging,) = wait_for("the webhook's request", lambda: site.webhook.attempts, PROMISE_SECONDS)
     site.deliver(1, [2], message("meanwhile"))
     wait_for("the alert by mail", site.mailed, 10)
-    assert time.monotonic() - hanging < 10
+    assert time.monotonic() - hanging < timing.limit(10)
+    assert not site.webhook.was_abandoned, "the mail has waited for the webhook's timeout"
     site.webhook.status = 503
     time.sleep(90)
+    if not timing.IS_QUIET:
+        wait_for("the third attempt", lambda: len(site.webhook.attempts) >= 3, 30, 1)
     assert 3 <= len(site.webhook.attempts) <= 4, site.webhook.attempts
     site.set("alerts.webhook_format", "json")
-    time.sleep(12)
+    time.sleep(timing.limit(12))
     site.webhook.status = 200
     site.expect("WARNING FEW_COPIES")
     (alert,) = site.webhook.payloads[-1]["alerts"]

@@ -13,6 +13,7 @@ import termios
 import threading
 
 import pytest
+import timing
 from harness.davclient import DavClient, card, event
 from harness.jmapclient import User
 from harness.site import running_site
@@ -259,7 +260,9 @@ def test_a_typed_lifetime_without_a_unit_is_confirmed_first(site):
         terminal, its_end = pty.openpty()
         os.write(terminal, answer.encode())
         command = site.command_line("setting", "set", "hold.expire_after", value)
-        code = subprocess.run(command, stdin=its_end, stdout=its_end, stderr=its_end, timeout=60).returncode
+        code = subprocess.run(
+            command, stdin=its_end, stdout=its_end, stderr=its_end, timeout=timing.limit(60)
+        ).returncode
         shown = os.read(terminal, 4096).decode()
         assert (stored(), code == 0, "Type yes" in shown) == (expected, expected != before, bool(answer)), shown
     site.ask(1, "setting", "set", "hold.expire_after", "14d")

@@ -7,6 +7,7 @@ import urllib.request
 from pathlib import Path
 
 import pytest
+import timing
 from harness.cluster import Cluster
 from testsite import message, need, run_program
 
@@ -88,7 +89,7 @@ def test_each_panel_has_data_on_a_real_node(site):
     with site.smtp(1) as client:
         client.mail("sender@outside.test")
         assert client.rcpt(site.user(2))[0] == 550
-    text = urllib.request.urlopen(f"http://{site.node(1)['metrics']}/metrics", timeout=30).read().decode()
+    text = urllib.request.urlopen(f"http://{site.node(1)['metrics']}/metrics", timeout=timing.limit(30)).read().decode()
     # Only a cluster with several sites has a mirror.
     names = [*re.findall(r"(?m)^(everpost_.*) \S+$", text), SERIES["MirrorLag"][0]]
     run_tests(

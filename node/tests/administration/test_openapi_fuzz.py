@@ -14,6 +14,7 @@ import tempfile
 from pathlib import Path
 
 import pytest
+import timing
 from harness.mocks import NXDOMAIN, DnsHandler, UdpServer
 from harness.parameters import Parameters
 from harness.waiting import wait_for
@@ -92,7 +93,8 @@ def fuzz(args, is_tenant):
         phases = "coverage", "fuzzing"
         settings.write_text("".join(f"[phases.{name}.extra-data-sources]\nresponses = false\n" for name in phases))
         command = [os.path.abspath(program), "--config-file", settings, "run", f"https://127.0.0.1:{PORT}/openapi.json"]
-        command += ["--tls-verify=false", "--header", f"Authorization: Bearer {api.token}", "--request-timeout=60"]
+        command += ["--tls-verify=false", "--header", f"Authorization: Bearer {api.token}"]
+        command += [f"--request-timeout={timing.limit(60)}"]
         command += ["--checks=not_a_server_error,content_type_conformance,response_schema_conformance"]
         command += [f"--phases={args.phases}", f"--max-examples={args.examples}", f"--seed={args.seed}", "--no-shrink"]
         command += ["--suppress-health-check=all", "--warnings=off", f"--include-path-regex={args.paths}"]

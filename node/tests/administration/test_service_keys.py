@@ -21,7 +21,7 @@ from backup.targets import backup, fill, refused
 from harness.certificates import unverified_context
 from harness.cluster import WORLD, Cluster
 from harness.seaweed import CREDENTIALS, Seaweed
-from harness.site import shifted_clock
+from harness.site import adjustable_clock
 from harness.waiting import in_background, wait_for
 from load import Load
 from machines import ip
@@ -151,9 +151,7 @@ pytestmark = [
 
 def test_the_zone_is_delegated(site):
     site.set_clock(0)
-    site.variables = shifted_clock("+0")
-    del site.variables["FAKETIME"]
-    site.variables |= {"FAKETIME_TIMESTAMP_FILE": str(site.dir / "clock"), "FAKETIME_CACHE_DURATION": "1"}
+    site.variables = adjustable_clock(site.dir / "clock")
     site.add_nodes(len(NODES))
     site.wait_clean(timeout=180)
     site.everpost("domain", "add", DOMAIN)

@@ -7,6 +7,7 @@ import tomllib
 from urllib.parse import quote
 
 import pytest
+import timing
 from groupware.invitation_support import Person, meeting, parameters
 from groupware.support import bring_back, leave_alone
 from harness.jmapclient import Server, User, message
@@ -102,7 +103,7 @@ def test_leaving_ends_what_is_open(server, site):
         assert not may_send_as(submission, team.address, ann.address)
     with pytest.raises(imaplib.IMAP4.abort):
         selected.fetch("1", "BODY.PEEK[]")
-    idling.sock.settimeout(20)
+    idling.sock.settimeout(timing.limit(20))
     while not (line := idling.readline()).startswith(b"* BYE"):
         assert line
     for client in selected, idling:

@@ -11,6 +11,7 @@ from urllib.parse import parse_qsl, quote
 from urllib.request import ProxyHandler, Request, build_opener
 
 import pytest
+import timing
 from harness.cluster import Cluster
 from harness.mocks import HttpHandler, TcpServer, free_ports
 from harness.waiting import wait_for
@@ -57,7 +58,7 @@ class Ntfy(Program):
 
     def request(self, path, body=None):
         request = Request(f"http://{self.address}/{path}", body, {"Authorization": BASIC})
-        with build_opener(ProxyHandler({})).open(request, timeout=30) as response:
+        with build_opener(ProxyHandler({})).open(request, timeout=timing.limit(30)) as response:
             return response.read()
 
     def messages(self):

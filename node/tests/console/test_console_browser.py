@@ -7,6 +7,7 @@ import imaplib
 from pathlib import Path
 
 import pytest
+import timing
 from filtering.holding import copies, send
 from harness.parameters import Parameters
 from harness.waiting import wait_for
@@ -53,7 +54,7 @@ def test_the_wizard_ends_with_a_delivered_message(site, browser):
     browser.click("[action='/setup/test'] button")
     browser.shows(".verdict", "was delivered")
     browser.capture("delivered")
-    with imaplib.IMAP4(*site.address(3, "imap"), timeout=60) as client:
+    with imaplib.IMAP4(*site.address(3, "imap"), timeout=timing.limit(60)) as client:
         client.login("anna@office.test", PASSWORD)
         ok(client.select("INBOX"))
         assert [b"Subject: Test message" in body for _, body in fetch_all(client)] == [True]

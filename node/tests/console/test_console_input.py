@@ -4,6 +4,7 @@ import http.client
 from contextlib import ExitStack, closing
 
 import pytest
+import timing
 from administration.imported_accounts import logs_in
 from harness.webadmin import console
 from testsite import DOMAIN, PASSWORD
@@ -71,7 +72,7 @@ def test_slow_anonymous_uploads_do_not_block_forms(web):
         return web.post("/nothing", {"text": "a" * 900_000}).status
 
     def start_upload():
-        connection = http.client.HTTPSConnection("127.0.0.1", web.port, context=web.tls, timeout=60)
+        connection = http.client.HTTPSConnection("127.0.0.1", web.port, context=web.tls, timeout=timing.limit(60))
         form = {"Content-Type": "application/x-www-form-urlencoded", "Content-Length": str(8 << 20)}
         connection.request("POST", "/login", headers={**form, "Expect": "100-continue"})
         assert connection.sock.recv(100).startswith(b"HTTP/1.1 100")

@@ -5,6 +5,7 @@ import subprocess
 import time
 
 import pytest
+import timing
 from harness.cluster import Cluster
 from harness.site import shifted_clock
 from harness.waiting import wait_for
@@ -90,7 +91,7 @@ def test_a_clone_is_refused_and_both_addresses_are_named(cluster):
     cluster.start(2)
     cluster.wait_for_leaders(2)
     command = [cluster.binary, "run", "--config", cluster.config(clone)]
-    done = subprocess.run(command, capture_output=True, text=True, timeout=30)
+    done = subprocess.run(command, capture_output=True, text=True, timeout=timing.limit(30))
     addresses = [f"{cluster.host(number)}:{cluster.cluster_port}" for number in (2, clone)]
     assert done.returncode == 77, done.stderr
     assert all(address in done.stderr.splitlines()[-1] for address in addresses)

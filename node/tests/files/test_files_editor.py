@@ -7,6 +7,7 @@ import time
 from urllib.parse import urlencode
 
 import pytest
+import timing
 from harness.davclient import DavClient
 from harness.filesclient import FilesClient
 from harness.jmapclient import equal
@@ -195,11 +196,12 @@ def test_a_token_ends_with(server, ann, bob, cause):
 
 
 def test_a_token_expires_unless_the_page_renews_it(server, ann):
-    server.admin("setting", "set", "editor.token_lifetime", "5s")
+    lifetime = timing.limit(5)
+    server.admin("setting", "set", "editor.token_lifetime", f"{lifetime}s")
     document = ann.open()
     server.admin("setting", "clear", "editor.token_lifetime")
     renewed = Document(ann.site, document.source, ann.api("editor/token", document.token).expect(200).json()["token"])
-    time.sleep(5)
+    time.sleep(lifetime)
     ends(document, 401)
     renewed.read(2).expect(200)
 

@@ -4,6 +4,7 @@ import contextlib
 import itertools
 import smtplib
 
+import timing
 from harness.messages import message_from
 
 IDENTS = (f"sender-{number}" for number in itertools.count())
@@ -15,7 +16,7 @@ def send(site, source, sender, user=1, node=1, link=None, to=None, header=b""):
     text = header + message_from(sender, ident, 0)
     if link:
         text += f"See {link}\r\n".encode()
-    options = {"local_hostname": "mx.sender.test", "timeout": 60, "source_address": (source, 0)}
+    options = {"local_hostname": "mx.sender.test", "timeout": timing.limit(60), "source_address": (source, 0)}
     with contextlib.closing(smtplib.SMTP(*site.address(node, "smtp"), **options)) as client:
         client.ehlo()
         assert client.mail(sender, ["BODY=8BITMIME"])[0] == 250

@@ -13,6 +13,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
+import timing
 from harness.mocks import TcpServer, relay
 from harness.site import running_site
 from harness.waiting import wait_for
@@ -26,6 +27,9 @@ IDENTS = (f"scan-{number:03}" for number in itertools.count())
 DIRECTIONS = ("inbound", "outbound")
 SPAMMY = b"X-E2E-Spammy: yes\r\n"
 TRIP = b"X-E2E-Trip"
+# Each test of a hung daemon waits four times for this timeout.
+SCAN_SECONDS = min(timing.limit(8), 15)
+DEFAULT_SCAN_SECONDS = 30
 RETURN = ("--return", daemons.PORTS["amavis"] + 1)
 
 
@@ -133,7 +137,7 @@ def survives(site, protocol, daemon, number, *options):
     """The daemon gets a signal in the middle of a scan, with each policy and in each direction."""
     proxy = Proxy(daemon)
     for policy, direction in itertools.product(("defer", "mark"), DIRECTIONS):
-        with scanner(site, protocol, proxy.address, "--timeout", "8s", "--on-failure", policy, *options):
+        with scanner(site, protocol, proxy.address, "--timeout", f"{SCAN_SECONDS}s", "--on-failure", policy, *options):
             proxy.signal, began = number, time.monotonic()
             try:
                 if policy == "defer":
@@ -141,7 +145,7 @@ def survives(site, protocol, daemon, number, *options):
                     assert reply.startswith("451"), reply
                 else:
                     assert b"X-Everpost-Unscanned: it" in delivered(site, direction, TRIP + b": 1\r\n")
-                assert proxy.signal is None and time.monotonic() - began < 30
+                assert proxy.signal is None and time.monotonic() - began < DEFAULT_SCAN_SECONDS
                 assert "scanner it at" in site.checks(1, "SCANNER_FAILING")[0]
             finally:
                 daemon.kill()
@@ -321,7 +325,7 @@ def test_setup_turns_scanners_on(clamd, rspamd):
         told = site.setup(1, *first, typed=f"none\n\n{clamd.address}\n").stdout
         assert "rspamd: tested and turned on" in told and "clamd: tested and turned on" in told, told
         assert "rspamd: already configured" in site.setup(1, *first).stderr
-        with smtplib.SMTP(site.host(1), site.base + 25, "mx.outside.test", 60) as client:
+        with smtplib.SMTP(site.host(1), site.base + 25, "mx.outside.test", timing.limit(60)) as client:
             client.sendmail("sender@outside.test", f"admin@{DOMAIN}", SPAMMY + message(next(IDENTS), 0))
         wait_for("rspamd's score", lambda: "SCANNER(rspamd)" in site.ask(1, "trace", "--to", f"admin@{DOMAIN}"), 30)
 

@@ -5,6 +5,7 @@ import json
 import time
 
 import pytest
+import timing
 from harness.signers import txt
 from harness.waiting import wait_for
 from outside import NameServer
@@ -162,9 +163,9 @@ def test_failing_lists_refuse_nothing_and_are_reported(site):
 def test_a_greylisted_sender_that_retries_at_another_node_is_accepted(site):
     with setting(site, "filter.greylist", "on"):
         refused("451 4.7.1 Greylisted", site, "127.0.30.1", "ann@new.test", node=1)
-        time.sleep(DELAY)
+        time.sleep(timing.limit(DELAY))
         delivered("INBOX", site, "127.0.30.2", "ann@new.test", node=2)
-        time.sleep(DELAY)
+        time.sleep(timing.limit(DELAY))
         delivered("INBOX", site, "127.0.30.3", "bob@new.test", user=3, node=3)
         refused("451 4.7.1 Greylisted", site, "127.0.31.1", "ann@new.test", node=3)
 
@@ -172,11 +173,11 @@ def test_a_greylisted_sender_that_retries_at_another_node_is_accepted(site):
 def test_a_restarted_node_knows_who_was_greylisted(site):
     with setting(site, "filter.greylist", "on"):
         refused("451 4.7.1 Greylisted", site, "127.0.32.1", "ann@new.test", node=3)
-        time.sleep(DELAY)
+        time.sleep(timing.limit(DELAY))
         site.kill(3)
         site.restart(3)
         site.wait_equal()
-        time.sleep(2)
+        time.sleep(timing.limit(2))
         delivered("INBOX", site, "127.0.32.1", "ann@new.test", node=3)
 
 

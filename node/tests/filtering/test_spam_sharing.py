@@ -9,6 +9,7 @@ import itertools
 import time
 
 import pytest
+import timing
 from harness.waiting import wait_for
 from migration.old_office import DOMAIN as OLD_DOMAIN
 from migration.old_office import OldOffice
@@ -153,5 +154,5 @@ def test_reputation_and_greylisting_reach_the_other_site(site):
     change(site, "setting", "set", "filter.greylist", "on")
     assert send(site, STRANGER, "a@new.test", node=2)[0].startswith("451")
     # Any attempt at the other site would start its own wait there, so there is only one.
-    time.sleep(10)
+    time.sleep(timing.limit(10))
     assert send(site, STRANGER, "a@new.test", node=4)[0].startswith("250")

@@ -10,6 +10,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
+import timing
 from harness.certificates import unverified_context
 from harness.cluster import Cluster
 from harness.davclient import DavClient, event
@@ -23,7 +24,7 @@ from testsite import PASSWORD, need, run_program
 
 OFFICE, GUESSER, OUTSIDER = "192.0.2.7", "203.0.113.7", "198.51.100.7"
 # Longer than the nodes take to exchange their bans.
-EXCHANGE_SECONDS = 3
+EXCHANGE_SECONDS = timing.limit(3)
 STREAM = "stream { server { listen 143; proxy_pass %s:%d; proxy_bind 127.0.0.9; proxy_protocol on; } }"
 
 
@@ -135,7 +136,7 @@ def test_webmail_push_uploads_and_calendars(cluster, proxy):
 
 
 def imap_login(address, source, user):
-    with socket.create_connection(address, 60, (source, 0)) as stream, stream.makefile("rb") as lines:
+    with socket.create_connection(address, timing.limit(60), (source, 0)) as stream, stream.makefile("rb") as lines:
         lines.readline()
         stream.sendall(f"a LOGIN {user} {PASSWORD}\r\n".encode())
         return lines.readline().decode()

@@ -9,6 +9,7 @@ import subprocess
 from pathlib import Path
 
 import pytest
+import timing
 from harness.guides import Browser, GuideSite, block, fetch
 from harness.jmapclient import equal
 from harness.webadmin import ADMIN_PASSWORD
@@ -32,7 +33,7 @@ def api_status(site, address, *options, machine=WORKSTATION):
     command = [*(site.inside(machine) if machine else []), "curl", "-s", "-o", "/dev/null", "-w", "%{http_code}"]
     command += ["--cacert", site.work / "ca/ca.pem", "--connect-timeout", "15", "--connect-to", f"::{address}:"]
     command += ["--oauth2-bearer", token, *options, f"{CONSOLE}/v1/accounts"]
-    return int(subprocess.run(command, capture_output=True, timeout=60).stdout)
+    return int(subprocess.run(command, capture_output=True, timeout=timing.limit(60)).stdout)
 
 
 pytestmark = [

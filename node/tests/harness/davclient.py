@@ -6,6 +6,7 @@ from urllib.parse import unquote
 from xml.etree import ElementTree
 from xml.sax.saxutils import escape
 
+import timing
 from testsite import PASSWORD
 
 from .jmapclient import Response, basic
@@ -105,7 +106,7 @@ class DavClient:
         """`if_match="x"` sends `If-Match: x`. A field that is None is left out."""
         fields = {"authorization": basic(self.address, self.password), **headers}
         fields = {name.replace("_", "-"): str(value) for name, value in fields.items() if value is not None}
-        connection = http.client.HTTPSConnection(self.host, self.port, context=self.tls, timeout=120)
+        connection = http.client.HTTPSConnection(self.host, self.port, context=self.tls, timeout=timing.limit(120))
         with contextlib.closing(connection):
             connection.request(method, path, body.encode() if isinstance(body, str) else body, fields)
             return DavResponse(connection.getresponse())

@@ -6,6 +6,7 @@ import subprocess
 import tempfile
 from pathlib import Path
 
+import timing
 from testsite import PASSWORD, Skipped, need, run_program
 
 from .mocks import free_ports
@@ -101,4 +102,4 @@ def dovecot(*options):
             yield server
         finally:
             server.process.terminate()
-            server.process.wait(30)
+            server.process.wait(timing.limit(30))

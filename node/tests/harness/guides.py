@@ -14,6 +14,7 @@ import urllib.request
 from pathlib import Path
 from urllib.parse import urlencode, urljoin
 
+import timing
 from machines import NET
 from outside import Authority
 from testsite import PASSWORD, run_program
@@ -82,7 +83,7 @@ def fetch(url, body=None, headers=(), method=None, handlers=()):
     """The response, whatever its status."""
     opener = urllib.request.build_opener(urllib.request.HTTPSHandler(context=ssl.create_default_context()), *handlers)
     try:
-        return opener.open(urllib.request.Request(url, body, dict(headers), method=method), timeout=120)
+        return opener.open(urllib.request.Request(url, body, dict(headers), method=method), timeout=timing.limit(120))
     except urllib.error.HTTPError as error:
         return error
 

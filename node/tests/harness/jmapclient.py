@@ -14,6 +14,7 @@ import uuid
 from email.header import Header
 from urllib.parse import quote
 
+import timing
 from testsite import DOMAIN, PASSWORD, ok
 
 from .webclient import WebClient
@@ -119,7 +120,7 @@ class User:
 
     def connect(self):
         port = self.server.port("https", self.node)
-        connection = http.client.HTTPSConnection("localhost", port, context=self.server.tls, timeout=120)
+        connection = http.client.HTTPSConnection("localhost", port, context=self.server.tls, timeout=timing.limit(120))
         self.server.connections.callback(connection.close)
         return connection
 
@@ -204,7 +205,7 @@ class User:
         return self.imap_client
 
     def connect_imap(self):
-        client = imaplib.IMAP4(*self.server.site.address(self.node, "imap"), timeout=120)
+        client = imaplib.IMAP4(*self.server.site.address(self.node, "imap"), timeout=timing.limit(120))
         client.sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         client.login(self.address, self.password)
         return client
@@ -224,7 +225,7 @@ class User:
         """Runs commands on node 1. Returns the lines of the last response."""
         login = base64.b64encode(f"\0{self.address}\0{self.password}".encode()).decode()
         address = self.server.site.address(1, "managesieve")
-        with socket.create_connection(address, 60) as peer, peer.makefile("rb") as stream:
+        with socket.create_connection(address, timing.limit(60)) as peer, peer.makefile("rb") as stream:
             for command in None, f'AUTHENTICATE "PLAIN" "{login}"', *commands:
                 peer.sendall(f"{command}\r\n".encode() if command else b"")
                 lines = []

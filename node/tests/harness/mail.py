@@ -8,6 +8,8 @@ import os
 import smtplib
 import uuid
 
+import timing
+
 USER, PASSWORD, PARTNER = "ann@example.org", "plum-Tractor-41-violin", "pat@other.example"
 
 
@@ -25,7 +27,7 @@ def compose(sender=USER, to=PARTNER, attachment_bytes=0):
 
 def submit(host, address, message):
     """Sends as the message's author, and returns the subject."""
-    with host.network(), smtplib.SMTP_SSL(address, 465, "pc.example.org", timeout=60) as client:
+    with host.network(), smtplib.SMTP_SSL(address, 465, "pc.example.org", timeout=timing.limit(60)) as client:
         client.login(message["From"], PASSWORD)
         client.send_message(message)
     return message["Subject"]
@@ -34,7 +36,7 @@ def submit(host, address, message):
 def deliver(host, address, message, greeting_seconds=3):
     """Makes one attempt on port 25 as the mail server of other.example, and returns the subject."""
     with host.network(), smtplib.SMTP(address, 25, "mx.other.example", greeting_seconds) as client:
-        client.sock.settimeout(60)
+        client.sock.settimeout(timing.limit(60))
         client.starttls()
         client.send_message(message)
     return message["Subject"]
@@ -46,7 +48,7 @@ def inbox(host, address, user=USER, greeting_seconds=3):
     with host.network():
         client = imaplib.IMAP4_SSL(address, timeout=greeting_seconds)
     with client:
-        client.sock.settimeout(60)
+        client.sock.settimeout(timing.limit(60))
         client.login(user, PASSWORD)
         status, text = client.select()
         if status != "OK":

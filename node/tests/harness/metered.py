@@ -12,6 +12,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+import timing
 from machines import ip
 from testsite import DOMAIN, PASSWORD, memory, ok, run_program
 
@@ -96,7 +97,7 @@ class MeteredSite(Cluster):
         """A socket for each of these users, in IDLE on the INBOX."""
 
         def connect(user):
-            session = socket.create_connection(self.address(number, "imap"), timeout=120)
+            session = socket.create_connection(self.address(number, "imap"), timeout=timing.limit(120))
             session.sendall(f"a LOGIN {self.user(user)} {PASSWORD}\r\nb SELECT INBOX\r\nc IDLE\r\n".encode())
             assert b"\r\nb OK" in read_until(session, b"+ idling\r\n")
             return session

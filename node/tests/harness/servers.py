@@ -4,6 +4,8 @@ import ipaddress
 import re
 import smtplib
 
+import timing
+
 from .certificates import server_context
 from .host import SHARED
 from .mocks import HttpHandler, TcpServer
@@ -145,7 +147,7 @@ class Postfix:
 
     def send(self, message):
         """Queues a message, which Postfix delivers by the MX records."""
-        with self.host.network(), smtplib.SMTP("127.0.0.1", 25, "localhost", 30) as client:
+        with self.host.network(), smtplib.SMTP("127.0.0.1", 25, "localhost", timing.limit(30)) as client:
             client.send_message(message)
 
     def blocklist(self, *addresses):

@@ -5,6 +5,7 @@ import json
 import re
 import subprocess
 
+import timing
 from testsite import Skipped, need, run_program
 
 ALGORITHMS = ("rsa", "ed25519")
@@ -77,7 +78,7 @@ class Signers:
 
     def dkimpy_verifies(self, text, keys):
         command = [PYTHON, "-c", DKIMPY_VERIFY, json.dumps(keys)]
-        return subprocess.run(command, input=text, capture_output=True, timeout=60).returncode == 0
+        return subprocess.run(command, input=text, capture_output=True, timeout=timing.limit(60)).returncode == 0
 
     def opendkim_verifies(self, text, keys):
         return b"dkim=pass" in self.opendkim("Mode v\n", text, keys)
@@ -87,4 +88,5 @@ class Signers:
         (self.dir / "opendkim.conf").write_text(f"{settings}TestPublicKeys {self.dir}/keys\n")
         (self.dir / "message").write_bytes(text)
         command = ["opendkim", "-x", self.dir / "opendkim.conf", "-t", self.dir / "message", "-vvv"]
-        return subprocess.run(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, timeout=60).stdout
+        done = subprocess.run(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, timeout=timing.limit(60))
+        return done.stdout

@@ -16,6 +16,7 @@ from pathlib import Path
 
 import grow
 import machines
+import timing
 from outside import Authority, NameServer, OutsideSite
 from processes import ProcessSite
 from testsite import PASSWORD, FrontSite, Skipped, fetch_all, find_message, message, ok
@@ -27,6 +28,7 @@ from .webclient import WebClient
 
 # Functions that print the logs of what is running now.
 log_printers = []
+SOCKET_TIMEOUT = timing.limit(60)
 
 
 class Site(OutsideSite, ProcessSite):
@@ -155,7 +157,7 @@ class Site(OutsideSite, ProcessSite):
         """The messages with this health code."""
         return [check["message"] for check in self.status(number)["checks"] if check["code"] == code]
 
-    def monitoring(self, number, path, timeout=60):
+    def monitoring(self, number, path, timeout=SOCKET_TIMEOUT):
         """The HTTP status and the body of `/metrics`, `/livez` or `/readyz`."""
         return http_request(http.client.HTTPConnection(*self.address(number, "metrics"), timeout=timeout), "GET", path)
 
@@ -175,7 +177,7 @@ class Site(OutsideSite, ProcessSite):
     def web_client(self, service, node=1, cookies=()):
         return WebClient(self.address(node, service)[1], cookies)
 
-    def login(self, number, address, password=PASSWORD, timeout=60):
+    def login(self, number, address, password=PASSWORD, timeout=SOCKET_TIMEOUT):
         client = imaplib.IMAP4(*self.address(number, "imap"), timeout=timeout)
         client.login(address, password)
         return client
@@ -273,6 +275,13 @@ def shifted_clock(offset):
     if not library:
         raise Skipped("libfaketime is not installed")
     return {"LD_PRELOAD": str(library), "FAKETIME": offset, "FAKETIME_DONT_FAKE_MONOTONIC": "1"}
+
+
+def adjustable_clock(file):
+    """The environment variables that move a running program's wall clock by the offset in a file."""
+    variables = shifted_clock("+0")
+    del variables["FAKETIME"]
+    return variables | {"FAKETIME_TIMESTAMP_FILE": str(file), "FAKETIME_CACHE_DURATION": "1"}
 
 
 def http_request(connection, method, path, body=None, headers=()):

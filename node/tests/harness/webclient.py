@@ -4,6 +4,8 @@ import http.client
 from html.parser import HTMLParser
 from urllib.parse import urlencode
 
+import timing
+
 from .certificates import unverified_context
 
 
@@ -65,7 +67,7 @@ class WebClient:
     def request(self, method, path, body=None, headers=()):
         """Follows redirects within the site."""
         cookies = "; ".join(f"{name}={value}" for name, value in self.cookies.items())
-        options = {"context": self.tls, "timeout": 60, "source_address": (self.source, 0)}
+        options = {"context": self.tls, "timeout": timing.limit(60), "source_address": (self.source, 0)}
         connection = http.client.HTTPSConnection("127.0.0.1", self.port, **options)
         try:
             connection.request(

@@ -15,6 +15,7 @@ import http.client
 import json
 from urllib.parse import parse_qs, urlencode, urlsplit
 
+import timing
 from testsite import need, run_program
 
 from .certificates import server_context
@@ -50,7 +51,9 @@ class Document:
         fields = {name.replace("_", "-"): value for name, value in headers.items() if value is not None}
         url = f"{urlsplit(self.source).path}{suffix}?{urlencode({'access_token': self.token, 'access_token_ttl': 0})}"
         port = self.site.address(node, "https")[1]
-        connection = http.client.HTTPSConnection("localhost", port, context=self.site.tls_context(), timeout=120)
+        connection = http.client.HTTPSConnection(
+            "localhost", port, context=self.site.tls_context(), timeout=timing.limit(120)
+        )
         with contextlib.closing(connection):
             connection.request(method, url, body, {"Authorization": f"Bearer {self.token}", **fields})
             return Response(connection.getresponse())

@@ -7,6 +7,7 @@ import re
 import unicodedata
 
 import pytest
+import timing
 from harness.jmapclient import User, equal, message
 from harness.messages import parse
 from harness.waiting import wait_for
@@ -216,12 +217,12 @@ def test_a_password_works_in_every_spelling(server, site, form):
     server.admin("account", "add", address, "--password", unicodedata.normalize(form, password))
 
     def log_in(octets):
-        with imaplib.IMAP4(*site.address(1, "imap"), timeout=60) as client:
+        with imaplib.IMAP4(*site.address(1, "imap"), timeout=timing.limit(60)) as client:
             return client.authenticate("PLAIN", lambda _: b"\0" + address.encode() + b"\0" + octets)[0]
 
     for octets in password.encode("cp1252"), password.encode(), unicodedata.normalize("NFD", password).encode():
         equal(wait_for("the account", lambda octets=octets: log_in(octets)), "OK")
-    pop = poplib.POP3(*site.address(1, "pop3"), timeout=60)
+    pop = poplib.POP3(*site.address(1, "pop3"), timeout=timing.limit(60))
     pop.encoding = "cp1252"
     pop.user(address)
     assert pop.pass_(password).startswith(b"+OK")

@@ -16,6 +16,7 @@ import time
 from pathlib import Path
 
 import pytest
+import timing
 from mbsync import Mbsync
 from testsite import PASSWORD, Skipped, message, need, ok, run_program
 
@@ -120,7 +121,7 @@ def run_in_terminal(command, home):
     environment = {"HOME": str(home), "TERM": "vt100", "LANG": "C.UTF-8", "PATH": os.environ["PATH"]}
     terminal = {"stdin": theirs, "stdout": theirs, "stderr": theirs}
     child = subprocess.Popen(command, **terminal, env=environment, start_new_session=True)
-    screen, deadline = b"", time.monotonic() + 60
+    screen, deadline = b"", time.monotonic() + timing.limit(60)
     try:
         while child.poll() is None:
             assert time.monotonic() < deadline, screen[-2000:]
@@ -141,7 +142,7 @@ def test_imapclient(site, user):
 
     @contextlib.contextmanager
     def session(node):
-        with IMAPClient(*site.address(node, "imap"), ssl=False, timeout=60) as client:
+        with IMAPClient(*site.address(node, "imap"), ssl=False, timeout=timing.limit(60)) as client:
             client.login(site.user(user), PASSWORD)
             assert client.enable("CONDSTORE") == [b"CONDSTORE"]
             yield client, client.select_folder("INBOX")[b"HIGHESTMODSEQ"]

@@ -8,6 +8,8 @@ import pytest
 from harness.waiting import wait_for
 from testsite import PASSWORD, message
 
+from imap.wire import PROMPT_SECONDS
+
 NOTIFY = (
     "NOTIFY SET STATUS (SELECTED (MessageNew (UID RFC822.SIZE) MessageExpunge FlagChange)) "
     "(PERSONAL (MessageNew MessageExpunge FlagChange MailboxName SubscriptionChange "
@@ -45,8 +47,8 @@ class Session:
         assert line.startswith("a OK"), f"{command}: {line}"
         return "\n".join([*lines, line])
 
-    def expect(self, pattern, timeout=20):
-        """Waits for an unsolicited response. The default is well below the minute of the periodic scan."""
+    def expect(self, pattern, timeout=PROMPT_SECONDS):
+        """Waits for an unsolicited response."""
         deadline = time.monotonic() + timeout
         while True:
             for index, line in enumerate(self.unread):

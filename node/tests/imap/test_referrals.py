@@ -9,6 +9,7 @@ import signal
 import subprocess
 
 import pytest
+import timing
 from harness.cluster import Cluster
 from harness.waiting import wait_for
 from testsite import DOMAIN, PASSWORD, message, need, ok
@@ -28,7 +29,7 @@ def refer(site, value):
 
 def log_in(site, node, user, password=PASSWORD, sasl=False):
     """Returns the refusal, or "served" once the inbox is open."""
-    with imaplib.IMAP4(*site.address(node, "imap"), timeout=60) as client:
+    with imaplib.IMAP4(*site.address(node, "imap"), timeout=timing.limit(60)) as client:
         try:
             if sasl:
                 client.authenticate("PLAIN", lambda _: f"\0{site.user(user)}\0{password}".encode())
@@ -47,7 +48,7 @@ def referral(site, node, user):
 
 
 def is_announced(site):
-    with imaplib.IMAP4(*site.address(HERE, "imap"), timeout=60) as client:
+    with imaplib.IMAP4(*site.address(HERE, "imap"), timeout=timing.limit(60)) as client:
         return "LOGIN-REFERRALS" in client.capabilities
 
 
@@ -101,7 +102,7 @@ def run_alpine(home, address, user, expected):
         os.close(its_end)
         screen = b""
         while expected not in screen:
-            assert select.select([terminal], [], [], 60)[0], screen[-2000:]
+            assert select.select([terminal], [], [], timing.limit(60))[0], screen[-2000:]
             screen += os.read(terminal, 65536).replace(b"\0", b"")
             if b"PASSWORD" in screen:
                 os.write(terminal, f"{PASSWORD}\r".encode())

@@ -14,6 +14,8 @@ from harness.waiting import retry, wait_for
 from mbsync import Mbsync
 from testsite import fetch_all, message, ok
 
+from imap.wire import PROMPT_SECONDS
+
 MOVED = 200
 # Messages that an interrupted MOVE may leave in both mailboxes.
 STEP = 20
@@ -64,7 +66,8 @@ def test_revoking_ends_an_idle_session_at_the_other_site(site):
     with site.imap(1, 1) as owner:
         ok(owner.create("News"))
         ok(owner.setacl("News", site.user(2), "lrs"))
-        guest = site.imap(6, 2, timeout=20, select=other(site, 1, "News"))
+        guest = site.imap(6, 2, select=other(site, 1, "News"))
+        guest.sock.settimeout(PROMPT_SECONDS)
         guest.send(b"i IDLE\r\n")
         assert guest.readline().startswith(b"+")
         ok(owner.append("News", None, None, message("news")))

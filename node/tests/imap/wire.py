@@ -3,7 +3,11 @@
 import re
 import socket
 
+import timing
 from testsite import PASSWORD
+
+# The wait for an unsolicited response: well below the minute of the periodic scan, even on a busy machine.
+PROMPT_SECONDS = min(timing.limit(20), 40)
 
 
 class Wire:

@@ -9,6 +9,7 @@ import subprocess
 import tempfile
 from pathlib import Path
 
+import timing
 from harness.certificates import unverified_context
 from harness.guides import ROOT, blocks
 from harness.mocks import DnsHandler, UdpServer
@@ -50,13 +51,13 @@ def commands(page, text):
 
 
 def send(port, recipient, content, source="127.0.0.1"):
-    with smtplib.SMTP("127.0.0.1", port, "mx.outside.test", 30, (source, 0)) as client:
+    with smtplib.SMTP("127.0.0.1", port, "mx.outside.test", timing.limit(30), (source, 0)) as client:
         client.sendmail("sender@outside.test", [recipient], content)
 
 
 def read_all(port, user, password):
     """The messages in the inbox and in Junk."""
-    with imaplib.IMAP4_SSL("127.0.0.1", port, ssl_context=unverified_context(), timeout=30) as client:
+    with imaplib.IMAP4_SSL("127.0.0.1", port, ssl_context=unverified_context(), timeout=timing.limit(30)) as client:
         ok(client.login(user, password))
         filled = (name for name in ("INBOX", "Junk") if client.select(name)[1] != [b"0"] and client.state == "SELECTED")
         return [content for _ in filled for _, content in fetch_all(client)]

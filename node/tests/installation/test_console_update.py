@@ -11,6 +11,7 @@ import threading
 from pathlib import Path
 
 import pytest
+import timing
 from console.jobs import carry_out, finish, start
 from harness.cluster import Cluster
 from harness.parameters import Parameters
@@ -134,7 +135,7 @@ def test_a_package_that_does_not_start_stops_at_the_first_node(site):
     bad.write_text('#!/bin/sh\n[ "$1" = preflight ] && echo "everpost 99.0.0 can start this node"\n')
     bad.chmod(0o755)
     site.install_everywhere(bad)
-    site.update(timeout="20s")
+    site.update(timeout=f"{timing.limit(20)}s")
     finish(site.web, "Failed", "node 2 has not restarted")
     assert site.shown() == [(site.new, "99.0.0"), ("Unknown", "Unknown"), (site.new, "99.0.0")], site.web.page.text
     start(site.web, PAGE, "Failed", "node 2 does not answer")
@@ -178,7 +179,8 @@ def test_a_repeated_update_does_not_pass_an_unhealthy_node(site):
     space = os.statvfs(filler.parent)
     run_program("fallocate", "--length", space.f_bavail * space.f_frsize - (150 << 20), filler)
     wait_for("the full disk", impairment, 120, 1)
-    error = site.restart_command("--update", "--yes", "--timeout", "5s", expect=75)["error"]["message"]
+    timeout = f"{timing.limit(5)}s"
+    error = site.restart_command("--update", "--yes", "--timeout", timeout, expect=75)["error"]["message"]
     assert "node 2 takes no new mail" in error, error
     assert site.restarted() == [2]
     filler.unlink()

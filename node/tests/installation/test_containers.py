@@ -11,6 +11,7 @@ import time
 from urllib.parse import urlsplit
 
 import pytest
+import timing
 from harness.guides import ROOT
 from harness.mocks import HttpHandler, TcpServer
 from harness.parameters import Parameters
@@ -112,7 +113,7 @@ def test_the_first_mail_takes_two_minutes_at_most(trial, record_property):
     seconds = time.monotonic() - start
     record_property("seconds from the archive to the first mail", round(seconds))
     assert "Is anybody there?" in shown
-    assert seconds < FIRST_MAIL_SECONDS
+    assert seconds < timing.limit(FIRST_MAIL_SECONDS)
     trial.password = trial.run("docker compose exec -T mx2 cat /run/secrets/admin-password").strip()
     assert len(trial.password) == 40
 

@@ -17,6 +17,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
+import timing
 from harness.dovecot import COMMON_CONFIG
 from harness.guides import ROOT, blocks
 from harness.parameters import Parameters
@@ -326,7 +327,7 @@ def test_migrating_a_domain(admin):
     admin.send(admin.hosts[0].address, "pilot")
     assert re.search(f"{ANN} +old +2 +2 +2 ", admin.follow(CUT_OVER, "migration back"))
     _, *kick = shlex.split(admin.quoted(CUT_OVER, "doveadm"))
-    with contextlib.closing(imaplib.IMAP4(*old.imap, timeout=60).sock) as session:
+    with contextlib.closing(imaplib.IMAP4(*old.imap, timeout=timing.limit(60)).sock) as session:
         session.sendall(f"a LOGIN {ANN} {PASSWORD}\r\n".encode())
         assert b"a OK" in session.recv(4096)
         assert ANN.encode() in run_program("doveadm", "-c", old.here / "dovecot.conf", *kick)

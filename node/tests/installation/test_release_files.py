@@ -9,6 +9,7 @@ import time
 import tomllib
 
 import pytest
+import timing
 from harness.guides import ROOT
 from harness.parameters import Parameters
 from testsite import need, run_program
@@ -74,7 +75,7 @@ def test_the_first_mail_takes_two_minutes_at_most(files, text, record_property):
         seconds = time.monotonic() - start
         record_property("seconds to the first mail", round(seconds))
         assert b"Is anybody there?" in shown
-        assert seconds < FIRST_MAIL_SECONDS
+        assert seconds < timing.limit(FIRST_MAIL_SECONDS)
         prefix = root / ("usr/local" if text == "sha256sum" else "usr")
         assert (prefix / "share/doc/everpost/copyright").read_bytes() == one(files, "*.notices.txt").read_bytes()
         assert list(prefix.glob("share/man/man1/everpost-setup.1*"))

@@ -9,6 +9,7 @@ import subprocess
 import time
 
 import pytest
+import timing
 from harness.cluster import Cluster
 from harness.waiting import wait_for
 from testsite import DOMAIN, message, run_program
@@ -170,7 +171,7 @@ def test_wrong_input_is_named_without_a_file(cluster):
 
     def refusal(user=None, **section):
         section = {f"EVERPOST_BOOTSTRAP__{key.upper()}": str(value) for key, value in section.items()}
-        options = {"capture_output": True, "text": True, "timeout": 20, "user": user, "check": False}
+        options = {"capture_output": True, "text": True, "timeout": timing.limit(20), "user": user, "check": False}
         result = subprocess.run([cluster.binary, "run"], env=os.environ | variables | section, **options)
         assert result.returncode == 78, result.stderr
         return result.stderr

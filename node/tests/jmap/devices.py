@@ -5,6 +5,7 @@ import json
 import queue
 import uuid
 
+import timing
 from harness.jmapclient import equal
 from testsite import DOMAIN
 
@@ -26,7 +27,7 @@ class Device:
         self.id = user.create("PushSubscription", **properties)
 
     def receive(self):
-        headers, body = self.posts.get(timeout=60)
+        headers, body = self.posts.get(timeout=timing.limit(60))
         equal((headers["Content-Type"], headers["TTL"]), ("application/json", "86400"))
         claims = webpush.verify_vapid(headers["Authorization"], self.key, self.origin)
         equal(claims["sub"], f"mailto:postmaster@{DOMAIN}")

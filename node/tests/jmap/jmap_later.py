@@ -2,6 +2,7 @@
 
 import time
 
+import timing
 from harness.jmapclient import equal
 
 from jmap.jmap_outbox import draft, envelope, identity
@@ -16,6 +17,11 @@ def utc(seconds):
 def soon(seconds):
     """A full second that is at least this far ahead."""
     return int(time.time()) + seconds + 1
+
+
+def after_setup(seconds):
+    """A full second that leaves time for steps that take at most so long on a quiet machine."""
+    return soon(timing.limit(seconds))
 
 
 def folder(user, role):

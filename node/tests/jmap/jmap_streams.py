@@ -5,11 +5,12 @@ import json
 import struct
 import time
 
+import timing
 from harness.jmapclient import CORE, equal
 
 CONTINUATION, TEXT, BINARY, CLOSE, PING, PONG = 0, 1, 2, 8, 9, 10
 # The server's keepalives prevent a timeout of the socket.
-PATIENCE = 50
+PATIENCE = timing.limit(50)
 
 
 class EventSource:

@@ -10,6 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
+import timing
 from harness.jmapclient import equal, message
 from harness.waiting import wait_for
 from harness.webclient import WebClient
@@ -155,7 +156,7 @@ def test_an_office_shares_one_address(server):
     with contextlib.ExitStack() as cleanup:
         cleanup.callback(server.site.restart_with)
         for _ in range(300):
-            plain = socket.create_connection(server.site.address(1, "https"), 60, ("127.0.0.2", 0))
+            plain = socket.create_connection(server.site.address(1, "https"), timing.limit(60), ("127.0.0.2", 0))
             plain.sendall(b"\r\n\r\n\0\r\nQUIT\n\x21\x11\0\x0c" + socket.inet_aton("192.0.2.1") + bytes(8))
             plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             client = cleanup.enter_context(server.tls.wrap_socket(plain, server_hostname="localhost"))

@@ -6,6 +6,7 @@ import http.client
 import time
 
 import pytest
+import timing
 from harness.jmapclient import equal
 from harness.waiting import wait_for
 
@@ -20,7 +21,7 @@ pytestmark = pytest.mark.site(users=2, nodes=3)
 @one_node
 def test_a_locked_accounts_mail_is_held_after_a_restart(server):
     user = server.user()
-    send(user, remote(server).address(), HOLDFOR="10")
+    send(user, remote(server).address(), HOLDFOR=str(timing.limit(10)))
     server.admin("account", "restrict", user.address, "--no-send")
     server.site.kill(1)
     server.site.restart_all()
@@ -55,7 +56,7 @@ def test_delayed_mail_outlives_its_node(server):
     node, address = leader_of(server, user), far.address()
     other, state = user.on(node % 3 + 1), user.state(KIND)
     canceled = send(user.on(node), local.address, address, subject="canceled", HOLDFOR="600")
-    sent = send(user.on(node), local.address, address, subject="sent", HOLDFOR="4")
+    sent = send(user.on(node), local.address, address, subject="sent", HOLDFOR=str(timing.limit(4)))
     with without(server.site, node):
         equal(eventually(lambda: cancel(other, canceled)), None)
         far.wait(address)
@@ -110,7 +111,7 @@ def test_a_survivor_decides_only_about_its_own_mail(server):
     address = far.address()
     before = send(user, local.address, subject="before", HOLDFOR="600")
     server.site.wait_equal()
-    due = send(user, local.address, subject="due", HOLDFOR="8")
+    due = send(user, local.address, subject="due", HOLDFOR=str(timing.limit(8)))
     with without(server.site, 2, 3):
         equal(eventually(lambda: cancel(user, before)), "cannotUnsend")
         equal(cancel(user, send(user, local.address, subject="canceled", HOLDFOR="600")), None)
@@ -132,7 +133,7 @@ def test_an_account_at_another_site(server):
         equal(cancel(user.on(3 - node), held), None)
         settled(user.on(node), send(user.on(node), local.address, address, subject=f"node {node}", HOLDFOR="1"))
         equal(len(far.received(address)), 1)
-    moved = send(user, local.address, subject="moved", HOLDFOR="5")
+    moved = send(user, local.address, subject="moved", HOLDFOR=str(timing.limit(5)))
     accounts = server.json("account", "list")
     home = next(it["site"] for it in accounts if it["address"] == user.address)
     server.admin("account", "move", user.address, "--site", next(it["site"] for it in accounts if it["site"] != home))

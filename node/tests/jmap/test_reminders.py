@@ -3,6 +3,7 @@
 import time
 
 import pytest
+import timing
 from groupware.invitation_support import Person, answered, has, meeting
 from harness.davclient import event
 from harness.jmapclient import equal
@@ -84,14 +85,14 @@ def test_an_accepted_invitation_gets_the_default_that_a_client_has_set(server):
 
 def test_it_is_sent_once_with_the_leader_killed(server):
     ann, site, titles = Reminded(server), server.site, []
-    for title, delay in ("Before", -1), ("After", 1.5):
+    for title, delay in ("Before", -timing.limit(1)), ("After", 1.5):
         leader = leader_of(server, ann.user)
-        due = ann.remind(title, 5)
+        due = ann.remind(title, timing.limit(5))
         time.sleep(max(0, due + delay - time.time()))
         if delay > 0:
             equal(ann.pushed(), REMINDER)
             # A push that is not noted yet is repeated.
-            time.sleep(1)
+            time.sleep(timing.limit(1))
         site.kill(leader)
         ann.user = ann.user.on(leader % 3 + 1)
         if delay < 0:

@@ -3,15 +3,16 @@
 import time
 
 import pytest
+import timing
 from harness.jmapclient import equal, message
 from harness.waiting import wait_for
 
-from jmap.jmap_later import keywords, places, schedule, snooze, soon, team_of
+from jmap.jmap_later import after_setup, keywords, places, schedule, snooze, soon, team_of
 from jmap.jmap_outbox import draft, envelope, identity, inbox, remote, subjects, update
 from jmap.outages import eventually, leader_of, without
 
 # Seconds. A node that does not lead the account's group waits 3 s, and the test asks from outside.
-LATE_MAX = 6
+LATE_MAX = timing.limit(6)
 # Longer than a standby node's wait and the pause between its attempts.
 SETTLING = 6
 
@@ -36,9 +37,9 @@ def test_the_node_that_would_act_is_killed(server):
     team, address, node = team_of(user), far.address(), leader_of(server, user)
     dying, other = user.on(node), user.on(node % 3 + 1)
     email, theirs = read_mail(user, "snoozed"), draft(user, address, sender=team.address)
-    snooze(dying, email, when := soon(12))
+    snooze(dying, email, when := after_setup(12))
     sent, _ = schedule(dying, when, local.address, address)
-    held = envelope(team.address, local.address, HOLDFOR="8")
+    held = envelope(team.address, local.address, HOLDFOR=str(timing.limit(8)))
     dying.create("EmailSubmission", identityId=identity(user), emailId=theirs, envelope=held)
     with without(server.site, node):
         comes("the snoozed message", when, lambda: places(other, email) == ["Inbox"])
@@ -55,7 +56,7 @@ def test_two_of_three_are_killed(server):
     user, far = server.user(), remote(server)
     before, during = far.address(), far.address()
     old, new, pending = (read_mail(user, subject) for subject in ("old", "new", "pending"))
-    snooze(user, old, when := soon(25))
+    snooze(user, old, when := after_setup(25))
     waiting, _ = schedule(user, when, before)
     server.site.wait_equal()
     with without(server.site, 2, 3):
@@ -84,7 +85,7 @@ def test_two_of_three_are_killed(server):
 def test_all_are_down_at_the_time(server):
     user, far = server.user(), remote(server)
     email, address = read_mail(user, "snoozed"), far.address()
-    snooze(user, email, when := soon(3))
+    snooze(user, email, when := after_setup(3))
     sent, _ = schedule(user, when, address)
     server.site.kill(1, 2, 3)
     time.sleep(max(0, when - time.time()))

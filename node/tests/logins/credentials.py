@@ -6,6 +6,7 @@ import socket
 import time
 from base64 import b64encode
 
+import timing
 from testsite import PASSWORD, need, run_program
 
 PAGE = "/account/app-passwords"
@@ -22,7 +23,7 @@ class Session(contextlib.AbstractContextManager):
     """A connection to the last node that has sent an initial SASL response."""
 
     def __init__(self, site, service, mechanism, response):
-        with socket.create_connection(site.address(site.count, service), timeout=30) as connection:
+        with socket.create_connection(site.address(site.count, service), timeout=timing.limit(30)) as connection:
             self.file = connection.makefile("rwb")
         line = self.read()
         if service == "submission":

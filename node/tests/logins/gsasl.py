@@ -3,6 +3,7 @@
 import imaplib
 import subprocess
 
+import timing
 from testsite import need
 
 SCRAM, PLUS = "SCRAM-SHA-256", "SCRAM-SHA-256-PLUS"
@@ -14,7 +15,7 @@ def set_scram(site, value):
 
 
 def is_offered(site, node):
-    with imaplib.IMAP4(*site.address(node, "imap"), timeout=30) as client:
+    with imaplib.IMAP4(*site.address(node, "imap"), timeout=timing.limit(30)) as client:
         return f"AUTH={SCRAM}" in client.capabilities
 
 
@@ -25,6 +26,6 @@ def gsasl(site, node, service, mechanism, user, password, *options):
     command += ["--imap", "--no-starttls"] if service == "imap" else ["--smtp", "--starttls"]
     command += [f"--x509-ca-file={site.ca}"]
     command += ["--mechanism", mechanism, "--authentication-id", user, "--password", password, *options]
-    done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=60)
+    done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=timing.limit(60))
     assert f" {mechanism}\n" in done.stdout, done.stdout + done.stderr
     return done.returncode == 0

@@ -4,6 +4,7 @@ import base64
 import imaplib
 import json
 
+import timing
 from harness.site import Site
 from harness.waiting import wait_for
 from testsite import DOMAIN, find_message, message
@@ -50,7 +51,7 @@ class LdapSite(Site):
     def try_login(self, name, password=None, node=1):
         """`OK`, or the response code of the refusal."""
         password = f"pw-{name}" if password is None else password
-        with imaplib.IMAP4(*self.address(node, "imap"), timeout=60) as client:
+        with imaplib.IMAP4(*self.address(node, "imap"), timeout=timing.limit(60)) as client:
             plain = base64.b64encode(f"\0{at(name)}\0{password}".encode())
             client.send(b"a AUTHENTICATE PLAIN " + plain + b"\r\n")
             while not (line := client.readline().decode()).startswith("a "):

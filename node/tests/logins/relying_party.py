@@ -10,6 +10,7 @@ from types import SimpleNamespace
 from urllib.parse import parse_qsl, urlencode, urlsplit
 
 import requests
+import timing
 from authlib.integrations.base_client import BaseApp, FrameworkIntegration, OAuth2Mixin, OpenIDMixin
 from authlib.integrations.requests_client import OAuth2Session
 from harness.waiting import wait_for
@@ -63,7 +64,9 @@ class Balancer(Forwarder):
         return web
 
     def user_info(self, token):
-        return requests.get(f"{self.issuer}/oidc/userinfo", headers={"Authorization": f"Bearer {token}"}, timeout=60)
+        return requests.get(
+            f"{self.issuer}/oidc/userinfo", headers={"Authorization": f"Bearer {token}"}, timeout=timing.limit(60)
+        )
 
 
 class Application(OAuth2Mixin, OpenIDMixin, BaseApp):
@@ -117,7 +120,7 @@ class Application(OAuth2Mixin, OpenIDMixin, BaseApp):
 
     def redeem(self, form, **changes):
         """The status and the error of a token request."""
-        response = requests.post(f"{self.balancer.issuer}/oidc/token", {**form, **changes}, timeout=60)
+        response = requests.post(f"{self.balancer.issuer}/oidc/token", {**form, **changes}, timeout=timing.limit(60))
         assert response.headers["Cache-Control"] == "no-store"
         return response.status_code, response.json().get("error")
 

@@ -14,6 +14,7 @@ from urllib.parse import urlencode
 
 import pytest
 import requests
+import timing
 from authlib.oidc.discovery import OpenIDProviderMetadata
 from console.browser import Console
 from harness.axe import violations
@@ -139,7 +140,7 @@ def test_bad_token_requests(cluster, app):
         assert app.redeem(form, **change) == expected, change
     without_pkce = app.grant(web, code_challenge="", code_challenge_method="")
     assert [app.redeem(without_pkce), app.redeem(without_pkce, code_verifier="")] == [INVALID_GRANT, GRANTED]
-    assert requests.post(f"{cluster.issuer}/oidc/token", "x" * 33_000, timeout=60).status_code == 413
+    assert requests.post(f"{cluster.issuer}/oidc/token", "x" * 33_000, timeout=timing.limit(60)).status_code == 413
 
 
 def test_a_code_works_once(cluster, app):

@@ -11,6 +11,7 @@ import socket
 import time
 
 import pytest
+import timing
 from harness.jmapclient import basic
 from harness.waiting import wait_for
 from testsite import DOMAIN, PASSWORD, message, ok
@@ -23,7 +24,7 @@ def sessions(site, user):
     imap = site.imap(1, user, select="INBOX")
     imap.send(b"i IDLE\r\n")
     assert imap.readline().startswith(b"+")
-    pop = socket.create_connection(site.address(2, "pop3"), timeout=30).makefile("rwb")
+    pop = socket.create_connection(site.address(2, "pop3"), timeout=timing.limit(30)).makefile("rwb")
     pop.write(f"USER user{user}\r\nPASS {PASSWORD}\r\n".encode())
     pop.flush()
     assert all(pop.readline().startswith(b"+OK") for _ in range(3))
@@ -39,7 +40,7 @@ def ends_sessions(site, user, verb, *options):
     for stream, words in streams:
         rest = stream.read()
         assert rest.startswith(words), rest
-    assert time.monotonic() - begin < 5
+    assert time.monotonic() - begin < timing.limit(5)
 
 
 def submit(site, user, sender, author):
@@ -105,7 +106,7 @@ def test_senders(site):
 
 def test_trusted_networks(site):
     def rcpt(service, source):
-        with smtplib.SMTP(*site.address(1, service), timeout=30, source_address=(source, 0)) as client:
+        with smtplib.SMTP(*site.address(1, service), timeout=timing.limit(30), source_address=(source, 0)) as client:
             client.ehlo()
             code = client.mail("scanner@" + DOMAIN)[0]
             return client.rcpt("somebody@outside.test")[0] if code == 250 else code

@@ -11,6 +11,7 @@ import socket
 import threading
 
 import pytest
+import timing
 from harness.jmapclient import basic
 from harness.parameters import Parameters
 from testsite import PASSWORD
@@ -55,7 +56,7 @@ def log_in_at_once(site, service, logins):
             writer.transport.abort()
         return collections.Counter(replies)
 
-    return asyncio.run(asyncio.wait_for(run(), 300))
+    return asyncio.run(asyncio.wait_for(run(), timing.limit(300)))
 
 
 def bans(site):
@@ -82,7 +83,7 @@ def test_an_old_password_bans_nobody(site):
 
 
 def test_the_queue_outlasts_slow_logins(site):
-    slow = [socket.create_connection(site.address(1, "imaps"), 60, (OFFICE, 0)) for _ in range(100)]
+    slow = [socket.create_connection(site.address(1, "imaps"), timing.limit(60), (OFFICE, 0)) for _ in range(100)]
     threading.Timer(12, lambda: [connection.close() for connection in slow]).start()
     assert log_in_at_once(site, "imaps", [(1, PASSWORD)] * 5) == {"a OK": 5}
 

@@ -13,6 +13,7 @@ from pathlib import Path
 from urllib.parse import urlencode
 
 import pytest
+import timing
 from cryptography.hazmat.primitives.hashes import SHA1, SHA224, SHA256, SHA384, SHA512
 from harness.parameters import Parameters
 from harness.waiting import wait_for
@@ -380,7 +381,7 @@ def test_wrong_responses_from_one_network_do_not_keep_others_out(site, provider)
     headers["Cookie"] = "; ".join(f"{name}={value}" for name, value in login.cookies.items())
 
     def post(_):
-        options = {"context": login.web.tls, "source_address": ("127.0.1.1", 0), "timeout": 60}
+        options = {"context": login.web.tls, "source_address": ("127.0.1.1", 0), "timeout": timing.limit(60)}
         client = http.client.HTTPSConnection("127.0.0.1", login.web.port, **options)
         form = urlencode({"SAMLResponse": encodebytes(wrong.encode())})
         client.request("POST", "/account/login/saml/acs/staff", form, headers)

@@ -8,6 +8,7 @@ from base64 import b64decode, b64encode
 from pathlib import Path
 
 import pytest
+import timing
 from harness.messages import message_from
 from harness.waiting import wait_for
 from testsite import DOMAIN, PASSWORD, need, ok, run_program
@@ -59,7 +60,7 @@ def test_a_login_is_bound_to_the_certificate(site):
         signature = hmac.digest(hashlib.sha256(key).digest(), b",".join([first, challenge, last]), "sha256")
         return last + b",p=" + b64encode(bytes(a ^ b for a, b in zip(key, signature, strict=True)))
 
-    with imaplib.IMAP4(*site.address(2, "imap"), timeout=30) as client:
+    with imaplib.IMAP4(*site.address(2, "imap"), timeout=timing.limit(30)) as client:
         context = site.tls_context()
         context.check_hostname = False
         client.starttls(context)

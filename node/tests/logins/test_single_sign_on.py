@@ -14,6 +14,7 @@ from pathlib import Path
 from urllib.parse import parse_qsl, quote_plus, urlencode, urlsplit
 
 import pytest
+import timing
 from harness.certificates import write_self_signed
 from harness.messages import message_from
 from harness.parameters import Parameters
@@ -122,7 +123,7 @@ def configure(site, *options):
 
 
 def is_offered(site):
-    with imaplib.IMAP4(*site.address(site.count, "imap"), timeout=30) as client:
+    with imaplib.IMAP4(*site.address(site.count, "imap"), timeout=timing.limit(30)) as client:
         return "AUTH=OAUTHBEARER" in client.capabilities
 
 
@@ -332,7 +333,7 @@ def test_real_clients_log_in_with_both_kinds_of_token(site, provider):
             assert b"INBOX" in curl(token, mechanism, "imap", "imap", "")
             assert b"X-E2E-Id: first" in curl(token, mechanism, "pop3", "pop3", "1")
         response = xoauth2(user.upper(), token)
-        with imaplib.IMAP4(*site.address(1, "imap"), timeout=30) as client:
+        with imaplib.IMAP4(*site.address(1, "imap"), timeout=timing.limit(30)) as client:
             ok(client.authenticate("XOAUTH2", lambda _, response=response: response))
         with site.smtp(1, "submission") as client:
             assert client.auth("XOAUTH2", lambda response=response: response)[0] == 235

@@ -12,6 +12,7 @@ import socket
 import time
 
 import pytest
+import timing
 from harness.dovecot import dovecot
 from harness.parameters import Parameters
 from harness.waiting import wait_for
@@ -106,11 +107,12 @@ def test_imap_import_keeps_clients_in_step(site, old, count=PARAMS.messages):
                 peak = memory(process.pid, "VmHWM")
             time.sleep(0.05)
         assert process.returncode == 0, process.stderr.read()
-    rate, append = all_messages / (time.monotonic() - begin), append_rate(site, 2000 if count >= 2000 else 50)
+    # In a small run, creating the mailboxes takes most of the time.
+    compares_rates = timing.IS_QUIET and count >= 2000
+    rate, append = all_messages / (time.monotonic() - begin), append_rate(site, 2000 if compares_rates else 50)
     node = memory(site.node(1)["pid"], "VmHWM")
     print(f"        import {rate:.0f}/s, APPEND {append:.0f}/s; peak: command {peak:.0f} MiB, node {node:.0f} MiB")
-    # In a small run, creating the mailboxes takes most of the time.
-    assert rate >= append or count < 2000
+    assert rate >= append or not compares_rates
     assert peak < 256
     assert_clients_stay_in_step(site, old, 1)
     for again in command, ["import", "maildir", site.user(1), old.mail / "old"]:

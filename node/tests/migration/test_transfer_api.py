@@ -6,6 +6,7 @@ import poplib
 import struct
 
 import pytest
+import timing
 from harness.site import http_request
 from harness.waiting import NotYet, retry
 from testsite import PASSWORD, fetch_all, message, ok
@@ -82,7 +83,7 @@ def test_a_load_survives_a_delivery_and_a_dead_node(site):
         *loaded, (delivered, _) = fetch_all(client)
         assert dict(loaded) == bodies and delivered > SOURCE["uid_next"] + 2**22
         assert ok(client.uid("SEARCH", "TEXT", '"This is 305."')) == [b"305"]
-    pop = poplib.POP3(*site.address(3, "pop3"), timeout=60)
+    pop = poplib.POP3(*site.address(3, "pop3"), timeout=timing.limit(60))
     pop.user(site.user(1))
     pop.pass_(PASSWORD)
     assert [line.split()[1].decode() for line in pop.uidl()[1][:-1]] == [f"old-{uid}" for uid in bodies]

@@ -5,6 +5,7 @@ import json
 import smtplib
 from urllib.parse import urlencode
 
+import timing
 from harness.jmapclient import basic
 from harness.waiting import wait_for
 from logins.credentials import Session
@@ -117,7 +118,9 @@ def accepting(site, address, password=PASSWORD):
 
 def rcpt(site, address):
     """The last node's reply code for a recipient."""
-    with smtplib.SMTP(*site.address(site.count, "smtp"), local_hostname="client.test", timeout=60) as client:
+    with smtplib.SMTP(
+        *site.address(site.count, "smtp"), local_hostname="client.test", timeout=timing.limit(60)
+    ) as client:
         client.ehlo()
         client.mail("someone@elsewhere.example")
         return client.rcpt(address)[0]

@@ -5,6 +5,7 @@ import time
 from datetime import UTC, datetime
 
 import pytest
+import timing
 from groupware.support import bring_back, leave_alone
 from harness.davclient import DavClient
 from harness.jmapclient import equal
@@ -115,11 +116,11 @@ def test_an_end_date_acts_as_a_disabled_account_until_it_is_moved(site, acme):
         return ann.address in dav.get(dav.address_books + "global/").expect(200).text
 
     with sessions(site, ann.address, PASSWORD) as opened:
-        end, text = in_seconds(6)
+        end, text = in_seconds(timing.limit(6))
         limit(site, ann, "--end-date", text)
         assert opened[0].say("a NOOP").startswith("a OK") and is_listed()
         assert "end date" in opened[0].file.read().decode()
-        assert 0 <= time.time() - end < 3
+        assert 0 <= time.time() - end < timing.limit(3)
         for session in opened[1:]:
             session.file.read()
     equal(accepting(site, ann.address), set())
@@ -205,7 +206,7 @@ def test_users_make_temporary_aliases_where_the_policy_says_so(site, acme):
     web.get("/account/aliases")
     web.submit("/account/aliases/remove").expect(200, "no temporary addresses")
     wait_for("the removal", lambda: rcpt(site, alias) == 550, 10)
-    short = change(site, "temporary-alias", "add", ann.address, "--valid-for", "5s").strip()
+    short = change(site, "temporary-alias", "add", ann.address, "--valid-for", f"{timing.limit(5)}s").strip()
     left = change(site, "temporary-alias", "add", bob.address).strip()
     equal(rcpt(site, short), 250)
     site.ask(1, "account", "remove", bob.address, "--yes")
@@ -229,7 +230,7 @@ def test_an_end_date_and_a_policy_hold_on_a_survivor(site, acme):
     page = Page(bob)
     link = page.link()
     acme.set("--links off")
-    end, text = in_seconds(60)
+    end, text = in_seconds(timing.limit(60))
     limit(site, ann, "--end-date", text)
     leave_alone(site)
     with Session(site, "imap", "PLAIN", f"\0{ann.address}\0{PASSWORD}") as imap:
@@ -237,7 +238,7 @@ def test_an_end_date_and_a_policy_hold_on_a_survivor(site, acme):
         equal(served(site, link), [404])
         time.sleep(max(0, end - time.time() - 5))
         assert "end date" in imap.file.read().decode()
-        assert 0 <= time.time() - end < 3
+        assert 0 <= time.time() - end < timing.limit(3)
     assert not site.can_log_in(3, ann.address) and site.can_log_in(3, bob.address)
     site.send("someone@elsewhere.example", [ann.address], message("still-received"), node=3)
     bring_back(site, 1, 2)

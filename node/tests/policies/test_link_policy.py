@@ -6,6 +6,7 @@ import subprocess
 import time
 
 import pytest
+import timing
 from harness.jmapclient import equal
 from harness.messages import GTUBE
 from harness.waiting import wait_for
@@ -79,7 +80,9 @@ def test_a_tenant_only_tightens(site, acme):
     remote = acme.remote()
 
     def run(*options, command=remote):
-        return subprocess.run([*command, "policy", "set", *options], capture_output=True, text=True, timeout=60)
+        return subprocess.run(
+            [*command, "policy", "set", *options], capture_output=True, text=True, timeout=timing.limit(60)
+        )
 
     acme.set("--link-lifetime 30d --temporary-aliases off")
     acme.set("--links off --link-password required", domain=True)

@@ -9,6 +9,7 @@ import socket
 import ssl
 import threading
 
+import timing
 from harness.cluster import Cluster
 from harness.mocks import TcpServer, relay
 from harness.waiting import wait_for
@@ -41,7 +42,7 @@ class Forwarder(TcpServer):
                 pass
             return
         self.countdown = self.countdown and self.countdown - 1
-        with socket.create_connection(self.target(), 10) as server:
+        with socket.create_connection(self.target(), timing.limit(10)) as server:
             relay(client, server)
 
 
@@ -129,7 +130,7 @@ class AcmeCluster(Cluster):
         """The certificate of a listener, if it is valid for the name."""
         with (
             contextlib.suppress(ssl.SSLCertVerificationError),
-            socket.create_connection(self.address(number, service), 30) as plain,
+            socket.create_connection(self.address(number, service), timing.limit(30)) as plain,
         ):
             if service == "smtp":
                 with plain.makefile("rb") as lines:

@@ -8,6 +8,7 @@ import signal
 import ssl
 
 import pytest
+import timing
 from harness.cluster import Cluster
 from harness.messages import message_from
 from harness.site import shifted_clock
@@ -136,10 +137,10 @@ def test_starttls_is_switched_off(cluster):
     with cluster.smtp(1, "submission") as client:
         client.starttls()
         client.login(cluster.user(1), PASSWORD)
-    with imaplib.IMAP4(*cluster.address(1, "imap"), timeout=30) as client:
+    with imaplib.IMAP4(*cluster.address(1, "imap"), timeout=timing.limit(30)) as client:
         client.send(b"a STARTTLS\r\n")
         assert "STARTTLS" not in client.capabilities and client.readline().startswith(b"a BAD")
-    with contextlib.closing(poplib.POP3(*cluster.address(1, "pop3"), timeout=30)) as client:
+    with contextlib.closing(poplib.POP3(*cluster.address(1, "pop3"), timeout=timing.limit(30))) as client:
         assert "STLS" not in client.capa()
         client.sock.sendall(b"STLS\r\n")
         assert client.file.readline().startswith(b"-ERR")

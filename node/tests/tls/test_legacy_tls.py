@@ -7,6 +7,7 @@ import ssl
 import subprocess
 
 import pytest
+import timing
 from harness.cluster import Cluster
 from harness.waiting import wait_for
 from outside import NameServer, Postfix
@@ -149,7 +150,9 @@ def test_certificate_files_are_checked_served_and_reloaded(site):
         paths.update(certificate=ecdsa[0], key=ecdsa[1])
         site.config(1).write_text(f"{base}[tls]\n" + "".join(f'{key} = "{path}"\n' for key, path in paths.items()))
         command = [site.binary, "config", "check", "--config", site.config(1)]
-        return subprocess.run(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=60).stdout
+        return subprocess.run(
+            command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=timing.limit(60)
+        ).stdout
 
     base = site.config(1).read_text()
     ecdsa, other, rsa = make("ec", "ec -pkeyopt group:P-256"), make("other", "ed25519"), make("rsa", "rsa:2048")

@@ -5,6 +5,7 @@ import signal
 import smtplib
 
 import pytest
+import timing
 from harness.certificates import unverified_context
 from harness.waiting import wait_for
 from testsite import DOMAIN, need, run_program
@@ -36,7 +37,7 @@ class ServingCluster(AcmeCluster):
 
 def kill_the_ordering_node(cluster, expires):
     """Returns when another node has the certificate, and the killed one runs again."""
-    assert cluster.gate.stalled.wait(90), cluster.listed()
+    assert cluster.gate.stalled.wait(timing.limit(90)), cluster.listed()
     victim = cluster.listed()[MAIL]["ordering_node"]
     cluster.end(victim, signal.SIGKILL)
     entry = cluster.wait_state(MAIL, "valid", expires=expires)

@@ -7,6 +7,7 @@ import ssl
 import subprocess
 
 import pytest
+import timing
 from harness.certificates import server_context
 from harness.messages import message_from
 from harness.mocks import TcpServer
@@ -110,7 +111,7 @@ def remote_administration(site, host):
     """It runs without a node's configuration, so an option names the extra authority."""
     options = ["--token-file", site.outside / "secret", "--api-ca", site.authorities["extra"].certificate]
     command = [site.binary, "--url", f"https://{host}", *options, "status"]
-    return subprocess.run(command, env=site.environment(), capture_output=True, timeout=60).stderr
+    return subprocess.run(command, env=site.environment(), capture_output=True, timeout=timing.limit(60)).stderr
 
 
 pytestmark = pytest.mark.site(kind=TrustingSite, nodes=1, users=1)

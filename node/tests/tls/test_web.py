@@ -13,6 +13,7 @@ from xml.etree import ElementTree
 from xml.sax.saxutils import escape
 
 import pytest
+import timing
 from harness.certificates import unverified_context
 from harness.cluster import Cluster
 from harness.waiting import wait_for
@@ -119,10 +120,10 @@ class Proxied(Cluster):
         wait_for("HAProxy", lambda: all(listens(PROXY, port) for port in self.ports.values()), 10)
 
     def connect(self, client, service):
-        return socket.create_connection((PROXY, self.ports[service]), 60, (self.host(client), 0))
+        return socket.create_connection((PROXY, self.ports[service]), timing.limit(60), (self.host(client), 0))
 
     def smtp_from(self, client):
-        return smtplib.SMTP(PROXY, self.ports["smtp"], "client.test", 60, (self.host(client), 0))
+        return smtplib.SMTP(PROXY, self.ports["smtp"], "client.test", timing.limit(60), (self.host(client), 0))
 
     def imaps_login(self, client, user, password):
         """The response to LOGIN."""
@@ -173,11 +174,14 @@ def test_http_redirects_to_https(cluster):
 @pytest.mark.story
 def test_only_a_proxy_may_and_must_send_the_header(cluster):
     address = cluster.address(1, "smtp")
-    with socket.create_connection(address, 30, (PROXY, 0)) as stream, contextlib.suppress(ConnectionResetError):
+    with (
+        socket.create_connection(address, timing.limit(30), (PROXY, 0)) as stream,
+        contextlib.suppress(ConnectionResetError),
+    ):
         stream.sendall(b"EHLO client.test\r\n")
         assert stream.recv(100) == b""
     wait_for("the warning", lambda: "no valid PROXY header" in cluster.log_since(1, 0), 10)
-    with socket.create_connection(address, 30, (cluster.host(82), 0)) as stream:
+    with socket.create_connection(address, timing.limit(30), (cluster.host(82), 0)) as stream:
         assert stream.recv(100).startswith(b"220")
 
 

@@ -2,6 +2,7 @@
 
 import json
 
+import timing
 from harness.waiting import wait_for
 from jmap import webpush
 from jmap.push_service import push_service_of
@@ -79,7 +80,7 @@ class DevicePage(Page):
     def relay(self):
         """Passes the server's next push on to the browser."""
         channel = wait_for("a subscription", lambda: self.autopush.channel)
-        headers, body = channel.posts.get(timeout=60)
+        headers, body = channel.posts.get(timeout=timing.limit(60))
         webpush.verify_vapid(headers["Authorization"], channel.key, self.service.url)
         if self.name == "firefox":
             return self.autopush.forward(channel, body)

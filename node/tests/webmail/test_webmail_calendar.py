@@ -25,7 +25,7 @@ from webmail.calendar_support import (
     save,
     show,
 )
-from webmail.webmail_support import Page
+from webmail.webmail_support import Page, stretched
 
 BERLIN, NEW_YORK = ";TZID=Europe/Berlin:", ";TZID=America/New_York:"
 YEAR = 'start="20300101T000000Z" end="20310101T000000Z"'
@@ -116,7 +116,7 @@ class Calendar(Page):
     def pull(self, day, hour, to_day, to_hour, pointer="mouse"):
         """Drags in the week, once it is current. A finger first rests."""
         self.shows(".calendar-body[aria-busy=false]")
-        rest = [{"type": "pause", "duration": 700}] if pointer == "touch" else []
+        rest = [{"type": "pause", "duration": stretched(700)}] if pointer == "touch" else []
         moves = [self.point(to_day, it) | {"duration": 50} for it in ((hour + to_hour) / 2, to_hour)]
         self.press(self.point(day, hour), *rest, *moves, pointer=pointer)
 

@@ -10,6 +10,7 @@ import time
 from email.message import EmailMessage
 
 import pytest
+import timing
 from harness.jmapclient import equal, message
 from harness.waiting import wait_for
 from harness.webdriver import ENTER
@@ -116,7 +117,7 @@ def test_a_subscription_is_renewed_and_replaced(page):
     # The push service forgets the address, and the server drops its subscription.
     page.autopush.channel.statuses.append(410)
     page.user.append(message())
-    page.autopush.channel.posts.get(timeout=60)
+    page.autopush.channel.posts.get(timeout=timing.limit(60))
     wait_for("a new subscription", lambda: check_again() or saved().get("id", first["id"]) != first["id"])
     page.relay()
     wait_for("its verification", lambda: saved().get("isVerified"))

@@ -6,6 +6,7 @@ from io import BytesIO
 from urllib.parse import urlencode
 
 import pytest
+import timing
 from harness.jmapclient import equal
 from harness.waiting import wait_for
 from harness.webdriver import ENTER
@@ -57,7 +58,7 @@ def editor(server):
 
 
 def test_a_document_opens_is_saved_under_another_name_and_closes(page, editor):
-    page.server.admin("setting", "set", "editor.token_lifetime", "15s")
+    page.server.admin("setting", "set", "editor.token_lifetime", f"{timing.limit(15)}s")
     page.api("folder", "{}", path="A & B").expect(200)
     for name in "Plan #1.odt", "notes.txt", "a.zip":
         page.put(f"A & B/{name}")

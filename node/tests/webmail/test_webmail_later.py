@@ -9,10 +9,11 @@ import time
 import zoneinfo
 
 import pytest
+import timing
 from harness.jmapclient import equal, message
 from harness.waiting import wait_for
 from harness.webdriver import ESCAPE
-from jmap.jmap_later import keywords, places, schedule, snooze, soon, team_of, utc
+from jmap.jmap_later import after_setup, keywords, places, schedule, snooze, team_of, utc
 
 from webmail.composing import files_of, mail_in
 from webmail.listing import Mail, add, folder, row, subjects
@@ -105,7 +106,7 @@ def test_a_conversation_is_snoozed_changed_and_returned(page, user):
     page.shows(".notice.later", str(distant.year))
     page.click(folder(user.mailbox("inbox")))
     page.lists("Newer")
-    when = soon(1)
+    when = after_setup(1)
     for email_id in first, last:
         details = user.get("Email", email_id, properties=["snoozed"])["snoozed"]
         snooze(user, email_id, when, setKeywords=details["setKeywords"], moveToMailboxId=details["moveToMailboxId"])
@@ -162,7 +163,7 @@ def test_mail_is_scheduled_rescheduled_and_sent(page, user):
     page.open_only("scheduled")
     page.click("[data-later=send_now]")
     [mail] = wait_for("the message", lambda: mail_in(other))
-    assert abs(date_of(mail).timestamp() - time.time()) < 60, mail["Date"]
+    assert abs(date_of(mail).timestamp() - time.time()) < timing.limit(60), mail["Date"]
     equal((mail["Subject"], files_of(mail), pending(user)), ("Grüße", {"plan.bin": content}, []))
     folders = "Drafts", "Scheduled", "Sent"
     page.wait("the folders", lambda: [subjects(user, it) for it in folders], [[], [], ["Grüße"]])
@@ -182,7 +183,7 @@ def test_cancelling_or_deleting_stops_scheduled_mail(page, user):
     page.shows(".composer.ready")
     page.edits("Answer.")
     [draft] = mail_in(user, "Drafts")
-    assert abs(date_of(draft).timestamp() - time.time()) < 60, draft["Date"]
+    assert abs(date_of(draft).timestamp() - time.time()) < timing.limit(60), draft["Date"]
     equal((pending(user), subjects(user, "Scheduled"), keywords(user, original)), ([], [], ["$seen"]))
     page.tool("schedule")
     page.preset("tomorrow_morning")
@@ -194,7 +195,7 @@ def test_cancelling_or_deleting_stops_scheduled_mail(page, user):
     page.wait("the deletion", lambda: subjects(user, "Trash"), ["Re: Question"])
     equal((pending(user), subjects(user, "Drafts"), subjects(user)), ([], [], ["Question"]))
     page.shows(".toast:not(:has(.undo))", "Sending cancelled")
-    schedule(user, soon(3), other.address, subject="On time")
+    schedule(user, after_setup(3), other.address, subject="On time")
     page.lists("On time")
     page.lists()
     equal(wait_for("the message", lambda: subjects(other)), ["On time"])
@@ -211,7 +212,7 @@ def test_the_team_sees_what_was_sent_in_its_name(page, user):
     question = add(team, "Order", sender=customer.address, to=team.address)
     page.go(f"/?account={team.account_id}&mailbox={team.mailbox('inbox')}")
     page.lists("Order")
-    page.prefer(undoSeconds=30)
+    page.prefer(undoSeconds=timing.limit(30))
     page.reload()
     page.respond(team, question, "reply")
     page.sends_as(team.address)

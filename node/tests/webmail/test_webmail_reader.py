@@ -10,6 +10,7 @@ import zipfile
 from urllib.parse import urlencode
 
 import pytest
+import timing
 from harness.jmapclient import equal, message
 from harness.waiting import wait_for
 from harness.webdriver import CONTROL
@@ -132,7 +133,7 @@ def test_images_are_remembered_but_not_for_forged_mail(page):
 
 def test_slow_or_unreachable_images_do_not_hold_up_the_page(page):
     web, private, released = WebServer(), WebServer("127.0.0.1"), threading.Event()
-    web.answers = {f"/{at}": lambda: released.wait(60) and (503, {}, b"") for at in range(30)}
+    web.answers = {f"/{at}": lambda: released.wait(timing.limit(60)) and (503, {}, b"") for at in range(30)}
     html = "".join(f"<img src={web.url}/{at} alt=Photo>" for at in range(30))
     email_id = page.read(mail("Slow", html=html))
     page.click(".show_images")

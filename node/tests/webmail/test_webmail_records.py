@@ -8,7 +8,7 @@ from compatibility.released_lists import RELEASES
 from compatibility.released_node import USER1, FixtureNode
 from harness.jmapclient import Server, User, equal, message
 from harness.waiting import wait_for
-from jmap.jmap_later import keywords, places, schedule, snooze, soon
+from jmap.jmap_later import after_setup, keywords, places, schedule, snooze
 
 PREFERENCES = "/mail/api/preferences"
 CHOICES = {"timeZone": "Asia/Tokyo", "density": "compact"}
@@ -25,7 +25,7 @@ pytestmark = [pytest.mark.site(kind=FixtureNode), pytest.mark.configured_engine]
 def test_a_restore_keeps_preferences_and_timed_mail():
     with new_cluster(**LOCAL) as old, new_cluster(**LOCAL) as new:
         old.add_domain([1])
-        user, when = User(Server(old), old.user(1)), soon(30)
+        user, when = User(Server(old), old.user(1)), after_setup(30)
         choose(user)
         snoozed = user.append(message(), flags="\\Seen work")
         snooze(user, snoozed, when)

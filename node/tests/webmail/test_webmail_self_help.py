@@ -11,7 +11,7 @@ from harness.jmapclient import equal, message
 from harness.waiting import wait_for
 from harness.webdriver import ENTER
 
-from webmail.webmail_support import Page
+from webmail.webmail_support import Page, stretched
 
 PNG = base64.b64decode(
     "iVBORw0KGgoAAAANSUhEUgAAAAEAAAABCAYAAAAfFcSJAAAADUlEQVR42mNk+M9QDwADhgGAWjR9awAAAABJRU5ErkJggg=="
@@ -168,7 +168,7 @@ def test_a_contact_has_the_avatar_that_its_mail_has(page):
 def test_a_view_shows_that_it_is_loading(page, button):
     visible = """return [...document.querySelectorAll('#main .late')]
         .some(it => it.checkVisibility({visibilityProperty: true}))"""
-    with page.latency(1500):
+    with page.latency(stretched(1500)):
         page.click(button)
         page.wait("the sign", lambda: page.script(visible), True)
         page.capture(f"loading-{re.sub('[^a-z]', '', button)}")

@@ -8,6 +8,7 @@ import base64
 import contextlib
 import re
 
+import timing
 from harness import firefox
 from harness.axe import violations
 from harness.davclient import DavClient
@@ -15,6 +16,11 @@ from harness.jmapclient import equal
 from harness.webdriver import ELEMENT, ENTER, Browser
 
 from webmail.socks import Socks
+
+
+def stretched(milliseconds):
+    """The length of a delay or a long press within which the browser has to get a turn."""
+    return milliseconds if timing.IS_QUIET else milliseconds * timing.BUSY_FACTOR
 
 
 class Page(Browser):

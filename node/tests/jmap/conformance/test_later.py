@@ -6,7 +6,7 @@ from harness.jmapclient import CORE, equal, message
 from harness.waiting import wait_for
 from testsite import ok
 
-from jmap.jmap_later import UNREAD, folder, keywords, places, schedule, snooze, soon, team_of, utc
+from jmap.jmap_later import UNREAD, after_setup, folder, keywords, places, schedule, snooze, soon, team_of, utc
 from jmap.jmap_outbox import cancel, draft, envelope, identity, inbox, settled, subjects, update
 
 DAY = 86400
@@ -36,7 +36,7 @@ def test_snoozed_mail_returns_unread_and_on_top(server):
     first = aged(user, 9, subject="Roof", headers={"Message-ID": "<roof@example.net>"})
     old, reply = aged(user, 8), aged(user, 7, subject="Re: Roof", headers={"References": "<roof@example.net>"})
     recent, state = [aged(user, days) for days in (1, 2, 3)], user.state("Email")
-    snooze(user, first, when := soon(2))
+    snooze(user, first, when := after_setup(2))
     equal(snoozed(user, first), {"until": utc(when), "moveToMailboxId": None, "setKeywords": UNREAD})
     assert b"\\Snoozed" in b" ".join(ok(user.imap().list()))
     returns(user, first, "Inbox")
@@ -59,7 +59,7 @@ def test_mail_that_left_snoozed_does_not_return(server):
     user = server.user()
     moved, marked, destroyed, postponed, untimed, control = emails = [aged(user, days) for days in range(1, 7)]
     for email in emails:
-        snooze(user, email, soon(4))
+        snooze(user, email, after_setup(4))
     ok(user.imap().select("Snoozed"))
     ok(user.imap().store("2", "+FLAGS", "\\Deleted"))
     equal(update(user, "Email", moved, mailboxIds={user.mailbox("archive"): True}), None)
@@ -79,7 +79,7 @@ def test_snoozed_mail_returns_to_its_folder_or_the_inbox(server):
     user = server.user()
     kept, gone = (user.create("Mailbox", name=name) for name in ("Kept", "Gone"))
     home, homeless, twice = aged(user, 1, "Kept"), aged(user, 2, "Gone"), aged(user, 3)
-    snooze(user, home, when := soon(2), moveToMailboxId=kept)
+    snooze(user, home, when := after_setup(2), moveToMailboxId=kept)
     snooze(user, homeless, when, moveToMailboxId=gone)
     user.call("Mailbox/set", destroy=[gone])
     patch = {f"mailboxIds/{user.mailbox('snoozed')}": True, "snoozed": {"until": utc(when), "setKeywords": UNREAD}}
@@ -136,9 +136,9 @@ def test_a_bad_snooze_changes_nothing(server):
 def test_scheduled_mail_moves_to_sent_when_it_goes(server):
     user, other = server.user(), server.user()
     distant, _ = schedule(user, soon(400 * DAY), other.address, subject="distant")
-    canceled, submission = schedule(user, soon(3), other.address, subject="canceled")
+    canceled, submission = schedule(user, after_setup(3), other.address, subject="canceled")
     equal(cancel(user, submission), None)
-    email, submission = schedule(user, when := soon(3), other.address)
+    email, submission = schedule(user, when := after_setup(3), other.address)
     equal(places(user, email), ["Scheduled"])
     wait_for("the move", lambda: places(user, email) == ["Sent"])
     assert time.time() >= when
