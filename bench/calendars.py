@@ -23,6 +23,8 @@ from concurrent.futures import ThreadPoolExecutor
 from datetime import datetime, timedelta
 from pathlib import Path
 from xml.etree import ElementTree
+
+import figures
 from xml.sax.saxutils import escape
 
 USER, PASSWORD = "user1@example.test", "secret"
@@ -220,6 +222,12 @@ def main() -> None:
     print(f"| Request | Everpost | Radicale {version} | Ratio |\n| --- | --- | --- | --- |")
     for name, seconds in ours.items():
         print(f"| {name} | {seconds * 1000:.1f} ms | {theirs[name] * 1000:.1f} ms | {theirs[name] / seconds:.1f} |")
+
+    # The manual's table is for these.
+    if (args.events, args.nodes, args.runs, version) == (10_000, 3, 9, "3.9.0"):
+        for name, seconds in ours.items():
+            columns = {"Everpost": seconds * 1000, "Radicale": theirs[name] * 1000, "ratio": theirs[name] / seconds}
+            figures.record("calendars", name, columns, args.binary)
 
 
 if __name__ == "__main__":

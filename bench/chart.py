@@ -1,42 +1,29 @@
-#!/usr/bin/env python3
-"""Draws the README's chart from the ratios in docs/development/benchmarks.md."""
+"""Draws the README's chart from the ratios of the comparison, for bench/update_docs.py."""
 
 import math
 from html import escape
-from pathlib import Path
 
-DOCS = Path(__file__).resolve().parents[1] / "docs"
-PAGE, CHART = DOCS / "development/benchmarks.md", DOCS / "images/speed.svg"
-# Under each heading, the rows of the page's tables with their labels in the chart.
+from figures import Rows
+
+# Under each heading, the rows of bench/measured/comparison.json with their labels in the chart.
 GROUPS = {
     "Against Postfix, rspamd and two replicating Dovecots": {
-        "SMTP until visible on the replicas, 8 connections": "Receiving mail",
+        "stack/rate": "Receiving mail",
     },
     "Against one Postfix and Dovecot that only store mail": {
-        "SMTP until visible in IMAP, 8 connections": "Receiving mail",
-        "SMTP until visible in IMAP, 8 connections, with Sieve scripts": "Receiving mail, with Sieve filters",
-        "Submission until the next hop has it, 8 connections": "Sending mail",
-        "APPEND, 8 connections": "Uploading by IMAP",
-        "Login and SELECT, 8 connections": "Logging in",
-        "10,000 messages: list view": "Listing 10,000 messages",
-        "10,000 messages: SEARCH SUBJECT": "Searching their subjects",
-        "10,000 messages: bodies": "Downloading them",
-        "10,000 messages: STORE on all, adding flags": "Flagging them all",
+        "smtp-8": "Receiving mail",
+        "smtp-defaults": "Receiving mail, with Sieve filters",
+        "submission": "Sending mail",
+        "append-8": "Uploading by IMAP",
+        "login": "Logging in",
+        "folder-10k/list": "Listing 10,000 messages",
+        "folder-10k/search-subject": "Searching their subjects",
+        "folder-10k/bodies": "Downloading them",
+        "folder-10k/store-add": "Flagging them all",
     },
 }
 WIDTH, LINE, EQUAL_X, PIXELS_PER_DOUBLING = 760, 26, 470, 60
 FASTER, SLOWER = "#2166ac", "#c2620a"
-
-
-def ratio(page: str, workload: str) -> float:
-    header: list[str] = []
-    for line in page.splitlines():
-        cells = [cell.strip() for cell in line.strip("|").split("|")]
-        if cells[0] == "Workload":
-            header = cells
-        elif cells[0] == workload:
-            return float(cells[header.index("Ratio")])
-    raise SystemExit(f'{PAGE.name} has no row "{workload}"; restore it, or change GROUPS in bench/chart.py')
 
 
 def text(x: int, y: int, content: str, anchor: str = "start", weight: str = "normal") -> str:
@@ -55,14 +42,14 @@ def bar(y: int, label: str, value: float) -> list[str]:
     ]
 
 
-def draw(page: str) -> str:
+def draw(comparison: Rows) -> str:
     shapes, y = [], 0
     for heading, rows in GROUPS.items():
         y += LINE + 6
         shapes.append(text(16, y, heading, weight="bold"))
         for workload, label in rows.items():
             y += LINE
-            shapes += bar(y, label, ratio(page, workload))
+            shapes += bar(y, label, comparison[workload]["ratio"])
     y += LINE + 2
     lines = [
         f'<svg xmlns="http://www.w3.org/2000/svg" width="{WIDTH}" height="{y + 16}" viewBox="0 0 {WIDTH} {y + 16}"',
@@ -75,7 +62,3 @@ def draw(page: str) -> str:
         "</svg>\n",
     ]
     return "\n".join(lines)
-
-
-if __name__ == "__main__":
-    CHART.write_text(draw(PAGE.read_text()))

@@ -15,6 +15,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+import figures
 from comparison import table
 from comparison.processes import Failure, note, supervised
 from comparison.servers import ENGINE, Everpost, NextHop, Server, install_packages, start_cyrus, start_dovecot
@@ -109,10 +110,10 @@ def run_in_turns(workload: Workload, bench: Bench, servers: list[Server], rounds
                 if turn == 0:
                     prepared[server.label].result()
                 else:
-                    figures = workload.measure(server, turn)
+                    measured = workload.measure(server, turn)
                     for row in workload.rows:
-                        row.samples.setdefault(server.label, []).append(figures[row.key])
-                    shown = ", ".join(f"{figures[row.key]:.2f} {row.unit}" for row in workload.rows)
+                        row.samples.setdefault(server.label, []).append(measured[row.key])
+                    shown = ", ".join(f"{measured[row.key]:.2f} {row.unit}" for row in workload.rows)
                     resident = f"; node of {memory(server):.0f} MB" if isinstance(server, Everpost) else ""
                     note(f"{workload.name}, round {turn}, {server.label}: {shown}{resident}")
                 bench.settle(server, 0 if turn and workload.only_reads else DEFERRAL_SECONDS)
@@ -148,6 +149,21 @@ def report(args: argparse.Namespace, servers: list[Server], rows: list[table.Row
             Path(args.json).write_text(text + "\n")
 
 
+def is_the_manuals_run(args: argparse.Namespace) -> bool:
+    """The manual's tables come from one whole run of `--big --cyrus`, with the defaults."""
+    is_whole = args.big and args.cyrus and not args.workloads
+    has_default_sizes = (args.nodes, args.scale, args.rounds) == (3, 1, 3)
+    return bool(is_whole and has_default_sizes and os.environ.get("EVERPOST_INDEX_ENGINE", ENGINE) == ENGINE)
+
+
+def record(servers: list[Server], rows: list[table.Row], binary: Path) -> None:
+    for row in rows:
+        columns = {server.label: row.figure(server.label) for server in servers}
+        columns["ratio"] = row.ratio(servers[-1].label, row.reference or servers[0].label)
+        measured = {name: value for name, value in columns.items() if value is not None}
+        figures.record("comparison", row.key, measured, binary)
+
+
 def main() -> int:
     args, bench, workloads = parse_arguments()
     begin = time.monotonic()
@@ -170,7 +186,12 @@ def main() -> int:
     finally:
         if not args.keep:
             shutil.rmtree(directory, ignore_errors=True)
-    return 1 if any(row.errors for row in rows) else 0
+
+    if any(row.errors for row in rows):
+        return 1
+    if is_the_manuals_run(args):
+        record(servers, rows, args.binary)
+    return 0
 
 
 if __name__ == "__main__":

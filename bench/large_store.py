@@ -35,6 +35,7 @@ from comparison.processes import (
     wait_until_idle,
 )
 from comparison.stores import HOURS, Mail, Store
+from figures import record
 
 Figures = dict[str, float]
 CLONE_NEWNET = 0x4000_0000
@@ -298,6 +299,8 @@ def main() -> None:
                 note(f"{count:,} messages: {step}")
                 figures = STEPS[step](store, count)
                 (args.dir / f"{count}.json").write_text(json.dumps(saved(args.dir, count) | figures, indent=1))
+                for name, value in figures.items():
+                    record("large-store", name, {str(count): value}, args.binary)
         store.stop_all()
     print_table(args.dir, args.messages)
 

@@ -6,8 +6,11 @@ import json
 import math
 from pathlib import Path
 
-Costs = dict[str, dict[str, float]]
+import figures
 
+Costs = figures.Rows
+
+USER_COUNTS: list[float] = [50, 500, 5_000, 50_000]
 # node/tests/performance/test_user_cost.py sums each cost over this many nodes.
 MEASURED_NODES = 3
 REPLICAS_MAX = 5
@@ -90,6 +93,10 @@ def size_table(user_counts: list[float], costs: Costs, assumed: Assumptions) -> 
     return "\n".join(lines)
 
 
+def default_size_table(costs: Costs) -> str:
+    return size_table(USER_COUNTS, costs, Assumptions())
+
+
 def cost_table(costs: Costs) -> str:
     lines = ["| Unit | CPU | Disk | Memory | Between nodes |", "| --- " * 5 + "|"]
     # The columns that are left out show only caches that fill, or noise.
@@ -115,8 +122,8 @@ def positive(text: str) -> float:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--users", type=positive, nargs="+", default=[50, 500, 5_000, 50_000])
-    parser.add_argument("--costs", type=Path, default=Path(__file__).with_name("costs.json"), help="measured costs")
+    parser.add_argument("--users", type=positive, nargs="+", default=USER_COUNTS)
+    parser.add_argument("--costs", type=Path, default=figures.MEASURED / "costs.json", help="measured costs")
     defaults = dataclasses.asdict(Assumptions())
     for name, default in defaults.items():
         parser.add_argument(f"--{name.replace('_', '-')}", type=positive, default=default, help=f"default: {default}")

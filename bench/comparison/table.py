@@ -64,16 +64,20 @@ def markdown(rows: list[Row], labels: list[str]) -> str:
     """The first server is the reference of all ratios, and the requirements apply to the last."""
     reference, *others = labels
     headings = ["Workload", "Unit", reference, *(cell for label in others for cell in (label, "Ratio"))]
-    lines = [[*headings, "Required", "Met"], ["---"] * (len(headings) + 2)]
+    lines = []
     for row in rows:
         cells = [row.title, row.unit, figure_text(row, reference)]
         for label in others:
-            ratio = row.ratio(label, reference)
-            cells += [figure_text(row, label), "" if ratio is None else f"{ratio:.{2 if ratio >= 0.1 else 3}f}"]
+            cells += [figure_text(row, label), ratio_text(row.ratio(label, reference))]
         required = f"at most {row.figure_max:g}" if row.figure_max else f"{row.ratio_min or ''}"
         required += f"at least {row.figure_min:g}" if row.figure_min else ""
         required += "".join(f", also to {rival}" for rival in row.rivals())
         lines.append([*cells, required, {True: "yes", False: "no", None: ""}[row.met(labels[-1], reference)]])
+    return layout([*headings, "Required", "Met"], lines)
+
+
+def layout(headings: list[str], body: list[list[str]]) -> str:
+    lines = [headings, ["---"] * len(headings), *body]
     return "\n".join(f"| {' | '.join(cells)} |".replace("  ", " ") for cells in lines)
 
 
@@ -81,7 +85,15 @@ def figure_text(row: Row, label: str) -> str:
     figure = row.figure(label)
     if figure is None:
         return "failed" if label in row.errors else ""
+    return number_text(figure)
+
+
+def number_text(figure: float) -> str:
     return f"{figure:,.{0 if figure >= 100 else 1 if figure >= 10 else 2}f}"
+
+
+def ratio_text(ratio: float | None) -> str:
+    return "" if ratio is None else f"{ratio:.{2 if ratio >= 0.1 else 3}f}"
 
 
 def as_json(row: Row, labels: list[str]) -> dict[str, object]:

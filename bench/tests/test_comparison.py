@@ -9,21 +9,11 @@ from pathlib import Path
 BENCH = Path(__file__).resolve().parents[1]
 sys.path.insert(0, str(BENCH))
 
-import chart  # noqa: E402
 from comparison.table import Row, as_json, markdown, tables  # noqa: E402
 
 
 def line(row, labels=("peer", "ours")):
     return markdown([row], list(labels)).splitlines()[2]
-
-
-class Chart(unittest.TestCase):
-    def test_the_chart_shows_the_published_ratios(self):
-        self.assertEqual(chart.CHART.read_text(), chart.draw(chart.PAGE.read_text()), "run bench/chart.py")
-
-    def test_a_ratio_is_read_from_the_column_of_its_own_table(self):
-        page = "| Workload | Ratio |\n| a | 7.5 |\n\n| Workload | Cyrus | Ratio | Met |\n| b | | 0.25 | no |"
-        self.assertEqual((chart.ratio(page, "a"), chart.ratio(page, "b")), (7.5, 0.25))
 
 
 class Table(unittest.TestCase):

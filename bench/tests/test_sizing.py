@@ -1,6 +1,5 @@
-"""The sizing model, and that the page shows its output: python3 bench/tests/test_sizing.py"""
+"""The sizing model: python3 bench/tests/test_sizing.py"""
 
-import json
 import sys
 import unittest
 from pathlib import Path
@@ -8,9 +7,10 @@ from pathlib import Path
 BENCH = Path(__file__).resolve().parents[1]
 sys.path.insert(0, str(BENCH))
 
-from sizing import Assumptions, cost_table, size, size_table  # noqa: E402
+import figures  # noqa: E402
+from sizing import Assumptions, size  # noqa: E402
 
-COSTS = json.loads((BENCH / "costs.json").read_text())
+COSTS = figures.load("costs")
 
 
 class Sizing(unittest.TestCase):
@@ -20,11 +20,6 @@ class Sizing(unittest.TestCase):
         one_gb_each = Assumptions(stored_messages=10_000, message_kb=100, node_disk_gb=103)
         rows = [size(users, costs, one_gb_each) for users in (100, 102, 1000)]
         self.assertEqual([(row.nodes, row.disk_gb) for row in rows], [(3, 103), (6, 88), (50, 103)])
-
-    def test_the_page_has_the_tables_of_the_stored_costs(self):
-        page = (BENCH.parent / "docs/operations/sizing.md").read_text()
-        self.assertIn(size_table([50, 500, 5_000, 50_000], COSTS, Assumptions()), page)
-        self.assertIn(cost_table(COSTS), page)
 
 
 if __name__ == "__main__":

@@ -79,15 +79,16 @@ def round_trip(folder, count, up, down):
     return [seconds for _, seconds in runs[:2]]
 
 
-def both_ways(site, peer, before, count, size):
+def both_ways(site, peer, before, count, size, record_property):
     folder = site.dir / f"{count}-files"
     write_files(folder, count, size)
     ours = round_trip(folder, count, remote_of(site, 1), remote_of(site, 2))
     site.wait_equal(180)
     growth = [round((memory(pid, "VmHWM") - start) * 2**20 / 1e6) for pid, start in before.items()]
-    amount, unit = (count, "files/s") if count > 1 else (size / 1e6, "MB/s")
+    kind, amount, unit = ("small", count, "files/s") if count > 1 else ("large", size / 1e6, "MB/s")
     for direction, own, other in zip(("up", "down"), ours, round_trip(folder, count, peer, peer), strict=True):
         print(f"        {direction}: {amount / own:.0f} {unit}, mod_dav {amount / other:.0f}, ratio {other / own:.2f}")
+        record_property(f"files/{kind}-{direction}", {"Everpost": amount / own, "Apache": amount / other})
     shutil.rmtree(folder)
     assert max(growth) < GROWTH_MB_MAX, f"the nodes' memory grew by {growth} MB"
     print(f"        peak memory above the start: {growth} MB")
@@ -139,9 +140,9 @@ def memory_now(site):
     return {pid: memory(pid, "VmRSS") for pid in pids}
 
 
-def test_one_large_file(site, peer, before):
-    both_ways(site, peer, before, 1, PARAMS.mib << 20)
+def test_one_large_file(site, peer, before, record_property):
+    both_ways(site, peer, before, 1, PARAMS.mib << 20, record_property)
 
 
-def test_many_small_files(site, peer, before):
-    both_ways(site, peer, before, PARAMS.files, 16384)
+def test_many_small_files(site, peer, before, record_property):
+    both_ways(site, peer, before, PARAMS.files, 16384, record_property)

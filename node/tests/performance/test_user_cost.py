@@ -1,11 +1,9 @@
 """What an account, a login, an idle connection, a delivery and a fetch cost, summed over three nodes.
 
-`--param output=FILE` writes the figures for bench/sizing.py. Use an optimised binary.
+It records the figures for bench/sizing.py. Use an optimised binary.
 """
 
-import json
 import time
-from pathlib import Path
 
 import pytest
 from harness.metered import MeteredSite, end_idle
@@ -14,7 +12,7 @@ from harness.parameters import Parameters
 # What grows with the mail. The log, the journal and the trace are bounded.
 FOLDERS = ("blobs", "index", "snapshots", "search", "manifest")
 READERS = range(50)
-PARAMS = Parameters(accounts=1000, messages=3000, output=Path)
+PARAMS = Parameters(accounts=1000, messages=3000)
 
 
 def totals(site):
@@ -28,7 +26,7 @@ def totals(site):
 pytestmark = [pytest.mark.site(kind=MeteredSite), pytest.mark.own_network]
 
 
-def test_the_cost_of_each_unit(site):
+def test_the_cost_of_each_unit(site, record_property):
     costs = {}
 
     def measure(name, count, work):
@@ -63,5 +61,6 @@ def test_the_cost_of_each_unit(site):
     count, size = measure("fetch", PARAMS.messages, lambda: site.read_inboxes(READERS))
     assert count == PARAMS.messages
     costs["fetch"]["message_bytes"] = size // count
-    if PARAMS.output:
-        PARAMS.output.write_text(json.dumps(costs, indent=2) + "\n")
+
+    for name, cost in costs.items():
+        record_property(f"costs/{name}", cost)
