@@ -10,6 +10,7 @@ import socket
 import subprocess
 import time
 
+import timing
 from harness.cluster import read_queue
 from harness.messages import message_from
 from harness.parameters import Parameters
@@ -165,7 +166,8 @@ def test_two_sites(work):
         begin = time.monotonic()
         [problem] = create(site, 1, target, code=1)["problems"]
         print(f"        with a site down: {time.monotonic() - begin:.0f} s")
-        assert time.monotonic() - begin < 40 and "site far" in problem and "22 accounts is as of" in problem, problem
+        assert time.monotonic() - begin < timing.limit(40)
+        assert "site far" in problem and "22 accounts is as of" in problem, problem
         create(site, 1, work / "one", "--account", site.user(1))
         os.kill(site.node(2)["pid"], signal.SIGCONT)
 
@@ -251,12 +253,14 @@ def test_legal_holds_and_the_audit_log(work):
 
 
 def test_delayed_mail(work):
+    # The backup must come before the first of these times, and the restore between the two.
+    overdue_seconds, future_seconds = (8, 50) if timing.IS_QUIET else (25, 100)
     with cluster(1, [1]) as old:
-        send_later(old, 1, "future", 50)
-        send_later(old, 1, "overdue", 8)
+        send_later(old, 1, "future", future_seconds)
+        send_later(old, 1, "overdue", overdue_seconds)
         snapshot = create(old, 1, work / "backup")
         assert len(catalog(work / "backup", snapshot["system"])["delayed"]) == 2
-    time.sleep(8)
+    time.sleep(overdue_seconds)
     with cluster() as new:
         restore(new, work / "backup", "--yes")
         [entry] = wait_for("the overdue message", lambda: read_queue(new), 20, 0.5).values()
@@ -369,7 +373,7 @@ def run_as_nobody(site, node):
     wait_for("the node", lambda: site.json("job", "list", node=2)["complete"], 60, 0.5)
 
 
-def test_all_nodes_lost(work):
+def test_all_nodes_lost(work, record_property):
     """Measures from the first command on new machines until every account reads its old mail and gets new mail."""
     users, each = range(1, 11), PARAMS.messages // 10
     with cluster(1, users) as old:
@@ -385,6 +389,7 @@ def test_all_nodes_lost(work):
             with new.imap(3, user) as client:
                 assert int(ok(client.select("INBOX"))[0]) == each + 1
         total = time.monotonic() - begin
+        record_property("outages/all-nodes-lost", total)
         print(
             f"        {each * 10} messages: {total:.0f} s without mail, {ready - begin:.0f} s of it for three new nodes"
         )

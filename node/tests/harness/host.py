@@ -11,6 +11,8 @@ import shlex
 import subprocess
 from pathlib import Path
 
+import timing
+
 # Where every host sees the binary under test, the certificate authority and the root zone's key.
 SHARED = "/run/shared"
 NAMESPACES = ["--net", "--mount", "--uts", "--pid"]
@@ -49,6 +51,7 @@ class Host:
 
     def run(self, command, input="", check=True, timeout=180):
         """Runs a command line in /var without a shell, and returns the `CompletedProcess`."""
+        timeout = timing.limit(timeout)
         result = subprocess.run(
             self._enter(command), env=self.environment, input=input, text=True, capture_output=True, timeout=timeout
         )

@@ -13,6 +13,7 @@ from .host import ADD_BRIDGE
 from .servers import RESOLVER
 
 ROUND_TRIP_SECONDS = 0.030
+CABLE_NICENESS = -15
 # From linux/if_tun.h.
 TUNSETIFF, IFF_TUN, IFF_NO_PI = 0x400454CA, 0x0001, 0x1000
 
@@ -109,6 +110,10 @@ class Cable:
             os.close(end)
 
     def _carry(self):
+        # A cable stands for hardware, so busy processors should not add to its delay.
+        with contextlib.suppress(PermissionError):
+            os.setpriority(os.PRIO_PROCESS, threading.get_native_id(), CABLE_NICENESS)
+
         in_flight = collections.deque()
         while not self._is_closed:
             timeout = max(0, in_flight[0][0] - time.monotonic()) if in_flight else 0.2

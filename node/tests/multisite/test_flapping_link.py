@@ -4,6 +4,7 @@ import imaplib
 import time
 
 import pytest
+from harness.stopwatch import let_finish
 from harness.waiting import wait_for
 from mirrors import NODES, Sites
 from replication.restores import Restores
@@ -72,18 +73,18 @@ def test_the_home_site_goes_back_to_snapshots_and_its_mirror_has_the_rest(story)
     story.until_mirrored()
     story.in_images = story.sent[1]
     # For the mirror's nodes to learn that the logs have advanced.
-    time.sleep(3)
+    let_finish(3)
     story.put_back()
     story.returns()
 
 
-def test_both_sites_work_without_the_link(site, story):
+def test_both_sites_work_without_the_link(site, story, record_property):
     story.until_mirrored()
     site.cut(HOME, MIRROR)
-    print(f"        {story.longest_wait(15, ((1, 1), (4, 2))):.1f} s without mail at either site")
+    record_property("outages/link-fails", story.longest_wait(15, ((1, 1), (4, 2))))
 
 
-def test_after_a_failover_the_home_site_serves_over_a_flapping_link(site, story):
+def test_after_a_failover_the_home_site_serves_over_a_flapping_link(site, story, record_property):
     story.fail_over()
     site.heal()
     wait_for("the first contact", story.has_heard, 60)
@@ -95,7 +96,7 @@ def test_after_a_failover_the_home_site_serves_over_a_flapping_link(site, story)
         waits.append(story.longest_wait(seconds))
     site.cut(HOME, MIRROR)
     waits.append(story.longest_wait(10))
-    print(f"        {max(waits):.1f} s without mail at the home site")
+    record_property("outages/link-flaps", max(waits))
     story.warns(1, "NOT_HANDED_IN")
 
 
@@ -109,10 +110,10 @@ def test_it_also_does_after_a_restart(site, story):
         ok(client.store("1", "+FLAGS", r"(\Flagged)"))
 
 
-def test_the_link_returns_and_everything_is_merged(site, story):
+def test_the_link_returns_and_everything_is_merged(site, story, record_property):
     assert story.inbox(1, 1) and story.inbox(4, 1), "the UIDs of both sides are recorded"
     site.heal()
-    print(f"        {story.longest_wait(35):.1f} s without mail at the home site")
+    record_property("outages/link-flaps", story.longest_wait(35))
     for node in HOME + MIRROR:
         story.has_all(node, 1)
     with site.imap(5, 1, select="INBOX") as client:
@@ -123,12 +124,12 @@ def test_the_link_returns_and_everything_is_merged(site, story):
     story.round_trip(1)
 
 
-def test_the_home_site_is_lost_fails_over_and_starts_again(site, story):
+def test_the_home_site_is_lost_fails_over_and_starts_again(site, story, record_property):
     story.until_mirrored()
     site.kill(*HOME)
     begin = time.monotonic()
     story.fail_over()
-    print(f"        {time.monotonic() - begin:.0f} s without mail, with the command given at once")
+    record_property("outages/site-lost", time.monotonic() - begin)
     for node in HOME:
         site.restart(node)
     for node in HOME:

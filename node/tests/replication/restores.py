@@ -6,6 +6,7 @@ import signal
 import subprocess
 import time
 
+from harness.stopwatch import let_finish
 from harness.waiting import wait_for
 from mirrors import Story
 from testsite import run_program
@@ -33,7 +34,7 @@ class Restores(Story):
         """The nodes of a round are copied at one instant. Mail arrives after each round."""
         for nodes in rounds:
             # A node reports its position within two seconds, and its peers save it within two more.
-            time.sleep(5)
+            let_finish(5)
             for node in nodes:
                 os.kill(self.site.node(node)["pid"], signal.SIGSTOP)
             self.copy(*nodes)
@@ -57,13 +58,14 @@ class Restores(Story):
             site.node(node)["pid"] = site.processes[node].pid
 
     def serves(self, nodes):
-        """Reading the inbox fails the case if a UID has meant another message."""
+        """Returns the seconds without mail. Reading the inbox fails the case if a UID has meant another message."""
         first = wait_for("any node", lambda: next((node for node in nodes if self.inbox(node, 1)), None), 120, 0.2)
         self.send_next(first)
         seconds = time.monotonic() - self.booted
         for node in nodes:
             self.has_all(node, 1)
         print(f"        {seconds:.0f} s without mail; every node serves after {time.monotonic() - self.booted:.0f} s")
+        return seconds
 
     def checks(self, node):
         try:
@@ -78,6 +80,8 @@ class Restores(Story):
         return self.site.count < 3 or self.site.ask(1, "check", check=False)[0] == 0
 
     def returns(self):
+        """Returns the seconds without mail."""
         self.boot(self.nodes)
-        self.serves(self.nodes)
+        seconds = self.serves(self.nodes)
         wait_for("a repaired site", self.is_repaired, 180, 1)
+        return seconds

@@ -1,4 +1,4 @@
-"""Full, slow and read-only nodes with default settings. Prints the seconds without mail for each fault.
+"""Full, slow and read-only nodes with default settings. Records the seconds without mail for each fault.
 
 Each data directory is a tmpfs, and strace injects the delays and errors of the disk.
 """
@@ -15,7 +15,9 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
+import timing
 from harness.site import running_site
+from harness.stopwatch import let_finish
 from harness.waiting import in_background, wait_for
 from testsite import message, ok, run_program
 
@@ -24,6 +26,8 @@ from replication.support import injected
 NODES = (1, 2, 3)
 USERS = (1, 2, 3, 4)
 IDS = itertools.count(1000)
+# The wait for a state that a quiet machine has already reached.
+GRACE_SECONDS = 0 if timing.IS_QUIET else 20
 
 
 def disk(site, node):
@@ -112,6 +116,10 @@ def reported(site, node, about):
     return {check["code"] for check in site.status(node)["checks"] if check.get("subject") == f"node/{about}"}
 
 
+def readiness(site):
+    return [site.monitoring(node, "/readyz", timeout=timing.limit(30))[0] for node in NODES]
+
+
 def wait_spread(site):
     wait_for("leaders on every node", lambda: leaders(site, 1) == set(NODES), 150, 1)
 
@@ -183,33 +191,37 @@ def site(request):
 
 
 @pytest.mark.parametrize(
-    ("fault", "code"),
+    ("fault", "code", "figure"),
     [
-        (full, "DISK_LOW"),
-        (no_space, "DISK_LOW"),
-        (slow_process, "NODE_SLOW"),
-        (slow_disk, "NODE_SLOW"),
-        (hung_disk, "NODE_SLOW"),
-        (immutable, "DISK_READ_ONLY"),
-        (read_only, "NODE_UNREACHABLE"),
+        pytest.param(full, "DISK_LOW", "one-disk-full", id="full"),
+        pytest.param(no_space, "DISK_LOW", "one-disk-full", id="no_space"),
+        pytest.param(slow_process, "NODE_SLOW", "one-node-slow", id="slow_process"),
+        pytest.param(slow_disk, "NODE_SLOW", "one-node-slow", id="slow_disk"),
+        pytest.param(hung_disk, "NODE_SLOW", "one-node-slow", id="hung_disk"),
+        pytest.param(immutable, "DISK_READ_ONLY", "one-disk-read-only", id="immutable"),
+        pytest.param(read_only, "NODE_UNREACHABLE", "one-disk-read-only", id="read_only"),
     ],
 )
-def test_one_sick(site, fault, code):
+def test_one_sick(site, fault, code, figure, record_property):
     mail = Mail(site, 2)
     before = statistics.median(mail.measure(3))
     with fault(site, 1):
         outage = max(mail.measure(12))
+        record_property(f"outages/{figure}", outage)
+
         # Longer than the interval at which leaders are spread.
         later = mail.measure(12)
         after = statistics.median(later)
         print(f"        {outage:.1f} s without mail; a delivery took {before:.2f} s, now {after:.2f} s", flush=True)
-        assert max(outage, *later) <= 5, later
-        assert leaders(site, 2) <= {2, 3}
-        assert after < 2 * before + 0.15
+        assert max(outage, *later) <= timing.limit(5), later
+        if timing.IS_QUIET:
+            assert after < 2 * before + 0.15
+
+        wait_for("no leader on the sick node", lambda: leaders(site, 2) <= {2, 3}, GRACE_SECONDS, 1)
         for node in (2, 3):
             wait_for(f"{code} on node {node}", lambda node=node: code in reported(site, node, 1), 20, 1)
         if fault is not read_only:
-            assert [site.monitoring(node, "/readyz", timeout=30)[0] for node in NODES] == [503, 200, 200]
+            wait_for("only the others to be ready", lambda: readiness(site) == [503, 200, 200], GRACE_SECONDS, 1)
             own = Mail(site, 1)
             print(f"        a delivery through the sick node takes {max(own.measure(2)):.1f} s", flush=True)
             ok(own.clients[1].append("INBOX", None, None, message("appended")))
@@ -219,33 +231,41 @@ def test_one_sick(site, fault, code):
 
 
 @pytest.mark.parametrize(
-    ("first", "second"),
+    ("first", "second", "figure"),
     [
-        (full, full),
-        (out_of_space, out_of_space),
-        (no_space, dead),
-        (slow_disk, dead),
-        (stalling_disk, dead),
-        (slow_process, dead),
-        (hung_disk, dead),
+        pytest.param(full, full, "two-disks-full", id="both_full"),
+        pytest.param(out_of_space, out_of_space, "two-out-of-space", id="both_out_of_space"),
+        pytest.param(no_space, dead, "two-out-of-space", id="no_space-dead"),
+        pytest.param(slow_disk, dead, "one-dead-one-slow", id="slow_disk-dead"),
+        pytest.param(stalling_disk, dead, "one-dead-one-slow", id="stalling_disk-dead"),
+        pytest.param(slow_process, dead, "one-dead-one-slow", id="slow_process-dead"),
+        pytest.param(hung_disk, dead, "one-dead-one-slow", id="hung_disk-dead"),
     ],
 )
-def test_one_healthy(site, first, second):
+def test_one_healthy(site, first, second, figure, record_property):
     mail = Mail(site, 2)
     mail.measure(3)
     with first(site, 1), second(site, 3):
         times = mail.measure(35)
+        if not timing.IS_QUIET:
+            # The outage itself may have been the last round.
+            times += mail.measure(1)
+        record_property(f"outages/{figure}", max(times))
+
         print(f"        {max(times):.1f} s without mail; the last delivery took {times[-1]:.2f} s", flush=True)
-        assert max(times) <= 30, times
-        assert times[-1] <= 5, times
+        assert max(times) <= timing.limit(30), times
+        assert times[-1] <= timing.limit(5), times
     mail.verify()
 
 
 def assert_never_sick(site):
-    for node in NODES:
-        assert "node is sick" not in site.log(node)
+    """Other load can starve one node more than the others, which then rightly counts as sick."""
+    if timing.IS_QUIET:
+        for node in NODES:
+            assert "node is sick" not in site.log(node)
 
 
+@pytest.mark.skipif(not timing.IS_QUIET, reason="needs a quiet machine, and fills its cores")
 @pytest.mark.parametrize("site", [{}], indirect=True, ids=["large_disks"])
 def test_one_busy(site):
     end = time.monotonic() + 30
@@ -279,7 +299,7 @@ def store_large_mail(site):
 def test_all_full(site):
     client = store_large_mail(site)
     with full(site, 1), full(site, 2), full(site, 3, 40):
-        time.sleep(4)
+        let_finish(4)
         assert client.append("INBOX", None, None, message("refused"))[0] == "NO"
         ok(client.uid("MOVE", "1:*", "Trash"))
         ok(client.select("Trash"))
@@ -362,7 +382,7 @@ def test_purge_on_a_survivor(site, then):
         ok(client.store("1:5", "+FLAGS", "\\Deleted"))
         ok(client.expunge())
         with then(site, 2):
-            time.sleep(5)
+            let_finish(5)
             assert "5 messages purged" in site.ask(3, "purge", site.user(1), "--yes")
             assert all(shutil.disk_usage(disk(site, node)).free > 108 << 20 for node in NODES)
             mail.measure(1)

@@ -1,6 +1,7 @@
 """A site goes back to snapshots of its running nodes, or to a cold copy. It serves again and uses no UID twice."""
 
 import pytest
+import timing
 from harness.parameters import Parameters
 from harness.site import Machines
 from harness.waiting import wait_for
@@ -17,35 +18,35 @@ def story(site):
     return Restores(site)
 
 
-def test_a_cold_copy_needs_one_command(site, story):
+def test_a_cold_copy_needs_one_command(site, story, record_property):
     story.send_next(1)
     for node in story.nodes:
         site.processes[node].terminate()
     for node in story.nodes:
-        site.processes[node].wait(60)
+        site.processes[node].wait(timing.limit(60))
     story.copy(*story.nodes)
     story.returns()
     story.put_back()
     assert "marked as restored" in site.ask(1, "cluster", "restored")
-    story.returns()
+    record_property("outages/cold-copies", story.returns())
 
 
-def test_the_same_copy_again_declared_after_the_start(site, story):
+def test_the_same_copy_again_declared_after_the_start(site, story, record_property):
     story.put_back()
     story.boot(story.nodes)
     story.has_all(1, 1)
     wait_for("the admin socket", lambda: "NO_STATUS" not in story.checks(1), 30)
     assert "is recovered" in site.ask(1, "cluster", "restored")
-    story.serves(story.nodes)
+    record_property("outages/cold-copies", story.serves(story.nodes))
     wait_for("a repaired site", story.is_repaired, 180, 1)
 
 
 @pytest.mark.skipif(PARAMS.nodes == 1, reason="needs several nodes")
-def test_snapshots_taken_one_by_one_need_nothing(story):
+def test_snapshots_taken_one_by_one_need_nothing(story, record_property):
     story.send_next(1)
     story.take_snapshots(*([node] for node in story.nodes[1:] + [1]))
     story.put_back()
-    story.returns()
+    record_property("outages/snapshots", story.returns())
 
 
 @three_nodes

@@ -1,4 +1,4 @@
-"""How long mail waits after nodes or links fail, with default settings. Prints the times for the manual."""
+"""How long mail waits after nodes or links fail, with default settings. Records the times for the manual."""
 
 import contextlib
 import imaplib
@@ -11,6 +11,7 @@ import uuid
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
+import timing
 from harness.jmapclient import Server
 from harness.waiting import wait_for
 from harness.webadmin import ADMIN_PASSWORD, console
@@ -18,6 +19,8 @@ from jmap.jmap_outbox import REMOTE, Remote, cancel, remote, send, subjects
 from testsite import message
 
 USERS = range(1, 9)
+# A node that may be stale waits so long for the others. Every other countdown is under half as long.
+STALE_WAIT_SECONDS = 40
 
 
 def succeeds(action):
@@ -31,7 +34,7 @@ def has(site, user, ident, node=1):
 
 
 def until_mail_works(site, begin, bound):
-    """Waits until a new message for every user is readable on node 1."""
+    """Waits until a new message for every user is readable on node 1. Returns the seconds since `begin`."""
 
     def one(user):
         ident = uuid.uuid4().hex
@@ -42,7 +45,8 @@ def until_mail_works(site, begin, bound):
         list(pool.map(one, USERS))
     seconds = time.monotonic() - begin
     print(f"        {seconds:.1f} s without mail", flush=True)
-    assert seconds < bound
+    assert seconds < timing.limit(bound)
+    return seconds
 
 
 def submit(site, address):
@@ -55,6 +59,16 @@ def queued(site):
 
 def status_text(site):
     return " ".join(site.ask(1, "status", check=False)[1].split())
+
+
+def assert_no_long_countdown(site):
+    countdown = re.search(r"without them in (\d+) s", status_text(site))
+    assert not countdown or int(countdown[1]) < STALE_WAIT_SECONDS / 2, countdown[0]
+
+
+def next_attempt(site):
+    """The time at which the retry schedule makes the first entry of the queue due."""
+    return min(it["next_attempt"] for it in queued(site)) / 1000
 
 
 def timed(what, condition, bound):
@@ -71,24 +85,27 @@ def settled(site):
     site.wait_equal()
 
 
-def test_one_node_is_killed(site):
+def test_one_node_is_killed(site, record_property):
     site.kill(2)
-    until_mail_works(site, time.monotonic(), 15)
+    record_property("outages/one-node-killed", until_mail_works(site, time.monotonic(), 15))
 
 
-def test_two_nodes_are_killed(site):
+def test_two_nodes_are_killed(site, record_property):
     site.kill(2, 3)
-    until_mail_works(site, time.monotonic(), 20)
+    seconds = until_mail_works(site, time.monotonic(), 20)
+    record_property("outages/two-nodes-killed", seconds)
+    assert seconds < STALE_WAIT_SECONDS
 
 
-def test_all_nodes_return_from_a_power_cut(site):
+def test_all_nodes_return_from_a_power_cut(site, record_property):
     site.kill(1, 2, 3)
     begin = time.monotonic()
     site.restart_all()
-    until_mail_works(site, begin, 30)
+    record_property("outages/power-cut-all-boot", until_mail_works(site, begin, 30))
+    assert "ALONE" not in str(site.status(1))
 
 
-def test_one_node_returns_from_a_power_cut(site):
+def test_one_node_returns_from_a_power_cut(site, record_property):
     far = remote(Server(site))
     address = far.address()
     site.wait_equal()
@@ -97,7 +114,7 @@ def test_one_node_returns_from_a_power_cut(site):
     site.restart(1)
     with ThreadPoolExecutor() as pool:
         submitted = pool.submit(submit, site, address)
-        until_mail_works(site, begin, 60)
+        record_property("outages/power-cut-one-boots", until_mail_works(site, begin, 60))
         submitted.result()
     timed("the spooled submission", lambda: far.received(address), 10)
     site.restart_nodes(2, 3)
@@ -105,7 +122,7 @@ def test_one_node_returns_from_a_power_cut(site):
     assert (queued(site), len(far.received(address))) == ([], 1)
 
 
-def test_the_console_ends_the_countdown(site):
+def test_the_console_ends_the_countdown(site, record_property):
     console(site, "anna")
     site.wait_equal()
     site.kill(1, 2, 3)
@@ -117,7 +134,8 @@ def test_the_console_ends_the_countdown(site):
     web.log_in("anna", ADMIN_PASSWORD)
     web.get("/").expect(200, "serves mail without them in")
     web.submit("/queue/stop-waiting").expect()
-    until_mail_works(site, begin, 38)
+    assert_no_long_countdown(site)
+    record_property("outages/power-cut-wait-ended", until_mail_works(site, begin, 38))
     assert "nothing was done" in site.ask(1, "cluster", "stop-waiting")
 
 
@@ -134,6 +152,7 @@ def test_the_node_that_stopped_last_starts_alone(site):
         site.kill(node, how=signal.SIGTERM)
     begin = time.monotonic()
     site.restart(1)
+    assert_no_long_countdown(site)
     until_mail_works(site, begin, 25)
 
 
@@ -164,7 +183,8 @@ def test_a_survivor_shows_and_sends_mail_from_before(site):
     submit(site, f"busy@{REMOTE}")
     later = send(user, local.address, subject="canceled", HOLDFOR="600")
     wait_for("the deferral", lambda: queued(site)[0]["state"] == "deferred", 20, 0.5)
-    send(user, local.address, address, subject="due", HOLDFOR="5")
+    # The two nodes must be dead before this one is due.
+    send(user, local.address, address, subject="due", HOLDFOR=str(timing.limit(5)))
     time.sleep(1)
     site.kill(2, 3)
     wait_for("the overdue mail", lambda: len(queued(site)) == 3, 40, 1)
@@ -207,10 +227,12 @@ def test_a_returning_server_gets_its_mail(site):
     site.ask(1, "route", "set", REMOTE, f"smtp://127.0.0.1:{far.port}")
     submit(site, far.address())
     wait_for("the deferral", lambda: queued(site)[0]["state"] == "deferred", 20, 0.5)
+    scheduled = next_attempt(site)
     time.sleep(10)
     far.socket = socket.create_server(far.server_address)
     threading.Thread(target=far.serve_forever, daemon=True).start()
     timed("the message", lambda: far.taken, 25)
+    assert time.time() < scheduled, "the message waited for its retry time"
 
 
 @pytest.mark.own_site(users=len(USERS), nodes=1, sites=2)
@@ -219,13 +241,14 @@ def test_a_returning_site_gets_its_mail(site):
     site.deliver(1, USERS, message("between sites"))
 
     def has_long_backoff():
-        waits = [it["next_attempt"] / 1000 - time.time() for it in queued(site)]
-        if min(waits) > 100:
+        if next_attempt(site) - time.time() > 100:
             return True
         site.ask(1, "queue", "retry", "--state", "deferred")
         return False
 
     wait_for("a long backoff", has_long_backoff, 120, 3)
+    scheduled = next_attempt(site)
     site.restart(2)
     timed("the mail", lambda: not queued(site), 40)
+    assert time.time() < scheduled, "the mail waited for its retry time"
     assert all(has(site, user, "between sites", node=2) for user in USERS)

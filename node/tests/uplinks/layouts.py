@@ -14,6 +14,8 @@ from harness.waiting import NotYet, wait_for_network
 EDGE = "192.0.2.101"
 MAIL_PORTS = (25, 80, 443, 465, 587, 993)
 HOTSPOT = {"uplink add mobile usb0 --metered": "--uplink mobile=usb0,metered"}
+# Only a sample of this length includes the slow polls, as the manual's figures do.
+FULL_IDLE_SAMPLE_SECONDS = 3600
 # The names with which Postfix signs a Received field.
 DIRECT, RELAYED = "mx.other.example", "smtp.provider.example"
 

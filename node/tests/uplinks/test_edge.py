@@ -11,12 +11,15 @@ import socket
 import time
 
 import pytest
+import timing
 from harness import mail
 from harness.certificates import unverified_context
 from harness.node import create_cluster
+from harness.stopwatch import let_finish
 from harness.waiting import wait_for_network
 
 STATE = "/var/lib/everpost-edge"
+GREETING_SECONDS = timing.limit(15)
 
 
 class Edge:
@@ -58,7 +61,7 @@ def edge(internet, node):
 
 def connect(host, edge, port, source=""):
     with host.network():
-        return socket.create_connection((edge.address, port), 20, (source, 0))
+        return socket.create_connection((edge.address, port), timing.limit(20), (source, 0))
 
 
 def greeting(internet, edge):
@@ -68,7 +71,7 @@ def greeting(internet, edge):
 
 def receive(internet, node, edge):
     """Delivers a message through the edge, and returns its header."""
-    return node.wait_for_mail(mail.deliver(internet.postfix.host, edge.address, inbound(), 15))
+    return node.wait_for_mail(mail.deliver(internet.postfix.host, edge.address, inbound(), GREETING_SECONDS))
 
 
 def inbound():
@@ -153,7 +156,7 @@ def test_a_reported_address_is_not_trusted(internet, line):
             return client.getresponse().status != 403
 
     def skips_checks(address):
-        return "spf=" not in node.wait_for_mail(mail.deliver(outside, address, inbound(), 15))
+        return "spf=" not in node.wait_for_mail(mail.deliver(outside, address, inbound(), GREETING_SECONDS))
 
     def only_directly(privilege, *arguments):
         return privilege(line.address, *arguments) and not privilege(edge.address, *arguments)
@@ -177,10 +180,10 @@ def test_disk_and_capture_hold_no_mail_or_secret(internet, node):
     wait_for_network("the capture to start", lambda: "listening" in edge.host.log("tcpdump"))
     node.everpost(edge.add_command())
     outside = internet.postfix.host
-    received = mail.deliver(outside, edge.address, inbound(), 15)
+    received = mail.deliver(outside, edge.address, inbound(), GREETING_SECONDS)
     sent = mail.submit(outside, edge.address, mail.compose())
     assert edge.address in internet.postfix.last_hop(sent)
-    with mail.inbox(outside, edge.address, greeting_seconds=15) as client:
+    with mail.inbox(outside, edge.address, greeting_seconds=GREETING_SECONDS) as client:
         wait_for_network("the message", lambda: mail.find(client, received))
 
     everything = b"".join(file.read_bytes() for file in edge.host.directory.rglob("*") if file.is_file())
@@ -224,7 +227,7 @@ def test_two_edges_back_each_other_up(internet, node, edge, record_property):
     assert spare.address in internet.postfix.last_hop(node.submit())
     seconds = time.monotonic() - begun
     record_property("outbound by the other edge", f"{seconds:.1f} s")
-    assert seconds < 15
+    assert seconds < timing.limit(15)
     receive(internet, node, spare)
 
 
@@ -240,12 +243,12 @@ def test_mail_and_idle_cost_on_a_hotspot(internet, line, transport, record_prope
     receive(internet, node, edge)
     assert edge.address in internet.postfix.last_hop(node.submit())
 
-    time.sleep(10)
+    let_finish(10)
     for direction in ("saddr", "daddr"):
         line.router.run(f"nft insert rule router forward ip {direction} {edge.address} counter")
     time.sleep(60)
     counted = re.findall(r"bytes (\d+)", line.router.run("nft list chain router forward").stdout)
     daily_megabytes = sum(map(int, counted)) * 1440 / 1e6
     record_property("an idle session", f"{daily_megabytes:.2f} MB a day")
-    # Three nodes and two edges may cost 10 MB.
-    assert 0 < daily_megabytes * 6 < 10
+    # Three nodes and two edges may cost 10 MB. On a busy machine, late acknowledgements cause retransmissions.
+    assert 0 < daily_megabytes * 6 < (10 if timing.IS_QUIET else 30)

@@ -6,13 +6,14 @@ import socket
 import time
 
 import pytest
+import timing
 from harness import mail
 from harness.servers import MX, SMART_HOST, SMART_HOST_PASSWORD
 
 
-def connect(host, address, source=""):
+def connect(host, address, source="", seconds=1):
     with host.network():
-        socket.create_connection(address, 1, (source, 0)).close()
+        socket.create_connection(address, seconds, (source, 0)).close()
 
 
 def test_a_line_delays_translates_filters_and_fails(internet):
@@ -21,7 +22,7 @@ def test_a_line_delays_translates_filters_and_fails(internet):
     assert internet.postfix.last_hop(mail.deliver(pc, MX, mail.compose(), 30)) == (fibre.address, "mx.other.example")
     assert pc.run(f"dig +short @{fibre.gateway} mx.other.example").stdout.split() == [MX]
     start = time.monotonic()
-    connect(pc, (MX, 25))
+    connect(pc, (MX, 25), seconds=timing.limit(1))
     assert time.monotonic() - start >= 0.030
     with pytest.raises(TimeoutError):
         connect(pc, (MX, 25), source="192.168.2.11")
@@ -31,7 +32,7 @@ def test_a_line_delays_translates_filters_and_fails(internet):
         connect(pc, (MX, 25))
     fibre.fail("down")
     with pytest.raises(OSError, check=lambda error: error.errno == errno.ENETUNREACH):
-        connect(pc, (MX, 25))
+        connect(pc, (MX, 25), seconds=timing.limit(1))
 
     fibre.restore()
     fibre.renumber("198.51.100.8")

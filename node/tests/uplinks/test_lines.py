@@ -6,13 +6,16 @@ import time
 from pathlib import Path
 
 import pytest
+import timing
 from harness import mail
 from harness.servers import SMART_HOST_PASSWORD
-from harness.stopwatch import Stopwatch
+from harness.stopwatch import Stopwatch, let_finish
 from harness.waiting import wait_for_network
-from uplinks.layouts import DIRECT, EDGE, RELAYED, carrier_nat, dynamic_address, two_lines
+from uplinks.layouts import DIRECT, EDGE, FULL_IDLE_SAMPLE_SECONDS, RELAYED, carrier_nat, dynamic_address, two_lines
 
 IDLE_SAMPLE_SECONDS = int(os.environ.get("IDLE_SECONDS", 60))
+# On a busy machine, late acknowledgements cause retransmissions. A second copy of the message still exceeds this.
+CROSSINGS_MAX = 1.25 if timing.IS_QUIET else 1.7
 
 
 def test_the_guide_has_only_commands_that_these_tests_run():
@@ -76,8 +79,8 @@ def test_dns_follows_a_new_address(internet, record_property):
     office.send(office.survivor, "203.0.113.10", RELAYED)
 
 
-@pytest.mark.parametrize("layout", [dynamic_address, carrier_nat])
-def test_hotspot_cost(internet, layout, record_property):
+@pytest.mark.parametrize(("layout", "figure"), [(dynamic_address, "one-site"), (carrier_nat, "edge")])
+def test_hotspot_cost(internet, layout, figure, record_property):
     office = layout(internet, after_setup=True)
     cable = office.second.cable
 
@@ -90,9 +93,11 @@ def test_hotspot_cost(internet, layout, record_property):
 
     office.first.fail("silent")
     office.wait_for_alert(internet.postfix)
-    time.sleep(15)
+    let_finish(15)
     daily_megabytes = cost(lambda: time.sleep(IDLE_SAMPLE_SECONDS - 3)) * 86400 / IDLE_SAMPLE_SECONDS / 1e6
     record_property("idle", f"{daily_megabytes:5.1f} MB a day (limit 50)")
+    if IDLE_SAMPLE_SECONDS >= FULL_IDLE_SAMPLE_SECONDS:
+        record_property(f"hotspot/{figure}", daily_megabytes)
 
     mx3, postfix = office.nodes[2], internet.postfix
     outbound, inbound = mail.compose(attachment_bytes=10**6), mail.compose(mail.PARTNER, mail.USER, 10**6)
@@ -102,5 +107,5 @@ def test_hotspot_cost(internet, layout, record_property):
     for direction, carried in costs.items():
         crossings = carried / len(outbound.as_bytes())
         record_property(f"{direction} message", f"{crossings:5.2f} times its size")
-        assert 0.7 < crossings < 1.25
+        assert 0.7 < crossings < CROSSINGS_MAX
     assert daily_megabytes <= 50

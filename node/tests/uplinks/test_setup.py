@@ -5,6 +5,7 @@ import socket
 import time
 
 import pytest
+import timing
 from harness import mail
 from harness.node import add_site, create_cluster
 from harness.waiting import wait_for_network
@@ -25,15 +26,18 @@ def office(internet):
     return node, fibre, dsl
 
 
-def greets(client, address, source=None):
+def greets(client, address, source=None, seconds=2):
     with contextlib.suppress(OSError), client.network():
-        with socket.create_connection((address, 25), 2, source and (source, 0)) as stream:
+        with socket.create_connection((address, 25), seconds, source and (source, 0)) as stream:
             return stream.recv(3) == b"220"
     return False
 
 
 def wait_for_greetings(internet, *addresses):
-    wait_for_network(f"SMTP at {addresses}", lambda: all(greets(internet.postfix.host, one) for one in addresses), 30)
+    def all_greet():
+        return all(greets(internet.postfix.host, address, seconds=timing.limit(2)) for address in addresses)
+
+    wait_for_network(f"SMTP at {addresses}", all_greet, 30)
 
 
 def test_one_command_adds_a_second_line_and_one_removes_it(internet, office):

@@ -8,16 +8,20 @@ import re
 import time
 
 import pytest
+import timing
 from harness import mail
 from harness.node import add_site, create_cluster
 from harness.stopwatch import Stopwatch
 from harness.waiting import wait_for_network
+from uplinks.layouts import FULL_IDLE_SAMPLE_SECONDS
 
 EVA, EDGE = "eva@example.org", "192.0.2.101"
 IDLE_MB_PER_DAY_MAX = 50
 SETTLE_SECONDS, SURVIVOR_SECONDS, REDIAL_SECONDS = 100, 15, 15
-SAMPLE_SECONDS = int(os.environ.get("IDLE_SECONDS", 120))
+SAMPLE_SECONDS = int(os.environ.get("IDLE_SECONDS", 120 if timing.IS_QUIET else 60))
 ATTACHMENT_BYTES = 2_000_000
+# On a busy machine, late acknowledgements cause retransmissions. A second copy of the message still exceeds this.
+CROSSINGS_MAX = 1.6 if timing.IS_QUIET else 2
 
 each_failure = pytest.mark.parametrize("how", ["down", "silent"])
 each_node_count = pytest.mark.parametrize("nodes", [3, 1], ids=["three_nodes", "one_node"])
@@ -79,7 +83,7 @@ class Company:
             return [ping for ping in pings if "by fibre" not in ping]
 
         # On a busy machine, one overdue acknowledgement rightly moves the traffic to the standby again.
-        for _ in range(3):
+        for _ in range(3 if timing.IS_QUIET else 6):
             self.second.fail("down")
             wait_for_network("paths over the first line", lambda: not pings_off_fibre())
             self.second.restore()
@@ -92,22 +96,24 @@ class Company:
         self.head.pop().power_off()
         self.head.pop(0).power_off()
 
-    def fail_first_line(self, how, nodes, limit_seconds, record_property):
+    def fail_first_line(self, how, nodes, limit_seconds, record_property, figure=None):
         if nodes == 1:
             self.lose_two_nodes()
         self.first.fail(how)
         with Stopwatch(record_property) as watch:
             for node in self.head:
-                watch.expect(f"{node.name} reaches the branch", limit_seconds, self._ping, node)
+                watch.expect(f"{node.name} reaches the branch", limit_seconds, self._ping, node, figure=figure)
             # A node that has just lost its peers stores no mail until it has entered survivor mode.
             limit_seconds = SURVIVOR_SECONDS if nodes == 1 else limit_seconds
-            watch.expect("mail to the branch", limit_seconds, self.to_branch, self.head[-1])
-            watch.expect("mail from the branch", limit_seconds, self.from_branch, self.head[-1])
+            watch.expect("mail to the branch", limit_seconds, self.to_branch, self.head[-1], figure=figure)
+            watch.expect("mail from the branch", limit_seconds, self.from_branch, self.head[-1], figure=figure)
 
-    def check_idle_cost(self, record_property):
+    def check_idle_cost(self, record_property, figure=None):
         time.sleep(SETTLE_SECONDS)
         megabytes = self.hotspot_bytes(time.sleep, SAMPLE_SECONDS) / SAMPLE_SECONDS * 86400 / 1e6
         record_property("idle hotspot", f"{megabytes:.1f} MB a day")
+        if figure and SAMPLE_SECONDS >= FULL_IDLE_SAMPLE_SECONDS:
+            record_property(figure, megabytes)
         assert megabytes <= IDLE_MB_PER_DAY_MAX
         for node in (*self.head, self.branch):
             assert not node.checks("GROUP_NO_LEADER")
@@ -134,7 +140,7 @@ def test_second_line(internet, how, nodes, record_property):
     company = Company(internet, second_is_metered=False, is_public=True)
     company.add_branch(is_public=True)
     company.move_traffic_to_first_line()
-    company.fail_first_line(how, nodes, 5, record_property)
+    company.fail_first_line(how, nodes, 5, record_property, "lines/between-sites" if nodes == 3 else None)
 
 
 @each_failure
@@ -144,7 +150,7 @@ def test_second_line_while_two_nodes_are_killed(internet, how, record_property):
     company.move_traffic_to_first_line()
     company.head.pop().kill()
     company.head.pop(0).kill()
-    company.fail_first_line(how, None, 5, record_property)
+    company.fail_first_line(how, None, 5, record_property, "lines/between-sites-two-killed")
 
 
 @each_failure
@@ -179,13 +185,13 @@ def test_cost_with_an_edge_and_a_mirror(internet, record_property):
 
     wait_for_network("a current mirror", lambda: {mirror["state"] for mirror in mirrors()} == {"current"}, pause=1)
     company.first.fail("silent")
-    company.check_idle_cost(record_property)
+    company.check_idle_cost(record_property, "hotspot/edge-and-mirror")
 
     def local_mail(**message):
         company.head[0].submit(to=mail.USER, **message)
         time.sleep(15)
 
-    assert 1 < company.crossings(company.to_branch, company.head[2]) < 1.6
+    assert 1 < company.crossings(company.to_branch, company.head[2]) < CROSSINGS_MAX
     assert company.crossings(local_mail) < 0.2
     assert any(mirror["lacking"] for mirror in mirrors())
     company.everpost("setting set mirror.metered on")
@@ -197,7 +203,7 @@ def test_cost_with_an_edge_and_a_mirror(internet, record_property):
 
     crossings = company.crossings(mirrored_mail)
     record_property("crossings of mail for the mirror's site", f"{crossings:.2f}")
-    assert 1 < crossings < 1.6
+    assert 1 < crossings < CROSSINGS_MAX
     assert not any(mirror["lacking"] for mirror in mirrors())
 
 
@@ -215,6 +221,6 @@ def test_cost_with_a_public_front_only_site(internet, record_property):
         reader.wait_for_mail(subject, user)
 
     company.head[2].wait_for_mail(company.branch.submit(sender=EVA, to=EVA), EVA)
-    assert 1 < company.crossings(inbound, mail.USER, company.head[0]) < 1.6
+    assert 1 < company.crossings(inbound, mail.USER, company.head[0]) < CROSSINGS_MAX
     for _ in range(4):
         assert company.crossings(inbound, EVA, company.branch) < 0.2
