@@ -3,6 +3,8 @@
 import contextlib
 import json
 import re
+import signal
+import time
 
 from harness.cluster import Cluster, read_account
 from harness.site import running_site
@@ -36,9 +38,17 @@ def expunge(client, mailbox, uids):
 
 
 def kill_when(site, condition, *arguments):
+    """Kills a command once the condition holds. It is suspended during each check, so that it cannot end meanwhile."""
+
+    def has_progressed():
+        child.send_signal(signal.SIGCONT)
+        time.sleep(0.01)
+        child.send_signal(signal.SIGSTOP)
+        return child.poll() is not None or condition()
+
     with site.spawn(*arguments) as child:
         try:
-            wait_for("progress", lambda: child.poll() is not None or condition(), 300, 0.005)
+            wait_for("progress", has_progressed, 300, 0)
             assert child.poll() is None, f"it ended before it was killed: {child.stderr.read()!r}"
         finally:
             child.kill()

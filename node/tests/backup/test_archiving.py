@@ -223,13 +223,13 @@ def test_a_failing_journal_is_reported_and_loses_nothing(server):
     web.get("/undelete/journals")
     web.submit("/undelete/journals", domain="failing.test", address=f"gone@{REMOTE}").expect(200, f"gone@{REMOTE}")
     submit(ann, [ann.address], message("note", sender=ann.address))
-    wait_for("the health check", lambda: "MAIL_JOURNAL_FAILING" in str(server.site.status(1)))
+    wait_for("the health check", lambda: "MAIL_JOURNAL_FAILING" in str(server.site.status(1)), pause=0.3)
     server.admin("journal", "set", "failing.test", archive)
     server.admin("queue", "retry", "--all")
     commands, report = remote(server).wait(archive)
     assert "MAIL FROM:<>" in commands and "NOTIFY=NEVER" in commands and "MAILER" not in commands, commands
     equal((envelope_of(report)[0], subjects(ann)), ("note", ["note"]))
-    wait_for("the end of the health check", lambda: "MAIL_JOURNAL_FAILING" not in str(server.site.status(1)))
+    wait_for("the end of the health check", lambda: "MAIL_JOURNAL_FAILING" not in str(server.site.status(1)), pause=0.3)
     ann.deliver(message())
     _, report = wait_for("another report", lambda: remote(server).received(archive)[1:])[0]
     # The archive forwards the report to the domain, and a stranger imitates one.
@@ -264,14 +264,14 @@ def test_deleted_mail_is_capped_unless_it_is_held(server):
     churn(user, 1, count=10, date=time.time() - 86400)
     churn(user, 30)
     churn(other, 30, folder="Gone")
-    wait_for("the cap", lambda: max(size(user), size(other)) <= 200_000, 30)
+    wait_for("the cap", lambda: max(size(user), size(other)) <= 200_000, 30, 0.5)
     equal((kept(user).count("old"), len(kept(held))), (10, 30))
     server.admin("legal-hold", "remove", held.address, "--yes")
-    wait_for("the cap after the hold", lambda: size(held) <= 200_000, 30)
+    wait_for("the cap after the hold", lambda: size(held) <= 200_000, 30, 0.5)
     for value in "2", "-1", "0G", "much", "5000000":
         equal(server.admin("setting", "set", "--", CAP, value, check=False)[0], 2, value)
     server.admin("setting", "set", CAP, "50kB")
-    wait_for("the fixed cap", lambda: 0 < size(user) <= 50_000, 30)
+    wait_for("the fixed cap", lambda: 0 < size(user) <= 50_000, 30, 0.5)
     server.admin("setting", "set", CAP, "200%")
 
 
@@ -332,10 +332,11 @@ def test_a_survivor_keeps_holds_and_journals(server):
     dav.put(dav.calendar + "e.ics", event("e", "edited")).expect(204)
     server.site.kill(3)
     server.site.restart(3)
-    wait_for("the survivor", lambda: not server.admin("undelete", ann.address, "--list", node=3, check=False)[0], 120)
-    wait_for("the reports on the survivor", lambda: subjects(journal) == ["forward", "sent"], 120)
+    listing = "undelete", ann.address, "--list"
+    wait_for("the survivor", lambda: not server.admin(*listing, node=3, check=False)[0], 120, 0.5)
+    wait_for("the reports on the survivor", lambda: subjects(journal) == ["forward", "sent"], 120, 0.5)
     bring_back(server.site, 1, 2)
-    wait_for("an empty queue", lambda: not queued(server))
+    wait_for("an empty queue", lambda: not queued(server), pause=0.3)
     equal((kept(ann.on(1)), subjects(ann)), (["forward", "sent", "version"], []))
     reports(journal.on(1), 2)
 
@@ -350,7 +351,7 @@ def test_a_hold_at_another_site_gets_its_copy_from_the_queue(server):
             "the directory", lambda node=node: REMOTE in server.admin("account", "forward", user.address, node=node)
         )
         user.on(node).deliver(message("forward"))
-    wait_for("the copies", lambda: kept(user) == ["forward"] * 2)
+    wait_for("the copies", lambda: kept(user) == ["forward"] * 2, pause=0.3)
     equal(subjects(user), [])
 
 

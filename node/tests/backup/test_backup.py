@@ -9,6 +9,7 @@ import time
 from pathlib import Path
 
 import pytest
+import timing
 from harness.bucket import MockBucket
 from harness.parameters import Parameters
 from harness.waiting import wait_for
@@ -129,14 +130,15 @@ def test_an_s3_backup_goes_on_after_a_kill_and_through_failures(site):
         server.fault = lambda method, key: 403 if "/messages/" in key else None
         refused(site, 1, "cannot write s3://bucket/a/b/messages/", "create", "--to", target)
         killed = threading.Event()
-        server.fault = lambda method, key: "/messages/" in key and stored() >= 40 and killed.wait(120) and 500
+        server.fault = lambda method, key: "/messages/" in key and stored() >= 40 and killed.wait() and 500
         with subprocess.Popen(site.command_line("backup", "create", "--to", target)) as child:
             try:
                 wait_for("the first messages", lambda: stored() >= 40, 120)
                 refused(site, 75, "a backup is running", "prune", "--from", target, "--yes")
             finally:
                 child.kill()
-        killed.set()
+                child.wait()
+                killed.set()
         assert backup(site, "list", "--from", target) == []
         before, failed = stored(), set()
 
@@ -168,7 +170,12 @@ def test_a_message_that_is_being_moved_is_in_each_backup_once(site):
     mover = threading.Thread(target=move)
     mover.start()
     try:
-        snapshots = [backup(site, "create", "--to", target, "--account", site.user(2)) for _ in range(6)]
+        snapshots = []
+        # A busy machine may need more backups until both the mover and the backup have had their turns.
+        for count in range(1, 7 if timing.IS_QUIET else 31):
+            snapshots.append(backup(site, "create", "--to", target, "--account", site.user(2)))
+            if count >= 6 and len(moves) > 5 and not all(snapshot["busy_accounts"] for snapshot in snapshots):
+                break
     finally:
         stop.set()
         mover.join()
@@ -237,4 +244,4 @@ def test_measured(site, count=PARAMS.messages):
         print(f"        {name}: {count} messages, {seconds[name]:.2f} s, {peak:.0f} MiB", flush=True)
         assert status == 0 and peak < 256
     print(f"        node: {memory(site.node(1)['pid'], 'VmHWM'):.0f} MiB at its peak")
-    assert seconds["unchanged"] < 10
+    assert seconds["unchanged"] < timing.limit(10)

@@ -5,6 +5,7 @@ import os
 import socket
 import subprocess
 
+import timing
 from harness.cluster import read_account
 from harness.davclient import DavClient
 from harness.filesclient import FilesClient, SyncClient
@@ -94,7 +95,7 @@ class FixtureNode(FixtureCluster):
     def ask(self, number, *arguments, timeout=240, check=True):
         """Runs a command in the test's directory."""
         command = self.command_line(*arguments, node=number)
-        options = {"cwd": self.dir, "env": {**os.environ, **self.variables}, "timeout": timeout}
+        options = {"cwd": self.dir, "env": {**os.environ, **self.variables}, "timeout": timing.limit(timeout)}
         done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, **options)
         if check and done.returncode != 0:
             raise RuntimeError(f"{arguments}: exit {done.returncode}\n{done.stdout[-4000:]}{done.stderr[-4000:]}")

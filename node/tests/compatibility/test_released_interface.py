@@ -15,6 +15,7 @@ import tempfile
 from pathlib import Path
 
 import pytest
+import timing
 from harness.cluster import Cluster
 from harness.parameters import Parameters
 from harness.site import running_site
@@ -269,7 +270,8 @@ def test_commands_and_flags(cluster, interface):
     )
     while released:
         words = released.pop()
-        done = subprocess.run([cluster.binary, *words, "--help"], capture_output=True, text=True, timeout=30)
+        command = [cluster.binary, *words, "--help"]
+        done = subprocess.run(command, capture_output=True, text=True, timeout=timing.limit(30))
         if done.returncode == 0:
             name = " ".join(["everpost", *words])
             interface.seen["commands"] |= {name, *(f"{name} {option}" for option in options_in(done.stdout))}
@@ -289,8 +291,8 @@ def test_configuration_keys(cluster, release):
             if "data.key" in text:
                 run_program(cluster.binary, "key", "generate", "data.key", cwd=directory)
             command = [cluster.binary, "cluster", "init", "--config", "everpost.toml"]
-            environment = {**os.environ, **environment}
-            return subprocess.run(command, cwd=directory, env=environment, capture_output=True, timeout=30)
+            options = {"cwd": directory, "env": {**os.environ, **environment}, "timeout": timing.limit(30)}
+            return subprocess.run(command, capture_output=True, **options)
 
     for environment in ({}, {"EVERPOST_PLAIN_LOGIN": "loopback"}, {"EVERPOST_PLAIN_LOGIN": "always"}):
         done = init(text, **environment)

@@ -91,7 +91,7 @@ def test_mail_calendars_contacts_and_records_are_there(node, expected):
 
 def wait_for_collectors(node):
     """Their servers are down, so each stores an error, which counts towards its account. Returns the addresses."""
-    wait_for("the collectors' errors", lambda: all(it["problem"] for it in node.json("collector", "list")), 60)
+    wait_for("the collectors' errors", lambda: all(it["problem"] for it in node.json("collector", "list")), 60, 0.3)
     return {collector["account"] for collector in node.json("collector", "list")}
 
 

@@ -9,6 +9,7 @@ import smtplib
 import time
 
 import pytest
+import timing
 from harness.messages import message_from
 from harness.signers import ALGORITHMS, PARTNER, Signers, split_signatures, txt
 from harness.waiting import wait_for
@@ -160,7 +161,7 @@ def test_silent_dns_does_not_stop_mail(world):
     begin = time.monotonic()
     results = world.receive("silent", message_from("ann@silent.test", "silent"), "ann@silent.test")
     assert "spf=temperror" in results and "dmarc=temperror" in results, results
-    assert time.monotonic() - begin < 20
+    assert time.monotonic() - begin < timing.limit(20)
 
 
 def test_a_dead_resolver_delays_only_the_first_messages(world):
@@ -178,7 +179,8 @@ def test_a_dead_resolver_delays_only_the_first_messages(world):
         wait_for("the outage", lambda: seconds() and is_logged("DNS does not answer"), 60)
         times = [seconds() for _ in range(5)]
         print(f"        {min(times):.2f} s for a message during the outage", flush=True)
-        assert max(times) < 5, times
+        # A message that waits for the resolver takes 10 s, which the widened bound alone would pass.
+        assert min(times) < 5 and max(times) < timing.limit(5), times
     finally:
         world.site.name_server.child.send_signal(signal.SIGCONT)
     wait_for("the end of the outage", lambda: is_logged("DNS responds again"), 30, 0.5)

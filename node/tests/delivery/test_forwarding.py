@@ -84,7 +84,7 @@ class World:
 
     def collect(self):
         """Where mail has arrived since the last call: outside addresses, then (user, mailbox)."""
-        wait_for("an empty queue", lambda: not self.site.queued(), 60)
+        wait_for("an empty queue", lambda: not self.site.queued(), 60, 0.1)
         taken = self.sink.transactions()[self.seen :]
         self.seen += len(taken)
         self.left, self.stored = [text[text.index(b"X-Mail-Args") :] for _, text in taken], []

@@ -8,6 +8,7 @@ import tempfile
 from pathlib import Path
 
 import pytest
+import timing
 from harness.waiting import wait_for
 from testsite import PASSWORD, Skipped, find_message, message, need, ok, run_program
 
@@ -118,6 +119,6 @@ def test_an_older_quickstart_gets_the_listener(site):
     del older["nodes"][0]["managesieve"]
     summary.write_text(json.dumps(older))
     site.restart(1)
-    with socket.create_connection(site.address(1, "managesieve"), timeout=30) as client:
+    with socket.create_connection(site.address(1, "managesieve"), timeout=timing.limit(30)) as client:
         assert client.makefile("rb").readline() == b'"IMPLEMENTATION" "Everpost"\r\n'
     assert config.read_text() == text, "an older version would refuse the key after a rollback"

@@ -10,11 +10,16 @@ from harness.waiting import wait_for
 from testsite import DOMAIN, Skipped, need
 
 
-def as_nobody(site, *command, text="", socket="socket"):
+def nobody(site, socket="socket"):
+    """The options of `subprocess` for a program of an ordinary user."""
     if os.geteuid() != 0:
         raise Skipped("changing the user needs root")
     variables = {"SENDMAIL_SOCKET": site.outside / socket, "MAILRC": site.outside / "mailrc", "LANG": "C.UTF-8"}
-    return subprocess.run(command, input=text, text=True, capture_output=True, user="nobody", env=variables, timeout=90)
+    return {"user": "nobody", "env": variables}
+
+
+def as_nobody(site, *command, text="", socket="socket"):
+    return subprocess.run(command, input=text, text=True, capture_output=True, timeout=90, **nobody(site, socket))
 
 
 def arrived(site, user, subject):
@@ -64,19 +69,18 @@ def test_mailx_sends_to_a_bare_name(site, link):
 
 
 def test_smtp_is_spoken_on_standard_input(site, link):
-    lines = [
-        "EHLO a",
-        f"MAIL FROM:<a@{DOMAIN}>",
-        f"RCPT TO:<{site.user(1)}>",
-        "DATA",
-        "Subject: spoken",
-        "",
-        ".",
-        "QUIT",
-    ]
-    script = 'sleep 1; for line; do printf "%s\\r\\n" "$line"; sleep 0.3; done'
-    done = as_nobody(site, "/bin/sh", "-c", f"({script}) | {link} -bs", "sh", *lines)
-    assert done.returncode == 0 and done.stdout.startswith("220") and "\n221" in done.stdout, done
+    commands = "EHLO a", f"MAIL FROM:<a@{DOMAIN}>", f"RCPT TO:<{site.user(1)}>", "DATA"
+    pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "bufsize": 0}
+    with subprocess.Popen([link, "-bs"], **nobody(site), **pipes) as child:
+
+        def reply():
+            return int(next(line for line in child.stdout if line[3:4] != b"-")[:3])
+
+        codes = [reply()]
+        for text in *commands, "Subject: spoken\r\n\r\n.", "QUIT":
+            child.stdin.write(f"{text}\r\n".encode())
+            codes.append(reply())
+    assert (child.returncode, codes) == (0, [220, 250, 250, 250, 354, 250, 221])
     arrived(site, 1, "spoken")
 
 

@@ -78,7 +78,8 @@ def test_errors_are_shown_and_keep_the_message(site, sink):
     activate(site, 1, 1, 'discard; include "missing";')
     send(site, 2, 1, "failed")
     assert copies(site, 3, 1, "INBOX", "failed") == 1
-    wait_for("the error", lambda: "cannot include" in site.ask(3, "trace", "--message-id", "failed@world.test"), 30)
+    command = "trace", "--message-id", "failed@world.test"
+    wait_for("the error", lambda: "cannot include" in site.ask(3, *command), 30, 0.3)
 
 
 def test_the_user_is_warned_and_told_once(site, sink):

@@ -14,6 +14,7 @@ import time
 from pathlib import Path
 
 import pytest
+import timing
 from harness.waiting import wait_for
 from outside import Postfix
 from testsite import DOMAIN, PASSWORD
@@ -147,7 +148,7 @@ def test_postfix_starts(postfix):
 def test_postfix_alone_is_fooled(site, postfix):
     """Without this, the other cases would prove nothing."""
     for address in HOPS.values():
-        with contextlib.closing(smtplib.SMTP(address, site.relay_port, timeout=30)) as client:
+        with contextlib.closing(smtplib.SMTP(address, site.relay_port, timeout=timing.limit(30))) as client:
             client.ehlo()
             client.mail("sender@outside.test")
             client.rcpt("control@new.test")

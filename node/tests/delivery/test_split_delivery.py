@@ -216,7 +216,7 @@ def test_spam_that_waited_for_a_cut_over_is_still_spam(world):
         assert not any(it.endswith(spam) for it in world.site.messages(1, 2))
         arrived(lambda: world.site.messages(1, 2, "Junk"), spam)
         arrived(lambda: world.far.mail("anna"), ham)
-        wait_for("the held message", lambda: "x@partner.test" in site.everpost("--json", "hold", "list"), 30)
+        wait_for("the held message", lambda: "x@partner.test" in site.everpost("--json", "hold", "list"), 30, 0.3)
         assert not any(GTUBE.strip() in it for it in world.far.mail("anna"))
     finally:
         site.everpost("account", "forward", user, "--stop")

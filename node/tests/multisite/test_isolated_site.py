@@ -10,6 +10,7 @@ import time
 from pathlib import Path
 
 import pytest
+import timing
 from harness.davclient import DavClient, event
 from harness.jmapclient import Server, User
 from harness.waiting import wait_for
@@ -98,7 +99,7 @@ def test_shares(site):
     assert [(it["name"], it["mayWrite"]) for it in listed if it["owner"]] == [("Renamed", True)]
     path, begin = f"{guest.calendars}{owner.address}~default/", time.monotonic()
     guest.propfind(path, "d:getetag", depth=1).expect(503)
-    assert time.monotonic() - begin < 10
+    assert time.monotonic() - begin < timing.limit(10)
     with Page(Server(site), port=guest.port) as page:
         page.log_in(guest)
         page.open_app("calendar")

@@ -11,6 +11,7 @@ import threading
 from pathlib import Path
 
 import pytest
+import timing
 from harness.mocks import TcpServer
 from harness.site import Machines
 from harness.waiting import wait_for
@@ -137,15 +138,15 @@ def is_closed(client: socket.socket, seconds: float) -> bool:
 def test_idle_and_malformed_connections_are_closed(site: Sites) -> None:
     with contextlib.ExitStack() as stack:
         idle = [stack.enter_context(socket.create_connection(site.uplink)) for _ in range(HANDSHAKES_PER_ADDRESS + 1)]
-        assert is_closed(idle.pop(), 30)
+        assert is_closed(idle.pop(), timing.limit(30))
         assert not is_closed(idle[0], 0.01)
-        assert all(is_closed(client, 30) for client in idle)
+        assert all(is_closed(client, timing.limit(30)) for client in idle)
     site.exchange_mail("after-idle")
     flood = (b"\1\0" + bytes(256)) * 257
     for data in (b"GET / HTTP/1.0\r\n\r\n", PREFACE + b"\0\0", PREFACE + b"\xff\xff", PREFACE + flood):
         with socket.create_connection(site.uplink) as earlier, socket.create_connection(site.uplink) as client:
             client.sendall(data)
-            assert is_closed(client, 30)
+            assert is_closed(client, timing.limit(30))
             assert not is_closed(earlier, 0.01), "it only timed out"
 
 

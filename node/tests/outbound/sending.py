@@ -33,7 +33,7 @@ def queued(server):
 
 
 def drain(server):
-    wait_for("an idle queue", lambda: all(it["state"] == "held" for it in queued(server)))
+    wait_for("an idle queue", lambda: all(it["state"] == "held" for it in queued(server)), pause=0.2)
 
 
 def exported(user, pattern):

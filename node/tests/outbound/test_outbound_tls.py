@@ -240,13 +240,13 @@ def test_status_names_cause_and_cure(site, postfix):
             ("plain", "does not offer TLS", "tls.required.plain.test off"),
         ):
             defers(site, postfix, name, cause, "bert")
-            wait_for("the warning on each node", lambda name=name: all(held(site, name, node) for node in nodes), 20)
+            wait_for("the warnings", lambda name=name: all(held(site, name, node) for node in nodes), 20, 0.3)
             said = held(site, name, 2)
             assert cause in said and cure in said, said
             for command in re.findall(r"`everpost ([^`]+)`", said):
                 site.everpost(*command.split())
             wait_for("the mail", lambda name=name: has(postfix, name, "bert"), 30)
-            wait_for("no warning", lambda name=name: not any(held(site, name, node) for node in nodes), 20)
+            wait_for("no warning", lambda name=name: not any(held(site, name, node) for node in nodes), 20, 0.3)
             site.everpost("setting", "clear", cure.split()[0])
     finally:
         site.everpost("setting", "clear", "tls.required.*")

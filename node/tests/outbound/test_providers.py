@@ -85,7 +85,7 @@ def test_an_upgraded_cluster_replaces_senders_only_on_routes_that_ask_for_it(ser
         with smart_host(server.site, Ses) as relay:
             server.site.send(PAT, [f"sales@{DOMAIN}"], message(sender=PAT))
             wait_for("a refusal", lambda: relay.refused, 60)
-            wait_for("an empty queue", lambda: not server.json("queue", "list")["entries"], 60)
+            wait_for("an empty queue", lambda: not server.json("queue", "list")["entries"], 60, 0.2)
         assert not relay.taken
         with smart_host(server.site, Ses, "--preset", "ses") as relay:
             server.site.send(PAT, [f"sales@{DOMAIN}"], message(sender=PAT))
@@ -136,7 +136,7 @@ def test_a_domain_that_requires_tls_shares_no_clear_transaction(server):
     with TcpServer(Smtp, relay=relay) as host:
         server.admin("route", "set", "*", f"smtp://127.0.0.1:{host.port}")
         server.site.send(user.address, ["a@lax.test", "a@strict.test"], message(sender=user.address), login=True)
-        wait_for("the deferral", lambda: "does not offer TLS" in server.admin("queue", "list"), 60)
+        wait_for("the deferral", lambda: "does not offer TLS" in server.admin("queue", "list"), 60, 0.2)
         assert left(relay, "a@lax.test").recipients == ["a@lax.test"]
     server.admin("queue", "drop", "--destination", "strict.test", "--yes")
 
@@ -147,8 +147,10 @@ def test_microsofts_three_connections_delay_nobody(server, options):
     with smart_host(server.site, Microsoft, "--rewrite", "all", "--sender", LOGIN, *options) as relay:
         # Without a limit, the answers to the first messages let more than three go at once.
         relay.seconds = 7 if options else 3
-        for number in range(8 if options else 14):
-            server.site.send(user.address, [f"r{number}@far.test"], message(sender=user.address), login=True)
+        # One login, so that the messages are queued faster than they leave.
+        with server.site.submission(1, user.address) as client:
+            for number in range(8 if options else 14):
+                client.sendmail(user.address, [f"r{number}@far.test"], message(sender=user.address))
         wait_for("all messages", lambda: len(relay.taken) == (8 if options else 14), 120)
     assert bool(relay.refused) == (not options), relay.refused
 
@@ -158,7 +160,7 @@ def test_mail_waits_for_gmails_next_day(server):
     with smart_host(server.site, Gmail, "--preset", "gmail") as relay:
         relay.is_over_limit = True
         server.site.send(user.address, [PAT], message(sender=user.address), login=True)
-        wait_for("the deferral", lambda: "5.4.5" in server.admin("queue", "list", "--state", "deferred"), 60)
+        wait_for("the deferral", lambda: "5.4.5" in server.admin("queue", "list", "--state", "deferred"), 60, 0.2)
         relay.is_over_limit = False
         server.admin("queue", "retry", "--all")
         assert left(relay, PAT).author == user.address

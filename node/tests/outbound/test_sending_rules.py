@@ -98,7 +98,7 @@ class Row:
             server.admin(*command.format(self.user.address).split())
         if first:
             submit(self.user, [self.to], message(body=first, sender=self.user.address))
-            wait_for("the stop", lambda: self.user.address in server.admin("filter", "show"))
+            wait_for("the stop", lambda: self.user.address in server.admin("filter", "show"), pause=0.2)
         if gets_mail:
             self.user.deliver(message(), "")
         self.try_doors()
@@ -201,7 +201,7 @@ def test_every_rule_holds_at_every_door(server):
         return found
 
     with contextlib.suppress(AssertionError, TimeoutError):
-        wait_for("the allowed mail", lambda: not any(it.endswith("closed") for it in faults()), 30)
+        wait_for("the allowed mail", lambda: not any(it.endswith("closed") for it in faults()), 30, 0.5)
     drain(server)
     assert not faults(), "\n".join(["", *faults()])
     held = {it["from"] for it in queued(server)}
@@ -443,7 +443,7 @@ def test_the_daily_limit_holds_across_nodes_restarts_and_an_outage(server):
     site.wait_equal()
     equal(send(2, 2), full)
     site.kill(2, 3)
-    wait_for("survivor mode", lambda: all("alone" in it for it in site.status(1)["groups"] if it["group"]), 120)
+    wait_for("survivor mode", lambda: all("alone" in it for it in site.status(1)["groups"] if it["group"]), 120, 0.5)
     equal([send(1, 1), send(1, 1)], ["250", full])
     site.restart_nodes(2, 3)
     site.wait_equal(120)

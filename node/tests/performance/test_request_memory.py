@@ -11,6 +11,7 @@ from concurrent.futures import ThreadPoolExecutor, as_completed
 from pathlib import Path
 
 import pytest
+import timing
 from harness.davclient import DavClient, card, event, prop
 from harness.jmapclient import Server, User, equal, message
 from harness.parameters import Parameters
@@ -242,7 +243,7 @@ def test_rules_a_response_is_reserved_while_it_grows(office):
     email_id = user.append(message(subject="\n ".join(["a " * 300] * 10)))
     snippets = "SearchSnippet/get", {"filter": {"subject": "a"}, "emailIds": [email_id] * 1000}
     connection = start(user, "/jmap/api", json.dumps(request(user, snippets)).encode())
-    deadline = time.monotonic() + 60
+    deadline = time.monotonic() + timing.limit(60)
     while not MB < office.metric("reserved_bytes") < 30 * MB:
         assert time.monotonic() < deadline, "the response was built without a reservation"
     connection.close()

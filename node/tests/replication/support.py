@@ -7,6 +7,7 @@ import re
 import signal
 import subprocess
 import time
+from pathlib import Path
 
 from harness.waiting import wait_for
 from testsite import alive, fetch_all, need, ok
@@ -46,12 +47,22 @@ def paused(site, node):
         os.kill(pid, signal.SIGCONT)
 
 
+def is_traced(pid):
+    """Whether strace has attached to every thread. A thread or process that has ended counts as traced."""
+    for path in Path(f"/proc/{pid}/task").glob("*/status"):
+        with contextlib.suppress(OSError):
+            if "\nTracerPid:\t0\n" in path.read_text():
+                return not alive(pid)
+    return True
+
+
 @contextlib.contextmanager
 def injected(site, node, calls, effect, files=()):
     options = ["-qqf", "-o", os.devnull, "-e", f"trace={calls}", "-e", f"inject={calls}:{effect}"]
     options += [f"--trace-path={file}" for file in files]
     with subprocess.Popen([need("strace"), *options, "-p", str(site.node(node)["pid"])]) as tracer:
         try:
+            wait_for("strace to attach", lambda: is_traced(site.node(node)["pid"]), 10)
             yield
         finally:
             tracer.kill()

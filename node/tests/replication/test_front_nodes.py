@@ -164,7 +164,7 @@ def test_search_uses_the_index_of_a_store_node(server):
     inbox(user)
     site.wait_equal()
     for node in STORES:
-        wait_for("the index", lambda node=node: site.json("search", "status", node=node)["state"] == "ready")
+        wait_for("the index", lambda node=node: site.json("search", "status", node=node)["state"] == "ready", 60, 0.5)
     with contextlib.ExitStack() as restore:
 
         def is_unreadable():
@@ -199,10 +199,10 @@ def test_sessions_outlive_two_store_nodes_and_mail_all_three(server):
     users[0].deliver(message("3"))
     equal(site.status(FRONT)["spool"], 1)
     site.restart_all()
-    wait_for("an empty spool", lambda: site.status(FRONT)["spool"] == 0, 120)
+    wait_for("an empty spool", lambda: site.status(FRONT)["spool"] == 0, 120, 0.5)
     site.wait_equal(120)
     reader = users[0].on(FRONT)
-    wait_for("the spooled message", lambda: len(inbox(reader)) >= 3, 180)
+    wait_for("the spooled message", lambda: len(inbox(reader)) >= 3, 180, 0.5)
     equal(subjects(reader), ["1", "2", "3"])
     for user in users[1:]:
         equal(subjects(user), ["1", "2"])
@@ -213,7 +213,7 @@ def test_a_lone_node_serves_its_groups_and_keeps_mail_for_the_rest(site):
     def votes(node):
         return sum(node in it["voters"] for it in site.status(node)["groups"])
 
-    wait_for("an even placement", lambda: all(votes(node) in (2, 3) for node in range(1, 7)), 180)
+    wait_for("an even placement", lambda: all(votes(node) in (2, 3) for node in range(1, 7)), 180, 1)
     site.wait_equal(120)
     accounts = site.json("account", "list")
     groups = {node: {it["group"]: it["voters"] for it in site.status(node)["groups"]} for node in range(1, 7)}
@@ -235,5 +235,5 @@ def test_a_lone_node_serves_its_groups_and_keeps_mail_for_the_rest(site):
     site.restart_all()
     site.wait_equal(120)
     site.ask(lone, "queue", "retry", "--all")
-    wait_for("the queued message", lambda: len(inbox(far)) >= 2, 180)
+    wait_for("the queued message", lambda: len(inbox(far)) >= 2, 180, 0.5)
     equal(subjects(far), ["1", "2"])

@@ -16,6 +16,7 @@ import threading
 from pathlib import Path
 
 import pytest
+import timing
 from harness.cluster import Cluster, read_account
 from harness.waiting import wait_for
 from testsite import message, ok
@@ -125,7 +126,7 @@ def test_acknowledged_mail_survives_kill_nine(site):
         for node in (1, 2, 3):
             os.kill(site.node(node)["pid"], signal.SIGKILL)
         for child in site.children.values():
-            child.wait(30)
+            child.wait(timing.limit(30))
         sender.join()
     site.killed = {node: files(site, node) for node in (1, 2, 3)}
     offsets = {node: site.log_size(node) for node in ENCRYPTED}
@@ -244,7 +245,7 @@ def test_a_plain_node_is_replaced(site):
     site.everpost("node", "drain", 3, timeout=200)
     site.everpost("node", "remove", 3, "--yes", timeout=200)
     site.wait_clean(timeout=120)
-    assert site.children[3].wait(60) == 77
+    assert site.children[3].wait(timing.limit(60)) == 77
     assert_has_all(site, 4)
     site.end(4, signal.SIGTERM)
     assert not any(SUBJECT.encode() in data for data in files(site, 4).values())

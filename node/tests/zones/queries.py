@@ -3,6 +3,7 @@
 import re
 import subprocess
 
+import timing
 from harness.waiting import wait_for
 from outside import Program
 from testsite import need
@@ -31,8 +32,8 @@ server:
 
 
 def dig(server, name, kind, *options):
-    command = [need("dig"), f"@{server}", name, kind, "+tries=1", "+time=5", *options]
-    return subprocess.run(command, capture_output=True, text=True, timeout=30).stdout
+    command = [need("dig"), f"@{server}", name, kind, "+tries=1", f"+time={timing.limit(5)}", *options]
+    return subprocess.run(command, capture_output=True, text=True, timeout=timing.limit(30)).stdout
 
 
 def start_bind(stack, here, address, zones, first_zone):

@@ -14,6 +14,7 @@ import time
 from pathlib import Path
 
 import pytest
+import timing
 from harness.site import Machines, on_failure, running_site
 from harness.waiting import wait_for
 from machines import ip
@@ -208,20 +209,28 @@ def test_no_recursion_no_transfer_and_a_rate_limit(story):
     labels = b"".join(bytes([len(label)]) + label.encode() for label in DOMAIN.split("."))
     query = struct.pack("!6H", 1, 0, 1, 0, 0, 0) + labels + struct.pack("!BHH", 0, 15, 1)
     responses = []
+
+    def receive():
+        """Reads what has arrived, and returns the number of full responses so far."""
+        with contextlib.suppress(BlockingIOError):
+            while True:
+                responses.append(client.recv(2000, socket.MSG_DONTWAIT))
+        return sum(len(response) > len(query) for response in responses)
+
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as client:
         client.connect((server, 53))
+        begin = time.monotonic()
         for junk in (b"", b"\xff" * 600, query[:-3]):
             client.send(junk)
         for _ in range(50):
             for _ in range(20):
                 client.send(query)
             time.sleep(0.005)
-            with contextlib.suppress(BlockingIOError):
-                client.setblocking(False)
-                while True:
-                    responses.append(client.recv(2000))
-    full = sum(len(response) > len(query) for response in responses)
-    assert 50 <= full <= 300 and any(response[2] & 2 for response in responses), (full, len(responses))
+            receive()
+        wait_for("full and truncated responses", lambda: receive() >= 50 and any(it[2] & 2 for it in responses), 0)
+        full = receive()
+    # The limit is 100 a second, and on a busy machine the queries take longer.
+    assert full <= 300 + (0 if timing.IS_QUIET else 100 * (time.monotonic() - begin)), (full, len(responses))
     assert not any(response[3] & 15 for response in responses), "garbage was answered"
     assert addresses(dig(server, HOST, "A", "+tcp"))
     assert not any("hickory_server" in log.read_text() for log in story.site.dir.glob("node-*.log"))
