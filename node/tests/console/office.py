@@ -5,14 +5,17 @@ import select
 import socket
 import socketserver
 from pathlib import Path
+from unittest import mock
 from urllib.parse import urlsplit
 
+import timing
 from harness import providers
 from harness.axe import violations
 from harness.host import SHARED, Host
 from harness.internet import Internet
 from harness.mocks import TcpServer
 from harness.servers import RESOLVER
+from harness.site import adjustable_clock
 from harness.waiting import NotYet, wait_for, wait_for_network
 from harness.webdriver import ENTER, Browser, BrowserError
 from webmail.composing import Writer
@@ -20,6 +23,7 @@ from webmail.composing import Writer
 PUBLIC, DOMAIN, HOSTNAME = "198.51.100.7", "example.org", "mail.example.org"
 ACME, CONSOLE_PASSWORD = "https://acme.example.net/dir", "correct horse battery"
 DRIVER_PORT = 24999
+CLOCK_FILE = "/var/clock"
 STEPS = """return Object.fromEntries([...document.querySelectorAll('.step')].map(step =>
     [step.id.slice(5), [step.querySelector('.badge').textContent, step.querySelector('p').textContent.trim()]]))"""
 
@@ -43,9 +47,14 @@ def start_authority(internet: Internet, name: str, address: str, is_trusted: boo
 
 
 class Office:
-    """`everpost setup` has run. The router forwards the mail and web ports, unless the line has carrier NAT."""
+    """`everpost setup` has run. The router forwards the mail and web ports, unless the line has carrier NAT.
 
-    def __init__(self, internet: Internet, screenshots: Path | None, carrier_nat: bool = False) -> None:
+    With `can_skip_time`, the server runs under libfaketime.
+    """
+
+    def __init__(
+        self, internet: Internet, screenshots: Path | None, carrier_nat: bool = False, can_skip_time: bool = False
+    ) -> None:
         self.internet = internet
         self.line = internet.line("fibre", PUBLIC, "192.168.1", carrier_nat)
         self.node = internet.node("mx1", 11, eth0=self.line)
@@ -55,10 +64,18 @@ class Office:
             self.line.forward(11, 25, 80, 443, 465, 993, hairpin=True)
         self.provider = providers.Cloudflare(internet)
         options = f"--domain {DOMAIN} --hostname {HOSTNAME} --mailbox-groups 3 --console-from lan"
-        self.link = self.node.json(f"setup {options}")["admin_link"]
+        clock = adjustable_clock(CLOCK_FILE) if can_skip_time else {}
+        self.node.write(CLOCK_FILE, "+0\n")
+        with mock.patch.dict(self.node.environment, clock):
+            self.link = self.node.json(f"setup {options}")["admin_link"]
         self.console = "https://" + urlsplit(self.link).netloc
         proxy = internet.enter_context(TcpServer(Socks, pc=self.pc, dns=internet.dns))
         self.browser = internet.enter_context(Desk(internet.directory, proxy.port, screenshots))
+
+    def skip_minutes(self, minutes: int) -> None:
+        """Sets the server's clock to so many minutes after the real time."""
+        self.node.write(f"{CLOCK_FILE}.new", f"+{minutes}m\n")
+        self.node.run(f"mv {CLOCK_FILE}.new {CLOCK_FILE}")
 
     def log_in(self) -> None:
         self.browser.open(self.link)
@@ -150,7 +167,7 @@ class Socks(socketserver.BaseRequestHandler):
         if not addresses:
             return self.request.sendall(b"\5\5\0\1" + bytes(6))
         with self.server.pc.network():
-            server = socket.create_connection((addresses[0], port), 30)
+            server = socket.create_connection((addresses[0], port), timing.limit(30))
         self.request.sendall(b"\5\0\0\1" + bytes(6))
         other = {server: self.request, self.request: server}
         with server:

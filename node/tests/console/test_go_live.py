@@ -1,7 +1,7 @@
 """From `everpost setup` to mail with an outside Postfix, in a browser and without a shell. Then one thing after the
 other breaks, and the console must name it.
 
-Needs what the network tests need, a loop device, chromium, chromium-driver and axe-core.
+Needs what the network tests need, a loop device, libfaketime, chromium, chromium-driver and axe-core.
 """
 
 import email
@@ -10,6 +10,7 @@ import time
 from pathlib import Path
 
 import pytest
+import timing
 from harness import mail, providers
 from harness.internet import Internet
 from harness.parameters import Parameters
@@ -19,8 +20,9 @@ from harness.webdriver import ENTER
 
 from console.office import ACME, DOMAIN, HOSTNAME, PUBLIC, Office, start_authority
 
-# `wait_for_alert=no` saves the ten minutes after which mail counts as stuck.
-PARAMS = Parameters(screenshots=Path, wait_for_alert=True)
+# With `real_time`, the test waits until mail counts as stuck. Otherwise it moves the server's clock.
+PARAMS = Parameters(screenshots=Path, real_time=timing.IS_QUIET)
+STUCK_MINUTES = 10
 REVERSE, BACKUPS = "7.100.51.198.in-addr.arpa", "/var/backups/mail"
 pytestmark = pytest.mark.story
 
@@ -29,7 +31,7 @@ pytestmark = pytest.mark.story
 def office(tmp_path_factory):
     with Internet(tmp_path_factory.mktemp("internet"), PARAMS.binary) as internet:
         authority = start_authority(internet, "acme", "192.0.2.82", is_trusted=True)
-        office = Office(internet, PARAMS.screenshots)
+        office = Office(internet, PARAMS.screenshots, can_skip_time=not PARAMS.real_time)
         office.authority = authority
         # What the office has before it starts: a web site, a name from its ISP, and a disk for backups.
         office.provider.seed("@ A 192.0.2.99")
@@ -251,11 +253,14 @@ def test_a_blocked_port_25_is_named_and_all_retried_mail_shows_it(office):
 
 
 def test_stuck_mail_raises_an_alert_within_15_minutes(office):
-    if PARAMS.wait_for_alert:
+    if PARAMS.real_time:
         left = 15 * 60 - (time.monotonic() - office.blocked)
-        wait_for_network("the alert", lambda: office.internet.webhook.received("MAIL_STUCK"), left, pause=2)
-        assert overview(office) == ["Mail is impaired", "Works", "Does not work"]
-        office.browser.examine("overview-stuck")
+    else:
+        office.skip_minutes(STUCK_MINUTES)
+        left = (15 - STUCK_MINUTES) * 60
+    wait_for_network("the alert", lambda: office.internet.webhook.received("MAIL_STUCK"), left, pause=2)
+    assert overview(office) == ["Mail is impaired", "Works", "Does not work"]
+    office.browser.examine("overview-stuck")
 
 
 def test_a_relay_cures_it_on_the_spot(office):
