@@ -675,13 +675,17 @@ mod tests {
     #[tokio::test]
     async fn a_node_that_started_before_the_network_finds_its_servers_later() {
         let silent = UdpSocket::bind("127.0.0.1:0").await.unwrap();
-        let named = Arc::new(Mutex::new(vec![silent.local_addr().unwrap()]));
+        let silent_address = silent.local_addr().unwrap();
+        let named = Arc::new(Mutex::new(vec![silent_address]));
         let system = Arc::clone(&named);
         let system: System = Arc::new(move || {
             let mut config = ResolverConfig::from_parts(None, Vec::new(), Vec::new());
             config.name_servers = system.lock().iter().map(|server| name_server(*server)).collect();
             let mut options = ResolverOpts::default();
-            (options.timeout, options.attempts) = (Duration::from_millis(500), 0);
+            // The server that answers keeps the default timeout and retries.
+            if system.lock().contains(&silent_address) {
+                (options.timeout, options.attempts) = (Duration::from_millis(500), 0);
+            }
             Ok((config, options))
         });
         let resolver = Resolver::of_system(system, Dnssec::default()).unwrap();

@@ -130,6 +130,9 @@ pub(crate) fn explain(error: &ConnectionError) -> String {
     let words = match alert {
         Some(AlertDescription::CertificateRequired) => "no certificate",
         Some(AlertDescription::UnknownCA | AlertDescription::DecryptError) => "certificate of another authority",
+        Some(AlertDescription::BadCertificate) if matches!(error, ConnectionError::TransportError(_)) => {
+            "another node answers at this address; if its status does not list this node, this node was removed"
+        }
         Some(AlertDescription::CertificateRevoked) => "not the member's key",
         Some(AlertDescription::CertificateExpired) => "certificate expired or not yet valid",
         Some(AlertDescription::AccessDenied) => "join token spent, expired or unknown",

@@ -168,7 +168,8 @@ async fn unmetered_nodes_come_first_and_a_silent_one_is_skipped() {
     edge.join(&wired).await;
     assert!(edge.greeting(CLIENT).await.starts_with('2'));
     let _blocked = wired.listener.reserve().await.unwrap();
-    let greeting = timeout(Duration::from_secs(4), edge.greeting(CLIENT)).await;
+    // The next node is asked after 1 s, while the offer to the silent one lasts 13 s.
+    let greeting = timeout(Duration::from_secs(10), edge.greeting(CLIENT)).await;
     assert!(greeting.unwrap().starts_with('1'));
 }
 

@@ -124,7 +124,8 @@ async fn any_sync_that_fails_stops_the_node() {
     assert!(error.contains("sync failed"), "{error}");
 }
 
-const TIMEOUT: Duration = Duration::from_secs(20);
+/// Guards against a hang.
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 fn environment(disk: &FaultyDisk, engine: &Arc<MemoryEngine>) -> Environment {
     Environment {

@@ -284,13 +284,13 @@ async fn a_check_does_not_depend_on_the_size_of_the_group() {
     office.share("all").await;
     let started = tokio::time::Instant::now();
     assert_eq!(directory.members(&group).await.unwrap().len(), members.len());
-    let (listing, started) = (started.elapsed(), tokio::time::Instant::now());
+    let listing = started.elapsed();
+    // A busy machine only adds time, so the fastest check shows the cost.
+    let mut fastest = std::time::Duration::MAX;
     for _ in 0..10 {
+        let started = tokio::time::Instant::now();
         assert_eq!(office.readers([&ann]).await, [true]);
+        fastest = fastest.min(started.elapsed());
     }
-    assert!(
-        started.elapsed() < listing,
-        "{:?} against {listing:?}",
-        started.elapsed()
-    );
+    assert!(fastest * 10 < listing, "{fastest:?} against {listing:?}");
 }

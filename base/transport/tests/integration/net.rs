@@ -1,4 +1,7 @@
 //! A small cluster on 127.0.0.1 with real QUIC, sockets whose datagrams can be cut off, and peers that keep no rule.
+//!
+//! Tests run on tokio's paused clock, which quinn follows. On the real clock, a process that waits 2 s for a core loses
+//! its connections to the idle timeout.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -301,6 +304,7 @@ pub(crate) struct Net {
 
 impl Net {
     pub(crate) fn new() -> Self {
+        tokio::spawn(pace_clock());
         let authority = Authority::create(CLUSTER, usual(), &Seeded::new(1)).unwrap();
         Self {
             authority,
@@ -371,6 +375,15 @@ impl Net {
         let peers = SeenBy(NodeId(node), Arc::clone(&self.directory));
         let transport = Transport::start(config, Arc::new(peers)).unwrap();
         (Arc::new(transport), local)
+    }
+}
+
+/// Makes the paused clock advance in steps of 1 ms, which is then the latency of a datagram.
+///
+/// An idle runtime jumps to its next timer even if a socket has become readable. That timer must not be a timeout.
+async fn pace_clock() {
+    loop {
+        tokio::time::sleep(Duration::from_millis(1)).await;
     }
 }
 

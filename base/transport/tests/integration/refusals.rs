@@ -33,7 +33,7 @@ fn alert(error: &quinn::ConnectionError) -> Option<AlertDescription> {
         .then(|| AlertDescription::from((code - 0x100) as u8))
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn quic_no_client_cert() {
     let net = Net::new();
     let (_one, address) = net.start(1);
@@ -47,7 +47,7 @@ async fn quic_no_client_cert() {
     );
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn quic_wrong_ca() {
     let net = Net::new();
     let (_one, address) = net.start(1);
@@ -93,7 +93,7 @@ async fn quic_wrong_ca() {
     assert!(matches!(&other_key, quinn::ConnectionError::ApplicationClosed(close) if close.reason == "not a member"));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn quic_wrong_alpn() {
     let net = Net::new();
     let (_one, address) = net.start(1);
@@ -113,7 +113,7 @@ async fn quic_wrong_alpn() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_node_that_is_not_the_one_wanted_is_not_talked_to() {
     let net = Net::new();
     let ((one, _), (two, address)) = (net.start(1), net.start(2));
@@ -129,7 +129,7 @@ async fn a_node_that_is_not_the_one_wanted_is_not_talked_to() {
     assert!(!one.is_reachable(NodeId(3)));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_node_below_the_clusters_level_is_refused_and_told_what_to_do() {
     let net = Net::new();
     net.directory.set_levels(1, 2..=2);
@@ -253,7 +253,7 @@ fn malformed_count(transport: &Transport, node: u64) -> u64 {
         .malformed_count
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn quic_decode_garbage() {
     let net = Net::new();
     let (one, address) = net.start(1);
@@ -297,7 +297,7 @@ async fn quic_decode_garbage() {
     assert_eq!((status, body.as_slice()), (Status::Done, b"ok".as_slice()));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn quic_unknown_variant() {
     let net = Net::new();
     let (one, address) = net.start(1);
@@ -318,7 +318,7 @@ async fn quic_unknown_variant() {
     assert_eq!(malformed_count(&one, 2), 0);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn quic_entry_too_big() {
     let net = Net::new();
     let (one, address) = net.start(1);
@@ -336,7 +336,7 @@ async fn quic_entry_too_big() {
     assert_eq!((status, answer.len()), (Status::Done, body.len()));
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn quic_slow_peer() {
     let net = Net::new();
     let (one, address) = net.start(1);
@@ -369,7 +369,7 @@ async fn quic_slow_peer() {
     assert!(dropped >= 40 - 2 * held, "{dropped}");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn quic_amplification() {
     let net = Net::new();
     let tuning = Tuning {
@@ -436,7 +436,7 @@ async fn join_with(net: &Net, token: &JoinToken) -> Result<Bytes, JoinError> {
     join(joiner, Bytes::from_static(b"my key"), LONG_TIMEOUT).await
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_pending_token_joins_and_the_dead_address_is_passed_over() {
     let net = Net::new();
     let (one, address) = net.start(1);
@@ -448,7 +448,7 @@ async fn a_pending_token_joins_and_the_dead_address_is_passed_over() {
     assert_eq!(door.1.lock().as_deref(), Some(b"my key".as_slice()));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn quic_join_token_replay() {
     let net = Net::new();
     let (one, address) = net.start(1);
@@ -479,7 +479,7 @@ async fn quic_join_token_replay() {
     assert!(matches!(join_with(&net, &raced).await, Err(JoinError::Refused(reason)) if reason == "the token is spent"));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_token_of_another_cluster_talks_to_nobody() {
     let net = Net::new();
     let (_one, address) = net.start(1);

@@ -32,7 +32,7 @@ fn links(transport: &Transport, to: u64) -> Option<transport::PeerStatus> {
         .find(|status| status.node == NodeId(to))
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_request_is_answered_in_both_directions_and_by_this_node_itself() {
     let net = Net::new();
     let ((one, _), (two, _)) = (net.start(1), net.start(2));
@@ -59,7 +59,7 @@ async fn a_request_is_answered_in_both_directions_and_by_this_node_itself() {
     assert!(status.connected && status.since.is_some() && status.rtt.is_some() && status.via_relay.is_none());
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn both_dialling_at_once_end_with_requests_answered_on_one_connection() {
     let net = Net::new();
     let ((one, _), (two, _)) = (net.start(1), net.start(2));
@@ -72,7 +72,7 @@ async fn both_dialling_at_once_end_with_requests_answered_on_one_connection() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn requests_of_any_number_and_size_get_their_own_responses_beside_one_that_hangs() {
     let net = Net::new();
     let ((one, _), (two, _)) = (net.start(1), net.start(2));
@@ -93,7 +93,7 @@ async fn requests_of_any_number_and_size_get_their_own_responses_beside_one_that
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_frame_at_the_limit_passes_and_one_octet_more_does_not() {
     let net = Net::new();
     let ((one, _), (two, _)) = (net.start(1), net.start(2));
@@ -122,7 +122,7 @@ async fn a_frame_at_the_limit_passes_and_one_octet_more_does_not() {
     );
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn fifty_megabytes_under_way_do_not_delay_a_heartbeat() {
     let net = Net::new();
     let ((one, _), (two, _)) = (net.start(1), net.start(2));
@@ -160,7 +160,7 @@ async fn fifty_megabytes_under_way_do_not_delay_a_heartbeat() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_cut_between_two_nodes_is_bridged_by_one_hop_and_the_direct_way_returns() {
     let net = Net::new();
     let ((one, at_one), (two, _), (three, at_three)) = (net.start(1), net.start(2), net.start(3));
@@ -193,7 +193,7 @@ async fn a_cut_between_two_nodes_is_bridged_by_one_hop_and_the_direct_way_return
     assert_eq!(whoami(ask(&one, 3, "").await), "1");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_peer_that_was_restarted_elsewhere_is_found_again() {
     let net = Net::new();
     let ((one, _), (two, address)) = (net.start(1), net.start(2));
@@ -214,7 +214,7 @@ async fn a_peer_that_was_restarted_elsewhere_is_found_again() {
     ask(&one, 2, "after").await.unwrap();
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn more_requests_than_the_bound_are_busy_in_their_class_only() {
     let net = Net::new();
     let ((one, _), (two, _)) = (net.start(1), net.start(2));
@@ -230,6 +230,8 @@ async fn more_requests_than_the_bound_are_busy_in_their_class_only() {
             })
         })
         .collect();
+    // The clock advances only after all of them have begun. An earlier probe would take the place of one.
+    tokio::time::sleep(Duration::from_millis(1)).await;
     let probe = || async {
         one.call(NodeId(2), Class::Blob, ECHO, Bytes::new(), Duration::from_millis(20))
             .await
@@ -246,7 +248,7 @@ async fn more_requests_than_the_bound_are_busy_in_their_class_only() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_removed_member_is_disconnected_and_stays_away() {
     let net = Net::new();
     let ((one, _), (two, _)) = (net.start(1), net.start(2));
@@ -266,7 +268,7 @@ async fn a_removed_member_is_disconnected_and_stays_away() {
     assert!(!links(&one, 2).is_some_and(|link| link.refuses_as_stranger));
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_datagram_size_can_be_fixed() {
     let net = Net::new();
     let tuning = Tuning {

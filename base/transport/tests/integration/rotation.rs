@@ -61,7 +61,7 @@ async fn call(from: &Transport, to: &Transport) {
         .unwrap();
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_node_that_missed_many_rotations_dials_and_is_dialled() {
     let count = core_types::limits::NODE_KEY_HISTORY_MAX as u64;
     let latest = (50..50 + count).fold(Net::new().identity(2), |identity, seed| rekeyed(&identity, seed));
@@ -73,7 +73,7 @@ async fn a_node_that_missed_many_rotations_dials_and_is_dialled() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_certificate_of_any_authority_makes_nobody_a_member() {
     let entropy = Seeded::new(50);
     for authority in [
@@ -95,7 +95,7 @@ async fn a_certificate_of_any_authority_makes_nobody_a_member() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_replaced_key_is_refused_and_so_is_another_successor_of_it() {
     let old = Net::new().identity(2);
     for shown in [old.clone(), rekeyed(&old, 51)] {
@@ -106,7 +106,7 @@ async fn a_replaced_key_is_refused_and_so_is_another_successor_of_it() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_node_that_was_removed_before_a_rotation_is_told_so() {
     let pair = Pair::start();
     pair.net.directory.remove_member(2);
@@ -114,7 +114,7 @@ async fn a_node_that_was_removed_before_a_rotation_is_told_so() {
     pair.assert_two_is_refused().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_open_connection_ends_if_the_peer_lacks_the_new_key() {
     let pair = Pair::start();
     call(&pair.two, &pair.one).await;
@@ -122,7 +122,7 @@ async fn an_open_connection_ends_if_the_peer_lacks_the_new_key() {
     pair.assert_two_is_refused().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_open_connection_stays_if_the_peer_has_the_new_key() {
     let pair = Pair::start();
     call(&pair.two, &pair.one).await;
@@ -137,7 +137,7 @@ async fn an_open_connection_stays_if_the_peer_has_the_new_key() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_peer_without_the_members_key_cannot_tell_a_node_that_it_was_removed() {
     let pair = Pair::start();
     pair.net.directory.remove_member(1);

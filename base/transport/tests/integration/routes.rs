@@ -86,7 +86,7 @@ const OFFICES_AND_SERVER: [(u8, Line); 5] = [
     (3, Line::Public),
 ];
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn nodes_without_uplinks_talk_through_their_gateways_and_a_third_site() {
     let nodes = start(8, &OFFICES_AND_SERVER);
     assert_all_talk(&nodes).await;
@@ -102,7 +102,7 @@ async fn nodes_without_uplinks_talk_through_their_gateways_and_a_third_site() {
     until("the routes are withdrawn", || unreachable_pairs(&nodes[..4]) == 8).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn no_routes_are_offered_below_level_8() {
     let nodes = start(7, &OFFICES_AND_SERVER);
     until("single relays work", || unreachable_pairs(&nodes) == 6).await;
@@ -111,7 +111,7 @@ async fn no_routes_are_offered_below_level_8() {
     assert!(!nodes[0].is_metered(NodeId(5)));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_metered_path_to_a_node_without_uplinks_has_no_keep_alives() {
     let nodes = start(8, &[(1, Line::Hotspot), (2, Line::Public)]);
     assert_all_talk(&nodes).await;
@@ -121,6 +121,7 @@ async fn a_metered_path_to_a_node_without_uplinks_has_no_keep_alives() {
     assert_eq!(paths(&nodes[0])[0].received_bytes, before.received_bytes);
 }
 
+/// On the real clock, because the kernel may hold TCP segments back by its own timers.
 #[tokio::test]
 async fn two_sites_behind_nat_talk_through_the_edge_that_works() {
     let nodes = start(8, &OFFICES_AND_SERVER[..4]);

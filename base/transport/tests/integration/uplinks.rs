@@ -3,11 +3,15 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use async_trait::async_trait;
 use bytes::Bytes;
 use core_types::NodeId;
-use transport::{CallError, Class, Condition, PathStatus, RemoteUplink, Rpc, ServiceId, Transport, Uplink};
+use tokio::time::Instant;
+use transport::{
+    CallError, Class, Condition, PathStatus, Refused, RemoteUplink, Rpc, Service, ServiceId, Transport, Uplink,
+};
 
 use crate::net::{Answers, LONG_TIMEOUT, Net, SECOND, echo, until};
 
@@ -109,9 +113,22 @@ impl Sites {
     }
 }
 
+/// Counts its requests, and takes its time for the first.
+struct SlowAtFirst(Arc<AtomicUsize>);
+
+#[async_trait]
+impl Service for SlowAtFirst {
+    async fn serve(&self, _from: NodeId, _request: Bytes) -> Result<Bytes, Refused> {
+        if self.0.fetch_add(1, Ordering::SeqCst) == 0 {
+            tokio::time::sleep(Duration::from_millis(300)).await;
+        }
+        Ok(Bytes::from_static(b"done"))
+    }
+}
+
 const FREE: &[(&str, bool)] = &[("dsl", false), ("fibre", false)];
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn requests_go_on_by_another_uplink_when_theirs_is_cut_and_those_under_way_are_asked_again() {
     let sites = sites(FREE);
     ask(&sites.one, 2).await.unwrap();
@@ -119,15 +136,8 @@ async fn requests_go_on_by_another_uplink_when_theirs_is_cut_and_those_under_way
         paths(&sites.one, 2).len() >= 2 && paths(&sites.two, 1).len() >= 2
     })
     .await;
-    // The first of two takes its time.
     let count = Arc::new(AtomicUsize::new(0));
-    let served = Arc::clone(&count);
-    let slow = Answers(move |_, _| {
-        if served.fetch_add(1, Ordering::SeqCst) == 0 {
-            std::thread::sleep(Duration::from_millis(300));
-        }
-        Ok(Bytes::from_static(b"done"))
-    });
+    let slow = SlowAtFirst(Arc::clone(&count));
     sites.two.register(ServiceId::BLOB, Arc::new(slow));
     let one = Arc::clone(&sites.one);
     let under_way = tokio::spawn(async move {
@@ -151,7 +161,7 @@ async fn requests_go_on_by_another_uplink_when_theirs_is_cut_and_those_under_way
     ask(&sites.two, 1).await.unwrap();
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_request_that_waits_behind_a_gateway_is_asked_again_when_the_uplink_there_is_cut() {
     let sites = sites(FREE);
     let (hidden, at_hidden) = sites.net.start(3);
@@ -178,7 +188,7 @@ async fn a_request_that_waits_behind_a_gateway_is_asked_again_when_the_uplink_th
     assert!(hidden.repeat_count(NodeId(2)) > 0);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn an_uplink_that_only_lets_in_is_left_too() {
     let sites = sites(FREE);
     ask(&sites.one, 2).await.unwrap();
@@ -191,7 +201,7 @@ async fn an_uplink_that_only_lets_in_is_left_too() {
     assert_ne!(sites.in_use(&["dsl", "fibre"]), (from, to));
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn that_the_other_end_is_heard_does_not_hide_that_it_hears_nothing() {
     let sites = sites(FREE);
     ask(&sites.one, 2).await.unwrap();
@@ -213,7 +223,7 @@ async fn that_the_other_end_is_heard_does_not_hide_that_it_hears_nothing() {
     assert!(cut.elapsed() < 3 * Duration::from_millis(1500), "{:?}", cut.elapsed());
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn each_end_may_lose_another_uplink() {
     let sites = sites(FREE);
     ask(&sites.one, 2).await.unwrap();
@@ -228,7 +238,7 @@ async fn each_end_may_lose_another_uplink() {
     ask(&sites.two, 1).await.unwrap();
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn what_costs_money_is_used_only_where_nothing_else_works() {
     let sites = sites(&[("dsl", false), ("mobile", true)]);
     ask(&sites.one, 2).await.unwrap();
@@ -257,7 +267,7 @@ async fn what_costs_money_is_used_only_where_nothing_else_works() {
     );
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_node_that_lets_nobody_in_is_reached_through_another_one_of_its_site() {
     let net = Net::new();
     let (one, _) = net.start_with_uplinks(1, &FREE[..1]);
@@ -287,7 +297,7 @@ async fn a_node_that_lets_nobody_in_is_reached_through_another_one_of_its_site()
     );
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_node_that_is_down_is_no_reason_to_pay_while_its_site_is_reached() {
     let uplinks = &[("dsl", false), ("mobile", true)];
     let sites = sites(uplinks);
@@ -306,7 +316,7 @@ async fn a_node_that_is_down_is_no_reason_to_pay_while_its_site_is_reached() {
     );
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_node_that_was_killed_is_reached_soon_after_its_next_start() {
     let uplinks = &FREE[..1];
     let sites = sites(uplinks);
@@ -328,7 +338,7 @@ async fn a_node_that_was_killed_is_reached_soon_after_its_next_start() {
     println!("reached {:?} after its start, the bound is 3 s", begin.elapsed());
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_connection_from_before_it_was_known_where_a_node_stands_is_made_anew() {
     let net = Net::new();
     let ((one, _), (two, at_two)) = (net.start(1), net.start(2));
@@ -345,7 +355,7 @@ async fn a_connection_from_before_it_was_known_where_a_node_stands_is_made_anew(
     ask(&one, 2).await.unwrap();
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn an_uplink_that_comes_later_is_used() {
     let sites = sites(&FREE[..1]);
     ask(&sites.one, 2).await.unwrap();
@@ -366,7 +376,7 @@ async fn an_uplink_that_comes_later_is_used() {
     assert_eq!(used(&sites.one, 2).unwrap().0, "late");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_site_that_lacks_the_newest_key_is_asked_with_an_older_one() {
     let sites = sites(FREE);
     sites.net.directory.set_seal_keys(1, &[0, 1, 2]);
@@ -375,7 +385,7 @@ async fn a_site_that_lacks_the_newest_key_is_asked_with_an_older_one() {
     assert_eq!(ask(&sites.two, 1).await.unwrap(), "hello");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn the_keys_of_tls_alone_open_nothing_from_another_site() {
     let sites = sites(FREE);
     ask(&sites.one, 2).await.unwrap();
@@ -386,7 +396,7 @@ async fn the_keys_of_tls_alone_open_nothing_from_another_site() {
     ask(&sites.one, 2).await.unwrap();
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn what_comes_from_another_site_without_a_seal_is_refused() {
     let net = Net::new();
     let ((one, _), (two, _)) = (net.start(1), net.start(2));
@@ -399,7 +409,7 @@ async fn what_comes_from_another_site_without_a_seal_is_refused() {
     );
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn bulk_takes_no_metered_link_before_or_behind_a_gateway() {
     let uplinks = &[("mobile", true)];
     let sites = sites(uplinks);
@@ -423,7 +433,7 @@ async fn bulk_takes_no_metered_link_before_or_behind_a_gateway() {
     until_resting(&sites, 1).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn each_lane_is_another_link_and_one_that_is_cut_is_shown_until_it_is_trusted() {
     let sites = sites(FREE);
     ask(&sites.one, 2).await.unwrap();
@@ -464,7 +474,7 @@ async fn each_lane_is_another_link_and_one_that_is_cut_is_shown_until_it_is_trus
     until("probation", || is(Condition::Probation)).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn spare_connections_rest_and_one_takes_over_when_all_others_die() {
     let names = ["a", "b", "c", "d", "e", "f"];
     let sites = sites(&names.map(|name| (name, false)));
@@ -489,7 +499,7 @@ async fn spare_connections_rest_and_one_takes_over_when_all_others_die() {
     assert_eq!(used(&sites.one, 2).unwrap().0, spare);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_cut_within_a_site_is_not_bridged_through_another_site() {
     let net = Net::new();
     let ((one, at_one), (two, at_two)) = (net.start(1), net.start(2));
@@ -531,7 +541,7 @@ async fn sites_with_borders() -> (Net, [Arc<Transport>; 4]) {
     (net, nodes)
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn border_nodes_relay_until_mail_needs_a_connection() {
     let (_net, [one, two, _three, _four]) = sites_with_borders().await;
     assert!(two.is_reachable(NodeId(4)) && two.is_reachable(NodeId(3)) && one.is_reachable(NodeId(4)));
@@ -543,7 +553,7 @@ async fn border_nodes_relay_until_mail_needs_a_connection() {
     until("a direct connection", || !paths(&two, 4).is_empty()).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_dead_node_behind_a_border_is_missed_and_a_dead_border_is_bypassed() {
     let (_net, [one, two, _three, four]) = sites_with_borders().await;
     four.shutdown().await;

@@ -214,5 +214,5 @@ async fn a_node_goes_on_after_its_folders_have_vanished() {
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
     };
-    timeout(4 * TIMEOUT, has_manifest).await.unwrap();
+    timeout(2 * TIMEOUT, has_manifest).await.unwrap();
 }

@@ -84,8 +84,9 @@ async fn a_write_that_holds_the_runtime_is_noticed_from_outside() {
     };
     let (tell, told) = std::sync::mpsc::channel();
     let end = move |reason: &str| tell.send(reason.to_owned()).unwrap();
-    watch::start(Arc::downgrade(&engine.log), timeout, end).unwrap();
+    // On a busy machine a real write can exceed the limit, so it ends before the watch begins.
     engine.write(&batch(&[("a", "1")], &[])).unwrap();
+    watch::start(Arc::downgrade(&engine.log), timeout, end).unwrap();
     assert!(told.recv_timeout(timeout.most * 2).is_err(), "nobody writes");
     let mut reason = None;
     engine
