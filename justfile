@@ -1,5 +1,8 @@
 # `just verify` changes no source file; `just fix` applies the automatic fixes.
 
+set positional-arguments
+set shell := ["bash", "-c"]
+
 # Format, lints and tests, without the end-to-end tests and the simulation.
 verify:
     .ci/run quick
@@ -8,9 +11,9 @@ verify:
 ci:
     .ci/run
 
-# The tests outside the gate, oldest result first: `just full status`, `just full --jobs 3 mutants web`.
+# The tests outside the gate: `just full`, `just full status`, `just full soak --minutes 60`.
 full *arguments:
-    .ci/full {{arguments}}
+    .ci/full "$@"
 
 # Apply the fixes of rustfmt and clippy.
 fix:
@@ -20,24 +23,22 @@ fix:
 
 # The tests of one crate, on the gate's build: `just t imap idle`.
 t crate *options:
-    cargo test --profile gate --locked -p {{crate}} {{options}}
+    source .ci/lib.sh && unset CI && crate_tests "$@"
 
 # One end-to-end module or program, on the gate's build: `just e2e rooms`, `just e2e kill_nine --rounds 20`.
 e2e name *options:
-    cargo build --profile gate --workspace --locked --features everpost/failpoints,simtests/simulation --bins --examples
-    bash -c 'source .ci/lib.sh && unset CI && install_pytest && end_to_end target/gate/everpost "$@"' e2e \
-        {{name}} {{options}}
+    source .ci/lib.sh && unset CI && cargo_gate build --bins --examples && install_pytest && \
+        end_to_end target/gate/everpost "$@"
 
-# What a release must pass: both scripts at larger sizes and a seed campaign. About fifteen hours on two cores.
-release-check seeds="3000":
-    #!/usr/bin/env bash
-    export KILL_ROUNDS=20 KILL_POINTS=100 KILL_ALONE=13 SURVIVOR_SECONDS=60 SURVIVOR_STRICT=1 DAMAGE_CASES=1000
-    export MANY_MESSAGES=50000 CAMPAIGN_SEEDS={{seeds}}
-    failed=""
-    TIMEOUT_FACTOR=3 .ci/run || failed+=" run"
-    TIMEOUT_FACTOR=12 .ci/full --results target/ci/release-check-{{seeds}}.tsv default campaign cuts || failed+=" full"
-    echo "failed:${failed:- nothing}"
-    [ -z "$failed" ]
+# The simulation, on the gate's build: `just sim --seed 7`.
+sim *options:
+    source .ci/lib.sh && cargo_gate build --bin sim && target/gate/sim "$@"
+
+# What a release must pass, on one clean commit.
+release-check:
+    .ci/run
+    .ci/full
+    .ci/full status
 
 # The comparison with Dovecot and Postfix, as root: `just bench --big`, `just bench lmtp-8`.
 bench *options:

@@ -5,7 +5,9 @@
 # TIMEOUT_FACTOR multiplies every timeout, for slow machines and for larger test sizes.
 
 set -uo pipefail
-export CARGO_TERM_COLOR=never CARGO_INCREMENTAL=${CARGO_INCREMENTAL:-0} CARGO_TARGET_DIR=$PWD/target
+# A CI service builds once, which is faster without the incremental cache. A developer's builds all share one.
+[ -z "${CI:-}" ] || export CARGO_INCREMENTAL=${CARGO_INCREMENTAL:-0}
+export CARGO_TERM_COLOR=never CARGO_INCREMENTAL=${CARGO_INCREMENTAL:-1} CARGO_TARGET_DIR=$PWD/target
 export CI=1 PYTHONDONTWRITEBYTECODE=1
 export OUT=target/ci/${0##*/}
 # Programs run from copies, because a later build may relink the originals.
@@ -188,12 +190,18 @@ cargo_gate() {
         cargo "$1" --profile gate --workspace --locked --features "$TEST_FEATURES" --quiet "${@:2}"
 }
 
+# crate_tests CRATE [ARGUMENT...]: `cargo test` for one crate, on the same build.
+crate_tests() {
+    RUSTC_WORKSPACE_WRAPPER=$PWD/.ci/rustc-wrapper \
+        cargo test --profile gate --locked -p "$1" -p gate_features --features gate_features/gate "${@:2}"
+}
+
 # tree_commit [EARLIER]: prints HEAD, with `-dirty` if the work tree differs from it. Given its own earlier output, it
 # prints that commit, with `-dirty` unless the work tree matched it both then and now.
 tree_commit() {
     local now changes
     now=$(git rev-parse --short=12 HEAD) &&
-        changes=$(git --no-optional-locks status --porcelain -- ':!.ci/results.tsv*') || return
+        changes=$(git --no-optional-locks status --porcelain) || return
     now+=${changes:+-dirty}
     if [ "${1:-$now}" = "$now" ]; then echo "$now"; else echo "${1%-dirty}-dirty"; fi
 }

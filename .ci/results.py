@@ -1,42 +1,46 @@
-"""The results file of .ci/full: the latest result of each step, one sorted row each."""
+"""The results of .ci/full: a log with one row for each finished step. It is not in git."""
 
-import functools
 import os
 import subprocess
-import time
-from collections.abc import Collection
+from collections.abc import Iterable
 from pathlib import Path
 from typing import NamedTuple
 
-HEADER = "step\tresult\tcommit\tseconds"
+HEADER = "step\tresult\tcommit\tseconds\tcpu_seconds\tended"
 DIRTY = "-dirty"
 
 
 class Result(NamedTuple):
+    step: str
     outcome: str  # ok, FAILED or TIMEOUT
     commit: str
     seconds: int
+    cpu_seconds: int
+    ended: int  # Unix time
 
     @property
     def passed(self) -> bool:
         return self.outcome == "ok"
 
 
-def load(path: Path) -> dict[str, Result]:
-    results = {}
-    for number, line in enumerate(path.read_text().splitlines() if path.exists() else [], 1):
+def load(path: Path) -> list[Result]:
+    """All results, oldest first."""
+    text = path.read_text() if path.exists() else ""
+    results = []
+    for number, line in enumerate(text.splitlines(), 1):
         match line.split("\t"):
-            case [name, "ok" | "FAILED" | "TIMEOUT" as outcome, commit, seconds] if seconds.isdecimal():
-                results[name] = Result(outcome, commit, int(seconds))
+            case [step, "ok" | "FAILED" | "TIMEOUT" as outcome, commit, seconds, cpu_seconds, ended] if (
+                seconds.isdecimal() and cpu_seconds.isdecimal() and ended.isdecimal()
+            ):
+                results.append(Result(step, outcome, commit, int(seconds), int(cpu_seconds), int(ended)))
             case _ if line != HEADER:
                 raise SystemExit(f"{path}:{number}: not a result row; correct or delete the line")
     return results
 
 
-def record(path: Path, name: str, result: Result, declared: Collection[str]) -> None:
-    """Replaces one row atomically, and drops the rows of steps that are no longer declared."""
-    results = load(path) | {name: result}
-    rows = ["\t".join(map(str, (step, *results[step]))) for step in sorted(results) if step in declared]
+def record(path: Path, result: Result) -> None:
+    """Adds a row atomically."""
+    rows = ["\t".join(map(str, row)) for row in [*load(path), result]]
     new = path.with_name(path.name + ".new")
     with new.open("w") as file:
         print(HEADER, *rows, sep="\n", file=file, flush=True)
@@ -44,21 +48,17 @@ def record(path: Path, name: str, result: Result, declared: Collection[str]) -> 
     new.replace(path)
 
 
+def latest(results: Iterable[Result]) -> dict[str, Result]:
+    """The last result of each step."""
+    return {result.step: result for result in results}
+
+
+def verdicts(results: Iterable[Result], commit: str) -> dict[str, Result]:
+    """The last result of each step on one commit. A work tree with changes is no commit, and has none."""
+    if commit.endswith(DIRTY):
+        return {}
+    return latest(result for result in results if result.commit == commit)
+
+
 def git(*arguments: str) -> str:
     return subprocess.run(["git", *arguments], capture_output=True, text=True, check=True).stdout.strip()
-
-
-@functools.cache
-def commit_time(commit: str) -> int:
-    """The commit's Unix time, or 0 if this clone does not have it."""
-    try:
-        return int(git("show", "--no-patch", "--format=%ct", "--end-of-options", commit.removesuffix(DIRTY), "--"))
-    except subprocess.CalledProcessError:
-        return 0
-
-
-def age(commit: str) -> str:
-    if not commit_time(commit):
-        return "not in this clone"
-    behind = git("rev-list", "--count", f"{commit.removesuffix(DIRTY)}..HEAD")
-    return f"{(time.time() - commit_time(commit)) / 86400:.1f} days old, {behind} commits behind"

@@ -47,9 +47,9 @@ compile_campaign() {
         cp target/campaign/sim "$1"
 }
 
-# need_released COMMIT debug|release: builds target/released/everpost-COMMIT from git history, unless it exists.
+# need_released COMMIT [release]: builds target/released/everpost-COMMIT[-release] from git history, unless it exists.
 need_released() {
-    local binary=target/released/everpost-$1 source target=$PWD/target/released/target options=()
+    local binary=target/released/everpost-$1${2:+-release} source target=$PWD/target/released/target options=()
     [ ! -x "$binary" ] || return 0
     need_compiler || return
     if ! git cat-file -e "$1^{commit}"; then
@@ -59,9 +59,9 @@ need_released() {
     # Outside the clone, because cargo merges the configuration of every parent directory.
     source=$(mktemp -d) && git archive "$1" | tar -xm -C "$source" || return
     [ ! -e "$source/.ci/cargo.toml" ] || options+=(--config .ci/cargo.toml)
-    [ "$2" = debug ] || options+=(--release)
-    (cd "$source" && CARGO_TARGET_DIR=$target cargo build "${options[@]}" --locked --quiet --bin everpost) &&
-        mv "$target/$2/everpost" "$binary" && rm -r "$source"
+    [ -z "${2:-}" ] || options+=(--release)
+    (cd "$source" && CARGO_INCREMENTAL=0 CARGO_TARGET_DIR=$target cargo build "${options[@]}" --locked --quiet --bin everpost) &&
+        mv "$target/${2:-debug}/everpost" "$binary" && rm -r "$source"
 }
 
 # debian PACKAGE...: installs these packages, if any.

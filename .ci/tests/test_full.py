@@ -14,9 +14,11 @@ from pathlib import Path
 CI = Path(__file__).resolve().parents[1]
 sys.path.insert(0, str(CI))
 
-from results import load  # noqa: E402
+from results import Result, latest, load  # noqa: E402
+from rows import GATE_MUTANTS, MUTANTS, ROOT, SCENARIOS  # noqa: E402
 from runner import UNSHARE  # noqa: E402
-from steps import GATE_MUTANTS, MUTANTS, ROOT, SCENARIOS, STEPS  # noqa: E402
+from schedule import Cost, Load, Machine, Step, load_costs, order  # noqa: E402
+from steps import RELEASES, STEPS  # noqa: E402
 
 TESTS = ROOT / "node/tests"
 # By the name under which they are imported.
@@ -88,12 +90,73 @@ class Table(unittest.TestCase):
             for need in needs:
                 self.assertTrue(step.isolated and need in step.needs, f"{step.name} needs {need}")
 
-    def test_network_tests_are_found(self):
-        self.assertIn("lines-failover", [step.name for step in STEPS])
+    def test_every_network_test_has_a_step(self):
+        commands = " ".join(step.command for step in STEPS if "default" in step.parts)
+        for path in TESTS.glob("uplinks/test_*.py"):
+            self.assertIn(f"uplinks/{path.name}", commands)
+
+    def test_the_suite_upgrades_from_each_release_and_tries_sled_and_firefox(self):
+        commands = [step.command for step in STEPS if "default" in step.parts]
+        wanted = [f" upgrade .*everpost-{commit}" for commit in RELEASES]
+        for pattern in *wanted, "=sled .* upgrade ", "=sled .* kill_all ", "browser=firefox":
+            self.assertTrue(any(re.search(pattern, command) for command in commands), pattern)
+
+    def test_the_quiet_lane_takes_at_most_twenty_minutes(self):
+        costs = load_costs(CI / "costs.tsv")
+        lane = [step.name for step in STEPS if "default" in step.parts and step.load == Load.QUIET]
+        self.assertLessEqual(sum(costs[name].seconds for name in lane), 20 * 60)
 
     def test_scenarios_and_mutants_are_found(self):
         self.assertIn("paused_leader", SCENARIOS)
         self.assertLessEqual({"ack-before-sync", *GATE_MUTANTS}, set(MUTANTS))
+
+
+def step(name, load=Load.SHARED, **fields):
+    return Step(name, 1, "true", load=load, **fields)
+
+
+class Scheduling(unittest.TestCase):
+    def started(self, pending, costs, **machine):
+        """The steps that start while none ends."""
+        machine = Machine(**{"cores": 2, "gigabytes": 99, "jobs": 99, "can_isolate": True, "costs": costs} | machine)
+        running = []
+        while next_step := machine.next_step([it for it in pending if it not in running], running):
+            running.append(next_step)
+        return "".join(it.name for it in running)
+
+    def test_steps_start_until_their_cpu_use_fills_the_cores(self):
+        steps = [step(name) for name in "abcdefghijklmn"]
+        waiting = {it.name: Cost(100, 20) for it in steps}
+        computing = {it.name: Cost(100, 150) for it in steps}
+        self.assertEqual(len(self.started(steps, waiting)), 10)
+        self.assertEqual(len(self.started(steps, waiting, cores=1)), 5)
+        self.assertEqual(self.started(steps, computing), "ab")
+        self.assertEqual(self.started(steps, waiting, jobs=3), "abc")
+        self.assertEqual(self.started(steps, waiting, gigabytes=4.5), "abcd")
+        self.assertEqual(self.started(steps, waiting, runnable=9), "ab")
+
+    def test_background_steps_run_beside_a_full_machine(self):
+        steps = [step("a"), step("b"), step("c"), *(step(name, Load.BACKGROUND) for name in "xyz")]
+        self.assertEqual(self.started(steps, {it.name: Cost(100, 100) for it in steps}), "abxy")
+
+    def test_a_quiet_step_runs_alone_and_is_not_overtaken(self):
+        self.assertEqual(self.started([step("a"), step("q", Load.QUIET), step("b")], {}), "a")
+        self.assertEqual(self.started([step("q", Load.QUIET), step("b", Load.BACKGROUND)], {}), "q")
+
+    def test_without_namespaces_only_one_step_has_the_ports(self):
+        steps = [step("a", isolated=True), step("b", isolated=True), step("x", Load.BACKGROUND)]
+        self.assertEqual(self.started(steps, {}, can_isolate=False), "ax")
+
+    def test_the_longest_step_is_first_and_the_quiet_lane_last(self):
+        steps = [step("q", Load.QUIET), step("a"), step("b"), step("c")]
+        costs = {"q": Cost(900, 1), "a": Cost(10, 9), "b": Cost(500, 1)}
+        self.assertEqual([it.name for it in order(steps, costs, {}, day=0)], ["b", "c", "a", "q"])
+
+    def test_the_soak_rotates_with_and_without_results(self):
+        steps = [step(name, parts=("soak",)) for name in "abc"]
+        last = latest([Result("a", "ok", "1", 1, 1, ended=20), Result("b", "ok", "1", 1, 1, ended=10)])
+        self.assertEqual([it.name for it in order(steps, {}, last, day=0)], ["c", "b", "a"])
+        self.assertEqual({order(steps, {}, {}, day)[0].name for day in range(20)}, set("abc"))
 
 
 class Runs(unittest.TestCase):
@@ -101,7 +164,7 @@ class Runs(unittest.TestCase):
         self.root = Path(self.enterContext(tempfile.TemporaryDirectory()))
         self.env = {key: value for key, value in os.environ.items() if key in ("PATH", "LD_LIBRARY_PATH")}
         self.time = 1_700_000_000
-        shutil.copytree(CI, self.root / ".ci", ignore=shutil.ignore_patterns("results.tsv*", "__pycache__"))
+        shutil.copytree(CI, self.root / ".ci", ignore=shutil.ignore_patterns("costs.tsv", "__pycache__"))
         (self.root / "target").mkdir()
         self.env["TMPDIR"] = str(self.root / "target")
         self.write(".ci/steps.sh", (CI / "steps.sh").read_text() + FAKE_FUNCTIONS)
@@ -125,8 +188,9 @@ class Runs(unittest.TestCase):
         return self.git("rev-parse", "--short=12", "HEAD")
 
     def declare(self, *rows):
-        steps = ", ".join(f"Step({row}, parts=('default',))" for row in rows)
-        self.write(".ci/steps.py", f"from runner import Load, Step\nSTEPS = [{steps}]\n")
+        rows = [row if "parts=" in row else f"{row}, parts=('default',)" for row in rows]
+        steps = ", ".join(f"Step({row})" for row in rows)
+        self.write(".ci/steps.py", f"from schedule import Load, Step\nSTEPS = [{steps}]\n")
         return self.commit()
 
     def start(self, *arguments):
@@ -152,37 +216,78 @@ class Runs(unittest.TestCase):
         return " ".join(text.split())
 
     def results(self):
-        return {name: result[:2] for name, result in load(self.root / ".ci/results.tsv").items()}
+        last = latest(load(self.root / "target/ci/results.tsv"))
+        return {name: (result.outcome, result.commit) for name, result in last.items()}
 
     def test_the_first_run_in_a_clone_prints_no_error(self):
         self.declare("'a', 1, 'note a'")
         self.assertRegex(self.full(), r"^process \d+: 1 steps to run")
 
-    def test_the_oldest_run_first_and_current_ones_only_by_name(self):
-        self.declare("'a', 1, 'note a'", "'b', 1, 'note b'", "'c', 1, 'note c'")
-        for name in "ba":
-            self.full(name)
-            self.commit()
-        self.assertRegex(self.full("status", status=1), "never run: c\n1 passed .* 2 commits behind")
+    def test_a_verdict_is_about_one_clean_commit(self):
+        first = self.declare("'a', 1, 'note a'", "'b', 1, 'note b'")
+        self.full("a")
+        self.assertIn("not run: b", self.full("status", status=1))
+        second = self.commit()
+        self.full("b")
+        self.assertIn("not run: a", self.full("status", status=1))
+
+        self.notes()
         self.full()
-        self.assertEqual(self.notes(), "b a c b a")
-        self.full("default", "b")
-        self.assertEqual(self.notes(), "b")
-        self.full("status")
+        self.assertEqual(self.notes(), "a")
+        self.assertIn(f"{second}: 2 passed", self.full("status"))
+        self.assertEqual(self.git("status", "--porcelain"), "")
+        self.full("status", "--commit", first, status=1)
+
+        self.write("source", "edited")
+        self.full()
+        self.assertIn("has changes", self.full("status", status=1))
+        self.full("status", "--commit", "HEAD")
+
+    def test_a_step_that_has_passed_runs_again_only_by_name(self):
+        self.declare("'a', 1, 'note a'", "'b', 1, 'note b; test -e target/fixed'")
+        self.full("--jobs", "1", status=1)
+        self.write("target/fixed")
+        self.full()
+        self.full("default", "a")
+        self.assertEqual(self.notes(), "a b b a")
+        self.assertIn("flaky b", self.full("status"))
         self.full("typo", status=2)
+
+    def test_only_a_failure_of_the_soak_holds_up_a_verdict(self):
+        self.declare("'a', 1, 'true'", "'s', 1, 'note s; test -e target/fixed', parts=('soak',)")
+        self.full()
+        self.full("status")
+        self.full("soak", status=1)
+        self.commit()
+        self.full()
+        self.assertIn("FAILED s in the soak", self.full("status", status=1))
+
+        self.write("target/fixed")
+        self.full("soak")
+        self.full("soak")
+        self.assertEqual(self.notes(), "s s s")
+        self.full("status")
+
+    def test_the_cpu_time_of_children_is_measured_and_can_be_kept(self):
+        spin = "import time\\nwhile time.process_time() < 1: pass"
+        self.declare(f"""'a', 1, 'python3 -c "{spin}" & wait'""", "'b', 1, 'sleep 1'")
+        self.full()
+        self.full("costs")
+        costs = load_costs(self.root / ".ci/costs.tsv")
+        self.assertEqual((costs["a"].cpu_seconds, costs["b"].cpu_seconds), (1, 0))
 
     def test_failures_are_recorded_and_blocked_steps_are_not(self):
         rows = "'a', 1, 'false | cat'", "'b', 0.003, 'sleep 60'", "'c', 1, 'note c', needs=('missing',)"
         commit = self.declare(*rows, "'d', 1, 'true'")
         self.assertIn("1 passed, 2 failed, 1 blocked", self.full(status=1))
         self.assertEqual(self.results(), {"a": ("FAILED", commit), "b": ("TIMEOUT", commit), "d": ("ok", commit)})
-        self.assertEqual([row[0] for row in self.full("list", "--pending").splitlines()], ["c", "a", "b"])
+        self.assertEqual([row[0] for row in self.full("list", "--pending").splitlines()], ["a", "b", "c"])
         self.assertIn("FAILED a", self.full("status", "a", "d", status=1))
 
     def test_an_interrupted_step_has_no_result_even_if_it_exits_with_0(self):
         commit = self.declare("'a', 1, 'note a'", """'b', 1, 'trap "note ended; exit 0" INT; note b; await go'""")
         for number, expected in (signal.SIGINT, "a b"), (signal.SIGTERM, "b"), (signal.SIGKILL, "b"):
-            process = self.start()
+            process = self.start("--jobs", "1")
             self.assertEqual(self.notes(until="b"), expected)
             process.send_signal(number)
             self.assertNotEqual(process.wait(30), 0)
@@ -193,13 +298,13 @@ class Runs(unittest.TestCase):
         commit = self.declare(
             "'a', 1, 'note waits; await go', 'fake'", "'b', 1, 'note $(cat source $OUT/fake/binary)', 'fake'"
         )
-        process = self.start()
+        process = self.start("--jobs", "1")
         self.notes(until="waits")
         self.assertIn("already running", self.full(status=1))
         self.write("source", "new")
         gate = ["bash", "-c", "source .ci/lib.sh; source .ci/steps.sh; build fake", "run"]
         subprocess.run(gate, cwd=self.root, env=self.env, check=True)
-        for name in "full", "lib.sh", "steps.sh", "steps.py", "runner.py":
+        for name in "full", "lib.sh", "steps.sh", "steps.py", "runner.py", "commands.py", "schedule.py":
             self.write(f".ci/{name}", "(")
         self.commit()
         self.write("target/go")
@@ -239,28 +344,26 @@ class Runs(unittest.TestCase):
         self.assertEqual(self.results(), {"a": ("ok", f"{commit}-dirty")})
 
     def test_nothing_starts_after_the_budget(self):
-        self.declare("'a', 1, 'sleep 1.2'", "'b', 1, 'note b', 'fake'")
-        self.full("--minutes", "0.02")
+        self.declare("'a', 1, 'sleep 1.2'", "'b', 1, 'note b'")
+        self.full("--minutes", "0.02", "--jobs", "1")
         self.assertEqual(self.notes(), "")
         self.assertNotIn("b", self.results())
 
     def test_an_installation_does_not_separate_parallel_steps(self):
-        self.declare(
-            "'a', 0.3, 'await b; note a', load=Load.WAITS",
-            "'b', 1, 'note b; touch target/b', needs=('tool',), load=Load.WAITS",
-        )
-        self.full("--jobs", "2", "--no-build")
+        self.declare("'a', 1, 'await b; note a'", "'b', 1, 'note b; touch target/b', needs=('tool',)")
+        self.full()
         self.assertEqual(self.notes(), "tool b a")
 
-    def test_waiting_steps_overlap_and_others_run_alone(self):
+    def test_shared_steps_overlap_and_only_quiet_ones_get_exact_limits(self):
         self.declare(
-            "'a', 1, 'await b; sleep 0.2; note a', load=Load.WAITS",
-            "'b', 1, 'note b; touch target/b', load=Load.WAITS",
-            "'c', 1, 'note c; sleep 0.2; note c'",
-            "'d', 1, 'note d'",
+            "'c', 1, 'note c$E2E_QUIET; sleep 1.2; note c', load=Load.QUIET",
+            "'d', 1, 'note d$E2E_QUIET', load=Load.QUIET",
+            "'a', 1, 'await b; sleep 0.2; note a$E2E_QUIET'",
+            "'b', 1, 'note b$E2E_QUIET; touch target/b', load=Load.BACKGROUND",
         )
-        self.full("--jobs", "4")
-        self.assertEqual(self.notes(), "b a c c d")
+        self.env["E2E_QUIET"] = "1"
+        self.full()
+        self.assertEqual(self.notes(), "b a c1 c d1")
 
     def test_an_isolated_step_has_only_loopback_and_leaves_no_process(self):
         if subprocess.run([*UNSHARE, "ip", "link"], capture_output=True).returncode != 0:
@@ -270,7 +373,7 @@ class Runs(unittest.TestCase):
             "'setsid -f sleep 60', isolated=True",
             "'b', 1, 'flock --nonblock target/lock true'",
         )
-        self.full()
+        self.full("--jobs", "1")
         self.assertEqual(self.notes(), "lo")
 
 

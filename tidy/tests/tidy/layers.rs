@@ -118,6 +118,7 @@ const LAYERS: &[(&str, u32)] = &[
     ("model", 11),
     ("simtests", 12),
     ("tidy", 12),
+    ("gate_features", 13),
 ];
 
 /// Imports inside one layer.
