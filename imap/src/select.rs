@@ -36,7 +36,12 @@ impl Session {
         self.check_qresync(options.qresync.is_some())?;
         self.end_selection().await?;
         self.client.enabled.condstore |= options.condstore;
-        let (mail, row) = self.locate(name).await?.ok_or_else(missing)?;
+        let (mail, mut row) = self.locate(name).await?.ok_or_else(missing)?;
+        if let Some(known) = &options.qresync
+            && known.uid_validity == row.uid_validity
+        {
+            row = mail.pass_island_uids(row, known.modseq).await?;
+        }
         // RFC 4314 5.2. All users of a mailbox share its flags.
         let changes = Rights::INSERT | Rights::EXPUNGE | Rights::FLAGS;
         let is_writable = !read_only && mail.rights(row.guid).await?.intersects(changes);

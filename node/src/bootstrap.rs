@@ -130,7 +130,8 @@ impl Bootstrap {
 
     /// The tasks of a running node: it admits empty nodes, and the first one adds the domain and the administrator.
     pub(crate) fn spawn_tasks(self, cluster: Arc<Cluster>) -> JoinSet<()> {
-        let (mut tasks, config) = (JoinSet::new(), self.config);
+        let mut tasks = JoinSet::new();
+        let config = self.config;
         tasks.spawn(replaced::finish_return(Arc::clone(&cluster)));
         if let Some(administrator) = self.administrator {
             let client = Client::of_node(&config.data_dir);

@@ -416,7 +416,7 @@ fn start_failure(error: &StartError) -> Failure {
 /// peers were down when it asked them at its start.
 async fn after_removal(reason: String, volume: Option<Volume>, program: &Program) -> Failure {
     if let Some(volume) = volume
-        && volume.is_replaced().await
+        && volume.was_replaced().await
     {
         tracing::warn!("this node was replaced while its volume was away; it restarts to rejoin");
         return program.exec();

@@ -331,7 +331,9 @@ mod tests {
         // The next start makes it anew.
         open(Duration::from_secs(60)).await.unwrap();
         // The thread that waits would keep the runtime from ending.
+        // Opening the pipe for both directions does not block if that thread never got there.
         let _ = std::fs::File::options()
+            .read(true)
             .write(true)
             .open(data_dir.path().join("index.damaged-1/conf"));
     }

@@ -116,8 +116,8 @@ pub(crate) enum Request {
     /// To the leader: does its history contain these committed entries of the sender? Needs feature level 9.
     Contains {
         run: state::history::Run,
-        /// How long the asker waits, in milliseconds.
-        patience: u64,
+        /// How long the sender waits.
+        timeout_millis: u64,
     },
     /// From the leader: this entry of its term is committed, and the replica is to sync that. Needs feature level 9.
     SyncCommit(LogId),

@@ -32,6 +32,7 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::RwLock;
 
 use crate::blocking;
+use crate::log::GroupKey;
 use consensus::ReadFn;
 
 const KEY_VERSION: u8 = 1;
@@ -432,7 +433,7 @@ pub(crate) struct StoredRows<'a> {
 
 impl<'a> StoredRows<'a> {
     /// Every replica that the index knows, one after the other.
-    pub(crate) fn next(engine: &'a dyn KvRead, after: Option<&Self>) -> Result<Option<Self>, KvError> {
+    pub(crate) fn next(engine: &'a dyn KvRead, after: Option<&StoredRows<'_>>) -> Result<Option<Self>, KvError> {
         let from = after.map_or_else(Vec::new, |last| prefix_end(&last.prefix).unwrap_or_else(|| vec![0xFF]));
         let mut first = None;
         engine.scan(&from, &[0xFF], &mut |key, _| {
@@ -461,6 +462,16 @@ impl<'a> StoredRows<'a> {
     /// What the adapter wrote with the rows last.
     pub(crate) fn machine_row(&self) -> Result<Option<Vec<u8>>, KvError> {
         self.meta(META_MACHINE)
+    }
+
+    /// Whose rows they are.
+    pub(crate) fn replica(&self) -> GroupKey {
+        let [_, name @ ..] = self.prefix;
+        let name = u64::from_be_bytes(name);
+        GroupKey {
+            group: GroupId((name >> u32::BITS) as u32),
+            incarnation: Incarnation(name as u32),
+        }
     }
 
     /// Group and incarnation as they stand in the keys.

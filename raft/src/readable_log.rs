@@ -13,7 +13,7 @@ use core_types::{Disk, DiskError, KvEngine};
 use crate::config::OpenError;
 use crate::generation::GroupRows;
 use crate::groups::Inner;
-use crate::log::{GroupKey, LogEntry, LogMark, Record, SharedLog};
+use crate::log::{GroupKey, LogEntry, LogError, LogMark, Record, SharedLog};
 use crate::machine::MachineRow;
 use crate::recovery::ReplicaError;
 use crate::types::Vote;
@@ -75,6 +75,8 @@ fn readable_records(
     for index in first..end {
         let entry = match log.read(key, index..index + 1, 1).map(|mut read| read.pop()) {
             Ok(Some(entry)) => entry,
+            // The next attempt may be able to read it.
+            Err(error @ LogError::Disk(_)) => return Err(error.into()),
             Ok(None) | Err(_) => {
                 is_complete = false;
                 let term = previous.map_or(0, |mark| mark.term);

@@ -17,7 +17,7 @@ use std::sync::Arc;
 use core_types::codec::CodecError;
 use core_types::{Batch, DiskError, DiskErrorKind, Incarnation, KvError, KvRead, Slot, UnixMillis, limits};
 use openraft::{EntryPayload, Membership};
-use state::island::IslandId;
+use state::island::{IslandId, Revisions};
 use state::rows::RecoveryRow;
 use state::{ApplyError, Command, MachineKind, Overlay, ReadError, RecoveryCause, apply_tail};
 
@@ -53,6 +53,9 @@ pub enum ReplicaError {
     /// The rows of a closed replica do not match their digest.
     #[error("the local replica's index is corrupt: stop the node, delete the index, and start it again")]
     CorruptIndex,
+    /// The log lacks a committed entry that neither the index nor a snapshot has.
+    #[error("the log lacks entry {0}")]
+    Gap(u64),
     /// The replica is no longer closed.
     #[error("the local replica has changed meanwhile")]
     Changed,
@@ -94,6 +97,7 @@ pub enum ReplicaError {
 /// Changes made in survivor mode, on top of the applied state.
 pub(crate) struct IslandChanges<'a> {
     pub(crate) island: IslandId,
+    pub(crate) revisions: Revisions,
     pub(crate) fork: &'a Pin,
     pub(crate) changes: crate::survivor::Changes,
 }
@@ -253,8 +257,12 @@ impl Inner {
                 (&own, Batch::default())
             }
         };
+        let island = (
+            &changes,
+            island.as_ref().map(|island| island.revisions).unwrap_or_default(),
+        );
         let mut changed = Err(ReplicaError::Unreadable);
-        fork.read(&mut |view| changed = new_state(cause, view, &changes, replica.kind, &tail, incarnation, &mut row))
+        fork.read(&mut |view| changed = new_state(cause, view, island, replica.kind, &tail, incarnation, &mut row))
             .await;
         let changes = changed?;
         let key = GroupKey { group, incarnation };
@@ -336,7 +344,7 @@ fn log_key(replica: &Replica) -> GroupKey {
 fn new_state(
     cause: RecoveryCause,
     view: &dyn KvRead,
-    island: &Batch,
+    (island, revisions): (&Batch, Revisions),
     kind: MachineKind,
     tail: &[LoggedCommand],
     incarnation: Incarnation,
@@ -351,7 +359,7 @@ fn new_state(
     let mut state = Overlay::new(view);
     state.add(island);
     apply_log_tail(&mut state, kind, slot.unwrap_or_default(), tail)?;
-    let jumps = state::recover_from(cause, &state, kind, incarnation, row)?;
+    let jumps = state::recover_from(cause, &state, kind, incarnation, row, revisions)?;
     state.add(&jumps);
     // The merge bases are what other replicas may share with this one, so they leave out the island.
     let mut logged = Overlay::new(view);

@@ -9,6 +9,7 @@
 //!
 //! Not here: where rows come from and go to; sending files to other nodes ([`crate::transfer`]).
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -19,6 +20,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::compaction::{SMALL_SNAPSHOT_BYTES, Transfers};
 use crate::generation::Rows;
+use crate::log::GroupKey;
 use crate::types::{LogId, SnapshotMeta};
 
 /// Where the files are.
@@ -92,6 +94,21 @@ pub(crate) fn path_of(header: &Header) -> String {
         "{DIRECTORY}/{}-{}-{term}-{index}.snap",
         header.group, header.incarnation
     )
+}
+
+/// The replicas that have a snapshot file.
+pub(crate) fn replicas(disk: &dyn Disk) -> Result<BTreeSet<GroupKey>, DiskError> {
+    let replica_of = |name: &String| {
+        let mut numbers = name.strip_suffix(".snap")?.split('-');
+        Some(GroupKey {
+            group: GroupId(numbers.next()?.parse().ok()?),
+            incarnation: Incarnation(numbers.next()?.parse().ok()?),
+        })
+    };
+    match disk.list(DIRECTORY) {
+        Err(error) if error.kind == DiskErrorKind::NotFound => Ok(BTreeSet::new()),
+        listed => Ok(listed?.iter().filter_map(replica_of).collect()),
+    }
 }
 
 /// Writes a new snapshot under a temporary name.

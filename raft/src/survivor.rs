@@ -527,7 +527,7 @@ impl Consensus for GroupRouter {
     async fn propose_piggybacked(&self, group: GroupId, command: &Command, blob: Blob) -> Piggybacked {
         let mut mode = self.inner.watch_mode(group);
         let replica = self.inner.groups.group(group);
-        let is_check_due = replica.is_some_and(|replica| self.has_unreachable_unchecked_voter(&replica));
+        let is_check_due = replica.is_some_and(|replica| self.must_wait_for_check(&replica));
         if is_check_due || !matches!(*mode.borrow_and_update(), Mode::Quorate) {
             return Piggybacked::Declined;
         }

@@ -12,6 +12,7 @@ mod forwarding;
 mod full_disk;
 mod interrupted;
 mod joint;
+mod journal_branches;
 mod large_merges;
 mod late_merges;
 mod log_damage;

@@ -48,8 +48,8 @@ pub fn mail<'a>(
         if !from_blobs.is_dir() {
             return Err(lacking("no such directory"));
         }
-        if !from_blobs.join("manifest").is_dir() {
-            return Err(lacking("there is no directory `manifest` in it"));
+        if !from_blobs.join("manifest").is_dir() && !from_blobs.join("blobs").is_dir() {
+            return Err(lacking("there is no directory `manifest` or `blobs` in it"));
         }
         check_target(to)?;
         let disk = RealDisk::open(from_blobs).map_err(|error| match error {
@@ -80,8 +80,8 @@ pub fn mail<'a>(
         blobs.set_tier(Arc::new(archive));
         let mut groups = BTreeSet::from_iter(manifest.groups().await.map_err(|error| failed(&error))?);
         groups.extend(log.groups().iter().map(|key| key.group));
-        if groups.is_empty() {
-            return Err(lacking("there is no manifest in it"));
+        if groups.is_empty() && !has_files(&blobs).await {
+            return Err(lacking("there is neither a manifest nor a message in it"));
         }
         let mut recovery = Recovery {
             disk,
@@ -98,6 +98,18 @@ pub fn mail<'a>(
         recovery.write_unreferenced(&log, to).await?;
         recovery.finish(to)
     })
+}
+
+async fn has_files(blobs: &BlobStore) -> bool {
+    let mut walk = blobs.walk();
+    loop {
+        match walk.next().await {
+            Ok(None) => return false,
+            Ok(Some(found)) if found.is_empty() => {}
+            // The export reports a folder that cannot be read.
+            Ok(Some(_)) | Err(_) => return true,
+        }
+    }
 }
 
 fn check_target(to: &Path) -> Result<(), Failure> {

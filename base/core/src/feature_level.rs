@@ -236,6 +236,8 @@ pub const PENDING_WRITES: u32 = 8;
 pub const FORK_BY_LOG_ID: u32 = 9;
 /// UIDs jump when the trunk goes on without a voter that may have had an island.
 pub const UID_JUMPS: u32 = 9;
+/// An island's journal records its runs, so that a journal which a restored disk has continued is merged as well.
+pub const JOURNAL_RUNS: u32 = 9;
 /// A mailbox remembers where its MODSEQs were lifted, so that a client from before a fork gets the exact changes.
 pub const EXACT_RESYNC: u32 = 9;
 /// The log keeps a summary, and every node serves single entries to a peer whose own are corrupt.

@@ -273,6 +273,23 @@ impl Story {
         self.check().await;
     }
 
+    /// The survivor accepts a message, clients see it there, and the trunk goes on without that node.
+    async fn lose_survivor(&mut self) {
+        let store = self.server.store.store.clone();
+        let replica = SURVIVOR;
+        for op in [GroupOp::AssignSlot { replica }, GroupOp::CaughtUp { replica, index: 1 }] {
+            store.propose_group_op(self.group, op).await.unwrap();
+        }
+        let trunk_side = self.side.clone();
+        let trunk = self.switch(&self.rows().await, true).await;
+        self.use_side(vec![0]).await;
+
+        self.switch(&trunk, false).await;
+        self.side = trunk_side;
+        let absent = GroupOp::ReplicaAbsent { replica };
+        store.propose_group_op(self.group, absent).await.unwrap();
+    }
+
     async fn use_side(&mut self, kinds: Vec<usize>) {
         self.check().await;
         for kind in kinds {
@@ -389,4 +406,18 @@ async fn pruned_expunges_are_told_without_the_uids_that_outages_skipped() {
     let mut gone = story.side.changed;
     gone.retain(|uid, _| !story.side.listing.contains_key(uid));
     assert!(vanished(&answer).into_iter().flatten().eq(gone.into_keys()), "{answer}");
+}
+
+#[tokio::test]
+async fn every_client_drops_the_mail_of_a_lost_survivor_before_new_mail_arrives() {
+    let mut story = Story::new(1, true).await;
+    story.visit().await;
+    story.lose_survivor().await;
+
+    // This one has seen the survivor's message, and names no UIDs.
+    let mut cache = story.caches[story.caches.len() - 2].clone();
+    story.observe().await;
+    assert!(!cache.names_uids && cache.flags.len() > story.side.listing.len());
+    story.resynchronise(&mut cache).await;
+    story.check().await;
 }

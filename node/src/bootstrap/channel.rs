@@ -96,7 +96,11 @@ impl Channel {
     }
 
     pub(super) async fn ask(&self, peer: &str, request: &Request) -> Result<Response, ChannelError> {
-        let stream = within(STEP_TIMEOUT, TcpStream::connect(peer)).await;
+        let connect_timeout = match request {
+            Request::IsReplaced(_) => STARTUP_CONNECT_TIMEOUT,
+            Request::State | Request::Admit { .. } | Request::Readmit { .. } => STEP_TIMEOUT,
+        };
+        let stream = within(connect_timeout, TcpStream::connect(peer)).await;
         let name =
             ServerName::try_from(SERVER_NAME).map_err(|error| ChannelError::Handshake(io::Error::other(error)))?;
         let handshake = self.connector.connect(name, stream.map_err(ChannelError::Unreachable)?);
@@ -167,6 +171,8 @@ async fn receive<T: DeserializeOwned>(stream: &mut (impl AsyncRead + Unpin)) -> 
 
 const SERVER_NAME: &str = "bootstrap.everpost.internal";
 const STEP_TIMEOUT: Duration = Duration::from_secs(3);
+/// For the question that precedes every start, which peers without power must not delay.
+const STARTUP_CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 /// An admission may first remove the node whose data was lost.
 const ADMIT_TIMEOUT: Duration = Duration::from_secs(120);
 const LINE_BYTES_MAX: u64 = 64 * 1024;

@@ -89,8 +89,8 @@ def test_the_restricted_policy_admits_all_pods_at_once():
     assert (budget["maxUnavailable"], nodes["clusterIP"], nodes["publishNotReadyAddresses"]) == (1, "None", True)
     assert public["externalTrafficPolicy"] == "Local"
     (container,) = pod["spec"]["containers"]
-    probes = [container[probe]["httpGet"]["path"] for probe in ("startupProbe", "readinessProbe")]
-    assert probes == ["/startupz", "/readyz"]
+    assert container["startupProbe"]["exec"]["command"] == ["bash", "/usr/lib/everpost/ready", "/startupz"]
+    assert container["readinessProbe"]["httpGet"]["path"] == "/readyz"
 
 
 @pytest.mark.story

@@ -113,6 +113,7 @@ def test_a_volume_that_was_only_unmounted_rejoins_and_merges_its_mail(cluster):
     stand_in = cluster.status(3)["node"]
     assert f"node {former} (mx3)" in cluster.checks(1, "NODE_REPLACED")[0]
     assert not cluster.messages(1, 1)
+    assert f"confirm-loss {former}" in cluster.ask(1, "check", check=False)[2]
 
     cluster.lose_volume(3)
     volume.rename(cluster.data(3))

@@ -52,11 +52,13 @@ impl Inner {
             *self.compared_with.lock() = None;
         }
 
-        let is_contradicted = {
+        let (vote, committed) = {
             let metrics = self.raft.metrics();
             let metrics = metrics.borrow_watched();
-            contradicts(request, &metrics.vote, metrics.local_committed)
+            (metrics.vote, metrics.local_committed)
         };
+        let term_at = |index| self.network.log.term_at(self.key(), index);
+        let is_contradicted = committed.is_some_and(|committed| contradicts(request, &vote, committed, term_at));
         if is_contradicted && self.records_history().await {
             return Err(self.close_as_diverged().await);
         }
@@ -199,13 +201,15 @@ impl Inner {
     }
 }
 
-/// Whether an append proves that its leader lacks the committed entry of a replica with this vote.
+/// Whether an append proves that its leader lacks the committed entry of a replica with this vote, or an earlier one.
 ///
 /// Terms never fall within a log. So a log that contains the entry has no higher term before it, and no lower one after.
-fn contradicts(request: &AppendEntriesRequest<TypeConfig>, vote: &Vote, committed: Option<LogId>) -> bool {
-    let Some(committed) = committed else {
-        return false;
-    };
+fn contradicts(
+    request: &AppendEntriesRequest<TypeConfig>,
+    vote: &Vote,
+    committed: LogId,
+    term_at: impl Fn(u64) -> Option<u64>,
+) -> bool {
     if request.vote.leader_id.term < vote.leader_id.term {
         // A former leader, which Raft refuses.
         return false;
@@ -217,11 +221,42 @@ fn contradicts(request: &AppendEntriesRequest<TypeConfig>, vote: &Vote, committe
         std::cmp::Ordering::Equal => false,
         std::cmp::Ordering::Greater => id.index <= committed.index,
     };
+    // Both sides may have the committed entry's term, and have begun it at different indexes.
+    let replaces_earlier =
+        |id: LogId| id.index < committed.index && term_at(id.index).is_some_and(|term| term != id.leader_id.term);
+
     let entries = request.entries.iter().map(|entry| entry.log_id);
     let mut named = entries.chain(request.prev_log_id).chain(request.leader_commit);
-    is_rival || named.any(excludes_committed)
+    is_rival || named.any(|id| excludes_committed(id) || replaces_earlier(id))
 }
 
 /// A replica that has heard no leader for this long may have missed an election. Reason: a restart and an election take
 /// longer, and an idle group's heartbeats come more often.
 const ABSENCE: Duration = Duration::from_secs(2);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::types::log_id;
+
+    /// The replica has committed entries up to 108 in term 4, and up to 112 in term 5.
+    fn is_refused(term: u64, index: u64) -> bool {
+        let vote = Vote::new_committed(5, 1);
+        let request = AppendEntriesRequest::<TypeConfig> {
+            vote,
+            prev_log_id: Some(log_id(term, index)),
+            entries: Vec::new(),
+            leader_commit: None,
+        };
+        let term_at = |index| (index <= 112).then_some(if index <= 108 { 4 } else { 5 });
+        contradicts(&request, &vote, log_id(5, 112), term_at)
+    }
+
+    #[test]
+    fn an_append_must_fit_every_committed_entry() {
+        assert!(!is_refused(4, 105) && !is_refused(5, 110) && !is_refused(5, 120));
+        assert!(is_refused(4, 112));
+        assert!(is_refused(5, 105), "the leader has begun the same term earlier");
+        assert!(is_refused(4, 110), "the leader has begun it later");
+    }
+}

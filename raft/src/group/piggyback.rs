@@ -148,6 +148,9 @@ impl Inner {
         };
         let copies = self.wait_for_copies(&sink, (ticket, id), logged, confirmed, &followers);
         let is_replicated = copies.await;
+        if !is_replicated {
+            self.sync_commit_if_scarce(response.log_id).await;
+        }
         if is_replicated && piggyback::transit_blob(&command.op).is_some() {
             sink.note_transit(id);
         }

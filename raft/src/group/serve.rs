@@ -103,7 +103,9 @@ impl Inner {
             | Request::HandedDown { .. }
             | Request::NodeHeartbeat(_)
             | Request::SlowNodeHeartbeat(_) => Err(Rejection::Invalid("not for a replica".to_owned())),
-            Request::Contains { run, patience } => Ok(Response::Contains(self.contains(&run, until(patience)).await)),
+            Request::Contains { run, timeout_millis } => {
+                Ok(Response::Contains(self.contains(&run, until(timeout_millis)).await))
+            }
             Request::SyncCommit(commit) => self.serve_sync_commit(from, commit).await,
             Request::Digests => Ok(Response::Digests(self.comparable().await)),
             Request::CompareDigest(theirs) => {

@@ -103,7 +103,8 @@ pub(super) async fn release_entries(log: &SharedLog, group: &Group) {
     // Only entries that are not applied yet: `everpost purge` relies on the others going with their segments.
     let status = group.status();
     if status.closed.is_none() && status.purged >= status.applied {
-        let (group, incarnation) = (status.group, status.incarnation);
+        let group = status.group;
+        let incarnation = status.incarnation;
         log.rewrite(GroupKey { group, incarnation });
     }
 }

@@ -2,16 +2,17 @@
 //!
 //! Not here: deciding that no node has a better replica (crate `cluster`); the new state ([`crate::recovery`]).
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use consensus::ReadFn;
-use core_types::{BoxFuture, Disk, DiskError, GroupId, Incarnation, UnixMillis};
+use core_types::{BoxFuture, Disk, DiskError, GroupId, Incarnation, KvRead, UnixMillis};
 use state::RecoveryCause;
 use state::rows::RecoveryRow;
 
 use super::Condition;
 use crate::config::OpenError;
-use crate::generation::GroupRows;
+use crate::generation::{GroupRows, StoredRows};
 use crate::group::Group;
 use crate::groups::Groups;
 use crate::incarnations::{end, key_of, kind_of};
@@ -34,6 +35,25 @@ impl Groups {
     pub fn last_resort(&self, group: GroupId) -> BoxFuture<'_, Option<LastResort>> {
         // What cannot be read is nothing to recover from.
         Box::pin(async move { self.find_last_resort(group).await.ok().flatten() })
+    }
+
+    /// The replicas of which the log, the index or a snapshot has something. The log alone does not list those that it
+    /// has lost.
+    ///
+    /// # Errors
+    /// [`DiskError`].
+    pub fn stored_replicas(&self) -> BoxFuture<'_, Result<BTreeSet<GroupKey>, DiskError>> {
+        Box::pin(async move {
+            let engine = Arc::clone(&self.inner.dependencies.engine);
+            let find = move |disk: &dyn Disk| {
+                let mut keys = snapshot::replicas(disk)?;
+                keys.extend(indexed_replicas(&*engine));
+                Ok(keys)
+            };
+            let mut keys = self.inner.on_disk(find).await?;
+            keys.extend(self.log().groups());
+            Ok(keys)
+        })
     }
 
     /// Reads the state of a fenced replica or of the last resort, and returns its last applied entry.
@@ -76,7 +96,7 @@ impl Groups {
         let inner = &self.inner;
         let _opening = inner.opening.lock().await;
         let key = self.closed_source(group).await?;
-        let may_be_corrupt = inner.condition(key).await? == Condition::Unusable;
+        let may_be_corrupt = self.is_unusable(key).await?;
         let stopped = match self.load_closed(key).await {
             Err(error) if is_log_unreadable(&error) => {
                 // The rewritten log looks intact, so only the mark keeps the replica from voting after a crash.
@@ -103,29 +123,36 @@ impl Groups {
     }
 
     async fn find_last_resort(&self, group: GroupId) -> Result<Option<LastResort>, DiskError> {
-        let inner = &self.inner;
         let current = self.latest_known(group);
-        if inner.condition(current).await? != Condition::Unusable {
+        if !self.is_unusable(current).await? {
             return Ok(None);
         }
 
-        // The log does not list a replica that it has lost.
-        let mut keys = self.log().groups();
-        keys.retain(|key| key.group == group && *key != current);
-        keys.sort_unstable_by_key(|key| key.incarnation);
-        for key in keys.into_iter().chain([current]).rev() {
+        let mut keys = self.stored_replicas().await?;
+        keys.retain(|key| key.group == group);
+        keys.insert(current);
+        for key in keys.into_iter().rev() {
             let is_serving = |open: Group| key_of(&open) == key && open.inner.can_serve();
             if self.group(group).is_some_and(is_serving) {
                 return Ok(None);
             }
             if self.has_data(key).await? {
-                return Ok(Some(match key == current {
+                return Ok(Some(match key >= current {
                     true => LastResort::Corrupt(key),
                     false => LastResort::Ended(key),
                 }));
             }
         }
         Ok(None)
+    }
+
+    /// As in [`Groups::summaries`], a fenced replica is unusable too if its log turns out to be unreadable.
+    async fn is_unusable(&self, key: GroupKey) -> Result<bool, DiskError> {
+        Ok(match self.inner.condition(key).await? {
+            Condition::Unusable => true,
+            Condition::Fenced | Condition::FencedInUse => self.inner.inspect(key).await.is_err(),
+            Condition::Working | Condition::Diverged => false,
+        })
     }
 
     /// Whether a replica has entries or state, and is neither being rebuilt nor being deleted.
@@ -170,6 +197,12 @@ impl Groups {
         end(&loaded).await;
         Ok(loaded)
     }
+}
+
+/// The replicas that have rows in an index, as far as it can be read.
+fn indexed_replicas(index: &dyn KvRead) -> impl Iterator<Item = GroupKey> {
+    let after = move |last: Option<&StoredRows<'_>>| StoredRows::next(index, last).ok().flatten();
+    std::iter::successors(after(None), move |last| after(Some(last))).map(|rows| rows.replica())
 }
 
 /// Whether a replica whose repair mark is ignored has failed to open because of its log.

@@ -371,6 +371,10 @@ impl Index {
         group.slots.iter().skip(skipped).map(stamp).collect()
     }
 
+    pub(crate) fn term_at(&self, key: GroupKey, index: u64) -> Option<u64> {
+        Some(self.groups.get(&key)?.slot(index)?.term)
+    }
+
     pub(crate) fn state(&self, key: GroupKey) -> Option<GroupState> {
         let group = self.groups.get(&key)?;
         let last = group.last();

@@ -62,6 +62,11 @@ impl SharedLog {
         self.read(key, index..index.saturating_add(1), usize::MAX).ok()?.pop()
     }
 
+    /// The term of the entry at an index, even if that entry is corrupt. Does not block.
+    pub(crate) fn term_at(&self, key: GroupKey, index: u64) -> Option<u64> {
+        self.inner.lock().index.term_at(key, index)
+    }
+
     /// The ids of a group's entries that are known to be corrupt, in order. The group still has its vote.
     #[must_use]
     pub fn corrupt_entries(&self, key: GroupKey) -> Vec<LogMark> {

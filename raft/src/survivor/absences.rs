@@ -20,7 +20,7 @@ use core_types::{BoxFuture, GroupId, NodeId, feature_level};
 use futures_util::future::join_all;
 use parking_lot::Mutex;
 use state::{GroupOp, Op};
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, sleep, timeout_at};
 use transport::{CallError, Class};
 
 use super::GroupRouter;
@@ -35,6 +35,10 @@ use consensus::Consensus;
 const CHECK_TIMEOUT: Duration = Duration::from_millis(250);
 /// How long a voter that had stopped may take to open its port and connect. It waits longer before it starts an island.
 const RESTART_TIME: Duration = Duration::from_secs(10);
+/// How long changes wait for voters that are undecided when the quorum returns. Reason: most merges end within it, and
+/// a voter that has died becomes unreachable.
+const UNDECIDED_WAIT: Duration = Duration::from_secs(3);
+const UNDECIDED_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// What this node knows about the other voters' islands.
 #[derive(Default)]
@@ -46,12 +50,19 @@ pub(super) struct Absences {
 
 #[derive(Default)]
 struct GroupAbsences {
-    /// How often the merge barrier had been raised at the last check. Raising it makes all voters unchecked again.
-    raise_count: u64,
-    /// The voters that have neither reported that they have no island, nor been recorded as absent.
-    unchecked: BTreeSet<NodeId>,
+    last_check: Option<LastCheck>,
     /// The ops about absences share one range of op ids, so they are proposed one at a time.
     proposing: Arc<tokio::sync::Mutex<()>>,
+}
+
+#[derive(Clone)]
+struct LastCheck {
+    /// How often the merge barrier had been raised. Raising it makes all voters unchecked again.
+    raise_count: u64,
+    /// When the first check with this count ended.
+    first_at: Instant,
+    /// The voters that have neither reported that they have no island, nor been recorded as absent.
+    unchecked: BTreeSet<NodeId>,
 }
 
 /// What the leader remembers between polls.
@@ -111,14 +122,14 @@ impl GroupRouter {
         let properties = op.properties();
         let skipped = properties.receipts.iter().flat_map(|receipts| &receipts.skipped);
         let skipped: BTreeSet<NodeId> = skipped.copied().collect();
-        let is_check_due = self.has_unreachable_unchecked_voter(&group);
+        let is_check_due = self.must_wait_for_check(&group);
         if !is_check_due && skipped.is_empty() {
             return;
         }
 
         let recorded = Box::pin(async {
             if is_check_due {
-                self.check_voters(&group, deadline).await?;
+                self.wait_for_check(&group, deadline).await?;
             }
             self.check_skipped_voters(&group, &skipped, deadline).await
         });
@@ -128,12 +139,19 @@ impl GroupRouter {
         }
     }
 
-    /// Whether a change to a mailbox has to wait for [`Self::check_voters`].
-    pub(super) fn has_unreachable_unchecked_voter(&self, group: &Group) -> bool {
+    /// Whether a change to a mailbox has to wait for [`Self::wait_for_check`].
+    pub(super) fn must_wait_for_check(&self, group: &Group) -> bool {
         let rpc = &group.inner.network.rpc;
-        self.unchecked_voters(group)
-            .iter()
-            .any(|voter| !rpc.is_reachable(*voter))
+        let is_awaited = |voter: &NodeId| !rpc.is_reachable(*voter) || self.waits_for_undecided(group.group());
+        self.unchecked_voters(group).iter().any(is_awaited)
+    }
+
+    /// The other voters that may have an unmerged island from before the present outage.
+    pub(super) fn voters_never_cleared(&self, group: &Group) -> BTreeSet<NodeId> {
+        match self.last_check(group.group()) {
+            Some(check) => check.unchecked,
+            None => other_voters(group),
+        }
     }
 
     /// Whether [`Self::check_voters_in_background`] has work to do.
@@ -189,6 +207,26 @@ impl GroupRouter {
             self.propose_absence(id, op, deadline()).await?;
         }
         Ok(())
+    }
+
+    /// Checks the voters until each is decided, or [`UNDECIDED_WAIT`] has passed. Mail that is delivered before then
+    /// gets UIDs below those of an island, and only its merge would correct that.
+    async fn wait_for_check(&self, group: &Group, deadline: Instant) -> Result<(), MergeError> {
+        // The change itself needs time too.
+        let wait_end = Instant::now() + deadline.saturating_duration_since(Instant::now()) / 2;
+        loop {
+            self.check_voters(group, deadline).await?;
+            let is_decided = self.unchecked_voters(group).is_empty();
+            if is_decided || !self.waits_for_undecided(group.group()) || Instant::now() >= wait_end {
+                return Ok(());
+            }
+            sleep(UNDECIDED_POLL_INTERVAL).await;
+        }
+    }
+
+    fn waits_for_undecided(&self, id: GroupId) -> bool {
+        let check = self.current_check(id);
+        check.is_none_or(|check| check.first_at.elapsed() < UNDECIDED_WAIT)
     }
 
     /// Checks the unchecked voters once there is a quorum, and records those that are absent.
@@ -302,22 +340,31 @@ impl GroupRouter {
         if !self.may_have_islands(id) {
             return BTreeSet::new();
         }
-        let raise_count = self.inner.barriers.raise_count(id);
-        if let Some(known) = self.inner.absences.groups.lock().get(&id)
-            && known.raise_count == raise_count
-        {
-            return known.unchecked.clone();
+        match self.current_check(id) {
+            Some(check) => check.unchecked,
+            None => other_voters(group),
         }
-        let mut voters = group.membership().voters;
-        voters.retain(|voter| *voter != group.inner.config.node && !group.inner.is_mirror());
-        voters
+    }
+
+    fn last_check(&self, id: GroupId) -> Option<LastCheck> {
+        self.inner.absences.groups.lock().get(&id)?.last_check.clone()
+    }
+
+    /// The last check, unless the merge barrier was raised since.
+    fn current_check(&self, id: GroupId) -> Option<LastCheck> {
+        let raise_count = self.inner.barriers.raise_count(id);
+        self.last_check(id).filter(|check| check.raise_count == raise_count)
     }
 
     fn set_unchecked(&self, id: GroupId, raise_count: u64, unchecked: BTreeSet<NodeId>) {
         let mut groups = self.inner.absences.groups.lock();
         let known = groups.entry(id).or_default();
-        known.raise_count = raise_count;
-        known.unchecked = unchecked;
+        let earlier = known.last_check.take().filter(|check| check.raise_count == raise_count);
+        known.last_check = Some(LastCheck {
+            raise_count,
+            first_at: earlier.map_or_else(Instant::now, |check| check.first_at),
+            unchecked,
+        });
     }
 
     /// Begins a voter's absence, unless one is open.
@@ -368,4 +415,10 @@ impl GroupRouter {
         let level = self.inner.groups.group_level(id).await;
         level.is_ok_and(|level| level >= feature_level::UID_JUMPS)
     }
+}
+
+fn other_voters(group: &Group) -> BTreeSet<NodeId> {
+    let mut voters = group.membership().voters;
+    voters.retain(|voter| *voter != group.inner.config.node && !group.inner.is_mirror());
+    voters
 }

@@ -73,6 +73,9 @@ pub(super) enum SurvivorError {
 /// Why the merge of an island or of an ended incarnation did not complete. A merge can always be retried.
 #[derive(Debug, thiserror::Error)]
 pub enum MergeError {
+    /// The next attempt merges the journal under another id.
+    #[error("another version of the survivor-mode journal was merged meanwhile")]
+    BranchTaken,
     /// A merge op has an unknown outcome.
     #[error("the group does not answer")]
     NoAnswer,

@@ -68,12 +68,14 @@ impl GroupRouter {
         island: &Island,
         fork: &Pin,
     ) -> Result<bool, MergeError> {
-        let mut merged = self.queue_merged_up_to(group, island).await?;
+        let history = island.journal_history(island.id(), island.ops())?;
+        let branch = self.find_branch(group, island.id(), &history).await?.id;
+        let mut merged = self.queue_merged_up_to(group, branch).await?;
         for account in island.accounts().await? {
-            merged = merged.max(self.merged_up_to(group, &island.id(), account).await?);
+            merged = merged.max(self.merged_up_to(group, &branch, account).await?);
             let cursor = self
                 .inner
-                .query_trunk(group, |view| Cursor::load(view, island.id(), account))
+                .query_trunk(group, |view| Cursor::load(view, branch, account))
                 .await?;
             merged = merged.max(cursor.map(Cursor::revision));
         }

@@ -22,10 +22,11 @@ use core_types::{
     feature_level,
 };
 use parking_lot::{Mutex, MutexGuard};
+use state::apply::{RunStart, begin_run};
 use state::change_count::ChangeCount;
-use state::island::{self, IslandId, Part, QueuePart};
+use state::island::{self, IslandId, JournalHistory, Part, QueuePart, Revisions};
 use state::{
-    Applied, ApplyError, Command, Effect, MailboxOp, MergeCounts, Op, Outcome, ReadError, apply_on_island,
+    Applied, ApplyError, Command, Effect, MailboxOp, MergeCounts, Op, Outcome, Overlay, ReadError, apply_on_island,
     apply_shared_on_island,
 };
 use tokio::sync::watch;
@@ -110,6 +111,10 @@ struct State {
     ops: u64,
     writes: ChangeCount,
     revisions: Revisions,
+    /// An earlier process has started the journal.
+    is_resumed: bool,
+    /// This process has appended to the journal.
+    has_run: bool,
     is_sealed: bool,
     /// Since when a quorum has been available for the merge.
     quorum_since: Option<Instant>,
@@ -117,13 +122,6 @@ struct State {
     submitted: BTreeSet<AccountId>,
     /// The island was loaded after its merge could have started, so an earlier process may have submitted any account.
     is_loaded_during_merge: bool,
-}
-
-/// The numbers of the last records that changed an account and the queue. The trunk merges each revision once.
-#[derive(Clone, Copy, Debug, Default)]
-struct Revisions {
-    accounts: u64,
-    queue: u64,
 }
 
 impl Default for State {
@@ -139,6 +137,8 @@ impl Default for State {
             ops: 0,
             writes: ChangeCount::default(),
             revisions: Revisions::default(),
+            is_resumed: false,
+            has_run: false,
             is_sealed: false,
             quorum_since: None,
             submitted: BTreeSet::new(),
@@ -207,6 +207,7 @@ impl Island {
     ) -> Result<Option<Self>, DiskError> {
         let mut state = State {
             changes: scratch.changes(),
+            is_resumed: true,
             ..State::default()
         };
         let mut before = scratch.changes();
@@ -396,14 +397,14 @@ impl Island {
         self.locked().ops
     }
 
-    /// The number of the last record that changed or showed an account.
-    pub(super) fn account_revision(&self) -> u64 {
-        self.locked().revisions.accounts
+    pub(super) fn revisions(&self) -> Revisions {
+        self.locked().revisions
     }
 
-    /// The number of the last record that changed the queue.
-    pub(super) fn queue_revision(&self) -> u64 {
-        self.locked().revisions.queue
+    /// The history of the first `length` records of this island's journal, or of a predecessor's.
+    pub(super) fn journal_history(&self, island: IslandId, length: u64) -> Result<JournalHistory, ReadError> {
+        let changes = self.changes();
+        changes.over_empty(|rows| JournalHistory::of_island(rows, island, length))
     }
 
     /// Whether all applied ops are durable.
@@ -528,10 +529,7 @@ impl Island {
             if !is_small && self.is_full(&state.changes, view) {
                 return Err(IslandError::Full);
             }
-            Ok(match sharing {
-                Sharing::Sole | Sharing::BeforeMerge => apply_on_island(view, self.header.slot, &command)?,
-                Sharing::Shared => apply_shared_on_island(view, self.header.slot, &command)?,
-            })
+            Ok(self.execute(&state, view, sharing, &command)?)
         })?;
         let record = Record::of(fork, |key| state.changes.contains(key), &batch).map_err(ApplyError::from)?;
         // A repeated op gets an empty record, so that its reply waits until the original is durable.
@@ -541,11 +539,41 @@ impl Island {
             state.set_row(key, after);
         }
         state.ops += 1;
+        state.has_run = true;
         if !is_gated && state.revisions.accounts == state.ops {
             // The op may have changed an account that an interrupted merge had frozen.
             state.turns = Turns::default();
         }
         Ok((outcome, effects, count))
+    }
+
+    /// Computes a command's changes. Those of this process's first command also begin a run of the journal.
+    fn execute(
+        &self,
+        state: &State,
+        view: &dyn KvRead,
+        sharing: Sharing,
+        command: &Command,
+    ) -> Result<Applied, ApplyError> {
+        let apply = match sharing {
+            Sharing::Sole | Sharing::BeforeMerge => apply_on_island,
+            Sharing::Shared => apply_shared_on_island,
+        };
+        if state.has_run {
+            return apply(view, self.header.slot, command);
+        }
+
+        let start = RunStart {
+            island: self.id(),
+            record: state.ops + 1,
+            is_resumed: state.is_resumed,
+        };
+        let mut rows = Overlay::new(view);
+        rows.add(&begin_run(view, start, command)?);
+        let applied = apply(&rows, self.header.slot, command)?;
+        rows.add(&applied.batch);
+        let batch = rows.into_batch();
+        Ok(Applied { batch, ..applied })
     }
 
     /// Whether a size limit is exceeded. Without merge steps, the whole island must fit in memory for its merge.

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use core_types::GroupId;
 use core_types::limits::ISLAND_PIECE_BYTES;
-use state::island::{IslandAccount, Part, merged_queue_revision};
+use state::island::{Branch, IslandAccount, IslandId, JournalHistory, Part, merged_queue_revision};
 use state::{Command, MailboxOp, MergeCounts, Op, Outcome};
 use tokio::time::Instant;
 
@@ -72,7 +72,8 @@ impl GroupRouter {
     pub(super) async fn merge_queue(&self, group: GroupId, island: &Island) -> Result<QueueCounts, MergeError> {
         let mut after = None;
         let mut counts = QueueCounts::default();
-        let merged = self.queue_at_last_merge(group, island).await?;
+        let branch = self.claim_island(group, island, island.ops()).await?;
+        let merged = self.queue_at_last_merge(group, island, branch).await?;
         loop {
             let part = island
                 .queue_part(&merged, after)
@@ -82,8 +83,7 @@ impl GroupRouter {
             counts.settled += part.entries.iter().filter(|entry| entry.entry.is_none()).count();
             after = part.last;
             if counts.entries > 0 {
-                let island = island.id();
-                self.commit_merge_op(group, MailboxOp::MergeQueue { island, part })
+                self.commit_merge_op(group, MailboxOp::MergeQueue { island: branch, part })
                     .await?;
             }
             if after.is_none() {
@@ -92,16 +92,63 @@ impl GroupRouter {
         }
     }
 
-    /// Waits until the local replica is current. It may have just rejoined, and lack what the trunk has already merged.
-    pub(super) async fn await_trunk(&self, group: GroupId) -> Result<(), MergeError> {
-        Ok(self.inner.groups.read_barrier(group, MERGE_TIMEOUT).await?)
+    /// [`Self::claim_branch`] for the first `length` records of an island's own journal, which must be durable.
+    pub(super) async fn claim_island(
+        &self,
+        group: GroupId,
+        island: &Island,
+        length: u64,
+    ) -> Result<IslandId, MergeError> {
+        let history = island.journal_history(island.id(), length)?;
+        self.claim_branch(group, island.id(), &history).await
+    }
+
+    /// Reserves the id under which a journal is merged. On return the local replica is current.
+    pub(super) async fn claim_branch(
+        &self,
+        group: GroupId,
+        island: IslandId,
+        history: &JournalHistory,
+    ) -> Result<IslandId, MergeError> {
+        loop {
+            // The replica may have just rejoined, and lack what the trunk has already merged.
+            self.inner.groups.read_barrier(group, MERGE_TIMEOUT).await?;
+            let branch = self.find_branch(group, island, history).await?;
+            if branch.is_claimed {
+                return Ok(branch.id);
+            }
+            if branch.id != island {
+                tracing::warn!(
+                    group = group.0,
+                    survivor = %island.replica,
+                    "a survivor's disk has gone back, so its journal exists in two versions; both are merged"
+                );
+            }
+            self.commit_merge_op(group, MailboxOp::ClaimIsland(island, history.clone()))
+                .await?;
+        }
+    }
+
+    /// The id under which a journal is merged, as far as the local replica knows.
+    pub(super) async fn find_branch(
+        &self,
+        group: GroupId,
+        island: IslandId,
+        history: &JournalHistory,
+    ) -> Result<Branch, MergeError> {
+        let branch = self.inner.query_trunk(group, |trunk| history.branch(trunk, island));
+        Ok(branch.await?)
     }
 
     /// The island's queue changes as of the previous merge of its queue. Holds and releases up to then are not
     /// repeated.
-    async fn queue_at_last_merge(&self, group: GroupId, island: &Island) -> Result<Changes, MergeError> {
-        self.await_trunk(group).await?;
-        match self.queue_merged_up_to(group, island).await? {
+    async fn queue_at_last_merge(
+        &self,
+        group: GroupId,
+        island: &Island,
+        branch: IslandId,
+    ) -> Result<Changes, MergeError> {
+        match self.queue_merged_up_to(group, branch).await? {
             Some(ops) if ops < island.ops() => {
                 let mut start = Replay::new(self.inner.scratch.changes());
                 start.only = Some(Part::Queue);
@@ -113,10 +160,10 @@ impl GroupRouter {
     }
 
     /// The revision up to which the trunk has merged an island's queue.
-    pub(super) async fn queue_merged_up_to(&self, group: GroupId, island: &Island) -> Result<Option<u64>, MergeError> {
+    pub(super) async fn queue_merged_up_to(&self, group: GroupId, branch: IslandId) -> Result<Option<u64>, MergeError> {
         Ok(self
             .inner
-            .query_trunk(group, |trunk| merged_queue_revision(trunk, &island.id()))
+            .query_trunk(group, |trunk| merged_queue_revision(trunk, &branch))
             .await?)
     }
 

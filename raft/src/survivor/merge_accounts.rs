@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 
 use core_types::{AccountId, GroupId, KvRead, feature_level};
-use state::island::{self, Cursor, MergeStep, Plan, Sides};
+use state::island::{self, Cursor, IslandId, MergeStep, Plan, Sides};
 use state::{MailboxOp, MergeCounts, ReadError};
 
 use super::GroupRouter;
@@ -32,6 +32,10 @@ pub(super) struct Pass<'a> {
     router: &'a GroupRouter,
     group: GroupId,
     island: &'a Island,
+    /// The id under which the island is merged.
+    branch: IslandId,
+    /// How many records of the journal the trunk knows under that id.
+    claimed: u64,
     accounts: Vec<AccountId>,
     /// The accounts still to merge, in reverse order.
     pending: Vec<Pending>,
@@ -55,11 +59,14 @@ impl GroupRouter {
 impl<'a> Pass<'a> {
     /// Finds the accounts to merge. The island takes no changes meanwhile.
     pub(super) async fn new(router: &'a GroupRouter, group: GroupId, island: &'a Island) -> Result<Self, MergeError> {
-        router.await_trunk(group).await?;
+        let claimed = island.ops();
+        let branch = router.claim_island(group, island, claimed).await?;
         let mut pass = Self {
             router,
             group,
             island,
+            branch,
+            claimed,
             accounts: island.accounts().await?,
             pending: Vec::new(),
             step_rows: router.inner.groups.inner.config.merge_step_rows,
@@ -115,8 +122,7 @@ impl<'a> Pass<'a> {
         self.run().await?;
         // Accounts that were frozen early are merged at an older revision. Advance them to the last one, or a node with
         // a journal replica would merge them again.
-        let island = self.island.id();
-        let revision = self.island.account_revision();
+        let revision = self.island.revisions().accounts;
         let frozen = self
             .accounts
             .iter()
@@ -124,7 +130,7 @@ impl<'a> Pass<'a> {
         let early: Vec<_> = frozen.filter(|(_, at)| *at < revision).collect();
         for accounts in early.chunks(UNCHANGED_PER_OP) {
             let step = MergeStep::Unchanged {
-                island,
+                island: self.branch,
                 revision,
                 accounts: accounts.to_vec(),
             };
@@ -137,7 +143,7 @@ impl<'a> Pass<'a> {
 
     /// Looks up how far the trunk has merged an account, and how large its merge is.
     async fn inspect(&self, account: AccountId) -> Result<Pending, MergeError> {
-        let id = self.island.id();
+        let id = self.branch;
         let changes = self.island.changes();
         self.compare(&changes, None, |sides| {
             let merged = island::merged_revision(sides.trunk, &id, account)?;
@@ -157,10 +163,18 @@ impl<'a> Pass<'a> {
         .await
     }
 
-    /// Freezes an account and returns its revision. On return its changes are durable.
-    async fn freeze(&self, account: AccountId) -> Result<u64, MergeError> {
+    /// Freezes an account and returns its revision. On return its changes are durable, and claimed.
+    async fn freeze(&mut self, account: AccountId) -> Result<u64, MergeError> {
         let revision = self.island.freeze(account);
         self.island.flush().await?;
+
+        // The journal grows during a large merge.
+        if revision > self.claimed {
+            if self.router.claim_island(self.group, self.island, revision).await? != self.branch {
+                return Err(MergeError::BranchTaken);
+            }
+            self.claimed = revision;
+        }
         Ok(revision)
     }
 
@@ -218,7 +232,7 @@ impl<'a> Pass<'a> {
     async fn merge_at_once(&mut self, account: AccountId, merged: Option<(u64, &Changes)>) -> Result<(), MergeError> {
         let island = self.island;
         let changes = self.island.changes();
-        let id = (island.id(), island.revision_of(account));
+        let id = (self.branch, island.revision_of(account));
         let part = self.compare(&changes, merged, |sides| sides.whole(id, account)).await?;
         let begin = || island.mark_submitted(account);
         let counts = self.router.merge_account(self.group, &part, &begin).await?;
@@ -234,7 +248,7 @@ impl<'a> Pass<'a> {
         merged: Option<(u64, &Changes)>,
     ) -> Result<(), MergeError> {
         tracing::info!(group = self.group.0, %account, revision, "a large account is being merged in steps");
-        let id = (self.island.id(), revision);
+        let id = (self.branch, revision);
         let rows = self.step_rows;
         let mut plan = self
             .compare(changes, merged, |sides| Plan::new(sides, id, account, rows))

@@ -119,7 +119,7 @@ impl GroupRouter {
         let mut queue = self.merge_queue(id, island).await?;
         let mut pass = Pass::new(self, id, island).await?;
         if pass.is_large() {
-            let queue_revision = island.queue_revision();
+            let queue_revision = island.revisions().queue;
             island.open_turns();
             // Wakes the clients that wait.
             self.inner.set_mode(id, Mode::Merging(Arc::clone(island)));
@@ -127,7 +127,7 @@ impl GroupRouter {
             // The last pass merges what clients changed during the first.
             island.seal(true);
             island.flush().await?;
-            if island.queue_revision() != queue_revision {
+            if island.revisions().queue != queue_revision {
                 queue = self.merge_queue(id, island).await?;
             }
             pass = Pass::new(self, id, island).await?;

@@ -471,9 +471,11 @@ impl GroupRouter {
         // an island without them.
         let tail = self.inner.groups.inner.commands_from(replica, applied + 1).await?;
         let mut tail: Vec<Command> = tail.into_iter().map(|logged| logged.command).collect();
-        if is_stale && self.has_uid_jumps(replica.group).await {
-            // Another voter may have served alone while this node was down, and may never return.
-            for replica in group.membership().voters.into_iter().filter(|voter| *voter != node) {
+        if self.has_uid_jumps(replica.group).await {
+            // Another voter may have served alone, while this node was down or before this outage, and never return.
+            let uncleared = self.voters_never_cleared(group);
+            let may_have_served = |voter: &NodeId| *voter != node && (is_stale || uncleared.contains(voter));
+            for replica in group.membership().voters.into_iter().filter(may_have_served) {
                 tail.push(self.inner.own_command(Op::Group(GroupOp::ReplicaAbsent { replica })));
             }
         }

@@ -213,6 +213,7 @@ impl GroupRouter {
                 let (fork, changes) = island.pinned_state()?;
                 Some(IslandChanges {
                     island: island.id(),
+                    revisions: island.revisions(),
                     fork,
                     changes,
                 })

@@ -193,7 +193,7 @@ impl Inner {
     pub(crate) async fn has_state(&self, key: GroupKey) -> Result<bool, DiskError> {
         let engine = Arc::clone(&self.dependencies.engine);
         let is_indexed = move || inspection::kept(engine, key.group, key.incarnation).is_some();
-        self.on_disk(move |disk| Ok(has_snapshot(disk, key)? || is_indexed()))
+        self.on_disk(move |disk| Ok(snapshot::replicas(disk)?.contains(&key) || is_indexed()))
             .await
     }
 
@@ -209,13 +209,4 @@ impl Inner {
 fn set_pending(disk: &dyn Disk) -> Result<(), DiskError> {
     disk.open(PENDING, OpenMode::CreateOrOpen)?.sync_data()?;
     disk.sync_dir("")
-}
-
-fn has_snapshot(disk: &dyn Disk, key: GroupKey) -> Result<bool, DiskError> {
-    let prefix = format!("{}-{}-", key.group, key.incarnation);
-    let is_match = |name: &String| name.starts_with(&prefix) && name.ends_with(".snap");
-    match disk.list(snapshot::DIRECTORY) {
-        Err(error) if error.kind == DiskErrorKind::NotFound => Ok(false),
-        names => Ok(names?.iter().any(is_match)),
-    }
 }

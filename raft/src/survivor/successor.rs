@@ -7,6 +7,8 @@
 //! Among the nodes that have applied the log up to the fork point, the one with the longest journal replica succeeds.
 //! The others find it as they found the first survivor.
 
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::sync::Arc;
 
 use core_types::{Batch, GroupId, KvRead, NodeId, Slot, UidValidity};
@@ -190,7 +192,15 @@ impl GroupRouter {
 
     /// Marks the predecessors of a merged island as merged too, up to the revisions that it inherited.
     pub(super) async fn mark_predecessors_merged(&self, id: GroupId, island: &Island) -> Result<(), MergeError> {
-        for (taken, account, revision) in island.taken_over()? {
+        let mut branches = BTreeMap::new();
+        for (predecessor, account, revision) in island.taken_over()? {
+            let taken = match branches.entry((predecessor, revision)) {
+                Entry::Occupied(known) => *known.get(),
+                Entry::Vacant(unknown) => {
+                    let history = island.journal_history(predecessor, revision)?;
+                    *unknown.insert(self.claim_branch(id, predecessor, &history).await?)
+                }
+            };
             if self.merged_up_to(id, &taken, account).await? < Some(revision) {
                 // An empty submission advances the merged revision, and changes nothing else.
                 let empty = IslandAccount {

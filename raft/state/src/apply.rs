@@ -18,6 +18,7 @@ mod fork_flags;
 mod forwarded;
 mod group;
 mod idempotency;
+mod journal_runs;
 mod keywords;
 mod load;
 mod mailboxes;
@@ -54,6 +55,7 @@ use core_types::{Batch, KvError, KvRead, Slot, UnixMillis};
 
 pub use fork_flags::record_merge_bases;
 pub use group::FEATURE_LEVEL;
+pub use journal_runs::{RunStart, begin_run};
 pub use recovery::{RecoveryCause, recover, recover_from};
 
 use crate::apply::idempotency::Admission;
@@ -418,6 +420,8 @@ fn apply_mailbox_op(tx: &mut Tx<'_>, op: &MailboxOp) -> Result<Outcome, Halt> {
             pieces,
             revision,
         } => merge::apply(tx, *island, *account, *pieces, *revision),
+        MailboxOp::ClaimIsland(island, history) => journal_runs::claim(tx, *island, history),
+        MailboxOp::JumpUids(account, mailbox) => uid_jumps::jump_now(tx, *account, *mailbox),
         MailboxOp::MergeStep(step) => merge_steps::apply(tx, step),
         MailboxOp::ShareQueue => merge_queue::share(tx),
         MailboxOp::MergeQueue { island, part } => merge_queue::apply(tx, *island, part),

@@ -424,6 +424,10 @@ pub enum MailboxOp {
         /// The mailbox.
         mailbox: MailboxGuid,
     },
+    /// Reserves the id under which a journal is merged: see [`crate::island::JournalHistory::branch`].
+    ClaimIsland(IslandId, crate::island::JournalHistory),
+    /// Makes the UID jump that is due in a mailbox, if any, without waiting for its next message.
+    JumpUids(AccountId, MailboxGuid),
 }
 
 /// What to do with flags.

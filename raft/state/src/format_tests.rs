@@ -69,6 +69,7 @@ fn rows_of_a_mailbox_group_keep_their_bytes() {
     row::<island::SharedSubscriptionRow>("2c-island-subscription");
     fixtures::v7!().check::<crate::ranges::FlagRangesRow>("rows/2d-flag-ranges", store::VERSION);
     fixtures::v7!().check::<island::SpecialUseRow>("rows/2e-island-special-use", store::VERSION);
+    fixtures::v9!().check::<island::JournalHistory>("rows/2f-journal-history", store::VERSION);
     fixtures::v7!().check::<rows::ForkFlagsRow>("rows/34-fork-flags", store::VERSION);
     fixtures::v7!().check::<rows::ForkAccountRow>("rows/35-fork-account", store::VERSION);
     fixtures::v7!().check::<crate::threads::JoinedRow>("rows/3b-joined-thread", store::VERSION);

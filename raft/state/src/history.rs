@@ -176,6 +176,12 @@ pub fn is_recorded(view: &dyn KvRead) -> Result<bool, ReadError> {
     Ok(group::Reader::new(view).feature_level()? >= feature_level::FORK_BY_LOG_ID)
 }
 
+/// Whether a key comes after all rows that [`History::read`] and [`note_entry`] need.
+#[must_use]
+pub fn is_past_rows(key: &[u8]) -> bool {
+    key.first().is_some_and(|space| *space > Space::Term as u8)
+}
+
 fn branch_of(run: &Run) -> u64 {
     let mut hasher = blake3::Hasher::new();
     hasher.update(&run.term.to_le_bytes());

@@ -7,6 +7,7 @@
 //! Not here: the merge itself ([`crate::MailboxOp::MergeIsland`]); journals and the detection of quorum loss (crate
 //! `raft`).
 
+mod branches;
 mod known_moves;
 mod queue;
 mod records;
@@ -30,6 +31,7 @@ use crate::outcome::Effect;
 use crate::rows::{ChangeRow, DeletedMailboxRow, GuidRow, MailboxRow, MessageRow, RetainedRow, SpecialUse};
 use crate::store::{self, ReadError};
 
+pub use branches::{Branch, JournalHistory};
 pub use queue::{IslandEntry, QueuePart, has_sole, queue_changes};
 pub use records::IslandRecords;
 pub(crate) use records::written as written_records;
@@ -47,6 +49,26 @@ pub struct IslandId {
     pub fork: u64,
     /// Distinguishes the survivor's islands at the same fork point.
     pub number: u32,
+}
+
+impl IslandId {
+    /// The island that a key names right after its space.
+    pub(crate) fn of_key(key: &[u8]) -> Result<Self, ReadError> {
+        Ok(Self {
+            replica: NodeId(u64::from_be_bytes(store::part(key, 1)?)),
+            fork: u64::from_be_bytes(store::part(key, 9)?),
+            number: u32::from_be_bytes(store::part(key, 17)?),
+        })
+    }
+}
+
+/// The numbers of the last journal records that changed an account and the queue. The trunk merges each revision once.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Revisions {
+    /// The last record that changed or showed an account.
+    pub accounts: u64,
+    /// The last record that changed the queue.
+    pub queue: u64,
 }
 
 /// A mailbox at the fork point.
@@ -411,12 +433,7 @@ pub fn merged_queue_revision(trunk: &dyn KvRead, island: &IslandId) -> Result<Op
 pub fn taken_over(changes: &dyn KvRead) -> Result<Vec<(IslandId, AccountId, u64)>, ReadError> {
     let mut taken = Vec::new();
     store::scan(changes, &Space::Merged.range(&[]), &mut |key, revision| {
-        let island = IslandId {
-            replica: NodeId(u64::from_be_bytes(store::part(key, 1)?)),
-            fork: u64::from_be_bytes(store::part(key, 9)?),
-            number: u32::from_be_bytes(store::part(key, 17)?),
-        };
-        taken.push((island, AccountId(store::part(key, 21)?), revision));
+        taken.push((IslandId::of_key(key)?, AccountId(store::part(key, 21)?), revision));
         Ok(true)
     })?;
     Ok(taken)

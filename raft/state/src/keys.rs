@@ -47,6 +47,7 @@
 //! | 2C | account (16) name | on an island only: [`crate::island::SharedSubscriptionRow`] |
 //! | 2D | mailbox (16), uid (first 3) | a block of flag ranges (`ranges`); without the UID, a MODSEQ that none of them exceeds |
 //! | 2E | account (16) mailbox (16) | on an island only: [`crate::island::SpecialUseRow`] |
+//! | 2F | node (8) fork (8) number (4) | [`crate::island::JournalHistory`] |
 //! | 30 | account (16) | [`crate::rows::RecordHeadRow`] |
 //! | 31 | account (16) kind 00 name | [`crate::rows::RecordRow`] |
 //! | 32 | account (16) counter (8) | the [`RecordKey`] of the record whose version has that counter |
@@ -162,6 +163,7 @@ spaces! {
     IslandSubscription = 0x2C,
     FlagRanges = 0x2D,
     IslandSpecialUse = 0x2E,
+    JournalHistory = 0x2F,
     RecordHead = 0x30,
     Record = 0x31,
     RecordChange = 0x32,
@@ -393,6 +395,15 @@ pub(crate) fn island_queue(entry: QueueId) -> Vec<u8> {
 
 pub(crate) fn merged_queue(island: &IslandId) -> Vec<u8> {
     Space::MergedQueue.key(&[&named(island)])
+}
+
+/// The keys of [`merged`] for all accounts.
+pub(crate) fn merged_accounts(island: &IslandId) -> (Vec<u8>, Vec<u8>) {
+    Space::Merged.range(&[&named(island)])
+}
+
+pub(crate) fn journal_history(island: &IslandId) -> Vec<u8> {
+    Space::JournalHistory.key(&[&named(island)])
 }
 
 pub(crate) fn leaving(account: AccountId) -> Vec<u8> {

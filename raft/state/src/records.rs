@@ -76,6 +76,8 @@ pub const DELETED_FILE_ITEM: &str = "file-deleted-item";
 pub const IMPORT_STATE: &str = "import-state";
 /// The kind that lists the messages that users have read, for the cold tier.
 pub const MESSAGE_READS: &str = "message-reads";
+/// The directory's kind for a node that was removed without a person's consent. A record is named by the node's id.
+pub const REPLACED_NODE: &str = "replaced-node";
 /// The kind of the entries of RFC 5464.
 pub const METADATA: &str = "metadata";
 /// From level 8, it ends the names of a user's private entries in another's account. RFC 5464 3.2 forbids it in an entry.

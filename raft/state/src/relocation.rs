@@ -361,6 +361,7 @@ fn of_account(prunable: &Prunable, account: AccountId, mailboxes: &BTreeSet<Mail
         | Prunable::Merged(..)
         | Prunable::Staged(..)
         | Prunable::MergedQueue(_)
+        | Prunable::JournalHistory(_)
         | Prunable::ForkFlags(..)
         | Prunable::ForkAccount(..)
         | Prunable::Records(_) => false,

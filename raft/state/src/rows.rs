@@ -464,4 +464,6 @@ pub enum Prunable {
     ForkFlags(AccountId, MessageGuid, Incarnation),
     /// The base for merging an account from an ended incarnation.
     ForkAccount(AccountId, Incarnation),
+    /// The runs of a merged journal.
+    JournalHistory(IslandId),
 }

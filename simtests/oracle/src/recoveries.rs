@@ -74,19 +74,27 @@ struct HighestUidClient {
     uid_validity: u32,
     highest: u32,
     seen: BTreeSet<Token>,
+    /// By machine: the acknowledged messages that a listing lacked which raised `highest`.
+    passed_over: BTreeMap<u64, BTreeSet<Token>>,
 }
 
 impl HighestUidClient {
-    fn sync(&mut self, listing: &Listing) {
+    fn sync(&mut self, listing: &Listing, acknowledged: &BTreeSet<Token>) {
         if self.uid_validity != listing.uid_validity {
             *self = Self {
                 uid_validity: listing.uid_validity,
                 ..Self::default()
             };
         }
+        let highest_before = self.highest;
         for (uid, token) in listing.messages.range(self.highest.saturating_add(1)..) {
             self.highest = *uid;
             self.seen.insert(*token);
+        }
+        if self.highest > highest_before {
+            let is_listed = |token: &Token| listing.messages.values().any(|listed| listed == token);
+            let lacking = acknowledged.iter().filter(|token| !is_listed(token));
+            self.passed_over.entry(listing.machine).or_default().extend(lacking);
         }
     }
 }
@@ -129,9 +137,28 @@ impl Mail {
                 self.reused.entry(name).or_insert(violation);
             }
         }
+        let own = self.owed().filter(|(_, owner)| *owner == account);
+        let acknowledged = own.map(|(token, _)| token).collect();
         for client in [None, Some(machine)] {
-            self.clients.entry((account, client)).or_default().sync(listing);
+            let client = self.clients.entry((account, client)).or_default();
+            client.sync(listing, &acknowledged);
         }
+    }
+
+    /// A machine has lost the journal of its time as a survivor. No other machine knows that it showed mailboxes
+    /// without some of their mail, so its clients may miss that mail. They must still see all that arrived later.
+    pub fn lose_island(&mut self, machine: u64) {
+        for client in self.clients.values_mut() {
+            client
+                .seen
+                .extend(client.passed_over.remove(&machine).unwrap_or_default());
+        }
+    }
+
+    /// Every machine has lost its recent past, so none knows which UIDs clients have seen.
+    pub fn forget_listings(&mut self) {
+        self.names.clear();
+        self.clients.clear();
     }
 
     /// I46: each UID that has named two messages.

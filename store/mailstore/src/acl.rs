@@ -300,6 +300,7 @@ impl AccountMail {
                 allow_if(!name.is_inbox() && below.all(may_move))?;
                 permissions.require_create(&rows, to)
             }
+            MailboxOp::JumpUids(_, mailbox) => permissions.require(*mailbox, Rights::READ),
             MailboxOp::DropKeywords { mailbox, .. } => permissions.require(*mailbox, Rights::WRITE),
             MailboxOp::Subscribe { .. } | MailboxOp::ChangeRecords(_) | MailboxOp::CountRecipients { .. } => {
                 self.require_owner()

@@ -113,7 +113,7 @@ fn name(text: &str) -> MailboxName {
 
 async fn retry_mail(from: &Path, to: &Path) -> Result<(), Failure> {
     // The store's tasks of before let go of the directory's lock a moment after it was dropped.
-    for _ in 0..200 {
+    for _ in 0..6000 {
         match mail(from, to, None).await {
             Err(failure) if failure.exit == Exit::TryAgain => {
                 tokio::time::sleep(std::time::Duration::from_millis(10)).await;
@@ -291,6 +291,22 @@ async fn messages_that_nothing_refers_to_are_exported_and_other_blobs_are_not() 
     let report = fs::read_to_string(to.join("report.txt")).unwrap();
     let counts = "3 messages of no mailbox written to unreferenced/, 3 other blobs left out";
     assert!(report.contains(counts), "{report}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn mail_is_exported_if_only_the_blobs_are_left() {
+    let site = Site::new().await;
+    let mut writer = site.blobs.writer();
+    writer.write(&message(1)).await.unwrap();
+    site.blobs.put(&writer.finish().await.unwrap()).await.unwrap();
+    site.blobs.flush().await.unwrap();
+    drop((site.blobs, site.manifest));
+
+    let from = site.directory.path().join("node");
+    let to = site.directory.path().join("out");
+    fs::remove_dir_all(from.join("manifest")).unwrap();
+    retry_mail(&from, &to).await.unwrap();
+    assert!(unreferenced(&to) == BTreeSet::from([message(1)]));
 }
 
 #[tokio::test(flavor = "multi_thread")]

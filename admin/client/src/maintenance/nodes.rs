@@ -205,7 +205,8 @@ impl Session {
     /// If `is_forced`, fails unless the node's groups have a quorum and stable voters. An election or a change of
     /// voters gets a moment to end. A removal without force waits for that in any case.
     async fn check_settled(&self, mut departure: api::Departure, is_forced: bool) -> Result<api::Departure, Failure> {
-        let (node, deadline) = (departure.node, Instant::now() + SETTLE_TIMEOUT);
+        let node = departure.node;
+        let deadline = Instant::now() + SETTLE_TIMEOUT;
         while is_forced && let Some(reason) = departure.unsettled_reason() {
             if Instant::now() >= deadline {
                 let text = format!("node {node} cannot be removed: {reason}");

@@ -204,6 +204,14 @@ impl Session {
         } else {
             print_agreement(&agreement);
         }
+        // A node of an older version does not know the request.
+        for node in self.client.call(endpoints::REPLACED_NODES).await.unwrap_or_default() {
+            output::note(&format!(
+                "Node {0} was replaced, and its old volume may hold mail that this check has not seen. Mount it, or \
+                 run `everpost node confirm-loss {0}`.",
+                node.node
+            ));
+        }
         match (agreement.agree, agreement.complete) {
             (true, true) => Ok(()),
             (true, false) => Err(Failure::new(

@@ -31,7 +31,7 @@ pub struct Replacement {
 }
 
 impl RecordType for Replacement {
-    const KIND: &'static str = "replaced-node";
+    const KIND: &'static str = state::records::REPLACED_NODE;
     const POLICY: MergePolicy = MergePolicy::NeedsQuorum;
 }
 
@@ -51,20 +51,17 @@ pub fn record(cluster: &Cluster, node: NodeId, name: String) -> BoxFuture<'_, Re
 /// The replaced nodes that have not come back, and whose loss nobody has confirmed.
 pub fn list(cluster: &Cluster) -> BoxFuture<'_, Result<Vec<ReplacedNode>, AdminError>> {
     Box::pin(async move {
-        let read = cluster.store.directory().query(|reader| {
-            let mut replaced = Vec::new();
-            for row in reader.removed_nodes()? {
-                if has_record(reader, row.node)? {
-                    replaced.push(ReplacedNode {
-                        node: row.node.0,
-                        name: row.name,
-                        removed: row.removed.0,
-                    });
-                }
-            }
-            Ok(replaced)
+        let rows = cluster
+            .store
+            .directory()
+            .query(|reader| reader.replaced_nodes())
+            .await?;
+        let replaced = rows.into_iter().map(|row| ReplacedNode {
+            node: row.node.0,
+            name: row.name,
+            removed: row.removed.0,
         });
-        Ok(read.await?)
+        Ok(replaced.collect())
     })
 }
 

@@ -22,6 +22,9 @@ use super::salvage::Salvage;
 use crate::Cluster;
 use crate::error::ClusterError;
 
+const NON_MEMBER: &str = "a running node says that this node was removed from the cluster: run the command there, or \
+                          stop that node first if it has no data";
+
 /// Merges the local replicas of ended incarnations, and then runs the salvage.
 pub(crate) async fn run(cluster: Arc<Cluster>) {
     let worker = cluster.workers.register("recovery-merge");
@@ -123,7 +126,17 @@ pub async fn remains(cluster: &Arc<Cluster>) -> Vec<api::Remains> {
     let open = futures_util::future::join_all(previews).await;
     all.extend(open);
     all.sort_by_key(|remains| remains.group);
+    if is_non_member(cluster) {
+        for remains in &mut all {
+            remains.unusable = Some(NON_MEMBER.to_owned());
+        }
+    }
     all
+}
+
+/// Whether a peer refuses this node. The two could never merge, so a recovery here would start a second cluster.
+fn is_non_member(cluster: &Cluster) -> bool {
+    cluster.transport.refusing_peers() > 0
 }
 
 fn with_details(preview: api::Remains, remains: &RecoveryPreview) -> api::Remains {
@@ -150,6 +163,9 @@ pub async fn recover(cluster: &Arc<Cluster>, group: GroupId) -> Result<api::Reco
 }
 
 async fn recover_here(cluster: &Arc<Cluster>, group: GroupId) -> Result<api::Recovered, AdminError> {
+    if is_non_member(cluster) {
+        return Err(AdminError::new(Kind::NotAllowed, NON_MEMBER));
+    }
     let is_closed = rollback::can_recover_closed(cluster, group).await;
     if group != GroupId::DIRECTORY && !is_closed && cluster.store.directory().confirm().await.is_err() {
         let text = "the directory has no quorum: recover it first with `everpost group recover --group 0`";

@@ -142,13 +142,14 @@ async fn run(cluster: Arc<Cluster>) {
     let worker = cluster.workers.register("rollback");
     let rollback = &cluster.repairs.rollback;
     let mut since = None;
+    let mut leaderless_since = BTreeMap::new();
     loop {
         let run = worker.start();
         read_declaration(&cluster).await;
         let is_fenced = !cluster.repairs.list().is_empty() && cluster.groups.has_fenced_replicas().await;
         if rollback.is_pending() || (is_fenced && is_enabled(&cluster)) {
             let has_waited = since.get_or_insert_with(Instant::now).elapsed() >= NODES_TIMEOUT;
-            if let Err(error) = round(&cluster, has_waited).await {
+            if let Err(error) = round(&cluster, has_waited, &mut leaderless_since).await {
                 run.fail(&error);
                 rollback.report(Some(format!(
                     "the recovery from older disk images failed and is retried: {error}"
@@ -156,6 +157,7 @@ async fn run(cluster: Arc<Cluster>) {
             }
         } else {
             since = None;
+            leaderless_since.clear();
             rollback.report(None);
         }
         run.finish();
@@ -169,10 +171,17 @@ async fn run(cluster: Arc<Cluster>) {
 
 /// Surveys the nodes, and runs the recoveries that this node coordinates. After `has_waited`, nodes that do not answer
 /// block only the groups that they vote in.
-async fn round(cluster: &Arc<Cluster>, has_waited: bool) -> Result<(), RollbackError> {
+async fn round(
+    cluster: &Arc<Cluster>,
+    has_waited: bool,
+    leaderless_since: &mut BTreeMap<GroupId, Instant>,
+) -> Result<(), RollbackError> {
     let rollback = &cluster.repairs.rollback;
     let site = cluster.identity.site();
-    let survey = survey(cluster).await;
+    let mut survey = survey(cluster).await;
+    if has_waited {
+        note_leaderless(cluster, &mut survey, leaderless_since).await;
+    }
     let mut plan = survey.plan(site);
     // Any node may have the newest image, or know of a failover.
     let mut absent = cluster.peers();
@@ -200,6 +209,32 @@ async fn round(cluster: &Arc<Cluster>, has_waited: bool) -> Result<(), RollbackE
     execute(cluster, &plan).await?;
     rollback.wake.notify_one();
     Ok(())
+}
+
+/// Adds the groups to this node's report in which it is fenced, and which have long had no leader although all their
+/// voters answer. A voter that has just started is given time for an election.
+async fn note_leaderless(cluster: &Cluster, survey: &mut Survey, since: &mut BTreeMap<GroupId, Instant>) {
+    let answering: Vec<NodeId> = survey.0.keys().copied().collect();
+    let Some(own) = survey.0.get_mut(&cluster.identity.node()) else {
+        return;
+    };
+
+    let peers = &cluster.peers();
+    let mut fenced: Vec<_> = own.replicas.iter().filter(|replica| replica.is_fenced()).collect();
+    fenced.retain(|replica| replica.voters.iter().all(|voter| answering.contains(voter)));
+    let asked = fenced.into_iter().map(|replica| async move {
+        let group = replica.key.group;
+        let has_leader = cluster.groups.has_leader_among(group, peers).await;
+        (!has_leader).then_some(group)
+    });
+    let leaderless: BTreeSet<GroupId> = join_all(asked).await.into_iter().flatten().collect();
+
+    since.retain(|group, _| leaderless.contains(group));
+    for group in leaderless {
+        if since.entry(group).or_insert_with(Instant::now).elapsed() >= NODES_TIMEOUT {
+            own.leaderless.insert(group);
+        }
+    }
 }
 
 /// Ends the rollback on this node. Only the flags that the survey saw are cleared, so one that was set since causes
@@ -270,7 +305,8 @@ pub(super) async fn preview_closed(cluster: &Arc<Cluster>) -> Vec<api::Remains> 
     let mut closed: BTreeMap<GroupId, String> = failed.chain(cluster.health.open_errors(&cluster.groups)).collect();
     let is_closed = |group| cluster.groups.group(group).is_none();
     let lacks_directory = is_closed(GroupId::DIRECTORY) || cluster.repairs.contains(GroupId::DIRECTORY);
-    for key in cluster.log.groups() {
+    let stored = cluster.groups.stored_replicas().await;
+    for key in stored.unwrap_or_else(|_| cluster.log.groups().into_iter().collect()) {
         let has_entries = cluster.log.state(key).is_some_and(|state| state.last.is_some());
         if cluster.groups.is_fenced(key.group).await {
             closed.entry(key.group).or_insert_with(|| OLDER_IMAGE.to_owned());
@@ -466,6 +502,7 @@ async fn own_report(cluster: &Cluster) -> Report {
         checked_by,
         recovered: recent.map(|(group, _)| *group).collect(),
         replicas,
+        leaderless: BTreeSet::new(),
     }
 }
 

@@ -51,9 +51,9 @@ pub fn of_node(cluster: &Cluster) -> BoxFuture<'_, Vec<String>> {
             .filter_map(|row| survey.own_share(row, node))
             .collect();
 
-        let progress = cluster.health.scans.progress();
-        if progress.checked < progress.total || progress.fill().is_some() {
-            reasons.push(format!("node {node} is still checking or copying message files"));
+        // The check of all files after a crash is not waited for. It takes minutes, and all nodes may have crashed.
+        if cluster.health.scans.progress().fill().is_some() {
+            reasons.push(format!("node {node} is still copying message files"));
         }
         reasons
     })

@@ -22,7 +22,8 @@ pub(super) async fn assess(cluster: &Cluster, status: &mut Status) {
     let mut checks = Vec::new();
     for ((node, is_idle), fill) in status.nodes.iter_mut().zip(idle).zip(fills) {
         node.fill = fill;
-        let (id, name) = (node.node, &node.name);
+        let id = node.node;
+        let name = &node.name;
         if !node.is_reachable() {
             let message = format!("node {id} ({name}) is unreachable from this node.");
             checks.push(HealthCode::NodeUnreachable.check(message).about_node(id));
@@ -56,7 +57,8 @@ pub(super) fn filling(nodes: &[NodeStatus], groups: &[&GroupStatus], planned: &[
 
     let mut checks = Vec::new();
     for node in nodes.iter().filter(|node| node.is_reachable()) {
-        let (id, name) = (node.node, &node.name);
+        let id = node.node;
+        let name = &node.name;
         let its_groups: Vec<&GroupRow> = planned.iter().filter(|row| row.voters.contains(&NodeId(id))).collect();
         let short_groups = its_groups.iter().filter(|row| lacks_vote_of(row, id)).count();
         let message = if short_groups > 0 {

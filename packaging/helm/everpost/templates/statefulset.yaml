@@ -81,7 +81,8 @@ spec:
           # An update goes on to the next pod only when this one votes and has its mail. A node that waits for its
           # peers, rebuilds its index or copies the mail gets a week.
           startupProbe:
-            httpGet: {path: /startupz, port: metrics}
+            # In an older image, which lacks this path, the script asks for /readyz.
+            exec: {command: [bash, /usr/lib/everpost/ready, /startupz]}
             periodSeconds: 5
             timeoutSeconds: 10
             failureThreshold: 120960

@@ -202,7 +202,7 @@ async fn accounts_and_queue_have_separate_revisions() {
             .unwrap()
             .unwrap()
             .revision;
-        (island.account_revision(), queue)
+        (island.revisions().accounts, queue)
     };
     island.apply(&command(2, delivery(1)), true).await.unwrap();
     assert_eq!(revisions(&island).await, (1, 0));

@@ -24,6 +24,8 @@ struct Fork {
     later: u8,
     /// Nodes 1 and 2 restart after the image, so that both sides elect leaders in the same terms.
     has_election: bool,
+    /// The changes that they acknowledge before that restart, so that the term begins at another index on each side.
+    early: u8,
     /// The trunk purges its log before node 2 returns.
     is_purged: bool,
 }
@@ -31,19 +33,32 @@ struct Fork {
 impl Fork {
     fn all() -> impl Iterator<Item = Self> {
         let sizes = [(1, 0), (1, 3), (3, 1), (3, 3)].into_iter();
-        let switches = [(false, false), (false, true), (true, false), (true, true)];
+        let switches = [
+            (false, 0, false),
+            (false, 0, true),
+            (true, 0, false),
+            (true, 0, true),
+            (true, 6, false),
+        ];
         sizes.flat_map(move |(lost, later)| {
-            switches.map(|(has_election, is_purged)| Self {
+            switches.map(|(has_election, early, is_purged)| Self {
                 lost,
                 later,
                 has_election,
+                early,
                 is_purged,
             })
         })
     }
 
     fn numbers(self) -> BTreeSet<u8> {
-        (10..10 + self.lost).chain(20..20 + self.later).chain([1]).collect()
+        let ranges = [1..2, 10..10 + self.lost, 20..20 + self.later, 30..30 + self.early];
+        ranges.into_iter().flatten().collect()
+    }
+
+    fn settings(self) -> Vec<String> {
+        let early = (30..30 + self.early).map(|number| format!("early {number}"));
+        early.chain(["lost", "later"].map(str::to_owned)).collect()
     }
 
     /// Runs both histories. Node 2 is still down.
@@ -64,6 +79,10 @@ impl Fork {
 
         let disk = site.cluster.machines[&1].disk.clone();
         let image = disk.image();
+        for number in 30..30 + self.early {
+            site.cluster.set(2, &format!("early {number}"), "1").await.unwrap();
+            site.deliver(2, number).await.unwrap();
+        }
         if self.has_election {
             for node in [1, 2] {
                 site.crash(node).await;
@@ -157,8 +176,8 @@ async fn what_a_sound_node_has_committed_is_merged_however_the_histories_differ(
         }
         if conditions.contains(&Condition::Diverged) {
             site.recover_diverged().await;
-            for name in ["lost", "later"] {
-                assert!(site.cluster.shown(3, name).await.is_some(), "{name}, {fork:?}");
+            for name in fork.settings() {
+                assert!(site.cluster.shown(3, &name).await.is_some(), "{name}, {fork:?}");
             }
         }
         assert_eq!(site.numbers(3).await, fork.numbers(), "{conditions:?}, {fork:?}");
@@ -192,6 +211,33 @@ async fn a_failed_replica_is_not_reset_while_it_has_changes_that_the_leader_lack
         }
         let mark = snapshot::marked(&*site.cluster.machines[&2].disk, MAIL, LIFE).unwrap();
         assert_eq!(mark.as_deref(), Some(DIVERGED), "{fork:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_failed_replica_is_compared_without_its_index_and_beyond_a_corrupt_entry() {
+    for has_corrupt_entry in [false, true] {
+        let fork = Fork::all().find(|fork| (fork.lost, fork.later) == (3, 3)).unwrap();
+        let mut site = fork.run().await;
+        let disk = site.cluster.machines[&2].disk.clone();
+        snapshot::mark(&*disk, MAIL, LIFE, "a test").unwrap();
+
+        let groups = site.cluster.boot_without_group(2);
+        if has_corrupt_entry {
+            let log = site.cluster.log(2);
+            let first_lost = log.state(KEY).unwrap().committed.unwrap().index - 2;
+            let (path, offset) = log.place_of(KEY, first_lost);
+            disk.flip_bit(&path, offset + 42, 3);
+            log.forget_cached();
+        }
+        let failed = FailedReplica {
+            group: MAIL,
+            incarnation: LIFE,
+            kind: MachineKind::Mailbox,
+            reason: "a test".to_owned(),
+        };
+        let repaired = groups.repair_group(&failed, &[NodeId(1), NodeId(3)]).await;
+        assert!(matches!(repaired, Err(RepairError::Diverged(MAIL))), "{repaired:?}");
     }
 }
 

@@ -36,7 +36,7 @@ pub fn record_merge_bases(
     if group::Reader::new(view).feature_level()? < feature_level::FORK_FLAGS {
         return Ok(Batch::default());
     }
-    recovery::transact(view, row, |tx| {
+    recovery::transact(view, row.time, |tx| {
         tx.level = feature_level::FORK_FLAGS;
         for MailboxRow { account, guid, .. } in store::list(logged, &Space::Mailbox.range(&[]), usize::MAX)? {
             let common = Reader::new(applied)

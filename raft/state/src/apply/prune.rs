@@ -85,6 +85,7 @@ fn let_go(tx: &mut Tx<'_>, prunable: Prunable, limit: usize, rows: &mut usize) -
         Prunable::QueueGone(entry) => tx.delete(keys::queue_gone(entry)),
         Prunable::Merged(island, account) => tx.delete(keys::merged(&island, account)),
         Prunable::MergedQueue(island) => tx.delete(keys::merged_queue(&island)),
+        Prunable::JournalHistory(island) => tx.delete(keys::journal_history(&island)),
         Prunable::Staged(island, account, piece) => tx.delete(keys::staged(&island, account, piece)),
         Prunable::RecordTombstone(account, counter) => records::prune_tombstone(tx, account, counter)?,
         Prunable::ForkFlags(account, message, ended) => tx.delete(keys::fork_flags(account, message, ended)),

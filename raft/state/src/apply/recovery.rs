@@ -11,14 +11,15 @@
 
 use std::collections::BTreeMap;
 
+use core_types::limits::DELIVERY_MEMORY;
 use core_types::{
     AccountId, Batch, GroupId, Incarnation, KvRead, MailboxGuid, ModSeq, NodeId, Slot, Uid, UidValidity, UnixMillis,
 };
 
 use crate::apply::messages::{self, Entering};
 use crate::apply::tx::{Halt, Tx};
-use crate::apply::{ApplyError, MachineKind, millis, records, relocation};
-use crate::island::{ForkMailbox, NoteRow};
+use crate::apply::{ApplyError, MachineKind, journal_runs, records, relocation};
+use crate::island::{self, ForkMailbox, IslandId, NoteRow, Revisions};
 use crate::keys::{self, Space};
 use crate::ranges::Resolved;
 use crate::rows::{
@@ -51,8 +52,7 @@ pub enum RecoveryCause {
     Rollback,
 }
 
-/// The changes that start the incarnation `begun`, which `row` describes. `view` is the remaining replica's state,
-/// including its island if it has one.
+/// [`recover_from`] after a lost quorum, for a replica that has all that its island ever had.
 ///
 /// # Errors
 /// [`ApplyError`] when the state is damaged.
@@ -62,10 +62,15 @@ pub fn recover(
     begun: Incarnation,
     row: &RecoveryRow,
 ) -> Result<Batch, ApplyError> {
-    recover_from(RecoveryCause::QuorumLost, view, kind, begun, row)
+    let all = Revisions {
+        accounts: u64::MAX,
+        queue: u64::MAX,
+    };
+    recover_from(RecoveryCause::QuorumLost, view, kind, begun, row, all)
 }
 
-/// [`recover`] for either cause.
+/// The changes that start the incarnation `begun`, which `row` describes. `view` is the remaining replica's state,
+/// including its island up to `revisions` if it has one.
 ///
 /// # Errors
 /// [`ApplyError`] when the state is damaged.
@@ -75,19 +80,25 @@ pub fn recover_from(
     kind: MachineKind,
     begun: Incarnation,
     row: &RecoveryRow,
+    revisions: Revisions,
 ) -> Result<Batch, ApplyError> {
-    transact(view, row, |tx| change(tx, cause, kind, begun, row))
+    transact(view, row.time, |tx| {
+        if let Some(island) = row.island {
+            mark_merged(tx, island, revisions)?;
+        }
+        change(tx, cause, kind, begun, row)
+    })
 }
 
-/// Runs one step of a recovery, and returns its changes with the new digest.
+/// Runs a step that is no op, such as one of a recovery. Returns its changes with the new digest.
 pub(super) fn transact(
     view: &dyn KvRead,
-    row: &RecoveryRow,
+    now: UnixMillis,
     step: impl FnOnce(&mut Tx<'_>) -> Result<(), Halt>,
 ) -> Result<Batch, ApplyError> {
-    let time = group::Reader::new(view).time()?.unwrap_or(row.time);
+    let time = group::Reader::new(view).time()?.unwrap_or(now);
     let base = Resolved::new(view);
-    let mut tx = Tx::new(&base, lanes::TRUNK, time, row.time);
+    let mut tx = Tx::new(&base, lanes::TRUNK, time, now);
     step(&mut tx).map_err(|halt| match halt {
         Halt::Failed(error) => error,
         Halt::Refused(refusal) => ApplyError::Corrupt(refusal.to_string()),
@@ -173,7 +184,7 @@ pub(crate) fn note_group(
 
 fn mailboxes(tx: &mut Tx<'_>, jump_multiplier: u32, clock: UnixMillis, recovery: &RecoveryRow) -> Result<(), Halt> {
     relocation::release_all(tx)?;
-    let notes = take_notes(tx, recovery)?;
+    let notes = take_notes(tx)?;
     let accounts = store::keys(tx.view(), &Space::Account.range(&[]), usize::MAX)?;
     for key in accounts {
         let account = AccountId(store::part(&key, 1)?);
@@ -215,8 +226,20 @@ fn mailboxes(tx: &mut Tx<'_>, jump_multiplier: u32, clock: UnixMillis, recovery:
     Ok(())
 }
 
-/// Removes and returns the island's bookkeeping. The island becomes the trunk, and must not be merged again.
-fn take_notes(tx: &mut Tx<'_>, recovery: &RecoveryRow) -> Result<BTreeMap<MailboxGuid, NoteRow>, Halt> {
+/// Records that the new trunk has the island up to these revisions. A journal replica may have more, if this node's
+/// disk has gone back.
+fn mark_merged(tx: &mut Tx<'_>, island: IslandId, revisions: Revisions) -> Result<(), Halt> {
+    tx.put(keys::merged_queue(&island), &revisions.queue)?;
+    tx.prune_after(DELIVERY_MEMORY, Prunable::MergedQueue(island))?;
+    for account in island::accounts(tx.view())? {
+        tx.put(keys::merged(&island, account), &revisions.accounts)?;
+        tx.prune_after(DELIVERY_MEMORY, Prunable::Merged(island, account))?;
+    }
+    journal_runs::claim_included(tx)
+}
+
+/// Removes and returns the island's bookkeeping, because the island becomes the trunk.
+fn take_notes(tx: &mut Tx<'_>) -> Result<BTreeMap<MailboxGuid, NoteRow>, Halt> {
     let mut notes = BTreeMap::new();
     store::scan(
         tx.view(),
@@ -226,25 +249,16 @@ fn take_notes(tx: &mut Tx<'_>, recovery: &RecoveryRow) -> Result<BTreeMap<Mailbo
             Ok(true)
         },
     )?;
-    for space in [Space::IslandMailbox, Space::IslandSpecialUse] {
+
+    let spaces = [
+        Space::IslandMailbox,
+        Space::IslandSpecialUse,
+        Space::IslandQueue,
+        Space::IslandAccount,
+    ];
+    for space in spaces {
         for key in store::keys(tx.view(), &space.range(&[]), usize::MAX)? {
             tx.delete(key);
-        }
-    }
-    let due = tx.time.saturating_add(millis(core_types::limits::DELIVERY_MEMORY));
-    for key in store::keys(tx.view(), &Space::IslandQueue.range(&[]), usize::MAX)? {
-        tx.delete(key);
-    }
-    if let Some(island) = recovery.island {
-        tx.put(keys::merged_queue(&island), &u64::MAX)?;
-        tx.prune_at(due, Prunable::MergedQueue(island))?;
-    }
-    for key in store::keys(tx.view(), &Space::IslandAccount.range(&[]), usize::MAX)? {
-        let account = AccountId(store::part(&key, 1)?);
-        tx.delete(key);
-        if let Some(island) = recovery.island {
-            tx.put(keys::merged(&island, account), &u64::MAX)?;
-            tx.prune_at(due, Prunable::Merged(island, account))?;
         }
     }
     Ok(notes)

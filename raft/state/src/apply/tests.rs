@@ -8,6 +8,7 @@ mod divergence;
 mod edges;
 mod group;
 mod histories;
+mod journal_runs;
 mod keywords;
 mod load;
 mod model;

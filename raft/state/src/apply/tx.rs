@@ -479,6 +479,7 @@ impl Prunable {
             Self::Records(account) => (9, account.0.to_vec()),
             Self::ForkFlags(account, message, ended) => (10, keys::fork_flags(*account, *message, *ended)),
             Self::ForkAccount(account, ended) => (11, keys::fork_account(*account, *ended)),
+            Self::JournalHistory(island) => (12, keys::journal_history(island)),
         }
     }
 }

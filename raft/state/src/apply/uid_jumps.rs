@@ -7,12 +7,16 @@
 //! A jump is counted in rounds. A round has one block of each lane, so an island uses one for every 4,096 messages in
 //! a mailbox. The UID space has 32,768 rounds.
 //!
+//! A disk that goes back forgets the UIDs that it has assigned, and its node may then make the same jump again. So a
+//! jump lands at a place that depends on the absent voter, and a survivor leaves out some UIDs by the clock (U1).
+//!
 //! Not here: deciding that a voter is absent (`raft::survivor`).
 
-use core_types::{MailboxGuid, NodeId, Uid, feature_level};
+use core_types::{AccountId, MailboxGuid, NodeId, Slot, Uid, feature_level};
 
 use crate::apply::tx::{Halt, Tx};
 use crate::group::Reader;
+use crate::outcome::Outcome;
 use crate::rows::{AbsenceCounts, AbsencesRow};
 use crate::{keys, lanes};
 
@@ -25,14 +29,23 @@ const TRUNK_ROUNDS: u32 = ISLAND_ROUNDS + 1;
 const GIVEN_UP_ROUNDS: u32 = 6;
 /// No jump goes beyond this UID, so that it never makes a mailbox refuse mail. Eight million messages fit above it.
 const JUMP_UID_MAX: Uid = Uid(0xF000_0000);
+/// A survivor leaves out at least so many UIDs.
+const SKIPPED_UIDS_MIN: u32 = 64;
+/// The clock adds two UIDs a second to that, modulo this. Reason: a dozen restarts must fit into one block.
+const SKIPPED_UIDS_PERIOD: u64 = 512;
 
 /// `ReplicaAbsent`: begins an absence, unless the replica cannot enter survivor mode.
 pub(super) fn begin_absence(tx: &mut Tx<'_>, replica: NodeId) -> Result<(), Halt> {
     let reader = Reader::new(tx.view());
-    if reader.slot_of(replica)?.is_none() || reader.replica(replica)?.caught_up == 0 {
+    let Some(slot) = reader.slot_of(replica)? else {
+        return Ok(());
+    };
+    if reader.replica(replica)?.caught_up == 0 {
         return Ok(());
     }
+
     let mut row = reader.absences()?;
+    row.landing = landing(slot);
     row.counts.begun = row.counts.begun.saturating_add(1);
     row.open.insert(replica, row.counts.begun);
     Ok(tx.put(keys::absences(), &row)?)
@@ -58,6 +71,28 @@ pub(super) fn give_up(tx: &mut Tx<'_>, replica: NodeId) -> Result<(), Halt> {
     Ok(())
 }
 
+/// On an island: makes each mailbox leave out some UIDs at its next message.
+pub(super) fn skip_by_clock(tx: &mut Tx<'_>) -> Result<(), Halt> {
+    let by_clock = tx.claimed_time.0 / 500 % SKIPPED_UIDS_PERIOD;
+    let mut row = Reader::new(tx.view()).absences()?;
+    row.counts.skips = row.counts.skips.saturating_add(1);
+    row.skipped_uids = SKIPPED_UIDS_MIN + u32::try_from(by_clock).unwrap_or(0);
+    Ok(tx.put(keys::absences(), &row)?)
+}
+
+/// `JumpUids`: raises UIDNEXT above the UIDs of the absent voters' islands.
+pub(super) fn jump_now(tx: &mut Tx<'_>, account: AccountId, mailbox: MailboxGuid) -> Result<Outcome, Halt> {
+    tx.account(account)?;
+    let uid_next = tx.mailbox(account, mailbox)?.uid_next;
+    if let Some(target) = due(tx, mailbox, uid_next)? {
+        // Cached views notice the change by its MODSEQ.
+        tx.modseq(account, mailbox)?;
+        tx.mailbox(account, mailbox)?.uid_next = target;
+        mark_current(tx, mailbox)?;
+    }
+    Ok(Outcome::Done)
+}
+
 /// The UID from which a mailbox continues if a jump is due. The caller then calls [`mark_current`].
 pub(super) fn due(tx: &Tx<'_>, mailbox: MailboxGuid, uid_next: Uid) -> Result<Option<Uid>, Halt> {
     let Some(absences) = absences(tx)? else {
@@ -71,12 +106,26 @@ pub(super) fn due(tx: &Tx<'_>, mailbox: MailboxGuid, uid_next: Uid) -> Result<Op
         let is_trunk = tx.slot == lanes::TRUNK;
         rounds = rounds.saturating_add(if is_trunk { TRUNK_ROUNDS } else { ISLAND_ROUNDS });
     }
-    if rounds == 0 {
+    let is_skip_due = absences.counts.skips > passed.skips;
+    if rounds == 0 && !is_skip_due {
         return Ok(None);
     }
 
-    let target = lanes::after_rounds(uid_next, rounds).unwrap_or(JUMP_UID_MAX);
+    let mut target = uid_next;
+    if rounds > 0 {
+        let block = lanes::after_rounds(target, rounds).unwrap_or(JUMP_UID_MAX);
+        target = Uid(block.0.saturating_add(absences.landing));
+    }
+    if is_skip_due {
+        let own = lanes::next_uid(tx.slot, target).unwrap_or(JUMP_UID_MAX);
+        target = Uid(own.0.saturating_add(absences.skipped_uids));
+    }
     Ok(Some(target.min(JUMP_UID_MAX).max(uid_next)))
+}
+
+/// Spreads the slots over a block. With their bits reversed, the first five lie at least 512 UIDs apart.
+fn landing(slot: Slot) -> u32 {
+    u32::from(slot.0.reverse_bits()) * (lanes::BLOCK_UIDS / 256)
 }
 
 /// Records that a mailbox has no jump left to make: it has made it, or it is new in this group.

@@ -29,6 +29,7 @@ impl MailboxOp {
             | Self::RenameMailbox { account, .. }
             | Self::RenameNamed { account, .. }
             | Self::SetSpecialUse(account, ..)
+            | Self::JumpUids(account, _)
             | Self::Subscribe { account, .. }
             | Self::DropKeywords { account, .. } => vec![*account],
             Self::Append(append) => vec![append.account],

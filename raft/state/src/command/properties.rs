@@ -204,6 +204,8 @@ impl MailboxOp {
                 within.at_level(within.level.max(feature_level::CONDITIONAL_WRITES))
             }
             Self::DropKeywords { .. } => island.at_level(feature_level::DROP_KEYWORDS),
+            Self::ClaimIsland(..) => quorum.at_level(feature_level::JOURNAL_RUNS),
+            Self::JumpUids(..) => island.at_level(feature_level::UID_JUMPS),
             Self::LinkThreads(_) => quorum.at_level(feature_level::STORED_THREADS),
             Self::SetSpecialUse(..) => island.at_level(feature_level::SET_SPECIAL_USE),
             Self::Retention(op) => retention(op),

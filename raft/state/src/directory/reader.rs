@@ -188,6 +188,18 @@ impl<'a> Reader<'a> {
         store::list(self.view, &Space::RemovedNode.range(&[]), usize::MAX)
     }
 
+    /// The removed nodes whose volumes may still return, because nobody has confirmed their loss.
+    pub fn replaced_nodes(&self) -> Result<Vec<RemovedNodeRow>, ReadError> {
+        let mut replaced = Vec::new();
+        for row in self.removed_nodes()? {
+            let key = RecordKey::new(crate::records::REPLACED_NODE, &row.node.to_string());
+            if self.record(&Scope::Cluster, &key)?.is_some() {
+                replaced.push(row);
+            }
+        }
+        Ok(replaced)
+    }
+
     /// A node that was removed.
     pub fn removed_node(&self, node: NodeId) -> Result<Option<RemovedNodeRow>, ReadError> {
         store::load(self.view, &keys::removed_node(node))

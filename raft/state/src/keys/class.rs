@@ -85,6 +85,7 @@ impl Space {
             | Self::Staged
             | Self::IslandQueue
             | Self::MergedQueue
+            | Self::JournalHistory
             | Self::Leaving
             | Self::Forwarded
             | Self::ForwardedPiece

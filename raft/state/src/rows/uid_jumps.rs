@@ -12,6 +12,10 @@ pub struct AbsencesRow {
     pub open: BTreeMap<NodeId, u64>,
     /// The totals since the group began.
     pub counts: AbsenceCounts,
+    /// How far into its block a jump lands. It depends on the voter that was absent last.
+    pub landing: u32,
+    /// How many UIDs a mailbox leaves out for [`AbsenceCounts::skips`].
+    pub skipped_uids: u32,
 }
 
 /// A count of absences. A mailbox has one too: the group's count when the mailbox last jumped or was created.
@@ -21,4 +25,6 @@ pub struct AbsenceCounts {
     pub begun: u64,
     /// How many absent voters were given up.
     pub given_up: u32,
+    /// How often a survivor has left out UIDs that it may have assigned before its disk went back.
+    pub skips: u32,
 }

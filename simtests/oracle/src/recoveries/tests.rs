@@ -108,3 +108,23 @@ fn a_machine_without_mail_a_leader_or_three_voters_is_found() {
         assert_eq!(ids(service.judge(1)), ["I47"], "{service:?}");
     }
 }
+
+#[test]
+fn a_lost_island_excuses_only_the_mail_that_it_lacked_when_a_client_was_there() {
+    let mut mail = Mail::default();
+    mail.acknowledge(Token(1), 1);
+    mail.acknowledge(Token(2), 1);
+    mail.observe(&listing(1, &[(100, 2)]));
+    let with_earlier = listing(2, &[(1, 1)]);
+    mail.observe(&with_earlier);
+
+    mail.lose_island(3);
+    assert_eq!(ids(mail.judge_clients(&with_earlier)), ["I46"]);
+    mail.lose_island(1);
+    assert_eq!(mail.judge_clients(&with_earlier), []);
+
+    mail.acknowledge(Token(3), 1);
+    let with_later = listing(2, &[(1, 1), (2, 3)]);
+    mail.observe(&with_later);
+    assert_eq!(ids(mail.judge_clients(&with_later)), ["I46"]);
+}

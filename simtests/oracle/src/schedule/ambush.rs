@@ -91,7 +91,8 @@ impl Ambush {
                 power_loss: blow != Blow::Crash,
             },
         };
-        let (what, age) = (Stored::Log, ROLLBACK);
+        let what = Stored::Log;
+        let age = ROLLBACK;
         let damage = match self.blow {
             Blow::Crash | Blow::PowerLoss | Blow::Isolation | Blow::EmptyVolume => None,
             Blow::OldImage => Some(Fault::RestoreImage { node, age }),

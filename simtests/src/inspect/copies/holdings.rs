@@ -73,7 +73,8 @@ fn indexed_blobs(index: &dyn KvRead) -> BTreeSet<BlobId> {
 
 /// The bytes of the readable entries: those that the log knows to be committed, and the others.
 fn log_entries(disk: &Durable) -> (Vec<u8>, Vec<u8>) {
-    let (mut committed, mut uncommitted) = (Vec::new(), Vec::new());
+    let mut committed = Vec::new();
+    let mut uncommitted = Vec::new();
     let Some(log) = disk.open_log() else {
         return (committed, uncommitted);
     };

@@ -23,7 +23,7 @@ use crate::run::atlas::{RECOVER_AFTER, STOP_WAITING};
 const ROUND_PAUSE: Duration = Duration::from_secs(3);
 const STATUS_TIMEOUT: Duration = Duration::from_secs(8);
 /// How long a problem lasts before the administrator restarts a node, recovers a group or makes another token.
-const PATIENCE: Duration = Duration::from_secs(30);
+const ESCALATION_DELAY: Duration = Duration::from_secs(30);
 /// How long a person takes to remove a machine that is gone.
 const REACTION: Duration = Duration::from_secs(6);
 /// As long as `node remove --force` waits for other nodes to take over.
@@ -94,9 +94,9 @@ impl Administrator {
     }
 
     /// Notes a problem, and returns whether it has lasted this long. Its time then starts again.
-    fn is_due(&mut self, problem: Problem, patience: Duration) -> bool {
+    fn is_due(&mut self, problem: Problem, delay: Duration) -> bool {
         let since = *self.since.entry(problem).or_insert_with(Instant::now);
-        let is_due = since.elapsed() >= patience;
+        let is_due = since.elapsed() >= delay;
         if !is_due {
             self.seen_this_round.insert(problem);
         }
@@ -121,7 +121,7 @@ impl Administrator {
             let result = post(host, "/v1/cluster/stop-waiting", "").await;
             self.report("stop-waiting", host, result);
         }
-        if advises(status, "Restart the node") && self.is_due(Problem::ClosedReplica(host.number()), PATIENCE) {
+        if advises(status, "Restart the node") && self.is_due(Problem::ClosedReplica(host.number()), ESCALATION_DELAY) {
             self.order(host, Order::Restart);
         }
     }
@@ -137,12 +137,12 @@ impl Administrator {
         let is_member = |node| cluster.is_none_or(|(_, cluster)| cluster.nodes.iter().any(|it| it.node == node));
         let members: Vec<_> = statuses.iter().filter(|(_, status)| is_member(status.node)).collect();
         let is_advised = members.iter().any(|(_, status)| names_it(status));
-        let patience = match self.recover_after {
-            Some(patience) => patience,
+        let delay = match self.recover_after {
+            Some(delay) => delay,
             None if scene.has_faults.get() => return,
-            None => PATIENCE,
+            None => ESCALATION_DELAY,
         };
-        if !is_advised || !self.is_due(Problem::NoQuorum, patience) {
+        if !is_advised || !self.is_due(Problem::NoQuorum, delay) {
             return;
         }
 
@@ -180,8 +180,8 @@ impl Administrator {
         if is_former {
             let is_reported =
                 !member.is_reachable() && status.checks.iter().any(|it| it.is(HealthCode::NodeUnreachable));
-            let patience = if is_unattended { Duration::ZERO } else { REACTION };
-            if is_reported && self.is_due(Problem::FormerNode(member.node), patience) {
+            let delay = if is_unattended { Duration::ZERO } else { REACTION };
+            if is_reported && self.is_due(Problem::FormerNode(member.node), delay) {
                 self.scene.removing.set(Some(machine));
                 let result = remove_by_force(at, member.node).await;
                 self.scene.removing.set(None);
@@ -199,7 +199,7 @@ impl Administrator {
         let machine = host.number();
         let has_data = host.node_id().is_some();
         let is_due = if host.is_joining() {
-            self.is_due(Problem::NotJoined(machine), PATIENCE)
+            self.is_due(Problem::NotJoined(machine), ESCALATION_DELAY)
         } else {
             !has_data || host.is_removed() || self.is_due(Problem::Stranger(machine), REACTION)
         };

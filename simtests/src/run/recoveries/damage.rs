@@ -40,6 +40,8 @@ pub(super) struct Volumes {
     unmounted: BTreeMap<u64, (usize, Volume)>,
     /// By machine: the message files that have vanished under its running node, with their paths.
     vanished: BTreeMap<u64, BTreeMap<Token, String>>,
+    /// The machines that have lost their recent past, and have not run beside one that remembers it.
+    set_back: BTreeSet<u64>,
 }
 
 /// What the volumes hold besides one that is in use.
@@ -51,7 +53,12 @@ struct Rest {
 
 impl Volumes {
     pub(super) fn take_images(&mut self, scene: &Scene) {
-        for host in scene.hosts.iter().filter(|host| host.running().is_some()) {
+        let running = || scene.hosts.iter().filter(|host| host.running().is_some());
+        let has_witness = running().any(|host| !self.set_back.contains(&host.number()));
+        for host in running() {
+            if has_witness {
+                self.set_back.remove(&host.number());
+            }
             let images = self.images.entry(host.number()).or_default();
             images.push_back(host.volume());
             if images.len() > IMAGES_KEPT {
@@ -89,6 +96,13 @@ impl Volumes {
                 if !self.permit(scene, host, &damaged) {
                     return false;
                 }
+                if matches!(
+                    fault,
+                    Fault::RestoreImage { .. } | Fault::LostWrites { what: Stored::Log, .. }
+                ) {
+                    self.note_set_back(scene, host);
+                }
+                note_lost_island(scene, host, &host.volume(), Some(&damaged));
                 stop(host);
                 self.mount(host, &damaged);
                 true
@@ -124,6 +138,16 @@ impl Volumes {
             rest = self.rest(scene, host);
             rest.holdings.push(interim);
             excuse_lost(scene, &holdings(host, &original).bodies, &rest.holdings);
+        }
+    }
+
+    fn note_set_back(&mut self, scene: &Scene, host: &Host) {
+        self.set_back.insert(host.number());
+        if self.set_back.len() == scene.hosts.len() {
+            scene.trace.note("run", "forgets", "what clients have seen", &[]);
+            scene.book.count("mail.listings_forgotten");
+            scene.mail.borrow_mut().forget_listings();
+            self.set_back.clear();
         }
     }
 
@@ -194,6 +218,8 @@ impl Volumes {
             return false;
         }
         excuse_lost(scene, &holdings(host, &host.volume()).bodies, &rest.holdings);
+        self.note_set_back(scene, host);
+        note_lost_island(scene, host, &host.volume(), None);
         stop(host);
         self.wipe(host);
         true
@@ -293,6 +319,17 @@ impl Volumes {
 
 fn can_serve(host: &Host, held: &Holdings) -> bool {
     held.has_all_groups && !host.is_removed() && !host.is_joining()
+}
+
+/// Tells the oracle if a volume has a survivor's journal that the one in its place lacks.
+fn note_lost_island(scene: &Scene, host: &Host, before: &Volume, after: Option<&Volume>) {
+    let journals = |volume: &Volume| {
+        let paths = volume.disk.files().into_iter().map(|(path, _)| path);
+        BTreeSet::from_iter(paths.filter(|path| path.starts_with("islands/")))
+    };
+    if !journals(before).is_subset(&after.map(journals).unwrap_or_default()) {
+        scene.mail.borrow_mut().lose_island(host.number());
+    }
 }
 
 /// Excuses those of the messages that have no intact copy on the remaining volumes.

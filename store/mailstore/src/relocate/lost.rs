@@ -2,10 +2,12 @@
 //!
 //! The message arrives without content, and is reported as lost in its new group.
 
-use core_types::{BlobId, NodeId};
+use core_types::{BlobId, GroupId, NodeId, SiteId};
 use state::command::Receipts;
 use state::mailbox::Reader;
 use state::relocation::NewBytes;
+use state::rows::NodeRow;
+use state::{ReadError, directory};
 
 use super::Mover;
 use crate::StoreError;
@@ -45,21 +47,42 @@ impl Mover<'_> {
         Ok((NewBytes { blob, structure }, 0, receipts))
     }
 
-    /// Whether this node and every member of the old group say that they lack a blob. A silent one may have it.
+    /// Whether this node and every node that may hold a blob say that they lack it. A silent one may have it.
     async fn is_lost(&self, blob: BlobId) -> Result<bool, StoreError> {
         let inner = &self.store.inner;
-        let row = inner.directory.query(|reader| reader.group(self.from)).await;
-        let Some(row) = row.map_err(|error| StoreError::Unavailable(error.to_string()))? else {
+        let holders = inner.directory.query(|reader| possible_holders(reader, self.from));
+        let holders = holders
+            .await
+            .map_err(|error| StoreError::Unavailable(error.to_string()))?;
+        let Some(holders) = holders else {
             return Ok(false);
         };
         if inner.blobs.has(blob).await? {
             return Ok(false);
         }
-        for &node in row.voters.iter().chain(&row.learners) {
+
+        for node in holders {
             if node != inner.rpc.node() && inner.fetcher.has_on(node, &[blob]).await != Some(vec![false]) {
                 return Ok(false);
             }
         }
         Ok(true)
     }
+}
+
+/// All nodes of the sites that hold a group, since they may have files from an earlier placement. `None` while a
+/// replaced node's volume may return with more.
+fn possible_holders(reader: &directory::Reader<'_>, group: GroupId) -> Result<Option<Vec<NodeId>>, ReadError> {
+    let Some(row) = reader.group(group)? else {
+        return Ok(None);
+    };
+    if !reader.replaced_nodes()?.is_empty() {
+        return Ok(None);
+    }
+
+    let nodes = reader.nodes()?;
+    let is_member = |node: &&NodeRow| row.voters.contains(&node.node) || row.learners.contains(&node.node);
+    let sites: Vec<SiteId> = nodes.iter().filter(is_member).map(|node| node.site).collect();
+    let holders = nodes.iter().filter(|node| sites.contains(&node.site));
+    Ok(Some(holders.map(|node| node.node).collect()))
 }

@@ -3,6 +3,7 @@
 //! A client may have its MODSEQ from the other side of a partition, where the same number means other changes.
 
 use std::ops::RangeInclusive;
+use std::time::Duration;
 
 use core_types::{BoxFuture, Flags, MailboxGuid, MessageGuid, ModSeq, Uid, feature_level};
 use state::command::FlagChange;
@@ -13,6 +14,9 @@ use state::{MailboxOp, Outcome};
 use super::PAGE;
 use crate::remote::Query;
 use crate::{AccountMail, Rights, StoreError};
+
+/// How long a SELECT waits for a UID jump.
+const JUMP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The messages that a conditional change of flags left alone.
 #[derive(Debug, Default)]
@@ -53,6 +57,31 @@ impl AccountMail {
             return Ok(true);
         }
         Ok(since < row.highest_modseq && self.resync_row(row).await?.includes(since))
+    }
+
+    /// Raises UIDNEXT above the UIDs of an unmerged island, if a client has its MODSEQ from one. The client is told only
+    /// of vanished UIDs below UIDNEXT (RFC 7162 3.2.5.1), and would otherwise keep the mail of a survivor that is lost.
+    ///
+    /// Returns the mailbox's row. If the group takes no change just now, that is the old one.
+    ///
+    /// # Errors
+    /// [`StoreError`].
+    pub fn pass_island_uids(&self, row: MailboxRow, since: ModSeq) -> BoxFuture<'_, Result<MailboxRow, StoreError>> {
+        Box::pin(async move {
+            let is_lifted = !continues(ModSeq(0), since);
+            if !is_lifted || self.as_of().is_some() || self.trusts(&row, since).await? {
+                return Ok(row);
+            }
+            if self.store().groups().level().await? < feature_level::UID_JUMPS {
+                return Ok(row);
+            }
+
+            let jump = self.propose(MailboxOp::JumpUids(row.account, row.guid));
+            if !matches!(tokio::time::timeout(JUMP_TIMEOUT, jump).await, Ok(Ok(_))) {
+                return Ok(row);
+            }
+            Ok(self.mailbox(row.guid).await?.unwrap_or(row))
+        })
     }
 
     /// What the mailbox of `row` remembers of its history. That is nothing if it has forked or gone since.

@@ -3,14 +3,15 @@
 use std::time::Duration;
 
 use consensus::Consensus as _;
-use core_types::{Flags, GroupId, MailboxGuid, MailboxName, Uid};
+use core_types::{Clock as _, Flags, GroupId, MailboxGuid, MailboxName, NodeId, SiteId, Uid};
 use directory::Account;
 use mailstore::testing::TestStore;
 use mailstore::{AccountMail, StoreError};
 use state::command::FlagChange;
 use state::mailbox::Reader;
+use state::records::{DirectoryChange, Expected, REPLACED_NODE, RecordKey, Scope};
 use state::rows::{MessageRow, RelocationRow};
-use state::{DirectoryOp, MailboxOp, Refusal};
+use state::{DirectoryOp, MailboxOp, Outcome, Refusal};
 
 const MESSAGES: u8 = 40;
 
@@ -136,7 +137,7 @@ async fn an_account_that_is_to_stay_leaves_nothing_elsewhere() {
         .directory()
         .propose(DirectoryOp::RemoveAccount { account })
         .await;
-    assert!(matches!(remove, Ok(state::Outcome::Refused(Refusal::InUse(_)))));
+    assert!(matches!(remove, Ok(Outcome::Refused(Refusal::InUse(_)))));
     test.directory_op(DirectoryOp::StopRelocation { account }).await;
     test.set_available(ann.group, true);
     let stopped = RelocationRow {
@@ -346,4 +347,63 @@ async fn a_lost_message_does_not_keep_its_account_from_moving() {
     assert_eq!(after, before);
     let bytes = mail.open(&after[2]).await.unwrap().read_all(0..1000).await.unwrap();
     assert_eq!(bytes, message(2));
+}
+
+/// Adds a second node and removes it again.
+async fn removed_node(test: &TestStore) -> NodeId {
+    let site = SiteId(1);
+    let first = DirectoryOp::AddFirstNode {
+        site,
+        name: "first".to_owned(),
+        node_key: [1; 32],
+        address: "first:1".to_owned(),
+    };
+    let token = DirectoryOp::AddJoinToken {
+        token_key: [9; 32],
+        site,
+        name: "second".to_owned(),
+        expires: test.clock.now().saturating_add(1_000_000),
+    };
+    let join = DirectoryOp::JoinNode {
+        token_key: [9; 32],
+        node_key: [2; 32],
+        address: "second:1".to_owned(),
+    };
+
+    test.directory_op(first).await;
+    test.directory_op(token).await;
+    let Outcome::NodeAdded { node } = test.directory_op(join).await else {
+        panic!("no node joined");
+    };
+    test.directory_op(DirectoryOp::RemoveNode { node, forced: true }).await;
+    node
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_message_is_not_moved_as_lost_while_a_replaced_volume_may_return() {
+    let test = TestStore::new(2).await;
+    let ann = test.accounts[0].clone();
+    test.deliver(&ann, &message(0)).await;
+    test.store.blobs().flush().await.unwrap();
+    let name = inbox(&test.store.account(&ann)).await.1[0].blob.to_string();
+    let file = test.disk.paths().into_iter().find(|path| path.contains(&name));
+    test.disk.remove_at_rest(&file.unwrap());
+
+    let node = removed_node(&test).await;
+    let change = |value| DirectoryChange {
+        scope: Scope::Cluster,
+        key: RecordKey::new(REPLACED_NODE, &node.to_string()),
+        expected: Expected::Any,
+        value,
+    };
+    let directory = test.store.directory();
+    directory
+        .change_records(vec![change(Some(b"{}".to_vec()))])
+        .await
+        .unwrap();
+    let row = relocation(&test, &ann, test.accounts[1].group).await;
+    assert!(test.store.relocate(&row).await.is_err());
+
+    directory.change_records(vec![change(None)]).await.unwrap();
+    assert!(test.store.relocate(&row).await.unwrap());
 }

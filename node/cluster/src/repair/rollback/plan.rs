@@ -25,6 +25,9 @@ pub(super) struct Report {
     /// The groups that it has lately recovered from a rollback.
     pub(super) recovered: BTreeSet<GroupId>,
     pub(super) replicas: Vec<ReplicaSummary>,
+    /// Only in a node's own report: the groups in which it has long been fenced, and finds no leader.
+    #[serde(skip)]
+    pub(super) leaderless: BTreeSet<GroupId>,
 }
 
 impl Report {
@@ -154,7 +157,10 @@ impl Survey {
         let working = replicas()
             .filter(|replica| replica.condition == Condition::Working)
             .count();
-        let is_blocked = working * 2 <= voters.len() && replicas().any(ReplicaSummary::is_fenced);
+        // The reports do not show a joint configuration, in which a majority of all voters may be no quorum.
+        let is_leaderless = self.0.values().any(|report| report.leaderless.contains(&group));
+        let lacks_quorum = working * 2 <= voters.len() || is_leaderless;
+        let is_blocked = lacks_quorum && replicas().any(ReplicaSummary::is_fenced);
         // The directory assigns no UIDs.
         let reuses_uids = group != GroupId::DIRECTORY
             && self.is_rolled_back(site)
@@ -205,6 +211,7 @@ mod tests {
             outlived: BTreeSet::new(),
             checked_by: BTreeSet::new(),
             recovered: BTreeSet::new(),
+            leaderless: BTreeSet::new(),
             replicas: vec![ReplicaSummary {
                 key: GroupKey {
                     group: GroupId(1),
@@ -262,6 +269,17 @@ mod tests {
             None
         );
         assert_eq!(source(&survey(&[(Unusable, 5), (Unusable, 7), (Working, 7)])), None);
+    }
+
+    #[test]
+    fn a_fenced_voter_that_a_joint_configuration_needs_has_its_group_recovered() {
+        let joint = || {
+            let all = survey(&[(Working, 7), (Fenced, 5), (Working, 6)]);
+            with(all, 1, |report| report.is_long_running = true)
+        };
+        assert_eq!(source(&joint()), None);
+        let blocked = with(joint(), 2, |report| report.leaderless = [GroupId(1)].into());
+        assert_eq!(source(&blocked), Some(1));
     }
 
     #[test]

@@ -66,6 +66,38 @@ fn an_island_jumps_over_the_island_of_an_absent_voter() {
 }
 
 #[test]
+fn two_histories_that_jump_over_different_voters_assign_different_uids() {
+    let mut firsts = Vec::new();
+    for absent in 1..=5 {
+        let mut group = Group::with_ann().at_level(feature_level::UID_JUMPS);
+        for replica in (1..=5).map(NodeId) {
+            record(&mut group, GroupOp::AssignSlot { replica });
+            record(&mut group, GroupOp::CaughtUp { replica, index: 1 });
+        }
+        let replica = NodeId(absent);
+        record(&mut group, GroupOp::ReplicaAbsent { replica });
+        firsts.push(group.deliver(1).uid.0);
+    }
+    firsts.sort_unstable();
+    assert!(firsts.windows(2).all(|pair| pair[1] - pair[0] >= 512), "{firsts:?}");
+}
+
+#[test]
+fn a_jump_that_is_made_early_is_made_once() {
+    let mut group = group();
+    let uid_next = |group: &Group| group.reader().mailbox(INBOX).unwrap().unwrap().uid_next;
+    group.done(MailboxOp::JumpUids(ANN, INBOX));
+    assert_eq!(uid_next(&group), Uid(2));
+
+    let announced = island_uid(&group, BLOCK_UIDS);
+    record(&mut group, ABSENT);
+    group.done(MailboxOp::JumpUids(ANN, INBOX));
+    let raised = uid_next(&group);
+    assert!(raised > announced);
+    assert_eq!(group.deliver(2).uid, raised);
+}
+
+#[test]
 fn an_absence_that_has_ended_costs_nothing() {
     let mut group = group();
     record(&mut group, ABSENT);
