@@ -1,4 +1,7 @@
 //! Compares the two sides of a sync, and withholds removals if the answer looks incomplete.
+//!
+//! Disabling an account and ending a membership can be undone by the next sync. So each is withheld only if the answer
+//! looks incomplete in that very respect.
 
 mod groups;
 mod members;
@@ -19,6 +22,17 @@ pub(crate) struct Plan {
     /// They follow the other steps, which make their members.
     pub(crate) group_steps: Vec<GroupStep>,
     pub(crate) report: LdapReport,
+}
+
+/// What a sync keeps although the answer lacks it.
+#[derive(Clone, Copy)]
+struct Withheld {
+    /// The groups that are missing, with their members.
+    groups: bool,
+    /// The accounts that are missing, with their memberships.
+    missing_users: bool,
+    /// All memberships.
+    members: bool,
 }
 
 /// An account that follows its entry to a new address. Renames precede the plan, which depends on their outcome.
@@ -76,20 +90,33 @@ impl Rename {
 impl Plan {
     pub(crate) fn of(source: &LdapSource, remote: &Remote, local: &Local, options: LdapSync, now: u64) -> Self {
         let wanted = Wanted::of(source, remote, local, options.relink, now);
+        Self::compare(source, wanted, local, options)
+    }
+
+    fn compare(source: &LdapSource, wanted: Wanted, local: &Local, options: LdapSync) -> Self {
         let report = LdapReport {
             users: wanted.user_count,
             groups: wanted.group_count,
             withheld: suspicion(&wanted, local).filter(|_| !options.force),
             ..LdapReport::default()
         };
-        let (group_steps, skipped_groups) = groups::plan(source, &wanted, local, report.withheld.is_some());
+        let is_withheld = report.withheld.is_some();
+        let withheld = Withheld {
+            groups: is_withheld,
+            missing_users: is_withheld && user_loss(&wanted, local).is_suspect_for_users(),
+            members: is_withheld && groups::has_no_members(&wanted),
+        };
+        let (group_steps, skipped_groups) = groups::plan(source, &wanted, local, withheld);
         let mut plan = Self {
             steps: Vec::new(),
             group_steps,
             report,
         };
-        if plan.report.withheld.is_none() {
-            plan.removals(&wanted, local);
+        if !withheld.missing_users {
+            plan.disable_departed(&wanted, local);
+        }
+        if !is_withheld {
+            plan.remove_addresses(&wanted, local);
         }
         plan.accounts(&wanted, local);
         plan.aliases_and_lists(&wanted, local);
@@ -100,7 +127,7 @@ impl Plan {
         plan
     }
 
-    fn removals(&mut self, wanted: &Wanted, local: &Local) {
+    fn disable_departed(&mut self, wanted: &Wanted, local: &Local) {
         for (address, link) in departed(wanted, local) {
             let link = LdapLink {
                 disabled: true,
@@ -116,6 +143,9 @@ impl Plan {
                 },
             );
         }
+    }
+
+    fn remove_addresses(&mut self, wanted: &Wanted, local: &Local) {
         let claimed = wanted
             .accounts
             .keys()
@@ -274,6 +304,13 @@ fn departed<'a>(wanted: &Wanted, local: &'a Local) -> Vec<(&'a Address, &'a Ldap
         .collect()
 }
 
+fn user_loss(wanted: &Wanted, local: &Local) -> Loss {
+    Loss {
+        lost: departed(wanted, local).len(),
+        total: enabled(local).count(),
+    }
+}
+
 /// Why the answer looks incomplete. A server that hides entries or attributes from the service account reports success.
 fn suspicion(wanted: &Wanted, local: &Local) -> Option<String> {
     let is_present = |address: &Address| wanted.accounts.contains_key(address);
@@ -297,17 +334,10 @@ fn suspicion(wanted: &Wanted, local: &Local) -> Option<String> {
             }
         }
     }
-    let users = Loss {
-        lost: departed(wanted, local).len(),
-        total: enabled(local).count(),
-    };
+    let users = user_loss(wanted, local);
     let (groups, of_groups) = groups::losses(wanted, local);
     let verdicts = [
-        (
-            "users",
-            users,
-            users.exceeds(USER_LOSS_PERCENT) || users.lost > USER_LOSS_MAX || users.is_all(),
-        ),
+        ("users", users, users.is_suspect_for_users()),
         (
             "groups",
             lists,
@@ -319,7 +349,7 @@ fn suspicion(wanted: &Wanted, local: &Local) -> Option<String> {
         (
             "members of groups without an address",
             of_groups,
-            of_groups.exceeds(OTHER_LOSS_PERCENT),
+            of_groups.lost > ORDINARY_LOSS && groups::has_no_members(wanted),
         ),
     ];
     let (what, Loss { lost, total }, _) = verdicts.into_iter().find(|(_, _, is_suspect)| *is_suspect)?;
@@ -342,6 +372,10 @@ impl Loss {
         self.lost > ORDINARY_LOSS && self.lost * 100 > self.total * percent
     }
 
+    fn is_suspect_for_users(self) -> bool {
+        self.exceeds(USER_LOSS_PERCENT) || self.lost > USER_LOSS_MAX || self.is_all()
+    }
+
     fn is_all(self) -> bool {
         self.lost > 0 && self.lost == self.total
     }
@@ -359,3 +393,6 @@ const USER_LOSS_PERCENT: usize = 10;
 const USER_LOSS_MAX: usize = 100;
 /// The share of aliases, lists or list members that one sync may remove.
 const OTHER_LOSS_PERCENT: usize = 25;
+
+#[cfg(test)]
+mod tests;

@@ -10,8 +10,8 @@ use admin_api::user_groups::LdapGroup;
 use core_types::{Address, Domain};
 use directory::{UserGroupName, UserGroupSource};
 
-use super::Loss;
 use super::wanted::{DUPLICATE, NOT_ADOPTED, Wanted};
+use super::{Loss, Withheld};
 use crate::snapshot::{Local, LocalGroup};
 
 /// A group in LDAP.
@@ -44,13 +44,15 @@ impl GroupStep {
     }
 }
 
-/// The steps, and why entries are skipped. With `only_adds`, no group and no member is removed.
+/// The steps, and why entries are skipped.
 pub(super) fn plan(
     source: &LdapSource,
     wanted: &Wanted,
     local: &Local,
-    only_adds: bool,
+    withheld: Withheld,
 ) -> (Vec<GroupStep>, Vec<String>) {
+    let users = users(wanted);
+    let may_leave = |member: &str| !withheld.members && (!withheld.missing_users || users.contains(member));
     let (known, mut steps, mut skipped) = (by_entry(local), Vec::new(), Vec::new());
     let first_domain = source.domains.first().and_then(|name| Domain::parse(name).ok());
     let name_of = |entry: &str, group: &Group| match &group.address {
@@ -66,12 +68,12 @@ pub(super) fn plan(
     let (mut freed, mut claimed) = (BTreeSet::new(), BTreeSet::new());
     for (entry, old) in &known {
         let name = &old.group.name;
-        if only_adds || wanted.groups.contains_key(*entry) {
+        if withheld.groups || wanted.groups.contains_key(*entry) {
             continue;
         }
         if old.has_shares && !names.contains(&name.folded()) {
             // The entry may come back, as after a wrong filter. Nobody could tell what had been shared with it.
-            steps.extend(step(entry, name, Some(old), &BTreeSet::new(), false));
+            steps.extend(step(entry, name, Some(old), &BTreeSet::new(), &may_leave));
         } else {
             freed.insert(name.folded());
             steps.insert(0, GroupStep::Remove(name.to_string()));
@@ -106,16 +108,25 @@ pub(super) fn plan(
         );
         // A group that cannot get its new name still gains and loses members.
         if let Some(name) = name.ok().or_else(|| old.map(|old| old.group.name.clone())) {
-            steps.extend(step(entry, &name, old, &group.members, only_adds));
+            steps.extend(step(entry, &name, old, &group.members, &may_leave));
         }
     }
     (steps, skipped)
 }
 
+/// Whether no group of the answer has a member, as when the server hides that attribute.
+pub(super) fn has_no_members(wanted: &Wanted) -> bool {
+    wanted.groups.values().all(|group| group.members.is_empty())
+}
+
+fn users(wanted: &Wanted) -> BTreeSet<String> {
+    wanted.accounts.keys().map(ToString::to_string).collect()
+}
+
 /// How many groups, and how many members who are still users, the answer lacks. Those with a list are counted there.
 pub(super) fn losses(wanted: &Wanted, local: &Local) -> (Loss, Loss) {
     let (mut groups, mut members) = (Loss::default(), Loss::default());
-    let users = BTreeSet::from_iter(wanted.accounts.keys().map(ToString::to_string));
+    let users = users(wanted);
     for (entry, old) in by_entry(local) {
         let has_list = old
             .group
@@ -165,7 +176,7 @@ fn step(
     name: &UserGroupName,
     old: Option<&LocalGroup>,
     members: &BTreeSet<String>,
-    only_adds: bool,
+    may_leave: &dyn Fn(&str) -> bool,
 ) -> Option<GroupStep> {
     let none = BTreeSet::new();
     let current = old.map_or(&none, |old| &old.members);
@@ -174,7 +185,11 @@ fn step(
         entry: entry.to_owned(),
         previous: old.map(|old| old.group.name.to_string()),
         add: members.difference(current).cloned().collect(),
-        remove: current.difference(members).filter(|_| !only_adds).cloned().collect(),
+        remove: current
+            .difference(members)
+            .filter(|member| may_leave(member))
+            .cloned()
+            .collect(),
     };
     let is_same = old.is_some_and(|old| old.group.name == *name && old.group.ldap_entry == entry);
     (!is_same || !group.add.is_empty() || !group.remove.is_empty()).then_some(GroupStep::Set(group))
