@@ -11,8 +11,8 @@ use axum::extract::{Path, State};
 use core_types::{GroupId, feature_level};
 use directory::Account;
 use identity::tenants;
-use mailstore::StoreError;
 use mailstore::acl::Grantee;
+use mailstore::{AccountMail, Rights, StoreError};
 
 use crate::accounts::transfer::Plan;
 use crate::accounts::{addresses, meetings, shares};
@@ -64,6 +64,7 @@ pub(crate) async fn hand_over(
     let Json(()) = addresses::set_forwarding(State(context.clone()), Path(address), Body(forwarding)).await?;
     mail.hand_over(&successor, rights).await?;
     context.groupware.hand_over(leaver, &successor).await?;
+    pass_on_earlier_leavers(&context, &mail, &successor, rights).await?;
     match (plan, request.meetings) {
         (Some(plan), _) => plan.start(&context).await?,
         (None, Some(Meetings::Pass)) => {
@@ -73,6 +74,36 @@ pub(crate) async fn hand_over(
         (None, None) => {}
     }
     shares::subscribe_all(&context, mail.account(), &[Grantee::User(successor)], None).await
+}
+
+/// Gives the successor the disabled accounts that were handed over to the leaver, which nobody could read otherwise.
+async fn pass_on_earlier_leavers(
+    context: &Context,
+    leaver: &AccountMail,
+    successor: &Account,
+    rights: Rights,
+) -> Result<(), AdminError> {
+    for owner in leaver.whole_accounts().await? {
+        if !context.store.directory().access(owner.id).await?.disabled {
+            continue;
+        }
+        let mail = context.store.account(&owner);
+        let shares = mail.shares().await?;
+        let handed_to = |user: &Account| {
+            let found = shares
+                .iter()
+                .find(|(grantee, share)| grantee.is(user) && share.is_handover);
+            found.map(|(_, share)| share.all)
+        };
+        let (Some(held), None) = (handed_to(leaver.account()), handed_to(successor)) else {
+            continue;
+        };
+
+        mail.hand_over(successor, held & rights).await?;
+        context.groupware.hand_over(&owner, successor).await?;
+        let Json(_) = shares::subscribe_all(context, &owner, &[Grantee::User(successor.clone())], None).await?;
+    }
+    Ok(())
 }
 
 async fn find_successor(context: &Context, leaver: &Account, address: &str) -> Result<Account, AdminError> {
@@ -94,9 +125,14 @@ async fn find_successor(context: &Context, leaver: &Account, address: &str) -> R
 
 #[cfg(test)]
 mod tests {
+    use admin_api::service_policy::ServiceChange;
+    use core_types::Domain;
     use directory::Recipient;
+    use state::DirectoryOp;
 
     use super::*;
+    use crate::policies::services;
+    use crate::request::drive::files_of;
     use crate::testing::site;
 
     #[tokio::test]
@@ -159,5 +195,63 @@ mod tests {
         mail.unshare(&Grantee::User(ann.clone())).await.unwrap();
         assert!(test.store.account(&ann).mounts().await.unwrap().is_empty());
         assert!(lists(&ann).await.is_empty());
+    }
+
+    async fn pass(context: &Context, leaver: &Account, successor: &Account, transfers: bool) -> Result<(), Kind> {
+        let request = Handover {
+            successor: successor.address.to_string(),
+            rights: "read".to_owned(),
+            keep_copy: false,
+            transfer_to: transfers.then(|| successor.address.to_string()),
+            meetings: None,
+        };
+        let changed = hand_over(State(context.clone()), Path(leaver.address.to_string()), Body(request)).await;
+        changed.map(drop).map_err(|error| error.kind)
+    }
+
+    #[tokio::test]
+    async fn a_successor_who_leaves_passes_on_the_earlier_leavers_and_nothing_else() {
+        let (test, context, _) = site().await;
+        let ann = test.add_account("ann@example.test", None).await;
+        let bob = test.add_account("bob@example.test", None).await;
+        let cid = test.add_account("cid@example.test", None).await;
+        let returned = test.add_account("dan@example.test", None).await;
+        pass(&context, &ann, &bob, false).await.unwrap();
+        pass(&context, &returned, &bob, false).await.unwrap();
+        let enable = AccessChange {
+            disabled: Some(false),
+            restrictions: None,
+        };
+        let enabled = access::change(State(context.clone()), Path(returned.address.to_string()), Body(enable));
+        let Json(()) = enabled.await.unwrap();
+
+        pass(&context, &bob, &cid, false).await.unwrap();
+
+        assert_eq!(test.store.account(&cid).whole_accounts().await.unwrap().len(), 2);
+        let on_ann = context.groupware.account_rights(&cid, &ann).await.unwrap();
+        assert_eq!(on_ann, Some(groupware::Rights::Read));
+        assert_eq!(context.groupware.account_rights(&cid, &returned).await.unwrap(), None);
+    }
+
+    #[tokio::test]
+    async fn files_are_not_transferred_to_a_domain_that_has_none() {
+        let (test, context, _) = site().await;
+        let domain = Domain::parse("other.test").unwrap();
+        test.directory_op(DirectoryOp::AddDomain { domain }).await;
+        let mut change = ServiceChange::default();
+        change.set.files = Some(false);
+        let changed = services::set_for_domain(State(context.clone()), Path("other.test".to_owned()), Body(change));
+        let Json(()) = changed.await.unwrap();
+        let leaver = test.accounts[0].clone();
+        let heir = test.add_account("ann@other.test", None).await;
+        let folder = files::Path::parse("Plans").unwrap();
+        files_of(&context)
+            .unchecked(&leaver)
+            .create_folder(&folder)
+            .await
+            .unwrap();
+
+        assert_eq!(pass(&context, &leaver, &heir, true).await, Err(Kind::NotAllowed));
+        assert!(!test.store.directory().access(leaver.id).await.unwrap().disabled);
     }
 }

@@ -131,12 +131,33 @@ pub(crate) async fn add_mailbox(State(context): State<Context>, Body(request): B
     Ok(finished)
 }
 
+/// Parses the name of an access level, or letters. Letters that could be a word need [`LETTERS_MARK`].
 pub(crate) fn parse_rights(text: &str) -> Result<Rights, AdminError> {
-    let rights = Rights::parse(trim(text)).filter(|rights| *rights != Rights::NONE);
+    let text = trim(text);
+    let level = api::ACCESS_LEVELS
+        .iter()
+        .find(|(name, _)| name.eq_ignore_ascii_case(text));
+    let letters = match level {
+        Some((_, letters)) => Some(*letters),
+        None => text
+            .strip_prefix(LETTERS_MARK)
+            .or_else(|| is_no_word(text).then_some(text)),
+    };
+
+    let rights = letters.and_then(Rights::parse).filter(|rights| *rights != Rights::NONE);
     rights.ok_or_else(|| {
-        let text = format!("{text:?} are not rights: give letters of {}", Rights::ALL);
+        let text = format!(
+            "{text:?} are not rights: give read, write or full, or {LETTERS_MARK} followed by letters of {}",
+            Rights::ALL
+        );
         AdminError::new(Kind::Usage, text)
     })
+}
+
+/// Whether letters are written as servers list them, or cannot be pronounced.
+fn is_no_word(letters: &str) -> bool {
+    let is_in_order = Rights::parse(letters).is_some_and(|rights| rights.to_string() == letters);
+    is_in_order || letters.starts_with("lr") || letters.starts_with("rl") || !letters.contains(['a', 'e', 'i'])
 }
 
 /// Subscribes new grantees, and describes the owner's shares.
@@ -289,6 +310,8 @@ async fn describe(
     Ok(described)
 }
 
+/// Precedes letters of rights in any order.
+const LETTERS_MARK: &str = "letters:";
 /// Accounts that are read at once.
 const PAGE: usize = 1000;
 /// How long a new share waits for its users' subscriptions.
@@ -356,5 +379,26 @@ mod tests {
         // Revoking does not need the owner's group.
         test.set_available(test.accounts[0].group, false);
         assert!(revoke("ann@example.test", None).await.unwrap().is_empty());
+    }
+
+    #[test]
+    fn a_word_is_never_read_as_letters() {
+        let parsed = |text| parse_rights(text).ok().map(|rights| rights.to_string());
+        for word in [
+            "reader", "writer", "edit", "delete", "all", "list", "create", "letters:",
+        ] {
+            assert_eq!(parsed(word), None, "{word}");
+        }
+        for (text, letters) in [
+            ("read", "lr"),
+            ("Write", "lrswipkxte"),
+            ("full", "lrswipkxtea"),
+            ("rl", "lr"),
+            ("lia", "lia"),
+            ("lrwstipekxacd", "lrswipkxtea"),
+            ("letters:read", "rtea"),
+        ] {
+            assert_eq!(parsed(text).as_deref(), Some(letters), "{text}");
+        }
     }
 }

@@ -168,6 +168,9 @@ impl Plan {
             );
             return Err(AdminError::new(Kind::NotAllowed, text));
         }
+        if owned.files + owned.folders > 0 {
+            plan.check_file_service(context).await?;
+        }
         let home = context.groupware.unchecked(heir).await?;
         if let Err(groupware::Error::Limit(what)) = home.check_room_for(collections).await {
             let text = format!("{} would have too many {what}: choose another account", heir.address);
@@ -176,6 +179,23 @@ impl Plan {
         plan.check_quota(home.quota().await?, owned.bytes)?;
         plan.total = owned.files + owned.objects;
         Ok(Some(plan))
+    }
+
+    /// Refuses to move files out of everybody's reach.
+    async fn check_file_service(&self, context: &Context) -> Result<(), AdminError> {
+        let directory = context.store.directory();
+        let domain = &self.heir.address.domain;
+        let of_leaver = directory.service_rules(&self.leaver.address.domain).await?;
+        let of_heir = directory.service_rules(domain).await?;
+        if of_heir.files != Some(false) || of_leaver.files == Some(false) {
+            return Ok(());
+        }
+        let text = format!(
+            "nobody could reach the files of {}, because files are off for {domain}: choose another account, or run \
+             `everpost policy set --domain {domain} --files on`",
+            self.leaver.address
+        );
+        Err(AdminError::new(Kind::NotAllowed, text))
     }
 
     fn check_quota(&self, quota: state::mailbox::Quota, bytes: u64) -> Result<(), AdminError> {

@@ -40,7 +40,7 @@ impl Session {
         });
         let rest = match request.transfer_to {
             Some(_) => " and has its mailboxes under Shared",
-            None => ", has its mailboxes under Shared, and sees its calendars and contacts",
+            None => ", has its mailboxes under Shared, and sees its calendars, contacts and files",
         };
         say(format!(
             "account {leaver} disabled; {successor} gets its new mail{rest}"
