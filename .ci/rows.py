@@ -61,7 +61,11 @@ def network_test(name: str) -> Step:
 
 
 def split(step: Step, **selections: str) -> list[Step]:
-    """Divides a pytest step by `-k` expressions. A case runs in the first part that selects it, or else in the rest."""
+    """Divides a pytest step by `-k` expressions. A case runs in the first part that selects it, or else in the rest.
+
+    The step's name still selects all of its parts.
+    """
+    step = replace(step, parts=(step.name,))
     parts = []
     earlier: list[str] = []
     for name, selection in selections.items():
@@ -89,7 +93,7 @@ def exactly(steps: Sequence[Step], *names: str) -> list[Step]:
         variants = [step for step in steps if step.name == name or step.name.startswith(f"{name}-")]
         assert variants, f"there is no step {name}"
         selected += [step for step in variants if step.load == Load.SHARED]
-    return [replace(step, name=f"{step.name}-exact", load=QUIET) for step in selected]
+    return [replace(step, name=f"{step.name}-exact", load=QUIET, parts=()) for step in selected]
 
 
 def measure(program: str, minutes: int, variant: str = "", needs: Sequence[str] = ()) -> Step:

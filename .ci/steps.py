@@ -462,7 +462,7 @@ ONLY_IF_NAMED = {
 }
 
 STEPS = [
-    replace(step, parts=(part, "all", *whole))
+    replace(step, parts=(part, "all", *whole, *step.parts))
     for table, whole in ((DEFAULT, ["default"]), (SOAK, ["soak"]), (ONLY_IF_NAMED, []))
     for part, steps in table.items()
     for step in steps
