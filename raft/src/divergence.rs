@@ -7,7 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use core_types::{Batch, Disk, DiskError, KvEngine, NodeId};
+use core_types::{Batch, Disk, DiskError, GroupId, KvEngine, NodeId};
 use openraft::EntryPayload;
 use state::history::{self, History, Run};
 use state::{GroupOp, MemoryEngine, Op, Overlay};
@@ -44,9 +44,12 @@ impl Inner {
             Ok(Some(run)) => run,
             Ok(None) => return Ok(()),
             Err(error) => {
-                // A state that cannot be read cannot be merged either, but its blobs can be salvaged.
+                // A state that cannot be read cannot be merged either, but a mailbox group's blobs can be salvaged.
                 tracing::warn!(group = key.group.0, %error, "cannot read the history of the failed replica");
-                return Ok(self.keep_unreferenced_blobs().await.map_err(OpenError::from)?);
+                if key.group != GroupId::DIRECTORY {
+                    self.keep_unreferenced_blobs().await.map_err(OpenError::from)?;
+                }
+                return Ok(());
             }
         };
 
