@@ -40,8 +40,9 @@ def test_corrupt_log(site):
         site.kill(1, 2)
     shutil.rmtree(directory / "index")
     (site.dir / "index").rename(directory / "index")
-    with open(min((directory / "log").glob("*.seg")), "r+b") as segment:
-        segment.write(bytes(32))
+    # What can still be read of a log is merged, so nothing of it is left.
+    for segment in (directory / "log").glob("*.seg"):
+        segment.write_bytes(bytes(segment.stat().st_size))
     site.ask(3, "cluster", "recover", "--yes")
     site.restart(1, timeout=120)
 
