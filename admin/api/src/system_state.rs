@@ -78,10 +78,7 @@ impl SystemState {
     }
 }
 
-/// The kinds of an account's records beside its mail that can let others read or get its data.
-pub const GRANT_KINDS: [&str; 4] = ["file-grant", "groupware-sharing", "sieve-script", "sieve-state"];
-
-/// Identifies a record of [`GRANT_KINDS`] with its content.
+/// Identifies a record that gives access, with its content.
 #[must_use]
 pub fn grant_digest(kind: &str, name: &str, value: &[u8]) -> String {
     let hash = core_types::BlobId::of(&[kind.as_bytes(), name.as_bytes(), value].join(&0));

@@ -2,12 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use admin_api::system_state::{GRANT_KINDS, grant_digest};
+use admin_api::system_state::grant_digest;
 use admin_error::{AdminError, Kind};
 use axum::Json;
 use axum::extract::{Path, State};
 use core_types::limits::RECORDS_PER_PAGE_MAX;
 use mailstore::{AccountMail, StoreError};
+use record_kinds::Home;
 use state::{DirectoryOp, MailboxOp};
 
 use crate::accounts::{aliases, lost_group, meetings, transfer};
@@ -71,7 +72,8 @@ pub(crate) async fn remove_account(State(context): State<Context>, Path(address)
 async fn grant_digests(mail: &AccountMail) -> Result<BTreeSet<String>, StoreError> {
     mail.sync().await?;
     let mut digests = BTreeSet::new();
-    for kind in GRANT_KINDS {
+    let grants = record_kinds::all().filter(|kind| kind.home == Home::Mailbox && kind.gives_access());
+    for kind in grants.map(|kind| kind.name).collect::<Vec<_>>() {
         let (mut after, mut more) = (None::<String>, true);
         while more {
             let page = mail.records(kind, "", after.as_deref(), RECORDS_PER_PAGE_MAX).await?;

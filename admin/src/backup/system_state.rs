@@ -9,9 +9,9 @@ use admin_error::{AdminError, Kind};
 use axum::Json;
 use axum::extract::{Path, State};
 use core_types::{AccountId, BlobId, GroupId, QueueId, feature_level, hex};
-use files::backup::{SEPARATE_KINDS, is_saved};
+use files::backup::is_saved;
 use futures_util::{StreamExt, stream};
-use groupware::records::{COLLECTION, LOCK, OBJECT, hash};
+use groupware::records::hash;
 use mailstore::retention::{DELETED_COLLECTION, DELETED_OBJECT, Held, read_holds};
 use mailstore::{AccountMail, MessageBytes, StoreError};
 use serde::{Deserialize, Serialize};
@@ -23,7 +23,6 @@ use state::rows::{Credential, DirectoryAccountRow, QueueEntry};
 use crate::accounts::addresses::POSTINGS;
 use crate::backup::failure::failed;
 use crate::backup::outages::{all_groups, probe, sync_replica};
-use crate::changes::versions::LEASE_KIND;
 use crate::request::account::{find_account, login_of, stored_address};
 use crate::request::context::Context;
 use crate::request::group_requests::{GroupRequest, ask, fit_response, invalid, site_groups};
@@ -210,9 +209,7 @@ fn records(reader: &Reader<'_>, scope: &Scope) -> Result<Vec<StoredRecord>, Read
         value: RecordValue::new(change.value.unwrap_or_default()),
     };
     let mut records = reader.export_records(scope)?;
-    // The audit log is read in pages, which backups share.
-    records.retain(|record| ![audit::RECORD_KIND, LEASE_KIND].contains(&record.key.kind.as_str()));
-    records.retain(|record| !directory::cluster_keys::NOT_BACKED_UP.contains(&record.key.kind.as_str()));
+    records.retain(|record| is_listed(&record.key.kind));
     Ok(records.into_iter().map(stored).collect())
 }
 
@@ -223,13 +220,7 @@ pub(crate) async fn account_records(
     let row = find_account(&context, &stored_address(&context, &address).await?).await?;
     let mail = context.store.account(&login_of(&row));
     mail.sync().await?;
-    // Calendars and address books are read in pages, and deleted ones only under a legal hold.
-    // A restore derives the locations of shared files again, but the released route lists them.
-    let is_wanted = |kind: &str| {
-        let is_listed = is_backed_up(kind) || kind == files::records::LOCATION;
-        is_listed && !is_deleted(kind) && ![COLLECTION, OBJECT].contains(&kind)
-    };
-    let records = read_records(&mail, is_wanted).await?;
+    let records = read_records(&mail, is_listed).await?;
     Ok(Json(AccountRecords { records }))
 }
 
@@ -248,12 +239,13 @@ pub(super) async fn read_records(
     Ok(records)
 }
 
-/// Whether account records of a kind are backed up and restored as they are. A restored outbox would send mail that
-/// has since been sent. Uploads are temporary, and too large for one response. Files are read in pages.
+fn is_listed(kind: &str) -> bool {
+    record_kinds::find(kind).is_none_or(record_kinds::Kind::is_listed_for_backup)
+}
+
+/// Whether account records of a kind are backed up and restored as they are.
 pub(super) fn is_backed_up(kind: &str) -> bool {
-    !kind.starts_with("outbox")
-        && !["jmap-state", "jmap-upload", state::records::MESSAGE_READS, LOCK].contains(&kind)
-        && !SEPARATE_KINDS.contains(&kind)
+    record_kinds::find(kind).is_none_or(record_kinds::Kind::is_backed_up_unchanged)
 }
 
 /// What a backup holds of the first of these records of files. Only an empty list gives no cursor.

@@ -27,7 +27,7 @@ use crate::request::context::Context;
 use crate::request::json::{Answer, Body};
 
 /// The kind of the cluster's records that are leases.
-pub(crate) const LEASE_KIND: &str = "edit-lease";
+const LEASE_KIND: &str = "edit-lease";
 
 pub(crate) async fn show(State(context): State<Context>, Body(request): Body<ObjectName>) -> Answer<ObjectVersion> {
     let owner = Owner::of(request.kind);

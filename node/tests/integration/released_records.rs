@@ -240,6 +240,11 @@ impl Records {
     }
 
     fn register(&mut self, name: &str) -> String {
+        let kind = name.split('.').next().unwrap();
+        assert!(
+            record_kinds::find(kind).is_some(),
+            "declare the kind {kind} in store/kinds"
+        );
         let name = format!("records/{name}");
         assert!(self.fixtures.insert(name.clone()), "two types use the fixture {name}");
         name

@@ -12,9 +12,6 @@ use state::rows::{JoinTokenRow, NodeRow};
 
 use crate::{RecordType, Typed};
 
-/// The kinds that a backup leaves out. A restored cluster has an authority, nodes and sessions of its own.
-pub const NOT_BACKED_UP: [&str; 3] = [AuthorityKey::KIND, MemberKey::KIND, SessionKey::KIND];
-
 /// The certificate authority.
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub struct AuthorityKey {

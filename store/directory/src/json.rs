@@ -11,7 +11,7 @@ use state::records::{DirectoryChange, Expected, MergePolicy, RecordKey, Scope, V
 
 /// A struct that is stored as the records of one kind. Structs nested in it need `#[serde(default)]`.
 pub trait RecordType: Serialize + DeserializeOwned + Default {
-    /// The kind. It never changes once it is released.
+    /// The kind, which [`record_kinds`] must declare. It never changes once it is released.
     const KIND: &'static str;
     /// How an account's record is merged. Directory records always need a quorum.
     const POLICY: MergePolicy;
@@ -46,6 +46,7 @@ impl<T: RecordType> Typed<T> {
     /// # Errors
     /// [`JsonError`].
     pub fn decode(name: &str, record: Option<(Version, &[u8])>) -> Result<Self, JsonError> {
+        const { assert!(record_kinds::find(T::KIND).is_some(), "declare the kind in store/kinds") };
         let key = RecordKey::new(T::KIND, name);
         let decode = || {
             let (stored, complete) =
@@ -167,7 +168,7 @@ mod tests {
     }
 
     impl RecordType for Identities {
-        const KIND: &'static str = "identities";
+        const KIND: &'static str = "jmap-identity";
         const POLICY: MergePolicy = MergePolicy::IslandWins;
     }
 
@@ -192,7 +193,7 @@ mod tests {
     fn an_invalid_value_is_an_error_that_does_not_quote_it() {
         for text in ["", "{", "7", r#"{"count": "secret"}"#, &"[".repeat(100_000)] {
             let error = decode(text).unwrap_err().to_string();
-            assert!(error.contains("identities") && !error.contains("secret"), "{error}");
+            assert!(error.contains("jmap-identity") && !error.contains("secret"), "{error}");
         }
     }
 }

@@ -14,30 +14,12 @@ use state::records::{Expected, Reader, Record, RecordKey, Value};
 use crate::batch::Batch;
 use crate::locks::Change;
 use crate::records::{
-    CHUNK, DELETED, DELETED_ITEM, DeletedItem, ENTRY, FENCE, FILE, FOLDER, LOCATION, LOCKS, NAME_GUARD, OWNERS, Origin,
-    PLACE, Place, ROLLBACKS, SAVES, STAMP, UPLOAD, decode, parse_name,
+    DELETED, DELETED_ITEM, DeletedItem, ENTRY, FENCE, FILE, FOLDER, Origin, PLACE, Place, UPLOAD, decode, parse_name,
 };
 use crate::{Boxed, Drive, Entry, Error, Item, Path, RESTORED, Result};
 
 /// A file or folder in a backup.
 pub type Saved = DeletedItem;
-
-/// The kinds that must not be read or written with an account's other records: they are large, temporary or derived.
-pub const SEPARATE_KINDS: [&str; 13] = [
-    OWNERS,
-    NAME_GUARD,
-    ROLLBACKS,
-    STAMP,
-    ENTRY,
-    CHUNK,
-    DELETED,
-    DELETED_ITEM,
-    UPLOAD,
-    LOCKS,
-    LOCATION,
-    PLACE,
-    SAVES,
-];
 
 /// Whether a backup holds a record of the kind [`ENTRY`], [`DELETED`] or [`DELETED_ITEM`].
 #[must_use]

@@ -2,45 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use record_kinds::Home;
 use state::records::{Record, RecordKey};
 
 use crate::remote::Query;
 use crate::{AccountMail, StoreError};
-
-/// The kinds that are read from another node below feature level 6, where it cannot list them.
-const KINDS: &[&str] = &[
-    "delivery-ids",
-    "groupware-collection",
-    "groupware-deleted-collection",
-    "groupware-deleted-object",
-    "groupware-import",
-    "groupware-import-object",
-    "groupware-lock",
-    "groupware-object",
-    "groupware-sharing",
-    "groupware-subscription",
-    "groupware-view",
-    "import-state",
-    "itip-canceled",
-    "itip-received",
-    "jmap-identity",
-    "jmap-mailbox",
-    "jmap-push",
-    "jmap-setting",
-    "jmap-upload",
-    "metadata",
-    "oidc-codes",
-    "pop3-uidl",
-    "preferences",
-    "sieve-import",
-    "sieve-script",
-    "sieve-state",
-    "snooze",
-    "snooze-returns",
-    "spam-model",
-    "urlauth-key",
-    "webdav-login",
-];
 
 impl AccountMail {
     /// The records of all kinds, by key.
@@ -54,7 +20,8 @@ impl AccountMail {
         let mut all = Vec::new();
         let kinds = match self.is_local() || self.store().has_partial_replication().await {
             true => self.record_kinds().await?,
-            false => KINDS.iter().map(ToString::to_string).collect(),
+            // Below feature level 6, another node cannot list them.
+            false => declared_kinds(),
         };
         for kind in &kinds {
             let (mut after, mut more) = (None::<String>, is_wanted(kind));
@@ -72,4 +39,9 @@ impl AccountMail {
         self.look(Query::RecordKinds, |reader| reader.records(self.account().id).kinds())
             .await
     }
+}
+
+fn declared_kinds() -> BTreeSet<String> {
+    let kinds = record_kinds::all().filter(|kind| kind.home == Home::Mailbox);
+    kinds.map(|kind| kind.name.to_owned()).collect()
 }

@@ -27,6 +27,7 @@ const LAYERS: &[(&str, u32)] = &[
     ("core_types", 0),
     ("base2histogram", 0),
     ("xml", 0),
+    ("record_kinds", 0),
     ("fixtures", 1),
     ("state", 1),
     ("mime", 1),

@@ -3,13 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use admin_api::system_state::{AccountState, StoredRecord, SystemState};
-use directory::RecordType;
-use directory::user_groups::MEMBER_OF;
-use identity::recovery::Recovery;
+use record_kinds::Right;
 use serde::Deserialize;
-use state::directory::logins::{ACCESS_KIND, APP_PASSWORD_KIND, IMPORTED_KIND, SCRAM_KIND};
 use state::rows::{Credential, DirectoryAccountRow, Forwarding};
 
+use super::grants::gives_access;
 use super::identity::first_id;
 
 /// What the cluster has kept of removed accounts, by their first ids. An address may have had other holders.
@@ -64,11 +62,11 @@ impl Removals {
         let address = &account.address;
         notes.push(format!("The account {address} is created, with its old password."));
         let id = first_id(&account.records).unwrap_or_else(|| account.id.clone());
-        let is_right = |record: &StoredRecord| RIGHT_KINDS.contains(&record.kind.as_str());
         if let Some(removal) = self.0.remove(&id) {
-            let is_replaced = |record: &StoredRecord| LOGIN_KINDS.contains(&record.kind.as_str()) || is_right(record);
-            account.records.retain(|record| !is_replaced(record));
-            account.records.extend(removal.records.into_iter().filter(is_replaced));
+            account.records.retain(|record| !affects_access(record));
+            account
+                .records
+                .extend(removal.records.into_iter().filter(affects_access));
             account.password_hash = match removal.row.credential {
                 Credential::Password(hash) => Some(hash),
                 Credential::None => None,
@@ -84,9 +82,7 @@ impl Removals {
         if !is_same_cluster {
             return None;
         }
-        account
-            .records
-            .retain(|record| ![APP_PASSWORD_KIND, Recovery::KIND].contains(&record.kind.as_str()) && !is_right(record));
+        account.records.retain(|record| !gives_access(record));
         account.forward_to.clear();
         notes.push(format!(
             "The last credentials of {address} are no longer known, so it gets no app passwords, shares, send-as rights, \
@@ -96,20 +92,9 @@ impl Removals {
     }
 }
 
-/// The kinds of an account's records that decide who logs in.
-const LOGIN_KINDS: &[&str] = &[
-    ACCESS_KIND,
-    APP_PASSWORD_KIND,
-    IMPORTED_KIND,
-    Recovery::KIND,
-    SCRAM_KIND,
-    "account-policy",
-    "ldap-entry",
-    "ldap-password",
-    "login-state",
-    "second-factor-on",
-    "web-login",
-];
+fn affects_access(record: &StoredRecord) -> bool {
+    record_kinds::find(&record.kind).is_some_and(|kind| kind.right != Right::NoRight)
+}
 
-/// The kinds of an account's directory records that grant something to it or to others.
-const RIGHT_KINDS: &[&str] = &["forwarding-author", MEMBER_OF, "send-as", "share"];
+#[cfg(test)]
+mod tests;

@@ -8,9 +8,10 @@ use admin_api::system_state::{
 use admin_client::output::visible;
 use admin_client::system_state::write;
 use admin_client::{Exit, Failure};
-use directory::{Bookers, Grantee, GranteeId, RecordType};
-use files::records::{GRANT, LINK};
-use groupware::records::{self, SHARING, Sharing, VIEW};
+use directory::{Grantee, GranteeId};
+use files::records::GRANT;
+use groupware::records::{self, SHARING, Sharing};
+use record_kinds::Restore;
 use serde::{Deserialize, Serialize};
 use state::records::Scope;
 
@@ -123,7 +124,7 @@ pub(super) async fn begin(job: &Job, plan: &Plan) -> Result<Identities, Failure>
 
 /// Pauses a migration or a collector. A trial restore must not copy from another server, or change it, on its own.
 fn pause(stored: StoredRecord) -> StoredRecord {
-    let is_paused = [MIGRATION, COLLECTOR].contains(&stored.kind.as_str());
+    let is_paused = restore_of(&stored) == Restore::Paused;
     let settings = is_paused.then(|| serde_json::from_slice(&stored.value.bytes()?).ok());
     let Some(serde_json::Value::Object(mut settings)) = settings.flatten() else {
         return stored;
@@ -177,8 +178,6 @@ pub(super) async fn finish_account(
                 step(job, RestoreStep::Records(holder, vec![pointer])).await?;
             }
         }
-        // The URL of a link has the account's old id.
-        in_group.retain(|record| record.kind != LINK);
         for record in in_directory.iter_mut().chain(&mut in_group) {
             renumber(record, identities, mailbox_guids);
         }
@@ -240,10 +239,7 @@ pub(super) async fn write_records(
     owner: RecordOwner,
     mut records: Vec<StoredRecord>,
 ) -> Result<(), Failure> {
-    records.retain(|record| {
-        let kind = record.kind.as_str();
-        !LEFT_OUT.contains(&kind) && (plan.is_whole || ![SHARED_BY, records::SHARED_BY].contains(&kind))
-    });
+    records.retain(|record| record_kinds::find(&record.kind).is_none_or(|kind| kind.is_restored(plan.is_whole)));
     for batch in record_batches(records) {
         step(job, RestoreStep::Records(owner.clone(), batch)).await?;
     }
@@ -306,12 +302,17 @@ fn renumber(record: &mut StoredRecord, identities: &Identities, mailbox_guids: &
         }
         replaced
     };
-    if [SHARE, VIEW, GRANT, "metadata", "urlauth-key"].contains(&record.kind.as_str()) {
+    let restore = restore_of(record);
+    if matches!(restore, Restore::NewIdsInName | Restore::NewIds) {
         record.name = replace(&record.name);
     }
-    if let (SHARE | SHARING | Bookers::KIND, RecordValue::Text(json)) = (record.kind.as_str(), &mut record.value) {
+    if let (Restore::NewIdsInValue | Restore::NewIds, RecordValue::Text(json)) = (restore, &mut record.value) {
         *json = replace(json);
     }
+}
+
+fn restore_of(record: &StoredRecord) -> Restore {
+    record_kinds::find(&record.kind).map_or(Restore::AsStored, |kind| kind.restore)
 }
 
 fn record(kind: &str, name: &str, value: Vec<u8>) -> StoredRecord {
@@ -332,37 +333,6 @@ pub(super) const MIGRATION: &str = "migration";
 const PROGRESS: &str = "restore";
 const SHARE: &str = "share";
 const SHARED_BY: &str = "shared-by";
-/// The kinds of records that describe the old cluster's nodes, groups, clocks and backups.
-const LEFT_OUT: &[&str] = &[
-    "acme-lease",
-    "acme-node",
-    "added-groups",
-    "backup",
-    "daily-report",
-    "edges",
-    "expiry-clock",
-    "front-only",
-    "hold-clock",
-    "job-targets",
-    // Without it, no sync creates accounts that are still to be restored.
-    "ldap-sync",
-    "login-flow",
-    "migration-lease",
-    "node-addresses",
-    "node-profile",
-    "parent-servers",
-    // The load of their messages writes these again.
-    "pop3-uidl",
-    state::delivered_to::KIND,
-    "purge",
-    "purge-progress",
-    "removed-account",
-    "removed-record",
-    "replaced-node",
-    // A transfer compares record versions, which a restore does not keep.
-    "transfer",
-    PROGRESS,
-];
 /// The records of one step. With one more of the largest inline size they fit a log entry.
 const BATCH_BYTES: usize = 256 * 1024;
 /// What a record counts beside its name and value. It keeps a step below `RECORDS_PER_OP_MAX`.

@@ -2,15 +2,20 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use admin_api::system_state::{DomainState, GRANT_KINDS, RecordValue, StoredRecord, domain_of, grant_digest};
+use admin_api::system_state::{DomainState, RecordValue, StoredRecord, domain_of, grant_digest};
 use directory::{Ownership, RecordType, SendAs};
+
+/// Whether a record is a credential or a grant.
+pub(super) fn gives_access(record: &StoredRecord) -> bool {
+    record_kinds::find(&record.kind).is_some_and(record_kinds::Kind::gives_access)
+}
 
 /// Removes the grants that a removed account no longer had, given the digests of those that it had. A script that has
 /// changed stays, but is not active. Returns whether anything was removed.
 pub(super) fn drop_revoked(records: &mut Vec<StoredRecord>, kept: &BTreeSet<String>) -> bool {
     let is_revoked = |record: &StoredRecord| {
         let digest = || grant_digest(&record.kind, &record.name, &record.value.bytes().unwrap_or_default());
-        GRANT_KINDS.contains(&record.kind.as_str()) && !kept.contains(&digest())
+        gives_access(record) && !kept.contains(&digest())
     };
     let is_active = |record: &StoredRecord| record.kind == "sieve-state" && record.name == "active";
     let is_script = |record: &StoredRecord| record.kind == "sieve-script";

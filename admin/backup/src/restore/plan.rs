@@ -365,8 +365,8 @@ impl Plan {
                     && drop_revoked(&mut job.repository.records(mail).await?.records, kept)
                 {
                     self.notes.push(format!(
-                        "{} may have changed shares of files or calendars, or a script, after the backup. Those \
-                         shares are left out, and its scripts may be inactive.",
+                        "{} may have changed shares, links, identities, push subscriptions or a script after the \
+                         backup. Those are left out, and its scripts may be inactive.",
                         plan.state.address
                     ));
                 }

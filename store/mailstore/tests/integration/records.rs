@@ -16,7 +16,7 @@ struct Vacation {
 }
 
 impl RecordType for Vacation {
-    const KIND: &'static str = "vacation";
+    const KIND: &'static str = "sieve-state";
     const POLICY: MergePolicy = MergePolicy::IslandWins;
 }
 

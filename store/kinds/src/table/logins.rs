@@ -1,0 +1,77 @@
+//! Logins.
+
+use super::*;
+
+#[rustfmt::skip]
+pub(super) const KINDS: &[Kind] = &[
+    kind("access", Account, Plain, Copied, AsStored, Guard, Unchanged, Returns, Stays, Exported,
+        "Whether an account is disabled, and its restrictions"),
+    kind("account-policy", Account, Plain, Copied, AsStored, Guard, Unchanged, Returns, Stays, Exported,
+        "An account's protocols, whether it is send-only, and its end date. Readers compare that with their own \
+         clock"),
+    kind("administrator",
+        Cluster, Secret, Copied, AsStored, Grant(Administrator), Unchanged, Unrelated, Stays, Exported,
+        "An [administrator](../guides/web-logins.md): role, tenant, and the hashes of password and one-time link"),
+    kind("api-token",
+        Cluster, Plain, Copied, AsStored, Credential(Administrator), Unchanged, Unrelated, Stays, Unexported,
+        "Under its id, an [API token](../guides/remote-administration.md#api-tokens)'s hash, administrator, rights \
+         and expiry"),
+    kind("app-password", Account, Secret, Copied, AsStored, Credential(Either), Unchanged, Returns, Stays, Unexported,
+        "An [app password](../guides/app-passwords.md): its name, hash and SCRAM verifiers"),
+    kind("application", Cluster, Plain, Copied, AsStored, Grant(Administrator), Unchanged, Unrelated, Stays, Unexported,
+        "An [application](../guides/applications.md) with the hash of its secret, under `TENANT:NAME`"),
+    kind("expired-password", Account, Plain, Copied, AsStored, Guard, Unchanged, Returns, Stays, Unexported,
+        "The fingerprint of a password that its user must replace"),
+    kind("id-token-keys", Cluster, Secret, Copied, AsStored, NoRight, Unchanged, Unrelated, Stays, Unexported,
+        "The keys that sign ID tokens"),
+    kind("imported-password", Account, Secret, Copied, AsStored, Guard, Unchanged, Returns, Stays, Unexported,
+        "The hash of an [imported account](../guides/account-import.md), and the random credential that it is valid \
+         for"),
+    kind("invitation", Account, Plain, Omitted, Never, Credential(Administrator), Unchanged, Returns, Stays, Unexported,
+        "The hash of an [invitation link](../guides/account-import.md#first-passwords), and the fingerprint of the \
+         password that it replaces"),
+    kind("ldap-address", Domain, Plain, Copied, AsStored, NoRight, Unchanged, Unrelated, Stays, Unexported,
+        "The mark of an alias or list that comes from LDAP"),
+    kind("ldap-entry", Account, Plain, Copied, AsStored, Guard, Unchanged, Returns, Stays, Unexported,
+        "An account's LDAP entry, as of the last sync"),
+    kind("ldap-login-name", Domain, Plain, Copied, AsStored, NoRight, Unchanged, Dormant, Stays, Unexported,
+        "Under a [login name](../guides/ldap.md#login-names), the address of its account. The next sync follows a \
+         rename"),
+    kind("ldap-password", Account, Secret, Copied, AsStored, Guard, Unchanged, Returns, Stays, Unexported,
+        "The cached hash of an account's LDAP password"),
+    kind("ldap-source",
+        Cluster, Secret, Copied, AsStored, Grant(Administrator), Unchanged, Unrelated, Stays, Unexported,
+        "An [LDAP source](../guides/ldap.md)"),
+    kind("ldap-sync", Cluster, Plain, Copied, Never, NoRight, Unchanged, Unrelated, Stays, Unexported,
+        "A source's requested and last sync. Without it, no sync creates accounts that are still to be restored"),
+    kind("login-flow", Cluster, Secret, Copied, Never, Credential(User), Unchanged, Dormant, Stays, Unexported,
+        "Under the hash of a poll's token, as text: when a [sync client's login](files.md#sync-clients) expires, and \
+         its encrypted app password"),
+    kind("login-policy", AnyScope, Plain, Copied, AsStored, Guard, Unchanged, Unrelated, Stays, Unexported,
+        "The [login policy](../guides/login-policy.md) of a tenant or the cluster, by role"),
+    kind("login-state", Account, Plain, Copied, AsStored, Guard, Unchanged, Returns, Stays, Unexported,
+        "The versions by which [login changes](login-changes.md) merge. It is the only value that `apply` decodes"),
+    kind("oidc-mail", Cluster, Plain, Copied, AsStored, Grant(Administrator), Unchanged, Unrelated, Stays, Unexported,
+        "Marks a provider whose tokens the mail protocols accept"),
+    kind("oidc-provider",
+        Cluster, Secret, Copied, AsStored, Grant(Administrator), Unchanged, Unrelated, Stays, Unexported,
+        "An [OpenID Connect provider](../guides/single-sign-on.md)"),
+    kind("oidc-subject", Account, Plain, Copied, AsStored, NoRight, Unchanged, Returns, Stays, Unexported,
+        "The first id of an account that a partial restore has created again, which stays its `sub`"),
+    kind("password-recovery", Account, Plain, Copied, AsStored, Credential(User), Unchanged, Returns, Stays, Unexported,
+        "A [recovery address](../guides/web-logins.md#password-recovery), the hashes of its codes and links, and the \
+         fingerprint of their password"),
+    kind("saml-assertions", AnyScope, Plain, Copied, AsStored, Guard, Unchanged, Returns, Stays, Unexported,
+        "The last 16 assertions that a person used"),
+    kind("saml-key", Cluster, Secret, Copied, AsStored, NoRight, Unchanged, Unrelated, Stays, Unexported,
+        "The key for a provider's encrypted assertions"),
+    kind("saml-provider",
+        Cluster, Plain, Copied, AsStored, Grant(Administrator), Unchanged, Unrelated, Stays, Unexported,
+        "A [SAML provider](../guides/saml.md)"),
+    kind("scram-sha-256", Account, Secret, Copied, AsStored, Guard, Unchanged, Returns, Stays, Unexported,
+        "An account's SCRAM verifier, with a hash of the password hash that it is valid for"),
+    kind("second-factor-on", Account, Plain, Copied, AsStored, Guard, Unchanged, Returns, Stays, Unexported,
+        "Marks an account whose main password the mail protocols refuse"),
+    kind("web-login", AnyScope, Secret, Copied, AsStored, Guard, Unchanged, Returns, Stays, Unexported,
+        "A user's or administrator's second factors, spent codes and ended sessions; a user's listed sessions"),
+];
