@@ -33,6 +33,14 @@ pub(crate) async fn show(State(context): State<Context>, Path(address): Path<Str
         errors: own.errors,
         ..AccountRights::default()
     };
+    for owner in context.store.account(&user).whole_accounts().await? {
+        match tokio::time::timeout(OWNER_TIMEOUT, links_of(&context, &owner, Some(&user))).await {
+            Ok(Ok(links)) => rights.shared.extend(links),
+            _ => rights
+                .errors
+                .push(format!("cannot read the links of {}", owner.address)),
+        }
+    }
     reach::complete(&context, &user, &mut rights).await?;
     rights.reaches.sort();
     rights.shared.sort();
@@ -93,10 +101,7 @@ pub(crate) async fn revoke(
         return Err(AdminError::new(Kind::NoSuchObject, text));
     }
     if kind == RightKind::Link {
-        drive
-            .revoke_link(&format!("{}-{id}", owner.id))
-            .await
-            .map_err(from_files)?;
+        revoke_link(&context, &owner, &id).await?;
     } else if kind == RightKind::Folder {
         let path = files::Path::parse(&id).map_err(from_files)?;
         drive.share(&path, &grantee, None).await.map_err(from_files)?;
@@ -110,6 +115,15 @@ pub(crate) async fn revoke(
         }
     }
     Ok(Json(()))
+}
+
+/// `id` is that of a [`Right`].
+pub(super) async fn revoke_link(context: &Context, owner: &Account, id: &str) -> Result<(), AdminError> {
+    let drive = files_of(context).unchecked(owner);
+    drive
+        .revoke_link(&format!("{}-{id}", owner.id))
+        .await
+        .map_err(from_files)
 }
 
 pub(crate) async fn belongings(State(context): State<Context>, Path(address): Path<String>) -> Answer<Belongings> {
@@ -249,10 +263,7 @@ pub(super) fn of_files<'a>(context: &'a Context, owner: &'a Account) -> Listed<'
             owner.address.to_string(),
             Vec::new(),
         );
-        let (suspended, rules) = (
-            is_disabled(context, owner).await?,
-            drive.link_rules().await.map_err(from_files)?,
-        );
+        let suspended = is_disabled(context, owner).await?;
         for (path, grantee, rights) in drive.shares().await.map_err(from_files)? {
             found.push(Right {
                 name: Some(path.to_string()),
@@ -263,7 +274,24 @@ pub(super) fn of_files<'a>(context: &'a Context, owner: &'a Account) -> Listed<'
                 ..right(RightKind::Folder, &address)
             });
         }
+        found.extend(links_of(context, owner, None).await?);
+        Ok(found)
+    })
+}
+
+/// The links to an account's files: all, or those that one of its members has made.
+pub(super) fn links_of<'a>(context: &'a Context, owner: &'a Account, author: Option<&'a Account>) -> Listed<'a> {
+    Box::pin(async move {
+        let drive = files_of(context).unchecked(owner);
+        let suspended = is_disabled(context, owner).await?;
+        let rules = drive.link_rules().await.map_err(from_files)?;
+        let address = owner.address.to_string();
+
+        let mut found = Vec::new();
         for (path, token, link) in drive.links(None).await.map_err(from_files)? {
+            if author.is_some_and(|author| link.author != Some(author.id.to_string())) {
+                continue;
+            }
             found.push(Right {
                 name: Some(path.to_string()),
                 // Without the owner before it, and the secret after it.

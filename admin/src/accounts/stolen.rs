@@ -6,6 +6,8 @@
 mod logins;
 mod outgoing;
 mod settings;
+#[cfg(test)]
+mod tests;
 
 use std::time::Duration;
 

@@ -88,6 +88,15 @@ impl Step {
         if self.revokes {
             drive.unshare_all().await.map_err(from_files)?;
         }
+
+        // A link to a team's files works only while its author is a member.
+        for team in self.mail.whole_accounts().await? {
+            for link in rights::links_of(&self.context, &team, Some(self.mail.account())).await? {
+                if self.found(vec![format!("{}: {}", team.address, describe(&link))]) {
+                    rights::revoke_link(&self.context, &team, &link.id.unwrap_or_default()).await?;
+                }
+            }
+        }
         Ok(())
     }
 
