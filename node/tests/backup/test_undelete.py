@@ -218,12 +218,13 @@ def test_erasure_waits_for_an_account_that_moves_in(site):
     mover = site.user(other)
     secret, marker = secret_message("moving")
     site.deliver(1, [user], secret)
-    # The move stalls while one of the account's files is missing.
+    # The move stalls while one of the account's files cannot be read. A missing one would count as lost.
     site.deliver(2, [other], message("missing"))
     wait_for("the file", lambda: site.blob_files(2), 30, 1)
     time.sleep(2)
     (path,) = site.blob_files(2).values()
     hidden = path.rename(site.dir / "hidden")
+    path.mkdir()
     site.ask(1, "account", "move", mover, "--site", "site-1", "--no-wait")
     site.ask(1, "purge", site.user(user), "--live", "--mailbox", "INBOX", "--yes", "--wait", "0")
 
@@ -240,6 +241,7 @@ def test_erasure_waits_for_an_account_that_moves_in(site):
     wait_for("the erasure", lambda: not state()["pending"], 150, 2)
     assert files_with(site, 1, marker) <= {"index"}
     assert compacted and segments() == compacted, "the retry has compacted the log again"
+    path.rmdir()
     hidden.rename(path)
 
 
