@@ -13,7 +13,6 @@ use identity::recovery::Recovery;
 pub(super) fn remove(system: &mut SystemState) {
     edit(&mut system.records, Administrator::spend_link);
     for account in &mut system.accounts {
-        // A node of an earlier version lists the invitations.
         account.records.retain(|record| record.kind != Invitation::KIND);
         edit(&mut account.records, Recovery::spend_all);
     }

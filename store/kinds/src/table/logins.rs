@@ -27,9 +27,10 @@ pub(super) const KINDS: &[Kind] = &[
     kind("imported-password", Account, Secret, Copied, AsStored, Guard, Unchanged, Returns, Stays, Unexported,
         "The hash of an [imported account](../guides/account-import.md), and the random credential that it is valid \
          for"),
-    kind("invitation", Account, Plain, Omitted, Never, Credential(Administrator), Unchanged, Returns, Stays, Unexported,
+    kind("invitation",
+        Account, Plain, Copied, AsStored, Credential(Administrator), Unchanged, Returns, Stays, Unexported,
         "The hash of an [invitation link](../guides/account-import.md#first-passwords), and the fingerprint of the \
-         password that it replaces"),
+         password that it replaces. A node lists it, but `backup create` drops it with the other one-time links"),
     kind("ldap-address", Domain, Plain, Copied, AsStored, NoRight, Unchanged, Unrelated, Stays, Unexported,
         "The mark of an alias or list that comes from LDAP"),
     kind("ldap-entry", Account, Plain, Copied, AsStored, Guard, Unchanged, Returns, Stays, Unexported,
