@@ -130,11 +130,11 @@ impl Space {
 
     /// Whether a leader has room for an op. A merge may use a third of the reserve, because a purge waits for it.
     pub(crate) async fn admits(&self, op: &Op) -> bool {
-        use MailboxOp::{MergeIsland, MergeQueue, MergeStep, StageIsland};
+        use MailboxOp::{ClaimIsland, MergeIsland, MergeQueue, MergeStep, StageIsland};
         match op {
-            Op::Mailbox(StageIsland { .. } | MergeIsland { .. } | MergeStep(_) | MergeQueue { .. }) => {
-                !self.is_below(self.reserve / 3 * 2).await
-            }
+            Op::Mailbox(
+                ClaimIsland(..) | StageIsland { .. } | MergeIsland { .. } | MergeStep(_) | MergeQueue { .. },
+            ) => !self.is_below(self.reserve / 3 * 2).await,
             _ => op.properties().allowed_on_full_disk || !self.is_low().await,
         }
     }
