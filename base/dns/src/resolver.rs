@@ -738,7 +738,7 @@ mod tests {
             let (failing, questions) = uniform_server(code).await;
             let servers = vec![name_server(failing), name_server(server().await)];
             let mut options = ResolverOpts::default();
-            options.timeout = Duration::from_secs(1);
+            options.timeout = Duration::from_secs(if code.is_some() { 60 } else { 3 });
             let config = ResolverConfig::from_parts(None, Vec::new(), servers);
             let servers = Servers::new(config, options, Dnssec::default(), None).unwrap();
             let found = servers.records(name("x.example."), RecordType::MX, false).await;

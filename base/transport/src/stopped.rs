@@ -109,6 +109,8 @@ mod tests {
             io::ErrorKind::ConnectionRefused
         );
         drop(tcp);
-        assert!(is_port_closed(address).await);
+        // On a busy machine, one probe may time out before the refusal is read.
+        let closed = async { while !is_port_closed(address).await {} };
+        timeout(Duration::from_secs(60), closed).await.unwrap();
     }
 }

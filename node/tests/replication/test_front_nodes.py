@@ -169,7 +169,11 @@ def test_search_uses_the_index_of_a_store_node(server):
 
         def is_unreadable():
             for path in [path for node in STORES for path in site.blob_files(node).values()]:
-                restore.callback(Path.replace, path.replace(path.with_suffix(".hidden")), path)
+                hidden = path.with_suffix(".hidden")
+                # A node may have repaired the file from one that was not hidden yet.
+                if not hidden.exists():
+                    restore.callback(Path.replace, hidden, path)
+                path.replace(hidden)
             return user.imap().fetch("2", "BODY.PEEK[]")[0] == "NO"
 
         wait_for("unreadable mail", is_unreadable)

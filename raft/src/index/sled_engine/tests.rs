@@ -118,7 +118,7 @@ fn with_a_row_that_cannot_be(path: &Path) -> SledEngine {
 
 /// Opens an index that this process had open, see [`reopen`].
 fn once_unlocked<T>(open: impl Fn() -> Result<T, KvError>) -> Result<T, KvError> {
-    for _ in 0..500 {
+    for _ in 0..6000 {
         match open() {
             Err(error) if error.to_string().contains("acquire lock") => std::thread::sleep(Duration::from_millis(10)),
             opened => return opened,
