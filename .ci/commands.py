@@ -71,6 +71,9 @@ def run(steps: Sequence[Step], results: Sequence[Result], costs: dict[str, Cost]
 
         os.environ["NO_BUILD"] = "1" if args.no_build else ""
         snapshot = take_snapshot()
+        if os.environ.get("E2E_BUILD", "release") != "release":
+            # A verdict is about the shipped binary.
+            snapshot = snapshot.removesuffix(DIRTY) + DIRTY
         machine = Machine(CORES, GIGABYTES, args.jobs, can_isolate(), costs)
         runner = Runner(machine, args.results, snapshot, args.minutes, may_build=not args.no_build)
         if args.action == "prepare":
@@ -116,8 +119,8 @@ def print_verdict(steps: Sequence[Step], results: Sequence[Result], commit: str)
 
 
 def print_soak_failures(declared: Sequence[Step], results: Sequence[Result]) -> bool:
-    """Returns whether a step of the soak failed when it last ran, on whichever commit."""
-    last = latest(results)
+    """Returns whether a step of the soak has failed, on whichever commit, and not passed on a clean one since."""
+    last = latest(result for result in results if result.is_clean_pass or not result.passed)
     failures = [last[step.name] for step in declared if step.is_soak and step.name in last]
     failures = [result for result in failures if not result.passed]
     for result in failures:

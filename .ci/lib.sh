@@ -206,12 +206,20 @@ tree_commit() {
     if [ "${1:-$now}" = "$now" ]; then echo "$now"; else echo "${1%-dirty}-dirty"; fi
 }
 
+# written_since FILE: the tracked files that are newer.
+written_since() {
+    git ls-files -z | xargs -0 sh -c 'find "$@" -maxdepth 0 -newer "$0"' "$1" 2>/dev/null
+}
+
 # build NAME: runs `compile_NAME DIRECTORY`, which puts binaries there, and keeps them with their commit in
 # $BUILDS/NAME. A build that fails or is interrupted leaves the previous one in place.
 build() {
     local commit new=$OUT/$1.new
-    rm -rf "$new" && mkdir -p "$new" "$BUILDS" && commit=$(tree_commit) &&
-        "compile_$1" "$new" && tree_commit "$commit" >"$new/commit" &&
+    rm -rf "$new" && mkdir -p "$new" "$BUILDS" && commit=$(tree_commit) && touch "$new/commit" &&
+        "compile_$1" "$new" || return
+    # The compiler may have read an edit that has been undone since.
+    [ -z "$(written_since "$new/commit")" ] || commit=${commit%-dirty}-dirty
+    tree_commit "$commit" >"$new/commit" &&
         (flock 9 && rm -rf "${BUILDS:?}/$1" && mv "$new" "$BUILDS/$1") 9<"$BUILDS"
 }
 

@@ -22,6 +22,10 @@ class Result(NamedTuple):
     def passed(self) -> bool:
         return self.outcome == "ok"
 
+    @property
+    def is_clean_pass(self) -> bool:
+        return self.passed and not self.commit.endswith(DIRTY)
+
 
 def load(path: Path) -> list[Result]:
     """All results, oldest first."""

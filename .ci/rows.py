@@ -81,9 +81,19 @@ def on_sled(step: Step) -> Step:
     return replace(step, name=f"{step.name}-sled", command=f"E2E_ENGINE=sled {step.command}")
 
 
+def with_assertions(step: Step) -> Step:
+    """On the gate's binary, which checks its invariants."""
+    command = step.command.replace(f"$OUT/{step.build}/", "$OUT/debug/")
+    return replace(step, name=f"{step.name}-debug", command=command, build="debug", parts=())
+
+
 def in_firefox(step: Step) -> Step:
     command = f"{step.command} --param=browser=firefox"
     return replace(step, name=f"{step.name}-firefox", command=command, needs=(*step.needs, "firefox"))
+
+
+def alone(*steps: Step) -> list[Step]:
+    return [replace(step, load=QUIET) for step in steps]
 
 
 def exactly(steps: Sequence[Step], *names: str) -> list[Step]:
@@ -121,8 +131,7 @@ def mutant(name: str) -> Step:
 
 
 def fresh(name: str, options: str, seeds: int = SIM_SEEDS, minutes: float = SIM_MINUTES) -> Step:
-    """Each run has other seeds, also on the same commit."""
-    command = f'$SIM --fresh "$COMMIT-$(date +%s)" --seeds {seeds} --until {minutes} --jobs 2 {options}'
+    command = f"$SIM --fresh $SEED --seeds {seeds} --until {minutes} --jobs 2 {options}"
     return Step(f"fresh-{name}", minutes + 10, command, "debug", load=QUIET)
 
 

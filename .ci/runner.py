@@ -1,6 +1,7 @@
 """Runs steps of .ci/full as processes, and records each result as soon as it is known."""
 
 import os
+import random
 import shutil
 import signal
 import subprocess
@@ -16,6 +17,8 @@ from schedule import Load, Machine, Step
 OUT = Path("target/ci/full")
 # A copy of the work tree from the start of the run, so that later edits do not reach the steps.
 SNAPSHOT = OUT / "tree"
+# The seed of each step that has not passed with it on a clean commit.
+SEEDS = OUT / "seeds"
 # The end of a PID namespace also ends the detached nodes that a step leaves behind.
 UNSHARE = ["unshare", "--net", "--pid", "--kill-child", "--mount-proc"]
 # libfaketime names its shared memory by process ids, which repeat in each namespace.
@@ -60,6 +63,15 @@ def can_isolate() -> bool:
     return subprocess.run([*UNSHARE, "true"], stderr=subprocess.DEVNULL).returncode == 0
 
 
+def seed_of(step: Step) -> str:
+    """A new seed, unless the last one is still to be passed."""
+    path = SEEDS / step.name
+    if not path.exists():
+        SEEDS.mkdir(exist_ok=True)
+        path.write_text(str(random.randrange(1, 2**31)))
+    return path.read_text()
+
+
 def runnable_threads() -> int:
     """Without the thread that asks."""
     running, _ = Path("/proc/loadavg").read_text().split()[3].split("/")
@@ -99,13 +111,15 @@ class Job:
         guard = ["setpriv", "--pdeathsig", "INT", "timeout", "--signal=INT", "--kill-after=60", str(self.limit)]
         variables = {
             "COMMIT": commit.removesuffix(DIRTY),
+            "SEED": seed_of(step) if "$SEED" in step.command else "",
             "TMPDIR": self.temporary,
             "E2E_QUIET": "1" if step.load == Load.QUIET else "",
         }
 
         report("started", step.name)
         with self.log.open("w") as log:
-            print(f"=== {step.name} {commit}: {step.command}", file=log, flush=True)
+            shown = step.command.replace("$SEED", variables["SEED"])
+            print(f"=== {step.name} {commit}: {shown}", file=log, flush=True)
             self.process = subprocess.Popen(
                 guard + command,
                 cwd=SNAPSHOT if step.build else None,
@@ -143,6 +157,8 @@ class Job:
 
         outcome = "ok" if status == 0 else "TIMEOUT" if took >= self.limit else "FAILED"
         report(outcome, f"{self.step.name} ({took:.0f} s, {self.cpu_seconds:.0f} CPU s)")
+        if status != 0:
+            shutil.copy(self.log, self.log.with_suffix(".failed"))
         if status != 0 or self.step.show_log:
             for line in [*self.log.read_text(errors="replace").splitlines()[1:][-12:], f"log: {self.log}"]:
                 print(f"    {line[:200]}", flush=True)
@@ -256,3 +272,5 @@ class Runner:
         if not job.step.build:
             result = result._replace(commit=output_of(f"tree_commit {job.commit}"))
         record(self.results, result)
+        if result.is_clean_pass:
+            (SEEDS / job.step.name).unlink(missing_ok=True)

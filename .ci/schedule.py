@@ -28,7 +28,7 @@ class Load(enum.Enum):
 class Step:
     name: str
     minutes: float
-    command: str  # bash, with the functions of lib.sh and steps.sh, and the tested commit in $COMMIT
+    command: str  # bash, with the functions of lib.sh and steps.sh, the tested commit in $COMMIT, and a $SEED
     build: str | None = None  # the binaries under test; without any, the step tests the work tree
     needs: tuple[str, ...] = ()  # the `need_*` functions of steps.sh, with their arguments
     load: Load = Load.SHARED

@@ -13,6 +13,7 @@ from rows import (
     MUTANTS,
     QUIET,
     SCENARIOS,
+    alone,
     campaign,
     e2e,
     exactly,
@@ -25,6 +26,7 @@ from rows import (
     simulation,
     split,
     upgrade,
+    with_assertions,
 )
 from schedule import Load, Step
 
@@ -39,7 +41,7 @@ COVERED = ["costs::", "determinism::", "mutants::", "scenarios::every_scenario_p
 SLOW_SEEDS = CAMPAIGN_SEEDS // 30 + 1
 
 DEBIAN_PYTHON = "E2E_PYTHON=/usr/bin/python3"
-FRESH = "$(date +%s)"
+NEXTCLOUD = ("namespace", "nextcloudcmd", "current_nextcloudcmd")
 FEWER_FILES = "--param=files=1000 --param=mib=256"
 LIGHT_LOAD = "--param=pause=0.5"
 SCHEMATHESIS = '--param=schemathesis="$PWD/target/schemathesis/bin/st"'
@@ -286,7 +288,9 @@ DEFAULT = {
         e2e("ownership", 20, "--param=files=3000"),
         e2e("account_rights", 10),
         e2e("files_sync", 15, prefix="with_clients", needs=["browser"]),
-        e2e("files_nextcloudcmd", 40, FEWER_FILES, needs=["namespace", "nextcloudcmd"]),
+        e2e("files_nextcloudcmd", 40, FEWER_FILES, needs=NEXTCLOUD),
+        e2e("files_unsent_work", 20, needs=NEXTCLOUD),
+        e2e("properties", 20, "-k exposed --param=nodes=3 --param=seconds=150 --param=shrink=no", variant="partitions"),
         e2e("races", 20, "--param=races=40"),
         e2e("restores", 10),
         e2e("transit", 10),
@@ -360,11 +364,11 @@ DEFAULT = {
 SUITE = [step for steps in DEFAULT.values() for step in steps]
 
 CRASHES = [
-    e2e("kill_all", 15, f"--seed {FRESH}", variant="large"),
-    e2e("kill_nine", 30, f"--rounds 20 --seed {FRESH}", variant="large"),
-    e2e("kill_points", 90, f"--rounds 100 --seed {FRESH}", variant="large"),
-    e2e("kill_alone", 30, f"--spool 13 --islands 13 --seed {FRESH}", variant="large"),
-    e2e("damage_matrix", 90, f"--cases 100 --seed {FRESH}", variant="large"),
+    e2e("kill_all", 15, "--seed $SEED", variant="large"),
+    e2e("kill_nine", 30, "--rounds 20 --seed $SEED", variant="large"),
+    e2e("kill_points", 90, "--rounds 100 --seed $SEED", variant="large"),
+    e2e("kill_alone", 30, "--spool 13 --islands 13 --seed $SEED", variant="large"),
+    e2e("damage_matrix", 90, "--cases 100 --seed $SEED", variant="large"),
 ]
 
 SOAK = {
@@ -373,17 +377,26 @@ SOAK = {
         fresh("survivors", "--survivors --seconds 45"),
         fresh("availability", "--availability --seconds 20"),
         fresh("recoveries", "--recoveries --seconds 60"),
+        fresh("outbound", "--outbound --seconds 30"),
+        fresh("followers", "--followers --seconds 30"),
+        fresh("two-nodes", "--nodes=2 --seconds 30"),
+        fresh("mirrors", "--mirrors", seeds=4),
+        fresh("wide", "--wide=4", seeds=4),
         fresh("lines", "--lines --seconds 15"),
         fresh("large-site", "--nodes=7 --seconds 30"),
         fresh("sites", "--sites --seconds 30", seeds=12, minutes=1),
     ],
     "fuzz": [Step("fuzz-targets", 45, FUZZ, "fuzzer", load=Load.BACKGROUND, isolated=True)],
     "firefox": [in_firefox(step) for step in WEBMAIL if step.name != FIREFOX_SMOKE_TEST],
-    "sled": [
+    # Each runs alone, with exact time limits.
+    "sled": alone(
         *(on_sled(step) for step in CRASHES),
         *(on_sled(step) for step in SUITE if step.name in ("e2e-damage", "e2e-damage_alone")),
         *(on_sled(upgrade("upgrade", 20, commit)) for commit in RELEASES[1:]),
         *(on_sled(upgrade("upgrade", 30, commit, sites=True)) for commit in RELEASES),
+    ),
+    "assertions": [
+        with_assertions(step) for part in ("e2e", "data", "scale") for step in DEFAULT[part] if step.build == "release"
     ],
     "older": [
         *(e2e("released_data", 5, f"--param=fixtures=node/fixtures/v{n}", variant=f"v{n}") for n in range(2, 6)),
@@ -392,22 +405,25 @@ SOAK = {
     ],
     "large": [
         *CRASHES,
-        e2e("damage_matrix", 15, f"--all --only index --seed {FRESH}", variant="index"),
+        e2e("damage_matrix", 15, "--all --only index --seed $SEED", variant="index"),
         e2e("survivor", 15, "--seconds 60", variant="large", load=QUIET),
+        *(replace(upgrade("upgrade", 20, commit), name=f"e2e-upgrade-{commit}-large") for commit in RELEASES[1:]),
+        on_sled(replace(upgrade("upgrade", 20, FIRST_RELEASE), name=f"e2e-upgrade-{FIRST_RELEASE}-large")),
         e2e("grow", 15, variant="large"),
         e2e("many_domains", 90, "--messages 50000 --domains 5000", variant="large", load=QUIET),
         e2e("office", 15, variant="large", needs=["namespace"], load=QUIET),
         e2e("migration", 30, "--param=messages=20000", variant="large", load=QUIET),
         e2e("ldap_sync", 20, variant="large"),
         e2e("accessibility", 20, variant="large", needs=["browser"]),
-        e2e("openapi_fuzz", 20, f"{SCHEMATHESIS} --param=seed={FRESH}", variant="large", needs=OPENAPI_NEEDS),
-        e2e("properties", 30, f"--param=seconds=600 --param=seed={FRESH}", variant="large"),
+        e2e("openapi_fuzz", 20, f"{SCHEMATHESIS} --param=seed=$SEED", variant="large", needs=OPENAPI_NEEDS),
+        e2e("properties", 30, "--param=seconds=600 --param=seed=$SEED", variant="large"),
         e2e("races", 20, variant="large"),
         e2e("ownership", 20, variant="large"),
-        e2e("files_nextcloudcmd", 40, variant="large", needs=["namespace", "nextcloudcmd"]),
+        e2e("files_nextcloudcmd", 40, variant="large", needs=NEXTCLOUD),
         e2e("files_rclone", 30, variant="large", needs=["rclone"], load=QUIET, build="release", prefix="with_rclone"),
         e2e("jmap", 15, "--param=front=yes", variant="front"),
     ],
+    "cuts": [e2e("uplinks", 90, "--every-order", variant="every-order", needs=["namespace"], load=QUIET)],
     # The modules whose time limits are wider in the suite.
     "exact": exactly(
         SUITE,
@@ -416,6 +432,7 @@ SOAK = {
         *("e2e-scanners", "e2e-containers", "e2e-release_files", "e2e-account_policy", "e2e-imap_notify"),
         *("e2e-shared_mailboxes", "e2e-webmail_list", "e2e-large_folder", "e2e-waits", "e2e-sick_nodes"),
         *("e2e-snapshots", "e2e-flapping_link", "e2e-backup_outages", "e2e-takeover", "e2e-attachments"),
+        "e2e-damage_matrix",
         *("lines-edge", "lines-transfers", "lines-dns", "lines-failover", "lines-sites", "lines-lines"),
     ),
 }
@@ -435,7 +452,6 @@ ONLY_IF_NAMED = {
         campaign("wide", "--wide=4", SLOW_SEEDS),
         campaign("large-site", "--nodes=12", SLOW_SEEDS),
     ],
-    "cuts": [e2e("uplinks", 90, "--every-order", variant="every-order", needs=["namespace"], load=QUIET)],
     "arm64": [e2e("arm64", 30, needs=["namespace", "arm64"], load=QUIET, build="arm64")],
     "advisories": [Step("cargo-deny-advisories", 20, "check_advisories", needs=("deny",))],
     # These download packages, so they keep the machine's network.

@@ -210,6 +210,13 @@ need_nextcloudcmd() {
     debian $(not_installed nextcloud-desktop-cmd:nextcloudcmd)
 }
 
+# Debian 13's client, with the system that it needs. The tests run it by `chroot`.
+need_current_nextcloudcmd() {
+    need_namespace && debian $(not_installed debootstrap:debootstrap) &&
+        install_once target/nextcloud-system unshare --mount debootstrap --variant=minbase \
+            --include=nextcloud-desktop-cmd trixie target/nextcloud-system
+}
+
 need_gvfs() {
     need_namespace && debian $(
         not_installed libglib2.0-bin:gio dbus-daemon:dbus-run-session gvfs-backends:/usr/libexec/gvfsd-dav

@@ -268,6 +268,37 @@ class Runs(unittest.TestCase):
         self.assertEqual(self.notes(), "s s s")
         self.full("status")
 
+    def test_a_failure_of_the_soak_keeps_its_seed_and_log_until_a_clean_commit_passes(self):
+        self.declare("'a', 1, 'true'", "'s', 1, 'note $SEED; echo why; test -e target/fixed', parts=('soak',)")
+        self.full()
+        self.full("soak", status=1)
+        seed = self.notes()
+
+        self.write("target/fixed")
+        self.write("source", "edited")
+        self.full("soak")
+        self.assertIn("FAILED s in the soak", self.full("status", "--commit", "HEAD", status=1))
+        self.assertRegex((self.root / "target/ci/full/s.failed").read_text(), f"note {seed}(.|\n)*why")
+
+        self.commit()
+        self.full("soak")
+        self.assertEqual(self.notes(), f"{seed} {seed}")
+        self.full("soak")
+        self.assertNotEqual(self.notes(), seed)
+
+    def test_a_run_on_the_debug_binary_is_no_verdict(self):
+        commit = self.declare("'a', 1, 'true', 'fake'")
+        self.env["E2E_BUILD"] = "debug"
+        self.full()
+        self.assertEqual(self.results(), {"a": ("ok", f"{commit}-dirty")})
+
+    def test_an_edit_that_is_undone_during_a_build_marks_the_commit(self):
+        edits = 'compile_edited() { sleep 0.1; echo new >source; cp source "$1/binary"; git checkout -q source; }'
+        self.write(".ci/steps.sh", (self.root / ".ci/steps.sh").read_text() + edits)
+        commit = self.declare("'a', 1, 'true', 'edited'")
+        self.full()
+        self.assertEqual(self.results(), {"a": ("ok", f"{commit}-dirty")})
+
     def test_the_cpu_time_of_children_is_measured_and_can_be_kept(self):
         spin = "import time\\nwhile time.process_time() < 1: pass"
         self.declare(f"""'a', 1, 'python3 -c "{spin}" & wait'""", "'b', 1, 'sleep 1'")
