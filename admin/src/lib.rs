@@ -19,6 +19,7 @@ mod backend;
 mod backup;
 mod changes;
 mod cluster;
+mod configured_rights;
 mod delivery;
 mod domains;
 mod error;
@@ -29,6 +30,8 @@ mod keys;
 mod logins;
 mod pipeline;
 mod policies;
+#[cfg(test)]
+mod record_round_trips;
 mod request;
 mod retention;
 mod router;
@@ -66,6 +69,7 @@ pub mod record_types {
     pub use crate::accounts::transfer::Transfer;
     pub use crate::backup::history::History;
     pub use crate::changes::versions::EditLease;
+    pub use crate::configured_rights::Shard as ConfiguredRights;
     pub use crate::go_live::Tests as GoLiveTests;
     pub use crate::go_live::alerts::AlertTest;
     pub use crate::jobs::collector::records::{Settings as Collector, Status as CollectorStatus};

@@ -148,6 +148,12 @@ pub(crate) async fn undelete(State(context): State<Context>, Body(mut batch): Bo
     }
     let ids = objects::take_ids(&mut batch.messages);
     let Json(mut done) = answer::<BatchDone>(&context, Request::Undelete(batch.clone())).await?;
+    if batch.finish && batch.disabled {
+        // The request may have gone to an older node, which ignores the field.
+        context.store.directory().confirm().await?;
+        let owner = Owner::find(&context.store, &batch.address, Some(&batch.account_id)).await?;
+        rights::disable(context.store.directory(), owner.id).await?;
+    }
     if !ids.is_empty() {
         let home = objects::open(&context, &batch.address, &batch.account_id).await?;
         done.messages += Box::pin(objects::undelete(&context, &home, &ids)).await?;

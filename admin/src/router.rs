@@ -87,6 +87,9 @@ fn account_routes() -> Router<Context> {
         .serve(endpoints::ADD_USER_GROUP, accounts::user_groups::add)
         .serve(endpoints::CHANGE_USER_GROUP, accounts::user_groups::change)
         .serve(endpoints::REMOVE_USER_GROUP, accounts::user_groups::remove)
+        .serve(endpoints::USER_GROUP_RIGHTS, accounts::user_groups::rights)
+        .serve(endpoints::PLAN_USER_GROUP_RESTORE, accounts::user_groups::restore::plan)
+        .serve(endpoints::RESTORE_USER_GROUP, accounts::user_groups::restore::restore)
         .serve(endpoints::LINK_LDAP_GROUP, accounts::user_groups::link)
         .serve(endpoints::SET_PASSWORD, accounts::update::set_password)
         .serve(endpoints::SECURE_ACCOUNT, accounts::stolen::secure)
@@ -376,6 +379,8 @@ fn setting_routes() -> Router<Context> {
         .serve(endpoints::SET_SETTING, settings::set)
         .serve(endpoints::SET_SETTINGS, settings::batch::set)
         .serve(endpoints::CHECK_VALUES, crate::value_check::check)
+        .serve(endpoints::FIND_CONFIGURED_RIGHTS, crate::configured_rights::find)
+        .serve(endpoints::NOTE_CONFIGURED_RIGHTS, crate::configured_rights::note)
         .0
 }
 

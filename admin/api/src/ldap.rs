@@ -196,6 +196,9 @@ pub struct LdapLink {
     pub quota_bytes: Option<u64>,
     /// Whether the sync has disabled the account.
     pub disabled: bool,
+    /// Whether the last sync has not found the entry, but has withheld its removals. App passwords are then suspended.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_missing: bool,
     /// The person's name.
     pub name: String,
     /// The phone number at work.

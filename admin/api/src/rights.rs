@@ -61,7 +61,7 @@ pub struct Right {
     pub grantee: String,
     /// `free-busy`, `read`, `write`, `full`, or the letters of RFC 4314. Empty if the type has no degrees.
     pub rights: String,
-    /// The owner is disabled, or the policy has ended the link, so the right has no effect.
+    /// The right has no effect: the owner is disabled, the grantee is no colleague, or the link has ended.
     pub suspended: bool,
     /// When a link ends, in seconds since 1970.
     pub expires: Option<u64>,

@@ -5,6 +5,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::access::SendAsChange;
+use crate::retention::DormantRight;
 
 /// What a group's name starts with where an account could be meant.
 pub const GROUP_PREFIX: &str = "group:";
@@ -69,6 +70,27 @@ pub struct UserGroupChange {
     pub send_as: SendAsChange,
 }
 
+/// Which removed group to restore.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct UserGroupRestore {
+    /// Its id; `null` for the last one that had the name.
+    pub id: Option<String>,
+}
+
+/// What comes back with a removed group.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct RestoredUserGroup {
+    /// The group with its members.
+    pub group: UserGroup,
+    /// When it was removed, in milliseconds since 1970.
+    pub removed: u64,
+    /// The rights that its members get.
+    pub rights: Vec<DormantRight>,
+    /// The ids of the other removed groups that had the name.
+    pub other_ids: Vec<String>,
+}
+
 /// An LDAP group as a sync has found it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
@@ -83,6 +105,9 @@ pub struct LdapGroup {
     pub add: Vec<String>,
     /// Members to remove.
     pub remove: Vec<String>,
+    /// Members whom a doubtful answer lacks. They have no rights until they are added again.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub suspend: Vec<String>,
 }
 
 /// Who may book a room or equipment.

@@ -1,12 +1,13 @@
 //! Carries out a sync through the admin API. A step that is interrupted is planned again by the next sync.
 
 use admin_api::access::AccessChange;
-use admin_api::ldap::{LdapChange, LdapReport, LdapSync};
+use admin_api::ldap::{LdapChange, LdapLink, LdapReport, LdapSync};
 use admin_api::local::Client;
 use admin_api::user_groups::LdapGroup;
 use admin_api::{Alias, FailureDetail, List, ListChange, NewQuota, Posting, accounts, endpoints};
 use core_types::Address;
 use directory::{Directory, RecordError, RecordType};
+use futures_util::future::join_all;
 use futures_util::{FutureExt, StreamExt, stream};
 use state::records::Scope;
 
@@ -41,10 +42,12 @@ pub(crate) async fn apply(
     let Plan {
         steps,
         group_steps,
+        marks,
         report,
     } = Plan::of(config, &remote, &local, options, now);
     let mut of_groups = Outcomes::default();
     if let Some(api) = api {
+        set_marks(api, &marks, &mut outcomes).await;
         take_all(directory, api, &steps, &mut outcomes).await;
         for step in &group_steps {
             of_groups.note(step.change(), Box::pin(take_group_step(api, step)).await);
@@ -54,7 +57,7 @@ pub(crate) async fn apply(
         of_groups.changes.extend(group_steps.iter().map(GroupStep::change));
     }
     let (changes, failures) = (outcomes.changes, [outcomes.failures, of_groups.failures].concat());
-    let total = renames.len() + steps.len() + group_steps.len();
+    let total = renames.len() + steps.len() + group_steps.len() + marks.len();
     let summary = |first: &String| format!("{} of {total} changes failed, first {first}", failures.len());
     Ok(LdapReport {
         change_count: changes.len() as u64,
@@ -64,6 +67,21 @@ pub(crate) async fn apply(
         error: failures.first().map(summary),
         ..report
     })
+}
+
+async fn set_marks(api: &Client, marks: &[(Address, LdapLink)], outcomes: &mut Outcomes) {
+    for batch in marks.chunks(STEPS_AT_ONCE) {
+        let mut requests = Vec::new();
+        for (address, link) in batch {
+            let address = address.to_string();
+            requests.push(Box::pin(async move {
+                let sent = api.send(endpoints::LINK_LDAP_ACCOUNT.at(&address), link).await;
+                sent.err()
+                    .map(|failure| format!("update_account {address}: {}", failure.message))
+            }));
+        }
+        outcomes.failures.extend(join_all(requests).await.into_iter().flatten());
+    }
 }
 
 async fn take_all(directory: &Directory, api: &Client, steps: &[Step], outcomes: &mut Outcomes) {
@@ -85,14 +103,16 @@ async fn take_group_step(api: &Client, step: &GroupStep) -> Result<(), Failure> 
         GroupStep::Set(group) => group,
     };
     let (mut add, mut remove) = (group.add.chunks(MEMBERS_AT_ONCE), group.remove.chunks(MEMBERS_AT_ONCE));
+    let mut suspend = group.suspend.chunks(MEMBERS_AT_ONCE);
     let mut previous = group.previous.clone();
-    for _ in 0..add.len().max(remove.len()).max(1) {
+    for _ in 0..add.len().max(remove.len()).max(suspend.len()).max(1) {
         let part = LdapGroup {
             name: group.name.clone(),
             entry: group.entry.clone(),
             previous: previous.replace(group.name.clone()),
             add: add.next().unwrap_or_default().to_vec(),
             remove: remove.next().unwrap_or_default().to_vec(),
+            suspend: suspend.next().unwrap_or_default().to_vec(),
         };
         api.send(endpoints::LINK_LDAP_GROUP, &part).await?;
     }

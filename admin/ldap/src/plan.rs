@@ -1,7 +1,7 @@
 //! Compares the two sides of a sync, and withholds removals if the answer looks incomplete.
 //!
-//! Disabling an account and ending a membership can be undone by the next sync. So each is withheld only if the answer
-//! looks incomplete in that very respect.
+//! Withholding never delays the end of access. A membership is suspended until an answer can be trusted. A missing user
+//! who stays enabled needs LDAP's own word for every login.
 
 mod groups;
 mod members;
@@ -21,18 +21,18 @@ pub(crate) struct Plan {
     pub(crate) steps: Vec<Step>,
     /// They follow the other steps, which make their members.
     pub(crate) group_steps: Vec<GroupStep>,
+    /// The links that change only in [`LdapLink::is_missing`]. Reports leave them out.
+    pub(crate) marks: Vec<(Address, LdapLink)>,
     pub(crate) report: LdapReport,
 }
 
 /// What a sync keeps although the answer lacks it.
 #[derive(Clone, Copy)]
 struct Withheld {
-    /// The groups that are missing, with their members.
+    /// The groups that are missing, without their members.
     groups: bool,
     /// The accounts that are missing, with their memberships.
     missing_users: bool,
-    /// All memberships.
-    members: bool,
 }
 
 /// An account that follows its entry to a new address. Renames precede the plan, which depends on their outcome.
@@ -104,16 +104,17 @@ impl Plan {
         let withheld = Withheld {
             groups: is_withheld,
             missing_users: is_withheld && user_loss(&wanted, local).is_suspect_for_users(),
-            members: is_withheld && groups::has_no_members(&wanted),
         };
         let (group_steps, skipped_groups) = groups::plan(source, &wanted, local, withheld);
         let mut plan = Self {
             steps: Vec::new(),
             group_steps,
+            marks: Vec::new(),
             report,
         };
-        if !withheld.missing_users {
-            plan.disable_departed(&wanted, local);
+        match withheld.missing_users {
+            true => plan.mark_departed(&wanted, local),
+            false => plan.disable_departed(&wanted, local),
         }
         if !is_withheld {
             plan.remove_addresses(&wanted, local);
@@ -127,10 +128,23 @@ impl Plan {
         plan
     }
 
+    fn mark_departed(&mut self, wanted: &Wanted, local: &Local) {
+        for (address, link) in departed(wanted, local) {
+            if !link.is_missing {
+                let link = LdapLink {
+                    is_missing: true,
+                    ..link.clone()
+                };
+                self.marks.push((address.clone(), link));
+            }
+        }
+    }
+
     fn disable_departed(&mut self, wanted: &Wanted, local: &Local) {
         for (address, link) in departed(wanted, local) {
             let link = LdapLink {
                 disabled: true,
+                is_missing: false,
                 ..link.clone()
             };
             self.push(
@@ -189,6 +203,10 @@ impl Plan {
                 (_, Some(true)) => "disable_account",
                 (_, Some(false)) => "enable_account",
                 (Some(old), None) if *old == link => continue,
+                (Some(old), None) if is_found_again(old, &link) => {
+                    self.marks.push((address.clone(), link));
+                    continue;
+                }
                 _ => "update_account",
             };
             let set_quota = account.is_some() && old.and_then(|old| old.quota_bytes) != link.quota_bytes;
@@ -289,6 +307,15 @@ impl Step {
             previous: None,
         }
     }
+}
+
+/// Whether a link differs only in that its entry was missing.
+fn is_found_again(old: &LdapLink, new: &LdapLink) -> bool {
+    let found = LdapLink {
+        is_missing: false,
+        ..old.clone()
+    };
+    found == *new
 }
 
 /// The linked accounts that are not disabled.

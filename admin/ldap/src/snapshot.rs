@@ -99,6 +99,8 @@ pub(crate) struct LocalGroup {
     pub(crate) group: UserGroup,
     /// Folded addresses, and the names of groups.
     pub(crate) members: BTreeSet<String>,
+    /// The same for those who are suspended.
+    pub(crate) suspended: BTreeSet<String>,
     pub(crate) has_shares: bool,
 }
 
@@ -167,6 +169,7 @@ impl Local {
         }
         let hosted = Vec::from_iter(self.domains.iter().filter(|_| !groups.is_empty()).cloned());
         let mut memberships = directory.memberships(&hosted).await?;
+        let mut suspensions = directory.suspended_members(&hosted).await?;
         for group in groups {
             let name = |member: Grantee| match member {
                 Grantee::User(user) => user.address.folded().to_string(),
@@ -178,12 +181,14 @@ impl Local {
                 .into_iter()
                 .map(name)
                 .collect();
+            let suspended = suspensions.remove(&group.id).unwrap_or_default();
             let has_shares = directory.query(|reader| group.has_shares(reader)).await?;
             self.groups.insert(
                 group.name.folded(),
                 LocalGroup {
                     group,
                     members,
+                    suspended: suspended.into_iter().map(name).collect(),
                     has_shares,
                 },
             );

@@ -10,7 +10,6 @@ use axum::Json;
 use axum::extract::{Path, State};
 use core_types::{GroupId, feature_level};
 use directory::Account;
-use identity::tenants;
 use mailstore::acl::Grantee;
 use mailstore::{AccountMail, Rights, StoreError};
 
@@ -109,12 +108,14 @@ async fn pass_on_earlier_leavers(
 async fn find_successor(context: &Context, leaver: &Account, address: &str) -> Result<Account, AdminError> {
     let row = find_account(context, &stored_address(context, address).await?).await?;
     let (directory, successor) = (context.store.directory(), login_of(&row));
-    let tenant = tenants::of_domain(directory, &leaver.address.domain).await?;
     let reason = if successor.id == leaver.id {
         "is the account itself"
     } else if access::state_of(context, &row).await != "active" {
         "cannot log in"
-    } else if tenant != tenants::of_domain(directory, &successor.address.domain).await? {
+    } else if !directory
+        .may_be_joined(&leaver.address.domain, &successor.address.domain)
+        .await?
+    {
         "belongs to another tenant"
     } else {
         return Ok(successor);

@@ -88,7 +88,8 @@ pub(crate) async fn link(
     let Link(old) = &record.value;
     let is_current = directory::is_external(&row.credential)
         && old.id == link.id
-        && old.credential_changed == link.credential_changed;
+        && old.credential_changed == link.credential_changed
+        && (old.is_missing || !link.is_missing);
     if row.active && !is_current {
         // A new credential ends the sessions and invalidates the cached password.
         let Json(()) = change(

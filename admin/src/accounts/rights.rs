@@ -1,6 +1,7 @@
 //! Lists all that an account has shared, and revokes it. [`reach`] derives from the same lists what a user can reach.
 
-mod reach;
+pub(crate) mod dormant;
+pub(crate) mod reach;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -11,7 +12,8 @@ use admin_error::{AdminError, Kind};
 use axum::Json;
 use axum::extract::{Path, State};
 use core_types::{AccountId, BoxFuture};
-use directory::{Account, Grantee};
+use directory::{Account, Grantee, GranteeName};
+use futures_util::future::try_join;
 use futures_util::{StreamExt, stream};
 use groupware::{Collection, CollectionUsage, Rights};
 
@@ -33,12 +35,16 @@ pub(crate) async fn show(State(context): State<Context>, Path(address): Path<Str
         errors: own.errors,
         ..AccountRights::default()
     };
-    for owner in context.store.account(&user).whole_accounts().await? {
-        match tokio::time::timeout(OWNER_TIMEOUT, links_of(&context, &owner, Some(&user))).await {
-            Ok(Ok(links)) => rights.shared.extend(links),
+    for owner in where_published(&context, &user).await? {
+        let (mailboxes, files) = (
+            mailboxes_shared_by(&context, &owner, &user),
+            files_published_by(&context, &owner, &user),
+        );
+        match tokio::time::timeout(OWNER_TIMEOUT, try_join(mailboxes, files)).await {
+            Ok(Ok((mailboxes, files))) => rights.shared.extend(mailboxes.into_iter().chain(files)),
             _ => rights
                 .errors
-                .push(format!("cannot read the links of {}", owner.address)),
+                .push(format!("cannot read the shares and links of {}", owner.address)),
         }
     }
     reach::complete(&context, &user, &mut rights).await?;
@@ -82,7 +88,7 @@ pub(crate) async fn revoke(
 ) -> Answer<()> {
     replica::catch_up_briefly(&context.store).await;
     let owner = mail_of(&context, &address).await?.account().clone();
-    let (drive, Revocation { kind, id, grantee }) = (files_of(&context).unchecked(&owner), request);
+    let Revocation { kind, id, grantee } = request;
     let listed = match kind {
         RightKind::Folder | RightKind::Link => of_files(&context, &owner).await?,
         RightKind::Calendar | RightKind::AddressBook | RightKind::Delegation | RightKind::Feed => {
@@ -93,18 +99,13 @@ pub(crate) async fn revoke(
             return Err(AdminError::new(Kind::Usage, text));
         }
     };
-    if !listed
-        .iter()
-        .any(|it| (it.kind, it.id.as_ref(), &it.grantee) == (kind, Some(&id), &grantee))
-    {
+    let is_meant = |it: &&Right| (it.kind, it.id.as_ref(), &it.grantee) == (kind, Some(&id), &grantee);
+    let Some(right) = listed.iter().find(is_meant) else {
         let text = format!("{address} has no such share or link: see `everpost share list {address}`");
         return Err(AdminError::new(Kind::NoSuchObject, text));
-    }
-    if kind == RightKind::Link {
-        revoke_link(&context, &owner, &id).await?;
-    } else if kind == RightKind::Folder {
-        let path = files::Path::parse(&id).map_err(from_files)?;
-        drive.share(&path, &grantee, None).await.map_err(from_files)?;
+    };
+    if matches!(kind, RightKind::Link | RightKind::Folder) {
+        revoke_of_files(&context, &owner, right).await?;
     } else {
         let collections = context.groupware.unchecked(&owner).await?.shared_collections().await?;
         for collection in collections.iter().filter(|it| id_of(it) == id) {
@@ -117,13 +118,18 @@ pub(crate) async fn revoke(
     Ok(Json(()))
 }
 
-/// `id` is that of a [`Right`].
-pub(super) async fn revoke_link(context: &Context, owner: &Account, id: &str) -> Result<(), AdminError> {
+/// Revokes a link or the share of a folder.
+pub(crate) async fn revoke_of_files(context: &Context, owner: &Account, right: &Right) -> Result<(), AdminError> {
     let drive = files_of(context).unchecked(owner);
-    drive
-        .revoke_link(&format!("{}-{id}", owner.id))
-        .await
-        .map_err(from_files)
+    let id = right.id.as_deref().unwrap_or_default();
+    let revoked = match right.kind {
+        RightKind::Link => drive.revoke_link(&format!("{}-{id}", owner.id)).await,
+        _ => {
+            let path = files::Path::parse(id).map_err(from_files)?;
+            drive.share(&path, &right.grantee, None).await
+        }
+    };
+    revoked.map_err(from_files)
 }
 
 pub(crate) async fn belongings(State(context): State<Context>, Path(address): Path<String>) -> Answer<Belongings> {
@@ -256,31 +262,68 @@ fn of_whole_account<'a>(context: &'a Context, owner: &'a Account) -> Listed<'a> 
     })
 }
 
-pub(super) fn of_files<'a>(context: &'a Context, owner: &'a Account) -> Listed<'a> {
+/// The other accounts in which a user may have shares or links. A link works only while the user is a member.
+pub(super) async fn where_published(context: &Context, user: &Account) -> Result<Vec<Account>, AdminError> {
+    let mut owners = context.store.directory().published_in(user.id).await?;
+    owners.retain(|owner| context.reach.owns(&owner.address.domain));
+    owners.extend(context.store.account(user).mail_owners().await?);
+    owners.sort_by_key(|owner| owner.id);
+    owners.dedup();
+    Ok(owners)
+}
+
+/// The shares of single mailboxes in another's account, for the grantees to which a user has given some.
+pub(super) fn mailboxes_shared_by<'a>(context: &'a Context, owner: &'a Account, author: &'a Account) -> Listed<'a> {
     Box::pin(async move {
-        let (drive, address, mut found) = (
-            files_of(context).unchecked(owner),
-            owner.address.to_string(),
-            Vec::new(),
-        );
-        let suspended = is_disabled(context, owner).await?;
-        for (path, grantee, rights) in drive.shares().await.map_err(from_files)? {
+        let mut shares = context.store.account(owner).shares().await?;
+        shares.retain(|(_, share)| share.has_author(author.id));
+        if shares.is_empty() {
+            return Ok(Vec::new());
+        }
+
+        let grantees = BTreeSet::from_iter(shares.iter().map(|(grantee, _)| grantee.to_string()));
+        let mut found = of_mailboxes(context, owner).await?;
+        found.retain(|right| right.name.is_some() && grantees.contains(&right.grantee));
+        Ok(found)
+    })
+}
+
+/// The shares and links that a user has made in a shared account's files.
+pub(super) fn files_published_by<'a>(context: &'a Context, owner: &'a Account, author: &'a Account) -> Listed<'a> {
+    Box::pin(async move {
+        let read = (context.store.directory()).query(|reader| directory::is_impersonal(reader, owner.id));
+        match read.await? {
+            true => files_by(context, owner, Some(author)).await,
+            false => Ok(Vec::new()),
+        }
+    })
+}
+
+pub(super) fn of_files<'a>(context: &'a Context, owner: &'a Account) -> Listed<'a> {
+    files_by(context, owner, None)
+}
+
+fn files_by<'a>(context: &'a Context, owner: &'a Account, author: Option<&'a Account>) -> Listed<'a> {
+    Box::pin(async move {
+        let drive = files_of(context).unchecked(owner);
+        let mut found = Vec::new();
+        for (path, grantee, rights) in drive.shares_by(author).await.map_err(from_files)? {
             found.push(Right {
                 name: Some(path.to_string()),
                 id: Some(path.to_string()),
-                grantee,
                 rights: level(rights),
-                suspended,
-                ..right(RightKind::Folder, &address)
+                suspended: is_suspended(context, owner, &grantee).await?,
+                grantee,
+                ..right(RightKind::Folder, &owner.address.to_string())
             });
         }
-        found.extend(links_of(context, owner, None).await?);
+        found.extend(links_of(context, owner, author).await?);
         Ok(found)
     })
 }
 
 /// The links to an account's files: all, or those that one of its members has made.
-pub(super) fn links_of<'a>(context: &'a Context, owner: &'a Account, author: Option<&'a Account>) -> Listed<'a> {
+pub(crate) fn links_of<'a>(context: &'a Context, owner: &'a Account, author: Option<&'a Account>) -> Listed<'a> {
     Box::pin(async move {
         let drive = files_of(context).unchecked(owner);
         let suspended = is_disabled(context, owner).await?;
@@ -324,7 +367,10 @@ pub(super) fn of_collections<'a>(context: &'a Context, owner: &'a Account) -> Li
                 ..right(kind, &owner.address.to_string())
             };
             for (grantee, rights) in collection.shares().await? {
-                found.push(describe(kind, grantee, rights));
+                found.push(Right {
+                    suspended: is_suspended(context, owner, &grantee).await?,
+                    ..describe(kind, grantee, rights)
+                });
             }
             if collection.feed_token().await?.is_some() {
                 let terms = collection.feed_terms().await?;
@@ -341,6 +387,20 @@ pub(super) fn of_collections<'a>(context: &'a Context, owner: &'a Account) -> Li
 
 async fn is_disabled(context: &Context, owner: &Account) -> Result<bool, AdminError> {
     Ok(context.store.directory().access(owner.id).await?.disabled)
+}
+
+/// Whether an owner's own share with a grantee has no effect now.
+async fn is_suspended(context: &Context, owner: &Account, grantee: &str) -> Result<bool, AdminError> {
+    let is_colleague = match GranteeName::parse(grantee, None) {
+        Some(name) => {
+            context
+                .groupware
+                .same_tenant(&owner.address.domain, name.domain())
+                .await?
+        }
+        None => true,
+    };
+    Ok(!is_colleague || is_disabled(context, owner).await?)
 }
 
 fn id_of(collection: &Collection) -> String {

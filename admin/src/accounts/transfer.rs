@@ -171,6 +171,12 @@ impl Plan {
         if owned.files + owned.folders > 0 {
             plan.check_file_service(context).await?;
         }
+        if owned.links > 0 && !context.store.directory().leavers_link_rules(leaver).await?.is_allowed {
+            notes::add_warning(Some(format!(
+                "the public links and feeds of {} are blocked, so they end with the transfer",
+                leaver.address
+            )));
+        }
         let home = context.groupware.unchecked(heir).await?;
         if let Err(groupware::Error::Limit(what)) = home.check_room_for(collections).await {
             let text = format!("{} would have too many {what}: choose another account", heir.address);

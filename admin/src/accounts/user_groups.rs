@@ -3,11 +3,13 @@
 //! A new member gets all that is shared with the group. So whoever may not share cannot add members to such a group,
 //! also not by way of its list.
 
+pub(crate) mod restore;
 #[cfg(test)]
 mod tests;
 
 use std::collections::BTreeSet;
 
+use admin_api::rights::AccountRights;
 use admin_api::user_groups::{self as api, LdapGroup, NewUserGroup, UserGroupChange, UserGroupSearch};
 use admin_error::{AdminError, Kind};
 use axum::Json;
@@ -17,6 +19,7 @@ use core_types::limits::USER_GROUP_NAME_CHARS_MAX;
 use directory::{Directory, Grantee, GranteeId, SendAs, UserGroup, UserGroupName, UserGroupSource};
 use state::DirectoryOp;
 
+use crate::accounts::rights::reach;
 use crate::error::denied;
 use crate::logins::access;
 use crate::request::context::Context;
@@ -75,6 +78,12 @@ pub(crate) async fn show(State(context): State<Context>, Path(name): Path<String
         described.unconfirmed.sort();
     }
     Ok(Json(described))
+}
+
+pub(crate) async fn rights(State(context): State<Context>, Path(name): Path<String>) -> Answer<AccountRights> {
+    replica::catch_up_briefly(&context.store).await;
+    let group = find(&context, &name).await?;
+    reach::of_group(&context, &group).await.map(Json)
 }
 
 pub(crate) async fn add(State(context): State<Context>, Body(request): Body<NewUserGroup>) -> Answer<()> {
@@ -155,8 +164,12 @@ pub(crate) async fn link(State(context): State<Context>, Body(request): Body<Lda
             .unwrap_or_else(|| directory.new_user_group(name, UserGroupSource::Ldap))
     };
     // One account that the sync could not create must not keep the other members as they were.
-    let (mut add, mut remove) = (Vec::new(), Vec::new());
-    for (texts, ids) in [(&request.add, &mut add), (&request.remove, &mut remove)] {
+    let (mut add, mut remove, mut suspend) = (Vec::new(), Vec::new(), Vec::new());
+    for (texts, ids) in [
+        (&request.add, &mut add),
+        (&request.remove, &mut remove),
+        (&request.suspend, &mut suspend),
+    ] {
         for text in texts {
             ids.extend(directory.find_grantee(text, None).await?.map(|member| member.id()));
         }
@@ -164,6 +177,7 @@ pub(crate) async fn link(State(context): State<Context>, Body(request): Body<Lda
     let Some(old) = old else {
         return Ok(Json(directory.add_user_group(&group, &add).await?));
     };
+    directory.suspend_members(&group.id, &suspend).await?;
     directory.change_members(&group.id, &add, &remove).await?;
     if old != group {
         directory.save_user_group(&group, Some(&old)).await?;

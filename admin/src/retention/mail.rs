@@ -172,6 +172,13 @@ impl<'a> Mail<'a> {
             next: next.map(format_location),
             ..DeletedPage::default()
         };
+        if let Some(removed) = self
+            .removed
+            .as_ref()
+            .filter(|_| search.restorable && search.after.is_none())
+        {
+            page.rights = Box::pin(rights::dormant_in(self.store, removed)).await?;
+        }
         if search.restorable && search.message_id.is_none() && (top.is_some() || removal.is_some()) {
             let mut missing: Vec<_> = deleted
                 .iter()
@@ -300,6 +307,10 @@ impl<'a> Mail<'a> {
         if let Some(removed) = removed.filter(|_| batch.finish) {
             self.store.restore_directory_records(&removed).await?;
             Box::pin(rights::revoke_foreign(self.store, &login_of(&removed.row))).await?;
+            Box::pin(rights::end_links_in_teams(self.store, &login_of(&removed.row))).await?;
+            if batch.disabled {
+                rights::disable(self.store.directory(), account).await?;
+            }
             let forwarding = removed.forwarding.clone();
             self.change_directory(DirectoryOp::SetForwarding { account, forwarding })
                 .await?;

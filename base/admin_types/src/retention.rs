@@ -126,6 +126,9 @@ pub struct DeletedPage {
     pub account_id: String,
     /// When it was removed, if it is.
     pub removed: Option<u64>,
+    /// The rights that would come back with a removed account. Only the first page has them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub rights: Vec<DormantRight>,
     /// Whether it is under a legal hold.
     pub legal_hold: bool,
     /// The ids of other removed accounts that had the address.
@@ -138,6 +141,50 @@ pub struct DeletedPage {
     pub duplicates: u64,
     /// Where the next page starts.
     pub next: Option<String>,
+}
+
+/// A right that a removed account or group has again when it is restored.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+pub struct DormantRight {
+    /// Its type.
+    pub kind: DormantKind,
+    /// The address or group that it concerns, or a number.
+    pub name: String,
+}
+
+/// The type of a [`DormantRight`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
+pub enum DormantKind {
+    /// So many app passwords.
+    AppPasswords,
+    /// The membership of a group, with all that is shared with that.
+    Group,
+    /// What another account has shared with it.
+    SharedBy,
+    /// A sender address.
+    SendAs,
+    /// A target of its forwarding.
+    Forwarding,
+    /// Somebody with whom it shares mail.
+    SharedWith,
+    /// So many shares and links of its own files, calendars and address books.
+    Published,
+}
+
+impl std::fmt::Display for DormantRight {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let name = &self.name;
+        match self.kind {
+            DormantKind::AppPasswords => write!(formatter, "its app passwords ({name})"),
+            DormantKind::Group => write!(formatter, "the membership of {name}, with all that is shared with it"),
+            DormantKind::SharedBy => write!(formatter, "what {name} has shared with it"),
+            DormantKind::SendAs => write!(formatter, "the right to send as {name}"),
+            DormantKind::Forwarding => write!(formatter, "its forwarding to {name}"),
+            DormantKind::SharedWith => write!(formatter, "the mail that it shares with {name}"),
+            DormantKind::Published => write!(formatter, "the shares and links of its files and calendars ({name})"),
+        }
+    }
 }
 
 /// A message that a search found. An event, task or contact, or a collection of them, has an id that starts with
@@ -183,6 +230,9 @@ pub struct Undelete {
     pub messages: Vec<String>,
     /// This is the last batch: a removed account becomes usable again.
     pub finish: bool,
+    /// With `finish`: the removed account comes back disabled, so that nobody can use it or its shares.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub disabled: bool,
 }
 
 /// For `endpoints::PURGE`

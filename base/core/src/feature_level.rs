@@ -246,3 +246,5 @@ pub const LOG_REPAIR: u32 = 9;
 pub const LOST_MESSAGES: u32 = 9;
 /// A node that stops in order records whether it was the last, and then starts alone without the long wait.
 pub const LAST_TO_STOP: u32 = 9;
+/// Files and folders keep their ids through a transfer of ownership. Older nodes would show other ids.
+pub const INHERITED_IDS: u32 = 9;

@@ -781,6 +781,8 @@ pub const NODE_KEY_HISTORY_MAX: usize = 32;
 pub const EDGES_MAX: usize = 4;
 /// Connections that an edge forwards at once in each direction. Cost: about 12 KiB each.
 pub const EDGE_CONNECTIONS_MAX: usize = 4000;
+/// Digests of configured rights in one request. A command sends several requests for more.
+pub const RIGHT_DIGESTS_MAX: usize = 10_000;
 /// Send-as rights of one account. Cost: they are read for each of its messages.
 pub const SEND_AS_MAX: usize = 1000;
 

@@ -43,6 +43,7 @@ fn check_typed_a_to_l(records: &mut Records) {
     records.typed::<acme::record_types::Report>();
     records.typed_part::<acme::record_types::ZoneProvider>("provider");
     records.typed::<admin::record_types::AlertTest>();
+    records.typed::<admin::record_types::ConfiguredRights>();
     records.typed::<admin::record_types::EditLease>();
     records.typed::<admin::record_types::GoLiveTests>();
     records.typed::<admin::record_types::History>();
@@ -70,6 +71,7 @@ fn check_typed_a_to_l(records: &mut Records) {
     records.typed::<directory::record_types::FormerAddresses>();
     records.typed::<directory::record_types::Listing>();
     records.typed::<directory::record_types::Profile>();
+    records.typed::<directory::record_types::RemovedGroupRecord>();
     records.typed::<directory::record_types::Resource>();
     records.typed::<directory::record_types::FirstDomain>();
     records.typed::<directory::record_types::Footer>();
@@ -148,7 +150,7 @@ fn check_typed_m_to_z(records: &mut Records) {
     records.typed::<saml::record_types::EncryptionKey>();
     records.typed::<saml::record_types::SpentAssertions>();
     records.typed::<saml::record_types::Stored>();
-    records.typed::<oidc_provider::record_types::RestoredSubject>();
+    records.typed::<directory::record_types::RestoredSubject>();
     records.typed::<oidc_provider::record_types::SpentCodes>();
     records.typed::<scripts::record_types::Stages>();
     records.typed::<scripts::record_types::Vacation>();

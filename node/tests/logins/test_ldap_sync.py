@@ -234,6 +234,14 @@ def test_short_answers_remove_nothing(site, count=PARAMS.users):
     site.slapd.restart()
     site.sync()
 
+    # The cache vouches for nobody who was missing, until LDAP has accepted the password again.
+    site.slapd.close()
+    try:
+        assert site.try_login("ann") == "UNAVAILABLE"
+    finally:
+        site.slapd.restart()
+    assert site.try_login("ann") == site.try_login("odd", "нууц *)(") == "OK"
+
 
 def restart_last_node(site):
     """It forgets its logins, so that only the replicated hashes are left."""

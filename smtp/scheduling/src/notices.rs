@@ -1,11 +1,12 @@
-//! Works off an account's notices: delivered calendar mail, the bookings of a room, and the checks of meetings.
+//! Works off an account's notices: delivered calendar mail, the bookings of a room, the checks of meetings, and the
+//! revocations that its heirs must get.
 //!
 //! A notice is deleted after its work, which can be repeated without a second effect. So it needs no lease.
 
 use std::time::Duration;
 
 use core_types::UnixMillis;
-use groupware::MeetingCheck;
+use groupware::{MeetingCheck, Revocation};
 use mailstore::{AccountMail, CalendarNotice, StoreError};
 use state::records::{Expected, Record};
 use tokio::time::{Instant, timeout};
@@ -77,6 +78,7 @@ impl Scheduling {
                 true => self.work_off_list(mail, &mut notice, age).await,
                 false => in_time(self.handle_notice(mail, record, &notice, age)).await,
             };
+            let never_expires = notice.topic == Revocation::TOPIC;
             let has_advanced = notice.subject.split(' ').count() < count;
             match result {
                 Ok(Progress::Waiting) if !is_list => {
@@ -84,7 +86,10 @@ impl Scheduling {
                     return Ok(Duration::from_millis(pause.min(POLL_MILLIS_MAX)));
                 }
                 Ok(Progress::Done) => {}
-                result if age < LIFETIME_MILLIS && result.as_ref().err().is_none_or(Error::is_temporary) => {
+                result
+                    if (age < LIFETIME_MILLIS || never_expires)
+                        && result.as_ref().err().is_none_or(Error::is_temporary) =>
+                {
                     let pause = match result {
                         Ok(_) if has_advanced => 0,
                         Ok(_) => pause,
@@ -132,6 +137,9 @@ impl Scheduling {
                 let words = Vec::from_iter(subject.split(' ').map(str::to_owned));
                 let home = self.groupware.unchecked(account).await?;
                 home.add_notices(MeetingCheck::TOPIC, &words, MERGE_MILLIS).await?;
+            }
+            Revocation::TOPIC if !self.groupware.pass_on_revocation(account, subject).await? => {
+                return Ok(Progress::Waiting);
             }
             _ => {}
         }

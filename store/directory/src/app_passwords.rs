@@ -9,7 +9,8 @@ use sasl::{ITERATIONS, Verifier};
 use serde::{Deserialize, Serialize};
 use state::ReadError;
 use state::directory::Reader;
-use state::records::{DirectoryChange, Expected, MergePolicy, RecordKey, Scope};
+use state::records::{DirectoryChange, Expected, MergePolicy, RecordKey, Scope, Value};
+use state::rows::DirectoryAccountRow;
 
 use crate::{Directory, LoginProtocol, LookupError, RecordError, RecordType, Typed, records, scram};
 
@@ -139,6 +140,25 @@ pub(crate) fn read(reader: &Reader<'_>, account: AccountId) -> Result<Vec<AppPas
         .iter()
         .map(|record| records::decode::<AppPassword>("", Some(record)));
     Ok(decoded.flatten().map(|record| record.value).collect())
+}
+
+/// Whether an account's app passwords are suspended, because the last sync has not found its LDAP entry.
+pub(crate) fn are_suspended(reader: &Reader<'_>, row: &DirectoryAccountRow) -> Result<bool, ReadError> {
+    /// The part of an `ldap-entry` record that a login needs.
+    #[derive(Deserialize)]
+    struct Entry {
+        #[serde(default)]
+        is_missing: bool,
+    }
+
+    if !crate::is_external(&row.credential) {
+        return Ok(false);
+    }
+    let record = reader.record(&Scope::Account(row.account), &RecordKey::new("ldap-entry", ""))?;
+    Ok(match record.map(|record| record.value) {
+        Some(Value::Bytes(json)) => serde_json::from_slice(&json).is_ok_and(|entry: Entry| entry.is_missing),
+        _ => false,
+    })
 }
 
 pub(crate) fn key(id: u32) -> RecordKey {

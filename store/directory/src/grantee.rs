@@ -4,7 +4,7 @@
 //! [`Grantees`] is the only answer to "which grantees is this user". It is not cached, so a user who leaves a group
 //! loses its rights at the next check. Not here: the rights, which each feature stores. See `docs/design/grants.md`.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use admin_types::values::{clean_address, trim};
@@ -55,6 +55,8 @@ pub enum GranteeName {
 pub struct Grantees {
     ids: Vec<GranteeId>,
     groups: Vec<UserGroup>,
+    /// See [`Self::since`].
+    joined: BTreeMap<UserGroupId, u64>,
 }
 
 impl Grantee {
@@ -164,9 +166,15 @@ impl GranteeId {
 
     /// The groups that list it as a member. Some may have been removed.
     pub(crate) fn memberships(&self, reader: &Reader<'_>) -> Result<Vec<UserGroupId>, ReadError> {
+        let joined = self.joinings(reader)?;
+        Ok(joined.into_iter().map(|(_, group)| group).collect())
+    }
+
+    /// The same, each with the time at which it joined.
+    fn joinings(&self, reader: &Reader<'_>) -> Result<Vec<(u64, UserGroupId)>, ReadError> {
         let mut groups = Vec::new();
-        self.visit_records(reader, MEMBER_OF, &mut |name, _| {
-            groups.extend(UserGroupId::parse(name));
+        self.visit_records(reader, MEMBER_OF, &mut |name, record| {
+            groups.extend(UserGroupId::parse(name).map(|group| (user_groups::joined_at(record), group)));
             Ok(true)
         })?;
         Ok(groups)
@@ -230,21 +238,40 @@ impl Grantees {
     /// Those of a user. It costs two local reads for each of the user's groups.
     pub fn of(reader: &Reader<'_>, user: &Account) -> Result<Self, ReadError> {
         let (own, domain) = (GranteeId::User(user.id), &user.address.domain);
-        let (mut open, mut seen, mut groups) = (own.memberships(reader)?, BTreeSet::new(), Vec::new());
-        while let Some(id) = open.pop().filter(|_| groups.len() < USER_GROUPS_PER_USER_MAX) {
-            if seen.insert(id.clone())
-                && let Some(group) = user_groups::load(reader, &id)?
+        let mut joined = BTreeMap::new();
+        let mut groups = Vec::new();
+
+        // The oldest way into a group comes first.
+        let mut open = BTreeSet::from_iter(own.joinings(reader)?);
+        while let Some((since, id)) = open.pop_first().filter(|_| groups.len() < USER_GROUPS_PER_USER_MAX) {
+            if joined.contains_key(&id) {
+                continue;
+            }
+            joined.insert(id.clone(), since);
+            if let Some(group) = user_groups::load(reader, &id)?
                 && group.admits(reader, domain)?
             {
-                open.extend(GranteeId::Group(id).memberships(reader)?);
+                for (nested_since, outer) in GranteeId::Group(id).joinings(reader)? {
+                    open.insert((since.max(nested_since), outer));
+                }
                 groups.push(group);
             }
         }
+
         groups.sort_by(|one, other| one.name.cmp(&other.name));
         let of_groups = groups.iter().map(|group| GranteeId::Group(group.id.clone()));
         let ids = [own].into_iter().chain(of_groups);
         let ids = ids.chain([GranteeId::Domain(domain.clone())]).collect();
-        Ok(Self { ids, groups })
+        Ok(Self { ids, groups, joined })
+    }
+
+    /// Since when the user is this grantee without a break, in milliseconds since 1970. 0 if that is not recorded.
+    #[must_use]
+    pub fn since(&self, id: &GranteeId) -> u64 {
+        match id {
+            GranteeId::Group(group) => self.joined.get(group).copied().unwrap_or_default(),
+            GranteeId::User(_) | GranteeId::Domain(_) => 0,
+        }
     }
 
     /// The account first, and the domain last.
@@ -275,6 +302,28 @@ impl Directory {
     /// Which grantees a user is, by the local replica.
     pub fn grantees<'a>(&'a self, user: &'a Account) -> BoxFuture<'a, Result<Grantees, LookupError>> {
         Box::pin(self.query(|reader| Grantees::of(reader, user)))
+    }
+
+    /// Those of a user's grantees that are colleagues of the accounts of a domain, so that their shares hold. A group
+    /// counts as of its own domain, whichever members an administrator has given it.
+    pub fn grantees_in<'a>(
+        &'a self,
+        user: &'a Account,
+        home: &'a Domain,
+    ) -> BoxFuture<'a, Result<Vec<GranteeId>, LookupError>> {
+        Box::pin(self.query(|reader| {
+            let mut colleagues = Vec::new();
+            for id in Grantees::of(reader, user)?.ids {
+                let domain = match &id {
+                    GranteeId::Group(group) => group.domain(),
+                    GranteeId::User(_) | GranteeId::Domain(_) => &user.address.domain,
+                };
+                if ownership::same_tenant(reader, home, domain)? {
+                    colleagues.push(id);
+                }
+            }
+            Ok(colleagues)
+        }))
     }
 
     /// The grantee with this id, unless it was removed.
@@ -329,7 +378,14 @@ impl Directory {
         })
     }
 
-    /// Whether two domains are the same or have the same tenant. Those without one may be different customers.
+    /// Whether an administrator may give the accounts of one domain rights in the other: both have the same tenant, or
+    /// neither has one.
+    pub fn may_be_joined<'a>(&'a self, one: &'a Domain, other: &'a Domain) -> BoxFuture<'a, Result<bool, LookupError>> {
+        Box::pin(self.query(|reader| ownership::may_be_joined(reader, one, other)))
+    }
+
+    /// Whether the accounts of two domains are colleagues: the domains are the same or have the same tenant. Those
+    /// without one may be different customers.
     pub fn same_tenant<'a>(&'a self, one: &'a Domain, other: &'a Domain) -> BoxFuture<'a, Result<bool, LookupError>> {
         Box::pin(self.query(|reader| ownership::same_tenant(reader, one, other)))
     }

@@ -80,11 +80,22 @@ impl<T: LeaseRecord> Lease<T> {
     /// Commits an edit of the record with other changes, all or none, while this node has the lease. An edit that
     /// clears the holder releases it. The edit may run several times.
     pub async fn write<'a>(&self, edit: impl Fn(Typed<T>) -> LeaseEdit<'a, T>) -> Result<(), LeaseError> {
+        self.commit(edit, true).await
+    }
+
+    /// Like [`Self::write`], but the op deletes the record, and so releases the lease.
+    pub async fn finish<'a>(self, edit: impl Fn(Typed<T>) -> LeaseEdit<'a, T>) -> Result<(), LeaseError> {
+        self.commit(edit, false).await
+    }
+
+    async fn commit<'a>(&self, edit: impl Fn(Typed<T>) -> LeaseEdit<'a, T>, stays: bool) -> Result<(), LeaseError> {
         let mut backoff = self.directory.backoff();
         loop {
             let attempt = async {
                 let (record, mut changes) = edit(self.current().await?).await?;
-                changes.push(record.change(Scope::Cluster).map_err(RecordError::from)?);
+                let mut own = record.change(Scope::Cluster).map_err(RecordError::from)?;
+                own.value = own.value.filter(|_| stays);
+                changes.push(own);
                 Ok(self.directory.change_records(changes).await.map(drop)?)
             };
             match attempt.await {

@@ -12,6 +12,7 @@ mod app_passwords;
 pub mod cluster_keys;
 mod display_name;
 mod expired_password;
+mod first_id;
 mod footer;
 mod foreign_hash;
 mod former_addresses;
@@ -32,6 +33,7 @@ mod op_ids;
 mod ownership;
 mod password;
 mod profile;
+mod publishers;
 mod recipients;
 mod records;
 pub mod referrals;
@@ -104,6 +106,7 @@ pub mod record_types {
     pub use crate::cluster_keys::{AuthorityKey, LinkKey, MemberKey, SessionKey};
     pub use crate::display_name::DisplayName;
     pub use crate::expired_password::ExpiredPassword;
+    pub use crate::first_id::RestoredSubject;
     pub use crate::footer::Footer;
     pub use crate::former_addresses::FormerAddresses;
     pub use crate::host_names::{EdgeNames, FirstDomain, NodePorts};
@@ -115,7 +118,7 @@ pub mod record_types {
     pub use crate::sending::ForwardingAuthor;
     pub use crate::service_policy::ServicePolicyRecord;
     pub use crate::temporary_aliases::TemporaryAlias;
-    pub use crate::user_groups::UserGroupRecord;
+    pub use crate::user_groups::{RemovedGroupRecord, UserGroupRecord};
 }
 
 /// The directory group's face on this node. Clones share everything.

@@ -74,6 +74,7 @@ impl Candidate {
         let Some(row) = row.filter(|row| row.active) else {
             return Ok(None);
         };
+        let with_app_passwords = with_app_passwords && !app_passwords::are_suspended(reader, &row)?;
         let app_passwords = with_app_passwords.then(|| app_passwords::read(reader, row.account));
         let policy = crate::account_policy::read(reader, row.account)?;
         Ok(Some(Self {

@@ -41,3 +41,8 @@ pub(crate) fn same_tenant(reader: &Reader<'_>, one: &Domain, other: &Domain) -> 
     let own = tenant(reader, one)?;
     Ok(own.is_some() && own == tenant(reader, other)?)
 }
+
+/// See [`crate::Directory::may_be_joined`].
+pub(crate) fn may_be_joined(reader: &Reader<'_>, one: &Domain, other: &Domain) -> Result<bool, ReadError> {
+    Ok(one == other || tenant(reader, one)? == tenant(reader, other)?)
+}

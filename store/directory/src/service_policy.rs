@@ -146,9 +146,19 @@ impl Directory {
 
     /// The rules for an account's links.
     pub fn link_rules<'a>(&'a self, account: &'a Account) -> BoxFuture<'a, Result<LinkRules, LookupError>> {
+        self.link_rules_at(account, Door::Submission)
+    }
+
+    /// The same as if the account were not disabled. They decide which links its heir gets.
+    pub fn leavers_link_rules<'a>(&'a self, account: &'a Account) -> BoxFuture<'a, Result<LinkRules, LookupError>> {
+        // This door is open to a disabled account.
+        self.link_rules_at(account, Door::Reply)
+    }
+
+    fn link_rules_at<'a>(&'a self, account: &'a Account, door: Door) -> BoxFuture<'a, Result<LinkRules, LookupError>> {
         Box::pin(self.query(move |reader| {
             let rules = of_domain(reader, &account.address.domain)?;
-            let may_send = Rules::read(reader, account, &[])?.check_door(Door::Submission).is_ok();
+            let may_send = Rules::read(reader, account, &[])?.check_door(door).is_ok();
             Ok(LinkRules {
                 is_allowed: may_send && rules.links != Some(false),
                 lifetime: rules.link_lifetime,

@@ -195,7 +195,8 @@ impl Stamp {
                 Method::Password => has_second_factor(reader, self.account)?.then_some(Revoked::SecondFactor),
                 Method::AppPassword(id) => {
                     let record = reader.record(&Scope::Account(self.account), &app_passwords::key(id))?;
-                    record.is_none().then_some(Revoked::AppPassword)
+                    let has_ended = record.is_none() || app_passwords::are_suspended(reader, &row)?;
+                    has_ended.then_some(Revoked::AppPassword)
                 }
                 Method::Token => rule()?.applies(true).then_some(Revoked::SecondFactor),
             }

@@ -5,6 +5,8 @@
 //! Not here: replication groups, and mail for a group, which is a list's or an alias's job.
 
 pub(crate) mod following;
+mod removal;
+mod suspension;
 #[cfg(test)]
 mod tests;
 
@@ -21,8 +23,9 @@ use state::records::{DirectoryChange, Expected, MergePolicy, Record, RecordKey, 
 use state::{ReadError, Refusal};
 
 pub use self::following::LDAP_ADDRESS;
+pub use self::removal::{RemovedGroupRecord, RemovedUserGroup, is_restorable};
 use crate::grantee::visit_records;
-use crate::{Account, Directory, Grantee, GranteeId, LookupError, RecordError, RecordType, SendAs, ownership};
+use crate::{Account, Directory, Grantee, GranteeId, LookupError, RecordError, RecordType, ownership};
 
 /// A group's identity. It is never used again.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -86,7 +89,7 @@ impl UserGroupId {
         Scope::Domain(self.domain.clone())
     }
 
-    /// The name of its [`SendAs`] and of its own record in that scope.
+    /// The name of its [`crate::SendAs`] and of its own record in that scope.
     #[must_use]
     pub fn record_name(&self) -> String {
         hex::encode(&self.random)
@@ -97,8 +100,15 @@ impl UserGroupId {
         Some(Self { domain, random })
     }
 
-    fn membership(&self, member: &GranteeId, is_member: bool) -> DirectoryChange {
-        member.change(MEMBER_OF, &self.to_string(), is_member.then(Vec::new))
+    /// Begins a membership at a time, or ends it.
+    fn membership(&self, member: &GranteeId, joined: Option<u64>) -> DirectoryChange {
+        let value = joined.map(|millis| millis.to_string().into_bytes());
+        member.change(MEMBER_OF, &self.to_string(), value)
+    }
+
+    fn lists(&self, reader: &Reader<'_>, member: &GranteeId) -> Result<bool, ReadError> {
+        let (scope, key) = member.place(MEMBER_OF, &self.to_string());
+        Ok(reader.record(&scope, &key)?.is_some())
     }
 }
 
@@ -174,7 +184,7 @@ impl UserGroup {
         let own = &self.id.domain;
         match self.source {
             UserGroupSource::Address => ownership::same_tenant(reader, own, domain),
-            _ => Ok(own == domain || ownership::tenant(reader, own)? == ownership::tenant(reader, domain)?),
+            _ => ownership::may_be_joined(reader, own, domain),
         }
     }
 
@@ -244,19 +254,22 @@ impl UserGroup {
         if by_name(reader, &self.name)?.is_some_and(|other| other.id != self.id) {
             return Ok(Err(Refusal::AlreadyExists));
         }
-        let record = UserGroupRecord {
-            name: self.name.to_string(),
-            source: self.source,
-            ldap_entry: self.ldap_entry.clone(),
-        };
         let mut changes = vec![
-            replacement(reader, (scope, key), serde_json::to_vec(&record).ok())?,
+            replacement(reader, (scope, key), serde_json::to_vec(&self.record()).ok())?,
             replacement(reader, self.name.place(), Some(self.id.to_string().into_bytes()))?,
         ];
         if let Some(old) = old.filter(|old| old.name.folded() != self.name.folded()) {
             changes.extend(old.name_removal(reader)?);
         }
         Ok(Ok(changes))
+    }
+
+    fn record(&self) -> UserGroupRecord {
+        UserGroupRecord {
+            name: self.name.to_string(),
+            source: self.source,
+            ldap_entry: self.ldap_entry.clone(),
+        }
     }
 
     fn name_removal(&self, reader: &Reader<'_>) -> Result<Option<DirectoryChange>, ReadError> {
@@ -330,38 +343,35 @@ impl Directory {
         add: &'a [GranteeId],
         remove: &'a [GranteeId],
     ) -> BoxFuture<'a, Result<(), RecordError>> {
-        let removals = remove.iter().map(|member| group.membership(member, false));
-        let additions = add.iter().map(|member| group.membership(member, true));
-        Box::pin(self.change_in_steps(removals.chain(additions).collect()))
-    }
-
-    /// Removes a group. Its first op ends all rights; the others only free space.
-    pub fn remove_user_group<'a>(&'a self, group: &'a UserGroup) -> BoxFuture<'a, Result<(), RecordError>> {
         Box::pin(async move {
-            let (id, scope) = (&group.id, group.id.scope());
-            let read = self.query(|reader| {
-                let mut ends = vec![replacement(reader, (scope.clone(), group.key()), None)?];
-                ends.extend(group.name_removal(reader)?);
-                let send_as = RecordKey::new(SendAs::KIND, &id.record_name());
-                let (prefix, mut rest) = (format!("{}/", id.record_name()), vec![send_as]);
-                visit_records(reader, &scope, OWN_RECORD, &prefix, &mut |_, record| {
-                    rest.push(RecordKey::new(OWN_RECORD, &record.name));
-                    Ok(true)
-                })?;
-                let rest = rest
-                    .into_iter()
-                    .map(|key| replacement(reader, (scope.clone(), key), None));
-                let mut rest = rest.collect::<Result<Vec<_>, _>>()?;
-                let members = direct_members(reader, group)?.into_iter();
-                rest.extend(members.map(|member| id.membership(&member.id(), false)));
-                Ok((ends, rest))
-            });
-            let (ends, rest) = read.await?;
-            self.change_records(ends).await?;
-            if let Err(error) = self.change_in_steps(rest).await {
-                tracing::warn!(group = %group.name, %error, "cannot delete all records of a removed user group");
+            let now = self.inner.clock.now().0;
+            let mut changes = Vec::new();
+            for member in remove {
+                changes.push(group.membership(member, None));
+                changes.push(group.suspension(member, None));
             }
-            Ok(())
+
+            // Who is a member already, also a suspended one, keeps the time of joining.
+            if !add.is_empty() {
+                self.confirm().await?;
+            }
+            let removed = BTreeSet::from_iter(remove);
+            for page in add.chunks(MEMBERS_PER_READ) {
+                let read = self.query(|reader| {
+                    for member in page {
+                        if removed.contains(member) {
+                            changes.push(group.membership(member, Some(now)));
+                        } else if !group.lists(reader, member)? {
+                            let suspended = group.suspended_joining(reader, member)?;
+                            changes.push(group.membership(member, Some(suspended.unwrap_or(now))));
+                            changes.extend(suspended.map(|_| group.suspension(member, None)));
+                        }
+                    }
+                    Ok(())
+                });
+                read.await?;
+            }
+            self.change_in_steps(changes).await
         })
     }
 
@@ -457,11 +467,10 @@ pub(crate) fn by_name(reader: &Reader<'_>, name: &UserGroupName) -> Result<Optio
 }
 
 fn direct_members(reader: &Reader<'_>, group: &UserGroup) -> Result<Vec<Grantee>, ReadError> {
-    let (name, mut members) = (group.id.to_string(), Vec::new());
+    let mut members = Vec::new();
     for domain in admitted_domains(reader, group)? {
         for candidate in candidates(reader, &domain)? {
-            let (scope, key) = candidate.place(MEMBER_OF, &name);
-            if reader.record(&scope, &key)?.is_some() {
+            if group.id.lists(reader, &candidate)? {
                 members.extend(candidate.resolve(reader)?);
             }
         }
@@ -517,6 +526,12 @@ fn decode(id: UserGroupId, record: &Record) -> Option<UserGroup> {
     })
 }
 
+/// When a membership began, in milliseconds since 1970. One from before format 9 does not say, and gives 0.
+pub(crate) fn joined_at(membership: &Record) -> u64 {
+    let text = str::from_utf8(bytes(membership)).unwrap_or_default();
+    text.parse().unwrap_or_default()
+}
+
 fn bytes(record: &Record) -> &[u8] {
     match &record.value {
         Value::Bytes(bytes) => bytes,
@@ -526,7 +541,7 @@ fn bytes(record: &Record) -> &[u8] {
 
 /// What a group's name and id start with. An address cannot.
 pub const GROUP_PREFIX: &str = "group:";
-/// The kind of a member's empty records, each named by a group's id.
+/// The kind of a member's records, each named by a group's id. The value is the time of joining, as plain text.
 pub const MEMBER_OF: &str = "member-of";
 /// The kind that holds a group's id as plain text, under its folded name.
 const NAME: &str = "user-group-name";

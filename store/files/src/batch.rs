@@ -307,6 +307,9 @@ impl<'a> Batch<'a> {
         if new.file_id().is_empty() {
             (new.id, new.is_placed) = (old.entry.file_id().to_owned(), old.entry.is_placed);
         }
+        if new.file_id() == old.entry.file_id() {
+            new.inherited.clone_from(&old.entry.inherited);
+        }
         let is_another = self.drive.has_ids() && new.file_id() != old.entry.file_id();
         let is_retained = is_another || (old.entry.size > 0 && old.entry.blobs != new.blobs);
         if is_retained {

@@ -31,6 +31,10 @@ pub struct Drive {
     pub(crate) access: Access,
     /// Each applies to all that is below its path.
     pub(crate) grants: Vec<(Path, Rights)>,
+    /// Those that hold again when the owner is enabled. Only the drive of a sync client has them.
+    pub(crate) suspended_grants: Vec<(Path, Rights)>,
+    /// Whether it belongs to the transfer of its files, whose ending of shares must not reach the heir.
+    pub(crate) is_being_cleared: bool,
     pub(crate) lock_tokens: Vec<String>,
     /// The lock id that a document editor presents.
     pub(crate) editor_lock: Option<String>,
@@ -71,6 +75,8 @@ impl Drive {
             user: user.cloned(),
             access,
             grants: vec![(Path::ROOT, Rights::Owner)],
+            suspended_grants: Vec::new(),
+            is_being_cleared: false,
             lock_tokens: Vec::new(),
             editor_lock: None,
             known: Arc::default(),
@@ -103,6 +109,13 @@ impl Drive {
     #[must_use]
     pub fn may_write(&self, path: &Path) -> bool {
         self.rights(path) >= Some(Rights::Write) && !self.access.read_only
+    }
+
+    /// The same, or whether only a restriction or the owner's being disabled is in the way.
+    #[must_use]
+    pub fn may_write_later(&self, path: &Path) -> bool {
+        let mut grants = self.grants.iter().chain(&self.suspended_grants);
+        grants.any(|(folder, rights)| folder.contains(path) && *rights >= Rights::Write)
     }
 
     /// Whether the user may take a file or folder out of its folder, and whether also by deleting it.
@@ -289,7 +302,8 @@ impl Drive {
         Ok(records)
     }
 
-    pub(crate) async fn write(&self, changes: Vec<RecordChange>) -> std::result::Result<(), StoreError> {
+    pub(crate) async fn write(&self, mut changes: Vec<RecordChange>) -> std::result::Result<(), StoreError> {
+        changes.extend(self.revocation_notices(&changes).await?);
         let written = Box::pin(self.mail.change_records(changes)).await;
         self.invalidate();
         written.map(drop)

@@ -22,6 +22,8 @@ pub struct ETags<'a> {
     lineage: Lineage,
     /// The version of the stamp [`ALL`].
     all: Version,
+    /// The running transfers to the account. Their end opens folders without a write.
+    arriving: String,
 }
 
 impl Drive {
@@ -36,6 +38,7 @@ impl Drive {
                 drive: self,
                 lineage: self.mail.record_lineage().await?,
                 all: self.stamp(ALL).await?,
+                arriving: self.transfers().await?.arriving.concat(),
             }))
         })
     }
@@ -69,6 +72,7 @@ impl ETags<'_> {
             let mut hasher = blake3::Hasher::new();
             hasher.update(&drive.owner().id.0).update(&self.lineage.merges);
             hasher.update(format!("{} {} {}\0", self.all, access.read_only, access.no_delete).as_bytes());
+            hasher.update(self.arriving.as_bytes());
             let rights = drive.rights(&item.path);
             if let Some(rights) = rights {
                 hasher.update(format!("{} {}\0", rights as u8, self.state(item).await?).as_bytes());

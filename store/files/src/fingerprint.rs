@@ -15,7 +15,7 @@ use crate::{Boxed, Drive, Error, Result};
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct SeenOwners {
-    /// By account id.
+    /// By the first id of the account, which a restore does not change.
     incarnations: BTreeMap<String, String>,
     /// How often one of them has changed.
     loss_count: u64,
@@ -50,16 +50,21 @@ impl Drive {
             let mut reads = Vec::new();
             for (owner, drive) in owners {
                 reads.push(async move {
+                    let first_id = self.mail.store().directory().first_id(owner).await?;
                     match drive {
-                        Some(drive) => drive.incarnation().await.map(|it| (owner.to_string(), Some(it))),
-                        None => Ok((owner.to_string(), None)),
+                        Some(drive) => drive.incarnation().await.map(|it| (first_id, Some(it))),
+                        None => Ok((first_id, None)),
                     }
                 });
             }
-            let current = try_join_all(reads).await?;
-            let note = |record: &mut Typed<SeenOwners>| Ok::<_, Error>(record.value.note(&current));
+            let mut current = try_join_all(reads).await?;
+
             self.barrier().await?;
             let mut record = self.mail.load::<SeenOwners>("").await?;
+            let removed = self.removed_owners(&record.value, &current).await?;
+            current.extend(removed.into_iter().map(|owner| (owner, None)));
+
+            let note = |record: &mut Typed<SeenOwners>| Ok::<_, Error>(record.value.note(&current));
             if note(&mut record)? {
                 self.mail.update("", note).await?;
                 self.invalidate();
@@ -71,9 +76,28 @@ impl Drive {
         })
     }
 
+    /// The owners that are no longer listed because they were removed. A restore may bring them back with less, and
+    /// another device of the user may still have all their files.
+    async fn removed_owners(&self, seen: &SeenOwners, current: &[(String, Option<String>)]) -> Result<Vec<String>> {
+        let mut removed = Vec::new();
+        for owner in seen.incarnations.keys() {
+            if removed.len() < REMOVED_OWNERS_MAX
+                && current.iter().all(|(id, _)| id != owner)
+                && let Some(id) = AccountId::parse_hex(owner)
+                && self.files.groupware.account(id).await?.is_none()
+            {
+                removed.push(owner.clone());
+            }
+        }
+        Ok(removed)
+    }
+
     /// Empty without records.
     async fn incarnation(&self) -> Result<String> {
         let incarnation = self.mail.record_lineage().await?.incarnation;
         Ok(incarnation.map_or_else(String::new, |(first, count)| format!("{first:016x}{count:x}")))
     }
 }
+
+/// Cost: each is looked up at every poll of a sync client.
+const REMOVED_OWNERS_MAX: usize = 100;

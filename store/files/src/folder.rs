@@ -50,6 +50,7 @@ impl Folder {
 pub(crate) struct Known {
     folders: BTreeMap<Path, Arc<Folder>>,
     paths: BTreeMap<String, Option<Path>>,
+    pub(crate) transfers: Option<Arc<groupware::Transfers>>,
 }
 
 impl Drive {

@@ -1,30 +1,65 @@
 //! The ids by which clients know files and folders.
 
+use std::sync::Arc;
+
+use groupware::Transfers;
+
 use crate::batch::Batch;
 use crate::drive::allow_if;
 use crate::records::PLACE;
-use crate::{Boxed, Drive, Item, Path};
+use crate::{Boxed, Drive, Item, Path, Result};
 
 impl Drive {
     /// An id that no other file or folder of any account has. It stays when the item is saved, moved within its account
-    /// or restored.
+    /// or restored. At the end of a transfer of ownership it passes to the heir's copy.
     pub fn global_id<'a>(&'a self, item: &'a Item) -> Boxed<'a, u128> {
         Box::pin(async move {
-            let mut hasher = blake3::Hasher::new();
-            hasher.update(&self.owner().id.0).update(&[u8::from(item.is_folder)]);
-            let id = item.id();
-            hasher.update(id.as_bytes());
+            let transfers = self.transfers().await?;
+            let mut hasher = self.id_hasher(&transfers, item.is_folder, item.id());
             // A merge keeps a file twice if one side has moved it and the other has changed it.
             if item.entry.is_placed
-                && let Some(place) = self.place(PLACE, id).await?
+                && let Some(place) = self.place(PLACE, item.id()).await?
                 && place != item.place()
             {
                 hasher.update(String::from(item.place()).as_bytes());
             }
-            let mut bytes = [0; 16];
-            hasher.finalize_xof().fill(&mut bytes);
-            Ok(u128::from_le_bytes(bytes))
+
+            let mask = match item.entry.inherited.split_once('/') {
+                Some((transfer, mask)) if transfers.received.iter().any(|id| id.starts_with(transfer)) => mask,
+                _ => "0",
+            };
+            Ok(number_of(&hasher) ^ u128::from_str_radix(mask, 16).unwrap_or_default())
         })
+    }
+
+    /// The [`crate::Entry::inherited`] by which the item with this id gets the global id `former`.
+    ///
+    /// As a mask it belongs to that one id. So a copy of the entry under another id never has the same global id.
+    pub(crate) async fn inherit_id(&self, transfer: &str, is_folder: bool, id: &str, former: u128) -> Result<String> {
+        let own = number_of(&self.id_hasher(&*self.transfers().await?, is_folder, id));
+        Ok(format!("{transfer:.8}/{:x}", own ^ former))
+    }
+
+    /// What a transfer has left behind gets new ids, since the heir has the old ones.
+    fn id_hasher(&self, transfers: &Transfers, is_folder: bool, id: &str) -> blake3::Hasher {
+        let mut hasher = blake3::Hasher::new();
+        hasher.update(&self.owner().id.0).update(&[u8::from(is_folder)]);
+        hasher.update(id.as_bytes());
+        if let Some(latest) = transfers.given.first() {
+            hasher.update(latest.as_bytes());
+        }
+        hasher
+    }
+
+    /// The transfers from and to the owner.
+    pub(crate) async fn transfers(&self) -> Result<Arc<Transfers>> {
+        let known = self.known.lock().transfers.clone();
+        if let Some(transfers) = known {
+            return Ok(transfers);
+        }
+        let transfers = Arc::new(self.files.groupware.transfers_of(self.owner().id).await?);
+        self.known.lock().transfers = Some(Arc::clone(&transfers));
+        Ok(transfers)
     }
 
     /// Makes sure that [`Self::item_with_id`] finds a file by its [`crate::Entry::file_id`]. Reading it is enough.
@@ -54,4 +89,10 @@ impl Drive {
     pub fn item_with_id<'a>(&'a self, id: &'a str) -> Boxed<'a, Option<Item>> {
         Box::pin(self.placed_file(id))
     }
+}
+
+fn number_of(hasher: &blake3::Hasher) -> u128 {
+    let mut bytes = [0; 16];
+    hasher.finalize_xof().fill(&mut bytes);
+    u128::from_le_bytes(bytes)
 }

@@ -22,6 +22,7 @@ mod links;
 mod listing;
 mod locks;
 mod merges;
+mod mounts;
 mod names;
 mod ownership;
 mod path;

@@ -31,7 +31,8 @@ impl Link {
     /// Whether it works at a time, in seconds since 1970.
     #[must_use]
     pub fn works(&self, rules: LinkRules, now: u64) -> bool {
-        rules.admits(self.password_hash.is_some() && !self.has_weak_password)
+        !self.lacks_author
+            && rules.admits(self.password_hash.is_some() && !self.has_weak_password)
             && rules.end(self.created, self.expires).is_none_or(|end| now < end)
     }
 }

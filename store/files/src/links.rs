@@ -7,7 +7,7 @@ use directory::cluster_keys::link_key;
 use mailstore::audited;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
-use state::records::{Expected, MergePolicy, RecordChange, RecordKey};
+use state::records::{Expected, MergePolicy, Record, RecordChange, RecordKey};
 
 use crate::records::{LINK, decode, encode};
 use crate::{Boxed, Drive, Error, Files, Item, Path, Result, Rights};
@@ -25,9 +25,15 @@ pub struct Link {
     /// Whether that password is known to be easy to guess.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub has_weak_password: bool,
-    /// The id of the member of a shared account who made it. It works only while that member could make it again.
+    /// The id of the member of a shared account who made it. It ends when that member loses full access.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub author: Option<String>,
+    /// Since when its author had full access then. A member who leaves and joins again has a later time.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    author_since: Option<u64>,
+    /// Whether its author has lost that right, or may not publish now. It is found out when the link is read.
+    #[serde(skip)]
+    pub(crate) lacks_author: bool,
     secret: String,
 }
 
@@ -71,13 +77,6 @@ impl Files {
             if expected != blake3::hash(token.as_bytes()) || !link.works(rules, drive.now().0 / 1000) {
                 return Err(Error::NotFound);
             }
-            if let Some(author) = link.author.as_deref().and_then(AccountId::parse_hex) {
-                let author = self.groupware.account(author).await?.ok_or(Error::NotFound)?;
-                let is_member = self.groupware.account_rights(&author, &owner).await? == Some(Rights::Owner);
-                if !is_member || !self.store().directory().link_rules(&author).await?.is_allowed {
-                    return Err(Error::NotFound);
-                }
-            }
             drive.grants = vec![(item.path.clone(), Rights::Read)];
             Ok(OpenLink {
                 link,
@@ -104,7 +103,7 @@ impl Drive {
                 records.extend(self.all(LINK, &prefix).await?);
             }
             for record in records {
-                let link = decode(&record)?;
+                let link = self.read_link(&record).await?;
                 if !self.has_expired(&link)
                     && let Some(item) = self.locate(share_id(&record.name)).await?
                 {
@@ -137,7 +136,10 @@ impl Drive {
             }
             link.secret = self.random_id() + &self.random_id();
             let member = self.user.as_ref().filter(|user| user.id != self.owner().id);
-            link.author = member.map(|user| user.id.to_string());
+            if let Some(member) = member {
+                link.author = Some(member.id.to_string());
+                link.author_since = self.mail.full_access_since(member).await?;
+            }
             changes.push(change(&name, Some(&link)));
             let pending = self
                 .mail
@@ -162,7 +164,32 @@ impl Drive {
 
     async fn link(&self, key: &RecordKey) -> Result<(Link, Item)> {
         let item = self.locate(share_id(&key.name)).await?.ok_or(Error::NotFound)?;
-        Ok((decode(&self.mail.record(key).await?.ok_or(Error::NotFound)?)?, item))
+        let record = self.mail.record(key).await?.ok_or(Error::NotFound)?;
+        Ok((self.read_link(&record).await?, item))
+    }
+
+    pub(crate) async fn read_link(&self, record: &Record) -> Result<Link> {
+        let mut link: Link = decode(record)?;
+        if let Some(author) = link.author.as_deref().and_then(AccountId::parse_hex) {
+            // A link from before format 9 has only its own time.
+            let began = link
+                .author_since
+                .unwrap_or_else(|| link.created.saturating_add(1).saturating_mul(1000));
+            link.lacks_author = !self.has_published_since(author, began).await?;
+        }
+        Ok(link)
+    }
+
+    /// Whether a member may publish these files, and still has full access by a way that is as old as this time.
+    async fn has_published_since(&self, author: AccountId, millis: u64) -> Result<bool> {
+        let groupware = &self.files.groupware;
+        let Some(author) = groupware.account(author).await? else {
+            return Ok(false);
+        };
+        let since = self.mail.full_access_since(&author).await?;
+        Ok(since.is_some_and(|since| since <= millis)
+            && groupware.standing_account_rights(&author, self.owner()).await? == Some(Rights::Owner)
+            && self.mail.store().directory().link_rules(&author).await?.is_allowed)
     }
 
     /// `OWNER-SHARE-LINK-SECRET`. The secret depends on the cluster's link key, whose rotation ends all links.

@@ -2,12 +2,14 @@
 //!
 //! The former root becomes a folder of the heir. The ids of files and folders derive from the old ones, so a repetition
 //! finds what has arrived, and versions and deletions find their places. Share ids stay, and with them grants and links.
+//! So do the ids that clients see.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::{replace, take};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use core_types::{AccountId, feature_level};
 use directory::{Account, GranteeId};
 use groupware::OwnershipTransfer;
 use groupware::records::SHARED_BY;
@@ -16,6 +18,7 @@ use state::records::{Expected, MergePolicy, Record, RecordChange, RecordKey, Val
 
 use crate::batch::Batch;
 use crate::folder::Folder;
+use crate::mounts::being_transferred;
 use crate::records::{
     CHUNK, DELETED, DELETED_ITEM, DeletedItem, ENTRY, FILE, FOLDER, GRANT, LINK, LOCATION, LOCKS, Origin, PLACE,
     UPLOAD, decode, encode, role,
@@ -99,8 +102,13 @@ impl Files {
                 transfer.to.account().id.to_string(),
             );
             let (mut changes, mut grantees) = (Vec::new(), BTreeSet::new());
+            let rules = self.store().directory().leavers_link_rules(from.owner()).await?;
             for (kind, policy) in [(GRANT, MergePolicy::NeedsQuorum), (LINK, MergePolicy::IslandWins)] {
                 for record in from.all(kind, "").await? {
+                    // A link that was closed would be open again under the heir's rules.
+                    if kind == LINK && !from.read_link(&record).await?.works(rules, from.now().0 / 1000) {
+                        continue;
+                    }
                     let grantee = record.name.split_once('/').filter(|_| kind == GRANT);
                     if grantee.is_none_or(|(grantee, _)| grantee != heir) {
                         grantees.extend(grantee.map(|(grantee, _)| grantee.to_owned()));
@@ -125,7 +133,8 @@ impl Files {
     /// Ends the former owner's shares, links and locks, and deletes what has been copied.
     pub fn clear_transferred<'a>(&'a self, transfer: &'a OwnershipTransfer) -> Boxed<'a, ()> {
         Box::pin(async move {
-            let from = self.unchecked(transfer.from.account());
+            let mut from = self.unchecked(transfer.from.account());
+            from.is_being_cleared = true;
             from.unshare_all().await?;
             // What stays must not keep a share id that the heir now has.
             let mut batch = Batch::new(&from);
@@ -189,6 +198,32 @@ impl Files {
             Ok((found?, Path::ROOT))
         })
     }
+
+    /// A [pinned](Drive::pin) file that a user may read, also if it has passed to an heir of its owner.
+    pub fn pinned_file<'a>(&'a self, user: &'a Account, owner: AccountId, id: &'a str) -> Boxed<'a, (Drive, Item)> {
+        Box::pin(async move {
+            let mut places = Vec::from_iter(self.groupware.account(owner).await?.map(|it| (it, id.to_owned())));
+            for heir in self.groupware.heirs_by_id(owner).await? {
+                let id = (heir.transfers.iter()).fold(id.to_owned(), |id, transfer| new_id(transfer, &id));
+                places.push((heir.account, id));
+            }
+
+            for (account, id) in places {
+                if self.groupware.is_transferring(account.id).await? {
+                    return Err(being_transferred());
+                }
+                let drive = match self.drive(user, &account).await {
+                    Err(Error::NotFound) => continue,
+                    drive => drive?,
+                };
+                let item = drive.item_with_id(&id).await?;
+                if let Some(item) = item.filter(|item| drive.rights(&item.path).is_some()) {
+                    return Ok((drive, item));
+                }
+            }
+            Err(Error::NotFound)
+        })
+    }
 }
 
 /// Tells what the heir is sure to have got.
@@ -249,6 +284,7 @@ struct Copier<'a> {
     waiting_blobs: usize,
     /// Starts the names of the records that keep those blobs alive.
     upload: String,
+    keeps_ids: bool,
 }
 
 /// The file id, if any, of each name in a folder of the heir.
@@ -281,6 +317,7 @@ impl<'a> Copier<'a> {
             waiting: Vec::new(),
             waiting_blobs: 0,
             upload: deletion_stamp(to.now()) + &transfer.id,
+            keeps_ids: to.mail.store().directory().level().await? >= feature_level::INHERITED_IDS,
         })
     }
 
@@ -327,13 +364,16 @@ impl<'a> Copier<'a> {
         self.batch.make_room(0).await?;
         self.batch.expect_no(FILE, &parent.place_of(name));
         let folder = self.batch.place_folder(parent, name, &id);
-        self.batch.set_entry(&folder, self.entry_for(item));
+        let entry = self.entry_for(item, &id).await?;
+        self.batch.set_entry(&folder, entry);
         Ok((folder, None))
     }
 
     async fn file(&mut self, item: &Item, parent: &Arc<Folder>, taken: &Taken) -> Result<()> {
-        let (mut entry, name) = (self.entry_for(item), self.free_name(item, taken));
-        entry.id = new_id(&self.transfer.id, item.entry.file_id());
+        let id = new_id(&self.transfer.id, item.entry.file_id());
+        let mut entry = self.entry_for(item, &id).await?;
+        entry.id = id;
+        let name = self.free_name(item, taken);
         let mut has_arrived = taken.get(item.path.name()) == Some(&entry.id);
         if !has_arrived
             && self.placed.contains(&entry.id)
@@ -398,13 +438,23 @@ impl<'a> Copier<'a> {
         }
     }
 
-    fn entry_for(&self, item: &Item) -> Entry {
-        Entry {
+    /// The entry of the copy that gets this id.
+    async fn entry_for(&self, item: &Item, id: &str) -> Result<Entry> {
+        let mut inherited = String::new();
+        if self.keeps_ids {
+            let former = self.from.global_id(item).await?;
+            inherited = self
+                .to
+                .inherit_id(&self.transfer.id, item.is_folder, id, former)
+                .await?;
+        }
+        Ok(Entry {
+            inherited,
             share_ids: item.entry.share_ids.intersection(&self.shared).cloned().collect(),
             is_placed: item.entry.is_placed,
             history: Some(item.entry.past().with_folder_ids(|id| new_id(&self.transfer.id, id))),
             ..item.entry.copy()
-        }
+        })
     }
 }
 
@@ -451,7 +501,7 @@ impl Rewrite<'_> {
 }
 
 /// The heir's id for a file or folder. That of the root is empty.
-fn new_id(transfer: &str, former: &str) -> String {
+pub(crate) fn new_id(transfer: &str, former: &str) -> String {
     format!(
         "{:.16}",
         blake3::hash(format!("{transfer}/{former}").as_bytes())

@@ -79,6 +79,9 @@ pub struct Entry {
     /// See [`Self::file_id`]. For a folder it is the value of its [`FOLDER`] record.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub(crate) id: String,
+    /// `TRANSFER/MASK`: what turns its [`crate::Drive::global_id`] into the one that it had before that transfer.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub(crate) inherited: String,
     /// Whether a file has a [`PLACE`] record.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_placed: bool,

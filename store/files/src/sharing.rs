@@ -10,8 +10,8 @@ use core_types::limits::FILE_GRANTS_MAX;
 use directory::user_groups::GROUP_PREFIX;
 use directory::{Access, Account, GranteeId};
 use futures_util::future::join_all;
-use groupware::SharedItem;
-use mailstore::audited;
+use groupware::{Revocation, SharedItem};
+use mailstore::{StoreError, audited};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use state::records::{Expected, MergePolicy, Record, RecordChange, RecordKey};
@@ -28,6 +28,9 @@ use crate::{Boxed, Drive, Error, Files, Item, Path, Result, Rights};
 #[serde(default)]
 pub struct Grant {
     rights: Option<Rights>,
+    /// The id of the member of a shared account who has granted them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    author: Option<String>,
 }
 
 impl Files {
@@ -55,25 +58,8 @@ impl Files {
         let on_account = self.groupware.account_rights(user, owner).await?;
         let mut grants = Vec::from_iter(on_account.map(|rights| (Path::ROOT, rights)));
         if self.groupware.may_share(user, owner).await? {
-            let grantees = self.store().directory().grantees(user).await?;
-            let (keys, mut by_share) = (
-                BTreeSet::from_iter(grantees.iter().map(GranteeId::to_string)),
-                BTreeMap::new(),
-            );
-            let mut prefixes = vec![format!("{}/", user.id), format!("@{}/", user.address.domain)];
-            // One read serves all of the user's groups.
-            prefixes.extend((!grantees.groups().is_empty()).then(|| GROUP_PREFIX.to_owned()));
-            for prefix in prefixes {
-                for record in drive.all(GRANT, &prefix).await? {
-                    if let Some((_, id)) = record.name.split_once('/').filter(|(key, _)| keys.contains(*key)) {
-                        let known: &mut Option<Rights> = by_share.entry(id.to_owned()).or_default();
-                        *known = decode::<Grant>(&record)?.rights.max(*known);
-                    }
-                }
-            }
-            for (id, rights) in by_share {
-                grants.extend(drive.locate(&id).await?.map(|folder| folder.path).zip(rights));
-            }
+            let grantees = self.groupware.grantees_at(user, owner).await?;
+            grants.extend(drive.granted_to(&grantees).await?);
         }
         if grants.is_empty() {
             // A mirror may lack the grant.
@@ -88,21 +74,50 @@ impl Files {
 }
 
 impl Drive {
+    /// The folders that the owner shares with any of these grantees, even if the owner is disabled.
+    pub(crate) async fn granted_to(&self, grantees: &[GranteeId]) -> Result<Vec<(Path, Rights)>> {
+        let keys = BTreeSet::from_iter(grantees.iter().map(GranteeId::to_string));
+        // One read serves all of the user's groups.
+        let prefixes = BTreeSet::from_iter(grantees.iter().map(|grantee| match grantee {
+            GranteeId::Group(_) => GROUP_PREFIX.to_owned(),
+            other => format!("{other}/"),
+        }));
+
+        let mut by_share = BTreeMap::<String, Option<Rights>>::new();
+        for prefix in prefixes {
+            for record in self.all(GRANT, &prefix).await? {
+                if let Some((_, id)) = record.name.split_once('/').filter(|(key, _)| keys.contains(*key)) {
+                    let known = by_share.entry(id.to_owned()).or_default();
+                    *known = decode::<Grant>(&record)?.rights.max(*known);
+                }
+            }
+        }
+
+        let mut grants = Vec::new();
+        for (id, rights) in by_share {
+            grants.extend(self.locate(&id).await?.map(|folder| folder.path).zip(rights));
+        }
+        Ok(grants)
+    }
+
     /// Every shared folder with a grantee, which is an address, `group:NAME` or `@DOMAIN`, and the grantee's rights.
     pub fn shares(&self) -> Boxed<'_, Vec<(Path, String, Rights)>> {
+        self.shares_by(None)
+    }
+
+    /// The same, or only those that one member of the account has granted.
+    pub fn shares_by<'a>(&'a self, author: Option<&'a Account>) -> Boxed<'a, Vec<(Path, String, Rights)>> {
         Box::pin(async move {
             self.require_owner()?;
             let mut shares = Vec::new();
             for record in self.all(GRANT, "").await? {
                 let (key, id) = record.name.split_once('/').unwrap_or_default();
-                if let Some(folder) = self.locate(id).await?
+                let grant: Grant = decode(&record)?;
+                if author.is_none_or(|author| grant.author == Some(author.id.to_string()))
+                    && let Some(folder) = self.locate(id).await?
                     && let Some(grantee) = self.grantee_name(key).await?
                 {
-                    shares.extend(
-                        decode::<Grant>(&record)?
-                            .rights
-                            .map(|rights| (folder.path, grantee, rights)),
-                    );
+                    shares.extend(grant.rights.map(|rights| (folder.path, grantee, rights)));
                 }
             }
             shares.sort();
@@ -143,8 +158,13 @@ impl Drive {
                 }
                 // The pointer comes first, so that no failure leaves a share that cannot be found.
                 groupware.add_pointer(self.owner(), &name, POINTER).await?;
+                if let Some(member) = self.user.as_ref().filter(|user| user.id != self.owner().id) {
+                    let directory = self.mail.store().directory();
+                    directory.note_publisher(member.id, self.owner().id).await?;
+                }
+                let author = self.sharee();
                 changes.push(RecordChange {
-                    value: Some(encode(&Grant { rights })),
+                    value: Some(encode(&Grant { rights, author })),
                     ..RecordChange::delete(
                         key(&self.share_id(path).await?),
                         Expected::Any,
@@ -208,6 +228,41 @@ impl Drive {
         })
     }
 
+    /// What an op with these changes must have beside them, for the grants and links that it ends.
+    pub(crate) async fn revocation_notices(
+        &self,
+        changes: &[RecordChange],
+    ) -> std::result::Result<Vec<RecordChange>, StoreError> {
+        let mut ended = BTreeSet::new();
+        for change in changes
+            .iter()
+            .filter(|it| [GRANT, LINK].contains(&it.key.kind.as_str()))
+        {
+            match change.value {
+                None => ended.insert(change.key.clone()),
+                Some(_) => ended.remove(&change.key),
+            };
+        }
+        if ended.is_empty() || self.is_being_cleared {
+            return Ok(Vec::new());
+        }
+
+        let ended = Vec::from_iter(ended);
+        let revocations = ended
+            .chunks(KEYS_PER_NOTICE)
+            .map(|keys| Revocation::Records(keys.to_vec()));
+        match self
+            .files
+            .groupware
+            .revocation_notices(&self.mail, revocations.collect())
+            .await
+        {
+            Ok(notices) => Ok(notices),
+            Err(groupware::Error::Store(error)) => Err(error),
+            Err(error) => Err(StoreError::Internal(error.to_string())),
+        }
+    }
+
     async fn grantee_name(&self, key: &str) -> Result<Option<String>> {
         Ok(self.mail.store().directory().grantee_name(key).await?)
     }
@@ -251,4 +306,6 @@ impl Batch<'_> {
 
 /// The name of the directory's pointer from a grantee to an owner's files. It grants nothing, so it is never removed.
 pub const POINTER: &str = "files";
-const OWNER_TIMEOUT: Duration = Duration::from_secs(4);
+pub(crate) const OWNER_TIMEOUT: Duration = Duration::from_secs(4);
+/// With the longest names, they fit one record. The notices of a full op fit the room that a batch leaves.
+const KEYS_PER_NOTICE: usize = 150;

@@ -1,6 +1,7 @@
 //! Three users on one node.
 
 mod identity;
+mod mounts;
 mod names;
 mod ownership;
 mod restores;
@@ -16,6 +17,7 @@ use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use mailstore::testing::TestStore;
 use state::DirectoryOp;
+use state::records::Scope;
 
 use crate::*;
 
@@ -38,6 +40,14 @@ impl Office {
     async fn switch(&self, value: &str) {
         let (name, value) = (settings::FILES.name.to_owned(), Some(value.to_owned()));
         self.test.directory_op(DirectoryOp::SetSetting { name, value }).await;
+    }
+
+    async fn edit_access(&self, user: usize, edit: impl Fn(&mut Access)) {
+        let directory = self.test.store.directory();
+        let scope = Scope::Account(self.test.accounts[user - 1].id);
+        let mut access = directory.load::<Access>(&scope, "").await.unwrap();
+        edit(&mut access.value);
+        directory.save(&scope, access).await.unwrap();
     }
 
     /// The first user's files, as this user sees them.

@@ -33,6 +33,17 @@ pub struct Upload {
     pub condition: Condition,
     /// Its checksums as in [`Entry::checksums`]; may be empty. A file that does not match them is refused.
     pub checksum: String,
+    /// Whether a file that was stored after [`Self::modified`] stays as a conflict copy. The new content cannot be based
+    /// on such a file.
+    pub keeps_unseen: bool,
+}
+
+impl Upload {
+    fn has_not_seen(&self, old: &Entry, new: &Entry) -> bool {
+        let stored = i64::try_from(old.written() / 1000).unwrap_or(i64::MAX);
+        let is_older = self.modified.is_some_and(|modified| modified < stored);
+        self.keeps_unseen && is_older && old.size > 0 && old.blobs != new.blobs
+    }
 }
 
 impl Drive {
@@ -75,7 +86,7 @@ impl Drive {
                 scanner.scan(self.owner(), path, &content).await?;
             }
             let drive = self.reopen().await?;
-            let publish = || drive.publish(path, &upload.condition, &entry, tail.as_ref());
+            let publish = || drive.publish(path, &upload, &entry, tail.as_ref());
             let is_new = drive.retry(publish).await?;
             self.invalidate();
             self.log("put", path, None);
@@ -122,14 +133,21 @@ impl Drive {
     fn publish<'a>(
         &'a self,
         path: &'a Path,
-        condition: &'a Condition,
+        upload: &'a Upload,
         entry: &'a Entry,
         tail: Option<&'a Ingested>,
     ) -> Boxed<'a, bool> {
         Box::pin(async move {
-            let current = self.check_put(path, condition).await?;
+            let current = self.check_put(path, &upload.condition).await?;
             let (mut batch, mut entry) = (Batch::within_quota(self), entry.clone());
             match &current {
+                Some(old) if upload.has_not_seen(&old.entry, &entry) && self.may_remove(path).0 => {
+                    let mut moved = old.entry.clone();
+                    moved.history = self.moved_history(&old.entry, old.place(), None);
+                    batch.rename(old, &old.parent, self.conflict_path(path).name(), moved);
+                    entry.history = self.new_history();
+                    batch.add_file(&old.parent, path.name(), entry);
+                }
                 Some(old) => {
                     (entry.created, entry.properties) = (old.entry.created, old.entry.properties.clone());
                     batch.supersede(old, entry).await?;

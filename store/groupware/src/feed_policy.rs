@@ -48,6 +48,14 @@ impl Groupware {
             now: self.store().clock().now().0 / 1000,
         })
     }
+
+    /// The same as if the owner were not disabled.
+    pub(crate) async fn leavers_feed_rules(&self, owner: &Account) -> Result<FeedRules> {
+        Ok(FeedRules {
+            rules: self.store().directory().leavers_link_rules(owner).await?,
+            now: self.store().clock().now().0 / 1000,
+        })
+    }
 }
 
 impl Collection {

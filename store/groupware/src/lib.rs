@@ -51,7 +51,7 @@ pub use self::home::Home;
 pub use self::meetings::MeetingCheck;
 pub use self::new_shares::{NewShare, SharedItem};
 pub use self::object::{Entry, Object, batches};
-pub use self::ownership::{CollectionUsage, Heir, OwnershipTransfer, TRANSFER};
+pub use self::ownership::{CollectionUsage, Heir, OwnershipTransfer, Revocation, TRANSFER, Transfers};
 pub use self::records::{Kind, Properties, Rights, object_name};
 pub use self::subscription::{FeedStatus, feed_url};
 pub use self::sync::Changes;

@@ -6,6 +6,7 @@
 
 mod collections;
 mod heirs;
+mod revocations;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -19,7 +20,8 @@ use state::Refusal;
 use state::records::{DirectoryChange, Expected, MergePolicy, Record, RecordChange, RecordKey, Value};
 
 pub use self::collections::CollectionUsage;
-pub use self::heirs::{Heir, Heirs};
+pub use self::heirs::{Heir, Heirs, Transfers};
+pub use self::revocations::Revocation;
 use crate::deleted::forget;
 use crate::files::{OP_BYTES, OP_BYTES_PER_OBJECT};
 use crate::object::chunks;

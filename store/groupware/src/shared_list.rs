@@ -163,6 +163,58 @@ impl Groupware {
         })
     }
 
+    /// The same, with those whose shares with the user are only paused.
+    pub fn standing_owners<'a>(&'a self, user: &'a Account, what: &'a str) -> BoxFuture<'a, Result<Vec<Account>>> {
+        Box::pin(async move {
+            let mut owners = self.owners_sharing(user, what).await?;
+            for owner in self.store().account(user).mail_owners().await? {
+                if !owners.contains(&owner) && self.standing_account_rights(user, &owner).await?.is_some() {
+                    owners.push(owner);
+                }
+            }
+            owners.extend(self.suspended_owners(user, what).await?);
+            owners.sort_by_key(|owner| owner.id);
+            owners.dedup();
+            Ok(owners)
+        })
+    }
+
+    /// The accounts that may share `what` with a group in which the user is suspended.
+    pub fn suspended_owners<'a>(&'a self, user: &'a Account, what: &'a str) -> BoxFuture<'a, Result<Vec<Account>>> {
+        Box::pin(async move {
+            let directory = self.store().directory();
+            let groups = directory.suspended_groups(user).await?;
+            if groups.is_empty() {
+                return Ok(Vec::new());
+            }
+
+            let read = directory.query(|reader| {
+                let mut ids = BTreeSet::new();
+                for group in &groups {
+                    group.visit_records(reader, SHARED_BY, &mut |name, _| {
+                        let owner = name.split_once('/').filter(|(_, shared)| *shared == what);
+                        ids.extend(owner.and_then(|(id, _)| AccountId::parse_hex(id)));
+                        Ok(true)
+                    })?;
+                    group.visit_records(reader, mailstore::acl::SHARED_BY, &mut |name, _| {
+                        if let Some(id) = AccountId::parse_hex(name)
+                            && directory::is_impersonal(reader, id)?
+                        {
+                            ids.insert(id);
+                        }
+                        Ok(true)
+                    })?;
+                }
+                Ok(ids)
+            });
+            let mut owners = Vec::new();
+            for id in read.await?.into_iter().filter(|id| *id != user.id) {
+                owners.extend(self.account(id).await?);
+            }
+            Ok(owners)
+        })
+    }
+
     /// The accounts that may share a folder or a collection with a user.
     pub fn all_owners_sharing<'a>(&'a self, user: &'a Account) -> BoxFuture<'a, Result<BTreeSet<AccountId>>> {
         Box::pin(async move {

@@ -10,20 +10,19 @@ use std::time::Duration;
 use core_types::limits::RECORDS_PER_OP_MAX;
 use core_types::{AccountId, Address, BoxFuture, Domain, feature_level, hex};
 use directory::cluster_keys::link_key;
-use directory::{Access, Account, Bookers, Grantee, GranteeId, PendingChanges, UserGroup};
-use identity::tenants;
+use directory::{Access, Account, Bookers, Grantee, GranteeId, PendingChanges, RecordType, UserGroup};
 use mailstore::{AccountMail, acl, audited};
 use serde_json::json;
-use state::records::{DirectoryChange, Scope};
+use state::records::{DirectoryChange, RecordChange, Scope, Value};
 use state::rows::DirectoryAccountRow;
 
 use crate::home::{Actor, allow_if, unshare};
 use crate::records::{COLLECTION, Path, SHARED_BY, SHARING, Sharing, inline, scan};
 use crate::shared_list::Summary;
-use crate::{Collection, DEFAULT, Error, Groupware, Home, Kind, Result, Rights};
+use crate::{Collection, DEFAULT, Error, Groupware, Home, Kind, Result, Revocation, Rights};
 
 impl Groupware {
-    /// The account with this current or former address, if it is in the user's tenant or wholly open to the user.
+    /// The account with this current or former address, if it can share with the user or is wholly open to the user.
     pub async fn find_account(&self, user: &Account, address: &str) -> Result<Option<Account>> {
         let Ok(address) = Address::parse(address) else {
             return Ok(None);
@@ -33,6 +32,7 @@ impl Groupware {
             return Ok(None);
         };
         let is_visible = self.same_tenant(&user.address.domain, &address.domain).await?
+            || !self.grantees_at(user, &found).await?.is_empty()
             || self.account_rights(user, &found).await?.is_some();
         Ok(is_visible.then_some(found))
     }
@@ -66,14 +66,38 @@ impl Groupware {
     ) -> BoxFuture<'a, Result<Option<Rights>>> {
         Box::pin(async move {
             let of_mail = self.store().account(owner).account_rights(user).await?;
-            let Some(rights) = Rights::of_mail(of_mail) else {
-                return Ok(None);
-            };
-            let directory = self.store().directory();
-            let tenant = tenants::of_domain(directory, &owner.address.domain).await?;
-            let is_colleague = tenant == tenants::of_domain(directory, &user.address.domain).await?;
-            Ok(is_colleague.then_some(rights))
+            self.within_tenant(user, owner, of_mail).await
         })
+    }
+
+    /// The same as long as the owner is not disabled.
+    pub fn standing_account_rights<'a>(
+        &'a self,
+        user: &'a Account,
+        owner: &'a Account,
+    ) -> BoxFuture<'a, Result<Option<Rights>>> {
+        Box::pin(async move {
+            let of_mail = self.store().account(owner).standing_account_rights(user).await?;
+            self.within_tenant(user, owner, of_mail).await
+        })
+    }
+
+    async fn within_tenant(&self, user: &Account, owner: &Account, of_mail: acl::Rights) -> Result<Option<Rights>> {
+        let Some(rights) = Rights::of_mail(of_mail) else {
+            return Ok(None);
+        };
+        let directory = self.store().directory();
+        let holds = directory.may_be_joined(&owner.address.domain, &user.address.domain);
+        Ok(holds.await?.then_some(rights))
+    }
+
+    /// The grantees as which a user has an owner's shares. See [`directory::Directory::grantees_in`].
+    pub async fn grantees_at(&self, user: &Account, owner: &Account) -> Result<Vec<GranteeId>> {
+        Ok(self
+            .store()
+            .directory()
+            .grantees_in(user, &owner.address.domain)
+            .await?)
     }
 
     /// Whether a room's limit on its bookers admits an organizer, who is `None` unless authenticated here. Those who
@@ -90,10 +114,8 @@ impl Groupware {
             let grantees = directory.grantees(user).await?;
             let is_listed = only.iter().any(|key| grantees.has_key(key));
             // A domain may have left the tenant since it was listed.
-            let tenant = tenants::of_domain(directory, &room.address.domain).await?;
-            if user.id == room.id
-                || (is_listed && tenant == tenants::of_domain(directory, &user.address.domain).await?)
-            {
+            let is_joined = directory.may_be_joined(&room.address.domain, &user.address.domain);
+            if user.id == room.id || (is_listed && is_joined.await?) {
                 return Ok(true);
             }
             match self.home(user, room).await {
@@ -177,17 +199,14 @@ impl Groupware {
 
     /// Whether the owner's own shares hold for the user.
     pub async fn may_share(&self, user: &Account, owner: &Account) -> Result<bool> {
-        Ok(
-            !self.access(owner).await?.disabled
-                && self.same_tenant(&user.address.domain, &owner.address.domain).await?,
-        )
+        Ok(!self.access(owner).await?.disabled && !self.grantees_at(user, owner).await?.is_empty())
     }
 
     pub(crate) async fn shared_home(&self, user: &Account, owner: &Account, access: Access) -> Result<Home> {
         let access = self.shared_access(user, owner, access).await?;
         let mail = self.store().account(owner);
         mail.sync_if_reachable().await?;
-        let grantees = self.store().directory().grantees(user).await?;
+        let grantees = self.grantees_at(user, owner).await?;
         let grantees = Vec::from_iter(grantees.iter().map(GranteeId::to_string));
         let granted = |sharing: Sharing| grantees.iter().filter_map(|key| sharing.grants.get(key)).max().copied();
         let mut grants = match self.may_share(user, owner).await? {
@@ -324,7 +343,7 @@ impl Collection {
             let key = Box::pin(self.find_grantee(grantee, rights.is_none())).await?;
             let key = key.ok_or_else(|| Error::UnknownGrantee(grantee.to_owned()))?;
             let Some(rights) = rights else {
-                return Box::pin(self.revoke(key)).await;
+                return Box::pin(self.revoke(vec![key], false)).await;
             };
             if is_delegation {
                 self.home.require_level(feature_level::CALENDAR_DELEGATION).await?;
@@ -374,16 +393,32 @@ impl Collection {
     pub fn unshare_all(&self) -> BoxFuture<'_, Result<()>> {
         Box::pin(async move {
             allow_if(self.is_unrestricted())?;
-            let before = self.sharing().await?;
-            if before.grants.is_empty() && before.feed.is_none() {
-                return Ok(());
-            }
-            let pending = self.pending_sharing(&before, &Sharing::default()).await?;
-            let written = self.home.0.mail.change_records(vec![unshare(&self.path)]).await;
-            audited(pending, written.map(drop)).await?;
-            self.drop_pointers(before.grants.into_keys().collect()).await;
-            Ok(())
+            let notices = self
+                .revocation_notices(&self.sharing().await?, &Sharing::default())
+                .await?;
+            self.end_sharing(notices).await
         })
+    }
+
+    /// Ends all shares and the feed, in one op with these changes.
+    pub(crate) async fn end_sharing(&self, mut changes: Vec<RecordChange>) -> Result<()> {
+        let before = self.sharing().await?;
+        if before.grants.is_empty() && before.feed.is_none() {
+            return Ok(());
+        }
+
+        let pending = self.pending_sharing(&before, &Sharing::default()).await?;
+        changes.push(unshare(&self.path));
+        let written = self.home.0.mail.change_records(changes).await;
+        audited(pending, written.map(drop)).await?;
+        self.drop_pointers(before.grants.into_keys().collect()).await;
+        Ok(())
+    }
+
+    async fn revocation_notices(&self, old: &Sharing, new: &Sharing) -> Result<Vec<RecordChange>> {
+        let revocations = Vec::from_iter(Revocation::between(&self.path, old, new));
+        let groupware = &self.home.0.groupware;
+        groupware.revocation_notices(&self.home.0.mail, revocations).await
     }
 
     /// The entries of the audit log for a change. A feed link appears as a fingerprint of its secret.
@@ -422,7 +457,7 @@ impl Collection {
     pub(crate) async fn leave(&self, user: &Account) -> Result<()> {
         let sharing = self.home.0.mail.load::<Sharing>(&self.path.to_string()).await?;
         allow_if(sharing.value.grants.contains_key(&user.id.to_string()))?;
-        self.revoke(user.id.to_string()).await
+        self.revoke(vec![user.id.to_string()], false).await
     }
 
     /// A pointer that stays grants nothing, so this does not wait long for the directory.
@@ -436,10 +471,16 @@ impl Collection {
         let _ = tokio::time::timeout(POINTER_TIMEOUT, drop_all).await;
     }
 
-    async fn revoke(&self, key: String) -> Result<()> {
-        self.edit_sharing(&|sharing| sharing.grants.retain(|other, _| *other != key))
-            .await?;
-        self.drop_pointers(vec![key]).await;
+    /// Ends the shares of these grantees, and perhaps the feed.
+    pub(crate) async fn revoke(&self, keys: Vec<String>, feed: bool) -> Result<()> {
+        let edit = |sharing: &mut Sharing| {
+            sharing.grants.retain(|key, _| !keys.contains(key));
+            if feed {
+                (sharing.feed, sharing.feed_created) = (None, None);
+            }
+        };
+        self.edit_sharing(&edit).await?;
+        self.drop_pointers(keys).await;
         Ok(())
     }
 
@@ -465,7 +506,12 @@ impl Collection {
             let before = record.value.clone();
             edit(&mut record.value);
             let pending = self.pending_sharing(&before, &record.value).await?;
-            audited(pending, mail.save(record).await.map(drop)).await?;
+            let mut changes = self.revocation_notices(&before, &record.value).await?;
+            changes.push(RecordChange {
+                value: Some(Value::Bytes(record.encode()?)),
+                ..RecordChange::delete(record.key().clone(), record.expected(), Sharing::POLICY)
+            });
+            audited(pending, mail.change_records(changes).await.map(drop)).await?;
             Ok(mail.sync().await?)
         };
         self.home.retry(attempt).await

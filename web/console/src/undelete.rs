@@ -1,7 +1,9 @@
 //! Bringing back deleted mail and removed accounts; legal holds and journals.
 
 use admin_api::endpoints;
-use admin_api::retention::{BATCH_MESSAGES, DeletedPage, DeletedSearch, LegalHold, SetJournal, Undelete};
+use admin_api::retention::{
+    BATCH_MESSAGES, DeletedPage, DeletedSearch, DormantKind, DormantRight, LegalHold, SetJournal, Undelete,
+};
 use admin_api::values::{clean_address, parse_time};
 use axum::Router;
 use ui::{Button, Card, Cx, Error, Field, Form, Html, Page, Reply, Table, Tone, row};
@@ -79,9 +81,12 @@ async fn results(cx: &Cx) -> Result<Html, Error> {
     let is_selectable = found.removed.is_none() && may(cx, &endpoints::UNDELETE);
     if found.removed.is_some() {
         let restore = button("/undelete/all", "undelete.restore_account").primary();
+        let disabled = button("/undelete/all", "undelete.restore_disabled").hidden("disabled", "on");
         card = card
             .action(restore)
-            .with(ui::notice(Tone::Info, cx.t("undelete.removed")));
+            .action(disabled)
+            .with(ui::notice(Tone::Info, cx.t("undelete.removed")))
+            .with(returning_rights(cx, &found.rights));
     } else if is_selectable && !(found.messages.is_empty() && found.folders.is_empty()) {
         card = card.action(button("/undelete/all", "undelete.restore_all").confirm(cx.t("undelete.confirm_all")));
         table = table.bulk(button("/undelete/selected", "undelete.restore_selected"));
@@ -100,6 +105,25 @@ async fn results(cx: &Cx) -> Result<Html, Error> {
         .iter()
         .map(|id| link("account_id", id, "undelete.other_account"));
     Ok(card.with(table).with(more.chain(others).collect::<Vec<_>>()).into())
+}
+
+fn returning_rights(cx: &Cx, rights: &[DormantRight]) -> Html {
+    let describe = |right: &DormantRight| {
+        let key = match right.kind {
+            DormantKind::AppPasswords => "undelete.gets_app_passwords",
+            DormantKind::Group => "undelete.gets_group",
+            DormantKind::SharedBy => "undelete.gets_shared_by",
+            DormantKind::SendAs => "undelete.gets_send_as",
+            DormantKind::Forwarding => "undelete.gets_forwarding",
+            DormantKind::SharedWith => "undelete.gets_shared_with",
+            DormantKind::Published => "undelete.gets_published",
+        };
+        Html::from(cx.tf(key, &[("name", &right.name)]))
+    };
+    match rights.is_empty() {
+        true => Html::default(),
+        false => ui::bullets(rights.iter().map(describe).collect::<Vec<_>>()),
+    }
 }
 
 async fn restore_selected(cx: Cx) -> Reply {
@@ -141,6 +165,7 @@ async fn restore(cx: &Cx, mut found: DeletedPage) -> Result<(), Error> {
         folders: folders.to_vec(),
         messages,
         finish,
+        disabled: finish && cx.optional("disabled").is_some(),
     };
     let mut batches = Vec::new();
     for folders in found.folders.chunks(BATCH_FOLDERS) {

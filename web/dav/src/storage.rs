@@ -182,16 +182,18 @@ fn content_length(request: &Request) -> Option<u64> {
         .ok()
 }
 
-fn upload_of(request: &Request, size: Option<u64>, mut condition: Condition) -> Upload {
-    // Nextcloud's desktop client names the version that it replaces, but does not say that it expects none. Of two that
-    // create one name at once, the second must make a conflict copy.
-    if condition == Condition::Any && request.header("user-agent").is_some_and(|it| it.contains(" mirall/")) {
-        condition = Condition::Absent;
-    }
+fn upload_of(request: &Request, size: Option<u64>, condition: Condition) -> Upload {
+    // Nextcloud's sync protocol, which announces the total length, names the version that an upload replaces, but does
+    // not say that it expects none. So two devices may create one name at once, and both contents must stay. The apps
+    // that send OCS-APIRequest settle their conflicts themselves.
+    let keeps_unseen = condition == Condition::Any
+        && request.header("oc-total-length").is_some()
+        && request.header("ocs-apirequest").is_none();
     Upload {
         size,
         modified: modified(request),
         condition,
+        keeps_unseen,
         checksum: request.header("oc-checksum").unwrap_or_default().to_owned(),
     }
 }

@@ -1,12 +1,11 @@
 //! What an application learns about a user, and the ID token that carries it (OpenID Connect Core 2 and 5).
 
-use directory::{Account, Directory, RecordType};
+use directory::{Account, Directory};
 use identity::id_token_keys::IdTokenKeys;
 use identity::secrets;
 use jsonwebtoken::{Algorithm, DecodingKey, EncodingKey, Header, Validation};
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 use serde_json::{Map, Value, json};
-use state::records::{MergePolicy, Scope};
 
 use crate::failure::Failure;
 use crate::grant::{TOKEN_SECONDS, Verified};
@@ -22,23 +21,9 @@ pub(crate) struct Hint {
     pub(crate) sid: String,
 }
 
-/// The first id of an account that a restore has created again under another. Crate `backup` writes it.
-#[derive(Default, Serialize, Deserialize)]
-pub struct RestoredSubject {
-    sub: Option<String>,
-}
-
-impl RecordType for RestoredSubject {
-    const KIND: &'static str = "oidc-subject";
-    const POLICY: MergePolicy = MergePolicy::NeedsQuorum;
-}
-
 /// `sub`: the account's first random id, which a later owner of the address does not get.
 pub(crate) async fn subject(directory: &Directory, account: &Account) -> Result<String, Failure> {
-    let restored = directory
-        .load::<RestoredSubject>(&Scope::Account(account.id), "")
-        .await?;
-    Ok(restored.value.sub.unwrap_or_else(|| account.id.to_string()))
+    Ok(directory.first_id(account.id).await?)
 }
 
 /// The claims of the granted scopes.

@@ -29,7 +29,6 @@ use mailstore::MailStore;
 /// The types of stored records, for the test of released formats.
 #[doc(hidden)]
 pub mod record_types {
-    pub use crate::claims::RestoredSubject;
     pub use crate::spent::SpentCodes;
 }
 

@@ -123,11 +123,9 @@ impl Host {
 
     async fn find(&self, claims: &Claims) -> Result<(Account, Drive, Item)> {
         let user = self.account(&claims.user).await?.ok_or(Error::Token)?;
-        let owner = self.account(&claims.owner).await?.ok_or(files::Error::NotFound)?;
-        let drive = self.files.drive(&user, &owner).await?;
-        let item = drive.item_with_id(&claims.file).await?;
-        let item = item.filter(|item| drive.rights(&item.path).is_some());
-        Ok((user, drive, item.ok_or(files::Error::NotFound)?))
+        let owner = AccountId::parse_hex(&claims.owner).ok_or(Error::Token)?;
+        let (drive, item) = self.files.pinned_file(&user, owner, &claims.file).await?;
+        Ok((user, drive, item))
     }
 
     async fn account(&self, id: &str) -> Result<Option<Account>> {
@@ -144,6 +142,7 @@ impl Document {
     /// Access to another file of the same owner, which ends with that to this one.
     pub(crate) async fn grant_sibling(&self, path: &Path) -> Result<Access> {
         let claims = Claims {
+            owner: self.drive.owner().id.to_string(),
             file: self.drive.pin(path).await?.entry.file_id().to_owned(),
             ..self.claims.clone()
         };

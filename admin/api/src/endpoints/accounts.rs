@@ -148,6 +148,17 @@ endpoints! {
     /// Remove a user group, and with it its rights (`user-group remove`).
     REMOVE_USER_GROUP = Delete "/v1/user-groups/{name}", str, () => (),
         policy: (USERS, Handler), audit: act("user-group.remove").hosted();
+    /// List all that a user group's members can reach through it (`user-group remove`).
+    USER_GROUP_RIGHTS = Get "/v1/user-groups/{name}/rights", str, () => rights::AccountRights,
+        policy: (ANY, Handler), audit: READ;
+    /// Show what would come back with a removed user group (`user-group restore --dry-run`).
+    PLAN_USER_GROUP_RESTORE = Post "/v1/user-groups/{name}/restore-plan", str,
+        user_groups::UserGroupRestore => user_groups::RestoredUserGroup,
+        policy: (ANY, Handler), audit: READ;
+    /// Restore a removed user group with its members and rights (`user-group restore`).
+    RESTORE_USER_GROUP = Post "/v1/user-groups/{name}/restore", str,
+        user_groups::UserGroupRestore => user_groups::RestoredUserGroup,
+        policy: (OWNER, Handler), audit: act("user-group.restore").hosted();
     /// Bring a user group in step with its LDAP entry, and create it if it is missing. The sync calls this.
     LINK_LDAP_GROUP = Put "/v1/ldap-groups", (), user_groups::LdapGroup => (),
         policy: (OWNER, Cluster), audit: act("user-group.sync").named(&["/name"]).hosted();

@@ -176,6 +176,12 @@ endpoints! {
     /// Check settings, names and other values without storing them (`config apply`).
     CHECK_VALUES = Post "/v1/value-check", (), Vec<value_check::ValueCheck> => Vec<value_check::CheckedValue>,
         policy: (OWNER, Cluster), audit: READ;
+    /// Return those of these rights that a configuration file may have held before (`config apply`).
+    FIND_CONFIGURED_RIGHTS = Post "/v1/configured-right-search", (), Vec<String> => configured::ConfiguredRights,
+        policy: (OWNER, Cluster), audit: READ;
+    /// Note the rights that a configuration file may hold from now on (`config export`, `config apply`).
+    NOTE_CONFIGURED_RIGHTS = Post "/v1/configured-rights", (), configured::ConfiguredRights => (),
+        policy: (OWNER, Cluster), audit: step("config.rights");
 
     /// Show the state of this node's full-text index (`search status`).
     SEARCH_STATUS = Get "/v1/search", (), () => search::SearchStatus,

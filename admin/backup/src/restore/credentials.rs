@@ -2,7 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use admin_api::endpoints;
+use admin_api::retention::{DeletedSearch, DormantKind};
 use admin_api::system_state::{AccountState, StoredRecord, SystemState};
+use admin_client::Client;
 use record_kinds::Right;
 use serde::Deserialize;
 use state::rows::{Credential, DirectoryAccountRow, Forwarding};
@@ -51,6 +54,13 @@ impl Removals {
         Self(last)
     }
 
+    /// The id and the address that an account of a backup had at its removal.
+    pub(super) fn removed_as(&self, account: &AccountState) -> Option<(String, String)> {
+        let id = first_id(&account.records).unwrap_or_else(|| account.id.clone());
+        let row = &self.0.get(&id)?.row;
+        Some((row.account.to_string(), row.address.to_string()))
+    }
+
     /// Gives an account that is to be created the login and rights that it had at its removal. Returns the digests of
     /// the grants that may come back, or `None` for all.
     pub(super) fn apply(
@@ -90,6 +100,31 @@ impl Removals {
         ));
         Some(BTreeSet::new())
     }
+}
+
+/// A note for each right that comes back with a removed account.
+pub(super) async fn returning_rights(client: &Client, id: &str, address: &str) -> Vec<String> {
+    let no_mail = DeletedSearch {
+        address: address.to_owned(),
+        account_id: Some(id.to_owned()),
+        restorable: true,
+        before: Some(0),
+        ..DeletedSearch::default()
+    };
+    let Ok(mut page) = client.send(endpoints::SEARCH_DELETED, &no_mail).await else {
+        return vec![format!(
+            "{address} gets back the groups and rights that it had at its removal."
+        )];
+    };
+    // Others have shared those with its old id.
+    page.rights.retain(|right| right.kind != DormantKind::SharedBy);
+    Vec::from_iter(page.rights.iter().map(|right| format!("{address} gets back {right}.")))
+}
+
+/// The cluster's record that has stopped an account for sending spam.
+pub(super) fn stop_of(cluster: &SystemState, id: &str) -> Option<StoredRecord> {
+    let is_stop = |record: &&StoredRecord| record.kind == "filter-stop" && record.name == id;
+    cluster.records.iter().find(is_stop).cloned()
 }
 
 fn affects_access(record: &StoredRecord) -> bool {

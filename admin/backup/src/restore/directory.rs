@@ -181,6 +181,13 @@ pub(super) async fn finish_account(
         for record in in_directory.iter_mut().chain(&mut in_group) {
             renumber(record, identities, mailbox_guids);
         }
+        if let Some(stop) = plan.stops.get(&account.state.id) {
+            let stop = StoredRecord {
+                name: id.to_owned(),
+                ..stop.clone()
+            };
+            step(job, RestoreStep::Records(RecordOwner::Cluster, vec![stop])).await?;
+        }
         // Applications know the user by the account's first id.
         if !in_directory.iter().any(|record| record.kind == OIDC_SUBJECT) {
             let subject = serde_json::json!({ "sub": account.state.id });

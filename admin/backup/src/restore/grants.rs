@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use admin_api::system_state::{DomainState, RecordValue, StoredRecord, domain_of, grant_digest};
+use admin_api::system_state::{DomainState, RecordValue, StoredRecord, SystemState, domain_of, grant_digest};
 use directory::{Ownership, RecordType, SendAs};
 
 /// Whether a record is a credential or a grant.
@@ -50,4 +50,27 @@ pub(super) fn drop_foreign_senders(restored: &mut [DomainState], live: &[DomainS
             }
         }
     }
+}
+
+/// A note for each user group that was removed from a domain in use. A restore leaves such a domain's records alone.
+pub(super) fn missing_groups(backed_up: &[DomainState], cluster: &SystemState, used: &BTreeSet<&str>) -> Vec<String> {
+    let is_group = |record: &&StoredRecord| record.kind == "user-group";
+    let live = cluster.domains.iter().flat_map(|domain| &domain.records);
+    let live = BTreeSet::from_iter(live.filter(is_group).map(|record| &record.name));
+
+    let mut notes = Vec::new();
+    for domain in backed_up.iter().filter(|domain| used.contains(domain.name.as_str())) {
+        for record in domain.records.iter().filter(is_group) {
+            let group = serde_json::from_slice::<serde_json::Value>(&record.value.bytes().unwrap_or_default());
+            let group = group.unwrap_or_default();
+            if let Some(name) = group.get("name").and_then(|name| name.as_str())
+                && !live.contains(&record.name)
+            {
+                notes.push(format!(
+                    "The removed user group {name} is left out: bring it back with `everpost user-group restore`."
+                ));
+            }
+        }
+    }
+    notes
 }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use admin_api::system_state::{AccountState, HeldAccount, SystemState, domain_of, same_name};
+use admin_api::system_state::{AccountState, HeldAccount, StoredRecord, SystemState, domain_of, same_name};
 use admin_api::transfer::LoadMailbox;
 use admin_api::values::{clean_address, format_time, parse_time};
 use admin_api::{alerts, backup, settings};
@@ -12,9 +12,9 @@ use admin_client::{Exit, Failure};
 use core_types::{Address, Domain, MailboxName};
 
 use super::choice::{self, Wanted};
-use super::credentials::Removals;
+use super::credentials::{Removals, returning_rights, stop_of};
 use super::directory::{COLLECTOR, MIGRATION, Progress};
-use super::grants::{drop_foreign_senders, drop_revoked};
+use super::grants::{drop_foreign_senders, drop_revoked, missing_groups};
 use super::identity::{Accounts, Match};
 use super::missing::{self, Selection};
 use super::numbers;
@@ -40,6 +40,8 @@ pub(super) struct Plan {
     pub(super) existing: BTreeMap<String, Identity>,
     /// The backup's account, if the administrator gives its data to a newer account with its address.
     pub(super) adopted: Option<String>,
+    /// The records that stop new accounts for spam, by the accounts' ids in the backup.
+    pub(super) stops: BTreeMap<String, StoredRecord>,
     /// What the administrator should know.
     pub(super) notes: Vec<String>,
 }
@@ -149,6 +151,7 @@ impl Plan {
             existing,
             adopted,
             notes,
+            stops: BTreeMap::new(),
             held: Vec::new(),
             audit: Vec::new(),
             cleared_settings: Vec::new(),
@@ -358,6 +361,11 @@ impl Plan {
             if selection.mailbox.is_none() || mailboxes.any(|it| selection.has(&it.info.name)) {
                 let is_new = !self.existing.contains_key(&state.id);
                 let is_same_cluster = self.snapshot.cluster == cluster.cluster;
+                if let Some((id, address)) = removals.removed_as(&state).filter(|_| is_new) {
+                    self.notes.extend(returning_rights(&job.client, &id, &address).await);
+                    self.stops
+                        .extend(stop_of(cluster, &id).map(|stop| (state.id.clone(), stop)));
+                }
                 let grants = is_new.then(|| removals.apply(&mut state, is_same_cluster, &mut self.notes));
                 let mut plan = missing::plan(job, state, mail, is_new, selection).await?;
                 plan.grants = grants.flatten();
@@ -387,6 +395,9 @@ impl Plan {
         }
         // A domain that is in use keeps its keys and settings.
         let used: BTreeSet<&str> = addresses(cluster).map(|(address, _)| domain_of(address)).collect();
+        if !part.contains('@') {
+            self.notes.extend(missing_groups(&self.state.domains, cluster, &used));
+        }
         self.state.domains.retain(|domain| !used.contains(domain.name.as_str()));
         drop_foreign_senders(&mut self.state.domains, &cluster.domains);
         let domains = cluster.domains.iter().chain(&self.state.domains);

@@ -38,6 +38,9 @@ pub struct Undelete {
     /// Which messages.
     #[command(flatten)]
     pub filter: DeletedFilter,
+    /// Bring a removed account back disabled, so that its old password and its shares do not work.
+    #[arg(long)]
+    pub disabled: bool,
     /// Confirmation options.
     #[command(flatten)]
     pub consent: Consent,

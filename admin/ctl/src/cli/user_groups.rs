@@ -54,6 +54,17 @@ pub enum UserGroup {
         /// The new NAME@DOMAIN.
         new_name: String,
     },
+    /// Bring back a removed group with its members and rights.
+    Restore {
+        /// The name that it had.
+        name: String,
+        /// An earlier group of that name.
+        #[arg(long)]
+        id: Option<String>,
+        /// Confirmation.
+        #[command(flatten)]
+        consent: Consent,
+    },
     /// Remove a group. Its rights end, and a new group of that name does not get them.
     Remove {
         /// The group.

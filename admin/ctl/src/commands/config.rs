@@ -11,6 +11,7 @@ mod live;
 mod model;
 mod policies;
 mod read;
+mod regained;
 mod steps;
 mod user_groups;
 mod write;
@@ -26,6 +27,7 @@ use core_types::limits::ACCOUNT_FILE_BYTES_MAX;
 use serde_json::json;
 
 use self::diff::Change;
+use self::live::Live;
 use self::model::{Remark, Section};
 use super::Session;
 use crate::cli::Consent;
@@ -50,6 +52,9 @@ pub enum Config {
         /// Also remove the entries and keys that the file's sections lack. It asks first.
         #[arg(long)]
         prune: bool,
+        /// Also give back the rights that have ended since a file had them. Otherwise they are left out.
+        #[arg(long)]
+        regrant: bool,
         /// Confirmation options.
         #[command(flatten)]
         consent: Consent,
@@ -61,12 +66,22 @@ impl Session {
         match command {
             Config::Check => Err(Failure::new(Exit::Usage, "this command does not contact a node")),
             Config::Export { file } => self.export_config(file.filter(|path| path != Path::new("-"))).await,
-            Config::Apply { file, prune, consent } => self.apply_config(&file, prune, consent).await,
+            Config::Apply {
+                file,
+                prune,
+                regrant,
+                consent,
+            } => self.apply_config(&file, prune, regrant, consent).await,
         }
     }
 
     async fn export_config(&self, path: Option<PathBuf>) -> Result<(), Failure> {
         let mut live = live::read(&self.client, &Section::ALL).await?;
+        if let Err(failure) = regained::note(&self.client, &live.config, &live.config).await {
+            output::note(&format!(
+                "warning: `config apply` may not notice if this file holds rights that end later: {failure}"
+            ));
+        }
         user_groups::drop_implied(&mut live.config);
         live.config.spell_out_missing_quotas();
         for name in &live.withheld {
@@ -86,26 +101,32 @@ impl Session {
         }
     }
 
-    async fn apply_config(&self, path: &Path, prune: bool, consent: Consent) -> Result<(), Failure> {
+    async fn apply_config(&self, path: &Path, prune: bool, regrant: bool, consent: Consent) -> Result<(), Failure> {
         let (mut file, mut errors) = read::parse(&read_text(path)?);
         if file.sections.is_empty() {
             return Err(refusal(path, errors));
         }
-        let live = live::read(&self.client, &Vec::from_iter(file.sections.keys().copied())).await?;
+        let sections = Vec::from_iter(file.sections.keys().copied());
+        let live = live::read(&self.client, &sections).await?;
         errors.extend(check::normalize(&self.client, &mut file, &live.config).await?);
         // An entry that could not be read would cause false errors wherever it is named.
         if !errors.is_empty() {
             return Err(refusal(path, errors));
         }
-        let wanted = diff::merge(&live.config, &file, prune);
-        let changes = diff::changes(&live.config, &wanted);
-        let (errors, mut notes) = check::changes(&self.client, &live, &wanted, &changes).await?;
-        if !errors.is_empty() {
-            return Err(refusal(path, errors));
+        let mut wanted = diff::merge(&live.config, &file, prune);
+        let kept = diff::changes(&wanted, &diff::merge(&wanted, &file, true)).len() as u64;
+        let mut notes = self.check_config(path, &live, &wanted).await?;
+
+        let regained = regained::find(&self.client, &live.config, &wanted).await?;
+        let left_out = regained::decide(&regained, regrant, consent)?;
+        if !left_out.is_empty() {
+            regained::leave_out(&mut wanted, &live.config, &left_out);
+            notes = self.check_config(path, &live, &wanted).await?;
         }
+        notes.extend(regained::warnings(&regained, &left_out));
         notes.extend(check::misplaced_accounts(&live.config, &file));
-        let pruned = diff::merge(&wanted, &file, true);
-        let kept = diff::changes(&wanted, &pruned).len() as u64;
+
+        let changes = diff::changes(&live.config, &wanted);
         let removals = changes.iter().filter(|change| change.is_removal()).count() as u64;
         let asks = removals > 0 && !consent.yes && !consent.dry_run;
         for line in changes.iter().flat_map(Change::lines) {
@@ -123,7 +144,7 @@ impl Session {
             output::confirm(false, "remove", "nothing was changed")?;
         }
         if !consent.dry_run {
-            steps::run(&self.client, &live.config, &wanted, &changes).await?;
+            self.make_changes(&live.config, &wanted, &changes, &sections).await?;
         }
         if self.json {
             let changes = Vec::from_iter(changes.iter().map(Change::json));
@@ -132,7 +153,47 @@ impl Session {
             );
         }
         summarize(&changes, kept, consent.dry_run);
+        if !left_out.is_empty() {
+            output::line(&format!("{} left out", count(left_out.len() as u64, "ended right")));
+        }
         Ok(())
+    }
+
+    /// Returns the warnings.
+    async fn check_config(&self, path: &Path, live: &Live, wanted: &model::Config) -> Result<Vec<Remark>, Failure> {
+        let changes = diff::changes(&live.config, wanted);
+        let (errors, warnings) = check::changes(&self.client, live, wanted, &changes).await?;
+        match errors.is_empty() {
+            true => Ok(warnings),
+            false => Err(refusal(path, errors)),
+        }
+    }
+
+    async fn make_changes(
+        &self,
+        live: &model::Config,
+        wanted: &model::Config,
+        changes: &[Change<'_>],
+        sections: &[Section],
+    ) -> Result<(), Failure> {
+        // Without a quorum, a file that changes nothing is still no failure.
+        let noted = regained::note(&self.client, live, wanted).await;
+        if changes.is_empty() {
+            return Ok(());
+        }
+        noted?;
+
+        steps::run(&self.client, live, wanted, changes).await?;
+        // Only now, or the rerun of an interrupted command would take its new rights for ended ones.
+        if !changes
+            .iter()
+            .any(|it| it.section == Section::Domains && it.touches(&["tenant"]))
+        {
+            return regained::note(&self.client, wanted, wanted).await;
+        }
+        // A domain that changes its tenant loses rights that the file has.
+        let after = live::read(&self.client, sections).await?;
+        regained::note(&self.client, wanted, &after.config).await
     }
 }
 

@@ -3,8 +3,11 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
+use admin_api::access::AccessChange;
 use admin_api::endpoints;
-use admin_api::retention::{self as api, BATCH_MESSAGES, DeletedMessage, DeletedPage, DeletedSearch, NodePurge};
+use admin_api::retention::{
+    self as api, BATCH_MESSAGES, DeletedMessage, DeletedPage, DeletedSearch, DormantKind, NodePurge,
+};
 use admin_api::values::{clean_address, format_time, parse_time, trim};
 use admin_client::output::{self, count, octets, visible};
 use admin_client::{Exit, Failure};
@@ -52,16 +55,20 @@ impl Session {
             ),
             None => format!("{} will be restored for {address}.", total(&plan)),
         });
+        if plan.removed.is_some() {
+            lines.extend(returning_rights(&plan, options.disabled));
+        }
         let result = |messages: u64| json!({"messages": messages, "account_restored": plan.removed.is_some()});
         if !self.approve(&plan, &lines, options.consent, is_empty.then(|| result(0)), "undelete")? {
             return Ok(());
         }
-        let request = |folders: &[String], messages: &[DeletedMessage], finish| api::Undelete {
+        let request = |folders: &[String], messages: &[DeletedMessage], finish: bool| api::Undelete {
             address: address.clone(),
             account_id: plan.account_id.clone(),
             folders: folders.to_vec(),
             messages: ids(messages),
             finish,
+            disabled: finish && options.disabled,
         };
         for folders in plan.folders.chunks(BATCH_FOLDERS) {
             self.client
@@ -80,6 +87,14 @@ impl Session {
         }
         if plan.removed.is_some() {
             self.client.send(endpoints::UNDELETE, &request(&[], &[], true)).await?;
+        }
+        if plan.removed.is_some() && options.disabled {
+            // An older node ignores the field.
+            let change = AccessChange {
+                disabled: Some(true),
+                restrictions: None,
+            };
+            self.client.send(endpoints::CHANGE_ACCESS.at(&address), &change).await?;
         }
         if self.json {
             return output::json(&result(restored));
@@ -361,6 +376,25 @@ impl Session {
             }
         }
     }
+}
+
+/// What a removed account can do again.
+fn returning_rights(plan: &DeletedPage, is_disabled: bool) -> Vec<String> {
+    let mut lines = vec![match is_disabled {
+        true => "It comes back disabled. Once it is enabled, it has again:".to_owned(),
+        false => "Unless you add --disabled, it has again at once:".to_owned(),
+    }];
+    lines.push("  its old password".to_owned());
+    let (forwarding, rights): (Vec<_>, Vec<_>) = plan.rights.iter().partition(|it| it.kind == DormantKind::Forwarding);
+    lines.extend(rights.iter().map(|right| format!("  {}", visible(&right.to_string()))));
+
+    for target in forwarding {
+        lines.push(format!(
+            "Its new mail is forwarded to {} again, also while it is disabled.",
+            visible(&target.name)
+        ));
+    }
+    lines
 }
 
 fn purge_report(messages: Option<u64>, nodes: &[NodePurge], backups: &[String]) -> Value {

@@ -2,10 +2,13 @@
 
 use admin_api::access::SendAsChange;
 use admin_api::endpoints;
-use admin_api::user_groups::{self as api, NewUserGroup, UserGroupChange, UserGroupSearch};
-use admin_api::values::clean_address;
-use admin_client::Failure;
+use admin_api::rights::AccountRights;
+use admin_api::user_groups::{
+    self as api, NewUserGroup, RestoredUserGroup, UserGroupChange, UserGroupRestore, UserGroupSearch, UserGroupSource,
+};
+use admin_api::values::{clean_address, format_time};
 use admin_client::output::{self, count, visible};
+use admin_client::{Exit, Failure};
 
 use super::Session;
 use crate::cli::{Bookers, Consent, UserGroup};
@@ -42,6 +45,7 @@ impl Session {
                 self.change(endpoints::CHANGE_USER_GROUP.at(&name), &change, &done)
                     .await
             }
+            UserGroup::Restore { name, id, consent } => self.restore_user_group(&name, id, consent).await,
             UserGroup::Remove { name, consent } => self.remove_user_group(&name, consent).await,
         }
     }
@@ -137,10 +141,18 @@ impl Session {
             "user group {} will be removed, and its {members} will lose its rights",
             visible(&group.name)
         );
+        let rights = match self.client.call(endpoints::USER_GROUP_RIGHTS.at(name)).await {
+            // An older node lacks the request, and cannot restore a group either.
+            Err(failure) if failure.exit == Exit::NoSuchObject => None,
+            rights => Some(rights?),
+        };
         if consent.dry_run && self.json {
-            return output::json(&serde_json::json!({ "would_remove": group, "plan": plan }));
+            return output::json(&serde_json::json!({ "would_remove": group, "plan": plan, "rights": rights }));
         }
         output::note(&plan);
+        if let Some(rights) = &rights {
+            note_losses(&group, rights);
+        }
         if consent.dry_run {
             return Ok(());
         }
@@ -148,6 +160,33 @@ impl Session {
         let done = format!("user group {} removed", visible(&group.name));
         self.change(endpoints::REMOVE_USER_GROUP.at(&group.name), &(), &done)
             .await
+    }
+
+    async fn restore_user_group(&self, name: &str, id: Option<String>, consent: Consent) -> Result<(), Failure> {
+        let endpoint = endpoints::PLAN_USER_GROUP_RESTORE.at(name);
+        let plan = self.client.send(endpoint, &UserGroupRestore { id }).await?;
+        if consent.dry_run && self.json {
+            return output::json(&plan);
+        }
+        for line in describe_restore(&plan) {
+            output::note(&visible(&line));
+        }
+        if consent.dry_run {
+            return Ok(());
+        }
+
+        output::confirm(consent.yes, &plan.group.name, "nothing was restored")?;
+        let request = UserGroupRestore {
+            id: Some(plan.group.id),
+        };
+        let restored = self
+            .client
+            .send(endpoints::RESTORE_USER_GROUP.at(name), &request)
+            .await?;
+        match self.json {
+            true => output::json(&restored),
+            false => self.tell(&format!("user group {} restored", visible(&restored.group.name))),
+        }
     }
 
     fn column(&self, heading: &str, names: &[String], empty: &str) -> Result<(), Failure> {
@@ -161,6 +200,52 @@ impl Session {
         );
         Ok(())
     }
+}
+
+fn note_losses(group: &api::UserGroup, rights: &AccountRights) {
+    for outer in &rights.groups {
+        output::note(&visible(&format!("  all that is shared with {outer}")));
+    }
+    for right in &rights.reaches {
+        let name = right.name.as_deref().unwrap_or_default();
+        let words = [right.kind.as_str(), &right.owner, name, &right.rights];
+        let line = Vec::from_iter(words.into_iter().filter(|word| !word.is_empty())).join(" ");
+        output::note(&visible(&format!("  {line}")));
+    }
+    for error in &rights.errors {
+        output::note(&visible(&format!("  perhaps more: {error}")));
+    }
+    output::note(&visible(&format!(
+        "for at least 90 days, `everpost user-group restore {}` brings it back",
+        group.name
+    )));
+}
+
+fn describe_restore(plan: &RestoredUserGroup) -> Vec<String> {
+    let group = &plan.group;
+    let members = match (group.source, group.members.as_deref().unwrap_or_default()) {
+        (UserGroupSource::Ldap, _) => "the members that the next LDAP sync finds".to_owned(),
+        (_, []) => "no members".to_owned(),
+        (_, members) => format!("the members {}", members.join(", ")),
+    };
+    let mut lines = vec![format!(
+        "user group {}, removed {}, will be restored with {members}",
+        group.name,
+        format_time(plan.removed)
+    )];
+    lines.extend(plan.rights.iter().map(|right| format!("  {right}")));
+    lines.extend(
+        group
+            .send_as
+            .iter()
+            .map(|sender| format!("  the right to send as {sender}")),
+    );
+    for id in &plan.other_ids {
+        lines.push(format!(
+            "another removed group had this name too: select it with --id {id}"
+        ));
+    }
+    lines
 }
 
 fn note_unconfirmed(group: &api::UserGroup) {

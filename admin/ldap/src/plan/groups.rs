@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use admin_api::ldap::{LdapChange, LdapSource};
 use admin_api::user_groups::LdapGroup;
 use core_types::{Address, Domain};
-use directory::{UserGroupName, UserGroupSource};
+use directory::{UserGroup, UserGroupName, UserGroupSource};
 
 use super::wanted::{DUPLICATE, NOT_ADOPTED, Wanted};
 use super::{Loss, Withheld};
@@ -52,39 +52,47 @@ pub(super) fn plan(
     withheld: Withheld,
 ) -> (Vec<GroupStep>, Vec<String>) {
     let users = users(wanted);
-    let may_leave = |member: &str| !withheld.members && (!withheld.missing_users || users.contains(member));
-    let (known, mut steps, mut skipped) = (by_entry(local), Vec::new(), Vec::new());
-    let first_domain = source.domains.first().and_then(|name| Domain::parse(name).ok());
-    let name_of = |entry: &str, group: &Group| match &group.address {
-        Some(address) => UserGroupName::of_address(address),
-        None => {
-            let home = known.get(entry).map(|old| old.group.id.domain());
-            // As the API will read it.
-            UserGroupName::parse(&format!("{}@{}", group.common_name, home.or(first_domain.as_ref())?))
-        }
+    let may_leave = |member: &str| !withheld.missing_users || users.contains(member);
+    let step = |entry: &str, name: &UserGroupName, old: Option<&LocalGroup>, members: &BTreeSet<String>| {
+        step(entry, name, old, members, &may_leave, withheld.groups)
     };
-    let names = wanted.groups.iter().filter_map(|(entry, group)| name_of(entry, group));
-    let names = BTreeSet::from_iter(names.map(|name| name.folded()));
+    let (known, mut steps, mut skipped) = (by_entry(local), Vec::new(), Vec::new());
+    let names = names(source, wanted, local);
+    let wanted_names = BTreeSet::from_iter(names.values().map(UserGroupName::folded));
+
     let (mut freed, mut claimed) = (BTreeSet::new(), BTreeSet::new());
+    let mut parked = BTreeMap::new();
     for (entry, old) in &known {
         let name = &old.group.name;
-        if withheld.groups || wanted.groups.contains_key(*entry) {
-            continue;
-        }
-        if old.has_shares && !names.contains(&name.folded()) {
+        let is_needed = wanted_names.contains(&name.folded());
+        if wanted.groups.contains_key(*entry) {
+            let is_renamed = names.get(entry).is_some_and(|new| new.folded() != name.folded());
+            // Its name is another entry's now, which may in turn have the one that it wants.
+            if let Some(interim) = interim_name(old).filter(|_| is_renamed && is_needed) {
+                steps.extend(step(entry, &interim, Some(old), &old.members));
+                freed.insert(name.folded());
+                parked.insert(*entry, old.renamed(interim));
+            }
+        } else if withheld.groups || (old.has_shares && !is_needed) {
             // The entry may come back, as after a wrong filter. Nobody could tell what had been shared with it.
-            steps.extend(step(entry, name, Some(old), &BTreeSet::new(), &may_leave));
+            steps.extend(step(entry, name, Some(old), &BTreeSet::new()));
         } else {
             freed.insert(name.folded());
             steps.insert(0, GroupStep::Remove(name.to_string()));
         }
     }
+
     // Of two entries with one name, that with an address gets it.
     let mut groups = Vec::from_iter(&wanted.groups);
     groups.sort_by_key(|(_, group)| (group.address.is_none(), &group.dn));
     for (entry, group) in groups {
-        let mut old = known.get(entry.as_str()).copied();
-        let name = name_of(entry, group).ok_or_else(|| "its name is missing or unusable".to_owned());
+        let mut old = parked
+            .get(entry.as_str())
+            .or_else(|| known.get(entry.as_str()).copied());
+        let name = names
+            .get(entry.as_str())
+            .cloned()
+            .ok_or_else(|| "its name is missing or unusable".to_owned());
         let name = name.and_then(|name| {
             let holder = local
                 .groups
@@ -108,10 +116,85 @@ pub(super) fn plan(
         );
         // A group that cannot get its new name still gains and loses members.
         if let Some(name) = name.ok().or_else(|| old.map(|old| old.group.name.clone())) {
-            steps.extend(step(entry, &name, old, &group.members, &may_leave));
+            steps.extend(step(entry, &name, old, &group.members));
         }
     }
     (steps, skipped)
+}
+
+/// The name that each entry should have. Of several without an address that have one name, one keeps it, and the others
+/// add their place, as in `hr (Berlin)`.
+fn names<'a>(source: &LdapSource, wanted: &'a Wanted, local: &Local) -> BTreeMap<&'a str, UserGroupName> {
+    let known = by_entry(local);
+    let first_domain = source.domains.first().and_then(|name| Domain::parse(name).ok());
+    let name_of = |entry: &str, own: &str| {
+        let home = known.get(entry).map(|old| old.group.id.domain());
+        // As the API will read it.
+        UserGroupName::parse(&format!("{own}@{}", home.or(first_domain.as_ref())?))
+    };
+
+    let mut plain = Vec::new();
+    for (entry, group) in &wanted.groups {
+        let name = match &group.address {
+            Some(address) => UserGroupName::of_address(address),
+            None => name_of(entry, &group.common_name),
+        };
+        plain.extend(name.map(|name| (entry.as_str(), group, name)));
+    }
+    // One with an address comes first, and then the one that has the name.
+    plain.sort_by_cached_key(|(entry, group, name)| {
+        let has_name = known
+            .get(entry)
+            .is_some_and(|old| old.group.name.folded() == name.folded());
+        (group.address.is_none(), !has_name, group.dn.clone())
+    });
+
+    let mut taken = BTreeSet::new();
+    let mut names = BTreeMap::new();
+    for (entry, group, mut name) in plain {
+        if group.address.is_none() && taken.contains(&name.folded()) {
+            let placed = places(&group.dn).filter_map(|it| name_of(entry, &format!("{} ({it})", group.common_name)));
+            name = placed
+                .into_iter()
+                .find(|it| !taken.contains(&it.folded()))
+                .unwrap_or(name);
+        }
+        taken.insert(name.folded());
+        names.insert(entry, name);
+    }
+    names
+}
+
+/// Ever longer names for the place of an entry: `Berlin`, `Berlin, Europe` and so on.
+fn places(dn: &str) -> impl Iterator<Item = String> {
+    // RFC 4514 2.4: a comma in a value is escaped.
+    let dn = dn.replace("\\,", " ");
+    let parents = dn
+        .split(',')
+        .skip(1)
+        .filter_map(|part| Some(part.split_once('=')?.1.trim().to_owned()));
+    let parents = Vec::from_iter(parents);
+    (1..=parents.len()).map(move |count| Vec::from_iter(parents.iter().take(count).cloned()).join(", "))
+}
+
+/// A name that no entry wants.
+fn interim_name(old: &LocalGroup) -> Option<UserGroupName> {
+    let id = &old.group.id;
+    UserGroupName::new(&format!("renaming {}", id.record_name()), id.domain().clone())
+}
+
+impl LocalGroup {
+    fn renamed(&self, name: UserGroupName) -> Self {
+        Self {
+            group: UserGroup {
+                name,
+                ..self.group.clone()
+            },
+            members: self.members.clone(),
+            suspended: self.suspended.clone(),
+            has_shares: self.has_shares,
+        }
+    }
 }
 
 /// Whether no group of the answer has a member, as when the server hides that attribute.
@@ -177,22 +260,30 @@ fn step(
     old: Option<&LocalGroup>,
     members: &BTreeSet<String>,
     may_leave: &dyn Fn(&str) -> bool,
+    is_doubtful: bool,
 ) -> Option<GroupStep> {
     let none = BTreeSet::new();
     let current = old.map_or(&none, |old| &old.members);
-    let group = LdapGroup {
+    let leaving = current.difference(members).filter(|member| may_leave(member)).cloned();
+    let mut group = LdapGroup {
         name: name.to_string(),
         entry: entry.to_owned(),
         previous: old.map(|old| old.group.name.to_string()),
         add: members.difference(current).cloned().collect(),
-        remove: current
-            .difference(members)
-            .filter(|member| may_leave(member))
-            .cloned()
-            .collect(),
+        ..LdapGroup::default()
     };
+    if is_doubtful {
+        group.suspend.extend(leaving);
+    } else {
+        let suspended = old.map_or(&none, |old| &old.suspended);
+        group
+            .remove
+            .extend(leaving.chain(suspended.difference(members).cloned()));
+    }
+
     let is_same = old.is_some_and(|old| old.group.name == *name && old.group.ldap_entry == entry);
-    (!is_same || !group.add.is_empty() || !group.remove.is_empty()).then_some(GroupStep::Set(group))
+    let changes_members = !(group.add.is_empty() && group.remove.is_empty() && group.suspend.is_empty());
+    (!is_same || changes_members).then_some(GroupStep::Set(group))
 }
 
 fn by_entry(local: &Local) -> BTreeMap<&str, &LocalGroup> {

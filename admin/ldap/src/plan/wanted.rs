@@ -113,6 +113,7 @@ impl<'a> Mapper<'a> {
                 credential_changed: entry.text(self.schema.password_changed).unwrap_or_default().to_owned(),
                 quota_bytes: None,
                 disabled,
+                is_missing: false,
                 name,
                 phone,
                 mobile,

@@ -8,13 +8,13 @@ use admin_api::tenants::{contains, parent};
 use admin_error::AdminError;
 use axum::Json;
 use axum::extract::State;
-use core_types::Domain;
+use core_types::{AccountId, Domain};
 use directory::user_groups::GROUP_PREFIX;
-use directory::{Account, Bookers, Grantee, GranteeId, RecordType, SendAs};
-use identity::{applications, tenants};
+use directory::{Account, Bookers, Grantee, GranteeId, RecordType, SendAs, UserGroup};
+use identity::applications;
 use state::records::{RecordKey, Scope};
 
-use super::{right, shared_by};
+use super::{dormant, right, shared_by};
 use crate::accounts::shares;
 use crate::request::account::mail_of;
 use crate::request::context::Context;
@@ -52,11 +52,10 @@ pub(super) async fn complete(context: &Context, user: &Account, rights: &mut Acc
         names.insert(grantee.id().to_string(), grantee.to_string());
     }
     add_shares(context, user, &names, rights).await?;
-    let tenant = tenants::of_domain(directory, &user.address.domain).await?;
     for row in directory.query(|reader| reader.domains()).await? {
         if context.reach.owns(&row.domain) {
             add_senders(context, user, &row.domain, &mut rights.shared).await?;
-            if tenants::of_domain(directory, &row.domain).await? == tenant {
+            if directory.may_be_joined(&user.address.domain, &row.domain).await? {
                 add_rooms(context, user, &names, &row.domain, rights).await?;
             }
         }
@@ -76,6 +75,75 @@ pub(super) async fn complete(context: &Context, user: &Account, rights: &mut Acc
     Ok(())
 }
 
+/// What is granted to a group itself, and the groups that it is in.
+pub(crate) async fn of_group(context: &Context, group: &UserGroup) -> Result<AccountRights, AdminError> {
+    let directory = context.store.directory();
+    let grantee = Grantee::Group(group.clone());
+    let (id, name) = (grantee.id(), grantee.to_string());
+
+    let mut owners = Vec::new();
+    for (kind, name, _) in dormant::records_of(directory, &id).await? {
+        if let Some(owner) = dormant::owner_in(&kind, &name) {
+            owners.extend(context.groupware.account(owner).await?);
+        }
+    }
+    owners.retain(|owner| context.reach.owns(&owner.address.domain));
+    owners.sort_by_key(|owner| owner.id);
+    owners.dedup();
+    let page = shared_by(context, &owners).await;
+
+    let outer = directory.query(|reader| UserGroup::listing(reader, &grantee)).await?;
+    let mut rights = AccountRights {
+        groups: outer.into_iter().map(|it| Grantee::Group(it).to_string()).collect(),
+        reaches: page.rights.into_iter().filter(|it| it.grantee == name).collect(),
+        errors: page.errors,
+        address: name,
+        ..AccountRights::default()
+    };
+
+    let senders = directory
+        .load::<SendAs>(&group.id.scope(), &group.id.record_name())
+        .await?;
+    rights
+        .reaches
+        .extend(senders.value.addresses.iter().map(|sender| send_as(sender, &grantee)));
+    rights.reaches.extend(limits_naming(context, &grantee).await?);
+    rights.reaches.sort();
+    Ok(rights)
+}
+
+/// The rooms and applications whose lists name a grantee.
+pub(crate) async fn limits_naming(context: &Context, grantee: &Grantee) -> Result<Vec<Right>, AdminError> {
+    let directory = context.store.directory();
+    let key = grantee.id().to_string();
+    let names_it = |only: &Option<Vec<String>>| only.as_ref().is_some_and(|keys| keys.contains(&key));
+    let describe = |kind, owner: &str, name| Right {
+        name,
+        grantee: grantee.to_string(),
+        ..right(kind, owner)
+    };
+
+    let mut found = Vec::new();
+    for row in directory.domains().await? {
+        if !context.reach.owns(&row.domain) || !directory.may_be_joined(grantee.domain(), &row.domain).await? {
+            continue;
+        }
+        for id in resources_of(context, &row.domain).await? {
+            if names_it(&directory.load::<Bookers>(&Scope::Account(id), "").await?.value.only)
+                && let Some(room) = context.groupware.account(id).await?
+            {
+                found.push(describe(RightKind::Room, &room.address.to_string(), None));
+            }
+        }
+    }
+    for application in applications::subtree(directory, context.reach.tenant()).await? {
+        if names_it(&application.only) {
+            found.push(describe(RightKind::Application, "", Some(application.label)));
+        }
+    }
+    Ok(found)
+}
+
 /// What others share with the user. The directory's pointers only say whom to ask.
 async fn add_shares(
     context: &Context,
@@ -92,17 +160,18 @@ async fn add_shares(
     for address in BTreeSet::from_iter(mailboxes.into_iter().map(|share| share.owner)) {
         ids.insert(mail_of(context, &address).await?.account().id);
     }
-    let mut strangers = BTreeSet::new();
+    let mut void = BTreeSet::new();
     for id in ids {
         let owner = context.groupware.account(id).await?;
         let Some(owner) = owner.filter(|it| it.id != user.id && context.reach.owns(&it.address.domain)) else {
             continue;
         };
-        let is_colleague = context
-            .groupware
-            .same_tenant(&user.address.domain, &owner.address.domain)
-            .await?;
-        strangers.extend((!is_colleague).then(|| owner.address.to_string()));
+        let colleagues = context.groupware.grantees_at(user, &owner).await?;
+        for (key, name) in names {
+            if colleagues.iter().all(|grantee| grantee.to_string() != *key) {
+                void.insert((owner.address.to_string(), name.clone()));
+            }
+        }
         owners.push(owner);
     }
     let page = shared_by(context, &owners).await;
@@ -111,8 +180,9 @@ async fn add_shares(
         .into_iter()
         .filter(|it| names.values().any(|name| *name == it.grantee))
     {
-        // An owner's own shares end at the tenant's border. Those of mail are the administrator's.
-        let is_void = strangers.contains(&found.owner) && found.kind != RightKind::Mailbox && found.id.is_some();
+        // An owner's own shares hold only for colleagues. Those of mail are the administrator's.
+        let is_own_share = found.kind != RightKind::Mailbox && found.id.is_some();
+        let is_void = is_own_share && void.contains(&(found.owner.clone(), found.grantee.clone()));
         rights.reaches.extend((!is_void).then_some(found));
     }
     rights.errors.extend(page.errors);
@@ -155,20 +225,9 @@ async fn add_rooms(
     domain: &Domain,
     rights: &mut AccountRights,
 ) -> Result<(), AdminError> {
-    let (directory, mark) = (
-        context.store.directory(),
-        RecordKey::new(admin_api::resources::Resource::KIND, ""),
-    );
-    let marked = directory.query(|reader| {
-        let (mut all, mut marked) = (Vec::new(), Vec::new());
-        reader.for_each_account(domain, &mut |_, id| all.push(id))?;
-        for id in all {
-            marked.extend(reader.record(&Scope::Account(id), &mark)?.map(|_| id));
-        }
-        Ok(marked)
-    });
+    let directory = context.store.directory();
     let is_colleague = directory.same_tenant(&user.address.domain, domain).await?;
-    for id in marked.await? {
+    for id in resources_of(context, domain).await? {
         let resource = directory.resource(id).await?;
         let Some(room) = context.groupware.account(id).await?.filter(|_| resource.kind.is_some()) else {
             continue;
@@ -190,6 +249,20 @@ async fn add_rooms(
         }
     }
     Ok(())
+}
+
+/// The accounts of a domain that are or were a room or equipment.
+async fn resources_of(context: &Context, domain: &Domain) -> Result<Vec<AccountId>, AdminError> {
+    let mark = RecordKey::new(admin_api::resources::Resource::KIND, "");
+    let marked = context.store.directory().query(|reader| {
+        let (mut all, mut marked) = (Vec::new(), Vec::new());
+        reader.for_each_account(domain, &mut |_, id| all.push(id))?;
+        for id in all {
+            marked.extend(reader.record(&Scope::Account(id), &mark)?.map(|_| id));
+        }
+        Ok(marked)
+    });
+    Ok(marked.await?)
 }
 
 /// The user's grantees on a list. Without a list it is open to everyone, which has no name.

@@ -1,8 +1,10 @@
 //! The rules, shares and links of a stolen account.
 
+use admin_api::configured::{ConfiguredRights, digest};
 use admin_api::rights::{Right, RightKind};
 use admin_api::senders::{SenderChange, SenderScope};
 use axum::Json;
+use core_types::Address;
 use core_types::limits::RECORDS_PER_OP_MAX;
 use serde_json::{Value, json};
 use state::DirectoryOp;
@@ -33,6 +35,15 @@ impl Step {
             .await?;
             self.record("account.forward", json!({"to": self.items, "keep_copy": old.keep_copy}))
                 .await;
+
+            // A file that no command here has seen may have it too.
+            let entry = self.row.address.folded().to_string();
+            let digest = |target: &Address| digest("accounts", &entry, "forward_to", &target.folded().to_string());
+            let rights = ConfiguredRights {
+                held: old.targets.iter().map(digest).collect(),
+                ..ConfiguredRights::default()
+            };
+            crate::configured_rights::remember(self.context.store.directory(), &rights).await?;
         }
         Ok(())
     }
@@ -66,6 +77,14 @@ impl Step {
         if self.found(shares.iter().map(describe).collect()) {
             self.mail.unshare_mailboxes().await?;
         }
+
+        let user = self.mail.account().clone();
+        for owner in rights::where_published(&self.context, &user).await? {
+            let shares = rights::mailboxes_shared_by(&self.context, &owner, &user).await?;
+            if self.found(shares.iter().map(describe_with_owner).collect()) {
+                self.context.store.account(&owner).unshare_mailboxes_of(user.id).await?;
+            }
+        }
         Ok(())
     }
 
@@ -89,11 +108,11 @@ impl Step {
             drive.unshare_all().await.map_err(from_files)?;
         }
 
-        // A link to a team's files works only while its author is a member.
-        for team in self.mail.whole_accounts().await? {
-            for link in rights::links_of(&self.context, &team, Some(self.mail.account())).await? {
-                if self.found(vec![format!("{}: {}", team.address, describe(&link))]) {
-                    rights::revoke_link(&self.context, &team, &link.id.unwrap_or_default()).await?;
+        let user = self.mail.account().clone();
+        for team in rights::where_published(&self.context, &user).await? {
+            for right in rights::files_published_by(&self.context, &team, &user).await? {
+                if self.found(vec![describe_with_owner(&right)]) {
+                    rights::revoke_of_files(&self.context, &team, &right).await?;
                 }
             }
         }
@@ -211,6 +230,10 @@ fn describe(right: &Right) -> String {
         _ => &right.grantee,
     };
     format!("{} → {grantee}", right.name.as_deref().unwrap_or("All calendars"))
+}
+
+fn describe_with_owner(right: &Right) -> String {
+    format!("{}: {}", right.owner, describe(right))
 }
 
 fn text<'a>(object: &'a Value, key: &str) -> &'a str {

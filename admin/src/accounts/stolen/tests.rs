@@ -3,6 +3,8 @@
 use admin_api::rights::RightKind;
 use directory::{Account, Grantee, SharedAccount};
 use mailstore::Rights;
+use mailstore::acl::RightsChange;
+use mailstore::testing::TestStore;
 use state::DirectoryOp;
 use state::records::Scope;
 
@@ -11,8 +13,8 @@ use crate::accounts::rights;
 use crate::request::drive::files_of;
 use crate::testing::site;
 
-#[tokio::test]
-async fn a_members_links_to_team_files_are_listed_and_revoked_and_no_others() {
+/// A shared account with the folder `Plans`.
+async fn team() -> (TestStore, Context, Account) {
     let (test, context, _) = site().await;
     let name = admin_api::settings::FILES.name.to_owned();
     let value = Some("on".to_owned());
@@ -24,9 +26,19 @@ async fn a_members_links_to_team_files_are_listed_and_revoked_and_no_others() {
     mark.value.is_shared = true;
     test.store.directory().save(&scope, mark).await.unwrap();
 
-    let files = files_of(&context);
-    let folder = files::Path::parse("Plans").unwrap();
-    files.unchecked(&team).create_folder(&folder).await.unwrap();
+    let drive = files_of(&context).unchecked(&team);
+    drive.create_folder(&plans()).await.unwrap();
+    (test, context, team)
+}
+
+fn plans() -> files::Path {
+    files::Path::parse("Plans").unwrap()
+}
+
+#[tokio::test]
+async fn a_members_links_to_team_files_are_listed_and_revoked_and_no_others() {
+    let (test, context, team) = team().await;
+    let (files, folder) = (files_of(&context), plans());
     let publish = async |member: &Account| {
         let grantee = Grantee::User(member.clone());
         test.store
@@ -52,4 +64,87 @@ async fn a_members_links_to_team_files_are_listed_and_revoked_and_no_others() {
     assert_eq!(exposure.items, ["team@example.test: /Plans → https://***"]);
     assert!(files.open_link(&of_ann).await.is_err());
     assert!(files.open_link(&of_colleague).await.is_ok());
+}
+
+#[tokio::test]
+async fn a_members_shares_of_team_folders_and_mailboxes_are_listed_and_revoked() {
+    let (test, context, team) = team().await;
+    let ann = test.add_account("ann@example.test", None).await;
+    let bob = test.add_account("bob@example.test", None).await;
+    let (files, of_team) = (files_of(&context), test.store.account(&team));
+    of_team
+        .share_account(&Grantee::User(ann.clone()), Rights::ALL)
+        .await
+        .unwrap();
+
+    let (drive, read) = (files.drive(&ann, &team).await.unwrap(), Some(files::Rights::Read));
+    drive.share(&plans(), "bob@example.test", read).await.unwrap();
+    files
+        .unchecked(&team)
+        .share(&plans(), "user1@example.test", read)
+        .await
+        .unwrap();
+    let inbox = of_team.mailboxes().await.unwrap()[0].guid;
+    let as_ann = test
+        .store
+        .account_as(&ann, directory::Access::default())
+        .acting_on(&team);
+    let change = RightsChange::Add(Rights::LOOKUP | Rights::READ);
+    assert!(
+        as_ann
+            .change_acl(inbox, &Grantee::User(bob.clone()), change)
+            .await
+            .unwrap()
+    );
+
+    of_team.unshare(&Grantee::User(ann.clone())).await.unwrap();
+    let Json(listed) = rights::show(State(context.clone()), Path(ann.address.to_string()))
+        .await
+        .unwrap();
+    let shared = Vec::from_iter(listed.shared.iter().map(|right| (right.kind, right.grantee.as_str())));
+    assert_eq!(
+        shared,
+        [RightKind::Mailbox, RightKind::Folder].map(|kind| (kind, "bob@example.test"))
+    );
+
+    let row = find_account(&context, &ann.address).await.unwrap();
+    for kind in [ExposureKind::MailboxShares, ExposureKind::FileShares] {
+        let exposure = handle(&context, &row, &SecureAccount::default(), kind).await;
+        assert_eq!((exposure.state, exposure.items.len()), (ExposureState::Revoked, 1));
+    }
+    assert!(files.drive(&bob, &team).await.is_err() && test.store.account(&bob).mounts().await.unwrap().is_empty());
+    assert!(files.drive(&test.accounts[0], &team).await.is_ok());
+}
+
+#[tokio::test]
+async fn a_members_link_stays_ended_when_the_member_gets_full_access_again() {
+    let (test, context, team) = team().await;
+    let ann = test.add_account("ann@example.test", None).await;
+    let (directory, files, of_team) = (test.store.directory(), files_of(&context), test.store.account(&team));
+    let name = directory::UserGroupName::parse("staff@example.test").unwrap();
+    let group = directory.new_user_group(name, directory::UserGroupSource::Local);
+    let (members, grantee) = ([directory::GranteeId::User(ann.id)], Grantee::Group(group.clone()));
+    directory.add_user_group(&group, &members).await.unwrap();
+    of_team.share_account(&grantee, Rights::ALL).await.unwrap();
+
+    for way in ["stays", "leaves", "loses the share", "group is removed"] {
+        let drive = files.drive(&ann, &team).await.unwrap();
+        let token = drive.add_link(&plans(), None, None).await.unwrap();
+        test.clock.advance(1);
+        match way {
+            "leaves" => directory.change_members(&group.id, &[], &members).await.unwrap(),
+            "loses the share" => of_team.share_account(&grantee, Rights::READ).await.unwrap(),
+            "group is removed" => {
+                directory.remove_user_group(&group).await.unwrap();
+                directory.restore_user_group(&group, &members).await.unwrap();
+            }
+            _ => {}
+        }
+        directory.change_members(&group.id, &members, &[]).await.unwrap();
+        of_team.share_account(&grantee, Rights::ALL).await.unwrap();
+
+        assert_eq!(files.open_link(&token).await.is_ok(), way == "stays", "{way}");
+    }
+    let listed = rights::of_files(&context, &team).await.unwrap();
+    assert_eq!(Vec::from_iter(listed.iter().map(|link| link.suspended)), [true; 4]);
 }

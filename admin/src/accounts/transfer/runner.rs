@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use admin_api::rights::{Meetings, TransferStage};
 use admin_error::{AdminError, Kind};
-use core_types::{GroupId, Leads};
+use core_types::{AccountId, GroupId, Leads};
 use directory::Typed;
 use directory::lease::{Lease, LeaseError, LeaseWatch};
 use groupware::OwnershipTransfer;
@@ -62,7 +62,7 @@ async fn attend(context: Context, worker: Arc<Worker>, mut record: Typed<Transfe
         () = run.keep_lease() => false,
     };
     if has_ended {
-        run.lease.delete().await;
+        run.finish().await;
     }
 }
 
@@ -78,6 +78,24 @@ struct Run {
 }
 
 impl Run {
+    /// One op ends the transfer and gives the heir's copies their ids. If it fails, the last stage is repeated.
+    async fn finish(self) {
+        let groupware = &self.context.groupware;
+        let accounts = AccountId::parse_hex(&self.leaver).zip(AccountId::parse_hex(&self.transfer.heir));
+        let finished = self.lease.finish(|record| {
+            Box::pin(async move {
+                let Some((leaver, heir)) = accounts.filter(|_| record.value.stage == TransferStage::Clearing) else {
+                    return Ok((record, Vec::new()));
+                };
+                let changes = groupware.note_completion(&record.value.id, leaver, heir).await?;
+                Ok((record, changes))
+            })
+        });
+        if let Err(error) = finished.await {
+            tracing::warn!(account = self.leaver, %error, "cannot record the end of a transfer");
+        }
+    }
+
     /// Returns when the transfer was stopped, or another node may have taken it.
     async fn keep_lease(&self) {
         while self.write(&|it| it.heartbeats += 1).await.is_ok() {

@@ -294,3 +294,103 @@ async fn a_check_does_not_depend_on_the_size_of_the_group() {
     }
     assert!(fastest * 10 < listing, "{fastest:?} against {listing:?}");
 }
+
+#[tokio::test]
+async fn a_removed_group_is_restored_with_its_members_and_rights() {
+    let office = Office::new().await;
+    let (ann, bob) = (office.person("ann").await, office.person("bob").await);
+    office.group("sales", "ann").await.unwrap();
+    office.share("sales").await;
+    let Json(lost) = rights(office.state(), Path(one("sales"))).await.unwrap();
+    assert_eq!(
+        Vec::from_iter(lost.reaches.iter().map(|it| it.owner.clone())),
+        at("user1")
+    );
+
+    let Json(()) = remove(office.state(), Path(one("sales"))).await.unwrap();
+    // An edit of the owner's other shares leaves that of the group.
+    office.share("bob").await;
+    let restore = async |id: Option<&str>, dry_run| {
+        let id = id.map(str::to_owned);
+        let (name, request) = (Path(one("sales")), Body(api::UserGroupRestore { id }));
+        let restored = match dry_run {
+            true => restore::plan(office.state(), name, request).await,
+            false => restore::restore(office.state(), name, request).await,
+        };
+        restored.map(|it| it.0).map_err(|error| error.kind)
+    };
+    let plan = restore(None, true).await.unwrap();
+    assert_eq!(plan.group.members, Some(at("ann")));
+    assert_eq!(
+        Vec::from_iter(plan.rights.iter().map(|it| it.name.clone())),
+        at("user1")
+    );
+    assert_eq!(office.readers([&ann, &bob]).await, [false, true]);
+
+    office.group("sales", "ann").await.unwrap();
+    assert_eq!(restore(None, false).await, Err(Kind::Exists));
+    office.test.clock.advance(1000);
+    let Json(()) = remove(office.state(), Path(one("sales"))).await.unwrap();
+    assert_eq!(restore(None, true).await.unwrap().other_ids, [plan.group.id.as_str()]);
+    restore(Some(&plan.group.id), false).await.unwrap();
+    assert_eq!(office.readers([&ann]).await, [true]);
+}
+
+#[tokio::test]
+async fn a_group_that_was_removed_long_ago_is_forgotten_with_its_records() {
+    let office = Office::new().await;
+    let ann = office.person("ann").await;
+    for name in ["old", "new"] {
+        office.group(name, "ann").await.unwrap();
+        office.test.clock.advance(91 * 24 * 3600 * 1000);
+        let Json(()) = remove(office.state(), Path(one(name))).await.unwrap();
+    }
+
+    let directory = office.test.store.directory();
+    for (name, count) in [("old", 0), ("new", 1)] {
+        let name = UserGroupName::parse(&one(name)).unwrap();
+        assert_eq!(directory.removed_user_groups(&name).await.unwrap().len(), count);
+    }
+    let memberships = directory
+        .records(&Scope::Account(ann.id), "member-of", "", None, 9)
+        .await;
+    assert_eq!(memberships.unwrap().records.len(), 1);
+}
+
+#[tokio::test]
+async fn a_groups_share_reaches_its_members_in_a_second_domain_and_nobody_else_there() {
+    let office = Office::new().await;
+    office.add_domain("other.test").await;
+    let (ann, bob) = (
+        office.person("ann@other.test").await,
+        office.person("bob@other.test").await,
+    );
+    office.group("sales", "ann@other.test").await.unwrap();
+    let (groupware, owner) = (&office.context.groupware, &office.test.accounts[0]);
+    let home = groupware.unchecked(owner).await.unwrap();
+    let calendar = home
+        .collection(groupware::Kind::Calendar, groupware::DEFAULT)
+        .await
+        .unwrap();
+    calendar
+        .share("group:sales", Some(groupware::Rights::Read))
+        .await
+        .unwrap();
+    assert!(
+        calendar
+            .share("bob@other.test", Some(groupware::Rights::Read))
+            .await
+            .is_err()
+    );
+
+    let calendars = async |user| {
+        groupware
+            .shared_with(user, groupware::Kind::Calendar)
+            .await
+            .unwrap()
+            .len()
+    };
+    assert_eq!((calendars(&ann).await, calendars(&bob).await), (1, 0));
+    office.set_tenant("other.test", "other").await;
+    assert_eq!(calendars(&ann).await, 0);
+}

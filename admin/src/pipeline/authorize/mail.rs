@@ -27,7 +27,7 @@ pub(super) async fn check(call: &mut Call) -> Result<(), AdminError> {
     let context = &call.context;
     if let Some(batch) = request(call, &endpoints::UNDELETE)? {
         let (_, is_active) = find(context, &batch.address, Some(&batch.account_id)).await?;
-        if !is_active && !policy::allows(&context.caller.authority, &endpoints::ADD_ACCOUNT) {
+        if (!is_active || batch.disabled) && !policy::allows(&context.caller.authority, &endpoints::ADD_ACCOUNT) {
             return Err(denied("your role cannot bring back a removed account"));
         }
     }

@@ -213,7 +213,7 @@ async fn the_password_of_a_link_from_before_policies_is_judged_when_it_is_shown(
         admin_types::service_policy::ServiceChange::default(),
     );
     change.set.link_password = Some(true);
-    let scope = state::records::Scope::Cluster;
+    let scope = Scope::Cluster;
     let mut policy = directory
         .load::<directory::ServicePolicyRecord>(&scope, "")
         .await

@@ -177,6 +177,13 @@ impl OwnershipTransfer {
                 stored.extend(path_of(&record.name).zip(serde_json::from_slice(inline(&record)).ok()));
             });
             read.await?;
+
+            // A feed that was closed would be open again under the heir's rules.
+            let rules = self.groupware.leavers_feed_rules(from.owner()).await?;
+            for sharing in stored.values_mut().filter(|sharing| !rules.terms(sharing).works) {
+                sharing.feed = None;
+            }
+
             let delegates = stored.remove(&Path::all_calendars()).unwrap_or_default().grants;
             let (mut pointers, mut changes, heir) = (Vec::new(), Vec::new(), to.owner().id.to_string());
             for kind in KINDS {
@@ -222,7 +229,7 @@ impl OwnershipTransfer {
         Box::pin(async move {
             let (from, _) = self.homes().await?;
             for collection in from.shared_collections().await? {
-                collection.unshare_all().await?;
+                collection.end_sharing(Vec::new()).await?;
             }
             let (must_retain, now) = (self.must_retain().await?, from.now());
             for (kind, deleted) in [(OBJECT, DELETED_OBJECT), (COLLECTION, DELETED_COLLECTION)] {

@@ -32,6 +32,12 @@ pub struct Share {
     /// [`Self::all`] also applies to the calendars, address books and files, while the account is no person's.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub covers_account: bool,
+    /// Since when that is full access, in milliseconds since 1970, if this is recorded.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    full_since: Option<u64>,
+    /// The ids of the other accounts that have added to the rights on single mailboxes.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    authors: BTreeSet<String>,
 }
 
 /// What an owner grants a user, as all the grantees that the user is.
@@ -41,6 +47,8 @@ pub(super) struct Held {
     /// The rights of the mailboxes that also apply to the calendars, address books and files.
     pub(super) on_account: Rights,
     pub(super) is_through_group: bool,
+    /// See [`AccountMail::full_access_since`].
+    pub(super) full_since: Option<u64>,
 }
 
 /// A change of a grantee's rights.
@@ -85,6 +93,27 @@ impl Share {
     pub fn mailboxes(&self) -> impl Iterator<Item = (MailboxGuid, Rights)> {
         let entries = self.mailboxes.iter();
         entries.filter_map(|(guid, rights)| Some((MailboxGuid::parse_hex(guid)?, *rights)))
+    }
+
+    /// Whether this user, who is not the owner, has added to its rights on single mailboxes.
+    #[must_use]
+    pub fn has_author(&self, user: AccountId) -> bool {
+        self.authors.contains(&user.to_string())
+    }
+
+    fn is_full_access(&self) -> bool {
+        let needed = Rights::READ | Rights::INSERT | Rights::DELETE | Rights::ADMINISTER;
+        self.covers_account && self.all.contains(needed)
+    }
+
+    /// Brings what it records about its past up to date, after an edit.
+    fn note_edit(&mut self, before: &Self, now: u64) {
+        if self.is_full_access() != before.is_full_access() {
+            self.full_since = self.is_full_access().then_some(now);
+        }
+        if self.mailboxes.is_empty() {
+            self.authors.clear();
+        }
     }
 
     /// The rights that it grants on at least one mailbox.
@@ -158,6 +187,8 @@ impl RightsChange {
 /// A `share` record. It has no grantee if that account or group was removed.
 struct Stored {
     grantee: Option<Grantee>,
+    /// Whether it is that of a removed group which can be restored.
+    is_dormant: bool,
     record: Typed<Share>,
 }
 
@@ -232,8 +263,15 @@ impl AccountMail {
                 return Ok(false);
             }
             if !grantee.is(self.account()) {
+                if self.is_shared() {
+                    let directory = self.store().directory();
+                    directory.note_publisher(self.user().id, self.account().id).await?;
+                }
                 let edit = |share: &mut Share| {
                     let rights = change.applied_to(share.rights(mailbox));
+                    if self.is_shared() && !share.rights(mailbox).contains(rights) {
+                        share.authors.insert(self.user().id.to_string());
+                    }
                     share.set_entry(mailbox, rights.without(share.all));
                 };
                 self.edit_shares(Some(grantee), &edit).await?;
@@ -301,6 +339,47 @@ impl AccountMail {
                 .into_iter()
                 .filter(|(_, held)| held.on_account != Rights::NONE);
             Ok(owners.map(|(owner, _)| owner).collect())
+        })
+    }
+
+    /// The rights of [`Self::account_rights`] that a user has as long as this account is not disabled.
+    pub fn standing_account_rights<'a>(&'a self, user: &'a Account) -> BoxFuture<'a, Result<Rights, StoreError>> {
+        Box::pin(async move { Ok(self.standing(user).await?.on_account) })
+    }
+
+    /// Since when a member has full access to this account, by its oldest way, in milliseconds since 1970: the later of
+    /// the grant and of joining its group. It is 0 if that is not recorded, and `None` without full access.
+    pub fn full_access_since<'a>(&'a self, user: &'a Account) -> BoxFuture<'a, Result<Option<u64>, StoreError>> {
+        Box::pin(async move { Ok(self.standing(user).await?.full_since) })
+    }
+
+    async fn standing(&self, user: &Account) -> Result<Held, StoreError> {
+        let directory = self.store().directory();
+        let read = directory.query(|reader| held(reader, self.account(), &Grantees::of(reader, user)?, false));
+        Ok(read.await?)
+    }
+
+    /// Revokes the rights on single mailboxes of the grantees to which this other user has given some. For the
+    /// administrator.
+    pub fn unshare_mailboxes_of(&self, author: AccountId) -> BoxFuture<'_, Result<(), StoreError>> {
+        Box::pin(async move {
+            allow_if(self.actor.is_none())?;
+            let edit = |share: &mut Share| {
+                if share.has_author(author) {
+                    share.mailboxes.clear();
+                }
+            };
+            self.edit_shares(None, &edit).await
+        })
+    }
+
+    /// The other accounts that share mail with this one, also those that are disabled.
+    pub fn mail_owners(&self) -> BoxFuture<'_, Result<Vec<Account>, StoreError>> {
+        Box::pin(async move {
+            let user = self.account();
+            let directory = self.store().directory();
+            let read = directory.query(|reader| pointed_at(reader, user, &Grantees::of(reader, user)?));
+            Ok(read.await?)
         })
     }
 
@@ -402,16 +481,20 @@ impl AccountMail {
         if let Some(name) = &name
             && shares.iter().all(|stored| stored.record.key().name != *name)
         {
-            let (grantee, record) = (only.cloned(), Typed::decode(name, None)?);
-            shares.push(Stored { grantee, record });
+            shares.push(Stored {
+                grantee: only.cloned(),
+                is_dormant: false,
+                record: Typed::decode(name, None)?,
+            });
         }
         let mut changes = Vec::new();
         for mut stored in shares {
             let before = stored.record.value.clone();
-            if stored.grantee.is_none() {
+            if stored.grantee.is_none() && !stored.is_dormant {
                 stored.record.value = Share::default();
             } else if name.as_ref().is_none_or(|name| *name == stored.record.key().name) {
                 edit(&mut stored.record.value);
+                stored.record.value.note_edit(&before, self.store().clock().now().0);
             }
             if stored.record.value == before {
                 continue;
@@ -425,7 +508,7 @@ impl AccountMail {
         let names = self.mailbox_names().await;
         for batch in changes.chunks(SHARES_PER_OP) {
             let (mut writes, mut pending) = (Vec::new(), directory.pending_changes(self.account()));
-            for (records, before, Stored { grantee, record }) in batch {
+            for (records, before, Stored { grantee, record, .. }) in batch {
                 writes.extend_from_slice(records);
                 if let Some(grantee) = grantee {
                     let old = before.describe(&record.value, grantee, &names);
@@ -466,7 +549,7 @@ impl AccountMail {
     }
 
     /// Writes or deletes a share and its `shared-by` record.
-    fn changes_for(&self, Stored { grantee, record }: &Stored) -> Result<Vec<DirectoryChange>, StoreError> {
+    fn changes_for(&self, Stored { grantee, record, .. }: &Stored) -> Result<Vec<DirectoryChange>, StoreError> {
         let (owner, exists) = (self.account(), record.value != Share::default());
         let share = DirectoryChange {
             scope: Scope::Account(owner.id),
@@ -485,14 +568,22 @@ impl AccountMail {
         let scope = Scope::Account(self.account().id);
         let shares = self.store().directory().query(|reader| {
             let stored = |record: Record| -> Result<Stored, ReadError> {
-                let grantee = match GranteeId::parse(&record.name) {
+                let id = GranteeId::parse(&record.name);
+                let grantee = match &id {
                     Some(id) => id.resolve(reader)?,
                     None => {
                         (record.name == Grantee::ANYONE).then(|| Grantee::Domain(self.account().address.domain.clone()))
                     }
                 };
-                let record = decode(&record)?;
-                Ok(Stored { grantee, record })
+                let is_dormant = match (&id, &grantee) {
+                    (Some(id), None) => directory::user_groups::is_restorable(reader, id)?,
+                    _ => false,
+                };
+                Ok(Stored {
+                    grantee,
+                    is_dormant,
+                    record: decode(&record)?,
+                })
             };
             all_records(reader, &scope, Share::KIND)?
                 .into_iter()
@@ -531,6 +622,10 @@ fn held(reader: &Reader<'_>, owner: &Account, user: &Grantees, is_disabled: bool
         let is_impersonal = share.covers_account && directory::is_impersonal(reader, owner.id)?;
         held.on_account = held.on_account | share.on_account(is_impersonal);
         held.is_through_group |= matches!(id, GranteeId::Group(_));
+        if is_impersonal && share.is_full_access() {
+            let since = user.since(id).max(share.full_since.unwrap_or_default());
+            held.full_since = Some(held.full_since.map_or(since, |known| known.min(since)));
+        }
         held.share.add(share);
     }
     Ok(held)
@@ -594,20 +689,32 @@ pub(super) fn active_access(reader: &Reader<'_>, id: AccountId) -> Result<Option
 
 /// The other accounts that share something with a user: those that name the user first, and those of `anyone` last.
 pub(super) fn sharing_with(reader: &Reader<'_>, user: &Account) -> Result<Vec<(Account, Held)>, ReadError> {
-    let (grantees, mut found, mut seen) = (Grantees::of(reader, user)?, Vec::new(), BTreeSet::from([user.id]));
-    for grantee in grantees.iter() {
-        grantee.visit_records(reader, SHARED_BY, &mut |name, _| {
-            if found.len() < OWNERS_MAX
-                && let Some(id) = AccountId::parse_hex(name).filter(|id| seen.insert(*id))
-                && let Some(owner) = reader.account(id)?.as_ref().map(Account::from)
-                && let Some((held, _)) = granted(reader, &owner, &grantees)?
-            {
-                found.push((owner, held));
-            }
-            Ok(found.len() < OWNERS_MAX)
-        })?;
+    let grantees = Grantees::of(reader, user)?;
+    let mut found = Vec::new();
+    for owner in pointed_at(reader, user, &grantees)? {
+        if let Some((held, _)) = granted(reader, &owner, &grantees)? {
+            found.push((owner, held));
+        }
+        if found.len() == OWNERS_MAX {
+            break;
+        }
     }
     Ok(found)
+}
+
+/// The other accounts at which the `shared-by` records of a user's grantees point.
+fn pointed_at(reader: &Reader<'_>, user: &Account, grantees: &Grantees) -> Result<Vec<Account>, ReadError> {
+    let mut seen = BTreeSet::from([user.id]);
+    let mut owners = Vec::new();
+    for grantee in grantees.iter() {
+        grantee.visit_records(reader, SHARED_BY, &mut |name, _| {
+            if let Some(id) = AccountId::parse_hex(name).filter(|id| seen.insert(*id)) {
+                owners.extend(reader.account(id)?.as_ref().map(Account::from));
+            }
+            Ok(owners.len() < POINTERS_MAX)
+        })?;
+    }
+    Ok(owners)
 }
 
 fn all_records(reader: &Reader<'_>, scope: &Scope, kind: &str) -> Result<Vec<Record>, ReadError> {
@@ -654,6 +761,8 @@ const GRANTEES_MAX: usize = 200;
 const SHARED_MAILBOXES_MAX: usize = 1000;
 /// Other accounts that one user sees. Reason: a LIST asks each of them.
 const OWNERS_MAX: usize = 1000;
+/// The owners that are read to find those. Reason: the shares of a disabled one do not count.
+const POINTERS_MAX: usize = 10 * OWNERS_MAX;
 /// Shares in one op. Reason: at up to 64 KiB each they fit a log entry.
 const SHARES_PER_OP: usize = 8;
 const NAMES_TIMEOUT: Duration = Duration::from_secs(1);

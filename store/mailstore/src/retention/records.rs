@@ -260,6 +260,14 @@ impl MailStore {
         &'a self,
         removed: &'a RemovedAccount,
     ) -> BoxFuture<'a, Result<(), StoreError>> {
+        Box::pin(async move { self.write_records(self.saved_directory_records(removed).await?).await })
+    }
+
+    /// The directory records that a removed account had.
+    pub fn saved_directory_records<'a>(
+        &'a self,
+        removed: &'a RemovedAccount,
+    ) -> BoxFuture<'a, Result<Vec<DirectoryChange>, StoreError>> {
         Box::pin(async move {
             let (id, prefix) = (removed.row.account, format!("{} ", removed.row.account));
             let changes = self.cluster_records(REMOVED_RECORD, &prefix, |name, value| {
@@ -270,7 +278,7 @@ impl MailStore {
                     ..change(kind, name, Some(value.to_vec()))
                 })
             });
-            self.write_records(changes.await?).await
+            changes.await
         })
     }
 

@@ -88,9 +88,11 @@ fn ids(global: u128) -> (u64, String) {
     (number, format!("{number:08}oc{:010x}", global & 0xff_ffff_ffff))
 }
 
-/// Clients restore what the user has changed without one of these rights.
+/// Clients restore what the user has changed without one of these rights, and delete what the user has added. So a
+/// right to write that is only suspended is shown, and the client keeps its work while the server refuses it.
 fn permissions(drive: &Drive, item: &Item, is_shared: bool) -> String {
-    let (may_write, (may_move, may_delete)) = (drive.may_write(&item.path), drive.may_remove(&item.path));
+    let may_write = drive.may_write_later(&item.path);
+    let (may_move, may_delete) = drive.may_remove(&item.path);
     let letters = [
         ("S", is_shared),
         ("G", true),

@@ -1,7 +1,7 @@
 //! The tree that Nextcloud's clients sync: the user's files, and a folder for each account that shares some.
 //!
-//! Such a client deletes its copy of whatever a listing lacks. So the folder of an owner who cannot be reached stays in
-//! the listing, and its own listing fails.
+//! Such a client deletes its copy of whatever a listing lacks. So the folder of an owner who cannot be reached, or whose
+//! shares are paused, stays in the listing, and its own listing fails.
 
 use axum::http::StatusCode;
 use core_types::{AccountId, GroupId, hex};
@@ -19,7 +19,7 @@ use crate::request::Request;
 pub(super) struct Mount {
     pub(super) name: String,
     pub(super) owner: Account,
-    /// The owner's files as the user sees them, and the ETag of their root; `None` if they cannot be reached.
+    /// The owner's files as the user sees them, and the ETag of their root; `None` if they are unavailable.
     pub(super) files: Option<(Drive, String)>,
 }
 
@@ -36,7 +36,9 @@ pub(super) async fn find(request: &Request, segments: &[String]) -> Result<Optio
         None => None,
     };
     let (base, names) = (segments.split_at_checked(depth + usize::from(shared.is_some()))).unwrap_or_default();
-    Target::new(request, shared.unwrap_or(own), path::REMOTE, base, names).map(Some)
+    let target = Target::new(request, shared.unwrap_or(own), path::REMOTE, base, names)?;
+    target.drive.require_arrived(&target.path).await?;
+    Ok(Some(target))
 }
 
 /// The user's own files. A URL must name nobody else.
@@ -78,7 +80,7 @@ pub(super) async fn mounts(request: &Request, own: &Drive) -> Result<Vec<Mount>>
         }
         Ok(mount)
     };
-    let shared = request.context.files.shared_with(&request.user).await?;
+    let shared = request.context.files.mounts(&request.user).await?;
     join_all(shared.into_iter().map(open)).await.into_iter().collect()
 }
 
@@ -115,13 +117,12 @@ async fn mounted_drive(request: &Request, own: &Drive, name: &str) -> Result<Opt
     }
     for owner in request
         .groupware()
-        .owners_sharing(&request.user, files::POINTER)
+        .standing_owners(&request.user, files::POINTER)
         .await?
     {
         if name.starts_with(plain_name(&owner)?.name()) && mount_name(own, &owner).await? == name {
-            let drive = match request.context.files.drive(&request.user, &owner).await {
-                Err(files::Error::NotFound | files::Error::Disabled) => return Ok(None),
-                drive => drive?,
+            let Some(drive) = request.context.files.mounted(&request.user, &owner).await? else {
+                return Ok(None);
             };
             drive.require_current().await?;
             return Ok(Some(drive));

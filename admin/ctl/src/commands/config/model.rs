@@ -81,6 +81,12 @@ impl Entry {
         *self.value(field) == Value::On
     }
 
+    /// Replaces the value of a key, as if the file had said so.
+    pub(super) fn set(&mut self, field: &str, value: Value) {
+        let line = self.line_of(field);
+        self.fields.insert(field.to_owned(), Field { value, line });
+    }
+
     /// The line of a key, or that of the entry if the file lacks the key.
     pub(super) fn line_of(&self, field: &str) -> usize {
         let line = self.fields.get(field).map(|field| field.line);
