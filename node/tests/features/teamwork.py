@@ -22,6 +22,11 @@ class Desktop(SyncClient):
         self.site, self.dav, self.root = site, DavClient(site, address), f"/remote.php/dav/files/{address}/"
         self.known = self.pull(known)
 
+    def pull(self, known, folder=""):
+        is_paused = folder.startswith(SHARED) and folder.count("/") == 1
+        is_paused = is_paused and self.request("PROPFIND", folder, depth=0).status == 503
+        return {} if is_paused else super().pull(known, folder)
+
 
 @dataclasses.dataclass(eq=False)
 class Editing:
@@ -59,9 +64,16 @@ class Teamwork(Office):
     @rule(who=CHOICE)
     def join_or_leave_group(self, who):
         person = pick(self.active(), who)
-        option = "--remove" if person in self.group.members else "--add"
-        self.admin("user-group", "members", self.group.name, option, person.address, check=person not in self.revived)
-        self.group.members ^= {person}
+        if person in self.group.members:
+            self.leave_group(person)
+        else:
+            self.admin("user-group", "members", self.group.name, "--add", person.address)
+            self.group.members.add(person)
+
+    def leave_group(self, person):
+        options = {"check": person not in self.revived}
+        self.admin("user-group", "members", self.group.name, "--remove", person.address, **options)
+        self.group.members.remove(person)
 
     @precondition(lambda self: self.active())
     @rule(who=CHOICE, which=CHOICE)

@@ -1,4 +1,4 @@
-"""Random sequences of operations across features: nobody reads what was not granted, and nothing is lost."""
+"""Random sequences of operations across features: nobody reads what is not granted, and nothing is lost."""
 
 import itertools
 import time
@@ -11,10 +11,11 @@ from hypothesis.configuration import set_hypothesis_home_dir
 from hypothesis.stateful import run_state_machine_as_test
 
 from features.bookings import Bookings
-from features.teamwork import Teamwork
+from features.handovers import Handovers
 
 PARAMS = Parameters(
     seed=1,  # the first seed
+    nodes=1,  # with three, the operations include a partition and its merge
     seconds=40,  # no further seed starts later
     booking_percent=25,  # the part of that time for rooms, which have half as many sequences of half the length
     examples=4,  # the sequences of one seed
@@ -23,7 +24,7 @@ PARAMS = Parameters(
 )
 # Each step logs everybody in again.
 CHEAP_HASHES = {"EVERPOST_PASSWORD__MEMORY_KIB": "64", "EVERPOST_PASSWORD__PASSES": "1"}
-pytestmark = pytest.mark.site(nodes=1, users=1, outside=True, variables=CHEAP_HASHES)
+pytestmark = pytest.mark.site(nodes=PARAMS.nodes, users=1, outside=True, variables=CHEAP_HASHES)
 
 
 @pytest.fixture
@@ -54,7 +55,7 @@ def test_nothing_is_exposed_or_lost(server, editor, tmp_path):
     # These notices would be mail without a marker.
     server.admin("setting", "set", "sharing.notify", "off")
     seconds = PARAMS.seconds * (100 - PARAMS.booking_percent) / 100
-    explore(lambda: Teamwork(server), PARAMS.examples, PARAMS.steps, seconds, tmp_path)
+    explore(lambda: Handovers(server), PARAMS.examples, PARAMS.steps, seconds, tmp_path)
 
 
 def test_a_room_is_busy_exactly_when_an_accepted_meeting_exists(server, empty_dns, tmp_path):

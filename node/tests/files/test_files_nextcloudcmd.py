@@ -1,15 +1,10 @@
 """Nextcloud's `nextcloudcmd` keeps two folders equal through two nodes, while nodes are killed and cut off."""
 
 import filecmp
-import itertools
-import os
 import random
-import re
 import shutil
-import subprocess
 import time
 from pathlib import Path
-from urllib.parse import unquote
 
 import pytest
 from harness.certificates import unverified_context
@@ -18,15 +13,15 @@ from harness.jmapclient import equal
 from harness.parameters import Parameters
 from harness.site import Machines, running_site
 from harness.waiting import wait_for
-from testsite import PASSWORD, memory, need, run_program
+from testsite import PASSWORD, memory
+
+from files.desktops import CLIENTS, Desktop, settle
 
 GROWTH_MIB_MAX = 128
 PARAMS = Parameters(
     files=10_000,  # the number of files in the unchanged tree, in folders of 100
     mib=1024,  # the size of the large file
 )
-# The client sees an edit by the file's size and its time in seconds.
-TIMES = itertools.count(1_700_000_000)
 
 
 class Office(Machines):
@@ -40,73 +35,9 @@ class Office(Machines):
         return unverified_context()
 
 
-class Desktop:
-    """A folder and its client. The client ties its database to the server's address, so that moves between nodes."""
-
-    numbers = itertools.count(101)
-
-    def __init__(self, site, user, node):
-        self.site, self.user, self.node, number = site, user, None, next(self.numbers)
-        self.dir, self.log = site.dir / f"desktop-{number}", site.dir / f"{number}.log"
-        self.dir.mkdir()
-        if isinstance(site, Office):
-            self.server = site.host(number)
-            self.use(node)
-        else:
-            self.server = f"localhost:{site.address(node, 'https')[1]}"
-
-    def use(self, node):
-        for verb, number in ("delete", self.node), ("add", node):
-            if number:
-                run_program(*self.site.inside(number), "ip", "address", verb, f"{self.server}/32", "dev", "eth0")
-        run_program("ip", "neighbour", "flush", self.server)
-        self.node = node
-
-    def start(self, **variables):
-        command = [need("nextcloudcmd"), "--trust", "--non-interactive", "--user", self.site.user(self.user)]
-        command += ["--password", PASSWORD, self.dir, f"https://{self.server}"]
-        # Without the limit, the client leaves a file alone for a while after an error.
-        variables |= {"HOME": str(self.site.dir), "LANG": "C.UTF-8", "OWNCLOUD_BLACKLIST_TIME_MAX": "0"}
-        variables["OWNCLOUD_BLACKLIST_TIME_MIN"] = "0"
-        with self.log.open("w") as log:
-            return subprocess.Popen(command, env=os.environ | variables, stdout=log, stderr=log)
-
-    def sync(self, may_fail=False, **variables):
-        """Returns the URLs of its requests."""
-        with self.start(**variables) as process:
-            try:
-                code = process.wait(1800)
-            finally:
-                process.kill()
-        lines = self.log.read_text(errors="replace").splitlines()
-        assert may_fail or code == 0, "\n".join([line for line in lines if " warning " in line][-20:] + lines[-10:])
-        return [unquote(it[1]) for line in lines if (it := re.search(r'accessmanager.*"(https://\S+)" has X-', line))]
-
-    def write(self, items):
-        for name, content in items.items():
-            path = self.dir / name
-            path.parent.mkdir(parents=True, exist_ok=True)
-            path.write_bytes(content)
-            os.utime(path, (next(TIMES),) * 2)
-
-    def tree(self):
-        paths = (path for path in self.dir.rglob("*") if not path.name.startswith((".sync_", "._sync_")))
-        return {str(path.relative_to(self.dir)): path.read_bytes() for path in paths if path.is_file()}
-
-
-def settle(*desktops):
-    """Returns the files that all have. The names of conflict copies lose their times and numbers."""
-    for desktop in desktops * 2:
-        desktop.sync()
-    first = desktops[0]
-    for other in desktops[1:]:
-        equal(other.tree(), first.tree())
-    equal({path: it for path, it in SyncClient(first.site, first.user).tree().items() if it is not None}, first.tree())
-    return {re.sub(r"\(conflict[^)]*\)", "(conflict)", path): content for path, content in first.tree().items()}
-
-
 def pair(site, user, nodes=(1, 2)):
-    return [Desktop(site, user, node) for node in nodes]
+    """One desktop with each client."""
+    return [Desktop(site, user, node, client) for node, client in zip(nodes, CLIENTS, strict=True)]
 
 
 def wait_for_service(site, user, *nodes):
@@ -149,7 +80,8 @@ def test_create_edit_rename_delete_and_conflict(site):
 
 
 def test_shared_folders(site):
-    owner, member, team = Desktop(site, 2, 1), Desktop(site, 3, 2), f"team@{site.user(3).split('@')[1]}"
+    owner, member = Desktop(site, 2, 1), Desktop(site, 3, 2, "current")
+    team = f"team@{site.user(3).split('@')[1]}"
     owner.write({"Projects/Team/a.txt": b"a", "Projects/secret.txt": b"secret", "Rules/rules.txt": b"rules"})
     member.write({"own.txt": b"own"})
     for desktop in owner, member:

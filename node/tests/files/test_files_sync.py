@@ -3,6 +3,7 @@
 import hashlib
 import itertools
 import os
+import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from urllib.parse import quote, urlsplit
@@ -217,11 +218,22 @@ def test_chunks_through_all_nodes(site):
     equal((user.dav.members(user.uploads), sorted(user.tree())), ([], ["film", "parts"]))
 
 
-def test_two_desktops_cannot_both_create_a_name(site):
-    user = User(site)
-    etag = user.request("PUT", "new", b"one", user_agent=DESKTOP).expect(201).headers["etag"]
-    user.request("PUT", "new", b"two", user_agent=DESKTOP).expect(412)
-    user.request("PUT", "new", b"two", user_agent=DESKTOP, if_match=etag).expect(204)
+@pytest.mark.parametrize("agent", [DESKTOP, "another"])
+def test_two_devices_that_create_a_name_keep_both_contents(site, agent):
+    user, plain = User(site), {"user_agent": agent, "x_oc_mtime": int(time.time()) - 60}
+    earlier = {**plain, "oc_total_length": 3}
+    user.request("PUT", "new", b"one", **earlier).expect(201)
+    etag = user.request("PUT", "new", b"two", **earlier).expect(204).headers["etag"]
+    copy = next(name for name in user.tree() if name.startswith("new (conflict copy "))
+    equal(user.tree(), {"new": b"two", copy: b"one"})
+
+    # Each of these knows the content that it replaces, or may know it.
+    user.request("PUT", "new", b"3rd", if_match=etag, **earlier).expect(204)
+    user.request("PUT", "new", b"4th", ocs_apirequest="true", **earlier).expect(204)
+    user.request("PUT", "new", b"5th", **{**earlier, "x_oc_mtime": int(time.time())}).expect(204)
+    # rclone replaces whatever is there.
+    user.request("PUT", "new", b"six", **plain).expect(204)
+    equal(user.tree(), {"new": b"six", copy: b"one"})
 
 
 def test_shares_in_the_tree(site):
