@@ -6,7 +6,7 @@ import tomllib
 
 from harness.waiting import NotYet, wait_for
 from hypothesis import strategies as st
-from hypothesis.stateful import invariant, precondition, rule
+from hypothesis.stateful import initialize, invariant, precondition, rule
 
 from features.office import CHOICE, Group, pick
 from features.teamwork import Teamwork
@@ -224,3 +224,23 @@ class Handovers(Teamwork):
         for token, author in self.team_links.items() if self.active() else ():
             page = self.active()[0].client.http("GET", f"/s/{token}", headers={"Authorization": None})
             assert author or page.status == 404, "a link to the team's files works, although it has ended"
+
+
+class Revocations(Handovers):
+    """Everybody starts with rights of every kind, and only the steps that end or move rights are drawn."""
+
+    add_account = rename_account = delegate = receive_mail = schedule_mail_and_revoke = delete_mail = None
+    write_file = move_file = rename_folder = delete_file_or_folder = open_document = save_document = None
+
+    @initialize()
+    def open(self):
+        super().open()
+        for index, person in enumerate(self.active()):
+            if person not in self.group.members:
+                self.join_or_leave_group(who=index)
+        for index in range(len(self.active())):
+            self.link_team_folder(who=index)
+            self.link_folder(who=index, which=0)
+            self.share_or_unshare_folder(who=index, whom=0, which=0)
+        self.forward(who=0, whom=0, keeps_copy=True)
+        self.export()
