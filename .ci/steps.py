@@ -326,6 +326,8 @@ DEFAULT = {
         *split(network_test("failover"), second="second_line", relay="smart_host", edge="with_edge"),
         *split(network_test("sites"), cost="cost", survivor="killed or survivor", second="second_line"),
         *split(network_test("lines"), cost="cost"),
+        *split(network_test("half_dead"), lies="line_lies", steady="steady"),
+        network_test("office"),
     ],
     "scenarios": [
         *(simulation(f"scenario-{name}", 20, f"$SIM --scenario {name}") for name in SCENARIOS),

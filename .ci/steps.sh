@@ -187,7 +187,8 @@ need_pytest() {
 need_internet() {
     need_namespace && debian $(
         not_installed bind9:named bind9-dnsutils:dig bind9-utils:dnssec-signzone postfix:postfix nftables:nft \
-            sasl2-bin:saslpasswd2 tcpdump:tcpdump iproute2:ip procps:pgrep openssl:openssl pebble:pebble curl:curl
+            sasl2-bin:saslpasswd2 tcpdump:tcpdump iproute2:ip procps:pgrep openssl:openssl pebble:pebble curl:curl \
+            dnsmasq-base:dnsmasq
         dpkg -s libsasl2-modules >/dev/null 2>&1 || echo libsasl2-modules
     ) && need_pytest
 }

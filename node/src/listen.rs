@@ -251,7 +251,9 @@ fn bind_ipv6_only(address: SocketAddr) -> io::Result<TcpListener> {
     socket2::SockRef::from(&socket).set_only_v6(true)?;
     socket.set_reuseaddr(true)?;
     socket.bind(address)?;
-    socket.listen(BACKLOG.into())
+    let listener = socket.listen(BACKLOG.into())?;
+    listener::tcp::prepare(&listener)?;
+    Ok(listener)
 }
 
 /// Room for the clients that reconnect at once after a restart. Linux caps it at `net.core.somaxconn`.

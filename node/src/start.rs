@@ -148,7 +148,7 @@ impl Node {
             backups::start(&cluster, &mut node.tasks);
             node.tasks
                 .spawn(floating::inform_edges(Arc::clone(&cluster), Arc::clone(&backend.edges)));
-            if let Some(address) = cluster.config.listen.floating {
+            for address in cluster.config.floating_addresses() {
                 node.tasks
                     .spawn(floating::run(Arc::clone(&cluster), address, Arc::clone(&node.floating)));
             }
@@ -297,7 +297,7 @@ impl Node {
                 certificate
                     .checks(now)
                     .into_iter()
-                    .chain(floating.check())
+                    .chain(floating.checks())
                     .chain(routing.checks())
                     .chain(masquerade.checks())
                     .chain(screening.checks())

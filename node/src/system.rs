@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use core_types::{BlockingPool, KvEngine, KvError, limits};
+use listener::tcp::{self, TcpOptions};
 use parking_lot::Mutex;
 use platform::{LockError, RealDisk, SystemClock, SystemEntropy, TokioPool};
 use pnet_datalink::NetworkInterface;
@@ -43,6 +44,7 @@ impl Network for SystemNetwork {
     async fn listen(&self, address: SocketAddr) -> io::Result<AnyListener> {
         let listener = tokio::net::TcpListener::bind(address).await?;
         socket2::SockRef::from(&listener).listen(crate::listen::BACKLOG.into())?;
+        tcp::prepare(&listener)?;
         Ok(Box::new(listener))
     }
 
@@ -104,6 +106,21 @@ impl Network for SystemNetwork {
             .any(|subnet| subnet.contains(address))
     }
 
+    fn router(&self, source: IpAddr, device: Option<&str>) -> Option<IpAddr> {
+        let uplink = config::Uplink {
+            name: String::new(),
+            listen: SocketAddr::new(source, 0),
+            device: device.map(str::to_owned),
+            advertised: None,
+            metered: false,
+            hostname: None,
+            gateway: None,
+            dns: Vec::new(),
+            floating: None,
+        };
+        routing_tables()?.line(&uplink)?.gateway
+    }
+
     fn is_system_route(&self, to: IpAddr, source: IpAddr, device: Option<&str>) -> bool {
         // Connecting a UDP socket chooses its address, and sends nothing.
         let chosen = |source: dns::Source| {
@@ -141,6 +158,15 @@ pub(crate) fn interfaces() -> Arc<[NetworkInterface]> {
     )
 }
 
+/// The routing tables, at most a second old.
+fn routing_tables() -> Option<Arc<routing::Host>> {
+    static CACHE: Mutex<Option<(Instant, Option<Arc<routing::Host>>)>> = Mutex::new(None);
+    let mut cache = CACHE.lock();
+    cache.take_if(|(at, _)| at.elapsed() >= Duration::from_secs(1));
+    let (_, host) = cache.get_or_insert_with(|| (Instant::now(), routing::Host::read().ok().map(Arc::new)));
+    host.clone()
+}
+
 fn source_of(address: IpAddr, device: Option<&str>) -> dns::Source {
     let device = device.map(str::to_owned);
     dns::Source {
@@ -153,10 +179,11 @@ fn source_of(address: IpAddr, device: Option<&str>) -> dns::Source {
 #[async_trait]
 impl Outbound for SystemNetwork {
     async fn connect(&self, address: SocketAddr) -> io::Result<listener::BoxStream> {
-        let stream = tokio::net::TcpStream::connect(address).await?;
-        // Commands are small and each waits for its reply.
-        stream.set_nodelay(true)?;
-        Ok(Box::new(stream))
+        self.connect_with(address, TcpOptions::default()).await
+    }
+
+    async fn connect_with(&self, address: SocketAddr, options: TcpOptions) -> io::Result<listener::BoxStream> {
+        Ok(Box::new(tcp::connect(address, options).await?))
     }
 }
 
@@ -166,7 +193,11 @@ struct Bound(dns::Source);
 #[async_trait]
 impl Outbound for Bound {
     async fn connect(&self, address: SocketAddr) -> io::Result<listener::BoxStream> {
-        Ok(Box::new(self.0.connect(address).await?))
+        self.connect_with(address, TcpOptions::default()).await
+    }
+
+    async fn connect_with(&self, address: SocketAddr, options: TcpOptions) -> io::Result<listener::BoxStream> {
+        Ok(Box::new(tcp::connect_from(self.0.tcp()?, address, options).await?))
     }
 }
 

@@ -134,6 +134,10 @@ fn complaints(body: &str, site: &Site, nodes: usize, voters: usize) -> (Vec<Stri
     ignored.extend(["LMTP_EXPOSED", "CLOCK_SKEW"]);
     // There lines do fail again and again, which is remembered for longer than a run lasts.
     ignored.extend(site.is_wide().then_some("UPLINK_FLAPPING"));
+    // The same goes for what a line has lost or stalled.
+    if site.is_behind_lines {
+        ignored.extend(["UPLINK_FLAPPING", "UPLINK_LOSSY", "UPLINK_STALLS"]);
+    }
     ignored.extend((nodes == 2).then_some("FEW_COPIES"));
     let checks = status
         .checks

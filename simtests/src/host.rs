@@ -658,6 +658,7 @@ impl Host {
             hostname: None,
             gateway: None,
             dns: Vec::new(),
+            floating: None,
         };
         self.0.lines.iter().zip(port::UPLINK..).map(uplink).collect()
     }

@@ -121,7 +121,7 @@ impl Run {
         let knob = |name, default| usize::try_from(schedule.knob(name, default)).unwrap_or(2);
         let (trace, book) = (Trace::new(plan.keep_trace), Book::default());
         let places = schedule.knob(atlas::SITES, 1);
-        let (site, weather) = (Site::in_places(places), Weather::default());
+        let (mut site, weather) = (Site::in_places(places), Weather::default());
         weather.set_distance(Duration::from_millis(schedule.knob(atlas::DISTANCE, 0)));
         if site.is_wide() {
             weather.set_routers();
@@ -129,6 +129,7 @@ impl Run {
         let outside = Outside::new(schedule.seed, book.clone(), trace.clone());
         if schedule.knob(atlas::OUTSIDE_BEHIND_LINES, 0) > 0 {
             weather.put_outside_behind_lines();
+            site.is_behind_lines = true;
             // No bound holds against a server that defers mail.
             outside.calm_down();
         }

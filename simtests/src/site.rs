@@ -34,6 +34,8 @@ pub struct Site {
     /// In how many places they stand, where that is more than one: as many in each.
     places: u64,
     mirrored: Arc<AtomicU32>,
+    /// Whether ISP lines lead to the resolver and the outside server.
+    pub is_behind_lines: bool,
 }
 
 #[derive(Clone, Copy, Debug)]

@@ -171,6 +171,12 @@ causes! {
         "`everpost domain check` shows what to enter, and `everpost domain provider` publishes them for you.";
     DnsSilent = "dns_silent", Dns, Failed, "DNS does not answer for {records}.",
         "Check the domain's name servers and this node's resolver.";
+    OfficeOffline = "office_offline", Dns, Failed, "Without the Internet, clients in the office cannot reach {name}.",
+        "Give {name} the address {address} in the office's DNS. If no clients are in this LAN: `everpost setting set \
+         dns.office off`.";
+    OfficeOutside = "office_outside", Dns, Ok,
+        "All required records are published, but clients in this LAN need the Internet to reach {name}.",
+        "Give {name} the address {address} in the office's DNS.";
     SpfOmitsRelay = "spf_omits_relay", Dns, Failed, "The SPF record leaves out the relay {relay}.",
         "Publish this record instead: {record}";
     SpfRelayUnknown = "spf_relay_unknown", Dns, Failed, "The SPF record does not allow the relay {relay}.",
@@ -282,6 +288,19 @@ pub struct PublicAddresses {
     pub inbound: Vec<SocketAddr>,
     /// Those from which mail leaves when no relay sends it.
     pub outbound: Vec<SendingAddress>,
+    /// Set if clients in the office depend on those.
+    pub office_gap: Option<OfficeGap>,
+}
+
+/// A name of the cluster for which the office's resolvers have no LAN address.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct OfficeGap {
+    /// The name.
+    pub name: String,
+    /// An address that it could have.
+    pub address: IpAddr,
+    /// Whether the cluster is set up to outlast the failure of a line.
+    pub has_failover: bool,
 }
 
 /// An address from which mail leaves.

@@ -42,6 +42,16 @@ pub(super) fn dns(check: &DnsCheck, public: &PublicAddresses) -> Step {
         step.with("relay", relay)
     } else if !silent.is_empty() {
         Cause::DnsSilent.step().with("records", silent)
+    } else if let Some(gap) = &public.office_gap {
+        let cause = if gap.has_failover {
+            Cause::OfficeOffline
+        } else {
+            Cause::OfficeOutside
+        };
+        cause
+            .step()
+            .with("name", &gap.name)
+            .with("address", gap.address.to_string())
     } else {
         Cause::DnsCorrect.step()
     }
@@ -98,6 +108,7 @@ mod tests {
                 sender(1, Reverse::Confirmed),
                 sender(2, Reverse::Other("dsl.isp.test".to_owned())),
             ],
+            office_gap: None,
         };
         assert_eq!(
             reverse_dns(&public, false).message,

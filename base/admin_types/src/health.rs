@@ -201,6 +201,17 @@ health_codes! {
     DnsRecordsWrong = "DNS_RECORDS_WRONG", Warning,
         "`everpost domain check DOMAIN` shows what to change.";
 
+    /// The host name of an uplink has led to another address, which was proved and is now published. The code stays for
+    /// an hour. See [Names and addresses](../guides/dns.md#names-and-addresses).
+    DnsAddressChanged = "DNS_ADDRESS_CHANGED", Warning,
+        "If the ISP has not changed the line's address, correct the name's A record.";
+
+    /// A name in the node's configuration leads to an address that is not proved to be the cluster's. That address is
+    /// not published.
+    DnsAddressUnproven = "DNS_ADDRESS_UNPROVEN", Warning,
+        "If the address is right, ask its ISP for the PTR record, or enter it as the uplink's `advertised` address. \
+         Otherwise correct the name's A record.";
+
     /// Updates of a DNS server or provider keep failing, so the domain's records do not follow the uplinks. See
     /// [Updating another server](../guides/dns.md#updating-another-server).
     DnsUpdateFailed = "DNS_UPDATE_FAILED", Warning,
@@ -263,6 +274,11 @@ health_codes! {
     /// Mail from the Internet arrives from one private address, so SPF, DNS lists and bans cannot tell senders apart.
     InboundMasqueraded = "INBOUND_MASQUERADED", Warning,
         "Turn off source NAT (masquerading) for the forwarded ports on that router, or use the PROXY protocol.";
+
+    /// A gateway is down, and one of its lines has no floating address. If that line's router forwards to this gateway,
+    /// no mail comes in over the line. See [ISP lines](../guides/isp-lines.md#before-you-start).
+    InboundUncertain = "INBOUND_UNCERTAIN", Warning,
+        "Let the router forward to a running node. To make that automatic, give the line a floating address.";
 
     /// No uplink of this site reaches the Internet. Local mail works, and outbound mail leaves when a line returns.
     InternetDown = "INTERNET_DOWN", Error,
@@ -516,7 +532,13 @@ health_codes! {
     UplinkRouting = "UPLINK_ROUTING", Warning,
         "Grant the node CAP_NET_ADMIN and set the uplink's `gateway`, or add the routing rules yourself.";
 
-    /// An uplink reaches neither the Internet nor another site, or it reaches no other site although it should.
+    /// A name server gives false answers over an uplink, as captive portals and some offline routers do. Its answers are
+    /// ignored, and other uplinks come first.
+    UplinkDnsFalse = "UPLINK_DNS_FALSE", Warning,
+        "Check that router and its ISP. If a web page asks for a login or a payment, complete it.";
+
+    /// An uplink reaches neither the Internet nor another site, it reaches no other site although it should, or it is a
+    /// spare that has failed its test.
     UplinkDown = "UPLINK_DOWN", Warning,
         "Check its router and its ISP. Meanwhile all traffic uses the other uplinks.";
 
@@ -525,6 +547,16 @@ health_codes! {
     UplinkFlapping = "UPLINK_FLAPPING", Warning,
         "Contact its ISP, or take it out of service temporarily: `everpost uplink drain`. It is used only if no other \
          uplink works.";
+
+    /// An uplink loses a tenth or more of its probes. Other unmetered uplinks come first.
+    UplinkLossy = "UPLINK_LOSSY", Warning,
+        "Check its cables and whether it is overloaded, and contact its ISP.";
+
+    /// A connection has stalled on an uplink, and then worked over another one or with smaller packets. The code stays
+    /// until such a connection works normally, for at most a day.
+    UplinkStalls = "UPLINK_STALLS", Warning,
+        "Set the MTU that the ISP names on its router, or switch MSS clamping on there. `everpost uplink test DOMAIN` \
+         then tests the line with full-size packets.";
 
     /// Other sites see two differently named uplinks at the same address, so they may fail together.
     UplinkNotSeparated = "UPLINK_NOT_SEPARATED", Warning,

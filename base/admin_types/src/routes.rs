@@ -53,7 +53,7 @@ impl RouteTested {
     pub const LOCAL: &str = "local";
 }
 
-/// For `endpoints::TEST_UPLINKS`: one for each uplink that has a host name.
+/// For `endpoints::TEST_UPLINKS`: one for each uplink.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct UplinkTested {
     /// Whose it is.
@@ -62,7 +62,7 @@ pub struct UplinkTested {
     pub uplink: String,
     /// The name that is said in EHLO.
     pub hostname: String,
-    /// The domain's mail server that took its connection, as `name [address]:port`.
+    /// The domain's mail server or the smart host that took its connection, as `name [address]:port`.
     pub reached: Option<String>,
     /// What is wrong with its names in DNS, and why there was no connection; nothing where it is good.
     pub troubles: Vec<String>,

@@ -81,6 +81,8 @@ pub const ALL: &[Definition] = &[
     DAV,
     DNS_ADDRESS_LOOKUP,
     DNS_CHECK,
+    DMARC_POLICY,
+    DNS_OFFICE,
     DNS_PROBE,
     SMART_HOST_SPF,
     EDITOR_TOKEN_LIFETIME,
@@ -240,6 +242,31 @@ pub const DNS_CHECK: Definition = Definition {
     secret: false,
     help: "Whether each domain's records are compared with DNS every day.",
     guide: "guides/dns.md#checking-the-records",
+};
+
+/// The policy in the DMARC records that the cluster proposes and publishes.
+pub const DMARC_POLICY: Definition = Definition {
+    name: "dns.dmarc_policy",
+    scope: Scope::Cluster,
+    value: ValueType::OneOf(&["none", "quarantine", "reject"]),
+    default: Unset::InitialWord {
+        initial: "none",
+        otherwise: "quarantine",
+    },
+    secret: false,
+    help: "What the DMARC records ask receivers to do with mail that fails DMARC. Raise it once all senders pass.",
+    guide: "guides/dns.md#a-domain-that-is-in-use",
+};
+
+/// The address that the office's own clients get for the cluster's name.
+pub const DNS_OFFICE: Definition = Definition {
+    name: "dns.office",
+    scope: Scope::Cluster,
+    value: ValueType::Switch,
+    default: Unset::InitiallyOn,
+    secret: false,
+    help: "Whether the served zone gives clients in the LAN a LAN address, and `go-live` checks that they get one.",
+    guide: "guides/isp-lines.md#clients-in-the-office",
 };
 
 /// The cluster's primary host name.
@@ -574,6 +601,13 @@ pub enum Unset {
     InitiallyOn,
     /// A switch that is off in a new cluster and cannot be cleared. The text describes the behaviour without a value.
     InitiallyOff(&'static str),
+    /// One of several words, which cannot be cleared.
+    InitialWord {
+        /// The value in a new cluster.
+        initial: &'static str,
+        /// What applies without a value.
+        otherwise: &'static str,
+    },
 }
 
 /// The setting that `name` belongs to, and the address or domain in `name`, which is not validated.
@@ -608,6 +642,7 @@ impl Definition {
             Unset::Initial(number) => Some(number.to_string()),
             Unset::InitiallyOn => Some(ON.to_owned()),
             Unset::InitiallyOff(_) => Some(OFF.to_owned()),
+            Unset::InitialWord { initial, .. } => Some(initial.to_owned()),
             Unset::Number(_) | Unset::Means(_) => None,
         }
     }
@@ -664,6 +699,11 @@ impl fmt::Display for Unset {
             Self::InitiallyOff(text) => write!(
                 f,
                 "off in a new cluster; in one created by a version without this setting, {text}; it cannot be cleared"
+            ),
+            Self::InitialWord { initial, otherwise } => write!(
+                f,
+                "`{initial}` in a new cluster, `{otherwise}` in one created by a version without this setting; it \
+                 cannot be cleared"
             ),
         }
     }

@@ -248,3 +248,5 @@ pub const LOST_MESSAGES: u32 = 9;
 pub const LAST_TO_STOP: u32 = 9;
 /// Files and folders keep their ids through a transfer of ownership. Older nodes would show other ids.
 pub const INHERITED_IDS: u32 = 9;
+/// The setting `dns.dmarc_policy`, and a query in a dyndns2 endpoint. Older nodes would send other updates.
+pub const DNS_PLAN: u32 = 9;

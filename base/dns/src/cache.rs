@@ -48,6 +48,14 @@ impl Cache {
         (!ttl.is_zero()).then_some(answer.ok_or(DnsError::NoSuchName))
     }
 
+    pub(crate) fn remove(&self, name: &Name, kind: RecordType) {
+        self.0.lock().remove(&question(name, kind));
+    }
+
+    pub(crate) fn clear(&self) {
+        *self.0.lock() = LruCache::new(ENTRIES_MAX);
+    }
+
     /// `records` is `None` if the name does not exist.
     pub(crate) fn insert(&self, name: &Name, kind: RecordType, records: Option<&[RData]>, ttl: Duration) {
         let mut sizes = records.unwrap_or_default().iter().map(|record| {

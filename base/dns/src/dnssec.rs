@@ -27,10 +27,17 @@ use hickory_resolver::net::{DnsError as ResponseError, NetError, NoRecords};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::time::{Instant, timeout};
 
+use crate::NO_ANSWER;
 use crate::source::Sockets;
 
 /// The time for one validated lookup at one server.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(12);
+/// The time for each sending of a query. A validation takes many queries, and one that is lost must not use up its time.
+const QUERY_TIMEOUTS: [Duration; 3] = [
+    Duration::from_millis(1500),
+    Duration::from_millis(1500),
+    Duration::from_secs(5),
+];
 /// CNAME records that are followed.
 const ALIASES_MAX: usize = 8;
 /// Cached answers.
@@ -217,9 +224,13 @@ impl Validator {
         let mut ttl = CACHE_TIME_MAX;
         let result = timeout(LOOKUP_TIMEOUT, budget::limit(self.follow(name.clone(), kind, &mut ttl))).await;
         let result = result
-            .unwrap_or_else(|_| Err(format!("no answer within {LOOKUP_TIMEOUT:?}")))
+            .unwrap_or_else(|_| Err(format!("{NO_ANSWER} within {LOOKUP_TIMEOUT:?}")))
             .flatten();
-        let ttl = if result.is_ok() { ttl } else { FAILURE_CACHE_TIME };
+        let ttl = match &result {
+            Ok(_) => ttl,
+            Err(why) if why.contains(NO_ANSWER) => Duration::ZERO,
+            Err(_) => FAILURE_CACHE_TIME,
+        };
         let mut cache = self.cache();
         if !ttl.is_zero() {
             cache.insert(key, (Instant::now() + ttl, result.clone()), 1);
@@ -389,6 +400,24 @@ fn cache_time(response: &DnsResponse) -> Duration {
 #[derive(Clone)]
 struct Upstream(NameServerPool<Sockets>);
 
+impl Upstream {
+    /// Ends the whole validation if a query that `is_essential` gets no answer. hickory would call the answer bogus.
+    async fn exchange(self, request: DnsRequest, is_essential: bool) -> Result<DnsResponse, NetError> {
+        for time in QUERY_TIMEOUTS {
+            match timeout(time, self.0.send(request.clone()).first_answer()).await {
+                Err(_) | Ok(Err(NetError::Timeout)) => {}
+                Ok(Err(NetError::Io(_) | NetError::NoConnections | NetError::ConnectionClosed)) => break,
+                Ok(response) => return response,
+            }
+        }
+
+        if is_essential {
+            budget::give_up().await;
+        }
+        Err(NetError::Timeout)
+    }
+}
+
 impl DnsHandle for Upstream {
     type Response = BoxStream<'static, Result<DnsResponse, NetError>>;
     type Runtime = Sockets;
@@ -397,9 +426,8 @@ impl DnsHandle for Upstream {
         budget::count_query();
         let query = request.queries.first().cloned().unwrap_or_default();
         let name = query.name().clone();
-        let responses = self
-            .0
-            .send(request)
+        let is_essential = query.query_type() != RecordType::NS;
+        let responses = futures_util::stream::once(self.clone().exchange(request, is_essential))
             .inspect(move |response| budget::count_hashes(&name, authorities(response)))
             .map(move |response| match (query.query_type(), response) {
                 (RecordType::NS, Err(_)) => Err(NoRecords::new(query.clone(), ResponseCode::NoError).into()),

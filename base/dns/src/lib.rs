@@ -8,6 +8,7 @@ mod source;
 mod traffic;
 
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -94,6 +95,14 @@ pub trait Dns: Send + Sync {
 
     /// Drops cached failures, because the network has changed.
     fn forget_failures(&self) {}
+
+    /// Drops all cached answers, because the name server has lied.
+    fn forget_answers(&self) {}
+
+    /// A resolver that asks the same servers anew each time; `None` if this one has no cache.
+    fn uncached(&self) -> Option<Arc<dyn Dns>> {
+        None
+    }
 }
 
 /// The answer to a [`Dns::lookup`].
@@ -158,3 +167,7 @@ impl DnsError {
         }
     }
 }
+
+/// What the reason of a [`DnsError::Unavailable`] contains if no server has answered, or none that can be believed.
+/// Such a failure may be our own line's, and says nothing about the name.
+pub const NO_ANSWER: &str = "no answer";

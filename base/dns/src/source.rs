@@ -32,12 +32,16 @@ impl Source {
         self.bind(Type::DGRAM, port).map(Into::into)
     }
 
-    /// Opens a TCP connection. The caller sets the timeout.
+    /// A TCP socket that is not connected yet.
     ///
     /// # Errors
     /// As the system reports them.
-    pub async fn connect(&self, to: SocketAddr) -> io::Result<TcpStream> {
-        let socket = TcpSocket::from_std_stream(self.bind(Type::STREAM, 0)?.into());
+    pub fn tcp(&self) -> io::Result<TcpSocket> {
+        Ok(TcpSocket::from_std_stream(self.bind(Type::STREAM, 0)?.into()))
+    }
+
+    async fn connect(&self, to: SocketAddr) -> io::Result<TcpStream> {
+        let socket = self.tcp()?;
         socket.set_nodelay(true)?;
         socket.connect(to).await
     }

@@ -14,6 +14,7 @@ pub mod pem;
 mod proxy;
 mod shutdown;
 mod stream;
+pub mod tcp;
 mod tls;
 
 pub use binding::channel_bindings;

@@ -12,7 +12,8 @@ use std::time::Duration;
 use async_trait::async_trait;
 use core_types::BoxFuture;
 use listener::BoxStream;
-use tokio::net::{TcpStream, lookup_host};
+use listener::tcp::{self, TcpOptions};
+use tokio::net::lookup_host;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
@@ -71,15 +72,14 @@ pub fn reason_to_wait(host: &str) -> BoxFuture<'_, Option<&'static str>> {
     })
 }
 
-/// Connects to one address. A private one needs no uplink, and gets a plain [`TcpStream`].
+/// Connects to one address. A private one needs no uplink, and gets a plain [`tokio::net::TcpStream`].
 #[must_use]
 pub fn connect(address: SocketAddr, traffic: Traffic) -> BoxFuture<'static, io::Result<BoxStream>> {
     Box::pin(async move {
         if let Some(dialer) = DIALER.get().filter(|_| crate::is_public(address.ip())) {
             return dialer.connect(address, traffic).await;
         }
-        let stream = TcpStream::connect(address).await?;
-        stream.set_nodelay(true)?;
+        let stream = tcp::connect(address, TcpOptions::default()).await?;
         Ok(Box::new(stream) as BoxStream)
     })
 }

@@ -174,10 +174,13 @@ impl Client {
         let port = authority
             .port_u16()
             .unwrap_or(if is_https { HTTPS_PORT } else { HTTP_PORT });
-        let mut stream = self.connect(host, port).await?;
+        let (mut stream, address) = self.connect(host, port).await?;
         if is_https {
             let secured = self.tls.connect(stream, host, Certificate::Good).await;
-            stream = secured.map_err(Error::Tls)?.stream;
+            stream = secured
+                .inspect_err(|_| self.outbound.distrust(address))
+                .map_err(Error::Tls)?
+                .stream;
         }
         let handshake = hyper::client::conn::http1::handshake(TokioIo::new(stream));
         let (sender, connection) = handshake.await?;
@@ -207,7 +210,7 @@ impl Client {
     }
 
     /// Connects to an address that was checked, so that a second lookup cannot lead elsewhere.
-    async fn connect(&self, host: &str, port: u16) -> Result<BoxStream, Error> {
+    async fn connect(&self, host: &str, port: u16) -> Result<(BoxStream, SocketAddr), Error> {
         let known = match host.parse::<IpAddr>() {
             Ok(address) => vec![address],
             Err(_) => match self.dns.addresses(host).await {
@@ -227,7 +230,7 @@ impl Client {
         for address in [four, six].into_iter().flat_map(|kind| kind.into_iter().take(2)) {
             let address = SocketAddr::new(address, port);
             failure = match timeout(self.timeout / 4, self.outbound.connect(address)).await {
-                Ok(Ok(stream)) => return Ok(stream),
+                Ok(Ok(stream)) => return Ok((stream, address)),
                 Ok(Err(error)) => Error::Connect(address, error.to_string()),
                 Err(_) => Error::Connect(address, "no answer".to_owned()),
             };

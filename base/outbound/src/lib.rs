@@ -10,6 +10,7 @@ pub mod public_web;
 mod reach;
 pub mod tls;
 
-pub use network::Outbound;
+pub use listener::tcp::TcpOptions;
+pub use network::{Interruption, Outbound};
 pub use reach::is_public;
 pub use tls::ClientTls;

@@ -144,6 +144,8 @@ impl TcpPort {
         if let Some(device) = &self.options.device {
             socket.bind_device(Some(device.as_bytes()))?;
         }
+        // QUIC finds a path that drops full-size packets by itself, and TCP does not. Not every system has the option.
+        let _ = socket2::SockRef::from(&socket).set_tcp_mss(core_types::limits::TCP_SMALL_SEGMENT_BYTES);
         Ok(socket)
     }
 }

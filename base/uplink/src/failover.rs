@@ -12,8 +12,10 @@ use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
 use listener::BoxStream;
 use outbound::Outbound;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, sleep_until};
 
+use crate::line::{Rank, Standing};
+use crate::stalls::Step;
 use crate::stream::SUSPECT_AFTER;
 use crate::{Gateway, Spec, State, Uplink, Uplinks};
 
@@ -52,7 +54,7 @@ impl Uplinks {
         self.outbound_within(Scope::ALL)
     }
 
-    /// The same, except that they fail instead of using a metered uplink.
+    /// The same, except that they fail instead of using a metered uplink. Only a smart host or an edge is worth one.
     #[must_use]
     pub fn unmetered_outbound(self: &Arc<Self>) -> Arc<dyn Outbound> {
         self.outbound_within(Scope {
@@ -66,6 +68,12 @@ impl Uplinks {
     pub fn outbound_within(self: &Arc<Self>, scope: Scope) -> Arc<dyn Outbound> {
         let uplinks = Arc::clone(self);
         Arc::new(Connector { uplinks, scope })
+    }
+
+    /// Connections through the other nodes of the site, whatever the state of this node's own uplinks.
+    #[must_use]
+    pub fn outbound_by_gateways(self: &Arc<Self>) -> Arc<dyn Outbound> {
+        Arc::new(Neighbours(Arc::clone(self)))
     }
 
     /// Best first. Among equals, the system's choice wins, because servers may know this node by that address.
@@ -89,11 +97,24 @@ impl Uplinks {
         }
         let mut ranked = Vec::new();
         for uplink in own {
-            let rank = (uplink.rank(), system.is_none_or(|system| system.spec != uplink.spec));
-            ranked.push((rank, Route::Uplink(uplink.spec.name.clone())));
+            let mut rank = uplink.rank();
+            if self.shares_a_weak_line() {
+                rank.standing = Standing::Weak;
+            }
+            let is_other = system.is_none_or(|system| system.spec != uplink.spec);
+            ranked.push(((rank, is_other), Route::Uplink(uplink.spec.name.clone())));
         }
         for gateway in self.usable_gateways(scope) {
-            ranked.push((((false, gateway.is_metered, true), true), Route::Gateway(gateway.node)));
+            let rank = Rank {
+                is_down: false,
+                is_metered: gateway.is_metered,
+                standing: if gateway.is_weak {
+                    Standing::Weak
+                } else {
+                    Standing::Unproven
+                },
+            };
+            ranked.push(((rank, true), Route::Gateway(gateway.node)));
         }
         // An uplink has one address family. The system routes the other, which shares the fate and the cost of its line.
         let is_open = |line: &Uplink| match line.spec.is_metered {
@@ -108,12 +129,73 @@ impl Uplinks {
     }
 
     pub(crate) fn usable_gateways(&self, scope: Scope) -> Vec<Gateway> {
-        if !scope.gateways || self.has_unmetered() {
+        let is_sound = |uplink: &Arc<Uplink>| !uplink.spec.is_metered && uplink.is_usable() && !uplink.is_weak();
+        if !scope.gateways || (self.all.iter().any(is_sound) && !self.shares_a_weak_line()) {
             return Vec::new();
         }
+        let may_pay = scope.metered && !self.has_unmetered();
         let mut gateways = self.gateways.lock().clone();
-        gateways.retain(|gateway| scope.metered || !gateway.is_metered);
+        gateways.retain(|gateway| may_pay || !gateway.is_metered);
         gateways
+    }
+
+    /// Whether this node has only system routing, which may lead over a line that a gateway avoids.
+    fn shares_a_weak_line(&self) -> bool {
+        self.get("").is_some() && self.gateways.lock().iter().any(|gateway| gateway.avoids_a_line)
+    }
+
+    /// Whether all mail may depend on a server, which makes it worth a metered uplink.
+    fn is_essential(&self, server: SocketAddr) -> bool {
+        let is_edge = self
+            .edges
+            .lock()
+            .iter()
+            .any(|edge| edge.addresses.contains(&server.ip()));
+        is_edge || SUBMISSION_PORTS.contains(&server.port()) || self.is_smart_host(server)
+    }
+
+    /// The routes that are left for a server when the unmetered uplinks pass their probes, and still do not lead to it.
+    fn last_resorts(&self, server: SocketAddr, scope: Scope) -> Vec<Route> {
+        let is_essential = self.is_essential(server);
+        let mut routes = Vec::new();
+        if !self.has_unmetered() || !self.sockets.is_on_internet(server.ip()) {
+            return routes;
+        }
+
+        if scope.gateways && self.get("").is_some() && (is_essential || self.is_obstructed(server)) {
+            let mut gateways = self.gateways.lock().clone();
+            gateways.retain(|gateway| is_essential || !gateway.is_metered);
+            routes.extend(gateways.iter().map(|gateway| Route::Gateway(gateway.node)));
+        }
+        if is_essential {
+            let mut spares = self.preferred();
+            spares.retain(|uplink| uplink.spec.is_metered && uplink.spec.can_reach(server.ip()));
+            routes.extend(spares.iter().map(|uplink| Route::Uplink(uplink.spec.name.clone())));
+        }
+        routes
+    }
+
+    /// Whether every unmetered uplink that is in use has let this server down, or is behind a captive portal.
+    fn is_obstructed(&self, server: SocketAddr) -> bool {
+        let mut lines = self.all.iter().filter(|line| !line.spec.is_metered && line.is_usable());
+        lines.all(|line| line.has_liars() || line.facts.lock().stalls.is_obstructed(server))
+    }
+
+    /// Notes that a last resort has reached a server, and the unmetered uplinks have not.
+    fn blame_unmetered(&self, server: SocketAddr) {
+        for line in self
+            .all
+            .iter()
+            .filter(|line| !line.spec.is_metered && line.state() == State::Up)
+        {
+            let mut facts = line.facts.lock();
+            facts.stalls.add(server, Step::Connection, false, true);
+            let is_blamed = facts.stalls.succeed_elsewhere(server, Step::Connection);
+            drop(facts);
+            if is_blamed {
+                line.announce_stalls();
+            }
+        }
     }
 
     /// Starts the attempts of `plan` one after another, each when the last has failed or has had `delay`, and returns the
@@ -152,8 +234,7 @@ impl Uplinks {
                 }
                 running.extend(waiting.next());
             }
-            let has_spare = self.all.len() > 1 || !self.gateways.lock().is_empty();
-            if has_spare && std::mem::take(&mut may_be_line) {
+            if self.has_alternatives() && std::mem::take(&mut may_be_line) {
                 join_all(Vec::from_iter(self.all.iter().map(|uplink| uplink.verify()))).await;
             }
             if !changes.has_changed().unwrap_or(false) {
@@ -173,7 +254,11 @@ impl Outbound for Connector {
     async fn connect(&self, to: SocketAddr) -> io::Result<BoxStream> {
         // Many hosts have no route for IPv6, which says nothing about their lines.
         let may_be_line = to.is_ipv4() && outbound::is_public(to.ip());
-        let raced = self.uplinks.race(SUSPECT_AFTER, may_be_line, || self.plan(to)).await;
+        let begun = Instant::now();
+        let raced = self
+            .uplinks
+            .race(SUSPECT_AFTER, may_be_line, || self.plan(to, begun))
+            .await;
         let no_route = || {
             io::Error::new(
                 io::ErrorKind::NetworkDown,
@@ -182,43 +267,106 @@ impl Outbound for Connector {
         };
         raced.map_err(|error| error.unwrap_or_else(no_route))
     }
+
+    fn distrust(&self, address: SocketAddr) {
+        if let Some(Route::Uplink(name)) = self.usual_routes(address).first()
+            && let Some(line) = self.uplinks.get(name)
+        {
+            line.facts.lock().stalls.add_reset(address);
+        }
+    }
 }
 
 impl Connector {
-    fn plan(&self, to: SocketAddr) -> Vec<Attempt<'_, BoxStream, io::Error>> {
-        let mut routes = self.uplinks.routes(to.ip(), self.scope);
-        let mut detours = self.uplinks.detours.lock();
-        detours.retain(|_, (_, since)| since.elapsed() < DETOUR_LIFETIME);
-        routes.sort_by_key(|route| detours.get(&to).is_none_or(|(detour, _)| detour != route));
-        drop(detours);
+    fn plan(&self, to: SocketAddr, begun: Instant) -> Vec<Attempt<'_, BoxStream, io::Error>> {
+        let usual = self.usual_routes(to);
+        let mut last_resorts = self.uplinks.last_resorts(to, self.scope);
+        last_resorts.retain(|route| !usual.contains(route));
+
         let mut attempts: Vec<Attempt<'_, _, _>> = Vec::new();
-        for route in routes {
-            let Some(outbound) = self.over(&route) else { continue };
+        if self.uplinks.is_obstructed(to) {
+            for route in last_resorts.drain(..) {
+                attempts.extend(self.attempt(to, route, false));
+            }
+        }
+        for route in usual {
             let is_detour = !attempts.is_empty();
+            attempts.extend(self.attempt(to, route, is_detour));
+        }
+        for attempt in last_resorts
+            .into_iter()
+            .filter_map(|route| self.attempt(to, route, false))
+        {
             attempts.push(Box::pin(async move {
-                let stream = outbound.connect(to).await?;
-                let mut detours = self.uplinks.detours.lock();
-                if is_detour && detours.len() < DETOURS_MAX {
-                    detours.insert(to, (route, Instant::now()));
-                }
+                sleep_until(begun + LAST_RESORT_DELAY).await;
+                let stream = attempt.await?;
+                self.uplinks.blame_unmetered(to);
                 Ok(stream)
             }));
         }
         attempts
     }
 
-    fn over(&self, route: &Route) -> Option<Arc<dyn Outbound>> {
-        match route {
-            Route::System => Some(self.uplinks.sockets.outbound(&Spec::default())),
-            Route::Uplink(name) => Some(self.uplinks.get(name)?.outbound()),
+    fn usual_routes(&self, to: SocketAddr) -> Vec<Route> {
+        let mut routes = self.uplinks.routes(to.ip(), self.scope);
+
+        let mut detours = self.uplinks.detours.lock();
+        detours.retain(|_, (_, since)| since.elapsed() < DETOUR_LIFETIME);
+        routes.sort_by_key(|route| detours.get(&to).is_none_or(|(detour, _)| detour != route));
+        drop(detours);
+
+        routes.sort_by_cached_key(|route| match route {
+            Route::Uplink(name) => self
+                .uplinks
+                .get(name)
+                .map_or(0, |line| line.facts.lock().stalls.count(to)),
+            Route::System | Route::Gateway(_) => 0,
+        });
+        routes
+    }
+
+    fn attempt(&self, to: SocketAddr, route: Route, is_detour: bool) -> Option<Attempt<'_, BoxStream, io::Error>> {
+        let outbound = match &route {
+            Route::System => self.uplinks.sockets.outbound(&Spec::default()),
+            Route::Uplink(name) => self.uplinks.get(name)?.outbound(),
             Route::Gateway(node) => {
-                let mut gateways = self.uplinks.usable_gateways(self.scope).into_iter();
-                Some(gateways.find(|gateway| gateway.node == *node)?.outbound)
+                let gateways = self.uplinks.gateways.lock();
+                Arc::clone(&gateways.iter().find(|gateway| gateway.node == *node)?.outbound)
             }
-        }
+        };
+        Some(Box::pin(async move {
+            let stream = outbound.connect(to).await?;
+            let mut detours = self.uplinks.detours.lock();
+            if is_detour && detours.len() < DETOURS_MAX {
+                detours.insert(to, (route, Instant::now()));
+            }
+            Ok(stream)
+        }))
+    }
+}
+
+/// Connections through the other nodes of the site only.
+struct Neighbours(Arc<Uplinks>);
+
+#[async_trait]
+impl Outbound for Neighbours {
+    async fn connect(&self, to: SocketAddr) -> io::Result<BoxStream> {
+        let plan = || {
+            let mut gateways = self.0.gateways.lock().clone();
+            gateways.sort_by_key(|gateway| (gateway.is_metered, gateway.is_weak));
+            let attempt =
+                |gateway: Gateway| -> Attempt<'_, _, _> { Box::pin(async move { gateway.outbound.connect(to).await }) };
+            gateways.into_iter().map(attempt).collect()
+        };
+        let raced = self.0.race(SUSPECT_AFTER, false, plan).await;
+        raced.map_err(|error| error.unwrap_or_else(|| io::ErrorKind::NetworkUnreachable.into()))
     }
 }
 
 /// How long a destination keeps a route that was not the first choice.
 const DETOUR_LIFETIME: Duration = Duration::from_secs(60);
 const DETOURS_MAX: usize = 256;
+/// Longer than it takes to notice a line that has just died, and shorter than the time that mail has to connect.
+const LAST_RESORT_DELAY: Duration = Duration::from_secs(7);
+/// Only a smart host is reached at these.
+const SUBMISSION_PORTS: [u16; 2] = [465, 587];

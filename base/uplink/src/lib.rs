@@ -4,9 +4,13 @@
 //! stop mail. Not here: paths to other sites (`transport`), or which address may send mail (`egress`).
 
 mod failover;
+mod honesty;
 mod line;
 mod probe;
+mod quality;
 mod resolver;
+mod spare;
+mod stalls;
 mod stream;
 #[cfg(test)]
 mod tests;
@@ -14,8 +18,8 @@ mod tests;
 use std::collections::BTreeMap;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use core_types::NodeId;
@@ -29,7 +33,8 @@ pub use dns::TrafficCounter;
 pub use failover::Scope;
 pub use line::{Spec, State, Uplink};
 pub use probe::{SitePaths, TargetKind};
-pub use stream::WENT_DOWN;
+pub use quality::Weakness;
+pub use resolver::Caution;
 
 /// The machine's network, or a simulated one. The default [`Spec`] stands for system routing.
 pub trait Sockets: Send + Sync {
@@ -56,6 +61,11 @@ pub trait Sockets: Send + Sync {
 
     /// Whether an address is in a subnet of this machine. Such a host answers although every line is dead.
     fn is_on_link(&self, address: IpAddr) -> bool;
+
+    /// The router that a line has now, if that is known.
+    fn router(&self, _line: &Spec) -> Option<IpAddr> {
+        None
+    }
 }
 
 impl dyn Sockets {
@@ -77,6 +87,7 @@ pub struct Uplinks {
     edges: Mutex<Vec<Edge>>,
     /// The last moment at which an edge is known to have been connected.
     edges_lost_at: Mutex<Option<Instant>>,
+    honesty: honesty::Memory,
 }
 
 /// Another node of this site that reaches the Internet.
@@ -86,6 +97,12 @@ pub struct Gateway {
     pub node: NodeId,
     /// Whether only its metered uplinks work.
     pub is_metered: bool,
+    /// Whether the uplinks that it would use are all [weak](Uplink::is_weak).
+    pub is_weak: bool,
+    /// Whether it has a weak uplink, and can do without it. System routing may lead over that line.
+    pub avoids_a_line: bool,
+    /// Whether it has an uplink of another name than this node's. If not, both are behind the same lines.
+    pub has_other_line: bool,
     /// Connections through it. They use a metered uplink only if `is_metered`.
     pub outbound: Arc<dyn Outbound>,
     /// Its resolver.
@@ -129,12 +146,18 @@ impl Uplinks {
             specs.push(Spec::default());
         }
         let changes = Arc::<Changes>::default();
-        let open = |spec: Spec| Arc::new(Uplink::new(Arc::clone(&sockets), spec, Arc::clone(&changes)));
-        Arc::new(Self {
-            all: specs.into_iter().map(open).collect(),
-            sockets,
+        let has_alternative = specs.len() > 1;
+        let open = |spec: Spec, node: &Weak<Self>| {
+            let uplink = Uplink::new(Arc::clone(&sockets), spec, Arc::clone(&changes), node.clone());
+            uplink.set_has_alternative(has_alternative);
+            Arc::new(uplink)
+        };
+        Arc::new_cyclic(|node| Self {
+            all: specs.into_iter().map(|spec| open(spec, node)).collect(),
+            sockets: Arc::clone(&sockets),
             allow_private,
-            changes,
+            changes: Arc::clone(&changes),
+            honesty: honesty::Memory::default(),
             targets: Mutex::default(),
             detours: Mutex::default(),
             gateways: Mutex::default(),
@@ -163,7 +186,7 @@ impl Uplinks {
         all
     }
 
-    /// Fires when a state, a public address, the gateways or the edges change.
+    /// Fires when a state, a weakness, a public address, the gateways or the edges change.
     #[must_use]
     pub fn changes(&self) -> watch::Receiver<()> {
         self.changes.sender.subscribe()
@@ -199,11 +222,28 @@ impl Uplinks {
         metered.any(|uplink| self.sockets.is_system_route(&uplink.spec, to))
     }
 
-    /// Whether the node's resolver may have died with a line: one is out of use, or none can be probed.
+    /// Whether the node's resolver may have died with a line: one is out of use or weak, or none can be probed.
     #[must_use]
     pub fn needs_standby_resolvers(&self) -> bool {
         let is_unprobed = self.all.len() > 1 && self.all.iter().all(|uplink| uplink.state() == State::Unknown);
-        is_unprobed || self.all.iter().any(|uplink| !uplink.is_usable())
+        is_unprobed || self.all.iter().any(|uplink| !uplink.is_usable() || uplink.is_weak())
+    }
+
+    /// Whether a name server gives false answers over one of the uplinks.
+    #[must_use]
+    pub fn has_false_dns(&self) -> bool {
+        self.all.iter().any(|uplink| uplink.has_liars())
+    }
+
+    /// Whether another node of the site reaches the Internet.
+    #[must_use]
+    pub fn has_gateways(&self) -> bool {
+        !self.gateways.lock().is_empty()
+    }
+
+    /// Whether there is more than one way to the Internet.
+    fn has_alternatives(&self) -> bool {
+        self.all.len() > 1 || self.has_gateways()
     }
 
     /// Whether a server's silence since `begun` may be this node's own fault: each unmetered uplink is down, or can be
@@ -229,7 +269,7 @@ impl Uplinks {
         let key = |gateway: &Gateway| (gateway.node, gateway.is_metered);
         let before = std::mem::replace(&mut *self.gateways.lock(), gateways.clone());
         for uplink in &self.all {
-            uplink.set_has_alternative(self.all.len() > 1 || !gateways.is_empty());
+            uplink.set_has_alternative(self.has_alternatives());
         }
         if !self.has_unmetered() && before.iter().map(key).ne(gateways.iter().map(key)) {
             self.changes.announce();

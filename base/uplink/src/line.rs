@@ -1,8 +1,9 @@
 //! One uplink and its state.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use core_types::limits::UPLINK_REST_MAX;
@@ -12,8 +13,11 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, timeout};
 
+use crate::honesty::NameServer;
 use crate::probe::ROUND_TIMEOUT;
-use crate::{Changes, Sockets};
+use crate::quality::{Failures, Losses, Weakness};
+use crate::stalls::Stalls;
+use crate::{Changes, Sockets, Uplinks};
 
 /// An uplink as it is configured.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -50,6 +54,23 @@ pub enum State {
     Down,
 }
 
+/// The place of a route; the best first.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Rank {
+    pub(crate) is_down: bool,
+    pub(crate) is_metered: bool,
+    pub(crate) standing: Standing,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Standing {
+    #[default]
+    Steady,
+    /// It has just returned, or is another node's.
+    Unproven,
+    Weak,
+}
+
 /// An ISP line of this node.
 pub struct Uplink {
     /// Its configuration.
@@ -69,7 +90,9 @@ pub struct Uplink {
     /// Fires while it is down and another route is known to work, which ends its open connections. Until then they may
     /// outlast the outage.
     pub(crate) replacements: watch::Sender<()>,
-    changes: Arc<Changes>,
+    pub(crate) changes: Arc<Changes>,
+    /// All uplinks of the node, this one included.
+    pub(crate) node: Weak<Uplinks>,
 }
 
 #[derive(Default)]
@@ -86,10 +109,19 @@ pub(crate) struct Facts {
     pub(crate) heard_at: Option<Instant>,
     /// The last mail server that accepted a connection.
     pub(crate) last_destination: Option<SocketAddr>,
+    /// Whether something has waited for an answer since the last probe began.
+    pub(crate) is_suspected: bool,
+    pub(crate) failures: Failures,
+    pub(crate) losses: Losses,
+    pub(crate) stalls: Stalls,
+    /// The name servers that lie over it, by their labels.
+    pub(crate) liars: BTreeMap<String, Arc<NameServer>>,
+    /// Why it failed its last test as a spare.
+    pub(crate) spare_problem: Option<String>,
 }
 
 impl Uplink {
-    pub(crate) fn new(sockets: Arc<dyn Sockets>, spec: Spec, changes: Arc<Changes>) -> Self {
+    pub(crate) fn new(sockets: Arc<dyn Sockets>, spec: Spec, changes: Arc<Changes>, node: Weak<Uplinks>) -> Self {
         Self {
             connector: sockets.outbound(&spec),
             spec,
@@ -101,6 +133,7 @@ impl Uplink {
             probed: watch::Sender::default(),
             failures: watch::Sender::default(),
             changes,
+            node,
         }
     }
 
@@ -131,6 +164,7 @@ impl Uplink {
 
     /// Has it probed now, because something got no answer.
     pub fn suspect(&self) {
+        self.facts.lock().is_suspected = true;
         self.suspicion.notify_one();
     }
 
@@ -189,13 +223,51 @@ impl Uplink {
         self.sockets.dns(&self.spec, servers, dnssec, &self.traffic)
     }
 
-    /// Lower is better. One that has just returned yields to those that stayed up.
-    pub(crate) fn rank(&self) -> (bool, bool, bool) {
-        (
-            self.state() == State::Down,
-            self.spec.is_metered,
-            self.has_changed_within(PROBATION),
-        )
+    /// What is wrong with it although it is not down.
+    #[must_use]
+    pub fn weaknesses(&self) -> Vec<Weakness> {
+        let facts = self.facts.lock();
+        if facts.state == State::Down {
+            return Vec::new();
+        }
+        let mut all = Vec::from_iter(facts.liars.keys().cloned().map(Weakness::FalseDns));
+        all.extend(facts.stalls.description().map(Weakness::Stalls));
+        all.extend(facts.losses.percent().map(Weakness::Lossy));
+        all.extend(facts.failures.is_flapping().then_some(Weakness::Flapping));
+        all.extend(facts.spare_problem.clone().map(Weakness::DeadSpare));
+        all
+    }
+
+    /// Whether the other uplinks of its cost come first.
+    #[must_use]
+    pub fn is_weak(&self) -> bool {
+        let facts = self.facts.lock();
+        let has_just_returned = facts.changed_at.is_some_and(|at| at.elapsed() < SECOND_PROBATION);
+        facts.failures.is_flapping()
+            || (facts.failures.recent() > 1 && has_just_returned)
+            || facts.losses.percent().is_some()
+            || facts.stalls.yields()
+            || !facts.liars.is_empty()
+    }
+
+    pub(crate) fn has_liars(&self) -> bool {
+        !self.facts.lock().liars.is_empty()
+    }
+
+    /// Lower is better.
+    pub(crate) fn rank(&self) -> Rank {
+        let standing = if self.is_weak() {
+            Standing::Weak
+        } else if self.has_changed_within(PROBATION) {
+            Standing::Unproven
+        } else {
+            Standing::Steady
+        };
+        Rank {
+            is_down: self.state() == State::Down,
+            is_metered: self.spec.is_metered,
+            standing,
+        }
     }
 
     pub(crate) fn has_changed_within(&self, time: Duration) -> bool {
@@ -215,9 +287,21 @@ impl Uplink {
         self.facts.lock().has_alternative = has_alternative;
     }
 
+    /// Whether the node has another uplink, or a gateway.
+    pub(crate) fn has_alternative(&self) -> bool {
+        self.facts.lock().has_alternative
+    }
+
+    /// Whether that alternative leads over another ISP line.
+    pub(crate) fn has_other_line(&self) -> bool {
+        let has_gateway = |node: &Uplinks| node.gateways.lock().iter().any(|gateway| gateway.has_other_line);
+        let node = self.node.upgrade();
+        node.is_some_and(|node| node.all.len() > 1 || has_gateway(&node))
+    }
+
     /// Whether attempts to connect are given up when it fails, because the caller may have another way.
     pub(crate) fn fails_fast(&self) -> bool {
-        self.spec.source.is_some() || self.facts.lock().has_alternative
+        self.spec.source.is_some() || self.has_alternative()
     }
 
     pub(crate) fn set_state(&self, state: State, problem: Option<String>) {
@@ -230,6 +314,11 @@ impl Uplink {
         }
         if [before, state].contains(&State::Down) {
             facts.changed_at = Some(Instant::now());
+        }
+        match state {
+            State::Down => facts.stalls.excuse(),
+            State::Up => facts.spare_problem = None,
+            State::Unknown => {}
         }
         drop(facts);
         match (before, state) {
@@ -244,4 +333,7 @@ impl Uplink {
     }
 }
 
+/// How long an uplink that has returned yields to those that stayed up.
 const PROBATION: Duration = Duration::from_secs(30);
+/// The same after its second failure.
+const SECOND_PROBATION: Duration = Duration::from_secs(120);

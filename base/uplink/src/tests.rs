@@ -1,11 +1,14 @@
 //! An office with three lines, which are cut silently, in virtual time.
 
+mod half_dead;
+
 use std::collections::BTreeSet;
 
 use async_trait::async_trait;
 use core_types::Domain;
-use dns::{Addresses, DnsError, MailExchanger};
+use dns::{Addresses, Answer, DnsError, MailExchanger, RData, RecordType};
 use listener::BoxStream;
+use outbound::{Interruption, TcpOptions};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::{sleep, timeout};
 
@@ -21,6 +24,25 @@ struct World {
     dead: BTreeSet<String>,
     /// The lines on which anything was sent.
     used: BTreeSet<String>,
+    /// What DNS says over each line, whatever it is asked. The other lines are truthful.
+    lies: BTreeMap<String, Lie>,
+    /// The lines on which every other round trip is repeated.
+    lossy: BTreeSet<String>,
+    round_trips: u64,
+    /// The lines that drop full-size packets.
+    narrow: BTreeSet<String>,
+    /// The hotspot's router, once its subnet has changed.
+    new_router: Option<IpAddr>,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Lie {
+    Address([u8; 4]),
+    Denial,
+    /// The same address, from a server that leaves all other queries unanswered.
+    OnlyAddress([u8; 4]),
+    /// The same address, behind a cache that still has the root and its servers.
+    BehindCache([u8; 4]),
 }
 
 #[derive(Clone, Default)]
@@ -67,6 +89,10 @@ impl Sockets for Net {
     fn is_on_link(&self, address: IpAddr) -> bool {
         address == IpAddr::from([198, 51, 100, 1])
     }
+
+    fn router(&self, line: &Spec) -> Option<IpAddr> {
+        self.0.lock().new_router.filter(|_| line.is_metered)
+    }
 }
 
 impl Path {
@@ -83,6 +109,26 @@ impl Path {
             std::future::pending::<()>().await;
         }
         sleep(Duration::from_millis(30)).await;
+
+        if self.net.0.lock().lossy.contains(&self.line) {
+            self.net.0.lock().round_trips += 1;
+            if self.net.0.lock().round_trips.is_multiple_of(2) {
+                wait(1).await;
+            }
+        }
+    }
+
+    /// The addresses of a name; `None` if the answer is true.
+    async fn lie(&self) -> Result<Option<IpAddr>, DnsError> {
+        let lie = self.net.0.lock().lies.get(&self.line).copied();
+        match lie {
+            Some(Lie::Address(address) | Lie::OnlyAddress(address) | Lie::BehindCache(address)) => {
+                return Ok(Some(address.into()));
+            }
+            Some(Lie::Denial) => return Err(DnsError::NoSuchName),
+            None => self.round_trip(&self.server).await,
+        }
+        Ok(None)
     }
 }
 
@@ -95,16 +141,55 @@ impl Outbound for Path {
         tokio::spawn(async move { far.read_u8().await });
         Ok(Box::new(near))
     }
+
+    async fn connect_with(&self, to: SocketAddr, options: TcpOptions) -> io::Result<BoxStream> {
+        if self.net.0.lock().narrow.is_empty() {
+            return self.connect(to).await;
+        }
+        self.round_trip(&to.to_string()).await;
+        let stalls = self.net.0.lock().narrow.contains(&self.line) && !options.has_small_segments;
+        Ok(Box::new(half_dead::Echo::new(
+            &self.line,
+            options.stall_timeout.filter(|_| stalls),
+        )))
+    }
 }
 
 #[async_trait]
 impl Dns for Path {
-    async fn mail_exchangers(&self, _: &Domain) -> Result<Vec<MailExchanger>, DnsError> {
-        Err(DnsError::NoSuchName)
+    async fn mail_exchangers(&self, domain: &Domain) -> Result<Vec<MailExchanger>, DnsError> {
+        let exchanger = MailExchanger {
+            preference: 10,
+            host: "mx.a.test".to_owned(),
+        };
+        match self.lie().await? {
+            Some(_) => Ok(Vec::new()),
+            None if domain.as_str() == "a.test" => Ok(vec![exchanger]),
+            None => Err(DnsError::NoSuchName),
+        }
     }
 
     async fn addresses(&self, _: &str) -> Result<Addresses, DnsError> {
-        Err(DnsError::NoSuchName)
+        Ok(vec![self.lie().await?.unwrap_or([192, 0, 2, 25].into())].into())
+    }
+
+    /// Each name has a record of its own, of any type.
+    async fn lookup(&self, name: &str, kind: RecordType) -> Result<Answer, DnsError> {
+        let lie = self.net.0.lock().lies.get(&self.line).copied();
+        if matches!(lie, Some(Lie::OnlyAddress(_))) && kind != RecordType::A {
+            std::future::pending::<()>().await;
+        }
+
+        let is_cached = matches!(lie, Some(Lie::BehindCache(_))) && (name == "." || name.ends_with(".net"));
+        let address = match self.lie().await?.filter(|_| !is_cached) {
+            Some(address) => Some(address).filter(|_| kind == RecordType::A),
+            None if name.ends_with(".invalid") => return Err(DnsError::NoSuchName),
+            None => Some([192, 0, 2, name.as_bytes()[0]].into()),
+        };
+        Ok(Answer {
+            records: Vec::from_iter(address.map(RData::from)),
+            ..Answer::default()
+        })
     }
 
     async fn names(&self, _: IpAddr) -> Result<Vec<String>, DnsError> {
@@ -182,7 +267,12 @@ async fn dns_survives_the_line_of_a_public_resolver_or_a_router() {
     for server in [RESOLVER, ROUTER] {
         let (net, uplinks) = office().await;
         let dns = uplinks
-            .dns(&[server.parse().unwrap()], &Dnssec::default(), Scope::ALL)
+            .dns(
+                &[server.parse().unwrap()],
+                &Dnssec::default(),
+                Scope::ALL,
+                Caution::Usual,
+            )
             .unwrap();
         for (dead, expected) in [(&[][..], "fibre"), (&["fibre"], "dsl"), (&["fibre", "dsl"], "mobile")] {
             net.cut(dead);
@@ -200,7 +290,8 @@ async fn an_open_connection_fails_with_its_line() {
     let mut stream = uplinks.outbound().connect(SERVER.parse().unwrap()).await.unwrap();
     net.cut(&["fibre"]);
     let read = timeout(Duration::from_secs(11), stream.read_to_end(&mut Vec::new())).await;
-    assert_eq!(read.unwrap().unwrap_err().to_string(), WENT_DOWN);
+    let error = read.unwrap().unwrap_err().to_string();
+    assert_eq!(Interruption::in_text(&error), Some(Interruption::WentDown));
 }
 
 #[tokio::test(start_paused = true)]
@@ -233,6 +324,9 @@ async fn a_node_without_uplinks_goes_through_a_gateway() {
     uplinks.set_gateways(vec![Gateway {
         node: NodeId(2),
         is_metered: true,
+        is_weak: false,
+        avoids_a_line: false,
+        has_other_line: true,
         outbound: path.clone(),
         dns: path,
     }]);

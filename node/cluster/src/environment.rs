@@ -57,7 +57,7 @@ pub trait Network: Send + Sync + 'static {
         Vec::new()
     }
 
-    /// [`Self::dns`] with settings for DNSSEC, which a simulated network ignores.
+    /// [`Self::dns`] for the delivery of mail, with settings for DNSSEC, which a simulated network ignores.
     ///
     /// # Errors
     /// When the resolver cannot be set up.
@@ -93,6 +93,11 @@ pub trait Network: Send + Sync + 'static {
     /// Whether an address is in a subnet of this machine.
     fn is_on_link(&self, _address: IpAddr) -> bool {
         false
+    }
+
+    /// The router behind an uplink now, if that is known.
+    fn router(&self, _source: IpAddr, _device: Option<&str>) -> Option<IpAddr> {
+        None
     }
 
     /// QUIC's settings on this network.

@@ -12,7 +12,7 @@ pub use checks::checks;
 pub(crate) use links::{Link, PathInfo, Waiting, connected_paths, links, waiting};
 pub use links::{LinkMetrics, UplinkMetrics, WanMetrics, metrics};
 pub use network::with_failover;
-pub use states::{UplinkState, states};
+pub use states::{Quality, UplinkState, states};
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -129,7 +129,12 @@ pub fn of_all(cluster: &Cluster) -> BoxFuture<'_, Result<Vec<api::NodeUplinks>, 
             let paths: Option<Vec<PathInfo>> = links.map(|links| links.iter().map(|link| link.way.clone()).collect());
             let uplink = |uplink: &NodeUplink| {
                 let probed = probed.iter().flatten().find(|probed| probed.name == uplink.name);
-                let probed = probed.cloned().unwrap_or_default();
+                let mut probed = probed.cloned().unwrap_or_default();
+                let as_spare = probed.quality.warning(api::HealthCode::UplinkDown);
+                probed.problem = probed
+                    .problem
+                    .take()
+                    .or_else(|| as_spare.map(|text| format!("it {text}")));
                 let state = match paths.as_ref().map(|paths| state_of(uplink, paths, has_others)) {
                     None => "unknown",
                     Some(_) if drained_names.contains(&uplink.name) => "rests",

@@ -121,6 +121,9 @@ pub struct Uplink {
     #[serde(default, deserialize_with = "listen::name_servers")]
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub dns: Vec<SocketAddr>,
+    /// An address in the line's LAN that one of the running nodes holds, for the router to forward to (Linux).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub floating: Option<std::net::Ipv4Addr>,
 }
 
 /// How mail leaves for other domains. Which servers relay for us is in the directory.

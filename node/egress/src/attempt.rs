@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use core_types::limits::EXITS_PER_ATTEMPT_MAX;
+use outbound::Interruption;
 use relay::{Fate, NO_CONNECTION, NO_EXIT, Outcome, Relay, Route, Status, Task};
 use tokio::time::timeout;
 
@@ -20,10 +21,12 @@ pub(super) async fn run(egress: &Egress, task: Task<'_>) -> Vec<Outcome> {
         task,
         recipients: Recipients::new(task.envelope.recipients.len()),
         tried: Vec::new(),
+        stalled: Vec::new(),
         unconnected: Vec::new(),
         refusals: Vec::new(),
         failures: 0,
         interruptions: 0,
+        was_reset: false,
         is_degraded: false,
     };
     let mut reason = NO_EXIT.to_owned();
@@ -58,6 +61,9 @@ struct Attempt<'a> {
     has_fallback: bool,
     recipients: Recipients,
     tried: Vec<Candidate>,
+    /// Those whose connection stalled or broke. They get another try after the others, since the uplink layer then
+    /// chooses another line, smaller packets or more patience.
+    stalled: Vec<Candidate>,
     /// Those that got no connection although their lines work.
     unconnected: Vec<Candidate>,
     refusals: Vec<(Candidate, Outcome)>,
@@ -65,6 +71,8 @@ struct Attempt<'a> {
     failures: usize,
     /// Tries during which an uplink failed or returned. They may be repeated.
     interruptions: usize,
+    /// A transfer has been reset.
+    was_reset: bool,
     /// An exit that normally carries such mail is out of service.
     is_degraded: bool,
 }
@@ -89,6 +97,18 @@ impl Attempt<'_> {
         let mut left = selection::ranked(all);
         left.retain(|one| !self.tried.iter().any(|tried| tried.is(one)));
         left.retain(|one| !self.refusals.iter().any(|(refused, _)| refused.has_address_of(one)));
+        let has_stalled = |one: &Candidate| {
+            self.stalled
+                .iter()
+                .any(|other| other.is(one) || other.has_address_of(one))
+        };
+        if left
+            .iter()
+            .any(|one| one.is_available() && !one.exit.is_metered && !has_stalled(one))
+        {
+            left.retain(|one| !has_stalled(one));
+        }
+        left.sort_by_key(|one| (!one.is_available(), has_stalled(one)));
         Ok(selection::choose(
             left,
             self.failures,
@@ -99,14 +119,25 @@ impl Attempt<'_> {
     async fn send_by(&mut self, candidate: Candidate) {
         let (egress, open) = (self.egress, self.recipients.open());
         let (epoch, envelope) = (egress.cluster.uplinks.epoch(), &self.task.envelope.only(&open));
-        let mut outcomes = transmit(egress, &candidate, Task { envelope, ..self.task }).await;
+        let task = Task {
+            envelope,
+            has_further_try: self.failures + 1 < EXITS_PER_ATTEMPT_MAX,
+            ..self.task
+        };
+        let mut outcomes = transmit(egress, &candidate, task).await;
         let may_be_line = outcomes
             .iter()
             .any(|outcome| outcome.is_path_failure() || is_unanswered(outcome));
         let has_changed = may_be_line && egress.cluster.uplinks.epoch() != epoch;
         let is_down = may_be_line && exits::is_down(egress, &candidate).await;
+        let interruption = outcomes.iter().find_map(Outcome::interruption);
+        let has_stalled = matches!(interruption, Some(Interruption::Stalled | Interruption::Broke));
+        // A server that resets every transfer of this message must not hold up its domain, and may keep each copy.
+        let may_repeat_reset = task.has_further_try && !self.was_reset;
+        let is_line = interruption.is_some_and(|how| how != Interruption::Broke || may_repeat_reset);
+        self.was_reset |= interruption == Some(Interruption::Broke);
         for outcome in &mut outcomes {
-            if is_unanswered(outcome) && (has_changed || is_down || outcome.reply.contains(uplink::WENT_DOWN)) {
+            if is_unanswered(outcome) && (has_changed || is_down || is_line) {
                 // It would be sent again in any case, also if the server has it and only its reply is lost.
                 outcome.reply = format!("{NO_CONNECTION}: {:.900}", outcome.reply);
                 (outcome.status, outcome.is_unreached) = (Status(4, 4, 1), true);
@@ -120,7 +151,10 @@ impl Attempt<'_> {
             self.refusals.push((candidate.clone(), refusal.clone()));
         }
         let is_interrupted = has_changed || (is_down && !candidate.is_down);
-        if is_interrupted && self.interruptions < INTERRUPTIONS_MAX {
+        if has_stalled && !is_down {
+            self.failures += 1;
+            self.stalled.push(candidate);
+        } else if is_interrupted && self.interruptions < INTERRUPTIONS_MAX {
             self.interruptions += 1;
         } else {
             if selection::is_unconnected(&outcomes) && !is_down && *self.task.route == Route::Mx {

@@ -137,6 +137,7 @@ async fn add_states(egress: &Egress, all: &mut [Candidate], distance: Distance) 
                 .find(|state| state.name == candidate.exit.uplink);
             candidate.is_there = states.is_some() && state.is_none_or(|state| !state.is_drained);
             candidate.is_down = state.is_some_and(|state| state.problem.is_some());
+            candidate.is_weak = state.is_some_and(|state| state.quality.is_weak);
         }
     }
 }

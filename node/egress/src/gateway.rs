@@ -11,7 +11,7 @@ use async_trait::async_trait;
 use core_types::limits::RELAY_DNS_TIMEOUT;
 use core_types::{Domain, NodeId};
 use directory::LookupError;
-use dns::{Addresses, Answer, Dns, DnsError, MailExchanger, RData, RecordType, Validated};
+use dns::{Addresses, Answer, Dns, DnsError, MailExchanger, NO_ANSWER, RData, RecordType, Validated};
 use futures_util::future::join_all;
 use hickory_proto::rr::{Name, Record};
 use hickory_proto::serialize::binary::{BinDecodable, BinEncodable};
@@ -20,7 +20,7 @@ use relay::Outbound;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
-use transport::{Class, Handler, Peers, Protocol, Refused, Rpc, ServiceId};
+use transport::{CallError, Class, Handler, Peers, Protocol, Refused, RequestError, Rpc, ServiceId};
 use uplink::{Gateway, State};
 
 use crate::Egress;
@@ -66,7 +66,11 @@ async fn find(egress: &Egress, connections: &Arc<Semaphore>) -> Result<Vec<Gatew
         let mut states = cluster::uplinks::states(cluster, node).await?;
         // A spare metered uplink is not probed.
         states.retain(|state| state.is_usable() && (state.is_up || state.is_metered));
-        let is_metered = states.iter().map(|state| state.is_metered).min()?;
+        let ranks = states.iter().map(|state| (state.is_metered, state.quality.is_weak));
+        let (is_metered, is_weak) = ranks.min()?;
+        let avoids_a_line = !is_weak && states.iter().any(|state| state.quality.is_weak && !state.is_metered);
+        let is_other = |name: &str| !name.is_empty() && cluster.uplinks.get(name).is_none();
+        let has_other_line = states.iter().any(|state| is_other(&state.name));
         let remote = Arc::new(Remote {
             through: egress.through(node, if is_metered { ANY_UPLINK } else { ANY_UNMETERED }),
             connections: Arc::clone(connections),
@@ -74,6 +78,9 @@ async fn find(egress: &Egress, connections: &Arc<Semaphore>) -> Result<Vec<Gatew
         Some(Gateway {
             node,
             is_metered,
+            is_weak,
+            avoids_a_line,
+            has_other_line,
             outbound: remote.clone(),
             dns: remote,
         })
@@ -99,7 +106,10 @@ impl Remote {
         let Through { rpc, node, .. } = &self.through;
         match LookupProtocol::call(rpc.as_ref(), *node, Class::Store, &request, RELAY_DNS_TIMEOUT).await {
             Ok(Response::NoSuchName) => Err(DnsError::NoSuchName),
-            result => result.map_err(|error| DnsError::Unavailable(format!("through node {node}: {error}"))),
+            Err(error @ RequestError::Call(CallError::Refused(_))) => {
+                Err(DnsError::Unavailable(format!("through node {node}: {error}")))
+            }
+            result => result.map_err(|error| DnsError::Unavailable(format!("{NO_ANSWER} from node {node}: {error}"))),
         }
     }
 }

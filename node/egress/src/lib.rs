@@ -11,6 +11,7 @@ mod client;
 mod exits;
 mod gateway;
 mod inbound;
+mod line_test;
 mod names;
 mod oauth;
 mod policy;
@@ -37,9 +38,10 @@ use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 use transport::{Rpc, ServiceId};
-use uplink::Scope;
+use uplink::{Caution, Scope};
 
 pub use self::client::relay_client;
+pub use self::line_test::test;
 use self::selection::{Blocked, Candidate, Distance, Port25, Refusals};
 use self::tunnel::{ANY_UNMETERED, ANY_UPLINK, Through, Tunnels};
 use cluster::uplinks;
@@ -118,7 +120,9 @@ impl Egress {
             gateways: false,
             ..Scope::ALL
         };
-        let own_dns = cluster.uplinks.dns(&config.relay.dns, &client::dnssec(config)?, scope);
+        let own_dns = cluster
+            .uplinks
+            .dns(&config.relay.dns, &client::dnssec(config)?, scope, Caution::Delivery);
         Ok(Self {
             cluster: Arc::clone(cluster),
             own: own.collect(),
@@ -240,6 +244,7 @@ pub fn offer(egress: &Arc<Egress>, tasks: &mut JoinSet<()>, ending: &mut JoinSet
         .filter_map(|own| Some((own.exit.uplink.clone(), own.client.discovery()?)));
     let lookups = Arc::new(policy::Lookups(lookups.collect()));
     egress.cluster.transport.register(policy::SERVICE, lookups);
+    line_test::register(egress);
     let (shutdown, held) = (egress.cluster.shutdown.clone(), Arc::clone(&tunnels));
     ending.spawn(async move {
         shutdown.stopped().await;
@@ -330,34 +335,6 @@ async fn publish(egress: &Egress) -> Result<(), String> {
         }
     }
     Ok(())
-}
-
-/// Tests the exits of all nodes now: their names, whether mail gets in by them, and whether a mail server of a domain takes their connections.
-pub fn test<'a>(egress: &'a Egress, domain: &'a Domain) -> BoxFuture<'a, Result<Vec<api::UplinkTested>, LookupError>> {
-    Box::pin(async move {
-        let known = &inbound::Known::read(egress).await?;
-        let tests = exits::named(egress).await?.into_iter().map(|candidate| async move {
-            let address = public_address(egress, candidate.node, &candidate.exit).await;
-            let client = exits::client(egress, &candidate)?;
-            let named = names::trouble(egress.plain.dns().as_ref(), &candidate.exit, address);
-            let inlet = known.test(egress, candidate.node, &candidate.exit, address);
-            let (named, knocked, inlet) = tokio::join!(named, client.probe(domain), inlet);
-            let troubles = named.unwrap_or_else(Some).into_iter().chain(knocked.clone().err());
-            Some(api::UplinkTested {
-                node: candidate.node.0,
-                uplink: candidate.exit.uplink,
-                hostname: candidate.exit.hostname,
-                troubles: troubles.collect(),
-                inbound: inlet.as_ref().map(uplinks::inbound_status),
-                reached: knocked.ok(),
-            })
-        });
-        Ok(futures_util::future::join_all(tests)
-            .await
-            .into_iter()
-            .flatten()
-            .collect())
-    })
 }
 
 /// Whether a mail server greets this node at an address. No mail is sent.

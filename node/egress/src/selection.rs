@@ -42,6 +42,8 @@ pub(super) struct Candidate {
     /// Its line fails its probes.
     pub(super) is_down: bool,
     pub(super) is_blocked: bool,
+    /// Its line flaps, loses packets, stalls or lies.
+    pub(super) is_weak: bool,
 }
 
 impl Candidate {
@@ -53,6 +55,7 @@ impl Candidate {
             is_there: true,
             is_down: false,
             is_blocked: false,
+            is_weak: false,
         }
     }
 
@@ -111,7 +114,15 @@ pub(super) fn for_one_attempt(all: Vec<Candidate>, entropy: &dyn Entropy) -> Vec
 /// A node that is not reached comes last, since it may only not have been dialled yet.
 pub(super) fn ranked(mut all: Vec<Candidate>) -> Vec<Candidate> {
     all.retain(|one| one.exit.trouble.is_none() && (one.is_there || one.distance != Distance::Here));
-    all.sort_by_key(|one| (!one.is_available(), one.is_blocked, one.exit.is_metered, one.distance));
+    all.sort_by_key(|one| {
+        (
+            !one.is_available(),
+            one.is_blocked,
+            one.exit.is_metered,
+            one.is_weak,
+            one.distance,
+        )
+    });
     let mut turns = BTreeMap::new();
     let mut ranked = Vec::new();
     for one in all {
@@ -269,6 +280,10 @@ mod tests {
         );
         assert_eq!(
             order(|one| one.is_down = true),
+            ["3 dsl", "2 fibre", "1 far", "3 fibre"]
+        );
+        assert_eq!(
+            order(|one| one.is_weak = true),
             ["3 dsl", "2 fibre", "1 far", "3 fibre"]
         );
         assert_eq!(order(|one| one.is_there = false), ["3 dsl", "2 fibre", "1 far"]);

@@ -3,10 +3,12 @@
 //! Only octets pass: SMTP and its TLS are spoken by the node that has the message, which so keeps the last word before the final dot. Each
 //! request names where in the stream it stands and can be asked again, so that a connection outlives the link between the two nodes.
 
+mod near_end;
+
 use std::collections::BTreeMap;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -14,6 +16,7 @@ use bytes::{Bytes, BytesMut};
 use core_types::limits::{EXIT_TUNNELS_MAX, RELAY_BLOCK_TIMEOUT, RELAY_CONNECT_TIMEOUT};
 use core_types::{Domain, Entropy, NodeId};
 use listener::BoxStream;
+use outbound::Interruption;
 use parking_lot::MutexGuard;
 use relay::{Addresses, Dns, DnsError, MailExchanger, Outbound};
 use serde::{Deserialize, Serialize};
@@ -22,6 +25,7 @@ use tokio::sync::{Mutex, OnceCell, OwnedSemaphorePermit};
 use tokio::time::{Instant, sleep, timeout};
 use transport::{CallError, Class, Handler, Protocol, Refused, RequestError, Rpc, ServiceId};
 
+use self::near_end::NearEnd;
 use super::inbound::{ProbeResult, probe};
 
 #[derive(Serialize, Deserialize)]
@@ -101,12 +105,16 @@ impl Through {
         let (id, uplink) = (u128::from_le_bytes(self.entropy.bytes()), self.uplink.clone());
         self.insist(&Request::Open { id, uplink, to }).await?;
         let (near, far) = tokio::io::duplex(PIECE_BYTES);
-        let carrying = self.clone().carry(id, far);
+        let interruption = Arc::default();
+        let carrying = self.clone().carry(id, far, Arc::clone(&interruption));
         tokio::spawn(async move {
             carrying.await;
             drop(permit);
         });
-        Ok(Box::new(near))
+        Ok(Box::new(NearEnd {
+            stream: near,
+            interruption,
+        }))
     }
 
     /// Has the node try whether a mail server greets; nothing where it does not say.
@@ -138,24 +146,30 @@ impl Through {
     }
 
     /// Carries octets both ways until either side ends.
-    async fn carry(self, id: u128, stream: DuplexStream) {
-        let (from, to) = tokio::io::split(stream);
+    async fn carry(self, id: u128, stream: DuplexStream, interruption: Arc<OnceLock<Interruption>>) {
+        let (mut from, mut to) = tokio::io::split(stream);
+        let note = |error: &io::Error| {
+            if let Some(found) = Interruption::in_text(&error.to_string()) {
+                interruption.get_or_init(|| found);
+            }
+        };
         let sent = async {
             // A server that stops listening may have said why.
-            if self.send(id, from).await.is_err() {
+            if self.send(id, &mut from).await.inspect_err(note).is_err() {
                 sleep(LAST_WORDS).await;
             }
         };
         tokio::select! {
             biased;
-            _ = self.receive(id, to) => {}
+            received = self.receive(id, &mut to) => drop(received.inspect_err(note)),
             () = sent => {}
         }
+        drop((from, to));
         // Otherwise it is closed as forsaken.
         let _ = self.ask(&Request::Close { id }).await;
     }
 
-    async fn send(&self, id: u128, mut from: ReadHalf<DuplexStream>) -> io::Result<()> {
+    async fn send(&self, id: u128, from: &mut ReadHalf<DuplexStream>) -> io::Result<()> {
         let mut offset = 0;
         loop {
             let mut piece = BytesMut::with_capacity(PIECE_BYTES);
@@ -174,7 +188,7 @@ impl Through {
         }
     }
 
-    async fn receive(&self, id: u128, mut to: WriteHalf<DuplexStream>) -> io::Result<()> {
+    async fn receive(&self, id: u128, to: &mut WriteHalf<DuplexStream>) -> io::Result<()> {
         let mut offset = 0;
         while let Response::Octets(bytes) = self.insist(&Request::Read { id, offset }).await?
             && !bytes.is_empty()

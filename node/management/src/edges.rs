@@ -230,6 +230,15 @@ impl admin::Edges for Edges {
         directory.confirm().await?;
         let mut record = self.load().await?;
         let edges = &mut record.value.edges;
+        // A reinstalled edge has a new key. Removing it first would take its address out of DNS.
+        let reinstalled = edges.iter().position(|other| {
+            let is_same_server = other.addresses.iter().any(|ip| pairing.addresses.contains(ip));
+            other.name == pairing.name && is_same_server && other.key != pairing.key
+        });
+        let place = reinstalled.unwrap_or(edges.len());
+        if reinstalled.is_some() {
+            edges.remove(place);
+        }
         if let Some(other) = edges.iter().find(|other| {
             let shares_address = other.addresses.iter().any(|ip| pairing.addresses.contains(ip));
             other.name == pairing.name || other.key == pairing.key || shares_address
@@ -243,7 +252,7 @@ impl admin::Edges for Edges {
         }
         let paired = self.new_client(&pairing).pair(&code).await;
         paired.map_err(|error| not_paired(&pairing, &error))?;
-        edges.push(pairing.clone());
+        edges.insert(place, pairing.clone());
         directory.save(&Scope::Cluster, record).await?;
         let connected = async {
             while self.client(&pairing).is_none_or(|client| client.problem().is_some()) {

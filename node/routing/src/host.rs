@@ -133,6 +133,13 @@ impl Host {
         })
     }
 
+    /// Whether an address is in the subnet of an uplink.
+    #[must_use]
+    pub fn is_in_lan_of(&self, uplink: &Uplink, address: IpAddr) -> bool {
+        self.locate(uplink)
+            .is_some_and(|(_, network)| network.contains(&address))
+    }
+
     /// The line of the default route, by preference for IPv4.
     #[must_use]
     pub fn default_line(&self) -> Option<Line> {

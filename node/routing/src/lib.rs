@@ -54,7 +54,7 @@ pub fn start(config: &Config, node: NodeId, problems: Arc<Problems>) -> BoxFutur
     let first_table = TABLE_BASE + (node.0 % 1_000_000) as u32 * TABLES_PER_NODE;
     let mut reconciler = Reconciler {
         uplinks: config.uplinks.clone(),
-        floating: config.listen.floating.map(IpAddr::V4),
+        floating: config.floating_addresses().into_iter().map(IpAddr::V4).collect(),
         tables: first_table..first_table + TABLES_PER_NODE,
         lines: Vec::new(),
         refreshed: Instant::now(),
@@ -75,7 +75,7 @@ pub fn start(config: &Config, node: NodeId, problems: Arc<Problems>) -> BoxFutur
 
 struct Reconciler {
     uplinks: Vec<Uplink>,
-    floating: Option<IpAddr>,
+    floating: Vec<IpAddr>,
     tables: Range<u32>,
     /// The lines at the last refresh, which asks for routers and loads the marks again.
     lines: Vec<Option<Line>>,
@@ -102,7 +102,7 @@ impl Reconciler {
             self.uplinks.iter().for_each(|uplink| host.solicit(uplink));
             host = Host::read()?;
         }
-        let mut plan = Plan::new(&host, &self.uplinks, self.floating, self.tables.clone());
+        let mut plan = Plan::new(&host, &self.uplinks, &self.floating, self.tables.clone());
         let (mut failed, mut cause) = (Vec::new(), None);
         for change in plan.changes(&host) {
             let command = change.command(&host);
@@ -130,7 +130,7 @@ impl Reconciler {
         if plan.marks.is_empty() && !rules.any(|rule| matches!(rule.selector, Selector::Mark(_))) {
             return None;
         }
-        let ruleset = marks::ruleset(self.tables.start, self.floating, &plan.marks);
+        let ruleset = marks::ruleset(self.tables.start, &self.floating, &plan.marks);
         self.marks.take_if(|(loaded, _)| *loaded != ruleset);
         let (_, result) = self
             .marks

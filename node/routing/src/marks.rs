@@ -7,10 +7,14 @@ use std::net::IpAddr;
 use std::process::{Command, Stdio};
 
 /// The nftables commands that replace the node's table. Without marks they delete it.
-pub(crate) fn ruleset(id: u32, floating: Option<IpAddr>, marks: &[(String, u32)]) -> String {
+pub(crate) fn ruleset(id: u32, floating: &[IpAddr], marks: &[(String, u32)]) -> String {
     let table = format!("ip everpost{id}");
     let mut commands = vec![format!("add table {table}; delete table {table}")];
-    if let Some(address) = floating.filter(|_| !marks.is_empty()) {
+    if !floating.is_empty() && !marks.is_empty() {
+        let address = format!(
+            "{{ {} }}",
+            Vec::from_iter(floating.iter().map(ToString::to_string)).join(", ")
+        );
         commands.extend([
             format!("add table {table}"),
             format!("add chain {table} arrivals {{ type filter hook input priority mangle; }}"),

@@ -38,7 +38,7 @@ struct Present<'a> {
 
 impl Plan {
     /// Each uplink gets one of `tables`.
-    pub(crate) fn new(host: &Host, uplinks: &[Uplink], floating: Option<IpAddr>, tables: Range<u32>) -> Self {
+    pub(crate) fn new(host: &Host, uplinks: &[Uplink], floating: &[IpAddr], tables: Range<u32>) -> Self {
         debug_assert!(uplinks.len() <= tables.len());
         let present = uplinks.iter().zip(tables.clone()).filter_map(|(uplink, table)| {
             let (device, network) = host.locate(uplink)?;
@@ -65,8 +65,8 @@ impl Plan {
                 plan.add_other_addresses(host, line);
             }
         }
-        if let Some(address) = floating {
-            plan.add_floating(host, &present, address);
+        for address in floating {
+            plan.add_floating(host, &present, *address);
         }
         plan.rules.sort_by(|one, other| one.selector.cmp(&other.selector));
         plan
@@ -175,11 +175,20 @@ impl Plan {
 
     /// The rules exist before this node holds the address, so that a takeover needs no change.
     fn add_floating(&mut self, host: &Host, present: &[Present<'_>], address: IpAddr) {
-        let in_subnet = present.iter().filter(|line| line.network.contains(&address));
-        let mut lines =
-            in_subnet.filter_map(|line| Some((line, host.hop(line.device, line.network, line.uplink.gateway)?)));
+        let mut in_subnet = Vec::from_iter(present.iter().filter(|line| line.network.contains(&address)));
+        in_subnet.sort_by_key(|line| line.uplink.floating.map(IpAddr::V4) != Some(address));
+        let mut lines = in_subnet
+            .into_iter()
+            .filter_map(|line| Some((line, host.hop(line.device, line.network, line.uplink.gateway)?)));
         let Some((first, first_hop)) = lines.next() else { return };
         self.add_address(host, first, address, first_hop);
+        // Only its own router forwards to the address of a line.
+        let owners = present
+            .iter()
+            .filter(|line| line.uplink.floating.map(IpAddr::V4) == Some(address));
+        if owners.count() == 1 {
+            return;
+        }
         for (line, hop) in lines.filter(|(_, hop)| *hop != first_hop) {
             self.add_rule(Family::V4, Selector::Mark(line.table), line.table, hop);
             let mac = hop.gateway.and_then(|gateway| host.mac(line.device, gateway));

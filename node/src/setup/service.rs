@@ -24,10 +24,21 @@ pub(super) struct Service {
     /// Whether the node runs as [`USER`], and not as the caller.
     has_user: bool,
     has_unit: bool,
-    /// Whether the node needs `CAP_NET_ADMIN` for source routing.
-    has_uplinks: bool,
+    /// What the node needs for its uplinks and floating addresses.
+    capabilities: Vec<Capability>,
     /// The settings that a background process takes over from the one that it replaces.
     environment: Vec<(String, String)>,
+}
+
+/// A capability beyond that of the unit, with the drop-in that grants it. systemd merges its lists with the unit's.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Capability {
+    /// As setpriv(1) writes it.
+    name: &'static str,
+    /// From capabilities(7).
+    number: u32,
+    drop_in_path: &'static str,
+    drop_in: &'static str,
 }
 
 impl Service {
@@ -35,13 +46,20 @@ impl Service {
         let is_root = rustix::process::geteuid().is_root();
         // The unit and its user belong to the node at the standard path.
         let is_standard = is_root && path == Path::new(CONFIG);
+        let mut capabilities = Vec::new();
+        if !config.uplinks.is_empty() {
+            capabilities.push(NET_ADMIN);
+        }
+        if config.uplinks.iter().any(|uplink| uplink.floating.is_some()) {
+            capabilities.push(NET_RAW);
+        }
         Self {
             config: path.to_owned(),
             data_dir: config.data_dir.clone(),
             is_root,
             has_user: is_standard && output_of("id", &["-u", USER]).is_some(),
             has_unit: is_standard && unit_property("LoadState") == "loaded",
-            has_uplinks: !config.uplinks.is_empty(),
+            capabilities,
             environment: Vec::new(),
         }
     }
@@ -126,19 +144,24 @@ impl Service {
         Ok(pid)
     }
 
-    /// Gives the unit the capability for source routing while the node has uplinks.
+    /// Gives the unit the capabilities that the node needs, and takes the others away.
     pub(super) fn update_unit(&self) -> Result<(), Failure> {
-        let path = Path::new(DROP_IN_PATH);
-        if !self.has_unit || path.exists() == self.has_uplinks {
-            return Ok(());
+        for capability in [NET_ADMIN, NET_RAW] {
+            let (path, is_needed) = (
+                Path::new(capability.drop_in_path),
+                self.capabilities.contains(&capability),
+            );
+            if !self.has_unit || path.exists() == is_needed {
+                continue;
+            }
+            let changed = match is_needed {
+                true => super::file::write(path, capability.drop_in),
+                false => fs::remove_file(path),
+            };
+            changed.map_err(|error| cannot_write(path, &error))?;
+            run(Command::new("systemctl").arg("daemon-reload"))?;
         }
-        let changed = if self.has_uplinks {
-            super::file::write(path, DROP_IN)
-        } else {
-            fs::remove_file(path)
-        };
-        changed.map_err(|error| cannot_write(path, &error))?;
-        run(Command::new("systemctl").arg("daemon-reload"))
+        Ok(())
     }
 
     /// The node's process, if systemd or `setup` started it.
@@ -155,12 +178,14 @@ impl Service {
 
     /// Whether a new process would get a capability that this one needs. A restart in place gains none.
     pub(super) fn lacks_capability(&self, pid: i32) -> bool {
-        self.grants_net_admin() && !has_net_admin(&pid.to_string(), "CapEff:")
+        self.granted()
+            .any(|capability| !capability.is_in(&pid.to_string(), "CapEff:"))
     }
 
-    /// Even root lacks it in most containers.
-    fn grants_net_admin(&self) -> bool {
-        self.has_uplinks && self.has_user && has_net_admin("self", "CapBnd:")
+    /// Even root lacks them in most containers.
+    fn granted(&self) -> impl Iterator<Item = &Capability> {
+        let needed = self.capabilities.iter();
+        needed.filter(|capability| self.has_user && capability.is_in("self", "CapBnd:"))
     }
 
     /// Replaces [`Self::process`] with a new one, and waits until it answers.
@@ -205,7 +230,7 @@ impl Service {
             // Like the unit: of root's privileges, only binding to ports below 1024 and routing remain.
             command = Command::new("setpriv");
             command.args(["--reuid", USER, "--regid", USER, "--init-groups", "--no-new-privs"]);
-            let routing = if self.grants_net_admin() { ",+net_admin" } else { "" };
+            let routing = String::from_iter(self.granted().map(|capability| format!(",+{}", capability.name)));
             command.arg(format!("--inh-caps=-all,+net_bind_service{routing}"));
             command.arg(format!("--ambient-caps=+net_bind_service{routing}"));
             command.arg(&program);
@@ -224,13 +249,15 @@ impl Service {
     }
 }
 
-/// Whether a capability set of a process has `CAP_NET_ADMIN` (proc(5)).
-fn has_net_admin(process: &str, set: &str) -> bool {
-    let status = fs::read_to_string(format!("/proc/{process}/status")).unwrap_or_default();
-    let bits = status
-        .lines()
-        .find_map(|line| u64::from_str_radix(line.strip_prefix(set)?.trim(), 16).ok());
-    bits.is_some_and(|bits| bits & (1 << CAP_NET_ADMIN) != 0)
+impl Capability {
+    /// Whether a capability set of a process has it (proc(5)).
+    fn is_in(&self, process: &str, set: &str) -> bool {
+        let status = fs::read_to_string(format!("/proc/{process}/status")).unwrap_or_default();
+        let bits = status
+            .lines()
+            .find_map(|line| u64::from_str_radix(line.strip_prefix(set)?.trim(), 16).ok());
+        bits.is_some_and(|bits| bits & (1 << self.number) != 0)
+    }
 }
 
 /// Empty if systemd does not run.
@@ -247,11 +274,20 @@ fn run(command: &mut Command) -> Result<(), Failure> {
     Err(Failure::new(Exit::Failed, format!("{command:?} failed: {error}")))
 }
 
-const CAP_NET_ADMIN: u32 = 12;
-const DROP_IN_PATH: &str = "/etc/systemd/system/everpost.service.d/uplinks.conf";
-/// systemd merges both lists with the unit's.
-const DROP_IN: &str = "# Lets the node keep routing rules for its uplinks.\n[Service]\n\
-    AmbientCapabilities=CAP_NET_ADMIN\nCapabilityBoundingSet=CAP_NET_ADMIN\n";
+const NET_ADMIN: Capability = Capability {
+    name: "net_admin",
+    number: 12,
+    drop_in_path: "/etc/systemd/system/everpost.service.d/uplinks.conf",
+    drop_in: "# Lets the node keep routing rules for its uplinks.\n[Service]\n\
+              AmbientCapabilities=CAP_NET_ADMIN\nCapabilityBoundingSet=CAP_NET_ADMIN\n",
+};
+const NET_RAW: Capability = Capability {
+    name: "net_raw",
+    number: 13,
+    drop_in_path: "/etc/systemd/system/everpost.service.d/uplinks-floating.conf",
+    drop_in: "# Lets the node announce the floating addresses of its uplinks.\n[Service]\n\
+              AmbientCapabilities=CAP_NET_RAW\nCapabilityBoundingSet=CAP_NET_RAW\nRestrictAddressFamilies=AF_PACKET\n",
+};
 const USER: &str = "everpost";
 const UNIT: &str = "everpost.service";
 /// Longer than the unit's `RestartSec`.

@@ -43,10 +43,10 @@ class Internet(contextlib.ExitStack):
         host.plug("eth0", self.backbone, address, BACKBONE)
         return host
 
-    def rented_server(self, hostname, address):
+    def rented_server(self, hostname, address, name=None):
         """A public machine with Everpost installed, and with forward and reverse DNS."""
         self.dns.name(hostname, address)
-        return self.public_host(hostname.split(".")[0], address, Node)
+        return self.public_host(name or hostname.split(".")[0], address, Node)
 
     def node(self, name, number, resolver=servers.RESOLVER, **devices):
         """An office machine with Everpost installed, such as `node("mx1", 11, eth0=fibre, usb0=mobile)`."""

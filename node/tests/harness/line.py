@@ -4,13 +4,17 @@ import collections
 import contextlib
 import fcntl
 import os
+import random
 import select
+import socket
 import struct
 import threading
 import time
 
 from .host import ADD_BRIDGE
+from .mocks import HttpHandler, TcpServer
 from .servers import RESOLVER
+from .waiting import wait_for_network
 
 ROUND_TRIP_SECONDS = 0.030
 CABLE_NICENESS = -15
@@ -80,6 +84,30 @@ class Line:
         if how == "down":
             self.router.ip("link set wan down")
 
+    def run_dnsmasq(self, options, intercepts=False):
+        """The router answers DNS itself. If it `intercepts`, it also takes the UDP queries for other servers."""
+        self.router.run("nft insert rule router input ct state established accept")
+        self.router.spawn(f"dnsmasq --no-daemon --conf-file=/dev/null --no-resolv --no-hosts {options}")
+        wait_for_network("dnsmasq", lambda: "started" in self.router.log("dnsmasq"))
+        match = "iifname lan udp" if intercepts else f"ip daddr {self.gateway} meta l4proto {{ tcp, udp }} th"
+        self.router.run(f"nft insert rule router prerouting {match} dport 53 redirect")
+
+    @contextlib.contextmanager
+    def captive_portal(self):
+        """The router takes every TCP connection that leaves the LAN, and waits for an HTTP request."""
+
+        class Portal(HttpHandler):
+            def do_GET(self):
+                self.reply(302, headers={"Location": "http://portal.example/"})
+
+        with self.router.network():
+            portal = TcpServer(Portal, self.gateway, 8080)
+        match = f"iifname lan ip daddr != {self.subnet}.0/24 meta l4proto tcp"
+        self.router.run(f"nft insert rule router prerouting {match} redirect to :8080")
+        self.block("meta l4proto tcp")
+        with portal:
+            yield
+
     def restore(self):
         self.router.ip("link set wan up", "route replace default dev wan")
         self.cable.is_cut = False
@@ -96,6 +124,14 @@ class Cable:
 
     def __init__(self, one, other):
         self.is_cut = False
+        # Larger packets vanish, without an ICMP error.
+        self.mtu = 1500
+        # The share of packets that is lost in each direction.
+        self.loss = 0.0
+        # The bytes after which a TCP connection carries nothing more.
+        self.mute_after = None
+        self._flows = collections.Counter()
+        self._random = random.Random(1)
         # Of IP packets in both directions, as a carrier bills them.
         self.carried_bytes = 0
         self._opposite = {one: other, other: one}
@@ -109,6 +145,16 @@ class Cable:
         for end in self._opposite:
             os.close(end)
 
+    def _passes(self, packet):
+        if self.is_cut or len(packet) > self.mtu or self._random.random() < self.loss:
+            return False
+        if self.mute_after is None or packet[9] != socket.IPPROTO_TCP:
+            return True
+
+        ports = frozenset(struct.unpack_from(">2H", packet, 4 * (packet[0] & 15)))
+        self._flows[ports] += len(packet)
+        return self._flows[ports] <= self.mute_after
+
     def _carry(self):
         # A cable stands for hardware, so busy processors should not add to its delay.
         with contextlib.suppress(PermissionError):
@@ -120,7 +166,7 @@ class Cable:
             for end in select.select(list(self._opposite), [], [], timeout)[0]:
                 packet = os.read(end, 65536)
                 # The lines have no IPv6, but the kernel solicits routers on them.
-                if not self.is_cut and packet[0] >> 4 == 4:
+                if packet[0] >> 4 == 4 and self._passes(packet):
                     self.carried_bytes += len(packet)
                     in_flight.append((time.monotonic() + ROUND_TRIP_SECONDS / 2, self._opposite[end], packet))
             while in_flight and in_flight[0][0] <= time.monotonic():

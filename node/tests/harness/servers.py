@@ -37,7 +37,7 @@ inet_protocols = ipv4
 alias_maps =
 maillog_file = /var/log/mail.log
 message_size_limit = 50000000
-virtual_mailbox_domains = other.example
+virtual_mailbox_domains = other.example new.other.example
 virtual_mailbox_base = /var/spool/mail
 virtual_mailbox_maps = static:all/
 virtual_uid_maps = static:65534
@@ -140,9 +140,9 @@ class Postfix:
         messages = (path.read_text() for path in self.host.directory.glob("spool/mail/all/new/*"))
         return [message for message in messages if text in message]
 
-    def last_hop(self, subject):
+    def last_hop(self, subject, timeout=60):
         """The client address and the server name with which a message arrived. There must be exactly one copy."""
-        (message,) = wait_for_network(f"{subject} at Postfix", lambda: self.received(subject), pause=0.1)
+        (message,) = wait_for_network(f"{subject} at Postfix", lambda: self.received(subject), timeout, 0.1)
         return re.search(r"Received: from \S+ \(\S+ \[([\d.]+)\]\).*?\sby (\S+)", message, re.S).groups()
 
     def send(self, message):

@@ -1,8 +1,10 @@
 """The three offices of docs/guides/isp-lines.md, set up with its commands.
 
-mx1 and mx2 are connected to both lines. mx3 has no uplinks, and only the LAN with the first line's router.
+mx1 and mx2 are connected to both lines. Unless a test asks for another shape, mx3 has no uplinks, and only the LAN with
+the first line's router.
 """
 
+import functools
 import itertools
 import re
 
@@ -13,6 +15,8 @@ from harness.waiting import NotYet, wait_for_network
 
 EDGE = "192.0.2.101"
 MAIL_PORTS = (25, 80, 443, 465, 587, 993)
+# The floating address of each line is SUBNET.10.
+FLOATING = 10
 HOTSPOT = {"uplink add mobile usb0 --metered": "--uplink mobile=usb0,metered"}
 # Only a sample of this length includes the slow polls, as the manual's figures do.
 FULL_IDLE_SAMPLE_SECONDS = 3600
@@ -23,13 +27,18 @@ DIRECT, RELAYED = "mx.other.example", "smtp.provider.example"
 class Office:
     """`uplinks` maps each `uplink add` command to the same option of `setup`, which saves a restart."""
 
-    def __init__(self, internet, first, second, second_device, uplinks, resolver=RESOLVER, after_setup=False):
+    def __init__(
+        self, internet, first, second, second_device, uplinks, resolver=RESOLVER, after_setup=False, nodes=3, gateways=2
+    ):
         self.internet, self.first, self.second = internet, first, second
         devices = {"eth0": first, second_device: second}
-        self.gateways = [internet.node(f"mx{number}", 10 + number, resolver, **devices) for number in (1, 2)]
-        self.nodes = [*self.gateways, internet.node("mx3", 13, resolver, eth0=first)]
+        self.nodes = [
+            internet.node(f"mx{number}", 10 + number, resolver, **(devices if number <= gateways else {"eth0": first}))
+            for number in range(1, nodes + 1)
+        ]
+        self.gateways = self.nodes[:gateways]
         # The node that is never killed. It is neither the founder nor the first to send alerts or update DNS.
-        self.survivor = self.nodes[1]
+        self.survivor = self.nodes[min(1, nodes - 1)]
         self.everpost = self.survivor.everpost
         if after_setup:
             create_cluster(*self.nodes)
@@ -47,8 +56,10 @@ class Office:
 
     def settle(self, address, server):
         """Waits until the cluster is healthy, and each node has sent a message that way."""
+        expected = ["FEW_COPIES"] if len(self.nodes) < 3 else []
         for node in self.nodes:
-            wait_for_network(f"a clean status at {node.name}", lambda node=node: _require_no_warning(node), 90, pause=1)
+            is_clean = functools.partial(_require_no_warning, node, expected)
+            wait_for_network(f"a clean status at {node.name}", is_clean, 90, pause=1)
             self.send(node, address, server)
 
     def keep_nodes(self, count):
@@ -58,6 +69,12 @@ class Office:
                 if node is not self.survivor:
                     node.power_off()
             self.nodes = [self.survivor]
+
+    def holder(self, line):
+        """The node that has a line's floating address."""
+        address = f"{line.subnet}.{FLOATING}/"
+        (node,) = [node for node in self.nodes if address in node.run("ip address").stdout]
+        return node
 
     def send(self, node, address, server, **message):
         """A user sends mail through the node. It must reach that server from that address."""
@@ -111,13 +128,17 @@ class Office:
 def two_lines(internet, **options):
     fibre = internet.line("fibre", "198.51.100.7", "192.168.1")
     dsl = internet.line("dsl", "203.0.113.9", "192.168.2")
-    fibre.forward(11, *MAIL_PORTS)
-    dsl.forward(12, *MAIL_PORTS)
+    fibre.forward(FLOATING, *MAIL_PORTS)
+    dsl.forward(FLOATING, *MAIL_PORTS)
     internet.dns.name("fibre.example.org", fibre.address)
     internet.dns.name("dsl.example.org", dsl.address)
     uplinks = {
-        "uplink add fibre eth0 --hostname fibre.example.org": "--uplink fibre=eth0,hostname=fibre.example.org",
-        "uplink add dsl eth1 --hostname dsl.example.org": "--uplink dsl=eth1,hostname=dsl.example.org",
+        "uplink add fibre eth0 --hostname fibre.example.org --floating 192.168.1.10": (
+            "--uplink fibre=eth0,hostname=fibre.example.org,floating=192.168.1.10"
+        ),
+        "uplink add dsl eth1 --hostname dsl.example.org --floating 192.168.2.10": (
+            "--uplink dsl=eth1,hostname=dsl.example.org,floating=192.168.2.10"
+        ),
     }
     office = Office(internet, fibre, dsl, "eth1", uplinks, **options)
     office.publish(fibre.address, dsl.address)
@@ -128,8 +149,9 @@ def two_lines(internet, **options):
 
 def dynamic_address(internet, **options):
     dsl = internet.line("dsl", "203.0.113.9", "192.168.1")
-    dsl.forward(11, *MAIL_PORTS)
-    uplinks = {"uplink add dsl eth0 --advertised :7440": "--uplink dsl=eth0,advertised=:7440"} | HOTSPOT
+    dsl.forward(FLOATING, *MAIL_PORTS)
+    option = "--uplink dsl=eth0,advertised=:7440,floating=192.168.1.10"
+    uplinks = {"uplink add dsl eth0 --advertised :7440 --floating 192.168.1.10": option} | HOTSPOT
     office = Office(internet, dsl, _hotspot(internet), "usb0", uplinks, **options)
     office.everpost("route set '*' smtps://office@smtp.provider.example", input=SMART_HOST_PASSWORD)
     office.everpost("setting set dns.address_lookup https://ip.example.net/")
@@ -140,9 +162,10 @@ def dynamic_address(internet, **options):
 
 def carrier_nat(internet, **options):
     cable = internet.line("cable", "198.51.100.200", "192.168.1", carrier_nat=True)
-    uplinks = {"uplink add cable eth0": "--uplink cable=eth0"} | HOTSPOT
+    uplinks = {"uplink add cable eth0 --floating 192.168.1.10": "--uplink cable=eth0,floating=192.168.1.10"} | HOTSPOT
     office = Office(internet, cable, _hotspot(internet), "usb0", uplinks, **options)
-    code = re.search(r"--code (\S+)", internet.rented_server("edge1.example.org", EDGE).everpost("edge setup"))[1]
+    office.edge = internet.rented_server("edge1.example.org", EDGE)
+    code = re.search(r"--code (\S+)", office.edge.everpost("edge setup"))[1]
     office.everpost("edge add edge1 192.0.2.101 --hostname edge1.example.org --code CODE".replace("CODE", code))
     office.publish(EDGE)
     office.settle(EDGE, DIRECT)
@@ -154,7 +177,8 @@ def _hotspot(internet):
     return internet.line("mobile", "203.0.113.200", "192.168.3", carrier_nat=True)
 
 
-def _require_no_warning(node):
-    if warnings := [check for check in node.json("status")["checks"] if check["severity"].lower() != "ok"]:
+def _require_no_warning(node, expected):
+    checks = [check for check in node.json("status")["checks"] if check["code"] not in expected]
+    if warnings := [check for check in checks if check["severity"].lower() != "ok"]:
         raise NotYet([(check["code"], check["message"]) for check in warnings])
     return True

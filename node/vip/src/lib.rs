@@ -7,6 +7,7 @@ mod arp;
 mod claim;
 mod device;
 
+use std::collections::BTreeMap;
 use std::io;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -34,24 +35,27 @@ pub enum Health {
     Failed = 2,
 }
 
-/// Why this node cannot hold the address, if it cannot.
+/// The addresses that this node cannot hold, each with the reason.
 #[derive(Debug, Default)]
-pub struct Trouble(Mutex<Option<String>>);
+pub struct Trouble(Mutex<BTreeMap<Ipv4Addr, String>>);
 
 impl Trouble {
     fn set(&self, address: Ipv4Addr, why: Option<&str>) {
-        let message = why.map(|why| format!("this node cannot hold the floating address {address}: {why}."));
-        let mut known = self.0.lock();
-        if message.is_some() && *known != message {
+        let Some(why) = why else {
+            self.0.lock().remove(&address);
+            return;
+        };
+        if self.0.lock().insert(address, why.to_owned()).as_deref() != Some(why) {
             tracing::warn!(%address, why, "cannot acquire the floating address; retrying");
         }
-        *known = message;
     }
 
-    /// The health check, if it fails.
-    pub fn check(&self) -> Option<Check> {
-        let message = self.0.lock().clone()?;
-        Some(HealthCode::FloatingUnusable.check(message))
+    /// The health checks that fail.
+    pub fn checks(&self) -> Vec<Check> {
+        let check = |(address, why): (&Ipv4Addr, &String)| {
+            HealthCode::FloatingUnusable.check(format!("this node cannot hold the floating address {address}: {why}."))
+        };
+        self.0.lock().iter().map(check).collect()
     }
 }
 

@@ -3,6 +3,8 @@
 //! A zone has one ECDSA P-256 key, or two during a rollover, and proves absence with NSEC. An RRset is signed when it
 //! is first asked for.
 
+mod audience;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::OnceLock;
 
@@ -16,6 +18,7 @@ use hickory_proto::rr::rdata::SOA;
 use hickory_proto::rr::{DNSClass, Name, RData, Record, RecordType};
 use rustls_pki_types::PrivatePkcs8KeyDer;
 
+pub(crate) use self::audience::Audience;
 use crate::plan::{LONG_TTL, Plan, SHORT_TTL};
 use crate::record::ancestors;
 use crate::rollover::Rollover;
@@ -66,8 +69,15 @@ impl Key {
     }
 }
 
-/// All zones, by their apex.
-pub(crate) struct Catalog(BTreeMap<Name, Zone>);
+/// All zones.
+pub(crate) struct Catalog {
+    /// By their apex.
+    zones: BTreeMap<Name, Zone>,
+    /// The generated RRsets that have private addresses.
+    private: BTreeSet<(Name, RecordType)>,
+    /// The names at which clients in the office get this node's LAN address.
+    office: BTreeSet<Name>,
+}
 
 impl Catalog {
     /// `now` is in seconds since 1970. It is also the serial number.
@@ -105,12 +115,22 @@ impl Catalog {
             }
         }
         zones.values_mut().for_each(Zone::complete);
-        Self(zones)
+
+        let private = plan.values().flatten().filter(|entry| entry.has_private_address());
+        Self {
+            zones,
+            private: private.map(|entry| (entry.name.clone(), entry.kind())).collect(),
+            office: BTreeSet::new(),
+        }
+    }
+
+    pub(crate) fn with_office_names(self, office: BTreeSet<Name>) -> Self {
+        Self { office, ..self }
     }
 
     /// Answers SERVFAIL for these zones.
     pub(crate) fn withholding(mut self, apexes: &BTreeSet<Name>) -> Self {
-        for (apex, zone) in &mut self.0 {
+        for (apex, zone) in &mut self.zones {
             zone.is_withheld = apexes.contains(apex);
         }
         self
@@ -119,7 +139,7 @@ impl Catalog {
     /// Fills in the response. A name outside all zones is refused: there is no recursion.
     pub(crate) fn answer(&self, name: &Name, kind: RecordType, wants_dnssec: bool, response: &mut Message) {
         let name = name.to_lowercase();
-        let mut zones = ancestors(&name).filter_map(|apex| self.0.get(&apex));
+        let mut zones = ancestors(&name).filter_map(|apex| self.zones.get(&apex));
         let zone = match zones.next() {
             // RFC 4035 3.1.4.1.
             Some(child) if kind == RecordType::DS && child.apex == name => zones.next().unwrap_or(child),

@@ -360,13 +360,15 @@ impl Checker<'_> {
     }
 }
 
+/// The rank of a DMARC record's policy; `None` if it has none.
+pub(crate) fn strictness(record: &str) -> Option<usize> {
+    let policy = tag(record, "p")?.to_ascii_lowercase();
+    ["none", "quarantine", "reject"]
+        .iter()
+        .position(|known| *known == policy)
+}
+
 fn judge_dmarc(wanted: &str, found: &[String]) -> Verdict {
-    let strictness = |text: &str| {
-        let policy = tag(text, "p")?.to_ascii_lowercase();
-        ["none", "quarantine", "reject"]
-            .iter()
-            .position(|known| *known == policy)
-    };
     let [found] = found else {
         return Verdict::Required("Receivers ignore a policy with several records.".to_owned());
     };

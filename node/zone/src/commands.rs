@@ -22,9 +22,11 @@ use crate::addresses::View;
 use crate::authority::Key;
 use crate::check::{Checker, or_empty};
 use crate::plan::{LONG_TTL, TTL, plan};
+use crate::public_view::PublicView;
 use crate::record::{Entry, Role, ancestors, parse_name, parse_owner, parse_type, parse_value, plain, unquote};
 use crate::stored::{LocalDomain, OwnRecords, Snapshot, ZoneSettings};
-use crate::{Zones, peers, rollover, update, workers};
+use crate::transition::Stage;
+use crate::{Zones, office, peers, reverse, rollover, update, workers};
 
 /// The size of all records that the administrator added to one domain, as JSON. With the generated ones they fit into
 /// one directory record and one update message.
@@ -86,7 +88,13 @@ impl DomainDns<AdminError> for Zones {
     async fn public_addresses(&self, domain: &Domain) -> Result<admin_api::go_live::PublicAddresses, AdminError> {
         let (snapshot, view) = self.current(domain).await?;
         let primary = snapshot.names.as_ref().map_or("", |names| names.client.as_str());
-        Ok(crate::reverse::public_addresses(self.dns.as_ref(), &view, primary).await)
+        let dns = PublicView::of(self, &view);
+        let (mut public, office_gap) = tokio::join!(
+            reverse::public_addresses(&dns, &view, primary),
+            office::gap(self, &snapshot, &view)
+        );
+        public.office_gap = office_gap;
+        Ok(public)
     }
 
     async fn delegation(&self, domain: &Domain) -> Result<api::Delegation, AdminError> {
@@ -253,7 +261,7 @@ impl Zones {
             has_smart_host: snapshot.relayed.contains(domain),
             wanted: &wanted,
         };
-        Ok(checker.adapted(snapshot.split.contains(domain)).await)
+        Ok(checker.adapted(Stage::of(snapshot, domain)).await)
     }
 
     fn notes(&self, snapshot: &Snapshot, view: &View, domain: &Domain) -> Vec<String> {

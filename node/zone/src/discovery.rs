@@ -29,6 +29,7 @@ pub(crate) struct Findings {
     pub(crate) resolved: BTreeMap<String, BTreeSet<IpAddr>>,
     /// When those were last looked up.
     pub(crate) resolved_at: Option<Instant>,
+    pub(crate) changes: crate::own_names::Changes,
 }
 
 /// The host names in the configuration that stand for a public address.

@@ -11,20 +11,32 @@ use admin_api::dns::{DnsRecord, UpdatePlan};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use core_types::Domain;
+use dns::Dns;
 use serde::{Deserialize, Serialize};
 use state::records::Scope;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use crate::Zones;
 use crate::addresses::View;
 use crate::provider::http::Http;
 use crate::provider::{Provider, UpdateError};
+use crate::public_view::PublicView;
 use crate::stored::Published;
 
 /// The pause that services ask for after a fault of their own.
 const FAULT_PAUSE: Duration = Duration::from_secs(30 * 60);
 /// For looking up a host's present address.
-const RESOLVE_TIMEOUT: Duration = Duration::from_secs(3);
+const RESOLVE_TIMEOUT: Duration = Duration::from_secs(8);
+/// Between two comparisons of a host with DNS, and the same on a metered uplink.
+const COMPARISON_INTERVAL: Duration = Duration::from_secs(120);
+const METERED_COMPARISON_INTERVAL: Duration = Duration::from_secs(3600);
+/// How long caches may show the old address after an update, in seconds. It doubles with each repetition.
+const SETTLING_SECONDS: u32 = 300;
+const DOUBLINGS_MAX: u32 = 8;
+/// Some services delete a host that has had no update for 30 days.
+const REFRESH_SECONDS: u32 = 25 * 24 * 3600;
+/// The path of an endpoint that has none.
+pub(crate) const USUAL_PATH: &str = "/nic/update";
 
 /// What a domain's service was last sent, and what it answered.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -47,6 +59,21 @@ impl Status {
     }
 }
 
+/// The comparisons of one host with DNS.
+#[derive(Clone, Copy)]
+pub(crate) struct Comparison {
+    at: Instant,
+    /// The updates in a row that DNS has called for.
+    repeats: u32,
+}
+
+impl Comparison {
+    /// `age` is the time since the last update, in seconds.
+    fn is_due(self, age: u32, interval: Duration) -> bool {
+        self.at.elapsed() >= interval && age >= SETTLING_SECONDS << self.repeats.min(DOUBLINGS_MAX)
+    }
+}
+
 /// The addresses that a host may have. The protocol sets one: an edge's if one works, and IPv4 if there is any.
 fn candidates(view: &View, host: &str) -> BTreeSet<IpAddr> {
     let own = view.best(|one| one.takes_mail && one.endpoint.hostname.as_deref() == Some(host));
@@ -63,12 +90,49 @@ fn candidates(view: &View, host: &str) -> BTreeSet<IpAddr> {
 }
 
 async fn resolve(zones: &Zones, host: &str) -> Vec<IpAddr> {
-    let found = timeout(RESOLVE_TIMEOUT, zones.dns.published_addresses(host)).await;
-    found
-        .ok()
-        .and_then(Result::ok)
-        .map(|found| found.known)
-        .unwrap_or_default()
+    look_up(zones, zones.dns.as_ref(), host).await.unwrap_or_default()
+}
+
+/// `None` without an answer.
+async fn look_up(zones: &Zones, dns: &dyn Dns, host: &str) -> Option<Vec<IpAddr>> {
+    let found = timeout(RESOLVE_TIMEOUT, PublicView::new(zones, dns).published_addresses(host)).await;
+    Some(crate::check::or_empty(found.ok()?).ok()?.known)
+}
+
+/// Forgets what has to be sent again: because someone else has changed the host, or to keep it alive.
+async fn forget_outdated(zones: &Zones, status: &mut Status) {
+    let age = zones.cluster.clock.now().seconds().saturating_sub(status.serial);
+    if age >= REFRESH_SECONDS {
+        status.sent.clear();
+    }
+
+    let interval = match zones.cluster.uplinks.is_metered_only() {
+        true => METERED_COMPARISON_INTERVAL,
+        false => COMPARISON_INTERVAL,
+    };
+    for (host, address) in status.sent.clone() {
+        let last = zones.shared().dyndns_comparisons.get(&host).copied();
+        if !last.map_or(age >= SETTLING_SECONDS, |last| last.is_due(age, interval)) {
+            continue;
+        }
+
+        let differs = |found: Option<Vec<IpAddr>>| found.is_some_and(|found| !found.contains(&address));
+        let is_changed = differs(look_up(zones, zones.dns.as_ref(), &host).await)
+            && differs(look_up(zones, zones.proving_dns.as_ref(), &host).await);
+        let comparison = Comparison {
+            at: Instant::now(),
+            repeats: if is_changed {
+                last.map_or(0, |last| last.repeats).saturating_add(1)
+            } else {
+                0
+            },
+        };
+        zones.shared().dyndns_comparisons.insert(host.clone(), comparison);
+        if is_changed {
+            tracing::warn!(host, %address, "DNS has another address than the one that was sent; sending it again");
+            status.sent.remove(&host);
+        }
+    }
 }
 
 /// What the first update would change. The protocol cannot test a login without an update.
@@ -143,6 +207,7 @@ pub(crate) async fn update(
             ..Status::default()
         };
     }
+    forget_outdated(zones, &mut status).await;
     let result = send(zones, provider, view, &mut status).await;
     zones.shared().note_dyndns(domain.as_str(), &status);
     result
@@ -200,14 +265,15 @@ fn request_path(endpoint: &str, host: &str, address: IpAddr) -> String {
     let endpoint = endpoint.trim_start_matches("https://");
     let (server, path) = endpoint
         .split_once('/')
-        .map_or((endpoint, "/nic/update"), |(server, _)| (server, ""));
+        .map_or((endpoint, USUAL_PATH), |(server, _)| (server, ""));
     // deSEC would otherwise replace or delete the host's address of the other family.
     let other_family = match (server.ends_with(".dedyn.io"), address) {
         (false, _) => "",
         (true, IpAddr::V4(_)) => "&myipv6=preserve",
         (true, IpAddr::V6(_)) => "&myipv4=preserve",
     };
-    format!("{path}?hostname={host}&myip={address}{other_family}")
+    let separator = if endpoint.contains('?') { '&' } else { '?' };
+    format!("{path}{separator}hostname={host}&myip={address}{other_family}")
 }
 
 /// The body has the return code, whatever the status is.
@@ -273,6 +339,51 @@ mod tests {
             path("https://update.dedyn.io"),
             "/nic/update?hostname=a.test&myip=192.0.2.1&myipv6=preserve"
         );
+    }
+
+    #[test]
+    fn an_endpoint_keeps_its_query() {
+        for (given, expected) in [
+            ("https://a.test/?system=dyndns", "/nic/update?system=dyndns&"),
+            (
+                "https://a.test/up?system=dyndns&hostname=$HOST&myip=$IP",
+                "/up?system=dyndns&",
+            ),
+            ("https://a.test/up?hostname=$HOST", "/up?"),
+        ] {
+            let request = admin_api::dns::DnsProvider {
+                name: "dyndns2".to_owned(),
+                key: "user:secret".to_owned(),
+                endpoint: Some(given.to_owned()),
+                ..Default::default()
+            };
+            let provider = Provider::parse(&request, String::new()).unwrap();
+            let endpoint = provider.endpoint.clone().unwrap();
+            let url = endpoint.clone() + &request_path(&endpoint, "b.test", [192, 0, 2, 1].into());
+            assert_eq!(url, format!("https://a.test{expected}hostname=b.test&myip=192.0.2.1"));
+            assert!(!provider.label().contains('?'));
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_record_that_stays_wrong_is_sent_about_ten_times_in_a_day() {
+        let (mut comparison, mut age, mut updates) = (
+            Comparison {
+                at: Instant::now(),
+                repeats: 0,
+            },
+            0,
+            0,
+        );
+        for _ in 0..24 * 60 {
+            tokio::time::sleep(Duration::from_secs(60)).await;
+            age += 60;
+            if comparison.is_due(age, COMPARISON_INTERVAL) {
+                (comparison.at, comparison.repeats) = (Instant::now(), comparison.repeats + 1);
+                (age, updates) = (0, updates + 1);
+            }
+        }
+        assert!((5..=10).contains(&updates), "{updates}");
     }
 
     #[test]

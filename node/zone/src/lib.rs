@@ -13,12 +13,15 @@ mod discovery;
 mod dyndns;
 mod glue;
 mod lookup;
+mod office;
 mod outdated;
+mod own_names;
 mod parent;
 mod peers;
 mod plan;
 mod probe;
 mod provider;
+mod public_view;
 mod rate_limit;
 mod record;
 mod reverse;
@@ -44,7 +47,7 @@ use admin_api::{Check, HealthCode};
 use cluster::{Cluster, StartError};
 use core_types::{BoxFuture, Domain, NodeId};
 use directory::Directory;
-use dns::{Dns, RecordSource};
+use dns::{Dns, Dnssec, RecordSource};
 use hickory_proto::rr::Name;
 use listener::ServerTls;
 use outbound::{ClientTls, https};
@@ -52,6 +55,7 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
+use uplink::{Caution, Scope};
 
 use crate::addresses::View;
 use crate::authority::Catalog;
@@ -71,6 +75,8 @@ pub mod record_types {
 pub struct Zones {
     cluster: Arc<Cluster>,
     dns: Arc<dyn Dns>,
+    /// For answers that are stored or published.
+    proving_dns: Arc<dyn Dns>,
     sources: Vec<Arc<dyn RecordSource>>,
     /// Set at the start, on a node that serves clients.
     tls: OnceLock<Arc<ServerTls>>,
@@ -109,7 +115,9 @@ struct Shared {
     unsaved: BTreeMap<Domain, BTreeSet<DnsRecord>>,
     /// The newest status of each domain's dynamic DNS that any node has reported.
     dyndns: BTreeMap<String, dyndns::Status>,
-    /// These two as the node's file has them. After a restart, its statuses may be outdated.
+    /// When each host of dynamic DNS is next compared with DNS.
+    dyndns_comparisons: BTreeMap<String, dyndns::Comparison>,
+    /// `unsaved` and `dyndns` as the node's file has them. After a restart, its statuses may be outdated.
     on_disk: SentUpdates,
     /// When an update of this node last failed, and its [`Report::turn`] since then.
     handed_over: Option<(Instant, u32)>,
@@ -128,6 +136,26 @@ impl Shared {
         }
     }
 
+    fn address_checks(&self, this: NodeId) -> Vec<Check> {
+        let (mut changed, mut unproven) = (BTreeSet::new(), BTreeSet::new());
+        for (_, (_, report)) in self
+            .reports
+            .iter()
+            .filter(|(node, (at, _))| **node == this || peers::is_fresh(*at))
+        {
+            changed.extend(report.changed_addresses.iter().cloned());
+            unproven.extend(report.unproven_addresses.iter().cloned());
+        }
+
+        let changed = changed
+            .into_iter()
+            .map(|text| HealthCode::DnsAddressChanged.check(text));
+        let unproven = unproven
+            .into_iter()
+            .map(|text| HealthCode::DnsAddressUnproven.check(text));
+        changed.chain(unproven).collect()
+    }
+
     fn wrong_record_checks(&self) -> impl Iterator<Item = Check> {
         self.wrong_records.iter().map(|(domain, records)| {
             let records = records.join(", ");
@@ -142,11 +170,16 @@ impl Zones {
     /// # Errors
     /// The resolver cannot be set up.
     pub fn new(cluster: &Arc<Cluster>, sources: Vec<Arc<dyn RecordSource>>) -> Result<Arc<Self>, StartError> {
-        let dns = cluster.network.dns(&cluster.config.relay.dns);
+        let servers = &cluster.config.relay.dns;
+        let unusable = |error| StartError::Configuration(format!("relay.dns: {error}"));
+        let proving_dns = cluster
+            .uplinks
+            .dns(servers, &Dnssec::default(), Scope::ALL, Caution::Proof);
         let on_disk = SentUpdates::load(cluster.disk.as_ref());
         Ok(Arc::new(Self {
             cluster: Arc::clone(cluster),
-            dns: dns.map_err(|error| StartError::Configuration(format!("relay.dns: {error}")))?,
+            dns: cluster.network.dns(servers).map_err(unusable)?,
+            proving_dns: proving_dns.map_err(unusable)?,
             sources,
             tls: OnceLock::new(),
             shared: Mutex::new(Shared {
@@ -201,7 +234,11 @@ impl Zones {
         let errors = others.flat_map(|(_, (_, report))| &report.update_errors);
         let errors = BTreeSet::from_iter(errors.chain(shared.update_errors.values())).into_iter();
         let failed = errors.map(|error| HealthCode::DnsUpdateFailed.check(error.clone()));
-        wrong.chain(failed).chain(waiting).collect()
+        wrong
+            .chain(failed)
+            .chain(waiting)
+            .chain(shared.address_checks(self.node()))
+            .collect()
     }
 
     /// A client for URLs that the administrator chose.

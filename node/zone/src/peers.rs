@@ -42,6 +42,10 @@ pub(crate) struct Report {
     /// The addresses at which mail gets in, as far as the node knows.
     pub(crate) open: BTreeSet<IpAddr>,
     pub(crate) update_errors: Vec<String>,
+    /// A sentence for each name of its configuration whose address has just changed.
+    pub(crate) changed_addresses: Vec<String>,
+    /// The same for each new address that it has not taken.
+    pub(crate) unproven_addresses: Vec<String>,
     /// The addresses of edges that it has had no connection to for a while.
     pub(crate) lost_edges: BTreeSet<IpAddr>,
     pub(crate) is_offline: bool,

@@ -49,7 +49,7 @@ pub(crate) fn plan(snapshot: &Snapshot, view: &View) -> Plan {
         records.mail(domain, names, view);
         records.policies(domain, snapshot, &spf);
         if let Some(previous) = snapshot.previous.get(domain) {
-            previous.keep_in(&mut records.0);
+            previous.keep_in(&mut records.0, snapshot.split.contains(domain));
         }
         records.features(local, view);
         records.clients(domain, names, view);
@@ -179,9 +179,9 @@ impl Records {
         };
         let spf = smart_host.map_or_else(|| spf.to_owned(), |host| host.add_to(spf));
         // The domain's other server sends from addresses that the cluster does not know.
-        let (spf, policy) = match snapshot.split.contains(domain) {
-            true => (spf.replace(" ~all", " ?all"), "none"),
-            false => (spf, "quarantine"),
+        let spf = match snapshot.split.contains(domain) {
+            true => spf.replace(" ~all", " ?all"),
+            false => spf,
         };
         text(Role::Spf, domain.as_str(), &spf, purpose);
         let reports = snapshot
@@ -189,8 +189,9 @@ impl Records {
             .as_deref()
             .and_then(|address| address.rsplit_once('@'));
         let rua = reports.map(|(user, host)| format!("; rua={}", mailto(user, host)));
+        let policy = snapshot.dmarc_policy_of(domain);
         let dmarc = format!("v=DMARC1; p={policy}{}", rua.unwrap_or_default());
-        let purpose = "DMARC: asks receivers to treat forged mail as spam. Large providers require a policy.";
+        let purpose = "DMARC: tells receivers how to treat forged mail. Large providers require a policy.";
         text(Role::Dmarc, &format!("_dmarc.{domain}"), &dmarc, purpose);
         if let Some((_, host)) = reports.filter(|(_, host)| *host != domain.as_str()) {
             // RFC 7489 7.1.

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use core_types::NodeId;
-use directory::is_reserved_name;
+use dns::Dns;
 use futures_util::future::join_all;
 use hickory_proto::rr::{Name, RData, RecordType};
 use outbound::Outbound;
@@ -26,16 +26,12 @@ use crate::discovery::{self, Findings};
 use crate::peers::{self, Report};
 use crate::record::{ancestors, parse_name, plain};
 use crate::stored::Snapshot;
-use crate::{Zones, workers};
+use crate::{Zones, own_names, workers};
 
 /// Between the starts of two rounds. A failure is known after at most two.
 const INTERVAL: Duration = Duration::from_secs(8);
 /// For one connection, with the greeting. A failed probe is repeated once.
 pub(crate) const TIMEOUT: Duration = Duration::from_millis(2500);
-/// For resolving a name of the configuration.
-const RESOLVE_TIMEOUT: Duration = Duration::from_secs(1);
-/// Between two lookups of those names, while only `everpost domain dns` needs the result or they are metered.
-const IDLE_RESOLVE_INTERVAL: Duration = Duration::from_secs(3600);
 /// Good rounds in a row after which an address returns.
 const ROUNDS_TO_RETURN: u8 = 2;
 /// Nodes of other sites that probe an address.
@@ -133,10 +129,10 @@ pub(crate) async fn run(zones: Arc<Zones>) {
         };
         let (begin, run, lookup) = (Instant::now(), worker.start(), zones.shared().asked_lookup.clone());
         observe(&zones, &snapshot, &mut findings);
-        resolve(&zones, &snapshot, &mut findings).await;
+        own_names::resolve(&zones, &snapshot, &mut findings).await;
         test_forwarding(&zones, &snapshot, &mut findings, &mut history).await;
         let own = discovery::addresses(&zones.cluster.config, &findings);
-        publish(&zones, &own, &mut history);
+        publish(&zones, &own, &findings, &mut history);
         zones.shared().reported_lookup = lookup;
         let view = peers::view(&zones, &snapshot);
         // Another node behind the same router may have noticed a new address first.
@@ -157,7 +153,7 @@ pub(crate) async fn run(zones: Arc<Zones>) {
             tracing::info!(?closed, "the addresses of this node that let no mail in changed");
             zones.shared().may_have_new_address = true;
         }
-        publish(&zones, &own, &mut history);
+        publish(&zones, &own, &findings, &mut history);
         run.finish();
         tokio::select! {
             biased;
@@ -233,13 +229,6 @@ async fn test_forwarding(zones: &Zones, snapshot: &Snapshot, findings: &mut Find
     findings.forwarded.retain(|address| observed.contains(address));
     history.unforwarded.retain(|address, _| observed.contains(address));
     let own = discovery::addresses(&zones.cluster.config, findings);
-    let hosts = Vec::from_iter(
-        snapshot
-            .nodes
-            .values()
-            .map(|(_, node)| &node.hostname)
-            .chain([&own.hostname]),
-    );
     for uplink in zones.cluster.uplinks.all() {
         let Some(&address) = findings.observed.get(&uplink.spec.name) else {
             continue;
@@ -257,55 +246,24 @@ async fn test_forwarding(zones: &Zones, snapshot: &Snapshot, findings: &mut Find
         history
             .unforwarded
             .insert(address, (tested.map_or(now, |(first, _)| first), now));
-        // A carrier may answer on port 25 itself.
-        let (_, host) = hairpin(zones, &uplink.spec.name, address).await;
-        if !host.is_empty() && hosts.contains(&&host) {
+        if answers_at(zones, snapshot, &uplink.spec.name, address).await {
             findings.forwarded.insert(address);
         }
     }
 }
 
-/// Resolves the names of the configuration.
-async fn resolve(zones: &Zones, snapshot: &Snapshot, findings: &mut Findings) {
-    let (config, is_following) = (&zones.cluster.config, zones.is_following(snapshot));
-    let is_due = (is_following || !snapshot.is_check_off) && !zones.cluster.uplinks.is_metered_only()
-        || findings
-            .resolved_at
-            .is_none_or(|at| at.elapsed() >= IDLE_RESOLVE_INTERVAL);
-    findings.updated = discovery::names(config);
-    findings
-        .updated
-        .retain(|name| snapshot.address_lookup.is_some() && snapshot.updates_host(name));
-    let mut lookups = Vec::new();
-    for name in discovery::names(config) {
-        // Until DNS answers, the address is the one from before the start.
-        let stored = snapshot
-            .nodes
-            .get(&zones.node())
-            .into_iter()
-            .flat_map(|(_, node)| &node.endpoints);
-        let stored = stored.filter(|endpoint| endpoint.resolved_from.as_ref() == Some(&name));
-        let stored = stored.map(|endpoint| endpoint.address).collect();
-        findings.resolved.entry(name.clone()).or_insert(stored);
-        if is_due && (is_following || !is_reserved_name(&name)) {
-            findings.resolved_at = Some(Instant::now());
-            lookups.push(async move { (timeout(RESOLVE_TIMEOUT, zones.dns.addresses(&name)).await, name) });
-        }
-    }
-    let primary = snapshot.names.as_ref().map(|names| names.client.as_str());
-    for (answer, name) in join_all(lookups).await {
-        // The primary name has the addresses of all nodes.
-        if let Ok(Ok(found)) = answer
-            && !found.known.is_empty()
-            && !(primary == Some(&name)
-                && (snapshot.serves_dns() || !config.listen.dns.is_empty() || snapshot.updates_host(&name)))
-        {
-            findings.resolved.insert(name, found.known.into_iter().collect());
-        }
-    }
+/// Whether the cluster greets a connection to an address. A carrier may answer on port 25 itself.
+pub(crate) async fn answers_at(zones: &Zones, snapshot: &Snapshot, uplink: &str, address: IpAddr) -> bool {
+    let (_, host) = hairpin(zones, uplink, address).await;
+    let mut hosts = snapshot
+        .nodes
+        .values()
+        .map(|(_, node)| &node.hostname)
+        .chain([&zones.cluster.config.hostname]);
+    !host.is_empty() && hosts.any(|own| own.eq_ignore_ascii_case(&host))
 }
 
-fn publish(zones: &Zones, own: &NodeAddresses, history: &mut History) {
+fn publish(zones: &Zones, own: &NodeAddresses, findings: &Findings, history: &mut History) {
     let uplinks = &zones.cluster.uplinks;
     let is_drained = |one: &Endpoint| {
         one.uplink
@@ -335,6 +293,8 @@ fn publish(zones: &Zones, own: &NodeAddresses, history: &mut History) {
         addresses: own.clone(),
         open: open.map(|endpoint| endpoint.address).collect(),
         lost_edges: edges.map(|(address, _)| *address).collect(),
+        changed_addresses: findings.changes.recent(),
+        unproven_addresses: findings.changes.unproven(),
         ..Report::default()
     };
     zones.shared().reports.insert(zones.node(), (Instant::now(), report));
@@ -483,18 +443,18 @@ async fn greeting(outbound: &dyn Outbound, to: SocketAddr) -> (Greeting, String)
 
 /// The name servers of the zone above the cluster's own, such as those of `org`. They are outside, always there, and
 /// needed for mail to arrive in any case.
-pub(crate) async fn parent_servers(zones: &Zones, snapshot: &Snapshot) -> Option<Vec<SocketAddr>> {
+pub(crate) async fn parent_servers(dns: &dyn Dns, snapshot: &Snapshot) -> Option<Vec<SocketAddr>> {
     let primary = parse_name(snapshot.names.as_ref()?.client.as_str()).ok()?;
     let domains = snapshot.domains.values().map(|domain| &domain.name);
     let own = domains.filter(|name| name.zone_of(&primary)).min().cloned();
     let parents: Vec<Name> = ancestors(&own.unwrap_or_else(|| primary.base_name())).skip(1).collect();
     for parent in parents {
-        let mut records = zones.dns.lookup(&plain(&parent), RecordType::NS).await.ok()?.records;
+        let mut records = dns.lookup(&plain(&parent), RecordType::NS).await.ok()?.records;
         records.sort();
         let mut servers = Vec::new();
         for record in records.into_iter().take(PARENT_SERVERS_MAX) {
             if let RData::NS(host) = record
-                && let Ok(found) = zones.dns.addresses(&plain(&host.0)).await
+                && let Ok(found) = dns.addresses(&plain(&host.0)).await
             {
                 servers.extend(found.known.into_iter().map(|address| SocketAddr::new(address, 53)));
             }

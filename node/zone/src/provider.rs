@@ -83,10 +83,14 @@ impl Provider {
             _ => Err(format!("{host:?} is not a full host name")),
         };
         let hosts: BTreeSet<String> = request.hosts.iter().map(host).collect::<Result<_, _>>()?;
+        let endpoint = request
+            .endpoint
+            .as_deref()
+            .map(|text| parse_endpoint(text, name == DYNDNS2));
         Ok(Self {
             name,
             zone,
-            endpoint: request.endpoint.as_deref().map(parse_endpoint).transpose()?,
+            endpoint: endpoint.transpose()?,
             secret: secret.to_owned(),
             hosts: Vec::from_iter(hosts),
             revision: 0,
@@ -97,24 +101,44 @@ impl Provider {
         self.name == DYNDNS2
     }
 
-    /// What messages call it.
+    pub(crate) fn has_query(&self) -> bool {
+        self.endpoint.as_ref().is_some_and(|endpoint| endpoint.contains('?'))
+    }
+
+    /// What messages call it. A query may hold a secret.
     pub(crate) fn label(&self) -> &str {
-        self.endpoint
-            .as_deref()
-            .filter(|_| self.is_dyndns())
+        let endpoint = self.endpoint.as_deref().filter(|_| self.is_dyndns());
+        endpoint
+            .and_then(|endpoint| endpoint.split('?').next())
             .unwrap_or(&self.name)
     }
 }
 
-fn parse_endpoint(text: &str) -> Result<String, String> {
+fn parse_endpoint(text: &str, allows_query: bool) -> Result<String, String> {
     let is_plain = |url: &Url| {
-        url.scheme() == "https"
-            && url.username().is_empty()
-            && [url.password(), url.query(), url.fragment()] == [None; 3]
+        url.scheme() == "https" && url.username().is_empty() && [url.password(), url.fragment()] == [None; 2]
     };
-    let url = Url::parse(trim(text)).ok().filter(is_plain);
-    let url = url.ok_or("the endpoint must be an https:// URL without a login or a query")?;
-    Ok(url.as_str().trim_end_matches('/').to_owned())
+    let url = Url::parse(trim(text))
+        .ok()
+        .filter(|url| is_plain(url) && (allows_query || url.query().is_none()));
+    let mut url = url.ok_or(match allows_query {
+        true => "the endpoint must be an https:// URL without a login",
+        false => "the endpoint must be an https:// URL without a login or a query",
+    })?;
+
+    // Services show their URL with placeholders for what each update adds.
+    let parameters = url.query().unwrap_or_default().split('&');
+    let is_fixed = |parameter: &&str| !matches!(parameter.split('=').next(), Some("" | "hostname" | "myip"));
+    let query = Vec::from_iter(parameters.filter(is_fixed)).join("&");
+    url.set_query(None);
+
+    if query.is_empty() {
+        return Ok(url.as_str().trim_end_matches('/').to_owned());
+    }
+    if url.path() == "/" {
+        url.set_path(crate::dyndns::USUAL_PATH);
+    }
+    Ok(format!("{url}?{query}"))
 }
 
 /// Why an update failed. The text follows the name of the server or provider.

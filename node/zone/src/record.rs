@@ -48,9 +48,21 @@ pub(crate) struct Entry {
     /// Whether the administrator added it.
     pub(crate) is_own: bool,
     pub(crate) purpose: String,
+    /// For a merged record: whether the cluster's part has a private address. The other senders are not its concern.
+    pub(crate) has_private_sender: Option<bool>,
 }
 
 impl Entry {
+    /// Whether the cluster has generated it with an address that the Internet cannot reach.
+    pub(crate) fn has_private_address(&self) -> bool {
+        let terms = self.value.split(' ').filter(|_| self.role == Role::Spf);
+        let senders = terms.filter_map(|term| term.strip_prefix("ip4:").or_else(|| term.strip_prefix("ip6:")));
+        let mut addresses = senders.filter_map(|text| text.parse().ok()).chain(self.data.ip_addr());
+
+        let is_private = !self.is_own && addresses.any(|address| !outbound::is_public(address));
+        self.has_private_sender.unwrap_or(is_private)
+    }
+
     /// Parses a record whose names are absolute.
     pub(crate) fn parse(name: &str, kind: RecordType, value: &str, ttl: u32, role: Role) -> Result<Self, String> {
         let data = parse_data(kind, value, &Name::root())?;
@@ -62,6 +74,7 @@ impl Entry {
             role,
             is_own: false,
             purpose: String::new(),
+            has_private_sender: None,
         })
     }
 

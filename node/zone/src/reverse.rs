@@ -35,6 +35,7 @@ pub(crate) async fn public_addresses(dns: &dyn Dns, view: &View, primary: &str) 
     PublicAddresses {
         inbound: inbound.map(|address| SocketAddr::new(address, port)).collect(),
         outbound: join_all(lookups).await,
+        office_gap: None,
     }
 }
 

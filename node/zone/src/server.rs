@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -25,7 +25,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::Zones;
-use crate::authority::Catalog;
+use crate::authority::{Audience, Catalog};
 use crate::rate_limit::{RateLimit, Verdict};
 
 /// TCP connections of a node.
@@ -57,6 +57,7 @@ impl Sockets {
             responder: Responder {
                 zones: Arc::clone(zones),
                 limit: Arc::new(Mutex::new(RateLimit::new())),
+                local: std::net::Ipv4Addr::UNSPECIFIED.into(),
             },
             limiter: Limiter::new(CONNECTIONS_MAX, CONNECTIONS_PER_ADDRESS_MAX),
             bound: BTreeMap::new(),
@@ -122,6 +123,10 @@ impl Sockets {
 async fn listen(address: SocketAddr, responder: Responder, limiter: Limiter) -> io::Result<JoinSet<()>> {
     let cluster = Arc::clone(&responder.zones.cluster);
     let (udp, tcp) = (UdpSocket::bind(address).await?, cluster.network.listen(address).await?);
+    let responder = Responder {
+        local: address.ip(),
+        ..responder
+    };
     let (mut tasks, for_udp) = (JoinSet::new(), responder.clone());
     tasks.spawn(async move {
         if let Err(error) = for_udp.serve_udp(udp).await {
@@ -149,19 +154,38 @@ async fn listen(address: SocketAddr, responder: Responder, limiter: Limiter) -> 
 struct Responder {
     zones: Arc<Zones>,
     limit: Arc<Mutex<RateLimit>>,
+    /// The address of its sockets.
+    local: IpAddr,
 }
 
 impl Responder {
-    fn respond(&self, query: &[u8]) -> Option<Message> {
+    fn respond(&self, query: &[u8], client: IpAddr) -> Option<Message> {
         let catalog = self.zones.shared().catalog.clone();
-        respond(catalog.as_deref(), query)
+        respond(catalog.as_deref(), query, self.audience(client))
+    }
+
+    fn audience(&self, client: IpAddr) -> Audience {
+        let (cluster, client) = (&self.zones.cluster, client.to_canonical());
+        if outbound::is_public(client) {
+            return Audience::Internet;
+        }
+
+        let mut listeners = cluster.config.listen.mail().map(|(_, address)| address.ip());
+        let takes_clients = listeners.any(|address| address.is_unspecified() || address == self.local);
+        match self.local {
+            IpAddr::V4(local) if local.is_private() && takes_clients && cluster.network.is_on_link(client) => {
+                Audience::Office(local)
+            }
+            _ => Audience::Private,
+        }
     }
 
     async fn serve_tcp(self, mut connection: Connection) {
         let opened = Instant::now();
         while opened.elapsed() < TCP_LIFETIME {
             let exchange = async {
-                let response = self.respond(&read_frame(&mut connection.stream).await.ok()?)?;
+                let query = read_frame(&mut connection.stream).await.ok()?;
+                let response = self.respond(&query, connection.peer.ip())?;
                 write_frame(&mut connection.stream, &response).await.ok()
             };
             if !matches!(timeout(TCP_TIMEOUT, exchange).await, Ok(Some(()))) {
@@ -179,7 +203,8 @@ impl Responder {
             let verdict = self.limit.lock().admit(client.ip());
             let catalog = self.zones.shared().catalog.clone();
             let query = buffer.get(..length).unwrap_or_default();
-            if let Some(response) = respond_by_udp(catalog.as_deref(), query, client, verdict) {
+            let audience = self.audience(client.ip());
+            if let Some(response) = respond_by_udp(catalog.as_deref(), query, (client, audience), verdict) {
                 // A failure concerns one client, whose address may be forged.
                 let _ = socket.send_to(&response, client).await;
             }
@@ -188,11 +213,16 @@ impl Responder {
 }
 
 /// The datagram that answers `query`. Garbage gets none: two services that answer each other's would never stop.
-fn respond_by_udp(catalog: Option<&Catalog>, query: &[u8], client: SocketAddr, verdict: Verdict) -> Option<Vec<u8>> {
+fn respond_by_udp(
+    catalog: Option<&Catalog>,
+    query: &[u8],
+    (client, audience): (SocketAddr, Audience),
+    verdict: Verdict,
+) -> Option<Vec<u8>> {
     let response = match verdict {
-        Verdict::Answer => respond(catalog, query)?,
+        Verdict::Answer => respond(catalog, query, audience)?,
         Verdict::Truncate => {
-            let mut response = respond(None, query)?;
+            let mut response = respond(None, query, audience)?;
             response.metadata.response_code = ResponseCode::NoError;
             response.truncate()
         }
@@ -213,7 +243,7 @@ fn respond_by_udp(catalog: Option<&Catalog>, query: &[u8], client: SocketAddr, v
 }
 
 /// The response to a query, if it gets one. Until the zones are loaded it is SERVFAIL, and resolvers ask another node.
-fn respond(catalog: Option<&Catalog>, query: &[u8]) -> Option<Message> {
+fn respond(catalog: Option<&Catalog>, query: &[u8], audience: Audience) -> Option<Message> {
     let query = Message::from_vec(query)
         .ok()
         .filter(|query| query.message_type == MessageType::Query)?;
@@ -235,6 +265,10 @@ fn respond(catalog: Option<&Catalog>, query: &[u8]) -> Option<Message> {
         ([question], _) if !is_served(question.query_class, question.query_type) => ResponseCode::Refused,
         ([question], Some(catalog)) => {
             catalog.answer(&question.name, question.query_type, wants_dnssec, &mut response);
+            // A router that masquerades makes the Internet's resolvers seem local. Those ask for no recursion.
+            if audience == Audience::Internet || query.recursion_desired {
+                catalog.adapt(audience, wants_dnssec, &mut response);
+            }
             response.response_code
         }
         ([_], None) => ResponseCode::ServFail,
@@ -275,7 +309,7 @@ mod tests {
         query.add_query(Query::query(name("example.org"), RecordType::MX));
         query.metadata.recursion_desired = true;
         change(&mut query);
-        respond(Some(&catalog), &query.to_vec().unwrap())
+        respond(Some(&catalog), &query.to_vec().unwrap(), Audience::Internet)
     }
 
     #[test]
@@ -304,7 +338,14 @@ mod tests {
         );
         assert_eq!(code(|query| query.queries.clear()), Some(ResponseCode::FormErr));
         assert_eq!(code(|query| query.metadata.message_type = MessageType::Response), None);
-        assert!(respond(None, b"\0\x07\0\0\0\x01\0\0\0\0\0\0\xc0\x0c\0\x01\0\x01").is_none());
+        assert!(
+            respond(
+                None,
+                b"\0\x07\0\0\0\x01\0\0\0\0\0\0\xc0\x0c\0\x01\0\x01",
+                Audience::Internet
+            )
+            .is_none()
+        );
     }
 
     #[test]
@@ -312,7 +353,7 @@ mod tests {
         let mut query = Message::new(7, MessageType::Query, OpCode::Query);
         query.add_query(Query::query(name("example.org"), RecordType::MX));
         let query = query.to_vec().unwrap();
-        let client = "192.0.2.1:53".parse().unwrap();
+        let client = ("192.0.2.1:53".parse().unwrap(), Audience::Internet);
         let size = |query: &[u8], verdict| respond_by_udp(None, query, client, verdict).map(|bytes| bytes.len());
         assert_eq!(size(&query, Verdict::Truncate), Some(query.len()));
         assert_eq!(size(&query, Verdict::Drop), None);

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use admin_api::dns::{DnsRecord, OwnRecord};
 use admin_api::route_url;
-use admin_api::settings::{DAV, DNS_ADDRESS_LOOKUP, DNS_CHECK, ON, SMART_HOST_SPF};
+use admin_api::settings::{DAV, DMARC_POLICY, DNS_ADDRESS_LOOKUP, DNS_CHECK, DNS_OFFICE, ON, SMART_HOST_SPF};
 use core_types::{Domain, NodeId, SiteId, feature_level};
 use directory::{Directory, HostNames, RecordError, RecordType, is_reserved_name};
 use dns::{RecordSource, ZoneRecord};
@@ -37,12 +37,21 @@ pub struct ZoneSettings {
     pub(crate) provider: Option<Provider>,
     /// The highest [`Provider::revision`] so far.
     pub(crate) provider_revision: u32,
+    /// Whether updates merge the domain's SPF record, and start DMARC at `p=none`. Those that an older release has
+    /// begun do neither.
+    #[serde(default)]
+    pub(crate) keeps_senders: bool,
 }
 
 impl ZoneSettings {
     pub(crate) fn target(&self) -> Option<Target> {
         let server = self.update.clone().map(Target::Server);
         server.or_else(|| self.provider.clone().map(Target::Provider))
+    }
+
+    /// Call it before a target is set. Only a new key or provider changes none of the records.
+    pub(crate) fn begin_updates(&mut self, has_one_plan: bool) {
+        self.keeps_senders |= has_one_plan && self.target().is_none();
     }
 
     pub(crate) fn dyndns_hosts(&self) -> impl Iterator<Item = &str> {
@@ -83,6 +92,9 @@ pub struct PreviousRecords {
     pub(crate) hosts: Vec<String>,
     /// The day since 1970 on which they were last published or used.
     pub(crate) day: u32,
+    /// Whether they are kept although the domain is not split. Those that an older release has stored are not.
+    #[serde(default)]
+    pub(crate) is_kept: bool,
 }
 
 impl RecordType for PreviousRecords {
@@ -166,7 +178,7 @@ pub(crate) struct Snapshot {
     pub(crate) relayed: BTreeSet<Domain>,
     /// The local domains that have another server.
     pub(crate) split: BTreeSet<Domain>,
-    /// What those of them published earlier whose zones the cluster serves.
+    /// What the domains published earlier whose zones the cluster serves.
     pub(crate) previous: BTreeMap<Domain, PreviousRecords>,
     /// The smart host of each local domain, or else the fallback relay.
     pub(crate) smart_hosts: BTreeMap<Domain, SmartHost>,
@@ -177,6 +189,12 @@ pub(crate) struct Snapshot {
     pub(crate) parent_servers: Vec<SocketAddr>,
     pub(crate) is_check_off: bool,
     pub(crate) is_dav_off: bool,
+    /// The setting `dns.office`.
+    pub(crate) has_office: bool,
+    /// The setting `dns.dmarc_policy`.
+    pub(crate) dmarc_policy: Option<String>,
+    /// Whether every node knows [`ZoneSettings::keeps_senders`].
+    pub(crate) has_one_plan: bool,
 }
 
 impl Snapshot {
@@ -218,6 +236,9 @@ impl Snapshot {
                 is_upgraded: reader.has_level(feature_level::DNS_PROVIDERS)?,
                 is_check_off: reader.setting(DNS_CHECK.name)?.as_deref() != Some(ON),
                 is_dav_off: reader.setting(DAV.name)?.as_deref() == Some("off"),
+                has_office: reader.setting(DNS_OFFICE.name)?.as_deref() == Some(ON),
+                dmarc_policy: reader.setting(DMARC_POLICY.name)?,
+                has_one_plan: reader.has_level(feature_level::DNS_PLAN)?,
                 ..Self::default()
             };
             Ok((snapshot, reader.nodes()?, domains))
@@ -245,11 +266,11 @@ impl Snapshot {
                 error: None,
                 withdrawn_mx: None,
             };
-            if snapshot.split.contains(&row.domain) && snapshot.serves_dns() && domain.apex() == domain.name {
+            if snapshot.serves_dns() && domain.apex() == domain.name {
                 let previous: PreviousRecords = directory.load(&Scope::Domain(row.domain.clone()), "").await?.value;
-                snapshot
-                    .previous
-                    .extend((!previous.is_empty()).then(|| (row.domain.clone(), previous)));
+                if !previous.is_empty() && (previous.is_kept || snapshot.split.contains(&row.domain)) {
+                    snapshot.previous.insert(row.domain.clone(), previous);
+                }
             }
             snapshot.domains.insert(row.domain, domain);
         }
@@ -306,6 +327,25 @@ impl Snapshot {
             .max_by_key(|local| local.name.num_labels());
         let target = home.and_then(|local| local.settings.target());
         target.is_some_and(|target| target.dyndns().is_none()) || self.dyndns_hosts().contains(host)
+    }
+
+    /// Whether a host is in one of the zones that a `dns` listener serves.
+    pub(crate) fn is_in_served_zone(&self, host: &str) -> bool {
+        parse_name(host).is_ok_and(|name| self.domains.values().any(|local| local.apex().zone_of(&name)))
+    }
+
+    /// The `p` tag of a domain's DMARC record.
+    pub(crate) fn dmarc_policy_of(&self, domain: &Domain) -> &str {
+        let keeps_senders = self
+            .domains
+            .get(domain)
+            .is_some_and(|local| local.settings.keeps_senders);
+        match &self.dmarc_policy {
+            _ if self.split.contains(domain) => "none",
+            Some(policy) => policy,
+            None if keeps_senders => "none",
+            None => "quarantine",
+        }
     }
 
     /// Whether any domain can exist in the public DNS.

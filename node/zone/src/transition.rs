@@ -1,6 +1,6 @@
-//! The SPF and DMARC records while another server still has a part of a domain's mail.
+//! The SPF and DMARC records of a domain that is in use elsewhere: at its old server, a shop or a newsletter service.
 //!
-//! The cluster's own records would disown that server. So the published senders stay, and so does the published policy.
+//! The cluster's own records would disown those. So the published senders stay, and so does the published policy.
 //! Once the cluster serves the zone, nobody publishes them any more. So they are stored before it is delegated.
 
 use std::collections::BTreeMap;
@@ -15,10 +15,10 @@ use state::records::Scope;
 use tokio::time::{Instant, timeout};
 
 use crate::Zones;
-use crate::check::{Checker, host_of};
+use crate::check::{Checker, host_of, strictness};
 use crate::plan::plan;
 use crate::record::{Entry, Role, plain, text};
-use crate::stored::{PreviousRecords, Snapshot};
+use crate::stored::{PreviousRecords, Snapshot, ZoneSettings};
 use crate::workers::{INTERVAL, current};
 
 /// For all lookups. `domain dns` must also work where DNS does not.
@@ -33,23 +33,55 @@ const LOOKUP_RETRY: Duration = Duration::from_secs(60);
 const LOOKUPS_MAX: usize = 64;
 /// The text of all stored records of a domain.
 const STORED_BYTES_MAX: usize = 4096;
-/// How long they stay after a move, for the way back. Later the old addresses may be somebody else's.
+/// How long the old MX hosts stay after a move, for the way back. Later their addresses may be somebody else's.
 const KEPT_DAYS: u32 = 30;
 
+/// What the cluster knows about a domain's other senders, before it looks at DNS.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Stage {
+    /// Another server has a part of its mail.
+    Split,
+    /// The cluster's updates keep the published senders.
+    Merged,
+    Unknown,
+}
+
+impl Stage {
+    pub(crate) fn of(snapshot: &Snapshot, domain: &Domain) -> Self {
+        let settings = snapshot.domains.get(domain).map(|local| &local.settings);
+        let is_updated = |settings: &ZoneSettings| settings.target().is_some_and(|target| target.dyndns().is_none());
+        if snapshot.split.contains(domain) {
+            Self::Split
+        } else if settings.is_some_and(|settings| settings.keeps_senders && is_updated(settings)) {
+            Self::Merged
+        } else {
+            Self::Unknown
+        }
+    }
+}
+
 impl PreviousRecords {
-    /// Changes the generated SPF and DMARC records, except those that are published as they are.
-    pub(crate) fn keep_in(&self, entries: &mut [Entry]) {
+    /// Changes the generated SPF and DMARC records, except those that are published as they are. `is_moving`: another
+    /// server still has mail of the domain.
+    pub(crate) fn keep_in(&self, entries: &mut [Entry], is_moving: bool) {
         for entry in entries.iter_mut().filter(|entry| !entry.is_own) {
+            let is_published = self.spf == [entry.value.clone()];
             let (value, why) = match (entry.role, self.dmarc.as_slice()) {
-                (Role::Spf, _) if entry.purpose == SPF_PURPOSE && self.spf == [entry.value.clone()] => continue,
+                (Role::Spf, _) if is_published && (entry.purpose == SPF_PURPOSE || !is_moving) => continue,
+                (Role::Spf, _) if self.is_empty() && !is_moving => continue,
                 (Role::Spf, _) => (merge_spf(&entry.value, &self.spf, &self.hosts), SPF_PURPOSE),
-                (Role::Dmarc, [only]) => (only.clone(), DMARC_PURPOSE),
-                (Role::Dmarc, _) => (entry.value.replace("p=quarantine", "p=none"), DMARC_PURPOSE),
+                (Role::Dmarc, [only]) if is_moving => (only.clone(), MOVING_DMARC_PURPOSE),
+                (Role::Dmarc, [only]) if asks_more(only, &entry.value) => (only.clone(), DMARC_PURPOSE),
+                (Role::Dmarc, _) if is_moving => (without_policy(&entry.value), MOVING_DMARC_PURPOSE),
                 _ => continue,
             };
             if let Ok(changed) = Entry::parse(&plain(&entry.name), RecordType::TXT, &value, entry.ttl, entry.role) {
                 let purpose = why.to_owned();
-                *entry = Entry { purpose, ..changed };
+                *entry = Entry {
+                    purpose,
+                    has_private_sender: Some(entry.has_private_address()),
+                    ..changed
+                };
             }
         }
     }
@@ -77,7 +109,7 @@ impl PreviousRecords {
                 *self = Self { day: today, ..found };
             }
             None if is_split && !self.is_empty() => self.day = today,
-            None if today.saturating_sub(self.day) > KEPT_DAYS => *self = Self::default(),
+            None if today.saturating_sub(self.day) > KEPT_DAYS => self.hosts.clear(),
             None => {}
         }
     }
@@ -152,6 +184,8 @@ async fn store(
     );
     let mut stored = zones.directory().load::<PreviousRecords>(&scope, "").await?;
     let before = stored.value.clone();
+    let is_kept = snapshot.has_one_plan;
+    let found = found.map(|found| PreviousRecords { is_kept, ..found });
     stored.value.update(found, snapshot.split.contains(domain), today);
     if stored.value != before {
         zones.directory().save(&scope, stored).await?;
@@ -160,9 +194,9 @@ async fn store(
 }
 
 impl Checker<'_> {
-    /// The wanted records, changed if the domain's MX is foreign or its delivery `is_split`.
-    pub(crate) async fn adapted(&self, is_split: bool) -> Vec<Entry> {
-        let adapted = timeout(TIMEOUT, self.adapt(is_split)).await;
+    /// The wanted records, changed to keep the senders and the policy that DNS has now.
+    pub(crate) async fn adapted(&self, stage: Stage) -> Vec<Entry> {
+        let adapted = timeout(TIMEOUT, self.adapt(stage)).await;
         adapted.ok().and_then(Result::ok).unwrap_or_else(|| {
             let mut entries = self.wanted.to_vec();
             for entry in entries
@@ -175,13 +209,21 @@ impl Checker<'_> {
         })
     }
 
-    async fn adapt(&self, is_split: bool) -> Result<Vec<Entry>, String> {
-        let (mut entries, hosts) = (self.wanted.to_vec(), self.foreign_hosts().await?);
-        if hosts.is_empty() && !is_split {
-            return Ok(entries);
+    async fn adapt(&self, stage: Stage) -> Result<Vec<Entry>, String> {
+        let mut published = self.published(self.foreign_hosts().await?).await?;
+        let is_moving = stage == Stage::Split || !published.hosts.is_empty();
+        if !is_moving && stage == Stage::Unknown && self.has_mx().await? {
+            // Addresses in a copied record may be the cluster's earlier ones, or those of the old server.
+            published.spf = published.spf.iter().filter_map(|record| services_of(record)).collect();
         }
-        self.published(hosts).await?.keep_in(&mut entries);
+
+        let mut entries = self.wanted.to_vec();
+        published.keep_in(&mut entries, is_moving);
         Ok(entries)
+    }
+
+    async fn has_mx(&self) -> Result<bool, String> {
+        Ok(!self.texts(Role::Mx).await?.is_empty())
     }
 
     async fn published(&self, hosts: Vec<String>) -> Result<PreviousRecords, String> {
@@ -189,7 +231,7 @@ impl Checker<'_> {
             spf: self.texts(Role::Spf).await?,
             dmarc: self.texts(Role::Dmarc).await?,
             hosts,
-            day: 0,
+            ..PreviousRecords::default()
         })
     }
 
@@ -242,8 +284,46 @@ impl Checker<'_> {
     }
 }
 
-const SPF_PURPOSE: &str = "SPF: the cluster and the present senders, as another server still has mail of the domain.";
-const DMARC_PURPOSE: &str = "DMARC: no stricter than now, as the other server's mail may fail it until the move ends.";
+const SPF_PURPOSE: &str = "SPF: the cluster, and the other senders that the domain has now.";
+const DMARC_PURPOSE: &str = "DMARC: the policy that the domain has now.";
+const MOVING_DMARC_PURPOSE: &str =
+    "DMARC: no stricter than now, as the other server's mail may fail it until the move ends.";
+
+/// Whether replacing a DMARC record with ours would lower its policy, or only end its reports.
+fn asks_more(published: &str, ours: &str) -> bool {
+    let loses_reports = published.contains("rua=") && !ours.contains("rua=");
+    strictness(published) > strictness(ours) || (strictness(published) == strictness(ours) && loses_reports)
+}
+
+fn without_policy(dmarc: &str) -> String {
+    dmarc.replace("p=quarantine", "p=none").replace("p=reject", "p=none")
+}
+
+/// An SPF record without its addresses and hosts; `None` if it names no other domain's record.
+fn services_of(spf: &str) -> Option<String> {
+    let is_kind = |term: &str, kinds: &[&str]| {
+        let term = term.trim_start_matches(['+', '-', '~', '?']).to_ascii_lowercase();
+        kinds.iter().any(|kind| term.starts_with(kind))
+    };
+    let is_service = |term: &str| is_kind(term, &["include:", "exists:", "redirect="]);
+    let kept = Vec::from_iter(
+        spf.split_whitespace()
+            .filter(|term| is_service(term) || is_kind(term, &["all"])),
+    );
+    kept.iter()
+        .any(|term| is_service(term))
+        .then(|| format!("v=spf1 mx {}", kept.join(" ")))
+}
+
+/// An SPF record without the addresses and hosts that the cluster has put there and no longer has.
+pub(crate) fn without_former_senders(spf: &str, former: &[&str], present: &str) -> String {
+    let has = |record: &str, term: &str| record.split_whitespace().any(|own| own == term);
+    let is_former = |term: &&str| {
+        let is_host = ["ip4:", "ip6:", "a:"].iter().any(|kind| term.starts_with(kind));
+        is_host && former.iter().any(|record| has(record, term)) && !has(present, term)
+    };
+    Vec::from_iter(spf.split_whitespace().filter(|term| !is_former(term))).join(" ")
+}
 
 /// Our senders, then the published ones with their ending. `mx` will stop meaning the old `hosts`, so they are named.
 fn merge_spf(ours: &str, published: &[String], hosts: &[String]) -> String {
@@ -292,7 +372,9 @@ mod tests {
             has_smart_host: false,
             wanted: &wanted,
         };
-        let mut entries = checker.adapted(is_split).await;
+        let mut entries = checker
+            .adapted(if is_split { Stage::Split } else { Stage::Unknown })
+            .await;
         entries.retain(|entry| matches!(entry.role, Role::Spf | Role::Dmarc));
         Vec::from_iter(entries.into_iter().map(|entry| entry.value)).join(" | ")
     }
@@ -337,7 +419,8 @@ mod tests {
         );
         for (is_split, day, is_kept) in [(true, 200, true), (false, 230, true), (false, 231, false)] {
             previous.update(None, is_split, day);
-            assert_eq!(!previous.is_empty(), is_kept, "{day}");
+            assert_eq!(!previous.hosts.is_empty(), is_kept, "{day}");
+            assert_eq!(previous.spf, ["v=spf1 mx include:b.test -all"]);
         }
     }
 
@@ -345,7 +428,23 @@ mod tests {
     async fn the_present_senders_and_policy_stay_until_the_move_ends() {
         let (old, new) = ("a.test MX 10 old.b.test", "a.test MX 10 mail.a.test");
         let merged = "a.test TXT v=spf1 ip4:192.0.2.1 a:old.b.test mx -all";
-        let cases: [(&[&str], bool, &str); 6] = [
+        let shop = "a.test TXT v=spf1 ip4:192.0.2.9 include:shop.test -all";
+        let cases: [(&[&str], bool, &str); 9] = [
+            (
+                &[new, shop],
+                false,
+                "mx include:shop.test -all | v=DMARC1; p=quarantine",
+            ),
+            (
+                &[shop],
+                false,
+                "ip4:192.0.2.9 include:shop.test -all | v=DMARC1; p=quarantine",
+            ),
+            (
+                &[new, "_dmarc.a.test TXT v=DMARC1; p=reject"],
+                false,
+                "mx ~all | v=DMARC1; p=reject",
+            ),
             (&[old], false, "a:old.b.test ?all | v=DMARC1; p=none"),
             (
                 &[old, "a.test TXT v=spf1 mx -all"],

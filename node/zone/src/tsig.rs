@@ -97,6 +97,7 @@ pub(crate) struct Session<'a> {
     stream: BoxStream,
     signer: TSigner,
     zone: Name,
+    pub(crate) is_on_internet: bool,
 }
 
 impl<'a> Session<'a> {
@@ -131,6 +132,7 @@ impl<'a> Session<'a> {
                         stream,
                         signer,
                         zone,
+                        is_on_internet: outbound::is_public(*address),
                     });
                 }
                 Ok(Err(error)) => failure = format!("cannot connect over TCP: {error}"),

@@ -3,6 +3,7 @@
 //! The server's records are read and compared first, so that any node can take over, and so that records which someone
 //! else put there can stay.
 
+mod senders;
 mod sent;
 mod session;
 mod worker;
@@ -59,19 +60,29 @@ pub(crate) fn check_addresses(domain: &Domain, view: &View) -> Result<(), String
 fn check_public(view: &View) -> Result<(), String> {
     match view.is_public() {
         true => Ok(()),
-        false => Err(
-            "the cluster knows no public IPv4 address of its own: set `listen.public` on its nodes, \
-             or `dns.address_lookup` if the address is dynamic"
-                .to_owned(),
-        ),
+        false => Err(NO_PUBLIC_ADDRESS.to_owned()),
     }
 }
+
+/// Refuses to send a private address to a server on the Internet, even for a test domain.
+fn check_privacy(session: &Session<'_>, entries: &[Entry]) -> Result<(), UpdateError> {
+    let is_outside = matches!(session, Session::Server(session) if session.is_on_internet);
+    match is_outside && entries.iter().any(Entry::has_private_address) {
+        true => Err(UpdateError::Stopped(NO_PUBLIC_ADDRESS.to_owned())),
+        false => Ok(()),
+    }
+}
+
+const NO_PUBLIC_ADDRESS: &str = "the cluster knows no public IPv4 address of its own: set `listen.public` on its \
+    nodes, or `dns.address_lookup` if the address is dynamic";
 
 /// How a server's zone differs from the records that a domain needs.
 struct Difference {
     /// The update message; empty if nothing differs.
     changes: Vec<Record>,
-    /// The same for the administrator.
+    /// The records that it is made from.
+    entries: Vec<Entry>,
+    /// The changes for the administrator.
     plan: UpdatePlan,
     /// The cluster's records on the server after the update.
     published: BTreeSet<DnsRecord>,
@@ -87,6 +98,7 @@ pub(crate) async fn preview(
     entries: &[Entry],
 ) -> Result<UpdatePlan, UpdateError> {
     let mut session = Session::open(zones, target, &mut Vec::new()).await?;
+    check_privacy(&session, entries)?;
     // An empty update changes nothing.
     session.update(Vec::new(), &[]).await?;
     let mut plan = compare(zones, &mut session, domain, &target.zone()?, entries)
@@ -110,6 +122,7 @@ async fn synchronise(
     zone: &Name,
     entries: &[Entry],
 ) -> Result<(), UpdateError> {
+    check_privacy(&session, entries)?;
     let difference = compare(zones, &mut session, (domain, local), zone, entries).await?;
     if !difference.changes.is_empty() {
         // An update that fails may have been made in part. Its records must not pass for someone else's later.
@@ -117,7 +130,7 @@ async fn synchronise(
             let all = difference.published.union(&difference.stored).cloned();
             zones.shared().unsaved.entry(domain.clone()).or_default().extend(all);
         }
-        if session.update(difference.changes, entries).await? {
+        if session.update(difference.changes, &difference.entries).await? {
             tracing::info!(%domain, "DNS records updated");
         }
     }
@@ -143,9 +156,38 @@ async fn compare(
     let stored = stored.map(|stored| stored.value).unwrap_or_default();
     let mut ours = stored.records.clone();
     ours.extend(zones.shared().unsaved.get(domain).cloned().unwrap_or_default());
+
+    let mut merged = entries.to_vec();
+    let own_spf = entries.iter().find(|entry| senders::is_generated_spf(entry));
+    let own_spf = own_spf.filter(|entry| local.settings.keeps_senders && zone.zone_of(&entry.name));
+    if let Some(spf) = own_spf {
+        let mut found = session.query(&spf.name, RecordType::TXT).await?;
+        found.extend(session.query(&spf.name, RecordType::MX).await?);
+        let replaced = senders::merge(&mut merged, &found, &ours);
+        ours.extend(replaced.into_iter().filter(|_| local.error.is_none()));
+    }
+
+    let mut difference = compare_merged(session, local, zone, &merged, &ours).await?;
+    if let Some((own, sent)) = own_spf.zip(merged.iter().find(|entry| senders::is_generated_spf(entry)))
+        && difference.published.remove(&listed(&sent.record()))
+    {
+        difference.published.insert(listed(&own.record()));
+    }
+    difference.stored = stored.records;
+    Ok(difference)
+}
+
+/// `ours` are the records that may be deleted.
+async fn compare_merged(
+    session: &mut Session<'_>,
+    local: &LocalDomain,
+    zone: &Name,
+    entries: &[Entry],
+    ours: &BTreeSet<DnsRecord>,
+) -> Result<Difference, String> {
     let sub_zone = Some(local.apex()).filter(|apex| *apex != local.name);
     let belongs = |name: &Name| zone.zone_of(name) && !sub_zone.as_ref().is_some_and(|apex| apex.zone_of(name));
-    let served_elsewhere = other_dav_servers(session, entries, &ours, &belongs).await?;
+    let served_elsewhere = other_dav_servers(session, entries, ours, &belongs).await?;
     let gives_way = |entry: &Entry| entry.role == Role::Dav && served_elsewhere.contains(&entry.name);
     let mut plan = UpdatePlan::default();
     let mut sets: BTreeMap<(Name, RecordType), Vec<&Entry>> = BTreeMap::new();
@@ -191,7 +233,7 @@ async fn compare(
             _ if wanted.is_empty() && exclusive.contains(&(name.clone(), *kind)) => {
                 (found.iter().map(deletion).collect(), Vec::new())
             }
-            _ => changes(wanted, &found, &ours),
+            _ => changes(wanted, &found, ours),
         };
         if add.len() < wanted.len() {
             plan.notes.push(format!(
@@ -216,8 +258,9 @@ async fn compare(
     Ok(Difference {
         changes: if is_changed { deletions } else { Vec::new() },
         plan,
+        entries: entries.to_vec(),
         published,
-        stored: stored.records,
+        stored: BTreeSet::new(),
     })
 }
 

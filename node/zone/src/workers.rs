@@ -22,8 +22,10 @@ use crate::addresses::{NodeAddresses, View};
 use crate::authority::{Catalog, Key};
 use crate::check::Checker;
 use crate::plan::{Plan, plan};
+use crate::public_view::PublicView;
 use crate::stored::{ParentServers, Published, Snapshot, ZoneSettings};
-use crate::{Shared, Zones, glue, peers, probe, rollover, tlsa, update};
+use crate::transition::Stage;
+use crate::{Shared, Zones, glue, office, peers, probe, rollover, tlsa, update};
 
 /// Between two passes.
 pub(crate) const INTERVAL: Duration = Duration::from_secs(2);
@@ -84,9 +86,10 @@ pub(crate) async fn follow(zones: Arc<Zones>) {
                     tracing::info!(addresses = ?view.mail(), "the addresses in DNS answers changed");
                 }
                 let plan = Arc::new(plan(&snapshot, &view));
-                let catalog = outdated
-                    .as_ref()
-                    .map(|apexes| Arc::new(Catalog::new(&snapshot, &plan, now).withholding(apexes)));
+                let catalog = outdated.as_ref().map(|apexes| {
+                    let catalog = Catalog::new(&snapshot, &plan, now).withholding(apexes);
+                    Arc::new(catalog.with_office_names(office::names_of_node(&zones, &snapshot, &view)))
+                });
                 zones.shared().catalog = catalog;
                 built = Some((Arc::clone(&snapshot), view, plan, now));
             }
@@ -211,7 +214,11 @@ pub(crate) async fn find_parent_servers(zones: Arc<Zones>) {
 }
 
 async fn store_parent_servers(zones: &Zones, snapshot: &Snapshot) -> Option<()> {
-    let servers = probe::parent_servers(zones, snapshot).await?;
+    let mut servers = probe::parent_servers(zones.dns.as_ref(), snapshot).await?;
+    if servers != snapshot.parent_servers {
+        // A captive portal's address would pass every probe.
+        servers = probe::parent_servers(zones.proving_dns.as_ref(), snapshot).await?;
+    }
     zones
         .cluster
         .uplinks
@@ -403,13 +410,13 @@ pub(crate) async fn check(
         return Vec::new();
     };
     let checker = Checker {
-        dns: zones.dns.as_ref(),
+        dns: &PublicView::of(zones, view),
         names,
         view,
         has_smart_host: snapshot.relayed.contains(domain),
         wanted,
     };
-    let wanted = &checker.adapted(snapshot.split.contains(domain)).await;
+    let wanted = &checker.adapted(Stage::of(snapshot, domain)).await;
     let checker = Checker { wanted, ..checker };
     let local = snapshot.domains.get(domain);
     let (mut findings, pins, glue) = join3(checker.run(), tlsa::compare(zones, snapshot, &checker, domain), async {

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use crate::Violation;
 use crate::history::Token;
-use crate::schedule::{Fault, Link};
+use crate::schedule::{Fault, Link, Trouble};
 use crate::time::Time;
 
 /// The bound at a node that reaches a healthy majority.
@@ -47,18 +47,31 @@ pub fn bounds(nodes: &[u64], faults: &[Fault]) -> BTreeMap<u64, Duration> {
 /// The healthy nodes that have a working line or reach a healthy node with one, each with its bound for outbound mail.
 #[must_use]
 pub fn outbound_bounds(nodes: &[u64], faults: &[Fault], lines_of: impl Fn(u64) -> Vec<u64>) -> BTreeMap<u64, Duration> {
-    let works = |line: &u64| {
-        !faults
-            .iter()
-            .any(|fault| matches!(fault, Fault::LineCut { out, into } if out.contains(line) || into.contains(line)))
+    let harms = |fault: &Fault, line: &u64| match fault {
+        Fault::LineCut { out, into } => out.contains(line) || into.contains(line),
+        Fault::LineTrouble { line: troubled, .. } => troubled == line,
+        _ => false,
     };
+    let works = |line: &u64| !faults.iter().any(|fault| harms(fault, line));
+    let least = faults.iter().map(outbound_bound).fold(OUTBOUND, Duration::max);
     let healthy = bounds(nodes, faults);
     let gateways = || healthy.keys().filter(|node| lines_of(**node).iter().any(works));
     healthy
         .iter()
         .filter(|(node, _)| gateways().any(|gateway| are_connected(faults, **node, *gateway)))
-        .map(|(node, bound)| (*node, OUTBOUND.max(*bound)))
+        .map(|(node, bound)| (*node, least.max(*bound)))
         .collect()
+}
+
+fn outbound_bound(fault: &Fault) -> Duration {
+    let Fault::LineTrouble { trouble, .. } = fault else {
+        return OUTBOUND;
+    };
+    Duration::from_secs(match trouble {
+        Trouble::WrongAnswers | Trouble::Denials | Trouble::Portal => 30,
+        Trouble::SmallMtu | Trouble::Mute => 90,
+        Trouble::Loss | Trouble::Flapping => 120,
+    })
 }
 
 fn are_connected(faults: &[Fault], one: u64, other: u64) -> bool {

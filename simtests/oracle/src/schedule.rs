@@ -44,7 +44,7 @@ use std::time::Duration;
 use crate::time::Time;
 
 pub use ambush::{Ambush, Blow, Stage, Victim};
-pub use fault::{Change, DiskOp, During, Fault, FaultKind, Link, Links, Moment, Stored};
+pub use fault::{Change, DiskOp, During, Fault, FaultKind, Link, Links, Moment, Stored, Trouble};
 pub use shrink::{Shrunk, shrink};
 pub use text::ParseError;
 

@@ -6,7 +6,7 @@ use blobstore::BlobConfig;
 use cluster::environment::{Intervals, Tuning};
 use core_types::limits::RELAY_END_OF_DATA_TIMEOUT;
 use oracle::rng::Rng;
-use oracle::schedule::Schedule;
+use oracle::schedule::{FaultKind, Schedule};
 
 use super::INLINE_BYTES;
 
@@ -18,6 +18,8 @@ pub(crate) const COLLECT: Duration = Duration::from_secs(10);
 /// How long mail to another domain may be tried. The last ten minutes of it belong to the server's answer; the rest is short, since all of
 /// it has to be waited for where a node tried it that never comes back.
 const RELAY_ATTEMPT: Duration = Duration::from_secs(RELAY_END_OF_DATA_TIMEOUT.as_secs() + 60);
+/// The same where an attempt may have to wait for a stall, and then take another line.
+const RELAY_ATTEMPT_WITH_STALLS: Duration = Duration::from_secs(RELAY_END_OF_DATA_TIMEOUT.as_secs() + 180);
 
 /// Shorter than some of the outages, so that both happen: a node that starts alone goes on, and one that does not.
 const ALONE_IF_BEHIND: Duration = Duration::from_secs(12);
@@ -69,6 +71,10 @@ pub fn tuning(schedule: &Schedule) -> Tuning {
         schedule.knob(name, usual).max(least)
     };
     let count = |knob| usize::try_from(value(knob)).unwrap_or(usize::MAX);
+    let has_stalls = schedule
+        .events
+        .iter()
+        .any(|event| event.fault.kind() == FaultKind::LineTrouble);
     Tuning {
         log_segment_bytes: value(LOG_SEGMENT_KIB) * 1024,
         blobs: BlobConfig {
@@ -92,7 +98,11 @@ pub fn tuning(schedule: &Schedule) -> Tuning {
             scrub: Duration::from_secs(60),
             collect: COLLECT,
             prune: Duration::from_millis(value(PRUNE_MS)),
-            relay_attempt: RELAY_ATTEMPT,
+            relay_attempt: if has_stalls {
+                RELAY_ATTEMPT_WITH_STALLS
+            } else {
+                RELAY_ATTEMPT
+            },
             alone_if_behind: ALONE_IF_BEHIND,
         },
     }

@@ -199,9 +199,14 @@ impl Run {
         let is_cut = |fault: &Fault| matches!(fault, Fault::FailoverFlap { .. });
         probes.set_line_down(self.active_faults().iter().any(is_cut));
         let outbound = outbound_bounds(&self.plan.schedule.nodes, faults, |node| self.lines_to_outside(node));
-        let outside = self.outside.clone();
+        let has_trouble = faults.iter().any(|fault| matches!(fault, Fault::LineTrouble { .. }));
+        let (outside, size) = (self.outside.clone(), if has_trouble { 20_000 } else { 100 });
         self.run_job(sim, prober, async move {
-            let (local, outbound) = join(probes.run(&bounds, round), probes.run_outbound(&outbound, &outside)).await;
+            let (local, outbound) = join(
+                probes.run(&bounds, round),
+                probes.run_outbound(&outbound, size, &outside),
+            )
+            .await;
             local.and(outbound)
         })
     }

@@ -16,6 +16,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use core_types::limits::{RELAY_END_OF_DATA_TIMEOUT, RELAY_OPEN_TIME_MIN, RELAY_RECIPIENTS_MAX, RELAY_REPLY_TIMEOUT};
+use outbound::Interruption;
 use smtp_proto::client;
 use smtp_proto::{Notify, OriginalRecipient, Ret, ReversePath};
 use tokio::time::Instant;
@@ -27,7 +28,7 @@ use crate::client::RelayClient;
 use crate::idle::Key;
 use crate::outgoing::Outgoing;
 use crate::servers::{Resolved, Server};
-use crate::session::{Session, Times, Withheld};
+use crate::session::{Broken, Closed, Session, Times, Withheld};
 use crate::{Envelope, Outcome, Recipient, Status, Task};
 
 /// See the module.
@@ -101,8 +102,18 @@ impl Attempt<'_> {
                     others: servers_behind + addresses_behind,
                     follows_delivery: delivered.is_some(),
                 };
-                if let Err(outcome) = self.hand_to(&target, progress).await {
+                let has_stalled = |outcome: &Outcome| outcome.interruption() == Some(Interruption::Stalled);
+                let mut handed = self.hand_to(&target, progress).await;
+                if !self.task.has_further_try && handed.as_ref().is_err_and(has_stalled) {
+                    handed = self.hand_to(&target, progress).await;
+                }
+                if let Err(outcome) = handed {
+                    // If the line is at fault, each further server would stall too.
+                    let needs_other_line = self.task.has_further_try && has_stalled(&outcome);
                     progress.fail_all(&outcome.from(&remote));
+                    if needs_other_line {
+                        return;
+                    }
                 }
                 delivered = delivered.or_else(|| progress.has_sent().then(Instant::now));
             }
@@ -157,7 +168,16 @@ impl Attempt<'_> {
                 lacks_tls: session.lacks_offered_tls(),
                 lacks_login: session.skipped_login(),
                 is_dual_stack: self.client.settings.ipv4 && self.client.settings.ipv6,
+                failure: match &transacted.closed {
+                    Some(Closed::Broken(Broken::Io(reason))) if Interruption::in_text(reason).is_some() => Some(reason),
+                    _ => None,
+                },
             };
+            let has_stalled = speaker.failure.and_then(Interruption::in_text) == Some(Interruption::Stalled);
+            if has_stalled {
+                self.client.idle.discard(&key);
+            }
+
             let before = open.len();
             let verdicts = open.into_iter().zip(transacted.verdicts);
             open = verdicts
@@ -169,7 +189,7 @@ impl Attempt<'_> {
                 None if is_stuck => return Err(Outcome::later(Status(4, 5, 0), "the server decides nothing")),
                 None => kept = Some(session),
                 // A connection that was kept may have been closed meanwhile, which says nothing of the server.
-                Some(_) if is_used && is_stuck => {}
+                Some(_) if is_used && is_stuck && !has_stalled => {}
                 Some(_) if open.is_empty() => return Ok(()),
                 Some(closed) => return Err(self.closed(server, closed)),
             }

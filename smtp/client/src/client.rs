@@ -152,10 +152,23 @@ impl RelayClient {
     /// # Errors
     /// What went wrong last.
     pub fn probe<'a>(&'a self, domain: &'a Domain) -> BoxFuture<'a, Result<String, String>> {
-        self.probe_route(domain, &Route::Mx)
+        self.probe_route(domain, &Route::Mx, false)
     }
 
-    fn probe_route<'a>(&'a self, domain: &'a Domain, route: &'a Route) -> BoxFuture<'a, Result<String, String>> {
+    /// The same for any route, with a command that fills a packet. No mail is sent.
+    ///
+    /// # Errors
+    /// What went wrong last.
+    pub fn test_path<'a>(&'a self, domain: &'a Domain, route: &'a Route) -> BoxFuture<'a, Result<String, String>> {
+        self.probe_route(domain, route, true)
+    }
+
+    fn probe_route<'a>(
+        &'a self,
+        domain: &'a Domain,
+        route: &'a Route,
+        fills_packet: bool,
+    ) -> BoxFuture<'a, Result<String, String>> {
         Box::pin(async move {
             let finder = self.finder();
             let servers = finder.servers(domain, route, false).await;
@@ -166,6 +179,12 @@ impl RelayClient {
                 for address in resolved.addresses.into_iter().take(left) {
                     let remote = format!("{} [{}]:{}", server.host, address.ip(), address.port());
                     failure = match tokio::time::timeout(RELAY_CONNECT_TIMEOUT, self.outbound.connect(address)).await {
+                        Ok(Ok(stream)) if fills_packet => {
+                            let sent = crate::path_test::run(&self.tls, server, stream).await;
+                            return sent
+                                .map(|()| remote.clone())
+                                .map_err(|error| format!("{remote}: {error}"));
+                        }
                         Ok(Ok(_)) => return Ok(remote),
                         Ok(Err(error)) => format!("{remote}: {error}"),
                         Err(_) => format!("{remote}: no answer within {RELAY_CONNECT_TIMEOUT:?}"),
@@ -204,7 +223,7 @@ impl Relay for RelayClient {
     }
 
     async fn can_connect(&self, domain: &Domain, route: &Route) -> bool {
-        self.probe_route(domain, route).await.is_ok()
+        self.probe_route(domain, route, false).await.is_ok()
     }
 }
 

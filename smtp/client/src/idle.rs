@@ -56,6 +56,11 @@ impl Idle {
         }
     }
 
+    /// Closes all of one kind, because another has stalled.
+    pub(crate) fn discard(&self, key: &Key) {
+        self.0.lock().sessions.retain(|(kept, _), _| kept != key);
+    }
+
     /// Keeps it for a while, or says goodbye.
     pub(crate) fn keep(&self, key: Key, session: Session) {
         let mut state = self.0.lock();

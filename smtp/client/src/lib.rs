@@ -10,6 +10,7 @@ mod idle;
 mod mx;
 mod outcome;
 mod outgoing;
+mod path_test;
 pub mod policy;
 mod servers;
 mod session;

@@ -30,6 +30,13 @@ impl Outcome {
         self.fate == Fate::Later && self.is_unreached && matches!(self.status, Status(4, 4, 1 | 3 | 4))
     }
 
+    /// How the connection failed, if that may be its uplink's fault.
+    #[must_use]
+    pub fn interruption(&self) -> Option<outbound::Interruption> {
+        let is_reply = self.reply.starts_with(|c: char| c.is_ascii_digit());
+        outbound::Interruption::in_text(&self.reply).filter(|_| self.fate == Fate::Later && !is_reply)
+    }
+
     /// Given up, for a reason on this side.
     pub(crate) fn never(status: Status, text: impl Into<String>) -> Self {
         Self::new(Fate::Never, status, text.into())

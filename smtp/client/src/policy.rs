@@ -164,6 +164,13 @@ impl FailureKind {
     }
 }
 
+impl Failure {
+    /// Whether DNS has not answered. That may be our own line's fault, and is no failure of the domain's DNSSEC.
+    pub(crate) fn is_dns_silence(&self) -> bool {
+        self.kind == FailureKind::DnssecInvalid && self.detail.contains(dns::NO_ANSWER)
+    }
+}
+
 impl fmt::Display for Failure {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(formatter, "{} ({})", self.detail, self.kind.as_str())
@@ -225,6 +232,7 @@ impl Policies {
             return None;
         }
         let policy = match discovery.dane(domain, host).await {
+            Err(failure) if failure.is_dns_silence() && !rules.enforces_policies => return None,
             Err(failure) => Policy::DaneUnknown(failure),
             Ok(Some(dane)) if dane.authenticates() => Policy::Dane(dane),
             // Unusable TLSA records demand TLS with any certificate (RFC 7672 2.2), and MTA-STS may demand more.

@@ -206,7 +206,7 @@ fn no_such_domain(domain: &Domain) -> Outcome {
     Outcome::never(Status(5, 1, 2), text)
 }
 
-fn no_answer(name: &str, why: &str) -> Outcome {
+pub(crate) fn no_answer(name: &str, why: &str) -> Outcome {
     Outcome::unreached(Status(4, 4, 3), format!("{NO_DNS} for {name}: {why}"))
 }
 

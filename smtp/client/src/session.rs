@@ -77,6 +77,16 @@ pub(crate) enum Broken {
     Io(String),
 }
 
+impl From<TlsError> for Broken {
+    fn from(error: TlsError) -> Self {
+        match error {
+            // Our own line is no reason to send in clear text, nor to report the server's TLS.
+            TlsError::Handshake(error) if error.kind() == io::ErrorKind::NetworkDown => Self::Io(error.to_string()),
+            error => Self::Handshake(error),
+        }
+    }
+}
+
 /// Why a message does not leave though the server would take it.
 #[derive(Debug)]
 pub(crate) enum Withheld {
@@ -396,7 +406,7 @@ impl Session {
                 self.handle(Input::TlsDone);
             }
             Err(error) => {
-                self.broken = Some(Broken::Handshake(error));
+                self.broken = Some(error.into());
                 self.handle(Input::Disconnected);
             }
         }

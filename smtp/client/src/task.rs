@@ -23,6 +23,8 @@ pub struct Task<'a> {
     pub permission: &'a dyn Permission,
     /// When everything must be over.
     pub deadline: Instant,
+    /// Whether the caller repeats it over another line after a stall. If not, the server gets a second, patient try.
+    pub has_further_try: bool,
 }
 
 /// The envelope of a message that is relayed.

@@ -146,6 +146,7 @@ impl Transfer<'_> {
             body: &self.message,
             permission,
             deadline: self.deadline,
+            has_further_try: false,
         };
         let (status, reason) = match timeout_at(self.deadline, self.relay.hand_over(task)).await {
             Ok(outcomes) if outcomes.len() == envelope.recipients.len() => return outcomes,

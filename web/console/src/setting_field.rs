@@ -36,6 +36,7 @@ pub(crate) fn shown(cx: &Cx, setting: &Definition, value: &str) -> String {
 pub(crate) fn unset(cx: &Cx, setting: &Definition) -> String {
     match setting.default {
         Unset::Initial(_) | Unset::InitiallyOn => cx.t("common.off"),
+        Unset::InitialWord { otherwise, .. } => shown(cx, setting, otherwise),
         Unset::InitiallyOff(text) => translated(cx, "setting_default", setting, text.to_owned()),
         other => {
             let english = shown(cx, setting, &other.to_string().replace('`', ""));
@@ -47,6 +48,10 @@ pub(crate) fn unset(cx: &Cx, setting: &Definition) -> String {
 /// What [`entered`] returns for an input that was not touched.
 pub(crate) fn initial(setting: &Definition, stored: Option<&str>) -> String {
     let has_default = setting.initial().is_none();
+    let stored = match setting.default {
+        Unset::InitialWord { otherwise, .. } => stored.or(Some(otherwise)),
+        _ => stored,
+    };
     match (setting.value, stored) {
         _ if setting.secret => String::new(),
         (ValueType::Seconds { .. }, Some(text)) => text.parse().map_or_else(|_| text.to_owned(), with_unit),

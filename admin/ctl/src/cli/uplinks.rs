@@ -72,6 +72,9 @@ pub struct NewUplink {
     /// A resolver of this line, or `none`. May be repeated (default: the router, if it answers queries).
     #[arg(long, value_name = "ADDRESS")]
     pub dns: Vec<String>,
+    /// A free address in the line's LAN that one running node holds. Let the router forward to it.
+    #[arg(long, value_name = "IP")]
+    pub floating: Option<std::net::Ipv4Addr>,
     /// Use the line only while no unmetered one works.
     #[arg(long)]
     pub metered: bool,

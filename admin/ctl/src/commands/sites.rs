@@ -142,7 +142,7 @@ impl Session {
             output::json(&tested)?;
         } else {
             let rows: Vec<_> = tested.iter().map(row).collect();
-            let none = "no uplink has a host name: outbound mail follows each node's system routing";
+            let none = "no uplinks are configured: outbound mail follows each node's system routing";
             output::table(&["NODE", "UPLINK", "HOST NAME", "MAIL IN", "MAIL OUT"], &rows, none);
         }
         let is_closed = |one: &api::UplinkTested| one.inbound.as_ref().is_some_and(|inbound| !inbound.open);

@@ -7,7 +7,9 @@ use std::sync::{Arc, OnceLock};
 
 use hickory_proto::dnssec::rdata::DNSSECRData;
 use hickory_proto::rr::{Name, RData, Record};
-use tokio::sync::Semaphore;
+use tokio::sync::{Notify, Semaphore};
+
+use crate::NO_ANSWER;
 
 /// An NSEC3 proof with more iterations is bogus (RFC 9276 3.2 and appendix A). One with fewer is validated.
 ///
@@ -24,24 +26,35 @@ struct Spent {
     queries: Semaphore,
     /// Describes the first zone that had too many iterations.
     excess: OnceLock<String>,
+    unanswered: Notify,
 }
 
 tokio::task_local! {
     static SPENT: Arc<Spent>;
 }
 
-/// Drops a validation that exceeds the limit. If its queries failed instead, hickory could cache valid keys as bogus.
+/// Drops a validation that exceeds the limit or is given up. If its queries failed instead, hickory could cache valid
+/// keys as bogus.
 pub(super) async fn limit<T>(validation: impl Future<Output = T>) -> Result<T, String> {
     let spent = Arc::new(Spent {
         queries: Semaphore::new(0),
         excess: OnceLock::new(),
+        unanswered: Notify::new(),
     });
     tokio::select! {
         biased;
         _ = spent.queries.acquire_many(QUERIES_MAX + 1) => {
             Err(format!("DNSSEC validation takes more than {QUERIES_MAX} queries"))
         }
+        () = spent.unanswered.notified() => Err(format!("{NO_ANSWER} from the name server")),
         result = SPENT.scope(Arc::clone(&spent), validation) => Ok(result),
+    }
+}
+
+/// Ends the validation that is being polled, because a query has got no answer. It returns only outside a validation.
+pub(super) async fn give_up() {
+    if SPENT.try_with(|spent| spent.unanswered.notify_one()).is_ok() {
+        std::future::pending::<()>().await;
     }
 }
 

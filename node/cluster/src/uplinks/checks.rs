@@ -49,6 +49,8 @@ pub fn checks(cluster: &Cluster) -> BoxFuture<'_, Vec<Check>> {
         let is_known = keeps_open(cluster) || gateways.len() > 1;
         let has_other_entrance = is_reached || cluster.uplinks.edges().iter().any(|edge| edge.is_connected);
         let mut checks = of_probes(&gateways, cluster.uplinks.is_offline(), has_other_entrance);
+        checks.extend(of_qualities(&gateways));
+        checks.extend(of_forwarding(cluster).await);
         for edge in cluster
             .uplinks
             .edges()
@@ -76,6 +78,14 @@ pub fn checks(cluster: &Cluster) -> BoxFuture<'_, Vec<Check>> {
             }));
         }
         for uplink in flapping(peers.iter().flat_map(|peer| &peer.paths)) {
+            let mut weaknesses = cluster
+                .uplinks
+                .get(&uplink)
+                .into_iter()
+                .flat_map(|line| line.weaknesses());
+            if weaknesses.any(|weakness| weakness == uplink::Weakness::Flapping) {
+                continue;
+            }
             checks.push(HealthCode::UplinkFlapping.check(format!(
                 "uplink {uplink} is flapping: it fails and recovers repeatedly."
             )));
@@ -157,6 +167,73 @@ fn of_probes(gateways: &[Gateway], is_offline: bool, has_other_entrance: bool) -
              accepts connections, and no edge is connected.",
             left.name
         )));
+    }
+    checks
+}
+
+/// The uplinks that are not down, and still cannot be relied on.
+fn of_qualities(gateways: &[Gateway]) -> Vec<Check> {
+    let mut checks = Vec::new();
+    for Gateway { node, probed, .. } in gateways {
+        for UplinkState { name, quality, .. } in probed.iter().filter(|state| !state.is_drained) {
+            for (code, text) in &quality.warnings {
+                let Some(code) = HealthCode::ALL.iter().find(|known| known.entry().code == code) else {
+                    continue;
+                };
+                checks.push(match name.as_str() {
+                    "" => code
+                        .check(format!("the Internet line of node {node} {text}."))
+                        .about_node(node.0),
+                    _ => code
+                        .check(format!("uplink {name} of node {node} {text}."))
+                        .about(format!("uplink/{name}")),
+                });
+            }
+        }
+    }
+    checks
+}
+
+/// The lines whose routers may forward to a gateway that is down.
+async fn of_forwarding(cluster: &Cluster) -> Vec<Check> {
+    let rows = cluster.store.directory().query(|reader| reader.uplinks()).await;
+    let mut missing = rows.unwrap_or_default();
+    missing.retain(|row| {
+        let is_neighbour = row.node != cluster.identity.node() && !cluster.members.is_remote(row.node);
+        is_neighbour && !cluster.transport.is_reachable(row.node)
+    });
+
+    let (config, mut checks) = (&cluster.config, Vec::new());
+    for uplink in config.uplinks.iter().filter(|uplink| uplink.floating.is_none()) {
+        let (name, source) = (&uplink.name, uplink.listen.ip());
+        let is_forwarded = uplink.hostname.is_some() || uplink.advertised.is_some();
+        let is_in_its_lan = |address| {
+            cluster
+                .network
+                .is_system_route(address, source, uplink.device.as_deref())
+        };
+        let has_floating = config.listen.floating.map(IpAddr::V4).is_some_and(is_in_its_lan);
+        let gateway = missing
+            .iter()
+            .find(|row| row.uplinks.iter().any(|other| other.name == *name));
+
+        if let Some(row) = gateway.filter(|_| is_forwarded && !has_floating && !uplink.metered)
+            && cluster
+                .network
+                .router(source, uplink.device.as_deref())
+                .is_some_and(|router| !outbound::is_public(router))
+        {
+            let message = format!(
+                "node {} is down, and uplink {name} has no floating address: if its router forwards to that node, no \
+                 mail comes in over it.",
+                row.node
+            );
+            checks.push(
+                HealthCode::InboundUncertain
+                    .check(message)
+                    .about(format!("uplink/{name}")),
+            );
+        }
     }
     checks
 }

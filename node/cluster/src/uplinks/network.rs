@@ -11,7 +11,7 @@ use core_types::BoxFuture;
 use futures_util::future::select_ok;
 use relay::{Dns, Dnssec, Outbound};
 use transport::{Resolver, Socket};
-use uplink::{Scope, Sockets, Spec, TrafficCounter, Uplinks};
+use uplink::{Caution, Scope, Sockets, Spec, TrafficCounter, Uplinks};
 
 use crate::environment::{AnyListener, Network};
 
@@ -68,6 +68,10 @@ impl Sockets for Direct {
         self.0.is_on_link(address)
     }
 
+    fn router(&self, line: &Spec) -> Option<IpAddr> {
+        self.0.router(line.source?, line.device.as_deref())
+    }
+
     fn is_system_route(&self, line: &Spec, to: IpAddr) -> bool {
         line.source
             .is_none_or(|source| self.0.is_system_route(to, source, line.device.as_deref()))
@@ -111,7 +115,8 @@ impl Network for Failover {
     }
 
     fn dns(&self, servers: &[SocketAddr]) -> io::Result<Arc<dyn Dns>> {
-        self.validating_dns(servers, Dnssec::default())
+        self.uplinks
+            .dns(servers, &Dnssec::default(), Scope::ALL, Caution::Usual)
     }
 
     fn local_addresses(&self) -> Vec<IpAddr> {
@@ -119,7 +124,7 @@ impl Network for Failover {
     }
 
     fn validating_dns(&self, servers: &[SocketAddr], dnssec: Dnssec) -> io::Result<Arc<dyn Dns>> {
-        self.uplinks.dns(servers, &dnssec, Scope::ALL)
+        self.uplinks.dns(servers, &dnssec, Scope::ALL, Caution::Delivery)
     }
 
     fn uplink_dns(
@@ -145,6 +150,10 @@ impl Network for Failover {
         self.network.is_on_link(address)
     }
 
+    fn router(&self, source: IpAddr, device: Option<&str>) -> Option<IpAddr> {
+        self.network.router(source, device)
+    }
+
     fn tuning(&self) -> transport::Tuning {
         self.network.tuning()
     }
@@ -165,8 +174,7 @@ impl Resolver for HostResolver {
         let Some((dns, (host, port))) = standby.zip(host_port.rsplit_once(':')) else {
             return system.await;
         };
-        let standby: BoxFuture<'_, _> = Box::pin(async move {
-            tokio::time::sleep(SYSTEM_HEAD_START).await;
+        let standby = async move {
             let port = port.parse().map_err(io::Error::other)?;
             match dns.addresses(host).await.unwrap_or_default().known.as_slice() {
                 [] => Err(io::Error::new(
@@ -175,6 +183,15 @@ impl Resolver for HostResolver {
                 )),
                 found => Ok(found.iter().map(|address| SocketAddr::new(*address, port)).collect()),
             }
+        };
+        // Ours leaves out a name server that lies, and the system's does not.
+        if self.uplinks.has_false_dns() && host.trim_matches(['[', ']']).parse::<IpAddr>().is_err() {
+            return standby.await;
+        }
+
+        let standby: BoxFuture<'_, _> = Box::pin(async move {
+            tokio::time::sleep(SYSTEM_HEAD_START).await;
+            standby.await
         });
         Ok(select_ok([system, standby]).await?.0)
     }

@@ -3,10 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use admin_types::HealthCode;
 use core_types::{BoxFuture, NodeId};
 use serde::{Deserialize, Serialize};
 use transport::{Class, Handler, Protocol, Refused, RequestError, ServiceId};
-use uplink::State;
+use uplink::{State, Uplink, Weakness};
 
 use crate::Cluster;
 
@@ -28,6 +29,57 @@ pub struct UplinkState {
     pub(super) accepts_connections: bool,
     pub(super) sent_bytes: u64,
     pub(super) received_bytes: u64,
+    /// It travels beside the state, which older versions read.
+    #[serde(skip)]
+    pub quality: Quality,
+}
+
+/// How well an uplink works that is not down.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Quality {
+    /// Whether the other uplinks of its cost come first.
+    pub is_weak: bool,
+    /// Each health code, with the end of a sentence about the uplink.
+    pub warnings: Vec<(String, String)>,
+}
+
+impl Quality {
+    /// That of an uplink of this node.
+    #[must_use]
+    pub fn of(uplink: &Uplink) -> Self {
+        let warning = |weakness| {
+            let (code, text) = match weakness {
+                Weakness::Flapping => (
+                    HealthCode::UplinkFlapping,
+                    "is flapping: it fails and recovers repeatedly".to_owned(),
+                ),
+                Weakness::Lossy(percent) => (
+                    HealthCode::UplinkLossy,
+                    format!("loses packets: {percent} % of its probes had to be repeated"),
+                ),
+                Weakness::Stalls(text) => (HealthCode::UplinkStalls, text),
+                Weakness::FalseDns(server) => (
+                    HealthCode::UplinkDnsFalse,
+                    format!("gets false answers from the name server {server}"),
+                ),
+                Weakness::DeadSpare(problem) => (
+                    HealthCode::UplinkDown,
+                    format!("is a spare, and has failed its test: {problem}"),
+                ),
+            };
+            (code.entry().code.to_owned(), text)
+        };
+        Self {
+            is_weak: uplink.is_weak(),
+            warnings: uplink.weaknesses().into_iter().map(warning).collect(),
+        }
+    }
+
+    /// The text of its warning with this code.
+    pub(super) fn warning(&self, code: HealthCode) -> Option<&String> {
+        let found = self.warnings.iter().find(|(own, _)| own == code.entry().code);
+        found.map(|(_, text)| text)
+    }
 }
 
 impl UplinkState {
@@ -44,7 +96,18 @@ pub fn states(cluster: &Cluster, node: NodeId) -> BoxFuture<'_, Option<Vec<Uplin
         if node == cluster.identity.node() {
             return Some(own(cluster));
         }
-        match StateProtocol::call(cluster.transport.as_ref(), node, Class::Store, &(), TIMEOUT).await {
+        let rpc = cluster.transport.as_ref();
+        match QualityProtocol::call(rpc, node, Class::Store, &(), TIMEOUT).await {
+            Ok(all) => {
+                return Some(Vec::from_iter(
+                    all.into_iter().map(|(state, quality)| UplinkState { quality, ..state }),
+                ));
+            }
+            Err(RequestError::Starting(_)) => {}
+            Err(_) => return None,
+        }
+
+        match StateProtocol::call(rpc, node, Class::Store, &(), TIMEOUT).await {
             Err(RequestError::Starting(_)) => Some(Vec::new()),
             result => result.ok(),
         }
@@ -64,6 +127,7 @@ pub(super) fn own(cluster: &Cluster) -> Vec<UplinkState> {
             accepts_connections: accepts_connections(cluster, &uplink.spec.name),
             sent_bytes,
             received_bytes,
+            quality: Quality::of(uplink),
         }
     });
     all.collect()
@@ -82,6 +146,8 @@ fn accepts_connections(cluster: &Cluster, name: &str) -> bool {
 pub(super) fn register(cluster: &Arc<Cluster>) {
     let service = Arc::new(StateService(Arc::clone(cluster)));
     cluster.transport.register(StateProtocol::SERVICE, service);
+    let service = Arc::new(QualityService(Arc::clone(cluster)));
+    cluster.transport.register(QualityProtocol::SERVICE, service);
 }
 
 struct StateProtocol;
@@ -102,6 +168,26 @@ impl Handler<StateProtocol> for StateService {
 }
 
 transport::impl_service!(StateService, StateProtocol);
+
+struct QualityProtocol;
+
+impl Protocol for QualityProtocol {
+    type Request = ();
+    type Response = Vec<(UplinkState, Quality)>;
+    const SERVICE: ServiceId = ServiceId(82);
+    const VERSION: u8 = 1;
+}
+
+struct QualityService(Arc<Cluster>);
+
+impl Handler<QualityProtocol> for QualityService {
+    async fn handle(&self, _: NodeId, (): ()) -> Result<Vec<(UplinkState, Quality)>, Refused> {
+        let all = own(&self.0).into_iter();
+        Ok(all.map(|state| (state.clone(), state.quality)).collect())
+    }
+}
+
+transport::impl_service!(QualityService, QualityProtocol);
 
 const TIMEOUT: Duration = Duration::from_secs(2);
 

@@ -36,6 +36,18 @@ impl Route {
     fn is_down(&self) -> bool {
         self.uplink.as_ref().is_some_and(|uplink| uplink.state() == State::Down)
     }
+
+    fn is_weak(&self) -> bool {
+        self.uplink.as_ref().is_some_and(|uplink| uplink.is_weak())
+    }
+
+    fn through_neighbour(outbound: Arc<dyn Outbound>) -> Self {
+        Self {
+            line: Line::Neighbour,
+            uplink: None,
+            outbound,
+        }
+    }
 }
 
 /// A QUIC connection to the edge. Dropping it closes the connection, although streams refer to it.
@@ -64,14 +76,10 @@ impl Client {
             uplink: Some(uplink),
         }));
         if routes.iter().all(Route::is_down) {
-            routes.insert(
-                0,
-                Route {
-                    line: Line::Neighbour,
-                    uplink: None,
-                    outbound: uplinks.outbound(),
-                },
-            );
+            routes.insert(0, Route::through_neighbour(uplinks.outbound()));
+        } else if uplinks.get("").is_some() && uplinks.has_gateways() {
+            // The default route may pass its probes, and still not lead to the edge.
+            routes.push(Route::through_neighbour(uplinks.outbound_by_gateways()));
         }
         routes
     }
@@ -92,13 +100,15 @@ impl Client {
         }
     }
 
-    /// Waits for a session on a cheaper line than `current`, or on any other once `current` is drained.
+    /// Waits for a session on a cheaper or sounder line than `current`, or on any other once `current` is drained.
     pub(super) async fn dial_better(&self, current: &Line) -> Session {
         let (mut changes, mut failures) = (self.host.uplinks().changes(), 0_u32);
         loop {
             let mut routes = self.routes();
             let is_in_service = routes.iter().any(|route| route.line == *current);
-            routes.retain(|route| !route.is_down() && (route.line.cost() < current.cost() || !is_in_service));
+            let is_weak = routes.iter().any(|route| route.line == *current && route.is_weak());
+            let is_better = |route: &Route| (route.line.cost(), route.is_weak()) < (current.cost(), is_weak);
+            routes.retain(|route| !route.is_down() && (is_better(route) || !is_in_service));
             if let Ok(session) = self.dial(routes, Purpose::Move, failures).await {
                 return session;
             }

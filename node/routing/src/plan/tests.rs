@@ -41,7 +41,7 @@ fn plan(host: &Host, dsl: &str, floating: Option<&str>) -> Plan {
     let uplinks = format!("[{{ name = 'fibre', listen = '10.0.0.5:1' }}, {{ name = 'dsl', {dsl} }}]");
     let text = format!("data_dir = '/x'\nuplink = {uplinks}\n[listen]");
     let config = config::Config::parse(&text, "c".as_ref(), std::iter::empty()).unwrap();
-    Plan::new(host, &config.uplinks, floating.map(ip), 100..110)
+    Plan::new(host, &config.uplinks, floating.map(ip).as_slice(), 100..110)
 }
 
 /// Makes the changes, checks that none are left, and returns their commands.

@@ -112,6 +112,7 @@ fn describe(host: &Host, line: &NewUplink) -> Result<Uplink, Failure> {
             .map(|text| trim(text).trim_end_matches('.').to_owned()),
         gateway: line.gateway,
         dns: resolvers.map(resolver).collect::<Result<_, _>>()?,
+        floating: line.floating,
     })
 }
 
@@ -140,8 +141,18 @@ async fn add(
         if line.dns.is_empty() {
             repeated.dns.clone_from(&old.dns);
         }
+        repeated.floating = repeated.floating.or(old.floating);
         if repeated == *old {
             return Ok(());
+        }
+        if repeated
+            == (Uplink {
+                floating: repeated.floating,
+                ..old.clone()
+            })
+        {
+            check_floating(host, &repeated)?;
+            return draft.set(index, Some(repeated));
         }
         if old.name != MAIN || !is_same_line(old) || host.line(old) != host.line(&uplink) {
             let text = match old.name == name {
@@ -157,6 +168,7 @@ async fn add(
         uplink.hostname = uplink.hostname.or_else(|| old.hostname.clone());
         uplink.advertised = uplink.advertised.or_else(|| old.advertised.clone());
     }
+    check_floating(host, &uplink)?;
     let port = choose_port(config, uplink.listen.ip(), old, line, all)?;
     uplink.listen.set_port(port);
     let router = find_router(host, &uplink).await?;
@@ -169,6 +181,20 @@ async fn add(
         }
     }
     draft.set(index, Some(uplink))
+}
+
+/// A line that is not connected now cannot be checked.
+fn check_floating(host: &Host, uplink: &Uplink) -> Result<(), Failure> {
+    let (Some(floating), Some(line)) = (uplink.floating.map(IpAddr::V4), host.line(uplink)) else {
+        return Ok(());
+    };
+    if host.is_in_lan_of(uplink, floating) && floating != line.address && Some(floating) != line.gateway {
+        return Ok(());
+    }
+    Err(usage(format!(
+        "--floating {floating}: expected a free address in the subnet of {}",
+        line.address
+    )))
 }
 
 /// `old` is the uplink that this one replaces. The ports that the lines in `all` ask for are left to them.

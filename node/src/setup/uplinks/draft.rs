@@ -80,7 +80,7 @@ impl Draft {
 
 pub(super) fn render(uplink: &Uplink) -> String {
     let resolvers = Vec::from_iter(uplink.dns.iter().map(ToString::to_string));
-    let keys: [(&str, Option<toml::Value>); 8] = [
+    let keys: [(&str, Option<toml::Value>); 9] = [
         ("name", Some(uplink.name.as_str().into())),
         ("listen", Some(uplink.listen.to_string().into())),
         ("device", uplink.device.as_deref().map(Into::into)),
@@ -88,6 +88,7 @@ pub(super) fn render(uplink: &Uplink) -> String {
         ("dns", (!resolvers.is_empty()).then(|| resolvers.into())),
         ("hostname", uplink.hostname.as_deref().map(Into::into)),
         ("advertised", uplink.advertised.as_deref().map(Into::into)),
+        ("floating", uplink.floating.map(|address| address.to_string().into())),
         ("metered", uplink.metered.then(|| true.into())),
     ];
     let lines = keys

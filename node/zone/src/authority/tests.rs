@@ -51,7 +51,7 @@ fn ask(catalog: &Catalog, question: &str, wants_dnssec: bool) -> String {
     for record in response.all_sections() {
         if let RData::DNSSEC(DNSSECRData::RRSIG(signature)) = &record.data {
             let signer = &signature.input().signer_name;
-            let key = &catalog.0[signer].keys[0].public;
+            let key = &catalog.zones[signer].keys[0].public;
             key.verify_rrsig(&record.name, DNSClass::IN, signature, response.all_sections())
                 .unwrap();
             text += &format!(" [{}]", plain(signer));
@@ -130,7 +130,7 @@ fn each_side_of_a_zone_cut_answers_for_its_own_records() {
 #[test]
 fn the_nsec_chain_is_closed_and_skips_glue() {
     let catalog = catalog();
-    let zone = &catalog.0[&name("a.test")];
+    let zone = &catalog.zones[&name("a.test")];
     let (mut owner, mut chain) = (zone.apex.clone(), Vec::new());
     while chain.is_empty() || owner != zone.apex {
         let data = &zone.set(&owner, RecordType::NSEC).unwrap().records[0].data;
@@ -142,4 +142,73 @@ fn the_nsec_chain_is_closed_and_skips_glue() {
     }
     assert_eq!(chain, ["child", "loop", "mail", "other", "*.wild", "www", "a.test"]);
     assert_eq!(zone.set(&name("mail.a.test"), RecordType::A).unwrap().records.len(), 2);
+}
+
+#[test]
+fn the_internet_gets_no_private_address_and_the_office_a_signed_lan_address() {
+    let mut snapshot = snapshot(&["a.test"]);
+    let local = snapshot.domains.get_mut(&domain("a.test")).unwrap();
+    local.settings.key = Some(Key::generate().unwrap());
+    let answer = |published: &str, audience, question: &str, kind| {
+        let plan = crate::plan::plan(&snapshot, &crate::testing::view(published));
+        let catalog = Catalog::new(&snapshot, &plan, 1_000_000_000).with_office_names([name("mail.a.test")].into());
+        let mut response = Message::response(1, OpCode::Query);
+        catalog.answer(&name(question), kind, true, &mut response);
+        catalog.adapt(audience, true, &mut response);
+
+        let key = &catalog.zones[&name("a.test")].keys[0].public;
+        let mut addresses = Vec::new();
+        for record in &response.answers {
+            if let RData::DNSSEC(DNSSECRData::RRSIG(signature)) = &record.data {
+                key.verify_rrsig(&record.name, DNSClass::IN, signature, response.answers.iter())
+                    .unwrap();
+                addresses.push("signed".to_owned());
+            }
+            addresses.extend(record.data.ip_addr().map(|address| address.to_string()));
+        }
+        format!("{:?} {}", response.response_code, addresses.join(" "))
+    };
+
+    let (office, a) = (Audience::Office([10, 0, 0, 9].into()), RecordType::A);
+    for (published, audience, question, kind, expected) in [
+        (
+            "192.0.2.1",
+            Audience::Internet,
+            "mail.a.test",
+            a,
+            "NoError 192.0.2.1 signed",
+        ),
+        ("192.0.2.1", office, "mail.a.test", a, "NoError 10.0.0.9 signed"),
+        (
+            "192.0.2.1",
+            office,
+            "autoconfig.a.test",
+            a,
+            "NoError signed 10.0.0.9 signed",
+        ),
+        ("192.0.2.1", office, "ns1.a.test", a, "NoError 192.0.2.1 signed"),
+        (
+            "10.0.0.1",
+            Audience::Private,
+            "mail.a.test",
+            a,
+            "NoError 10.0.0.1 signed",
+        ),
+        ("10.0.0.1", Audience::Internet, "mail.a.test", a, "ServFail "),
+        ("10.0.0.1", Audience::Internet, "autoconfig.a.test", a, "ServFail "),
+        ("10.0.0.1", Audience::Internet, "a.test", RecordType::TXT, "ServFail "),
+        (
+            "10.0.0.1",
+            Audience::Internet,
+            "a.test",
+            RecordType::MX,
+            "NoError signed",
+        ),
+    ] {
+        assert_eq!(
+            answer(published, audience, question, kind),
+            expected,
+            "{audience:?} {question}"
+        );
+    }
 }

@@ -22,7 +22,7 @@ impl Zones {
         domain: &Domain,
         request: api::UpdateServer,
     ) -> Result<api::UpdatePlan, AdminError> {
-        let (snapshot, view) = self.current(domain).await?;
+        let (snapshot, view) = self.before_updates(domain).await?;
         let zone = zone_of(local(&snapshot, domain)?, request.zone.as_deref())?;
         let target = Target::Server(UpdateServer::parse(&request.server, zone, &request.key).map_err(usage)?);
         let changes = self.preview(&snapshot, &view, domain, &target).await?;
@@ -37,20 +37,17 @@ impl Zones {
         domain: &Domain,
         request: api::DnsProvider,
     ) -> Result<api::UpdatePlan, AdminError> {
-        let groups = self.cluster.store.groups();
-        let level = groups
-            .check_level(GroupId::DIRECTORY, feature_level::DNS_PROVIDERS)
-            .await;
-        if let Some(refusal) = level.map_err(|error| AdminError::new(Kind::TryAgain, error.to_string()))? {
-            return Err(refusal.into());
-        }
+        self.check_level(feature_level::DNS_PROVIDERS).await?;
         if !request.dry_run {
             // Dynamic DNS is updated before the login is stored.
             self.directory().confirm().await?;
         }
-        let (snapshot, view) = self.current(domain).await?;
+        let (snapshot, view) = self.before_updates(domain).await?;
         let local = local(&snapshot, domain)?;
         let mut provider = Provider::parse(&request, zone_of(local, request.zone.as_deref())?).map_err(usage)?;
+        if provider.has_query() {
+            self.check_level(feature_level::DNS_PLAN).await?;
+        }
         provider.revision = local
             .settings
             .provider_revision
@@ -86,10 +83,33 @@ impl Zones {
         Ok(changes)
     }
 
+    async fn check_level(&self, level: u32) -> Result<(), AdminError> {
+        let checked = self.cluster.store.groups().check_level(GroupId::DIRECTORY, level).await;
+        match checked.map_err(|error| AdminError::new(Kind::TryAgain, error.to_string()))? {
+            Some(refusal) => Err(refusal.into()),
+            None => Ok(()),
+        }
+    }
+
+    /// The directory as it will be once the domain has a target.
+    async fn before_updates(&self, domain: &Domain) -> Result<(Snapshot, View), AdminError> {
+        let (mut snapshot, view) = self.current(domain).await?;
+        if let Some(local) = snapshot.domains.get_mut(domain) {
+            local.settings.begin_updates(snapshot.has_one_plan);
+        }
+        Ok((snapshot, view))
+    }
+
     /// Returns whether the domain had a target before.
     pub(super) async fn save_target(&self, domain: &Domain, target: Option<Target>) -> Result<bool, AdminError> {
         let (_, mut stored) = self.load::<ZoneSettings>(domain).await?;
         let (had_target, settings) = (stored.value.target().is_some(), &mut stored.value);
+        if target.is_some() {
+            let level = self
+                .directory()
+                .query(|reader| reader.has_level(feature_level::DNS_PLAN));
+            settings.begin_updates(level.await?);
+        }
         (settings.update, settings.provider) = match target {
             Some(Target::Server(server)) => (Some(server), None),
             Some(Target::Provider(provider)) => {

@@ -211,3 +211,28 @@ fn an_edge_is_the_first_mx_and_an_address_of_the_client_name() {
         ["v=spf1 ip4:192.0.2.1 ip4:192.0.2.2 mx ~all"]
     );
 }
+
+#[test]
+fn dmarc_starts_without_a_policy_unless_an_older_release_has_published_one() {
+    let policy = |setting: Option<&str>, keeps_senders| {
+        let mut snapshot = snapshot(&["a.test"]);
+        snapshot.dmarc_policy = setting.map(str::to_owned);
+        snapshot
+            .domains
+            .get_mut(&domain("a.test"))
+            .unwrap()
+            .settings
+            .keeps_senders = keeps_senders;
+        values(
+            &plan(&snapshot, &view("192.0.2.1")),
+            "a.test",
+            "_dmarc.a.test",
+            RecordType::TXT,
+        )
+        .concat()
+    };
+    assert_eq!(policy(Some("none"), false), "v=DMARC1; p=none");
+    assert_eq!(policy(Some("reject"), true), "v=DMARC1; p=reject");
+    assert_eq!(policy(None, true), "v=DMARC1; p=none");
+    assert_eq!(policy(None, false), "v=DMARC1; p=quarantine");
+}

@@ -34,6 +34,8 @@ struct PageInfo {
 #[derive(Deserialize)]
 struct Zone {
     id: String,
+    #[serde(default)]
+    status: String,
 }
 
 #[derive(Deserialize)]
@@ -64,10 +66,7 @@ impl Cloudflare {
 impl Api for Cloudflare {
     async fn list(&mut self, zone: &mut Listing) -> Result<(), UpdateError> {
         let zones: Page<Zone> = self.http.get(&format!("/zones?name={}", plain(&zone.apex))).await?;
-        self.path = format!(
-            "/zones/{}/dns_records",
-            zones.result.first().ok_or(UpdateError::NoZone)?.id
-        );
+        self.path = format!("/zones/{}/dns_records", serving_zone(&zones.result)?.id);
         for number in 1.. {
             let page: Page<Record> = self
                 .http
@@ -137,6 +136,21 @@ impl Api for Cloudflare {
     }
 }
 
+/// A token for several accounts also sees the zones that a domain has left, or is about to move to.
+fn serving_zone(zones: &[Zone]) -> Result<&Zone, UpdateError> {
+    let best = zones
+        .iter()
+        .min_by_key(|zone| (zone.status != "active", zone.status == "moved"));
+    match best.ok_or(UpdateError::NoZone)? {
+        zone if zone.status == "moved" => Err(
+            "the domain has moved away from this zone, so nobody would see its records"
+                .to_owned()
+                .into(),
+        ),
+        zone => Ok(zone),
+    }
+}
+
 fn record(change: &Change, ttl: u32, value: &str) -> Map<String, Value> {
     let kind = change.kind.to_string();
     let undotted = value
@@ -169,5 +183,26 @@ fn fields(kind: &str) -> &'static [&'static str] {
         "SSHFP" => &["algorithm", "type", "fingerprint"],
         "HTTPS" => &["priority", "target", "value"],
         _ => &["content"],
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_zone_that_serves_the_domain_is_updated() {
+        let chosen = |states: &[&str]| {
+            let zone = |status: &&str| Zone {
+                id: (*status).to_owned(),
+                status: (*status).to_owned(),
+            };
+            serving_zone(&Vec::from_iter(states.iter().map(zone)))
+                .ok()
+                .map(|zone| zone.id.clone())
+        };
+        assert_eq!(chosen(&["moved", "pending", "active"]).as_deref(), Some("active"));
+        assert_eq!(chosen(&["moved", "pending"]).as_deref(), Some("pending"));
+        assert_eq!(chosen(&["moved"]), None);
     }
 }

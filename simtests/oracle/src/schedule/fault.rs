@@ -62,6 +62,25 @@ impl Stored {
 }
 
 words! {
+    /// What is wrong with a line that is not dead.
+    Trouble:
+    /// Every name has the address of the ISP's notice page.
+    WrongAnswers "wrong_answers",
+    /// No name exists.
+    Denials "denials",
+    /// DNS passes, and a captive portal takes every connection.
+    Portal "portal",
+    /// Full-size packets are lost.
+    SmallMtu "small_mtu",
+    /// A connection carries a few kilobytes, and then nothing.
+    Mute "mute",
+    /// A quarter of the packets is lost.
+    Loss "loss",
+    /// The line is dead for the first half of every 40 seconds.
+    Flapping "flapping",
+}
+
+words! {
     /// The disk calls that fail.
     DiskOp:
     /// Reads.
@@ -434,6 +453,13 @@ pub enum Fault {
     },
     /// A fault waits for a stage of a recovery, until the event ends.
     Ambush(Ambush),
+    /// A line lies or half works, on the way to the resolver and the outside server.
+    LineTrouble {
+        /// Which.
+        line: u64,
+        /// How.
+        trouble: Trouble,
+    },
 }
 
 macro_rules! kinds {
@@ -504,6 +530,7 @@ kinds! {
     MachineLost "machine_lost",
     EmptyVolume "empty_volume",
     Ambush "ambush",
+    LineTrouble "line_trouble",
 }
 
 impl FaultKind {
@@ -523,6 +550,7 @@ impl FaultKind {
                 | Self::MachineLost
                 | Self::EmptyVolume
                 | Self::Ambush
+                | Self::LineTrouble
         )
     }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
-use super::fault::{Change, DiskOp, During, Fault, FaultKind, Links, Moment, Stored};
+use super::fault::{Change, DiskOp, During, Fault, FaultKind, Links, Moment, Stored, Trouble};
 use super::{Ambush, Blow, ClientPlan, ClientRole, Event, Schedule, Stage, Victim};
 use crate::time::Time;
 
@@ -206,6 +206,9 @@ fn fields(fault: &Fault) -> Vec<(&'static str, String)> {
         ],
         Fault::OutsideCut { nodes } => vec![("nodes", list(nodes))],
         Fault::LineCut { out, into } => vec![("out", list(out)), ("into", list(into))],
+        Fault::LineTrouble { line, trouble } => {
+            vec![("line", line.to_string()), ("trouble", trouble.name().to_owned())]
+        }
         Fault::AddressChange { lines } => vec![("lines", list(lines))],
         Fault::DiskLow { node, free_mib } => vec![node_of(node), ("free_mib", free_mib.to_string())],
         Fault::LoneBoot { node, others } => vec![node_of(node), ("others", list(others))],
@@ -305,6 +308,10 @@ fn fault(kind: FaultKind, fields: &Fields<'_>) -> Result<Fault, String> {
             user: fields.number("user")?,
             group: fields.number("group")?,
             stop: fields.number("stop")?,
+        },
+        FaultKind::LineTrouble => Fault::LineTrouble {
+            line: fields.number("line")?,
+            trouble: named(Trouble::ALL, Trouble::name, fields.text("trouble")?)?,
         },
         FaultKind::AddressChange => Fault::AddressChange {
             lines: fields.numbers("lines")?,

@@ -168,6 +168,8 @@ mod tests {
             assert!(!bounds(&schedule.nodes, &faults).is_empty(), "{schedule}");
             assert_eq!(Schedule::parse(&schedule.to_string()), Ok(schedule));
         }
+        let lines = (0..100).flat_map(|seed| super::super::lines::schedule(seed, 15).events);
+        kinds.extend(lines.map(|event| event.fault.kind()));
         let recoveries = (0..100).flat_map(|seed| super::super::recoveries::schedule(seed, 60).events);
         kinds.extend(recoveries.map(|event| event.fault.kind()));
         assert!(

@@ -19,21 +19,26 @@ use crate::workload::submit::submission_header;
 use crate::workload::{PASSWORD, SENDER, outcome_of};
 
 impl Probes {
-    /// Sends a message through each of these nodes at once, and fails if one misses its node's bound.
-    pub(crate) async fn run_outbound(&self, bounds: &BTreeMap<u64, Duration>, outside: &Outside) -> Result<(), String> {
+    /// Sends a message of so many bytes through each of these nodes at once, and fails if one misses its node's bound.
+    pub(crate) async fn run_outbound(
+        &self,
+        bounds: &BTreeMap<u64, Duration>,
+        size: usize,
+        outside: &Outside,
+    ) -> Result<(), String> {
         let hosts = &self.0.world.hosts;
         let probes = bounds
             .iter()
-            .map(|(node, bound)| self.probe_outbound(&hosts[*node as usize - 1], *bound, outside));
+            .map(|(node, bound)| self.probe_outbound(&hosts[*node as usize - 1], *bound, size, outside));
         join_all(probes).await.into_iter().collect()
     }
 
-    async fn probe_outbound(&self, host: &Host, bound: Duration, outside: &Outside) -> Result<(), String> {
+    async fn probe_outbound(&self, host: &Host, bound: Duration, size: usize, outside: &Outside) -> Result<(), String> {
         let (begin, name) = (Instant::now(), format!("outbound probe at {}", host.name()));
         let mut last = "no answer".to_owned();
         let attempts = async {
             let recipient = loop {
-                match self.submit(host, bound).await {
+                match self.submit(host, bound, size).await {
                     Ok(recipient) => break recipient,
                     Err(failure) => last = failure.to_string(),
                 }
@@ -54,13 +59,13 @@ impl Probes {
     }
 
     /// Returns the recipient of an accepted message. I20 judges it like any other at the end.
-    async fn submit(&self, host: &Host, bound: Duration) -> Answer<String> {
+    async fn submit(&self, host: &Host, bound: Duration, size: usize) -> Answer<String> {
         let mut smtp = Smtp::log_in(host.address(), SENDER, PASSWORD).await?;
         smtp.set_reply_timeout(bound);
         let token = self.0.log.borrow_mut().issue((0, Place::Nowhere));
         // A domain for each node, so that some attempts find an open connection from the round before.
         let recipient = format!("probe-{}@{}{DOMAINS}", token.0, host.name());
-        let message = [submission_header(token).into_bytes(), compose(token, 100)].concat();
+        let message = [submission_header(token).into_bytes(), compose(token, size)].concat();
         let book = &self.0.world.book;
         book.judge(|judge| judge.outbound.begin(Book::now(), &recipient, Some(token)));
         let replies = smtp.deliver(SENDER, std::slice::from_ref(&recipient), &message).await;

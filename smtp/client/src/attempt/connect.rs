@@ -73,9 +73,8 @@ impl Attempt<'_> {
         };
         if tls == Tls::Active {
             let secured = self.client.tls.connect(stream, &server.host, certificate).await;
-            stream = secured
-                .map_err(|error| Closed::Broken(Broken::Handshake(error)))?
-                .stream;
+            let secured = secured.inspect_err(|_| self.client.outbound.distrust(address));
+            stream = secured.map_err(|error| Closed::Broken(error.into()))?.stream;
         }
         let config = Config {
             hostname: self.client.hello.clone(),

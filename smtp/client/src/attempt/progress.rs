@@ -56,6 +56,8 @@ pub(super) struct Speaker<'a> {
     pub(super) lacks_login: bool,
     /// We send over both address families.
     pub(super) is_dual_stack: bool,
+    /// How the connection has failed, if it has.
+    pub(super) failure: Option<&'a str>,
 }
 
 impl Speaker<'_> {
@@ -186,10 +188,12 @@ impl Progress {
                 self.fail(index, &said(outcome));
                 return None;
             }
-            Verdict::Unknown => Outcome::later(
-                Status(4, 4, 2),
-                "the message was sent, but the server did not confirm it: it is sent again, and may arrive twice",
-            ),
+            Verdict::Unknown => {
+                let cause = speaker.failure.map(|text| format!(" ({text})")).unwrap_or_default();
+                let text =
+                    "the message was sent, but the server did not confirm it: it is sent again, and may arrive twice";
+                Outcome::later(Status(4, 4, 2), format!("{text}{cause}"))
+            }
         };
         self.decide(index, said(outcome));
         None

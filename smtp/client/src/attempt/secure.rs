@@ -6,7 +6,7 @@ use smtp_proto::client::{End, Stage};
 
 use super::Attempt;
 use crate::policy::{Failure, FailureKind, Rules, hold};
-use crate::servers::{Security, Server};
+use crate::servers::{Security, Server, no_answer};
 use crate::session::{Broken, Closed, Session};
 use crate::{Outcome, Status};
 
@@ -33,6 +33,7 @@ impl Attempt<'_> {
             server.security = Security::Encrypted;
         }
         match enforced.and_then(|check| check.failure_before_connecting(&server.host)) {
+            Some(failure) if failure.is_dns_silence() => Err(no_answer(&server.host, &failure.detail)),
             Some(failure) => self.conclude(server, None, Some(failure)).map(drop),
             None => Ok(()),
         }

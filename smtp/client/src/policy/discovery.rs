@@ -107,7 +107,8 @@ impl Direct {
 impl Discovery for Direct {
     async fn dane(&self, domain: &Domain, host: &str) -> Result<Option<Dane>, Failure> {
         let lookup = dane::lookup(self.https.dns.as_ref(), domain, host, self.smtp_port);
-        let late = |_| Err(FailureKind::DnssecInvalid.because(format!("no answer from DNS within {DANE_TIMEOUT:?}")));
+        let late =
+            |_| Err(FailureKind::DnssecInvalid.because(format!("{} from DNS within {DANE_TIMEOUT:?}", dns::NO_ANSWER)));
         timeout(DANE_TIMEOUT, lookup).await.unwrap_or_else(late)
     }
 

@@ -130,6 +130,7 @@ async fn hand_over(world: &World, text: &[u8], permission: bool, time: Duration)
         body: &Text(text.to_vec()),
         permission: &Allowed(permission),
         deadline: Instant::now() + time,
+        has_further_try: false,
     };
     world.client().hand_over(task).await.remove(0)
 }
@@ -260,6 +261,7 @@ async fn smtpout_convert() {
             body: &Text(text.clone().into_bytes()),
             permission: &Allowed(true),
             deadline: Instant::now() + RELAY_ATTEMPT_TIME,
+            has_further_try: false,
         };
         assert_eq!(world.client().hand_over(task).await[0].fate, SENT, "{extensions}");
         assert_eq!(world.told()[1], format!("MAIL FROM:<ann@us.example> SIZE={size}{body}"));

@@ -411,6 +411,7 @@ pub(crate) async fn send_by(client: &RelayClient, route: &Route, envelope: &Enve
         body: &Text(MESSAGE.to_vec()),
         permission: &Allowed(true),
         deadline: Instant::now() + Duration::from_secs(3600),
+        has_further_try: false,
     };
     let outcomes = client.hand_over(task).await;
     assert_eq!(outcomes.len(), envelope.recipients.len());

@@ -96,7 +96,8 @@ impl Flow {
 fn of_check(cx: &Cx, name: &'static str, checked: Option<&GoLive>, steps: &[StepName]) -> Flow {
     let found = || steps.iter().filter_map(|name| checked?.step(*name));
     // The status has the present state of the queue.
-    let mut failed = found().filter(|step| step.state == StepState::Failed && !step.is(Cause::QueueStuck));
+    let stops_mail = |step: &Step| !step.is(Cause::QueueStuck) && !step.is(Cause::OfficeOffline);
+    let mut failed = found().filter(|step| step.state == StepState::Failed && stops_mail(step));
     let is_about_spf = |step: &Step| step.is(Cause::SpfOmitsRelay) || step.is(Cause::SpfRelayUnknown);
     let failed = failed.find(|step| steps.contains(&StepName::Outbound) || !is_about_spf(step));
     let (state, step, time) = match (failed, found().next()) {

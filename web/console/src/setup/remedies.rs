@@ -44,6 +44,7 @@ pub(super) async fn of(cx: &Cx, result: &GoLive, step: &Step) -> Result<Html, Er
             },
         ],
         _ if step.state == StepState::Ok => Vec::new(),
+        StepName::Dns if step.is(Cause::OfficeOffline) => Vec::new(),
         StepName::Dns if step.is(Cause::NoPublicAddress) => public_address(cx),
         StepName::Dns if step.is(Cause::SpfRelayUnknown) => row![spf(cx, step)],
         StepName::Dns if step.is(Cause::SpfOmitsRelay) => row![
