@@ -31,6 +31,9 @@ use crate::{Scope, Uplinks};
 /// A question, for any name server.
 type Query<'a, T> = dyn Fn(Arc<dyn Dns>) -> BoxFuture<'a, Result<T, DnsError>> + Sync + 'a;
 
+/// An answer, with the place of its attempt in the plan.
+type PlacedAnswer<T> = (usize, Result<T, DnsError>);
+
 impl Uplinks {
     /// A resolver that asks the `configured` servers, or else the system's.
     ///
@@ -99,13 +102,12 @@ impl Resolver {
         }
     }
 
-    /// Each attempt gives its place and its answer.
     fn plan<'a: 'b, 'b, T: Content + 'a>(
         &'a self,
         caution: Caution,
         query: &'b Query<'a, T>,
         held: &'b Held<T>,
-    ) -> Vec<Attempt<'b, (usize, Result<T, DnsError>), DnsError>> {
+    ) -> Vec<Attempt<'b, PlacedAnswer<T>, DnsError>> {
         let mut choices = self.servers.choices(&self.uplinks);
         let usual_count = choices.len();
         if caution == Caution::Delivery && T::NEEDS_SECOND_OPINION {

@@ -170,7 +170,7 @@ impl Dns for Path {
     }
 
     async fn addresses(&self, _: &str) -> Result<Addresses, DnsError> {
-        Ok(vec![self.lie().await?.unwrap_or([192, 0, 2, 25].into())].into())
+        Ok(vec![self.lie().await?.unwrap_or_else(|| [192, 0, 2, 25].into())].into())
     }
 
     /// Each name has a record of its own, of any type.

@@ -48,11 +48,14 @@ pub(super) struct Servers {
     public: BTreeMap<String, Arc<NameServer>>,
     /// Each further server in the LAN.
     local: Vec<Arc<NameServer>>,
-    /// The uplinks' own servers, with their addresses.
-    of_lines: Mutex<BTreeMap<String, (Vec<SocketAddr>, Arc<NameServer>)>>,
+    /// By the uplink's name.
+    of_lines: Mutex<BTreeMap<String, LineServer>>,
     epoch: AtomicU64,
     turns: AtomicU64,
 }
+
+/// An uplink's own name server, with its addresses.
+type LineServer = (Vec<SocketAddr>, Arc<NameServer>);
 
 impl Servers {
     pub(super) fn new(uplinks: &Uplinks, configured: &[SocketAddr], dnssec: &Dnssec, scope: Scope) -> io::Result<Self> {
