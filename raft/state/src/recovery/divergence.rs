@@ -137,14 +137,15 @@ impl FirstChange {
             &Space::Message.range(&[&mailbox.0]),
             &mut |key, row: MessageRow| {
                 let there: Option<MessageRow> = store::load(other, key)?;
-                let other_modseq = match there.filter(|there| there.guid == row.guid) {
+                let changed = match there.filter(|there| there.guid == row.guid) {
                     Some(there) if there == row => return Ok(true),
-                    Some(there) => Some(there.modseq),
+                    Some(there) => Some(row.modseq.max(there.modseq)),
+                    // A UID never returns, so the message has left after the fork, whatever its MODSEQ is here.
                     None => left_other.get(&(row.uid, row.guid)).copied(),
                 };
 
-                match other_modseq {
-                    Some(other_modseq) => self.modseq = self.modseq.min(row.modseq.max(other_modseq)),
+                match changed {
+                    Some(changed) => self.modseq = self.modseq.min(changed),
                     // The other side never had the message under this UID, so it arrived after the fork.
                     None => {
                         self.uid = self.uid.min(row.uid);
