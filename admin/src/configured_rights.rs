@@ -5,11 +5,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use admin_api::configured::{ConfiguredRights, DIGEST_LENGTH};
+use admin_api::configured::{ConfiguredRights, DIGEST_LENGTH, RIGHT_DIGESTS_MAX};
 use admin_error::{AdminError, Kind};
 use axum::Json;
 use axum::extract::State;
-use core_types::limits::RIGHT_DIGESTS_MAX;
 use directory::{Directory, RecordError, RecordType};
 use serde::{Deserialize, Serialize};
 use state::records::{MergePolicy, Scope};

@@ -212,9 +212,6 @@ pub const UPLINKS_MAX: usize = 16;
 /// Octets of a TCP segment on a path that may drop full-size packets. Reason: with all headers it fits the 1,280 octets
 /// that every IPv6 path carries (RFC 8200 5), and so any tunnel. Cost: under one per cent more traffic.
 pub const TCP_SMALL_SEGMENT_BYTES: u32 = 1220;
-/// Silence on a TCP connection before a keep-alive is sent. Reason: many NATs forget a connection after two minutes.
-/// Cost: two small packets each time.
-pub const TCP_KEEPALIVE_IDLE: Duration = Duration::from_secs(100);
 /// How long an administrator may have an uplink rest at a time. Reason: one that is forgotten comes back.
 pub const UPLINK_REST_MAX: Duration = Duration::from_secs(7 * 24 * 3600);
 /// Keys for what crosses sites that are kept: the first, and the newest. Reason: five years of them, and a node that joins is told all.
@@ -787,8 +784,6 @@ pub const NODE_KEY_HISTORY_MAX: usize = 32;
 pub const EDGES_MAX: usize = 4;
 /// Connections that an edge forwards at once in each direction. Cost: about 12 KiB each.
 pub const EDGE_CONNECTIONS_MAX: usize = 4000;
-/// Digests of configured rights in one request. A command sends several requests for more.
-pub const RIGHT_DIGESTS_MAX: usize = 10_000;
 /// Send-as rights of one account. Cost: they are read for each of its messages.
 pub const SEND_AS_MAX: usize = 1000;
 

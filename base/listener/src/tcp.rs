@@ -4,9 +4,12 @@ use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use core_types::limits::{TCP_KEEPALIVE_IDLE, TCP_SMALL_SEGMENT_BYTES};
+use core_types::limits::TCP_SMALL_SEGMENT_BYTES;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
+
+/// The silence on a connection before a keep-alive is sent. Many NATs forget a connection after two minutes.
+const TCP_KEEPALIVE_IDLE: Duration = Duration::from_secs(100);
 
 /// How an outbound connection treats its path.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -44,7 +44,7 @@ fn an_error_names_the_cause_and_not_the_key() {
         ("dyndns2", "me:s3cret", None, "--endpoint"),
         ("dyndns2", "me:s3cret", Some("http://a.test"), "https://"),
         ("dyndns2", "me:s3cret", Some("https://me:s3cret@a.test"), "login"),
-        ("dyndns2", "me:s3cret", Some("https://a.test/?token=s3cret"), "query"),
+        ("gandi", "s3cret", Some("https://a.test/?token=s3cret"), "query"),
     ] {
         let request = DnsProvider {
             name: name.to_owned(),

@@ -7,13 +7,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::IsTerminal;
 
 use admin_api::account_policy::parse_protocols;
-use admin_api::configured::{ConfiguredRights, digest};
+use admin_api::configured::{ConfiguredRights, RIGHT_DIGESTS_MAX, digest};
 use admin_api::endpoints;
 use admin_api::settings::OFF;
 use admin_api::values::parse_end_date;
 use admin_client::output::{self, visible};
 use admin_client::{Client, Exit, Failure};
-use core_types::limits::RIGHT_DIGESTS_MAX;
 
 use super::check::letters;
 use super::model::{Config, Entry, Remark, Section, VALUE, Value, fold};
