@@ -30,6 +30,11 @@ pub trait Node: Send + Sync + 'static {
     /// [`AdminError`].
     async fn status(&self) -> Result<Status, AdminError>;
 
+    /// The checks that the other nodes in this status have found.
+    async fn reported_checks(&self, _status: &Status) -> Vec<api::Check> {
+        Vec::new()
+    }
+
     /// Makes a token with which a node may join this site. Returns the public key that the directory keeps
     /// and the token's text.
     ///

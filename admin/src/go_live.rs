@@ -84,8 +84,11 @@ pub(crate) async fn check(
     let tests = &stored.value;
     let public = async {
         let public = dns.public_addresses(&domain).await?;
-        let port = inbound::try_port(context, status.node, &public.inbound, tests).await;
-        Ok::<_, AdminError>((public, port))
+        let (port, listing) = tokio::join!(
+            inbound::try_port(context, status.node, &public.inbound, tests),
+            outbound::listing(context, &way, &public),
+        );
+        Ok::<_, AdminError>((public, port, listing))
     };
     let (records, public, connection, arrivals) = tokio::join!(
         dns.check(&domain),
@@ -93,7 +96,8 @@ pub(crate) async fn check(
         outbound::connection(context, &way, tests, request.reuse_connection_test),
         inbound::arrivals(context, &domain, tests),
     );
-    let ((public, port), now) = (public?, context.store.clock().now());
+    let (public, port, listing) = public?;
+    let now = context.store.clock().now();
     let mut tests = tests.clone();
     tests.connection = connection?;
     tests.greeted.clone_from(&port.greeted);
@@ -101,7 +105,7 @@ pub(crate) async fn check(
     tests.steps = vec![
         steps::dns(&records?, &public),
         steps::reverse_dns(&public, way.has_relay),
-        outbound::step(&status, &way, &tests),
+        outbound::step(&status, &way, &tests, listing),
         certificate::step(context, &acme::list(directory, now).await?, (&hostname, &web), now),
         inbound::step(&status, &port, arrivals?),
         backup::step(context, &status).await,

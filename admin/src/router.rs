@@ -150,6 +150,8 @@ fn cluster_routes() -> Router<Context> {
         .serve(endpoints::GIVE_UP_MESSAGES, cluster::lost::give_up)
         .serve(endpoints::REPLACED_NODES, cluster::lost::replaced_nodes)
         .serve(endpoints::CONFIRM_LOSS, cluster::lost::confirm_loss)
+        .serve(endpoints::ROLLED_BACK_SITES, cluster::lost::rolled_back_sites)
+        .serve(endpoints::CONFIRM_ROLLBACK, cluster::lost::confirm_rollback)
         .serve(endpoints::WORKERS, cluster::nodes::workers)
         .serve(endpoints::REMAINS, cluster::nodes::remains)
         .serve(endpoints::ADD_NODE, cluster::nodes::add_node)

@@ -8,6 +8,7 @@ mod checks;
 mod console;
 mod file;
 mod filtering;
+mod one_server;
 mod service;
 mod terminal;
 pub(crate) mod uplinks;
@@ -95,17 +96,23 @@ pub(crate) async fn run(options: &Setup, path: Option<PathBuf>, json: bool) -> R
         output::note(&file.plan_text());
         return if json { output::json(&report) } else { Ok(()) };
     }
+    let mut is_one_server = options.one_server;
     if let Goal::First(administrator) = &goal
         && !json
         && !is_running
     {
         let mut terminal = terminal::Terminal::new();
-        if destinations.is_none() {
+        // A script that names the destinations of alerts expects no further questions.
+        let asks_all = destinations.is_none();
+        if asks_all {
             destinations = Some(Vec::from_iter(alerts::ask(&mut terminal, &administrator.address).await));
             filtering.ask(&mut terminal).await;
         }
         if options.console_from.is_none() && file.is_new() {
             file.open_console(console::ask(&mut terminal, &file.config).await)?;
+        }
+        if asks_all && !is_one_server {
+            is_one_server = one_server::ask(&mut terminal).await;
         }
     }
     file.write()?;
@@ -124,6 +131,9 @@ pub(crate) async fn run(options: &Setup, path: Option<PathBuf>, json: bool) -> R
             report.fingerprint = report.admin_link.as_ref().and_then(|_| console::fingerprint(config));
             alerts::store(&client, &destinations.unwrap_or_default()).await;
             report.checks.extend(filtering.apply(&client, config).await);
+            if is_one_server {
+                one_server::store(&client).await;
+            }
         }
         Goal::Join { cluster, .. } if status.cluster != format!("{cluster:032x}") => {
             let data_dir = config.data_dir.display();
@@ -140,18 +150,25 @@ pub(crate) async fn run(options: &Setup, path: Option<PathBuf>, json: bool) -> R
     report.node = Some(status.node);
     let domain = domain.map(|domain| format!(" --domain {domain}")).unwrap_or_default();
     report.join_command = Some(format!("everpost setup{domain} --join {}", token.token));
-    let is_skew = |check: &&api::Check| check.code == HealthCode::ClockSkew.entry().code;
-    for check in status.checks.iter().filter(is_skew) {
-        output::note(&format!("warning  clock: {} {}", check.message, check.advice));
-        report
-            .checks
-            .push(Check::new("clock", Health::Warning, check.message.clone()));
-    }
+    note_clock_skew(&status, &mut report);
     if json {
         return output::json(&report);
     }
-    print(&report, &status, &next.name, token.valid_seconds);
+    print(&report, &status);
+    if is_one_server {
+        output::line(PUBLISH_HINT);
+    } else {
+        print_next_machine(&report, status.nodes.len(), &next.name, token.valid_seconds);
+    }
     Ok(())
+}
+
+fn note_clock_skew(status: &Status, report: &mut Report) {
+    for check in status.checks.iter().filter(|check| check.is(HealthCode::ClockSkew)) {
+        output::note(&format!("warning  clock: {} {}", check.message, check.advice));
+        let warning = Check::new("clock", Health::Warning, check.message.clone());
+        report.checks.push(warning);
+    }
 }
 
 /// `option` is where the text was given.
@@ -367,7 +384,7 @@ fn print_login(report: &Report) {
     }
 }
 
-fn print(report: &Report, status: &Status, next: &str, valid_seconds: u64) {
+fn print(report: &Report, status: &Status) {
     let count = status.nodes.len();
     output::line(&format!(
         "\nNode {} is running. Nodes in the cluster: {count}.",
@@ -396,10 +413,13 @@ fn print(report: &Report, status: &Status, next: &str, valid_seconds: u64) {
             "Other commands find the node after:\n\n    export EVERPOST_DIR={data_dir}\n"
         ));
     }
-    let lead = match count {
+}
+
+fn print_next_machine(report: &Report, node_count: usize, next: &str, valid_seconds: u64) {
+    let lead = match node_count {
         0..3 => "Mail survives the loss of a node once there are three. On the next machine",
         _ => {
-            output::line("`everpost domain dns DOMAIN` prints the DNS records to publish.");
+            output::line(PUBLISH_HINT);
             "To add another machine"
         }
     };
@@ -425,6 +445,7 @@ fn cannot_write(path: &Path, error: &std::io::Error) -> Failure {
 
 pub(crate) const CONFIG: &str = "/etc/everpost/everpost.toml";
 const DATA_DIR: &str = "/var/lib/everpost";
+const PUBLISH_HINT: &str = "`everpost domain dns DOMAIN` prints the DNS records to publish.";
 const NAME_BYTES_MAX: usize = 60;
 /// How long each step may take.
 const TIMEOUT: Duration = Duration::from_secs(300);

@@ -64,6 +64,8 @@ pub struct Node {
     listeners: JoinSet<()>,
     /// The queue's worker and the tunnels, which end by themselves.
     queue: JoinSet<()>,
+    /// They end first, since a listener that closes is no failure.
+    probes: JoinSet<()>,
     tasks: JoinSet<()>,
 }
 
@@ -245,6 +247,7 @@ impl Node {
     /// Stops the node: no new connections, those under way end, to other domains too, leaders hand over, everything is synced.
     pub async fn stop(mut self) {
         tracing::info!("stopping");
+        self.probes.shutdown().await;
         self.guard.stopper.stop();
         // What another server is taking just now would be sent again if its answer did not reach the group: the queue waits a
         // moment for it, and its groups are led from here until then.
@@ -335,6 +338,7 @@ impl Node {
             search: open_search(&cluster, Arc::clone(&pool)),
             egress,
             queue_counters: Arc::default(),
+            goals: management::Monitor::default(),
             keyring,
             pool: Arc::clone(&pool),
             trace,
@@ -343,6 +347,7 @@ impl Node {
             tls: OnceLock::new(),
         });
         hold::open(&backend, Arc::clone(&pool));
+        management::Monitor::register(&backend);
         let groupware = groupware::Groupware::new(cluster.store.clone(), Arc::clone(&pool));
         Ok(Self {
             files: files::Files::new(groupware.clone(), Some(scanners::for_files(&backend.scanners))),
@@ -359,6 +364,7 @@ impl Node {
             guard,
             listeners: JoinSet::new(),
             queue: JoinSet::new(),
+            probes: JoinSet::new(),
             tasks: JoinSet::new(),
         })
     }
@@ -405,7 +411,7 @@ impl Node {
         let keyring = Arc::clone(&self.backend.keyring);
         self.tasks
             .spawn(crate::authentication::maintain_keys(Arc::clone(cluster), keyring));
-        screening::start(cluster, &self.backend.screening, &mut self.tasks);
+        screening::start(cluster, &self.backend.screening, &self.backend.zones, &mut self.tasks);
         egress::offer(&self.backend.egress, &mut self.tasks, &mut self.queue);
         let reports = Arc::clone(&self.backend.reports);
         self.tasks.spawn(reports.run(cluster.workers.register("reports")));
@@ -455,6 +461,7 @@ impl Node {
                 jmap::start_workers(self, login, &filter);
             }
         }
+        management::Monitor::start(&self.backend, &mut self.probes);
         self.backend.zones.start(self.tls.clone(), &mut self.tasks).await
     }
 }

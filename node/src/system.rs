@@ -9,6 +9,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use core_types::{BlockingPool, KvEngine, KvError, limits};
 use listener::tcp::{self, TcpOptions};
+use listener::{BoxStream, ProbeSource, Probes};
 use parking_lot::Mutex;
 use platform::{LockError, RealDisk, SystemClock, SystemEntropy, TokioPool};
 use pnet_datalink::NetworkInterface;
@@ -46,6 +47,20 @@ impl Network for SystemNetwork {
         socket2::SockRef::from(&listener).listen(crate::listen::BACKLOG.into())?;
         tcp::prepare(&listener)?;
         Ok(Box::new(listener))
+    }
+
+    async fn connect_probe(&self, address: SocketAddr, probes: &Probes) -> io::Result<(BoxStream, ProbeSource)> {
+        let socket = match address {
+            SocketAddr::V4(_) => tokio::net::TcpSocket::new_v4()?,
+            SocketAddr::V6(_) => tokio::net::TcpSocket::new_v6()?,
+        };
+        let mut source = address;
+        source.set_port(0);
+        socket.bind(source)?;
+        socket.set_nodelay(true)?;
+
+        let source = probes.register(socket.local_addr()?);
+        Ok((Box::new(socket.connect(address).await?), source))
     }
 
     fn resolver(&self) -> Arc<dyn Resolver> {
@@ -178,11 +193,11 @@ fn source_of(address: IpAddr, device: Option<&str>) -> dns::Source {
 
 #[async_trait]
 impl Outbound for SystemNetwork {
-    async fn connect(&self, address: SocketAddr) -> io::Result<listener::BoxStream> {
+    async fn connect(&self, address: SocketAddr) -> io::Result<BoxStream> {
         self.connect_with(address, TcpOptions::default()).await
     }
 
-    async fn connect_with(&self, address: SocketAddr, options: TcpOptions) -> io::Result<listener::BoxStream> {
+    async fn connect_with(&self, address: SocketAddr, options: TcpOptions) -> io::Result<BoxStream> {
         Ok(Box::new(tcp::connect(address, options).await?))
     }
 }
@@ -192,11 +207,11 @@ struct Bound(dns::Source);
 
 #[async_trait]
 impl Outbound for Bound {
-    async fn connect(&self, address: SocketAddr) -> io::Result<listener::BoxStream> {
+    async fn connect(&self, address: SocketAddr) -> io::Result<BoxStream> {
         self.connect_with(address, TcpOptions::default()).await
     }
 
-    async fn connect_with(&self, address: SocketAddr, options: TcpOptions) -> io::Result<listener::BoxStream> {
+    async fn connect_with(&self, address: SocketAddr, options: TcpOptions) -> io::Result<BoxStream> {
         Ok(Box::new(tcp::connect_from(self.0.tcp()?, address, options).await?))
     }
 }

@@ -637,6 +637,7 @@ impl Host {
                 weather: inner.weather.clone(),
                 outside: inner.outside.clone(),
                 connections: inner.connections.clone(),
+                loopback: Default::default(),
                 trace: inner.trace.clone(),
                 seed: seed ^ 0x6e65_7477,
             }) as Arc<dyn Network>,

@@ -6,6 +6,7 @@
 pub mod connections;
 pub mod internet;
 pub mod line;
+pub mod listeners;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -21,7 +22,7 @@ use async_trait::async_trait;
 use cluster::environment::{AnyListener, Network};
 use core_types::Entropy;
 use futures_util::FutureExt;
-use listener::BoxStream;
+use listener::{BoxStream, ProbeSource, Probes};
 use oracle::schedule::{Fault, Link};
 use parking_lot::{Mutex, MutexGuard};
 use platform::SeededEntropy;
@@ -36,6 +37,7 @@ use crate::trace::Trace;
 use connections::Connections;
 use internet::{Datagram, Internet, Route, Traffic, site_of};
 use line::Line;
+use listeners::{Breakage, Loopback, SimListener};
 
 /// Octets of a datagram. Larger ones make a run faster, and are as good a test.
 const MTU: u16 = 4000;
@@ -68,6 +70,7 @@ struct State {
     queues: BTreeMap<(u64, u64), Duration>,
     /// The tasks that wait for a [`Line`].
     stalled: Vec<Waker>,
+    broken_listener: Option<Breakage>,
 }
 
 /// Whether one of these faults loses what leaves by one line, or comes in by another.
@@ -217,6 +220,11 @@ impl Weather {
         stalled.into_iter().for_each(Waker::wake);
     }
 
+    /// From now on this listener is broken, and no other.
+    pub fn break_listener(&self, breakage: Option<Breakage>) {
+        self.state().broken_listener = breakage;
+    }
+
     fn hit(&self, by: &'static str) {
         *self.state().hits.entry(by).or_default() += 1;
     }
@@ -242,6 +250,8 @@ pub struct SimNetwork {
     pub outside: Outside,
     /// Its ends of TCP connections.
     pub connections: Connections,
+    /// Its connections to itself.
+    pub loopback: Loopback,
     /// Where datagrams are noted.
     pub trace: Trace,
     /// Decides which datagrams are hit.
@@ -287,9 +297,11 @@ impl Network for SimNetwork {
     }
 
     async fn listen(&self, address: SocketAddr) -> io::Result<AnyListener> {
-        let local = SocketAddr::from(([0, 0, 0, 0], address.port()));
-        let listener = turmoil::net::TcpListener::bind(local).await?;
-        Ok(Box::new(SimListener(listener, self.connections.clone())))
+        Ok(Box::new(SimListener::bind(self, address.port()).await?))
+    }
+
+    async fn connect_probe(&self, address: SocketAddr, probes: &Probes) -> io::Result<(BoxStream, ProbeSource)> {
+        self.loopback.connect(address.port(), probes)
     }
 
     fn resolver(&self) -> Arc<dyn Resolver> {
@@ -351,16 +363,6 @@ impl Resolver for Literal {
     /// Odd machines are refused by every peer that they cannot reach, dead or not, as behind a firewall that rejects.
     async fn is_refused(&self, _: SocketAddr) -> bool {
         self.machine % 2 == 1
-    }
-}
-
-struct SimListener(turmoil::net::TcpListener, Connections);
-
-#[async_trait]
-impl listener::Listener for SimListener {
-    async fn accept(&mut self) -> io::Result<(BoxStream, SocketAddr)> {
-        let (stream, peer) = self.0.accept().await?;
-        Ok((Box::new(self.1.keep(stream)), peer))
     }
 }
 

@@ -7,6 +7,7 @@ mod branches;
 mod costs;
 mod faults;
 mod found;
+mod goals;
 mod links;
 mod memory;
 mod mirror;
@@ -206,7 +207,8 @@ impl Run {
         sim.host(OUTSIDE, move || outside.clone().serve());
         let book = self.book.clone();
         let _branches = branches::count(&book);
-        if let Err(error) = self.phases(&mut sim, &hosts) {
+        let result = self.phases(&mut sim, &hosts);
+        if let Err(error) = result.and_then(|()| self.check_goals(&mut sim, &hosts)) {
             let (id, what) = error.split_once(": ").unwrap_or(("I34", &error));
             let at = Time::after(sim.elapsed());
             book.found([Violation::at(id.to_owned().leak(), at, what)]);

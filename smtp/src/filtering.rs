@@ -11,7 +11,7 @@ use filter::screening::{Client, DmarcFailure};
 use filter::{Filter, Rejected, Source};
 use mailauth::{Override, Results};
 use mailstore::sending::{Accepted, Denial, Outgoing, Screen};
-use mailstore::{DeliverTo, DeliveryPlan, EnvelopeFrom};
+use mailstore::{DeliverTo, DeliveryPlan, EnvelopeFrom, Ingested};
 use smtp_proto::{Reply, ReversePath, Role, Transaction};
 
 use crate::Context;
@@ -85,6 +85,26 @@ impl Filtering {
             header,
         };
         self.filter.dmarc_override(failure).await
+    }
+
+    /// A probe is for `postmaster`, whom the filter spares. So it is judged under another name.
+    pub(crate) async fn check_probe(&self, id: &str, message: Ingested) -> Result<Accepted, Rejected> {
+        let mut recipients = self.recipients.clone();
+        for to in &mut recipients {
+            if let Ok(address) = Address::parse(&format!("everpost-probe@{}", to.address.domain)) {
+                to.address = address;
+            }
+        }
+
+        let transaction = filter::Transaction {
+            id,
+            source: self.source,
+            client: &self.client,
+            user: None,
+            results: None,
+            recipients: &recipients,
+        };
+        self.filter.check_probe(transaction, message).await
     }
 
     pub(crate) fn screen<'a>(&'a self, id: &'a str, results: Option<&'a Results>) -> SessionScreen<'a> {

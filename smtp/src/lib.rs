@@ -29,15 +29,18 @@ mod log;
 mod message;
 mod policy;
 mod posting;
+mod probe;
 mod resent;
 mod revision;
 mod routed;
 mod sending;
 pub mod sendmail;
 mod session;
+mod traffic;
 
 pub use checks::Checks;
 pub use collected::{CollectError, Collected, deliver_collected};
 pub use known_clients::KnownClients;
+pub use probe::PROBE_PASSED;
 pub use session::{BUSY, Context, serve};
 pub use smtp_proto::Role;

@@ -208,8 +208,9 @@ impl Message {
         envelope::named(&self.transaction, &self.recipients)
     }
 
-    pub(crate) fn recipient_count(&self) -> usize {
-        self.recipients.len()
+    /// Who is behind each of them.
+    pub(crate) fn resolved(&self) -> &[Resolved] {
+        &self.recipients
     }
 }
 

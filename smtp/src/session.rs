@@ -29,7 +29,7 @@ use tokio::time::{Duration, Instant};
 use crate::message::Message;
 use crate::policy::Resolved;
 use crate::posting::Author;
-use crate::{Checks, KnownClients, filtering, finish, log, policy, routed, sending};
+use crate::{Checks, KnownClients, filtering, finish, log, policy, probe, routed, sending, traffic};
 
 /// What all connections of a listener share.
 #[derive(Clone)]
@@ -70,7 +70,7 @@ pub fn serve(connection: Connection, context: Context) -> BoxFuture<'static, ()>
             Err(error) => tracing::debug!(%peer, %error, "connection ended"),
         }
         // A sender that leaves without MAIL may insist on TLS, so it is offered STARTTLS again.
-        if session.machine.hides_start_tls() && !session.has_sent_mail {
+        if session.machine.hides_start_tls() && !session.has_sent_mail && !session.is_self_test {
             let mut history = session.context.known_clients.tls.lock();
             history.forget_failure(session.peer, session.machine.hello_name());
         }
@@ -115,10 +115,12 @@ struct Session {
     command_deadline: Instant,
     rate: Rate,
     permit: Option<listener::Permit>,
+    /// The client is this node, which tests itself. Nothing is delivered, logged or asked outside.
+    is_self_test: bool,
 }
 
 impl Session {
-    fn new(connection: Connection, context: Context) -> Self {
+    fn new(connection: Connection, mut context: Context) -> Self {
         let Connection {
             stream,
             peer,
@@ -140,10 +142,13 @@ impl Session {
             plain_login,
             size_max: MESSAGE_BYTES_MAX,
         });
+        let is_self_test = permit.is_probe();
+        context.is_local |= is_self_test;
         Self {
             stream,
             tls,
             shutdown,
+            is_self_test,
             permit: Some(permit),
             ..Self::detached(context, machine, peer.ip())
         }
@@ -170,6 +175,7 @@ impl Session {
             command_deadline: Instant::now() + SMTP_COMMAND_TIMEOUT,
             rate: Rate::default(),
             permit: None,
+            is_self_test: false,
         }
     }
 
@@ -195,7 +201,7 @@ impl Session {
     /// RFC 5321 4.3.1: a client waits for the greeting. One that does not is a program that does not listen.
     async fn wait_for_early_talker(&mut self) -> Event {
         let wait = match self.context.role {
-            Role::Relay if self.context.known_clients.contains(self.peer) => Duration::ZERO,
+            Role::Relay if self.is_self_test || self.context.known_clients.contains(self.peer) => Duration::ZERO,
             Role::Relay => SMTP_EARLY_TALKER_WAIT,
             // Clients and our own mail system: whoever has spoken already is caught, nobody is kept waiting.
             Role::Submission | Role::Lmtp => Duration::ZERO,
@@ -283,6 +289,7 @@ impl Session {
                 self.output.add(&mut self.stream, &bytes).await?;
                 self.command_deadline = Instant::now() + SMTP_COMMAND_TIMEOUT;
             }
+            Action::Refused(_) if self.is_self_test => {}
             Action::Refused(refused) => {
                 let rejected = self.rejected.as_ref().filter(|it| it.reply == refused.reply);
                 log::refused(self.context.role, self.peer, &refused, rejected.and_then(|it| it.stage));
@@ -422,7 +429,9 @@ impl Session {
         if let Err(rejected) = screened {
             return Err(self.note(rejected));
         }
-        routed::verify(&self.context, author.sender(), &resolved).await?;
+        if !self.is_self_test {
+            routed::verify(&self.context, author.sender(), &resolved).await?;
+        }
         Ok(resolved)
     }
 
@@ -438,10 +447,25 @@ impl Session {
         if let Err(reply) = message.check_from().await {
             return vec![reply];
         }
-        let count = message.recipient_count();
+        let count = message.resolved().len();
+        if self.is_self_test {
+            return vec![Box::pin(probe::finish(&self.context, *message)).await; count];
+        }
+
+        let domains = traffic::domains(&self.context, message.resolved());
         let finished = finish::finish_data(&self.context, self.peer, *message, deposit).await;
+        let stage = finished.as_ref().err().and_then(|rejected| rejected.stage);
         // LMTP needs a reply for each recipient. SMTP takes the first.
-        finished.unwrap_or_else(|rejected| vec![self.note(rejected); count])
+        let replies = finished.unwrap_or_else(|rejected| vec![self.note(rejected); count]);
+
+        let ending = traffic::Ending {
+            sender: &self.reverse_path,
+            domains: &domains,
+            replies: &replies,
+            stage,
+        };
+        ending.record(&self.context);
+        replies
     }
 
     fn revocation(&self) -> Revocation {

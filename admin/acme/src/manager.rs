@@ -18,6 +18,7 @@ use crate::lease::{Holder, Lease, LeaseRecord};
 use crate::plan::Plan;
 use crate::records::{self, Certificate, CertificateId, Failure, Key, RETRY_MAX, Report, Revocation, backoff};
 use crate::renewal::Schedule;
+use crate::status::is_dispensable;
 use crate::{Authority, HOUR, Health, InfoError, MINUTE, Order, OrderError};
 
 /// Generates an RSA key, without blocking the runtime.
@@ -133,7 +134,7 @@ impl Manager {
         let lease = LeaseRecord::load(&directory).await?;
         let report = self.serve(Some(&plan)).await?;
         let now = self.parts.clock.now().0;
-        self.parts.health.assess(self.wanted(&plan), now);
+        self.assess(&plan, now);
         let mut reported = directory.load(&Scope::Cluster, &self.parts.node.0.to_string()).await?;
         if reported.version().is_none() || report != reported.value {
             reported.value = report;
@@ -160,6 +161,11 @@ impl Manager {
             }
             None => Ok(self.check_renewal(&plan, now).await.map(|()| false)?),
         }
+    }
+
+    fn assess(&self, plan: &Plan, now: u64) {
+        let relevant = self.wanted(plan).filter(|(id, it)| !is_dispensable(plan, id, it));
+        self.parts.health.assess(relevant, now);
     }
 
     fn get(&self, id: &CertificateId) -> Option<&Certificate> {

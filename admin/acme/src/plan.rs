@@ -28,6 +28,8 @@ pub(crate) struct Plan {
     pub(crate) wanted: Vec<CertificateId>,
     /// Those of their names that MX records may point to.
     pub(crate) mx: Vec<String>,
+    /// The host names and extra names. The others are the optional web names of the domains.
+    pub(crate) needed: BTreeSet<String>,
 }
 
 impl Plan {
@@ -49,6 +51,7 @@ impl Plan {
         let hosts = hosts.into_iter().flat_map(|hosts| hosts.mx);
         let mx: Vec<String> = hosts.map(|host| host.to_string()).filter(is_wanted).collect();
         let mut names = [mx.clone(), layers, list(setting(ACME_EXTRA_NAMES.name).await?)].concat();
+        let needed: BTreeSet<String> = names.iter().cloned().collect();
         let has_rsa = setting(ACME_RSA.name).await?.as_deref() != Some(OFF)
             && directory
                 .query(|reader| reader.has_level(feature_level::ACME_RSA))
@@ -91,6 +94,7 @@ impl Plan {
             lacks_http,
             wanted,
             mx,
+            needed,
         }))
     }
 

@@ -73,6 +73,28 @@ impl Health {
     }
 }
 
+/// Whether a certificate is for an optional name that never had one, and at which the authority did not find the
+/// cluster. No client misses it. It is still ordered, so it appears once the name is published.
+pub(crate) fn is_dispensable(plan: &Plan, id: &CertificateId, certificate: &Certificate) -> bool {
+    // DNS-01 does not contact the name, so its failure says nothing about where the name leads.
+    if plan.uses_dns || plan.needed.contains(&id.name) || certificate.is_issued() {
+        return false;
+    }
+
+    let failure = certificate.failure.as_ref();
+    failure.is_some_and(|failure| leads_elsewhere(&failure.reason, &id.name))
+}
+
+/// Whether the authority found no address for the name, no server, or another server (RFC 8555 6.7).
+fn leads_elsewhere(reason: &str, name: &str) -> bool {
+    let has_type = |kind: &str| reason.contains(&format!("(urn:ietf:params:acme:error:{kind})"));
+    let is_unreached = ["dns", "connection", "tls", "unauthorized"].into_iter().any(has_type);
+    // Some versions of Pebble report a name without an address in this way.
+    let is_unresolved = has_type("malformed") && reason.contains("resolv");
+
+    (is_unreached || is_unresolved) && reason.contains(name)
+}
+
 /// A reason without URLs and without the name, so that names with one problem share it. `cert list` has it whole.
 fn brief(reason: &str, name: &str) -> String {
     // RFC 8555 6.7.

@@ -205,6 +205,8 @@ causes! {
         "Check its name, port and login, and set it again: `everpost route set`.";
     AddressRefused = "address_refused", Outbound, Failed, "The server of {address} refuses this cluster's IP address.",
         "Correct what its reply names. Or use a relay (`everpost route set`) or an edge.";
+    AddressListed = "address_listed", Outbound, Failed, "The sending address {address} is listed by {lists}.",
+        "Ask for its removal on the list's web site. Or use a relay (`everpost route set`) or an edge.";
     Refused = "refused", Outbound, Failed, "The test message to {address} was refused.",
         "Check the address, correct what the reply names, and send it again.";
     Deferred = "deferred", Outbound, Failed, "The test message to {address} was deferred.",
@@ -312,6 +314,8 @@ pub struct SendingAddress {
     pub name: String,
     /// What DNS says.
     pub reverse: Reverse,
+    /// Whether it belongs to a metered line.
+    pub is_metered: bool,
 }
 
 /// The state of an address's reverse DNS (RFC 8601 3, "iprev").

@@ -5,6 +5,7 @@
 
 mod key;
 mod lock;
+mod presence;
 mod rotation;
 mod writer;
 
@@ -27,6 +28,7 @@ use serde::{Deserialize, Serialize};
 
 use self::key::Key;
 pub(crate) use self::lock::{Lock, Purpose};
+pub(crate) use self::presence::Presence;
 pub(crate) use self::rotation::Rotation;
 pub(crate) use self::writer::Writer;
 use crate::access::Access;

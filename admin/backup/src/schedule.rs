@@ -2,6 +2,8 @@
 //!
 //! Nodes that disagree about who that is only do the work twice: backups may run at the same time.
 
+mod watch;
+
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -13,6 +15,7 @@ use admin_client::{Client, Exit, Failure};
 use core_types::BoxFuture;
 use tokio::time::Instant;
 
+pub use self::watch::Watch;
 use crate::access::Access;
 use crate::catalog::{Exclusions, Snapshot};
 use crate::create::{self, Created, Options};

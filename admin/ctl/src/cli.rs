@@ -218,7 +218,7 @@ pub enum Command {
         #[arg(long)]
         verify: bool,
     },
-    /// List or give up the messages whose content no node has.
+    /// List lost mail, give it up, or confirm its loss.
     #[command(subcommand)]
     Lost(Lost),
     /// Manage personal API tokens, for `--url` and the admin API over HTTPS.

@@ -52,6 +52,7 @@ impl History {
             BackupEvent::Created(began) if is_newest => {
                 status.first = status.first.or(Some(*began));
                 (status.last, status.failure) = (Some(*began), None);
+                status.missing = None;
             }
             BackupEvent::Created(_) | BackupEvent::CreatedPart => {}
             // A mistyped target or a copy of a backup says nothing about the cluster's health.
@@ -62,6 +63,7 @@ impl History {
                 status.corruption = problem.as_deref().map(shorten);
             }
             BackupEvent::Failed(_) | BackupEvent::Verified(_) => {}
+            BackupEvent::Missing(began) => status.missing = *began,
         }
         status.target = target;
         targets.insert(0, status);
@@ -86,6 +88,11 @@ pub(crate) async fn record(State(context): State<Context>, Body(report): Body<Ba
             result => return result.map(Json),
         }
     }
+    // The next look repeats this report, and an older version could not read it from the node's file.
+    if matches!(report.event, BackupEvent::Missing(_)) {
+        return Ok(Json(()));
+    }
+
     let operations = operations(&context)?;
     add_unsaved(&mut operations.unsaved_reports().lock(), now, report);
     operations.flush_reports().await;
@@ -216,5 +223,22 @@ mod tests {
         assert_eq!(add(11, BackupEvent::Created(10)), (Some(20), false));
         assert_eq!(add(12, BackupEvent::Failed(String::new())), (Some(20), false));
         assert_eq!(add(22, BackupEvent::Failed(String::new())), (Some(20), true));
+    }
+
+    #[test]
+    fn a_backup_is_missing_until_it_is_back_or_replaced() {
+        let mut history = History::default();
+        let mut is_missing_after = |time, event| {
+            let target = "/t".to_owned();
+            history.add(time, &BackupReport { target, event }, None);
+            history.targets[0].is_missing()
+        };
+
+        assert!(!is_missing_after(11, BackupEvent::Created(10)));
+        assert!(is_missing_after(12, BackupEvent::Missing(Some(10))));
+        assert!(!is_missing_after(13, BackupEvent::Missing(None)));
+        assert!(is_missing_after(14, BackupEvent::Missing(Some(10))));
+        assert!(!is_missing_after(21, BackupEvent::Created(20)));
+        assert!(!is_missing_after(22, BackupEvent::Missing(Some(10))));
     }
 }

@@ -184,7 +184,12 @@ pub(crate) fn group_id(text: &str) -> Result<GroupId, AdminError> {
 
 pub(crate) async fn status(State(context): State<Context>) -> Answer<api::Status> {
     let mut status = context.node.status().await?;
-    super::other_sites::assess(&context.store, &mut status).await;
+    let own = status.clone();
+    let (reported, ()) = tokio::join!(
+        context.node.reported_checks(&own),
+        super::other_sites::assess(&context.store, &mut status)
+    );
+    status.add_reported(reported);
     Ok(Json(status))
 }
 

@@ -14,7 +14,11 @@ pub(super) async fn step(context: &Context, status: &Status) -> Step {
     let Some(backup) = &status.backup else {
         return Cause::NoBackup.step();
     };
-    let codes = [HealthCode::BackupFailed, HealthCode::BackupCorrupt];
+    let codes = [
+        HealthCode::BackupMissing,
+        HealthCode::BackupFailed,
+        HealthCode::BackupCorrupt,
+    ];
     let overdue = || reported(status, &[HealthCode::BackupOverdue]).filter(|_| backup.last.is_some());
     let step = match reported(status, &codes).or_else(overdue) {
         Some(problem) => Cause::BackupFailed.step().because(problem),

@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
-use admin_api::go_live::{Cause, Step, StepState};
+use admin_api::go_live::{Cause, PublicAddresses, Step, StepState};
 use admin_api::route_url::{FALLBACK, SENDER_PREFIX};
 use admin_api::{HealthCode, Status};
 use admin_error::AdminError;
 use core_types::{Address, Domain};
+use futures_util::future::join_all;
 use mime::compose::{Body, Composer};
 use queue::{ALL_DOMAINS, ROUTE_PREFIX, Routes, SavedRoute};
 use relay::{Fate, Outcome};
@@ -78,13 +79,18 @@ impl Tested {
     }
 }
 
-pub(super) fn step(status: &Status, way: &Way, tests: &Tests) -> Step {
+/// `listing` is the result of [`listing`].
+pub(super) fn step(status: &Status, way: &Way, tests: &Tests, listing: Option<Step>) -> Step {
     let is_current = |message: &&Tested| message.route == way.route && tests.connection.is_some();
     let message = tests.message.as_ref().filter(is_current);
     let mut results = tests.connection.iter().chain(message);
     if let Some(failed) = results.find(|tested| !tested.has_passed()) {
         return failed.step.clone();
     }
+    if let Some(listing) = listing {
+        return listing;
+    }
+
     let codes = [
         HealthCode::MailStuck,
         HealthCode::MailWaits,
@@ -96,6 +102,26 @@ pub(super) fn step(status: &Status, way: &Way, tests: &Tests) -> Step {
         (None, Some(message)) => message.step.clone().at(message.time),
         (None, None) => Cause::NotSent.step(),
     }
+}
+
+/// The failed step for the first sending address that a list of `filter.dns_lists` has.
+pub(super) async fn listing(context: &Context, way: &Way, public: &PublicAddresses) -> Option<Step> {
+    if way.has_relay {
+        return None;
+    }
+
+    let screening = context.node.screening()?;
+    let mut addresses = Vec::new();
+    let mut lookups = Vec::new();
+    for sender in public.outbound.iter().filter(|sender| !sender.is_metered) {
+        addresses.push(sender.address);
+        lookups.push(screening.lists_naming(sender.address));
+    }
+    let found = join_all(lookups).await;
+
+    let (address, lists) = addresses.into_iter().zip(found).find(|(_, lists)| !lists.is_empty())?;
+    let step = Cause::AddressListed.step().with("address", address.to_string());
+    Some(step.with("lists", lists.join(", ")))
 }
 
 /// Tests the connection to the outside address's server again, if there is such an address.

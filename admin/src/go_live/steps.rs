@@ -101,6 +101,7 @@ mod tests {
             address: [192, 0, 2, last].into(),
             name: "mail.a.test".to_owned(),
             reverse,
+            is_metered: false,
         };
         let public = PublicAddresses {
             inbound: Vec::new(),

@@ -176,6 +176,9 @@ pub struct BackupStatus {
     pub verified: Option<u64>,
     /// The first problem that it found.
     pub corruption: Option<String>,
+    /// When the backup began that the target no longer has. It counts only while it equals `last`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub missing: Option<u64>,
 }
 
 /// For `endpoints::RECORD_BACKUP`
@@ -199,6 +202,8 @@ pub enum BackupEvent {
     Failed(String),
     /// All backups were verified, with this first problem.
     Verified(Option<String>),
+    /// The target lacks the backup that began at this time. With `null`, it has its last backup again.
+    Missing(Option<u64>),
 }
 
 impl BackupStatus {
@@ -216,6 +221,13 @@ impl BackupStatus {
         format!("{} in {}; {verification}", format_time(last), status.target)
     }
 
+    /// Whether the target no longer has its last complete backup.
+    #[must_use]
+    pub fn is_missing(&self) -> bool {
+        // A node of an older version records a new backup without clearing `missing`.
+        self.missing.is_some() && self.missing == self.last
+    }
+
     /// Its health, given the intervals of backups and verifications. `None` is never.
     #[must_use]
     pub fn checks(&self, interval: Option<Duration>, verify_interval: Option<Duration>, now: u64) -> Vec<Check> {
@@ -224,6 +236,13 @@ impl BackupStatus {
             interval.is_some_and(|interval| age > interval.saturating_mul(2))
         };
         let (target, mut checks) = (&self.target, Vec::new());
+        if let Some(began) = self.missing.filter(|_| self.is_missing()) {
+            let text = format!(
+                "The last complete backup, from {}, is no longer in {target}.",
+                format_time(began)
+            );
+            checks.push(HealthCode::BackupMissing.check(text));
+        }
         if let Some(failure) = self.failure.as_ref().filter(|_| interval.is_some()) {
             checks.push(HealthCode::BackupFailed.check(format!("The last backup to {target} failed: {failure}.")));
         }
@@ -265,5 +284,18 @@ mod tests {
         assert_eq!(codes(Some(1), 7001), ["BACKUP_OVERDUE"]);
         assert_eq!(codes(Some(9), 9001), ["BACKUP_UNVERIFIED"]);
         assert!(codes(None, 99_000).is_empty());
+    }
+
+    #[test]
+    fn only_the_last_backup_can_be_missing() {
+        let mut status = BackupStatus {
+            last: Some(5000),
+            missing: Some(5000),
+            ..BackupStatus::default()
+        };
+        assert!(status.checks(None, None, 6000)[0].is(HealthCode::BackupMissing));
+
+        status.last = Some(5500);
+        assert!(status.checks(None, None, 6000).is_empty());
     }
 }

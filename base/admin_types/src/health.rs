@@ -34,6 +34,9 @@ pub struct Check {
     /// The check that explains this one, as `CODE` or `CODE:SUBJECT`. The key is absent if there is none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cause: Option<String>,
+    /// The other node that has found it. The key is absent for the checks of the answering node.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reporter: Option<u64>,
 }
 
 /// The registry's entry for a [`HealthCode`].
@@ -61,6 +64,7 @@ impl HealthCode {
             advice: entry.advice.to_owned(),
             subject: None,
             cause: None,
+            reporter: None,
         }
     }
 }
@@ -102,6 +106,12 @@ health_codes! {
     AccountMoveWaits = "ACCOUNT_MOVE_WAITS", Warning,
         "It stays usable; the move resumes automatically. To cancel: `everpost account move ADDRESS --stop`.";
 
+    /// A list in `filter.dns_lists` names an address from which the cluster sends mail. See
+    /// [Refused mail](../operations/monitoring.md#refused-mail).
+    AddressListed = "ADDRESS_LISTED", Warning,
+        "Ask for its removal on the list's web site. Until then, or if the address is dynamic, send through a smart \
+         host (`everpost route set`).";
+
     /// A certificate could not be ordered, or is in the last quarter of its lifetime. Once it has expired, this is an
     /// error. See [Certificates by ACME](../guides/https-and-certificates.md#when-an-order-fails).
     AcmeFailing = "ACME_FAILING", Warning,
@@ -119,6 +129,10 @@ health_codes! {
     /// The last backup failed or is incomplete, or the schedule could not verify or prune its target.
     BackupFailed = "BACKUP_FAILED", Warning,
         "Fix the cause. A scheduled backup is retried within 30 minutes, or now by `everpost job start backup`.";
+
+    /// The target of the scheduled backups no longer has the last one, for example because its disk is not mounted.
+    BackupMissing = "BACKUP_MISSING", Warning,
+        "Mount the target's disk. If the backups are gone, run `everpost job start backup`.";
 
     /// The last complete backup is older than twice `backup.interval`, or the schedule has made none yet. A cluster
     /// that has neither made nor scheduled a backup does not report this.
@@ -234,6 +248,11 @@ health_codes! {
         "`listen.floating` must be an unused address on this machine's LAN, and the process needs CAP_NET_ADMIN and \
          CAP_NET_RAW. The systemd unit must also allow AF_PACKET.";
 
+    /// A node has not been able to test for some minutes whether mail works. See
+    /// [Goals](../operations/monitoring.md#goals).
+    GoalUnknown = "GOAL_UNKNOWN", Warning,
+        "Check that node's load and disk, and restart it if this stays.";
+
     /// A group has no quorum and runs in survivor mode, here or on the named node. The code stays until the changes are
     /// merged. See [Quorum lost](../operations/runbook-quorum-lost.md).
     GroupAlone = "GROUP_ALONE", Warning,
@@ -329,6 +348,31 @@ health_codes! {
     /// This node deferred mail within the last day because an account is at its quota, and the mail still does not fit.
     MailboxFull = "MAILBOX_FULL", Warning,
         "Ask the user to delete mail, or raise the quota: `everpost account quota ADDRESS SIZE`.";
+
+    /// A node does not accept incoming mail, for all domains or for those named. Senders retry, usually for days. See
+    /// [Goals](../operations/monitoring.md#goals).
+    MailNotAccepted = "MAIL_NOT_ACCEPTED", Error,
+        "Remove the cause that the message quotes. If it names none, read that node's log, and restart it.";
+
+    /// Users cannot connect to a node, log in there, or read their mail there. See
+    /// [Goals](../operations/monitoring.md#goals).
+    MailNotReadable = "MAIL_NOT_READABLE", Error,
+        "Remove the cause that the message quotes. If it names none, read that node's log, and restart it.";
+
+    /// A node takes no mail from users, or no other server has accepted mail although a smart host or three domains
+    /// were tried. See [Goals](../operations/monitoring.md#goals).
+    MailNotSent = "MAIL_NOT_SENT", Error,
+        "`everpost route test ADDRESS` shows where delivery fails. Check DNS, and whether outbound port 25 is open.";
+
+    /// Other servers refuse users' mail because of the cluster's address, its domain's authentication or its login at a
+    /// smart host. See [Refused mail](../operations/monitoring.md#refused-mail).
+    MailRefused = "MAIL_REFUSED", Warning,
+        "Follow the quoted reply. `everpost go-live DOMAIN` tests the address and the domain's records.";
+
+    /// A site has recovered by itself from older disk images. Mail that it had accepted after them is lost. See
+    /// [Snapshots and copies](../operations/runbook-snapshots.md).
+    MailRolledBack = "MAIL_ROLLED_BACK", Error,
+        "Restore that mail from a backup if one has it, and tell the users. Then run `everpost lost confirm`.";
 
     /// A node that returned after a recovery has messages or accounts that it could not place by itself. See
     /// [Salvaged mail](../operations/runbook-quorum-lost.md#salvaged-mail).

@@ -95,6 +95,7 @@ pub const ALL: &[Definition] = &[
     crate::senders::GREYLIST_DELAY,
     crate::senders::LARGE_SENDERS,
     crate::senders::URI_LISTS,
+    HEALTH_PROBES,
     crate::hold::EXPIRE_AFTER,
     HOSTNAME,
     ACCESS_HOSTNAME,
@@ -104,6 +105,7 @@ pub const ALL: &[Definition] = &[
     JMAP,
     PUSH_ALLOW_PRIVATE,
     MIRROR_METERED,
+    ONE_SERVER,
     PACE,
     POSTMASTER,
     crate::alerts::QUOTA_WARNINGS,
@@ -267,6 +269,28 @@ pub const DNS_OFFICE: Definition = Definition {
     secret: false,
     help: "Whether the served zone gives clients in the LAN a LAN address, and `go-live` checks that they get one.",
     guide: "guides/isp-lines.md#clients-in-the-office",
+};
+
+/// Whether nodes test the way of a message where real mail does not.
+pub const HEALTH_PROBES: Definition = Definition {
+    name: "health.probes",
+    scope: Scope::Cluster,
+    value: ValueType::Switch,
+    default: Unset::Means("on"),
+    secret: false,
+    help: "Whether each node tests its own listeners, filters and store while there is too little real mail.",
+    guide: "operations/monitoring.md#goals",
+};
+
+/// The administrator's consent to a single copy of all mail.
+pub const ONE_SERVER: Definition = Definition {
+    name: "one_server",
+    scope: Scope::Cluster,
+    value: ValueType::Switch,
+    default: Unset::Means("off"),
+    secret: false,
+    help: "Whether a cluster of one node is meant to stay so. Its single copy of the mail then raises no warning.",
+    guide: "start/one-server.md",
 };
 
 /// The cluster's primary host name.

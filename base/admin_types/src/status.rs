@@ -2,6 +2,8 @@
 
 pub mod by_group;
 mod causes;
+mod goals;
+mod peers;
 mod problem;
 #[cfg(test)]
 mod tests;
@@ -12,6 +14,7 @@ use std::collections::BTreeMap;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+pub use self::goals::{Goal, GoalState, Goals};
 pub use self::problem::{Problem, merge_alike, problems};
 pub use self::verdict::{Hint, Verdict};
 use crate::{Check, GroupStatus, Health, QueueStatus, backup};
@@ -58,7 +61,10 @@ pub struct Status {
     /// The number of accounts at each site of which no node is reachable. The key is absent if there are none.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub unreachable_accounts: BTreeMap<String, u64>,
-    /// What is not as it should be.
+    /// Whether the users' goals are met. The key is absent on a node of version 0.13 or older.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub goals: Option<Goals>,
+    /// What is not as it should be, on this node or another.
     pub checks: Vec<Check>,
 }
 

@@ -250,3 +250,5 @@ pub const LAST_TO_STOP: u32 = 9;
 pub const INHERITED_IDS: u32 = 9;
 /// The setting `dns.dmarc_policy`, and a query in a dyndns2 endpoint. Older nodes would send other updates.
 pub const DNS_PLAN: u32 = 9;
+/// Nodes report their health checks and the outcomes of outbound mail to each other, and a rollback leaves a record.
+pub const GOALS: u32 = 9;

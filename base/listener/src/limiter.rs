@@ -4,7 +4,7 @@
 //! office can be one client, so a connection counts against its account instead once it has logged in.
 
 use std::collections::BTreeMap;
-use std::net::{IpAddr, Ipv6Addr};
+use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -14,6 +14,8 @@ use core_types::AccountId;
 use core_types::limits::{CONNECTIONS_MAX, CONNECTIONS_PER_ADDRESS_MAX, SESSIONS_PER_ACCOUNT_MAX};
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+use crate::Probes;
 
 /// The connections without a login that an address may have on a node that is nearly full.
 const FEW_CONNECTIONS: usize = 8;
@@ -28,6 +30,7 @@ pub struct Limiter {
     total_max: usize,
     per_address_max: usize,
     has_logins: bool,
+    probes: Probes,
 }
 
 /// The connections of one listener.
@@ -60,6 +63,8 @@ pub struct Permit {
 #[derive(Debug)]
 enum Charge {
     Nothing,
+    /// It needs a free connection, like any client, but appears in no figure of its listener.
+    Probe,
     Queue {
         slots: Arc<Semaphore>,
         _place: OwnedSemaphorePermit,
@@ -88,6 +93,7 @@ impl Limiter {
             total_max,
             per_address_max,
             has_logins: false,
+            probes: Probes::default(),
         }
     }
 
@@ -113,6 +119,26 @@ impl Limiter {
     pub fn with_logins(mut self) -> Self {
         self.has_logins = true;
         self
+    }
+
+    /// The probes of all listeners that count together with this one.
+    #[must_use]
+    pub const fn probes(&self) -> &Probes {
+        &self.probes
+    }
+
+    /// [`Self::admit`] for a peer that may be a probe.
+    #[must_use]
+    pub fn admit_peer(&self, peer: SocketAddr) -> Option<Permit> {
+        if !self.probes.contains(peer) {
+            return self.admit(peer.ip());
+        }
+        Some(Permit {
+            counts: Arc::default(),
+            address: peer.ip(),
+            charge: Mutex::new(Charge::Probe),
+            _connection: Arc::clone(&self.free).try_acquire_owned().ok()?,
+        })
     }
 
     /// Counts a connection; `None` when there are too many.
@@ -190,6 +216,12 @@ impl Counts {
 }
 
 impl Permit {
+    /// Whether the node has made the connection itself, to test its listener.
+    #[must_use]
+    pub fn is_probe(&self) -> bool {
+        matches!(*self.charge.lock(), Charge::Probe)
+    }
+
     /// Counts the connection against the first account that logs in on it. Beyond the account's share it goes on counting
     /// against its address, so that one password cannot take all of the node's connections.
     pub fn log_in(&self, account: AccountId) {
@@ -284,6 +316,21 @@ mod tests {
         drop(first);
         assert_eq!(limiter.count(), 2);
         assert!(limiter.admit(one).is_some());
+    }
+
+    #[test]
+    fn a_probe_needs_room_and_is_not_counted() {
+        let limiter = Limiter::new(1, 1);
+        let source = limiter.probes().register("127.0.0.1:4000".parse().unwrap());
+        let peer = "[::ffff:127.0.0.1]:4000".parse().unwrap();
+
+        let probe = limiter.admit_peer(peer).unwrap();
+        assert!(probe.is_probe());
+        assert!(limiter.admit_peer(peer).is_none());
+        assert_eq!((limiter.open(), limiter.admitted(), limiter.refused()), (0, 0, 0));
+
+        drop((probe, source));
+        assert!(!limiter.admit_peer(peer).unwrap().is_probe());
     }
 
     #[test]

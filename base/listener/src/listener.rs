@@ -72,7 +72,7 @@ pub async fn serve_listener<F>(
                 continue;
             }
         };
-        let Some(permit) = limiter.admit(peer.ip()) else {
+        let Some(permit) = limiter.admit_peer(peer) else {
             refuse(stream, peer, busy).await;
             continue;
         };

@@ -168,6 +168,8 @@ const TEXT_SIGNATURE: &[u8] = b"PROXY ";
 /// A line of version 1, with its CRLF.
 const TEXT_BYTES_MAX: usize = 107;
 const SIGNATURE: &[u8] = b"\r\n\r\n\0\r\nQUIT\n";
+/// The header of a connection that a proxy makes for itself: the signature, `LOCAL`, and no addresses.
+pub const LOCAL_PROXY_HEADER: &[u8] = b"\r\n\r\n\0\r\nQUIT\n\x20\0\0\0";
 const LOCAL: u8 = 0x20;
 const PROXY: u8 = 0x21;
 const TCP_IPV4: u8 = 0x11;
@@ -221,7 +223,7 @@ mod tests {
                 b"PROXY TCP6 ::ffff:192.0.2.7 ::1 256 25\r\n".to_vec(),
                 Some("192.0.2.7:256"),
             ),
-            (header(LOCAL, 0, &[]), None),
+            (LOCAL_PROXY_HEADER.to_vec(), None),
             (header(LOCAL, TCP_IPV4, &[1; HEADER_BYTES_MAX]), None),
         ] {
             let bytes = [&header, b"EHLO".as_slice()].concat();

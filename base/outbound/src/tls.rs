@@ -182,6 +182,16 @@ pub fn pinned_config(pins: Vec<Fingerprint>) -> Result<ClientConfig, TlsError> {
     unverified_config(true, Some(pins))
 }
 
+/// Shakes hands with a listener of this process, whatever its certificate.
+///
+/// # Errors
+/// The handshake fails.
+pub async fn connect_to_self(stream: BoxStream) -> Result<BoxStream, TlsError> {
+    let connector = TlsConnector::from(Arc::new(unverified_config(false, None)?));
+    let name = ServerName::from(std::net::Ipv4Addr::LOCALHOST);
+    Ok(Box::new(connector.connect(name, stream).await?))
+}
+
 fn unverified_config(checks_key: bool, pins: Option<Vec<Fingerprint>>) -> Result<ClientConfig, TlsError> {
     let verifier = Arc::new(AnyCertificate {
         algorithms: rustls::crypto::ring::default_provider().signature_verification_algorithms,

@@ -10,6 +10,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use blobstore::BlobConfig;
 use core_types::{BlockingPool, Clock, Disk, Entropy, KvEngine, NodeId, limits};
+use listener::{BoxStream, ProbeSource, Probes};
 use relay::{Dns, Dnssec, Outbound};
 use transport::{Resolver, Socket};
 
@@ -36,6 +37,12 @@ pub trait Network: Send + Sync + 'static {
     /// # Errors
     /// As the system reports them.
     async fn listen(&self, address: SocketAddr) -> io::Result<AnyListener>;
+
+    /// Connects to a listener of this node. The connection is registered in `probes` before the listener sees it.
+    ///
+    /// # Errors
+    /// As the system reports them.
+    async fn connect_probe(&self, address: SocketAddr, probes: &Probes) -> io::Result<(BoxStream, ProbeSource)>;
 
     /// Resolves the host names of nodes.
     fn resolver(&self) -> Arc<dyn Resolver>;

@@ -83,6 +83,8 @@ pub const RETURNED: &str = "returned";
 
 /// The log positions of the other nodes: see [`crate::membership::fence`].
 pub(crate) const REMEMBERED: &str = "remembered";
+/// The losses of a rollback recovery that the directory does not have yet: see [`crate::repair::rollback`].
+pub(crate) const ROLLED_BACK: &str = "rolled-back";
 /// The time and progress of the last scrub: see [`crate::maintenance::scrub`].
 pub(crate) const SCRUB: &str = "scrub";
 /// The directory of what blob repair knew at the last orderly stop: see [`crate::maintenance::copies::checkpoints`].

@@ -40,6 +40,8 @@ pub struct Backend {
     pub zones: Arc<zone::Zones>,
     /// What this node's queue worker has done.
     pub queue_counters: Arc<queue::Counters>,
+    /// The evidence of whether mail works.
+    pub goals: crate::Monitor,
     /// The sender checks.
     pub screening: filter::screening::Screening,
     /// The spam classifier.
@@ -91,6 +93,7 @@ pub struct Backend {
 #[async_trait]
 impl admin::Node for Backend {
     async fn status(&self) -> Result<Status, AdminError> {
+        self.goals.refresh().await;
         let cluster = &self.cluster;
         let read = cluster.store.directory().query(|reader| {
             let mut rows = Vec::new();
@@ -142,7 +145,7 @@ impl admin::Node for Backend {
         checks.extend(crate::waits::checks(cluster, &mut queue).await);
         checks.extend(health::queue::all(&queue, &routes, &cluster.config.hostname));
         let accounts = health::site_accounts(&planned, &groups, &remote_groups);
-        checks.extend(health::queue::stuck(&queue, accounts, now));
+        checks.extend(health::queue::stuck(&queue, accounts, now, self.goals.since_accepted()));
         let refusal = self.queue_counters.refused_report();
         let refusal = refusal.map(|reply| format!("a smart host has refused a bounce or an automatic reply: {reply}."));
         checks.extend(refusal.map(|message| admin_api::HealthCode::ReportsRefused.check(message)));
@@ -184,10 +187,16 @@ impl admin::Node for Backend {
             backup,
             alerts_off: crate::alerts::are_off(cluster).await,
             unreachable_accounts: Default::default(),
+            goals: None,
             checks,
         };
         health::complete(cluster, &mut status, &planned, &sites).await;
+        self.goals.assess(self, &routes, &mut status);
         Ok(status)
+    }
+
+    async fn reported_checks(&self, status: &Status) -> Vec<Check> {
+        crate::goals::reported_checks(self, status).await
     }
 
     async fn group_summary(&self, group: GroupId) -> Option<admin::GroupSummary> {

@@ -7,6 +7,7 @@ mod clocks;
 pub(crate) mod failure_domains;
 mod losses;
 mod nodes;
+mod one_server;
 pub(crate) mod queue;
 mod sick_nodes;
 
@@ -42,6 +43,7 @@ pub(crate) fn all(cluster: &Cluster, nodes: &[NodeStatus], groups: &[GroupStatus
 /// Adds the checks that need the rest of the status, and links consequences to their causes.
 pub(crate) async fn complete(cluster: &Cluster, status: &mut Status, planned: &[GroupRow], sites: &[SiteRow]) {
     nodes::assess(cluster, status).await;
+    one_server::assess(cluster, status).await;
     let filling = nodes::filling(&status.nodes, &Vec::from_iter(status.all_groups()), planned);
     status.checks.extend(filling);
     status.checks.extend(losses::all(cluster).await);

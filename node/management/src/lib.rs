@@ -5,6 +5,7 @@
 mod alerts;
 mod backend;
 mod edges;
+mod goals;
 mod health;
 pub mod metrics;
 mod operations;
@@ -19,6 +20,7 @@ mod waits;
 pub use alerts::Alerts;
 pub use backend::Backend;
 pub use edges::Edges;
+pub use goals::Monitor;
 pub use operations::{Measure, Operations};
 pub use quota_warnings::send_quota_warnings;
 

@@ -4,12 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use admin_api::backup::TARGET;
-use backup::schedule::Schedule;
+use backup::schedule::{Schedule, Watch};
 use cluster::Cluster;
 use tokio::task::JoinSet;
 
 pub(super) fn start(cluster: &Arc<Cluster>, tasks: &mut JoinSet<()>) {
     let mut schedule = Schedule::new(&cluster.config.data_dir);
+    let mut watch = Watch::new(&cluster.config.data_dir);
     let worker = cluster.workers.register("backup");
     let cluster = Arc::clone(cluster);
     tasks.spawn(async move {
@@ -21,6 +22,8 @@ pub(super) fn start(cluster: &Arc<Cluster>, tasks: &mut JoinSet<()>) {
                 schedule = Schedule::new(&cluster.config.data_dir);
                 continue;
             }
+            watch.poll().await;
+
             let epoch = cluster.uplinks.epoch();
             // A line has failed or returned since the failed run began.
             if failed_in_epoch.take_if(|failed| *failed != epoch).is_some() {

@@ -7,6 +7,7 @@ use config::Role;
 use filter::screening::{SERVICE, Screening};
 use tokio::task::JoinSet;
 use transport::Transport;
+use zone::Zones;
 
 /// The checks have a resolver of their own, so that strangers cannot empty the queue's cache.
 pub(super) fn open(cluster: &Cluster) -> Result<Screening, StartError> {
@@ -16,10 +17,14 @@ pub(super) fn open(cluster: &Cluster) -> Result<Screening, StartError> {
 }
 
 /// A node without front ends keeps the soft state too, as a copy for those that restart.
-pub(super) fn start(cluster: &Cluster, screening: &Screening, tasks: &mut JoinSet<()>) {
+pub(super) fn start(cluster: &Cluster, screening: &Screening, zones: &Arc<Zones>, tasks: &mut JoinSet<()>) {
     cluster.transport.register(SERVICE, Arc::new(screening.clone()));
     tasks.spawn(screening.clone().share(Arc::<Transport>::clone(&cluster.transport)));
     if cluster.config.has_role(Role::Front) {
         tasks.spawn(screening.clone().watch_dns_lists(cluster.workers.register("dns-lists")));
     }
+
+    let zones = Arc::clone(zones);
+    let sending = Box::new(move || zones.sending_addresses());
+    tasks.spawn(screening.clone().watch_own_addresses(sending));
 }

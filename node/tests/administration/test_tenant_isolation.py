@@ -22,12 +22,13 @@ MAIL = READER | {"mail-admin"}
 # Every role without a tenant may call these.
 CLUSTER_VIEWS = """status check check_step versions workers backups resources history account_move without_verifier
     bans sites ping_site mirrors uplinks departure node_process groups remains certificates settings search_status
-    storage keys purge_status legal_holds scanners routes edges all_access go_live lost_messages replaced_nodes"""
+    storage keys purge_status legal_holds scanners routes edges all_access go_live lost_messages replaced_nodes
+    rolled_back_sites"""
 CLUSTER_DUTIES = {"clear_bans": USERS, "show_daily_report": READER, "send_daily_report": READER, "send_reports": MAIL}
 CLUSTER_DUTIES |= {"reputation": ANY, "reset_reputation": MAIL, "test_dns_lists": MAIL}
 CLUSTER_DUTIES |= {"large_senders": ANY, "load_large_senders": MAIL}
 CLUSTER_OWNERS = """upgrade record_backup set_target remove_target set_domain_site set_update_server stop_updates
-    collectors set_collector run_collector remove_collector give_up_messages confirm_loss
+    collectors set_collector run_collector remove_collector give_up_messages confirm_loss confirm_rollback
     abandon_account start_account_move stop_account_move add_site remove_site close_site fail_back rotate_seal_key
     change_mirrors fail_over drain_uplink test_uplinks add_node drain_node remove_node restart_node move_voter pin_group
     add_edge remove_edge rotate_keys test_alerts set_settings set_dns_provider

@@ -74,13 +74,13 @@ def is_ready(office):
 def overview(office):
     """The headline, and the states of receiving and sending."""
     office.browser.open(office.console)
-    return office.browser.texts(".verdict h2, #overview > .columns > .card .badge")
+    return office.browser.texts(".verdict h2, #overview > .columns > .card .badge")[:3]
 
 
 def test_an_office_goes_live_in_twelve_pages(office):
     browser = office.browser
     office.log_in()
-    assert browser.texts("#overview > .columns > .card .badge") == ["Not tested", "Not tested"]
+    assert browser.texts("#overview > .columns > .card .badge")[:2] == ["Not tested", "Not tested"]
     assert "Mail works" not in browser.texts(".verdict")[0]
     assert not re.search("FEW_COPIES|everpost |alerts.to", browser.script("return document.body.innerText"))
     browser.examine("overview-new")

@@ -112,7 +112,7 @@ def test_a_token_joins_one_node_to_one_cluster(site):
 
 def test_setup_asks_where_alerts_go(site):
     first = ["setup", "--domain", "third.test", "--mailbox-groups", 1]
-    asked = site.setup(5, *first, "--index-engine", "sled", typed="ann\n\n\n\n\n").stdout
+    asked = site.setup(5, *first, "--index-engine", "sled", typed="ann\n\n\n\n\n\n").stdout
     assert asked.count("Where should alerts go?") == 2 and "alerts: they are on" in asked, asked
     assert "redb" not in site.config(5).read_text()
     site.setup(5, *first)
@@ -133,10 +133,11 @@ def test_setup_turns_on_no_filter_that_fails_its_test(site):
 
 
 def test_setup_offers_filters_at_a_terminal(site):
-    answers = ["none", "maybe", DQS_KEY.upper(), site.dir / "no.sock", "what", "no"]
+    answers = ["none", "maybe", DQS_KEY.upper(), site.dir / "no.sock", "what", "no", "yes"]
     first = ["setup", "--domain", "fourth.test", "--mailbox-groups", 1]
     told = site.setup(6, *first, typed="".join(f"{answer}\n" for answer in answers)).stdout
     assert told.count("The answer must be") == 2 and "clamd: not turned on" in told, told
     assert "dns-lists: tested and turned on" in told, told
+    assert "--join" not in told and {"name": "one_server", "value": "on"} in site.json("setting", "list", node=6), told
     tested = site.json("sender", "test-lists", node=6)
     assert tested == [{"zone": f"{name}.dq.spamhaus.net", "error": None} for name in ("dbl", "zen")], tested

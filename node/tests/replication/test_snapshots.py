@@ -29,6 +29,7 @@ def test_a_cold_copy_needs_one_command(site, story, record_property):
     story.put_back()
     assert "marked as restored" in site.ask(1, "cluster", "restored")
     record_property("outages/cold-copies", story.returns())
+    assert "MAIL_ROLLED_BACK" not in story.checks(1)
 
 
 def test_the_same_copy_again_declared_after_the_start(site, story, record_property):
@@ -47,6 +48,20 @@ def test_snapshots_taken_one_by_one_need_nothing(story, record_property):
     story.take_snapshots(*([node] for node in story.nodes[1:] + [1]))
     story.put_back()
     record_property("outages/snapshots", story.returns())
+
+
+@pytest.mark.skipif(PARAMS.nodes == 1, reason="needs several nodes")
+def test_the_loss_is_reported_until_it_is_confirmed(site, story):
+    def reporters():
+        return [node for node in story.nodes if "MAIL_ROLLED_BACK" in story.checks(node)]
+
+    wait_for("the loss on every node", lambda: reporters() == story.nodes, 60, 0.5)
+    assert site.user(1) in site.expect_exit(0, "lost", "confirm", "--dry-run")[1]
+    site.expect_exit(2, "lost", "confirm", error="use --yes")
+    assert reporters() == story.nodes
+
+    site.ask(1, "lost", "confirm", "--yes")
+    wait_for("the end of the check", lambda: not reporters(), 60, 0.5)
 
 
 @three_nodes

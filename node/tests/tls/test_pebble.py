@@ -92,9 +92,12 @@ def test_a_name_without_dns_holds_up_no_other(cluster):
     assert AUTOCONFIG in error, error
     for name in OTHERS:
         cluster.wait_served(name)
+    assert not any(cluster.checks(number, "ACME_FAILING") for number in NODES), "the name is optional"
+    cluster.everpost("setting", "set", "acme.extra_names", AUTOCONFIG)
     for number in NODES:
         [warning] = wait_for("the warning", lambda number=number: cluster.checks(number, "ACME_FAILING"), 20, 0.5)
         assert error.rstrip(".") in warning, warning
+    cluster.everpost("setting", "clear", "acme.extra_names")
     cluster.publish(f"{AUTOCONFIG}. A {PUBLIC}")
     cluster.everpost("cert", "renew", AUTOCONFIG)
     cluster.wait_served(AUTOCONFIG)

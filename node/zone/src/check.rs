@@ -12,10 +12,11 @@ use dns::{Dns, DnsError, RData, RecordType};
 use futures_util::{StreamExt, stream};
 use hickory_proto::rr::Name;
 use mailauth::{SpfError, spf_allows};
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::addresses::View;
 use crate::record::{Entry, Role, ancestors, plain, text, version_tag};
+use crate::reverse::senders;
 
 /// For the whole check: less than the command line waits.
 const TIMEOUT: Duration = Duration::from_secs(40);
@@ -220,6 +221,10 @@ impl Checker<'_> {
         let texts: Vec<String> = found.iter().map(text).collect();
         let present = group.iter().filter(|entry| texts.contains(&text(&entry.data))).count();
         let (name, is_complete) = (plain(&first.name), present == group.len());
+        if first.role == Role::NodeAddress && found.is_empty() && self.is_named_by_ptr(&name, group).await {
+            return Ok(Verdict::Required(String::new()));
+        }
+
         Ok(match (first.role, first.kind()) {
             (Role::Mx, _) => self.judge_mx(&name, found).await?,
             (Role::Address | Role::NodeAddress, _) => self.judge_addresses(first, group, found),
@@ -255,6 +260,25 @@ impl Checker<'_> {
             }
             _ => Verdict::optional(is_complete, ""),
         })
+    }
+
+    /// Whether the PTR record of a sending address has this name. Receivers then look the name up (RFC 8601 3).
+    async fn is_named_by_ptr(&self, name: &str, group: &[&Entry]) -> bool {
+        if self.has_smart_host {
+            return false;
+        }
+
+        let senders = senders(self.view, "");
+        for entry in group {
+            let Some(address) = entry.data.ip_addr().filter(|address| senders.contains_key(address)) else {
+                continue;
+            };
+            let found = timeout(DIAGNOSIS_TIMEOUT, self.dns.published_names(address)).await;
+            if matches!(found, Ok(Ok(names)) if names.iter().any(|found| found == name)) {
+                return true;
+            }
+        }
+        false
     }
 
     /// Whether a host is the cluster, by its name or by its addresses.

@@ -241,6 +241,23 @@ impl Zones {
             .collect()
     }
 
+    /// The public addresses from which this node's mail goes straight to other servers, without metered lines. Empty
+    /// if every domain sends through a smart host, and `None` until they are known. Makes no query.
+    #[must_use]
+    pub fn sending_addresses(&self) -> Option<BTreeSet<IpAddr>> {
+        let snapshot = self.snapshot()?;
+        if snapshot.domains.keys().all(|domain| snapshot.relayed.contains(domain)) {
+            return Some(BTreeSet::new());
+        }
+
+        let own: BTreeSet<IpAddr> = {
+            let shared = self.shared();
+            let (_, report) = shared.reports.get(&self.node())?;
+            report.addresses.endpoints.iter().map(|one| one.address).collect()
+        };
+        Some(reverse::own_senders(&peers::view(self, &snapshot), &own))
+    }
+
     /// A client for URLs that the administrator chose.
     fn https(&self, timeout: Duration, body_bytes_max: usize) -> Result<https::Client, String> {
         Ok(https::Client {

@@ -97,6 +97,18 @@ impl Dns for FakeDns {
         Ok(Vec::from_iter(records.iter().filter_map(RData::ip_addr)).into())
     }
 
+    async fn names(&self, address: IpAddr) -> Result<Vec<String>, DnsError> {
+        let records = self
+            .lookup(&plain(&Name::from(address)), RecordType::PTR)
+            .await?
+            .records;
+        let name = |data| match data {
+            RData::PTR(target) => Some(plain(&target.0)),
+            _ => None,
+        };
+        Ok(records.into_iter().filter_map(name).collect())
+    }
+
     async fn lookup(&self, name: &str, kind: RecordType) -> Result<Answer, DnsError> {
         if name.starts_with("silent") {
             std::future::pending::<()>().await;

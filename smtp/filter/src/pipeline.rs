@@ -137,6 +137,18 @@ impl Filter {
         self.examine(transaction, message, Trace::History)
     }
 
+    /// [`Self::check_message`] for a node's test of itself, which leaves no trace.
+    ///
+    /// # Errors
+    /// The reply for all recipients.
+    pub fn check_probe<'a>(
+        &'a self,
+        transaction: Transaction<'a>,
+        message: Ingested,
+    ) -> BoxFuture<'a, Result<Accepted, Rejected>> {
+        self.examine(transaction, message, Trace::Probe)
+    }
+
     fn examine<'a>(
         &'a self,
         transaction: Transaction<'a>,
@@ -175,7 +187,7 @@ impl Filter {
                 rules = self.screen(&transaction, sender, &analysis.link_hosts).await?;
             }
             let forges_local_domain = self.would_forward_forgery(&transaction, &message).await?;
-            let (message, mut scanned) = self.scan(&transaction, message).await?;
+            let (message, mut scanned) = self.scan(&transaction, message, trace).await?;
             // The administrator added that scanner, so its score acts even where the defaults only tag.
             if !switches.enforce && scanned.score.as_ref().is_some_and(|(score, _)| *score >= SPAM_SCORE) {
                 switches.enforce = true;
@@ -247,7 +259,7 @@ impl Filter {
                 .accept(transaction.source, message.clone(), findings, &mut judged)
                 .await?),
         };
-        if trace != Trace::Nothing {
+        if matches!(trace, Trace::Log | Trace::History) {
             let message = result.as_ref().map_or(&message, |accepted| &accepted.message);
             log::filtered(transaction, message, findings, &judged);
         }
@@ -308,7 +320,12 @@ impl Filter {
     }
 
     /// Runs the scanners, which have timeouts of their own, and applies their changes.
-    async fn scan(&self, transaction: &Transaction<'_>, message: Ingested) -> Result<(Ingested, Scanned), StoreError> {
+    async fn scan(
+        &self,
+        transaction: &Transaction<'_>,
+        message: Ingested,
+        trace: Trace,
+    ) -> Result<(Ingested, Scanned), StoreError> {
         let recipients: Vec<Address> = transaction.recipients.iter().map(|to| to.address.clone()).collect();
         let request = scanners::Request {
             id: transaction.id,
@@ -320,6 +337,7 @@ impl Filter {
             recipients: &recipients,
             user: transaction.user.map(|user| &user.address),
             is_outbound: transaction.source == Source::Outbound,
+            is_probe: trace == Trace::Probe,
         };
         let outcome = self.stages.scan(&self.store, request).await;
         let mut message = outcome.replacement.unwrap_or(message);
@@ -530,6 +548,8 @@ impl Filter {
 /// What a check leaves behind.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Trace {
+    /// Nothing, also at the scanners.
+    Probe,
     Nothing,
     Log,
     /// Log lines, and an entry in the sender's history.

@@ -13,6 +13,7 @@ pub mod large_senders;
 pub mod lists;
 mod memo;
 mod origin;
+mod own_addresses;
 mod reputation;
 mod sharing;
 mod soft_state;
@@ -47,6 +48,8 @@ use self::greylist::Greylist;
 pub(crate) use self::identity::{is_plausible, is_proven};
 use self::lists::{Names, Standing};
 pub(crate) use self::memo::Memo;
+use self::own_addresses::OwnAddresses;
+pub use self::own_addresses::SendingAddresses;
 pub use self::reputation::ReputationKey;
 pub use self::sharing::SERVICE;
 use self::soft_state::SoftState;
@@ -92,6 +95,7 @@ pub struct Screening {
     state: Arc<SoftState>,
     dns: Arc<dyn Dns>,
     dns_lists: Arc<DnsLists>,
+    own_addresses: Arc<OwnAddresses>,
     greylist: Arc<Greylist>,
     layout: Arc<parking_lot::Mutex<sharing::Layout>>,
 }
@@ -128,6 +132,7 @@ impl Screening {
             state,
             dns: Arc::clone(&dns),
             dns_lists: Arc::new(DnsLists::new(dns)),
+            own_addresses: Arc::default(),
             greylist: Arc::new(greylist),
             layout: Arc::default(),
         }
@@ -262,10 +267,12 @@ impl Screening {
         to.iter().for_each(|address| self.greylist.add_correspondent(address));
     }
 
-    /// The health checks of the DNS lists.
+    /// The health checks of the DNS lists, and of the listings of this node's addresses.
     #[must_use]
     pub fn checks(&self) -> Vec<Check> {
-        self.dns_lists.checks()
+        let mut checks = self.dns_lists.checks();
+        checks.extend(self.own_addresses.checks());
+        checks
     }
 
     /// The `dns-lists` worker, which tests the configured lists. It never returns.

@@ -14,7 +14,7 @@ use crate::routes::RouteNames;
 use crate::signatures::{self, Edited};
 use crate::transfer::Transfer;
 use crate::worker::Worker;
-use crate::{identity, replies, split};
+use crate::{departures, identity, replies, split};
 
 /// The result of relaying a message.
 pub(crate) struct RelayResult {
@@ -79,6 +79,7 @@ pub(crate) async fn hand_over(
     let mut envelope = envelope(entry, reverse_path, waiting);
     // RFC 6531 3.4: the sender's program may have said it for nothing.
     envelope.smtputf8 &= !body.has_ascii_header;
+    let origin = source.origin;
     let transfer = Transfer {
         directory,
         relay: worker.relay.as_ref(),
@@ -93,6 +94,15 @@ pub(crate) async fn hand_over(
         mut outcomes,
         is_interrupted,
     } = seat.send(transfer, &route, envelope, permission, is_alone).await;
+    if !is_internal && !is_interrupted {
+        let attempt = departures::Attempt {
+            entry,
+            domain,
+            origin,
+            is_relayed,
+        };
+        worker.counters.departures.record(&attempt, &outcomes);
+    }
     // A failure on another route must not delay the mail that this entry was scheduled with.
     for outcome in &mut outcomes {
         outcome.is_unreached &= is_as_scheduled;

@@ -316,7 +316,7 @@ impl QueueSummary {
 
 /// Whether a deferral concerns only the recipient's mailbox (RFC 3463 3.3), or looks like greylisting (RFC 6647), which
 /// the second attempt passes.
-fn is_routine(reply: &str, attempts: u32) -> bool {
+pub(crate) fn is_routine(reply: &str, attempts: u32) -> bool {
     let reply = reply.to_ascii_lowercase();
     let has_any = |words: &[&str]| words.iter().any(|word| reply.contains(word));
     let is_greylisted = has_any(&["450", "451"]) && has_any(&["greylist", "graylist", "try again", "try later"]);

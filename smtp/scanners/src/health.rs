@@ -172,6 +172,7 @@ impl Scanners {
             recipients: &recipients,
             user: None,
             is_outbound: !definition.scans(false),
+            is_probe: false,
         };
         let job = Job {
             store,

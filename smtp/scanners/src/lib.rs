@@ -52,6 +52,8 @@ pub struct Request<'a> {
     pub user: Option<&'a Address>,
     /// Whether it comes from a user or a trusted network.
     pub is_outbound: bool,
+    /// Whether it is the node's test of itself, which is to leave no trace.
+    pub is_probe: bool,
 }
 
 /// What a scanner says about a message.

@@ -78,6 +78,7 @@ fn request_head(job: Job<'_>) -> String {
         ("From", sender),
     ];
     fields.extend(request.client_name.map(|name| ("Hostname", printable(name))));
+    fields.extend(request.is_probe.then(|| ("Flags", "no_log,no_stat".to_owned())));
     fields.extend(request.user.map(|user| ("User", user.to_string())));
     fields.extend(request.recipients.iter().map(|to| ("Rcpt", to.to_string())));
     let lines: String = fields

@@ -115,6 +115,7 @@ impl Scanners {
             self.run(&entry.definition, job, time).await
         };
         let failure = match within(time, limited).await {
+            Ok(scanned) if job.request.is_probe => return scanned,
             Ok(scanned) => {
                 entry.status.lock().scanned(None);
                 return scanned;
@@ -122,15 +123,13 @@ impl Scanners {
             Err(failure) => failure,
         };
         let error = printable(failure.to_string());
-        tracing::warn!(
-            scanner = scanner.name,
-            id = job.request.id,
-            error,
-            "message not scanned"
-        );
         let is_too_large = matches!(failure, Failure::TooLarge);
-        if !is_too_large {
-            entry.status.lock().scanned(Some(error.clone()));
+        if !job.request.is_probe {
+            let id = job.request.id;
+            tracing::warn!(scanner = scanner.name, id, error, "message not scanned");
+            if !is_too_large {
+                entry.status.lock().scanned(Some(error.clone()));
+            }
         }
         let verdict = match scanner.on_failure {
             OnFailure::Mark => Verdict::Unscanned(error),

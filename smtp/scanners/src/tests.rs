@@ -164,6 +164,7 @@ impl World {
             recipients: &[bob, eve],
             user: is_outbound.then_some(&sender),
             is_outbound,
+            is_probe: false,
         };
         self.manager.scanners().scan(&self.test.store, request).await
     }

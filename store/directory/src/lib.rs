@@ -38,6 +38,7 @@ mod recipients;
 mod records;
 pub mod referrals;
 mod resource;
+pub mod rollbacks;
 mod scram;
 pub mod sending;
 mod service_policy;
@@ -114,6 +115,7 @@ pub mod record_types {
     pub use crate::imported::Imported;
     pub use crate::login_policy::LoginPolicyRecord;
     pub use crate::profile::{Listing, Profile};
+    pub use crate::rollbacks::RolledBack;
     pub use crate::scram::Stored;
     pub use crate::sending::ForwardingAuthor;
     pub use crate::service_policy::ServicePolicyRecord;
@@ -136,6 +138,7 @@ struct Inner {
     logins: login_cache::LoginCache,
     throttle: throttle::Throttle,
     known: KnownLogins,
+    login_outcomes: worker::Outcomes,
     sessions: sessions::Sessions,
     verifier_attempts: scram::Attempts,
     hooks: hooks::Hooks,
@@ -184,6 +187,7 @@ impl Directory {
                 logins,
                 throttle,
                 known,
+                login_outcomes: worker::Outcomes::default(),
                 sessions: sessions::Sessions::new(),
                 verifier_attempts: scram::Attempts::default(),
                 hooks: hooks::Hooks::default(),

@@ -258,7 +258,10 @@ impl Directory {
             let named = self.login_address(name).await?;
             self.pass_ban(named.as_ref(), None, peer).await?;
             let owner = match self.inner.hooks.tokens.get() {
-                Some(hook) if !bearer.token.is_empty() => hook.verify(self, named.as_ref(), &bearer.token).await?,
+                Some(hook) if !bearer.token.is_empty() => {
+                    let verified = hook.verify(self, named.as_ref(), &bearer.token).await;
+                    verified.inspect_err(|error| self.login_outcomes().fail(None, error.to_string()))?
+                }
                 _ => None,
             };
             let is_named = |owner: &Address| named.as_ref().is_some_and(|named| named.folded() == owner.folded());
@@ -295,7 +298,13 @@ impl Directory {
         self.count(result, address.as_ref(), secret.attempt(), peer).await
     }
 
-    /// Tells the throttle how an attempt has ended.
+    /// Whether logins at this node get an answer. A wrong password is no outcome.
+    #[must_use]
+    pub fn login_outcomes(&self) -> &worker::Outcomes {
+        &self.inner.login_outcomes
+    }
+
+    /// Tells the throttle and the node's health how an attempt has ended.
     async fn count(
         &self,
         result: Result<Accepted, LoginError>,
@@ -303,6 +312,12 @@ impl Directory {
         attempt: Attempt<'_>,
         peer: IpAddr,
     ) -> Result<Accepted, LoginError> {
+        match &result {
+            Ok(_) => self.login_outcomes().succeed(),
+            Err(error @ LoginError::Unavailable(_)) => self.login_outcomes().fail(None, error.to_string()),
+            Err(_) => {}
+        }
+
         match &result {
             Ok(accepted) if peer.to_canonical().is_loopback() => self.inner.known.note(accepted.candidate.row.account),
             Ok(accepted) => {

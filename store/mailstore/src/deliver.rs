@@ -148,9 +148,9 @@ impl MailStore {
         enforce_quota: bool,
     ) -> BoxFuture<'a, Vec<Result<Delivered, StoreError>>> {
         Box::pin(async move {
-            let Some(_admitted) = self.inner.intake.admit() else {
-                let closed = StoreError::Unavailable("this site is being removed".to_owned());
-                return vec![Err(closed); recipients.len()];
+            let _admitted = match self.admit_delivery() {
+                Ok(admitted) => admitted,
+                Err(closed) => return vec![Err(closed); recipients.len()],
             };
             let strict = match Box::pin(self.replicate_if_strict(message, from, recipients, &[])).await {
                 Ok(strict) => strict,
@@ -159,6 +159,12 @@ impl MailStore {
             let message = strict.as_ref().unwrap_or(message);
             self.deliver_admitted(message, from, recipients, enforce_quota).await
         })
+    }
+
+    /// Keeps the [`crate::Intake`] from closing until the result is dropped.
+    pub(crate) fn admit_delivery(&self) -> Result<impl Send, StoreError> {
+        let admitted = self.inner.intake.admit();
+        admitted.ok_or_else(|| StoreError::Unavailable("this site is being removed".to_owned()))
     }
 
     /// [`Self::deliver`] without asking the [`crate::Intake`]: for DSNs, which go on while that is closed.
@@ -319,7 +325,9 @@ impl MailStore {
         may_be_far: bool,
     ) -> Result<Vec<Result<Placed, Refusal>>, StoreError> {
         let deliver = |group, targets| self.deliver_to_group(group, message, targets, terms);
-        let mut placed = deliver(group, targets.clone()).await?;
+        let placed = deliver(group, targets.clone()).await;
+        self.traffic().record_write(group, &placed);
+        let mut placed = placed?;
         // The trace fields of an appended message are the client's, and prove nothing.
         let is_calendar_mail = !terms.is_append && message.has_calendar_part();
         let mut calendar_copies = Vec::new();

@@ -14,6 +14,8 @@ use state::records::{MergePolicy, Scope};
 
 use crate::{AccountMail, DeliverTo, EnvelopeFrom, Ingested, MailStore, StoreError};
 
+const ACCOUNTS_PER_READ: usize = 500;
+
 /// The field of a domain's storage policy that delivery needs. The crate `tier` writes the record.
 #[derive(Default, Serialize, Deserialize)]
 pub struct Policy {
@@ -77,9 +79,47 @@ impl MailStore {
             }
         }
         tracing::warn!(%group, copies, "too few copies for a domain with strict durability");
-        Err(StoreError::Unavailable(format!(
-            "strict durability needs {BLOB_COPIES} copies, and only {copies} can be made now"
-        )))
+        Err(too_few_copies(copies))
+    }
+
+    /// Whether the copies could be made now for each of a strict domain's accounts at this site. Writes nothing.
+    pub(crate) async fn check_copies_possible(&self, domain: &Domain) -> Result<(), StoreError> {
+        if !self.is_any_strict([domain].into()).await? {
+            return Ok(());
+        }
+
+        let (rpc, health) = (&self.inner.rpc, self.inner.replicator.health());
+        let can_store = |node: &NodeId| {
+            let is_up = *node == rpc.node() || rpc.is_reachable(*node);
+            is_up && health.condition(*node).stores_blobs()
+        };
+        for group in self.groups_with_accounts().await? {
+            let copies = self.home_replicas(group).await?.into_iter().filter(can_store).count();
+            if copies < BLOB_COPIES && self.has_account_in(group, domain).await? {
+                return Err(too_few_copies(copies));
+            }
+        }
+        Ok(())
+    }
+
+    async fn has_account_in(&self, group: GroupId, domain: &Domain) -> Result<bool, StoreError> {
+        let mut after = None;
+        loop {
+            let read = self
+                .directory()
+                .query(|reader| reader.accounts(after, ACCOUNTS_PER_READ));
+            let rows = read.await?;
+            if rows
+                .iter()
+                .any(|row| row.group == group && row.address.domain == *domain)
+            {
+                return Ok(true);
+            }
+            match rows.last() {
+                Some(last) => after = Some(last.account),
+                None => return Ok(false),
+            }
+        }
     }
 
     async fn home_replicas(&self, group: GroupId) -> Result<Vec<NodeId>, StoreError> {
@@ -108,6 +148,12 @@ impl MailStore {
         }
         Ok(false)
     }
+}
+
+fn too_few_copies(copies: usize) -> StoreError {
+    StoreError::Unavailable(format!(
+        "strict durability needs {BLOB_COPIES} copies, and only {copies} can be made now"
+    ))
 }
 
 impl AccountMail {

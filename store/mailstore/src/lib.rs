@@ -42,6 +42,7 @@ pub mod pending_move;
 mod plan;
 mod preferences;
 mod prepared;
+mod probe;
 mod proposal;
 mod read_ahead;
 pub mod reads;
@@ -62,6 +63,7 @@ mod sweep;
 pub mod testing;
 mod thread_id;
 mod threads;
+mod traffic;
 mod uploads;
 pub mod url;
 pub mod view;
@@ -85,6 +87,7 @@ pub use metadata::{AccountMetadata, Metadata, MetadataError};
 pub use plan::{Decision, DeliveryPlan, Filing, HeaderEdit, PlanProgress, PlanRequest, Planner, Verdict};
 pub use plan::{PlanExtras, Reply, TrackedId};
 pub use preferences::Preferences;
+pub use probe::is_probe_blob;
 pub use read_ahead::ReadAhead;
 pub use redeliver::ToQueue;
 pub use references::{is_referenced, references_of};
@@ -92,6 +95,7 @@ pub use remote::{IndexPeers, RemoteService, TextDocument, TextIndex, TextOffer, 
 pub use special_use::{granted_use, is_common_trash_or_junk, may_be_trash_or_junk, role_of};
 pub use spool::{Spool, SpoolService, SpoolStatus};
 pub use thread_id::ThreadId;
+pub use traffic::Traffic;
 pub use watch::{AccountsWatch, Changed, Watch};
 
 use std::sync::{Arc, Weak};
@@ -149,6 +153,7 @@ struct Inner {
     filed: filed::Subscriber,
     halves: filed::Halves,
     reads: reads::Pending,
+    traffic: Traffic,
     calendar_mail: calendar_mail::Subscriber,
     cache: Arc<cache::Cache>,
     columns: columns::Backlog,
@@ -236,6 +241,7 @@ impl MailStore {
             filed: filed::Subscriber::default(),
             halves: filed::Halves::default(),
             reads: reads::Pending::default(),
+            traffic: Traffic::default(),
             calendar_mail: calendar_mail::Subscriber::default(),
             cache: cache::Cache::new(cache_bytes),
             columns: columns::Backlog::default(),

@@ -242,11 +242,12 @@ impl AccountMail {
     /// # Errors
     /// As [`MailStore::open_blob`].
     pub async fn open(&self, message: &MessageRow) -> Result<MessageBytes, StoreError> {
-        let blob = match self.is_local() {
-            true => self.store().open_blob_in(self.group(), message.blob).await?,
-            false => self.open_remote(message).await?,
+        let opened = match self.is_local() {
+            true => self.store().open_blob_in(self.group(), message.blob).await,
+            false => self.open_remote(message).await,
         };
-        self.complete(message, blob).await
+        self.store().traffic().record_read(message.blob, &opened);
+        self.complete(message, opened?).await
     }
 
     /// A message's part tree and envelope: from the index, or made from its bytes where the index does not keep it or

@@ -26,6 +26,7 @@ mod keys;
 mod ldap;
 mod lists;
 mod login_policy;
+mod lost;
 mod migration;
 mod migrations;
 mod mirrors;
@@ -88,6 +89,7 @@ const AREAS: &[fn() -> Router] = &[
     migration::routes,
     migrations::routes,
     nodes::routes,
+    lost::routes,
     sites::routes,
     mirrors::routes,
     certificates::routes,

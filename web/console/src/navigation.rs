@@ -106,6 +106,7 @@ fn groups(cx: &Cx) -> Vec<NavGroup> {
         ("filter", "filter", may(cx, &endpoints::SHOW_FILTER)),
         ("reports", "chart", may(cx, &endpoints::REPORTS)),
         ("undelete", "undo", may(cx, &endpoints::SEARCH_DELETED)),
+        ("lost", "alert", may(cx, &endpoints::LOST_MESSAGES)),
     ];
     let system = [
         ("nodes", "server", may(cx, &endpoints::STATUS)),

@@ -117,6 +117,7 @@ async fn cluster(
     Ok(row![
         judge(cx, &status, stage, worst.unwrap_or(flows::State::Untested)),
         ui::columns(flows.iter().map(|flow| flow.card(cx, domain)).collect()),
+        ui::columns(flows::other_goals(cx, &status)),
         crate::queue::countdowns(cx, &status),
         problems::card(cx, &status),
         ui::columns(figures),

@@ -23,6 +23,7 @@ const AUTOCONFIG: &str = "autoconfig.example.test";
 enum Fault {
     Refuse(Duration),
     RefuseNewKey,
+    NoSuchName,
     Delay(Duration),
 }
 
@@ -60,6 +61,10 @@ impl Authority for FakeAuthority {
             Some(Fault::Refuse(retry_after)) => {
                 let reason = "no\u{1b} address".to_owned();
                 return Err(OrderError { reason, retry_after });
+            }
+            Some(Fault::NoSuchName) => {
+                let reason = format!("NXDOMAIN for {} (urn:ietf:params:acme:error:dns)", order.name);
+                return Err(OrderError::new(reason));
             }
             Some(Fault::Delay(time)) => sleep(time).await,
             Some(Fault::RefuseNewKey) if order.is_new_key => return Err(OrderError::new("no TLSA record")),
@@ -363,6 +368,27 @@ fn names_with_one_problem_share_one_line_without_urls() {
         Vec::from_iter(health.checks().into_iter().map(|check| check.message)),
         ["there is no certificate for a.test, b.test: the authority cannot find the name in DNS."]
     );
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_name_without_dns_is_a_problem_only_if_it_is_needed_or_had_a_certificate() {
+    let site = Site::new().await;
+    site.fault(AUTOCONFIG, Some(Fault::NoSuchName));
+    let node = site.start(1, None);
+    site.after(0).await;
+    assert!(!node.serves(AUTOCONFIG) && node.severities().is_empty());
+
+    site.set("acme.extra_names", Some(AUTOCONFIG)).await;
+    site.after(0).await;
+    assert_eq!(node.severities().len(), 1);
+
+    let issued = "autodiscover.example.test";
+    site.set("acme.extra_names", None).await;
+    site.fault(issued, Some(Fault::NoSuchName));
+    site.renew(issued, false).await;
+    site.after(0).await;
+    let checks = node.health.checks();
+    assert!(checks.len() == 1 && checks[0].message.contains(issued), "{checks:?}");
 }
 
 #[tokio::test(start_paused = true)]

@@ -20,6 +20,12 @@ endpoints! {
     /// Remove lost messages from their mailboxes, if every node confirms that it lacks them (`lost give-up`).
     GIVE_UP_MESSAGES = Post "/v1/lost-messages/give-up", (), lost::GiveUp => lost::GivenUp,
         policy: (OWNER, Cluster), audit: bulk("lost.give-up");
+    /// List the sites that went back to older disk images, and whose loss nobody has confirmed (`lost list`).
+    ROLLED_BACK_SITES = Get "/v1/rolled-back-sites", (), () => Vec<lost::RolledBackSite>,
+        policy: (ANY, Cluster), audit: READ;
+    /// Confirm the loss of such a site (`lost confirm`).
+    CONFIRM_ROLLBACK = Post "/v1/rolled-back-sites/confirm", (), lost::ConfirmRollback => (),
+        policy: (OWNER, Cluster), audit: act("lost.confirm").named(&["/id"]);
     /// Ask every member for its version, and show the cluster's feature level (`node list`, `cluster upgrade`).
     VERSIONS = Get "/v1/versions", (), () => Versions,
         policy: (ANY, Cluster), audit: READ;

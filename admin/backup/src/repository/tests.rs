@@ -298,3 +298,24 @@ async fn a_small_change_to_a_large_target_lists_no_folder() {
         assert_eq!(writer.has_listed(), is_listed);
     }
 }
+
+#[tokio::test]
+async fn a_look_finds_a_backup_without_its_key_and_creates_nothing() {
+    let dir = tempfile::tempdir().unwrap();
+    let key = key_file(dir.path(), "key", KEY);
+    let repository = create(dir.path(), Some(&key)).await.unwrap();
+    add(&repository, 2000, &["one"]).await;
+    let (target, access) = (dir.path().join("target"), Access::default());
+    let look = async |began: u64| {
+        let found = Repository::presence(target.to_str().unwrap(), &access, began);
+        found.await.unwrap()
+    };
+
+    assert_eq!(look(2000).await, Presence::Present);
+    assert_eq!(look(1000).await, Presence::OnlyLater);
+    assert_eq!(look(3000).await, Presence::Absent);
+
+    fs::remove_dir_all(&target).unwrap();
+    assert_eq!(look(2000).await, Presence::Absent);
+    assert!(!target.exists());
+}

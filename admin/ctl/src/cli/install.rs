@@ -63,6 +63,9 @@ pub struct Setup {
     /// Test and use Rspamd, at this address or where Debian's package listens.
     #[arg(long, value_name = "ADDRESS", num_args = 0..=1, default_missing_value = "", conflicts_with = "join")]
     pub rspamd: Option<String>,
+    /// Stay with one server, so that the single copy of the mail raises no warning (default: asked at a terminal).
+    #[arg(long, conflicts_with = "join")]
+    pub one_server: bool,
     /// The first node's name. The next ones count on from it: mx1 is followed by mx2.
     #[arg(long, default_value = "node-1")]
     pub name: String,

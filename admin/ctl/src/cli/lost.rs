@@ -15,4 +15,10 @@ pub enum Lost {
         #[command(flatten)]
         consent: Consent,
     },
+    /// Confirm that a site has lost mail by going back to older disk images. This ends `MAIL_ROLLED_BACK`.
+    Confirm {
+        /// Confirmation options.
+        #[command(flatten)]
+        consent: Consent,
+    },
 }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use admin_api::endpoints;
-use admin_api::lost::{GiveUp, GivenUp, LostKind, LostMessage};
+use admin_api::lost::{ConfirmRollback, GiveUp, GivenUp, LostKind, LostMessage};
 use admin_api::values::trim;
 use admin_client::{Consent, Exit, Failure, output};
 
@@ -12,23 +12,56 @@ use crate::cli::Lost;
 
 impl Session {
     pub(super) async fn lost(&self, command: Lost) -> Result<(), Failure> {
-        let messages = self.client.call(endpoints::LOST_MESSAGES).await?;
         match command {
-            Lost::List if self.json => output::json(&messages),
-            Lost::List => {
-                let rows: Vec<_> = messages.iter().map(row).collect();
-                output::table(
-                    &["ACCOUNT", "MAILBOX", "UID", "KIND", "BLOB"],
-                    &rows,
-                    "no lost messages",
-                );
-                Ok(())
-            }
-            Lost::GiveUp { consent } => self.give_up(messages, consent.into()).await,
+            Lost::List => self.list_lost().await,
+            Lost::GiveUp { consent } => self.give_up(consent.into()).await,
+            Lost::Confirm { consent } => self.confirm_rollbacks(consent.into()).await,
         }
     }
 
-    async fn give_up(&self, lost: Vec<LostMessage>, consent: Consent) -> Result<(), Failure> {
+    async fn list_lost(&self) -> Result<(), Failure> {
+        let messages = self.client.call(endpoints::LOST_MESSAGES).await?;
+        if self.json {
+            return output::json(&messages);
+        }
+
+        let headings = ["ACCOUNT", "MAILBOX", "UID", "KIND", "BLOB", "DATE", "FROM", "SUBJECT"];
+        let rows: Vec<_> = messages.iter().map(row).collect();
+        output::table(&headings, &rows, "no lost messages");
+
+        for site in self.client.call(endpoints::ROLLED_BACK_SITES).await? {
+            output::line(&output::visible(&site.to_string()));
+        }
+        Ok(())
+    }
+
+    async fn confirm_rollbacks(&self, consent: Consent) -> Result<(), Failure> {
+        let sites = self.client.call(endpoints::ROLLED_BACK_SITES).await?;
+        if sites.is_empty() {
+            return self.tell_unchanged("no site has a rollback to confirm");
+        }
+
+        let mut plan = "these losses will no longer be reported:".to_owned();
+        for site in &sites {
+            plan.push_str("\n  ");
+            plan.push_str(&output::visible(&site.to_string()));
+        }
+        if !self.confirm_plan(&plan, consent, "confirm")? {
+            return Ok(());
+        }
+
+        for site in sites {
+            let seen = ConfirmRollback {
+                id: site.id,
+                until: site.until,
+            };
+            self.client.send(endpoints::CONFIRM_ROLLBACK, &seen).await?;
+        }
+        self.tell("the loss is confirmed")
+    }
+
+    async fn give_up(&self, consent: Consent) -> Result<(), Failure> {
+        let lost = self.client.call(endpoints::LOST_MESSAGES).await?;
         let (messages, others): (Vec<_>, Vec<_>) = lost.into_iter().partition(LostMessage::is_mail);
         if !others.is_empty() {
             let others = lines(&others);
@@ -125,6 +158,9 @@ fn row(message: &LostMessage) -> Vec<String> {
         message.uid.map(|uid| uid.to_string()).unwrap_or_default(),
         kind.to_owned(),
         message.blob.clone(),
+        message.date.clone().unwrap_or_default(),
+        message.from.clone().unwrap_or_default(),
+        message.subject.clone().unwrap_or_default(),
     ]
 }
 

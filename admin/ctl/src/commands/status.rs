@@ -1,6 +1,6 @@
 //! `everpost status`: whether mail works, then each problem once, then the nodes.
 
-use admin_api::status::{by_group, merge_alike};
+use admin_api::status::{Goal, GoalState, Goals, by_group, merge_alike};
 use admin_api::{self as api, GroupStatus, Health, HealthCode, endpoints};
 use admin_client::Failure;
 use admin_client::output::{self, count, octets};
@@ -85,14 +85,17 @@ impl Report<'_> {
             || UNKNOWN.to_owned(),
             |sites| sites.iter().map(|site| site.accounts).sum::<u64>().to_string(),
         );
-        let rows = details.into_iter().map(|detail| ("Mail:", detail)).chain([
-            ("Redundancy:", self.redundancy()),
-            ("Accounts:", accounts),
-            ("Storage:", self.storage()),
-            ("Queue:", self.queue()),
-            ("Certificate:", self.certificate()),
-            ("Backup:", self.backup()),
-        ]);
+        let rows = details.into_iter().map(|detail| ("Mail:", detail));
+        let rows = rows
+            .chain(status.goals.map(|goals| ("Goals:", goal_states(goals))))
+            .chain([
+                ("Redundancy:", self.redundancy()),
+                ("Accounts:", accounts),
+                ("Storage:", self.storage()),
+                ("Queue:", self.queue()),
+                ("Certificate:", self.certificate()),
+                ("Backup:", self.backup()),
+            ]);
         let alerts = "off; to hear of problems, run `everpost setting set alerts.to ADDRESS`";
         let rows = rows.chain(self.status.alerts_off.then(|| ("Alerts:", alerts.to_owned())));
         let rows = rows.chain(self.few_groups().map(|advice| ("Advice:", advice)));
@@ -209,6 +212,14 @@ impl Report<'_> {
         let entries = problems.map(|it| format!("\n{} {}: {}", word(it.severity), it.code, it.lines().join("\n  ")));
         entries.collect()
     }
+}
+
+fn goal_states(goals: Goals) -> String {
+    let state = |goal: Goal| match goals.get(goal) {
+        GoalState::Failing => format!("{} FAILING", goal.name()),
+        state => format!("{} {}", goal.name(), state.name()),
+    };
+    Goal::ALL.map(state).join(", ")
 }
 
 fn word(health: Health) -> &'static str {

@@ -43,7 +43,7 @@ impl Check {
 }
 
 impl Status {
-    /// Completes the checks with their subjects and causes, and sets `health`.
+    /// Completes the checks with their subjects and causes, and sets `health` and the goals that fail.
     pub fn diagnose(&mut self) {
         self.checks = self.checks.iter().map(|check| self.locate(check.clone())).collect();
         link_by_subject(&mut self.checks);
@@ -57,9 +57,23 @@ impl Status {
             .map(|check| check.severity)
             .max()
             .unwrap_or(Health::Ok);
+        self.judge_goals();
+    }
+
+    /// The key of a problem with one of these codes. The earlier code is preferred, and an error to a warning.
+    #[must_use]
+    pub fn key_of_any(&self, codes: &[HealthCode]) -> Option<String> {
+        let worst = |code: &HealthCode| {
+            let checks = self.checks.iter().filter(|check| check.is(*code) && is_cause(check));
+            checks.max_by_key(|check| check.severity)
+        };
+        codes.iter().find_map(worst).map(Check::key)
     }
 
     fn locate(&self, mut check: Check) -> Check {
+        if check.reporter.is_some() {
+            return check;
+        }
         // A group that votes at another site has only a mirror here, which takes over by failover, not by recovery.
         if check.is(GroupNoLeader) {
             let site_of = |node: u64| self.member(node).map(|node| &node.site);
@@ -111,10 +125,7 @@ impl Status {
 /// Links the checks whose cause has the same subject. They may come from different nodes.
 pub(super) fn link_by_subject(checks: &mut [Check]) {
     for (code, consequences) in SAME_SUBJECT {
-        // An early warning of low space has broken nothing yet.
-        let causes = checks
-            .iter()
-            .filter(|it| it.is(*code) && (*code != DiskLow || it.severity == Health::Error));
+        let causes = checks.iter().filter(|it| it.is(*code) && is_cause(it));
         for (subject, key) in Vec::from_iter(causes.map(|it| (it.subject.clone(), it.key()))) {
             for check in checks
                 .iter_mut()
@@ -124,6 +135,11 @@ pub(super) fn link_by_subject(checks: &mut [Check]) {
             }
         }
     }
+}
+
+/// An early warning of low space has broken nothing yet.
+fn is_cause(check: &Check) -> bool {
+    !check.is(DiskLow) || check.severity == Health::Error
 }
 
 /// Codes that are about the reporting node unless they name another.
@@ -136,6 +152,7 @@ const LOCAL: &[HealthCode] = &[
     EdgeDown,
     EditorFailing,
     FloatingUnusable,
+    GoalUnknown,
     InboundMasqueraded,
     UplinkRouting,
     HostnameUnset,
@@ -175,6 +192,7 @@ const SAME_SUBJECT: &[(HealthCode, &[HealthCode])] = &[
     (NodeNotServing, &[VoterTakesNoBlobs]),
     (NodeSlow, &[VoterTakesNoBlobs]),
     (MessagesLost, &[BlobsMissing, BlobsUnderReplicated]),
+    (BackupMissing, &[BackupFailed, BackupOverdue, BackupUnverified]),
     (BackupFailed, &[BackupOverdue, BackupUnverified]),
     (SendNoGoodUplink, &[MailStuck, MailWaits]),
     (RouteUnusable, &[MailStuck, MailWaits]),

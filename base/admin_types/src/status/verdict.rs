@@ -107,7 +107,7 @@ impl Status {
                 "site {site} is unreachable; mail for its {accounts} account{plural} waits"
             ));
         }
-        let impaired = self.checks.iter().filter(|check| check.is(HealthCode::SiteImpaired));
+        let impaired = self.own_checks().filter(|check| check.is(HealthCode::SiteImpaired));
         lines.extend(impaired.map(|check| check.message.trim_end_matches('.').to_owned()));
         let own = self.member(self.node).and_then(|node| node.impairment);
         if matches!(own, Some(Impairment::RefusesWrites | Impairment::StoresNoMail)) {
@@ -138,6 +138,9 @@ impl Status {
         ] {
             lines.extend(self.severity(code).map(|_| text.to_owned()));
         }
+        for (code, text) in FAILED_OUTCOMES {
+            lines.extend(self.checks.iter().any(|check| check.is(code)).then(|| text.to_owned()));
+        }
         lines
     }
 
@@ -156,10 +159,10 @@ impl Status {
         hints
     }
 
-    /// The worst severity with which a code is reported.
+    /// The worst severity with which the answering node has found a code.
     #[must_use]
     pub fn severity(&self, code: HealthCode) -> Option<Health> {
-        let found = self.checks.iter().filter(|check| check.is(code));
+        let found = self.own_checks().filter(|check| check.is(code));
         found.map(|check| check.severity).max()
     }
 
@@ -212,6 +215,12 @@ impl Status {
             .collect()
     }
 
+    /// Whether new mail gets fewer copies than a group has voters.
+    pub(super) fn lacks_voters(&self) -> bool {
+        self.mailbox_groups()
+            .any(|group| self.working_voters(group) < group.voters.len())
+    }
+
     /// Whether a group takes new mail. With a quorum, that needs two copies.
     fn can_commit(&self, group: &GroupStatus) -> bool {
         let impairment = |id: u64| self.member(id).and_then(|node| node.impairment);
@@ -240,3 +249,11 @@ impl Status {
         self.groups.iter().find(|group| group.group == 0)
     }
 }
+
+/// These restrict mail whichever node has found them.
+const FAILED_OUTCOMES: [(HealthCode, &str); 4] = [
+    (HealthCode::MailNotAccepted, "some incoming mail is not accepted"),
+    (HealthCode::MailNotReadable, "some users cannot log in or read mail"),
+    (HealthCode::MailNotSent, "some outbound mail does not leave"),
+    (HealthCode::MailRefused, "other servers refuse some outbound mail"),
+];

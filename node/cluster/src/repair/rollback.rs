@@ -7,6 +7,7 @@
 //!
 //! Not here: detecting an older image (`membership::fence`).
 
+mod loss;
 mod plan;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -53,6 +54,12 @@ enum RollbackError {
     Disk(#[from] DiskError),
     #[error(transparent)]
     Recover(#[from] RecoverError),
+    #[error(transparent)]
+    File(#[from] files::FileError),
+    #[error("cannot record the loss in the directory: {0}")]
+    Record(#[from] directory::RecordError),
+    #[error("cannot record the loss in the directory: it does not answer")]
+    RecordTimeout(#[from] tokio::time::error::Elapsed),
 }
 
 #[derive(Debug, Default)]
@@ -62,6 +69,8 @@ struct State {
     is_declared: bool,
     /// The fence has closed this node's replicas, and it is not settled yet whether the whole site was restored.
     is_suspect: bool,
+    /// The file [`files::ROLLED_BACK`] exists.
+    has_unrecorded_loss: bool,
     /// When this node recovered each group.
     recovered: BTreeMap<GroupId, Instant>,
     problem: Option<String>,
@@ -76,6 +85,16 @@ impl Rollback {
     fn is_pending(&self) -> bool {
         let state = self.state.lock();
         state.is_declared || state.is_suspect
+    }
+
+    /// Whether a recovery may have lost mail, and the directory has no record of that yet.
+    pub fn has_unrecorded_loss(&self) -> bool {
+        self.state.lock().has_unrecorded_loss
+    }
+
+    /// The record waits for the end of the recovery, which may replace the directory's incarnation.
+    fn has_loss_to_record(&self) -> bool {
+        !self.is_pending() && self.has_unrecorded_loss()
     }
 
     fn report(&self, problem: Option<String>) {
@@ -98,7 +117,7 @@ pub(crate) async fn note_fenced(cluster: &Cluster) {
 /// Called before the node meets its peers, which must find the service.
 pub(crate) async fn start(cluster: &Arc<Cluster>, tasks: &mut JoinSet<()>) {
     cluster.repairs.rollback.state.lock().started = Some(Instant::now());
-    read_declaration(cluster).await;
+    read_marks(cluster).await;
     note_fenced(cluster).await;
     cluster
         .transport
@@ -129,12 +148,14 @@ fn is_enabled(cluster: &Cluster) -> bool {
     upgrade::stored_level(cluster.disk.as_ref()) >= Some(feature_level::ROLLBACK_RECOVERY)
 }
 
-/// Checks whether the file [`RESTORED`] exists.
-async fn read_declaration(cluster: &Cluster) {
+/// Checks whether the files [`RESTORED`] and [`files::ROLLED_BACK`] exist.
+async fn read_marks(cluster: &Cluster) {
     // Only the name is checked, because the command writes the file without the key of an encrypted disk.
     if let Ok(names) = cluster.survivors.on_disk(|disk| disk.list("")).await {
         let is_declared = names.iter().any(|name| name == RESTORED) && is_enabled(cluster);
-        cluster.repairs.rollback.state.lock().is_declared = is_declared;
+        let mut state = cluster.repairs.rollback.state.lock();
+        state.is_declared = is_declared;
+        state.has_unrecorded_loss = names.iter().any(|name| name == files::ROLLED_BACK);
     }
 }
 
@@ -145,7 +166,7 @@ async fn run(cluster: Arc<Cluster>) {
     let mut leaderless_since = BTreeMap::new();
     loop {
         let run = worker.start();
-        read_declaration(&cluster).await;
+        read_marks(&cluster).await;
         let is_fenced = !cluster.repairs.list().is_empty() && cluster.groups.has_fenced_replicas().await;
         if rollback.is_pending() || (is_fenced && is_enabled(&cluster)) {
             let has_waited = since.get_or_insert_with(Instant::now).elapsed() >= NODES_TIMEOUT;
@@ -159,6 +180,11 @@ async fn run(cluster: Arc<Cluster>) {
             since = None;
             leaderless_since.clear();
             rollback.report(None);
+        }
+        if rollback.has_loss_to_record()
+            && let Err(error) = loss::publish(&cluster).await
+        {
+            run.fail(&error);
         }
         run.finish();
         tokio::select! {
@@ -206,6 +232,7 @@ async fn round(
     if plan.is_empty() {
         return Ok(());
     }
+    loss::note(cluster, &survey, &plan).await?;
     execute(cluster, &plan).await?;
     rollback.wake.notify_one();
     Ok(())

@@ -136,6 +136,9 @@ async fn copy(cluster: &Cluster, id: BlobId) -> Result<(), ClusterError> {
     let file = cluster.survivors.on_disk(create).await?;
     let mut length = 0;
     while let Some(chunk) = chunks.next().await.transpose()? {
+        if length == 0 && mailstore::is_probe_blob(&chunk) {
+            return Ok(());
+        }
         let file = Arc::clone(&file);
         let offset = length;
         length += chunk.len() as u64;

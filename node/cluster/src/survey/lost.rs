@@ -219,6 +219,9 @@ async fn describe(cluster: &Cluster, group: GroupId, reference: LostReference) -
         mailbox: None,
         uid: None,
         object: None,
+        from: None,
+        subject: None,
+        date: None,
     };
     match reference.owner {
         Owner::Message(message) => {

@@ -9,6 +9,7 @@ use async_trait::async_trait;
 use config::Config;
 use core_types::BoxFuture;
 use futures_util::future::select_ok;
+use listener::{BoxStream, ProbeSource, Probes};
 use relay::{Dns, Dnssec, Outbound};
 use transport::{Resolver, Socket};
 use uplink::{Caution, Scope, Sockets, Spec, TrafficCounter, Uplinks};
@@ -96,6 +97,10 @@ impl Network for Failover {
 
     async fn listen(&self, address: SocketAddr) -> io::Result<AnyListener> {
         self.network.listen(address).await
+    }
+
+    async fn connect_probe(&self, address: SocketAddr, probes: &Probes) -> io::Result<(BoxStream, ProbeSource)> {
+        self.network.connect_probe(address, probes).await
     }
 
     fn resolver(&self) -> Arc<dyn Resolver> {

@@ -48,26 +48,21 @@ impl Quality {
     #[must_use]
     pub fn of(uplink: &Uplink) -> Self {
         let warning = |weakness| {
-            let (code, text) = match weakness {
-                Weakness::Flapping => (
-                    HealthCode::UplinkFlapping,
-                    "is flapping: it fails and recovers repeatedly".to_owned(),
-                ),
-                Weakness::Lossy(percent) => (
-                    HealthCode::UplinkLossy,
-                    format!("loses packets: {percent} % of its probes had to be repeated"),
-                ),
-                Weakness::Stalls(text) => (HealthCode::UplinkStalls, text),
-                Weakness::FalseDns(server) => (
-                    HealthCode::UplinkDnsFalse,
-                    format!("gets false answers from the name server {server}"),
-                ),
-                Weakness::DeadSpare(problem) => (
-                    HealthCode::UplinkDown,
-                    format!("is a spare, and has failed its test: {problem}"),
-                ),
+            let check = match weakness {
+                Weakness::Flapping => {
+                    HealthCode::UplinkFlapping.check("is flapping: it fails and recovers repeatedly".to_owned())
+                }
+                Weakness::Lossy(percent) => HealthCode::UplinkLossy
+                    .check(format!("loses packets: {percent} % of its probes had to be repeated")),
+                Weakness::Stalls(text) => HealthCode::UplinkStalls.check(text),
+                Weakness::FalseDns(server) => {
+                    HealthCode::UplinkDnsFalse.check(format!("gets false answers from the name server {server}"))
+                }
+                Weakness::DeadSpare(problem) => {
+                    HealthCode::UplinkDown.check(format!("is a spare, and has failed its test: {problem}"))
+                }
             };
-            (code.entry().code.to_owned(), text)
+            (check.code, check.message)
         };
         Self {
             is_weak: uplink.is_weak(),

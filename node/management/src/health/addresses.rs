@@ -65,7 +65,7 @@ fn address(name: &str, domain: &Domain) -> Option<Address> {
 }
 
 /// The first ones, and how many there are.
-pub(super) fn some_of(names: &[String]) -> String {
+pub(crate) fn some_of(names: &[String]) -> String {
     let (shown, rest) = names.split_at(names.len().min(SHOWN));
     let shown = shown.join(", ");
     match rest.len() {

@@ -1,9 +1,10 @@
-//! Checks of mail that is or may be lost: messages without content, and nodes that were replaced automatically.
+//! Checks of mail that is or may be lost: messages without content, replaced nodes and rolled-back sites.
 
 use admin_api::{Check, HealthCode};
 use cluster::Cluster;
 use cluster::membership::replaced;
 use cluster::survey::lost;
+use directory::rollbacks;
 
 pub(super) async fn all(cluster: &Cluster) -> Vec<Check> {
     let mut checks = Vec::from_iter(lost_messages(cluster).await);
@@ -15,6 +16,20 @@ pub(super) async fn all(cluster: &Cluster) -> Vec<Check> {
             node.node, node.name
         );
         checks.push(HealthCode::NodeReplaced.check(message).about_node(node.node));
+    }
+
+    let sites = rollbacks::list(cluster.store.directory(), ACCOUNTS_NAMED_MAX).await;
+    let sites = sites.unwrap_or_default();
+    let rollback = &cluster.repairs.rollback;
+    if sites.is_empty() && rollback.has_unrecorded_loss() && rollback.problem().is_none() {
+        let message = "a site was recovered from older disk images, and its later mail is lost. `everpost lost list` \
+                       has the details once the directory has a quorum and the cluster is upgraded.";
+        checks.push(HealthCode::MailRolledBack.check(message.to_owned()));
+    }
+    for site in sites {
+        let mut check = HealthCode::MailRolledBack.check(format!("{site}."));
+        check.subject = Some(format!("site/{}", site.site));
+        checks.push(check);
     }
     checks
 }
@@ -37,3 +52,4 @@ async fn lost_messages(cluster: &Cluster) -> Option<Check> {
 }
 
 const MESSAGES_NAMED_MAX: usize = 5;
+const ACCOUNTS_NAMED_MAX: usize = 5;

@@ -3,9 +3,12 @@
 //! One domain that does not answer is that domain's trouble, and there are always some. Mail for mailboxes here that waits is ours,
 //! and so is mail for many domains at once. A small office writes to few domains, so there one is enough.
 
+use std::time::Duration;
+
 use admin_api::{Check, Health, HealthCode};
 use core_types::UnixMillis;
-use queue::{MANY_DOMAINS, QueueSummary, Routes};
+use queue::{MANY_DOMAINS, QueueSummary, Routes, Undelivered};
+use relay::NO_CONNECTION;
 
 pub(crate) fn all(survey: &QueueSummary, routes: &Routes, hostname: &str) -> Vec<Check> {
     let mut checks = Vec::new();
@@ -71,10 +74,20 @@ pub(crate) fn undelivered(survey: &QueueSummary, accounts: u64) -> u64 {
     }
 }
 
-/// The same once they are old enough for an alert.
-pub(crate) fn stuck(survey: &QueueSummary, accounts: u64, now: UnixMillis) -> Option<Check> {
-    let all = survey.undelivered.iter();
-    let old = Vec::from_iter(all.filter(|(_, mail)| now.0.saturating_sub(mail.since.0) >= STUCK_MINUTES * 60_000));
+/// The same once they are old enough for an alert. `since_accepted` is the time since other mail got through.
+pub(crate) fn stuck(
+    survey: &QueueSummary,
+    accounts: u64,
+    now: UnixMillis,
+    since_accepted: Option<Duration>,
+) -> Option<Check> {
+    let is_stuck = |mail: &Undelivered| {
+        let age = Duration::from_millis(now.0.saturating_sub(mail.since.0));
+        // Many mistyped domains are parked: they have an address, and no mail server. The sender is told of the delay.
+        let may_be_typo = mail.reply.contains(NO_CONNECTION) && since_accepted.is_some_and(|time| time < age);
+        age.as_secs() >= STUCK_MINUTES * 60 && !may_be_typo
+    };
+    let old = Vec::from_iter(survey.undelivered.iter().filter(|(_, mail)| is_stuck(mail)));
     let (_, first) = old.first().filter(|_| is_unusual(old.len(), accounts))?;
     let domains = super::addresses::some_of(&Vec::from_iter(old.iter().map(|(domain, _)| domain.to_string())));
     Some(HealthCode::MailStuck.check(format!(
@@ -168,7 +181,12 @@ mod tests {
                 .collect(),
             ..QueueSummary::default()
         };
-        assert_eq!(stuck(&survey(1), 5, UnixMillis(599_999)), None);
+        assert_eq!(stuck(&survey(1), 5, UnixMillis(599_999), None), None);
+        for (seconds_since_accepted, is_stuck) in [(599, false), (601, true)] {
+            let since_accepted = Some(Duration::from_secs(seconds_since_accepted));
+            let check = stuck(&survey(1), 5, UnixMillis(600_000), since_accepted);
+            assert_eq!(check.is_some(), is_stuck, "{seconds_since_accepted}");
+        }
         assert_eq!(undelivered(&survey(1), 5), 4);
         for (domains, accounts, is_stuck) in [
             (0, 5, false),
@@ -177,7 +195,7 @@ mod tests {
             (10, 500, true),
             (20, 501, false),
         ] {
-            let check = stuck(&survey(domains), accounts, UnixMillis(600_000));
+            let check = stuck(&survey(domains), accounts, UnixMillis(600_000), None);
             assert_eq!(check.is_some(), is_stuck, "{domains} {accounts}");
         }
     }

@@ -77,6 +77,17 @@ const NODE: &[Metric] = &[
         },
     },
     Metric {
+        name: "everpost_goal",
+        kind: Gauge,
+        labels: &["goal", "state"],
+        help: "1 for the state of each goal as this node sees it: ok, failing or unknown",
+        read: |node, out| {
+            let goals = node.status.goals.unwrap_or_default();
+            let mut all = admin_api::status::Goal::ALL.into_iter();
+            all.try_for_each(|goal| out.integer(&[&goal.name(), &goals.get(goal).name()], 1))
+        },
+    },
+    Metric {
         name: "everpost_node_reachable",
         kind: Gauge,
         labels: &["node"],

@@ -53,6 +53,7 @@ fn status() -> Status {
         alerts_off: false,
         unreachable_accounts: Default::default(),
         backup: None,
+        goals: None,
         checks: Vec::new(),
     }
 }

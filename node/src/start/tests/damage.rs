@@ -1,10 +1,11 @@
 //! What `check` and the status say about damaged and lost message files, and how lost messages are given up.
 
 use admin::Node as _;
-use admin_api::lost::{GiveUp, GivenUp, LostKind};
+use admin_api::lost::{ConfirmRollback, GiveUp, GivenUp, LostKind};
 use admin_api::{Agreement, CheckRequest};
 use core_types::{AccountId, Address, BlobId, Domain, MailboxName};
 use directory::Account;
+use directory::rollbacks::{self, RolledBack};
 use mailstore::{DeliverTo, EnvelopeFrom};
 use state::rows::{Credential, MessageRow};
 use state::{DirectoryOp, MailboxOp, Outcome};
@@ -112,6 +113,32 @@ async fn add_account(store: &MailStore) -> Account {
 
 fn lost_names(agreement: &Agreement) -> Vec<String> {
     agreement.lost.iter().map(ToString::to_string).collect()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rollback_is_reported_until_its_latest_state_is_confirmed() {
+    let server = Server::start().await;
+    let store = server.node.store();
+    let directory = store.directory();
+    let site = directory.query(|reader| reader.sites()).await.unwrap()[0].site;
+    for until in [60_000, 120_000] {
+        let rollback = RolledBack {
+            since: Some(until - 60_000),
+            until,
+            groups: [server.account.group.0].into(),
+        };
+        rollbacks::record(directory, site, rollback).await.unwrap();
+    }
+    let text = "between 1970-01-01 00:00:00 UTC and 1970-01-01 00:02:00 UTC may be lost, for ann@example.test.";
+    reports(&server.node, "MAIL_ROLLED_BACK", text).await;
+
+    let seen = |until| ConfirmRollback {
+        id: site.0.to_string(),
+        until,
+    };
+    assert!(!rollbacks::confirm(directory, seen(60_000)).await.unwrap());
+    assert!(rollbacks::confirm(directory, seen(120_000)).await.unwrap());
+    assert!(rollbacks::list(directory, 1).await.unwrap().is_empty());
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -127,3 +127,23 @@ async fn an_answer_that_never_comes_is_not_a_missing_record() {
         ["TXT Unknown"]
     );
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_address_of_a_node_is_required_once_a_ptr_record_names_it() {
+    let wanted = [entry("mx1.a.test A 192.0.2.1", Role::NodeAddress)];
+    for (target, has_smart_host, expected) in [
+        ("mx1.a.test", false, true),
+        ("mx1.a.test", true, false),
+        ("mail.a.test", false, false),
+    ] {
+        let record = format!("1.2.0.192.in-addr.arpa PTR {target}.");
+        let checker = Checker {
+            dns: &FakeDns::new(&[&record]),
+            names: &snapshot(&["a.test"]).names.unwrap(),
+            view: &view("192.0.2.1"),
+            has_smart_host,
+            wanted: &wanted,
+        };
+        assert_eq!(checker.run().await[0].required, expected, "{target} {has_smart_host}");
+    }
+}

@@ -116,6 +116,19 @@ impl DnsLists {
         self.listings(&lists, &link_names(hosts)).await
     }
 
+    /// Whether a zone has an address with a code that one of `lists` counts. `None` without a clear answer.
+    pub(super) async fn has_address(&self, lists: &[List], zone: &str, address: IpAddr) -> Option<bool> {
+        let codes = self.ask(&reversed(address.to_canonical()), zone).await.ok()?;
+        let counts = |list: &List| list.zone == zone && codes.iter().any(|code| list.counts(*code));
+        if !lists.iter().any(counts) {
+            return Some(false);
+        }
+
+        // RFC 5782 5: a list that has 127.0.0.1 lists everything.
+        let control = self.ask("1.0.0.127", zone).await.ok()?;
+        control.is_empty().then_some(true)
+    }
+
     pub(super) fn checks(&self) -> Vec<Check> {
         let check = |(zone, problem): (&String, &Problem)| {
             HealthCode::DnsListFailing.check(format!("the DNS list {} {}.", public_name(zone), problem.text))

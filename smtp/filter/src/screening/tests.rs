@@ -438,6 +438,46 @@ async fn a_list_that_fails_its_test_is_reported_until_it_passes() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_own_address_stays_listed_until_a_clear_answer_ends_that() {
+    let records = [
+        "1.2.0.192.bl.example A 127.0.0.2",
+        "1.2.0.192.allow.example A 127.0.0.2",
+        "1.2.0.192.all.example A 127.0.0.2",
+        "1.0.0.127.all.example A 127.0.0.2",
+    ];
+    let lists = "bl.example, allow.example*-3, all.example";
+    let world = World::new(&records, &[("filter.dns_lists", lists)]).await;
+    let own = IpAddr::from([192, 0, 2, 1]);
+    let sending: SendingAddresses = Box::new(move || Some(BTreeSet::from([own])));
+    tokio::spawn(world.node.clone().watch_own_addresses(sending));
+    let after = async |minutes: u64| {
+        tokio::time::sleep(Duration::from_secs(60 * minutes)).await;
+        Vec::from_iter(world.node.checks().iter().map(Check::key))
+    };
+    let listed = ["ADDRESS_LISTED:address/192.0.2.1"];
+
+    assert_eq!(after(1).await, listed);
+    assert_eq!(world.node.lists_naming(own).await, ["bl.example"]);
+
+    world.dns.remove("1.2.0.192.bl.example");
+    world.dns.add("1.2.0.192.bl.example A 127.255.255.254");
+    assert_eq!(after(61).await, listed);
+
+    world.dns.remove("1.2.0.192.bl.example");
+    assert_eq!(after(61).await, [""; 0]);
+
+    world.set("filter.dns_lists", "allow.example").await;
+    assert_eq!(after(1).await, listed);
+
+    world.set("filter.dns_lists", "bl.example").await;
+    assert_eq!(after(1).await, [""; 0]);
+
+    world.dns.add("1.2.0.192.bl.example A 127.0.0.2");
+    assert_eq!(after(23 * 60).await, [""; 0]);
+    assert_eq!(after(61).await, listed);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_retry_from_the_same_network_passes_and_is_remembered() {
     let world = World::new(&[], &[("filter.greylist", "on")]).await;
     let (first, retry) = (client("192.0.2.1", "a1@a.example"), client("192.0.2.2", "a2@a.example"));

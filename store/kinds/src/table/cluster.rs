@@ -60,6 +60,8 @@ pub(super) const KINDS: &[Kind] = &[
         "Under its id, a node that was [replaced automatically](../operations/nodes.md#an-empty-volume)"),
     kind("restore", Cluster, Plain, Copied, Never, NoRight, Unchanged, Unrelated, Stays, Unexported,
         "Under a backup's id: that the cluster is restored from it, and whether that is finished"),
+    kind("rolled-back-site", Cluster, Plain, Copied, Never, NoRight, Unchanged, Unrelated, Stays, Unexported,
+        "Under its id, a site's [unconfirmed loss](../operations/runbook-snapshots.md#confirm-the-loss)"),
     kind("session-key", Cluster, Secret, Omitted, Never, NoRight, Unchanged, Unrelated, Stays, Unexported,
         "The replaced key of web sessions"),
     kind("zone", Domain, Secret, Copied, AsStored, NoRight, Unchanged, Unrelated, Stays, Unexported,

@@ -1,24 +1,26 @@
-//! Receiving and sending, each by itself. Health checks say what fails now; only the go-live check says what works.
+//! The users' goals, each by itself. Receiving and sending work only if the go-live check has also proved them, because
+//! a node's own probes do not cross the Internet.
 
 use admin_api::go_live::{Cause, GoLive, Step, StepName, StepState};
-use admin_api::status::Verdict;
+use admin_api::status::{Goal, GoalState, Verdict};
 use admin_api::{HealthCode, Status};
 use ui::{Card, Cx, Html, Tone, row};
 
 use crate::setup::go_live;
 
-/// How one direction stands; the worst first.
+/// How one goal stands; the worst first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum State {
     Fails,
     Delayed,
     Untested,
+    Unknown,
     Works,
 }
 
-/// One direction of mail.
+/// One goal.
 pub(super) struct Flow {
-    /// `receiving` or `sending`.
+    /// Its title in the table `flow`.
     name: &'static str,
     pub(super) state: State,
     text: String,
@@ -41,13 +43,14 @@ pub(super) fn receiving(cx: &Cx, status: &Status, checked: Option<&GoLive>) -> F
     );
     match status.verdict() {
         Verdict::ReadOnly | Verdict::Unavailable => Flow::new("receiving", State::Fails, cx.t("flow.not_stored")),
-        _ => flow,
+        _ => flow.with_goal(cx, status, Goal::Receive),
     }
 }
 
 pub(super) fn sending(cx: &Cx, status: &Status, checked: Option<&GoLive>) -> Flow {
     let steps = [StepName::Outbound, StepName::ReverseDns, StepName::Dns];
     let flow = worst(cx, "sending", status, SENDING, of_check(cx, "sending", checked, &steps));
+    let flow = flow.with_goal(cx, status, Goal::Send);
     match status.queue_status.undelivered {
         count @ 1.. if flow.state > State::Fails => Flow {
             is_about_queue: true,
@@ -61,6 +64,17 @@ pub(super) fn sending(cx: &Cx, status: &Status, checked: Option<&GoLive>) -> Flo
     }
 }
 
+/// The cards of the goals that the go-live check says nothing about.
+pub(super) fn other_goals(cx: &Cx, status: &Status) -> Vec<Html> {
+    let mut cards = Vec::new();
+    for goal in [Goal::Read, Goal::Copies, Goal::Restore] {
+        let name = goal.name();
+        let met = Flow::new(name, State::Works, cx.t(&format!("flow.{name}_ok")));
+        cards.push(met.with_goal(cx, status, goal).card(cx, None));
+    }
+    cards
+}
+
 impl Flow {
     const fn new(name: &'static str, state: State, text: String) -> Self {
         Self {
@@ -72,11 +86,31 @@ impl Flow {
         }
     }
 
+    /// Makes it no better than its goal's measured state.
+    fn with_goal(self, cx: &Cx, status: &Status, goal: Goal) -> Self {
+        let (state, text) = match status.goals.unwrap_or_default().get(goal) {
+            GoalState::Ok => return self,
+            GoalState::Failing => (State::Fails, cx.t(&format!("flow.{}_failing", goal.name()))),
+            GoalState::Unknown => (State::Unknown, cx.t("flow.no_evidence")),
+        };
+        if self.state <= state {
+            return self;
+        }
+
+        Self {
+            state,
+            text,
+            time: None,
+            ..self
+        }
+    }
+
     pub(super) fn card(&self, cx: &Cx, domain: Option<&str>) -> Html {
         let (tone, state) = match self.state {
             State::Fails => (Tone::Bad, "flow.fails"),
             State::Delayed => (Tone::Warning, "flow.delayed"),
             State::Untested => (Tone::Neutral, "go_live_state.untested"),
+            State::Unknown => (Tone::Neutral, "common.unknown"),
             State::Works => (Tone::Good, "flow.works"),
         };
         let links = row![

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use admin_api::status::{self, Hint};
-use admin_api::{Health, Status};
+use admin_api::{Health, HealthCode, Status, settings};
 use askama::Template;
 use ui::{Card, Cx, Html, Tone};
 
@@ -91,8 +91,21 @@ fn problem(cx: &Cx, status: &Status, (topic, page): (&'static str, &str), alike:
             true => Html::default(),
             false => ui::details(cx.t("overview.technical"), ui::lines(marked_up(details))),
         },
-        link: ui::link_button(format!("/{page}"), cx.t(&format!("nav.{page}"))),
+        link: links(cx, status, page, alike),
     }
+}
+
+/// The problem's page. A cluster of one node may also declare that it is meant to stay so.
+fn links(cx: &Cx, status: &Status, page: &str, alike: &[status::Problem]) -> Html {
+    let page = ui::link_button(format!("/{page}"), cx.t(&format!("nav.{page}")));
+    let has_few_copies = status.severity(HealthCode::FewCopies).is_some();
+    let is_about_copies = alike.first().is_some_and(|first| topic(first).0 == "copies");
+    if status.nodes.len() != 1 || !has_few_copies || !is_about_copies {
+        return page;
+    }
+
+    let url = ui::url("/settings/edit", &[("name", settings::ONE_SERVER.name)]);
+    ui::inline(vec![page, ui::link_button(url, cx.t("overview.one_server"))])
 }
 
 fn subjects(status: &Status, alike: &[status::Problem]) -> String {
@@ -124,6 +137,13 @@ const TOPICS: &[(&str, &str, &[&str])] = &[
         &["GROUP_NO_LEADER", "SURVIVOR_COUNTDOWN", "QUEUE_COUNTDOWN"],
     ),
     ("other", "nodes", &["SITE_ROLLED_BACK"]),
+    ("lost", "lost", &["MAIL_ROLLED_BACK", "MESSAGES_LOST", "NODE_REPLACED"]),
+    ("not_accepted", "nodes", &["MAIL_NOT_ACCEPTED"]),
+    ("not_readable", "nodes", &["MAIL_NOT_READABLE"]),
+    ("not_sent", "queue", &["MAIL_NOT_SENT"]),
+    ("refused", "relay", &["MAIL_REFUSED"]),
+    ("listed", "relay", &["ADDRESS_LISTED"]),
+    ("unknown", "nodes", &["GOAL_UNKNOWN"]),
     ("survivor", "nodes", &["GROUP_ALONE", "MAIL_SPOOLED", "NOT_HANDED_IN"]),
     (
         "copies",

@@ -83,6 +83,34 @@ impl Survey {
             .any(|(node, report)| report.is_declared || (report.is_suspect && !has_witness(node)))
     }
 
+    /// The site at which a recovery may lose acknowledged mail without a person knowing it.
+    ///
+    /// Nothing is lost while every majority of the voters includes one whose disk did not go back.
+    pub(super) fn site_that_loses_mail(&self, recovery: &Recovery) -> Option<SiteId> {
+        let group = recovery.key.group;
+        let source = self.0.get(&recovery.source)?;
+        let site = source.site;
+        let is_declared = self.reports_at(site).any(|(_, report)| report.is_declared);
+        if group == GroupId::DIRECTORY || is_declared {
+            return None;
+        }
+
+        let voters = &source.replica(group)?.voters;
+        let mut has_older_image = false;
+        let mut intact_count = 0;
+        for report in voters.iter().filter_map(|voter| self.0.get(voter)) {
+            let condition = report.replica(group).map(|replica| replica.condition);
+            if report.is_suspect {
+                has_older_image = true;
+            } else if condition.is_some_and(|condition| condition != Condition::Unusable) {
+                intact_count += 1;
+            }
+        }
+
+        let majority_went_back = has_older_image && intact_count * 2 < voters.len();
+        (majority_went_back || self.is_rolled_back(site)).then_some(site)
+    }
+
     /// Whether a replica has committed entries that its group's leader lacks.
     pub(super) fn has_diverged_replicas(&self) -> bool {
         let mut replicas = self.0.values().flat_map(|report| &report.replicas);
@@ -247,6 +275,21 @@ mod tests {
             source(&survey(&[(FencedInUse, 9), (FencedInUse, 9), (Working, 7)])),
             Some(3)
         );
+    }
+
+    #[test]
+    fn mail_counts_as_lost_only_if_a_majority_went_back_and_nobody_declared_it() {
+        let loses = |survey: Survey| survey.site_that_loses_mail(&survey.plan(SITE)[0]);
+        let restored = || survey(&[(Fenced, 5), (Working, 7), (Working, 7)]);
+        assert_eq!(loses(restored()), Some(SITE));
+        assert_eq!(loses(with(restored(), 2, |report| report.is_declared = true)), None);
+
+        let witnessed = |survey| with(survey, 3, |report| report.is_long_running = true);
+        let two_older = witnessed(survey(&[(Fenced, 5), (Fenced, 6), (Working, 7)]));
+        assert_eq!(loses(two_older), Some(SITE));
+        let one_older = witnessed(survey(&[(Fenced, 5), (Diverged, 9), (Working, 7)]));
+        assert_eq!(loses(one_older), None);
+        assert_eq!(loses(survey(&[(Working, 7), (Diverged, 9), (Working, 8)])), None);
     }
 
     #[test]
