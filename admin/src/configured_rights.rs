@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use admin_api::configured::{ConfiguredRights, DIGEST_LENGTH, RIGHT_DIGESTS_MAX};
+use admin_api::configured::{ConfiguredRights, DIGEST_LENGTH, DIGESTS_PER_REQUEST};
 use admin_error::{AdminError, Kind};
 use axum::Json;
 use axum::extract::State;
@@ -105,9 +105,9 @@ pub(crate) async fn remember(directory: &Directory, rights: &ConfiguredRights) -
 
 fn check(rights: &ConfiguredRights) -> Result<(), AdminError> {
     let is_digest = |text: &String| text.len() == DIGEST_LENGTH && text.bytes().all(|byte| byte.is_ascii_hexdigit());
-    let is_valid = rights.held.len() + rights.ended_by_file.len() <= RIGHT_DIGESTS_MAX
+    let is_valid = rights.held.len() + rights.ended_by_file.len() <= DIGESTS_PER_REQUEST
         && rights.held.iter().chain(&rights.ended_by_file).all(is_digest);
-    let text = format!("send at most {RIGHT_DIGESTS_MAX} digests of {DIGEST_LENGTH} hexadecimal digits");
+    let text = format!("send at most {DIGESTS_PER_REQUEST} digests of {DIGEST_LENGTH} hexadecimal digits");
     is_valid.then_some(()).ok_or_else(|| AdminError::new(Kind::Usage, text))
 }
 

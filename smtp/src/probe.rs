@@ -1,16 +1,50 @@
-//! The end of data of a node's probe: the filter and the store judge the message, and nobody gets it.
+//! The transaction of a node's probe: the filter and the store judge the message, and nobody gets it.
 //!
 //! Invariant: the reply is never 250.
 
+use directory::{Account, Recipient};
 use mailstore::sending::Accepted;
 use mailstore::{DeliveryPlan, StoreError};
-use smtp_proto::{Enhanced, Reply};
+use smtp_proto::{Enhanced, ForwardPath, Reply};
+use state::directory::Resolution;
 
 use crate::Context;
 use crate::message::Message;
+use crate::policy::{self, Resolved};
 
 /// The text of the reply to a probe that would have been delivered.
 pub const PROBE_PASSED: &str = "The probe has passed";
+const ACCOUNTS_TRIED: usize = 100;
+
+/// Stands in for the postmaster of a domain that has none: one of its accounts, or else nobody. `None` if it has one.
+pub(crate) async fn stand_in(context: &Context, path: &ForwardPath) -> Result<Option<Resolved>, Reply> {
+    let ForwardPath::Mailbox(address) = path else {
+        return Ok(None);
+    };
+
+    let read = context.store.directory().query(|reader| {
+        if reader.resolve_without(address, &[])? != Resolution::Unattended {
+            return Ok(None);
+        }
+        let mut rows = reader.accounts(None, ACCOUNTS_TRIED)?.into_iter();
+        let row = rows.find(|row| row.active && row.address.domain == address.domain);
+        Ok(Some(Vec::from_iter(row.map(|row| Account {
+            id: row.account,
+            address: row.address,
+            group: row.group,
+        }))))
+    });
+    let Some(accounts) = read.await.map_err(|error| policy::lookup_refusal(&error))? else {
+        return Ok(None);
+    };
+
+    let found = Recipient::Known {
+        accounts,
+        foreign: Vec::new(),
+        lists: Vec::new(),
+    };
+    policy::known(address.clone(), found).map(Some)
+}
 
 /// The reply to a probe. Only this node reads it, so it says more than a client would be told.
 pub(crate) async fn finish(context: &Context, message: Message) -> Reply {

@@ -419,6 +419,12 @@ impl Session {
     }
 
     async fn check_recipient(&mut self, recipient: &Recipient, size: u64) -> Result<Resolved, Reply> {
+        if self.is_self_test
+            && let Some(stand_in) = probe::stand_in(&self.context, &recipient.forward_path).await?
+        {
+            return Ok(stand_in);
+        }
+
         let author = Author {
             reverse_path: &self.reverse_path,
             account: self.login.as_ref().map(|login| &login.account),

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use crate::system_state::grant_digest;
 
 /// Digests of configured rights in one request. A command sends several requests for more.
-pub const RIGHT_DIGESTS_MAX: usize = 10_000;
+pub const DIGESTS_PER_REQUEST: usize = 10_000;
 
 /// Rights by their [`digest`]s.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -149,27 +149,9 @@ impl admin::Node for Backend {
         let refusal = self.queue_counters.refused_report();
         let refusal = refusal.map(|reply| format!("a smart host has refused a bounce or an automatic reply: {reply}."));
         checks.extend(refusal.map(|message| admin_api::HealthCode::ReportsRefused.check(message)));
-        checks.extend(cluster.health.mirrors.checks());
-        checks.extend(health::addresses::all(cluster).await);
-        checks.extend(uplinks::checks(cluster).await);
-        checks.extend(egress::checks(&self.egress).await);
-        checks.extend(self.zones.checks());
-        checks.extend(self.tier.get().map(|tier| tier.checks()).unwrap_or_default());
-        checks.extend(self.scanners.scanners().checks());
-        checks.extend(self.alerts.get().map(|alerts| alerts.checks()).unwrap_or_default());
-        checks.extend(self.editor_check.get().and_then(|check| check()));
-        checks.extend(self.stops.checks().await);
-        checks.extend((self.host_checks)(now));
+        checks.extend(self.component_checks(now).await);
         let (backup, backup_checks) = admin::backup_health(self, cluster.store.directory(), now.0).await;
         checks.extend(backup_checks);
-        checks.extend(admin::collector_health(&cluster.store, now.0).await);
-        checks.extend(admin::migration_health(cluster.store.directory(), now.0).await);
-        if let Some(saml) = self.saml.get() {
-            checks.extend(saml.health().await);
-        }
-        if let Some(ldap) = self.ldap.get() {
-            checks.extend(ldap.health(cluster.store.directory()).await);
-        }
         let mut status = Status {
             health: Health::Ok,
             node: cluster.identity.node().0,
@@ -523,6 +505,32 @@ fn certificate_status(info: listener::CertificateInfo) -> api::CertificateStatus
 }
 
 impl Backend {
+    /// The checks that the node's components make themselves.
+    async fn component_checks(&self, now: UnixMillis) -> Vec<Check> {
+        let cluster = &self.cluster;
+        let mut checks = Vec::new();
+        checks.extend(cluster.health.mirrors.checks());
+        checks.extend(health::addresses::all(cluster).await);
+        checks.extend(uplinks::checks(cluster).await);
+        checks.extend(egress::checks(&self.egress).await);
+        checks.extend(self.zones.checks());
+        checks.extend(self.tier.get().map(|tier| tier.checks()).unwrap_or_default());
+        checks.extend(self.scanners.scanners().checks());
+        checks.extend(self.alerts.get().map(|alerts| alerts.checks()).unwrap_or_default());
+        checks.extend(self.editor_check.get().and_then(|check| check()));
+        checks.extend(self.stops.checks().await);
+        checks.extend((self.host_checks)(now));
+        checks.extend(admin::collector_health(&cluster.store, now.0).await);
+        checks.extend(admin::migration_health(cluster.store.directory(), now.0).await);
+        if let Some(saml) = self.saml.get() {
+            checks.extend(saml.health().await);
+        }
+        if let Some(ldap) = self.ldap.get() {
+            checks.extend(ldap.health(cluster.store.directory()).await);
+        }
+        checks
+    }
+
     /// The replicas on this node.
     pub(crate) async fn local_groups(&self) -> Vec<GroupStatus> {
         let cluster = &self.cluster;

@@ -13,11 +13,13 @@ import time
 from pathlib import Path
 
 import pytest
+from harness.certificates import server_context
+from harness.mocks import TcpServer
 from harness.site import running_site
 from harness.waiting import NotYet, wait_for
 from testsite import DOMAIN
 
-from .watched import FAR_DOMAINS, FAR_HOST, WatchedSite
+from .watched import FAR_DOMAINS, FAR_HOST, FarServer, WatchedSite
 
 NAMED_SECONDS = 120
 ALERT_SECONDS = 90
@@ -57,6 +59,8 @@ def refusal(command, reply):
 
 
 def strict_domain_loses_a_node(site):
+    """The domain has no postmaster, who usually gets the probe."""
+    site.everpost("setting", "clear", "postmaster")
     site.everpost("storage", "set", DOMAIN, "--durability", "strict")
     site.kill(3)
 
@@ -101,10 +105,14 @@ def freeze_a_node(site):
 
 
 def relay_refuses_the_login(site):
-    site.far.replies["AUTH"] = "535 5.7.8 Authentication credentials invalid"
+    certificate, key = site.authority.issue("relay.test")
+    replies = {"AUTH": "535 5.7.8 Authentication credentials invalid"}
+    relay = site.serve(TcpServer(FarServer, FAR_HOST, tls=server_context(certificate, key), replies=replies, accepted=0))
     password = site.dir / "password"
     password.write_text("outdated\n")
-    site.everpost("route", "set", "*", f"smtp://office@{FAR_HOST}:{site.relay_port}", "--password-file", password)
+
+    route = f"smtps://office@{FAR_HOST}:{relay.port}"
+    site.everpost("route", "set", "*", route, "--password-file", password, "--certificate", certificate)
     site.submit(f"pat@{FAR_DOMAINS[0]}")
 
 
@@ -196,16 +204,16 @@ def names_goal(site, goal, quoted):
 
 
 @pytest.mark.parametrize(("goal", "way", "quoted"), [pytest.param(*row, id=name) for name, *row in WAYS])
-def test_a_failing_goal_is_named_on_every_node_and_alerts(site, goal, way, quoted):
+def test_a_failing_goal_is_named_on_every_node_and_alerts(site, goal, way, quoted, record_property):
     site.prepare(disk="2g")
 
     way(site)
     begun = time.monotonic()
     wait_for(f"the goal {goal}", lambda: names_goal(site, goal, quoted), NAMED_SECONDS, 3, ignore=[RuntimeError])
-    named = time.monotonic() - begun
+    record_property("named", f"{time.monotonic() - begun:5.1f} s")
 
     wait_for("an alert", lambda: site.keep_trying() or site.webhook.texts, ALERT_SECONDS, 3)
-    print(f"        named after {named:.0f} s, alert after {time.monotonic() - begun:.0f} s", flush=True)
+    record_property("alert", f"{time.monotonic() - begun:5.1f} s")
 
 
 def test_one_cause_gives_one_alert_and_one_all_clear(site):

@@ -193,7 +193,7 @@ def test_a_node_with_closed_replicas_is_not_up(site):
         site.end(number, signal.SIGKILL)
     shutil.rmtree(Path(site.node(3)["dir"]) / "log")
     site.start(3)
-    says(site, 1, "1 of 3 nodes up, 1 running but impaired; quorum is lost", "NODE_NOT_SERVING: node 3")
+    says(site, 1, "1 of 3 nodes up, 1 running but impaired; quorum is lost", "(NODE_NOT_SERVING): node 3")
     text = says(site, 3, "mailboxes are unavailable", "1 of 3 nodes up")
     assert "nodes serve the group" not in text, text
 

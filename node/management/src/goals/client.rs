@@ -210,7 +210,7 @@ fn judge(reply: &str) -> Verdict {
     }
 
     let part = match reply.split(' ').nth(1).unwrap_or_default() {
-        // The domain has no postmaster, which has its own check, or it has just been removed.
+        // The postmaster's address leads to too many others, or the domain has just been removed.
         "4.3.5" | "5.1.1" => return Verdict::Inconclusive,
         "4.3.0" | "4.3.1" => Part::Store,
         "4.7.1" => Part::Filter,

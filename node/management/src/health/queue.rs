@@ -170,7 +170,7 @@ mod tests {
 
     #[test]
     fn a_small_offices_mail_is_stuck_after_ten_minutes() {
-        let mail = queue::Undelivered {
+        let mail = Undelivered {
             entries: 4,
             since: UnixMillis(0),
             reply: "no connection to the server".to_owned(),

@@ -47,6 +47,7 @@ impl Source for FakeNode {
             alerts_off: false,
             unreachable_accounts: Default::default(),
             backup: None,
+            goals: None,
             checks: self.checks.lock().clone(),
         })
     }

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::IsTerminal;
 
 use admin_api::account_policy::parse_protocols;
-use admin_api::configured::{ConfiguredRights, RIGHT_DIGESTS_MAX, digest};
+use admin_api::configured::{ConfiguredRights, DIGESTS_PER_REQUEST, digest};
 use admin_api::endpoints;
 use admin_api::settings::OFF;
 use admin_api::values::parse_end_date;
@@ -47,7 +47,7 @@ pub(super) async fn find(client: &Client, live: &Config, wanted: &Config) -> Res
     }
 
     let mut found = Vec::new();
-    for digests in Vec::from_iter(gained.keys().cloned()).chunks(RIGHT_DIGESTS_MAX) {
+    for digests in Vec::from_iter(gained.keys().cloned()).chunks(DIGESTS_PER_REQUEST) {
         let known = or_older_node(client.send(endpoints::FIND_CONFIGURED_RIGHTS, &digests.to_vec()).await)?;
         for (digests, is_ended_by_file) in [(known.held, false), (known.ended_by_file, true)] {
             for right in digests.iter().filter_map(|digest| gained.remove(digest)) {
@@ -116,7 +116,7 @@ pub(super) fn leave_out(wanted: &mut Config, live: &Config, rights: &[&Regained]
 /// Has the cluster remember the rights that it has, and which of them end because `wanted` lacks them.
 pub(super) async fn note(client: &Client, live: &Config, wanted: &Config) -> Result<(), Failure> {
     let staying = rights_of(wanted);
-    for rights in Vec::from_iter(rights_of(live)).chunks(RIGHT_DIGESTS_MAX) {
+    for rights in Vec::from_iter(rights_of(live)).chunks(DIGESTS_PER_REQUEST) {
         let digests = Vec::from_iter(rights.iter().map(Right::digest));
         let known = or_older_node(client.send(endpoints::FIND_CONFIGURED_RIGHTS, &digests).await)?;
         let held = BTreeSet::from_iter(known.held);
