@@ -95,6 +95,10 @@ pub async fn quiet(site: &Site) -> Result<Duration, String> {
         if begin.elapsed() > QUEUES_EMPTY_WITHIN {
             return Err(format!("{queued} entries in the queue"));
         }
+        if let Some(node) = nodes.first().filter(|_| wrong.contains("MAIL_ROLLED_BACK")) {
+            // It stays until a person confirms it. What fails now is done the next time.
+            let _ = ask::confirm_rollbacks(*node).await;
+        }
         if queued > 0 && retry_at.elapsed() > RETRY_EVERY {
             // The pauses of the queue are longer than a run. What cannot be done now is done the next time. Each site has its own.
             let firsts = nodes.iter().step_by((nodes.len() / places).max(1));

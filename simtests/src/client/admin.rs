@@ -75,6 +75,19 @@ pub async fn retry_queue(node: IpAddr) -> Answer<usize> {
     usize::try_from(done.done).map_err(|error| Failure::Protocol(error.to_string()))
 }
 
+/// `lost confirm`.
+///
+/// # Errors
+/// As [`request`].
+pub async fn confirm_rollbacks(node: IpAddr) -> Answer<()> {
+    let sites = request(node, "GET", "/v1/rolled-back-sites", "").await?;
+    for site in parse::<Vec<api::lost::RolledBackSite>>(&sites)? {
+        let seen = format!(r#"{{"id":"{}","until":{}}}"#, site.id, site.until);
+        request(node, "POST", "/v1/rolled-back-sites/confirm", &seen).await?;
+    }
+    Ok(())
+}
+
 /// What a body says.
 ///
 /// # Errors

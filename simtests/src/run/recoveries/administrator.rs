@@ -85,7 +85,7 @@ impl Administrator {
             if let Some((machine, status)) = with_directory(&statuses) {
                 if status.checks.iter().any(|check| check.is(HealthCode::MailRolledBack)) {
                     let host = scene.host(machine);
-                    self.report("confirm", host, confirm_rollbacks(host).await);
+                    self.report("confirm", host, admin::confirm_rollbacks(host.address()).await);
                 }
                 for host in &scene.hosts {
                     self.tend_membership(scene.host(machine), status, host).await;
@@ -258,16 +258,6 @@ async fn preview_recovery(host: &Host) -> Answer<Vec<api::Remains>> {
 async fn recover(host: &Host, groups: &[api::Remains]) -> Answer<()> {
     for group in groups {
         post(host, &format!("/v1/groups/{}/recover", group.group), "").await?;
-    }
-    Ok(())
-}
-
-/// `lost confirm`.
-async fn confirm_rollbacks(host: &Host) -> Answer<()> {
-    let sites: Vec<api::lost::RolledBackSite> = get(host, "/v1/rolled-back-sites").await?;
-    for site in sites {
-        let seen = format!(r#"{{"id":"{}","until":{}}}"#, site.id, site.until);
-        post(host, "/v1/rolled-back-sites/confirm", &seen).await?;
     }
     Ok(())
 }
