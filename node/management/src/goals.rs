@@ -27,6 +27,7 @@ use self::findings::{Fault, Findings, Part, Subject};
 use self::outbound::Outbound;
 pub(crate) use self::peers::reported_checks;
 use crate::Backend;
+use crate::health::losses::TierLosses;
 
 /// One node's evidence about the goals.
 #[derive(Default)]
@@ -35,6 +36,7 @@ pub struct Monitor {
     outbound: Mutex<Outbound>,
     /// This node's checks for other nodes, and when they were made.
     latest: Mutex<Option<(Instant, Vec<Check>)>>,
+    tier_losses: TierLosses,
     /// Asks for a round of probes.
     recheck: Notify,
     /// Whether a round of probes is running.
@@ -56,6 +58,10 @@ impl Monitor {
         backend.goals.findings.lock().expect_round(Duration::ZERO);
         tasks.spawn(prober::run(Arc::clone(backend)));
         tasks.spawn(peers::share_departures(Arc::clone(backend)));
+        if backend.tier.get().is_some() {
+            let backend = Arc::clone(backend);
+            tasks.spawn(async move { backend.goals.tier_losses.follow(&backend.cluster).await });
+        }
     }
 
     /// Repeats the probes that have failed, so that a status does not report what is over.
@@ -80,6 +86,8 @@ impl Monitor {
 
     /// Adds the goals and their checks to a status that has all other checks.
     pub(crate) fn assess(&self, backend: &Backend, routes: &Routes, status: &mut Status) {
+        self.tier_losses.name_in(&mut status.checks);
+
         let mut faults = self.findings.lock().lasting_faults();
         add_real_faults(backend, status, &mut faults);
         let checks = wording::checks(&faults, status);

@@ -5,7 +5,7 @@
 pub(crate) mod addresses;
 mod clocks;
 pub(crate) mod failure_domains;
-mod losses;
+pub(crate) mod losses;
 mod nodes;
 mod one_server;
 pub(crate) mod queue;

@@ -87,7 +87,7 @@ class AlertingSite(Cluster):
         if nodes > 1:
             self.wait_clean(timeout=180)
         else:
-            self.set("one_server", "on")
+            self.set("alerts.ignore", "few_copies")
         assert self.everpost("alert", "test", check=False)[0] == 67
         self.set("alerts.to", f"{OPERATOR}; {self.user(1)}")
         self.set("alerts.webhook", self.webhook.url)

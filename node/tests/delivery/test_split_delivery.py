@@ -191,7 +191,12 @@ def test_a_served_zone_keeps_the_old_senders(world):
 
     wait_for("the old senders", lambda: "a:old.test mx include:b.test -all" in served(), 30, 0.5)
     world.site.everpost("route", "remove", "served.test", "--yes")
-    wait_for("the end of the move", lambda: "~all" in served() and "b.test" not in served(), 30, 0.5)
+    world.site.everpost("domain", "record", "add", "served.test", "@", "TXT", "moved")
+    wait_for("the end of the move", lambda: "moved" in served(), 30, 0.5)
+    assert "include:b.test" in served(), "a newsletter service still sends after the move"
+
+    world.site.everpost("domain", "record", "add", "served.test", "@", "TXT", "v=spf1 mx ~all")
+    wait_for("the own record", lambda: "~all" in served() and "b.test" not in served(), 30, 0.5)
 
 
 def test_spam_that_waited_for_a_cut_over_is_still_spam(world):

@@ -149,13 +149,17 @@ class Site(OutsideSite, ProcessSite):
     def add_app_password(self, address, name, *options, node=1):
         return self.ask(node, "app-password", "add", address, name, *options).strip()
 
+    def own_checks(self, number):
+        """The checks in a node's status, without those of other nodes."""
+        return [check for check in self.status(number)["checks"] if "reporter" not in check]
+
     def codes(self, number):
-        """The health codes in a node's status."""
-        return {check["code"] for check in self.status(number)["checks"]}
+        """The health codes that a node has found."""
+        return {check["code"] for check in self.own_checks(number)}
 
     def checks(self, number, code):
         """The messages with this health code."""
-        return [check["message"] for check in self.status(number)["checks"] if check["code"] == code]
+        return [check["message"] for check in self.own_checks(number) if check["code"] == code]
 
     def monitoring(self, number, path, timeout=SOCKET_TIMEOUT):
         """The HTTP status and the body of `/metrics`, `/livez` or `/readyz`."""

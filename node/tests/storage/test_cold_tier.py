@@ -126,6 +126,8 @@ def test_a_corrupt_object_is_reported(site):
     site.start(1)
     site.wait_serving(1)
     wait_for("the report after a restart", lambda: "TIER_MESSAGES_LOST" in site.codes(1), 20, 1)
+    named = f"{site.user(1)}, INBOX, UID"
+    wait_for("the message's place", lambda: named in site.checks(1, "TIER_MESSAGES_LOST")[0], 20, 1)
     path.write_bytes(good)
     site.everpost("storage", "apply")
     assert "TIER_MESSAGES_LOST" not in site.codes(1)

@@ -16,7 +16,7 @@ use state::MailboxOp;
 use state::retention::{Location, Retention};
 
 use super::read_layout;
-use crate::maintenance::copies::lost::{LostReference, Message, Owner};
+use crate::maintenance::copies::lost::{LostReference, Message, Owner, find};
 use crate::maintenance::copies::scans::Depth;
 use crate::membership::decommission::Reports;
 use crate::membership::replaced;
@@ -50,6 +50,22 @@ pub fn local(cluster: &Cluster, limit: usize) -> BoxFuture<'_, (u64, Vec<LostMes
             }
         }
         (total, messages)
+    })
+}
+
+/// What refers to these blobs in this node's groups. It reads all of their messages.
+pub fn owners_of<'a>(cluster: &'a Cluster, blobs: &'a [BlobId]) -> BoxFuture<'a, Vec<LostMessage>> {
+    Box::pin(async move {
+        let groups = cluster.store.groups();
+        let mut messages = Vec::new();
+        for group in groups.groups().into_iter().filter(|group| *group != GroupId::DIRECTORY) {
+            // A replica that cannot be read has its own check.
+            let references = find(groups, group, blobs).await.unwrap_or_default();
+            for reference in references.into_iter().filter(|it| it.owner != Owner::Unknown) {
+                messages.push(describe(cluster, group, reference).await);
+            }
+        }
+        messages
     })
 }
 

@@ -64,7 +64,7 @@ impl LostReferences {
 }
 
 /// At most [`REFERENCES_MAX`] references to these blobs, from the local replica.
-pub(super) async fn find(
+pub(crate) async fn find(
     groups: &Arc<dyn Consensus>,
     group: GroupId,
     blobs: &[BlobId],
