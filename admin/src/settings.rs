@@ -126,6 +126,8 @@ async fn accepted(context: &Context, name: &str, value: Option<String>) -> Resul
             check_level(context, feature_level::FILE_DESKTOPS).await?;
         } else if name == settings::DMARC_POLICY.name {
             check_level(context, feature_level::DNS_PLAN).await?;
+        } else if name == settings::ENCRYPTION_REQUIRED.name {
+            check_level(context, feature_level::REQUIRED_ENCRYPTION).await?;
         } else if name == api::backup::TARGET.name {
             check_target_level(context, text).await?;
         } else if [api::backup::KEY.name, api::backup::S3_CREDENTIALS.name].contains(&name) {

@@ -274,6 +274,11 @@ health_codes! {
     SharedFailureDomain = "SHARED_FAILURE_DOMAIN", Warning,
         "Voters move automatically while all nodes are up. If `everpost group list` shows the group as pinned, unpin it.";
 
+    /// A node stores mail unencrypted, although other nodes encrypt or `encryption.required` is on. See
+    /// [Encryption at rest](../guides/encryption-at-rest.md#require-encryption).
+    NodeNotEncrypted = "NODE_NOT_ENCRYPTED", Warning,
+        "Replace each by a node with the key, or accept them with `everpost setting set encryption.plain_nodes NAMES`.";
+
     /// Outbound mail is waiting and `hostname` is not set. Many servers refuse a client that calls itself `localhost`.
     HostnameUnset = "HOSTNAME_UNSET", Warning,
         "Set `hostname` in its everpost.toml to a name that resolves to its address, and restart it.";

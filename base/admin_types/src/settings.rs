@@ -2,6 +2,7 @@
 //! come from it.
 
 mod contacts;
+mod encryption;
 mod files;
 mod go_live;
 mod sieve;
@@ -13,6 +14,7 @@ use std::fmt;
 use std::time::Duration;
 
 pub use self::contacts::{GLOBAL_ADDRESS_BOOK, GLOBAL_ADDRESS_BOOK_EXCLUDE};
+pub use self::encryption::{ENCRYPTION_REQUIRED, PLAIN_NODES, is_plain_node};
 pub use self::files::{
     EDITOR_TOKEN_LIFETIME, EDITOR_TOKEN_SECONDS_DEFAULT, EDITOR_URL, OFFICE_LOGIN, REFUSE_CASE_CONFLICTS,
 };
@@ -85,6 +87,8 @@ pub const ALL: &[Definition] = &[
     DNS_OFFICE,
     DNS_PROBE,
     SMART_HOST_SPF,
+    PLAIN_NODES,
+    ENCRYPTION_REQUIRED,
     EDITOR_TOKEN_LIFETIME,
     EDITOR_URL,
     FILES,

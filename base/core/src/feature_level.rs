@@ -252,3 +252,5 @@ pub const INHERITED_IDS: u32 = 9;
 pub const DNS_PLAN: u32 = 9;
 /// Nodes report their health checks and the outcomes of outbound mail to each other, and a rollback leaves a record.
 pub const GOALS: u32 = 9;
+/// The setting `encryption.required`. Older nodes would admit a node without a key, and would upload clear messages.
+pub const REQUIRED_ENCRYPTION: u32 = 9;

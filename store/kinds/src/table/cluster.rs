@@ -53,7 +53,7 @@ pub(super) const KINDS: &[Kind] = &[
     kind("node-key", Cluster, Plain, Omitted, Never, NoRight, Unchanged, Unrelated, Stays, Unexported,
         "A node's replaced public key"),
     kind("node-profile", Cluster, Plain, Copied, Never, NoRight, Unchanged, Unrelated, Stays, Unexported,
-        "Under its id, a node's roles, failure domain and disk size"),
+        "Under its id, a node's roles, failure domain, disk size and whether it encrypts"),
     kind("parent-servers", Cluster, Plain, Copied, Never, NoRight, Unchanged, Unrelated, Stays, Unexported,
         "The targets of the nodes' probes"),
     kind("replaced-node", Cluster, Plain, Copied, Never, NoRight, Unchanged, Unrelated, Stays, Unexported,
