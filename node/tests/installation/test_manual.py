@@ -142,7 +142,7 @@ class Administrator:
         """Returns the administrator's password."""
         self.everywhere(f"systemctl stop everpost; rm -rf /var/lib/everpost {CONFIG}")
         answers = [("alerts go?", alerts), ("DNS lists?", ""), ("ClamAV?", ""), ("Rspamd?", "")]
-        answers.append(("only server?", "no"))
+        answers += [("only server?", "no"), ("stored mail?", "")]
         first = screen = self.follow(PRODUCTION, "--name mx1", answers=answers)
         for number in 2, 3:
             command = self.read(PRODUCTION, "--join").strip().replace("…", screen.rsplit(".", 1)[1].strip())

@@ -6,6 +6,7 @@ import os
 import re
 import shlex
 import signal
+import shutil
 import socket
 
 import pytest
@@ -133,11 +134,36 @@ def test_setup_turns_on_no_filter_that_fails_its_test(site):
 
 
 def test_setup_offers_filters_at_a_terminal(site):
-    answers = ["none", "maybe", DQS_KEY.upper(), site.dir / "no.sock", "what", "no", "yes"]
+    answers = ["none", "maybe", DQS_KEY.upper(), site.dir / "no.sock", "what", "no", "yes", "yes"]
     first = ["setup", "--domain", "fourth.test", "--mailbox-groups", 1]
     told = site.setup(6, *first, typed="".join(f"{answer}\n" for answer in answers)).stdout
     assert told.count("The answer must be") == 2 and "clamd: not turned on" in told, told
     assert "dns-lists: tested and turned on" in told, told
     assert "--join" not in told and {"name": "one_server", "value": "on"} in site.json("setting", "list", node=6), told
+    assert "Encrypt the stored mail?" in told and "encryption_key_file" in site.config(6).read_text(), told
     tested = site.json("sender", "test-lists", node=6)
     assert tested == [{"zone": f"{name}.dq.spamhaus.net", "error": None} for name in ("dbl", "zen")], tested
+
+
+@pytest.mark.own_site(kind=SetupCluster)
+def test_setup_encrypts_and_the_next_node_needs_the_key(site):
+    first, copy = ["setup", "--domain", DOMAIN, "--mailbox-groups", 1], site.dir / "copy.key"
+    key = site.config(1).with_name("data.key")
+    assert "inside the data" in site.setup(1, *first, "--encrypt", site.dir / "node-1/key", expect=78).stderr
+    assert "encryption_key_file" in site.setup(1, *first, "--encrypt", "--dry-run").stderr and not key.exists()
+
+    done = site.setup(1, *first, "--encrypt")
+    assert str(key) in done.stdout and "Keep a copy" in done.stdout and key.stat().st_mode & 0o777 == 0o600
+    secret, join = key.read_text(), join_line(done)
+    join.remove("--encrypt")
+
+    assert "--encrypt FILE" in site.setup(2, *join, expect=77).stderr
+    assert "copy the key file" in site.setup(2, *join, "--encrypt", copy, expect=78).stderr
+    assert len(site.status(1)["nodes"]) == 1 and not copy.exists()
+    shutil.copy(key, copy)
+    site.setup(2, *join, "--encrypt", copy)
+    wait_for("two encrypted nodes", lambda: "every node encrypts" in site.ask(1, "status"), 60, 0.5)
+
+    site.setup(1, *first, "--encrypt")
+    site.setup(1, *first)
+    assert key.read_text() == secret

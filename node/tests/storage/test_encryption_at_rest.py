@@ -19,7 +19,9 @@ import pytest
 import timing
 from harness.cluster import Cluster, read_account
 from harness.waiting import wait_for
-from testsite import message, ok
+from testsite import DOMAIN, message, ok
+
+from storage import tiers
 
 SUBJECT, KEYWORD = "zq7subjectmarker", "zq7keywordmarker"
 MAGIC = b"EVPCRYP1"
@@ -81,8 +83,10 @@ def test_keys_are_generated(site):
 
 def test_a_mixed_cluster_serves_mail(site):
     setting = f'encryption_key_file = "{site.key}"\n'
-    for lines in (setting, setting + 'index_engine = "redb"\n', ""):
+    for lines in (setting, setting + 'index_engine = "redb"\n'):
         add_node(site, lines)
+    site.everpost("setting", "set", "encryption.plain_nodes", "mx3")
+    add_node(site, "")
     site.everpost("domain", "add", "example.test")
     site.add_users([1])
     site.wait_clean(timeout=120)
@@ -250,3 +254,46 @@ def test_a_plain_node_is_replaced(site):
     site.end(4, signal.SIGTERM)
     assert not any(SUBJECT.encode() in data for data in files(site, 4).values())
     mail_is_recovered_with_the_key(site, 4)
+
+
+@pytest.mark.own_site(kind=Cluster)
+def test_a_plain_node_needs_consent_and_uploads_nothing(site):
+    key, tier, count = site.dir / "data.key", site.dir / "tier", len(tiers.ALL) - 1
+    assert everpost(site, "key", "generate", key).returncode == 0
+    add_node(site, f'encryption_key_file = "{key}"\n')
+    assert {"name": "encryption.required", "value": "on"} in site.json("setting", "list")
+    tiers.fill(site)
+
+    site.top_level_keys = ""
+    config = site.config(site.configure())
+    join = ("node", "join", "--token", site.json("node", "add", "mx2")["token"], "--config", config)
+    refused(site, 77, "add mx2 to the cluster's setting `encryption.plain_nodes`", *join)
+    site.everpost("setting", "set", "encryption.plain_nodes", "mx2")
+    assert everpost(site, *join).returncode == 0
+    site.start(2)
+    site.wait_for_leaders(2)
+
+    def is_warned():
+        return "NODE_NOT_ENCRYPTED" in [check["code"] for check in site.status(1)["checks"]]
+
+    def is_listed():
+        return [node.get("encrypted") for node in site.json("node", "list")] == [True, False]
+
+    wait_for("both nodes' profiles", is_listed, 60, 0.5)
+    assert "only on mx1" in site.ask(1, "status") and not is_warned()
+    site.everpost("setting", "set", "encryption.plain_nodes", "mx9")
+    assert is_warned()
+
+    tier.mkdir()
+    site.everpost("storage", "set", DOMAIN, "--tier", tier, "--after", "30d")
+    tiers.move(site, [2], 0)
+    tiers.move(site, [1], count)
+    assert site.json("storage", "apply", node=2)["moved"] == 0
+    assert len(list(tier.rglob("*.enc"))) == count and not list(tier.rglob("*.zst"))
+    tiers.assert_readable(site, 2)
+
+    foreign = tier / ("0" * 16)
+    (foreign / "ab").mkdir(parents=True)
+    (foreign / "ab" / f"{'ab' * 32}.eml.zst").write_text("another cluster's message")
+    assert f"{foreign} (NOT encrypted)" in site.ask(1, "storage", "apply", "--erase-key", "none")
+    assert site.json("storage", "apply", "--verify")["foreign_folders"] == [{"path": str(foreign), "encrypted": False}]
