@@ -24,8 +24,8 @@ use cluster::StartError;
 use cluster::environment::Network;
 use cluster::files::{self, FOUNDING, Founding, IDENTITY, PLACES, RETURNED, SEAL_KEYS, SEED, Seed};
 use cluster::membership::join::{
-    FRONT_JOIN_VERSION, IS_MEMBER, JOIN_MESSAGE_BYTES, JOIN_RESPONSE_BYTES, JOIN_VERSION, JOINED_VERSION, JoinRequest,
-    JoinResponse, RETURN_VERSION,
+    ENCRYPTED_FRONT_JOIN_VERSION, ENCRYPTED_JOIN_VERSION, FRONT_JOIN_VERSION, IS_MEMBER, JOIN_MESSAGE_BYTES,
+    JOIN_RESPONSE_BYTES, JOIN_VERSION, JOINED_VERSION, JoinRequest, JoinResponse, NEEDS_KEY, RETURN_VERSION,
 };
 use config::{Config, ConfigError};
 
@@ -105,15 +105,32 @@ pub async fn node_join(config: &Config, token: &str) -> Result<Joined, Failure> 
         entropy: &SystemEntropy,
         address: address_of(config)?,
     };
-    let unspecified = SocketAddr::from((Ipv6Addr::UNSPECIFIED, 0));
-    let socket = SystemNetwork
-        .cluster_socket(unspecified)
+    let (version, encrypted_version) = match config.is_front_only() {
+        true => (FRONT_JOIN_VERSION, ENCRYPTED_FRONT_JOIN_VERSION),
+        false => (JOIN_VERSION, ENCRYPTED_JOIN_VERSION),
+    };
+
+    // Older members know only the first request.
+    let mut joined = newborn.join_as(version, token, join_socket()?, &SystemNetwork).await;
+    if config.encryption_key_file.is_some() && joined.as_ref().is_err_and(needs_key) {
+        joined = newborn
+            .join_as(encrypted_version, token, join_socket()?, &SystemNetwork)
+            .await;
+    }
+
+    Ok(Joined { node: joined?, is_back })
+}
+
+/// Whether the cluster has refused a node because it requires encryption at rest.
+pub(crate) fn needs_key(failure: &Failure) -> bool {
+    failure.message.contains(NEEDS_KEY)
+}
+
+fn join_socket() -> Result<Socket, Failure> {
+    SystemNetwork
+        .cluster_socket(SocketAddr::from((Ipv6Addr::UNSPECIFIED, 0)))
         .or_else(|_| SystemNetwork.cluster_socket(SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0))))
-        .map_err(failed)?;
-    let node = newborn
-        .join_as(config.is_front_only(), token, socket, &SystemNetwork)
-        .await?;
-    Ok(Joined { node, is_back })
+        .map_err(failed)
 }
 
 /// A machine that is about to become a node.
@@ -170,16 +187,13 @@ impl JoiningNode<'_> {
     /// # Errors
     /// [`Failure`].
     pub async fn join_cluster(&self, token: &str, socket: Socket, network: &dyn Network) -> Result<NodeId, Failure> {
-        self.join_as(false, token, socket, network).await
+        self.join_as(JOIN_VERSION, token, socket, network).await
     }
 
-    /// [`Self::join_cluster`] for a node that may be front-only.
-    ///
-    /// # Errors
-    /// [`Failure`].
-    pub async fn join_as(
+    /// [`Self::join_cluster`] with the version of the request that a new node sends.
+    async fn join_as(
         &self,
-        is_front_only: bool,
+        new_node_version: u8,
         token: &str,
         socket: Socket,
         network: &dyn Network,
@@ -188,8 +202,7 @@ impl JoiningNode<'_> {
         let former = former(self.disk, &token);
         let (key, version) = match &former {
             Some(identity) => (identity.key().clone(), RETURN_VERSION),
-            None if is_front_only => (self.new_key()?, FRONT_JOIN_VERSION),
-            None => (self.new_key()?, JOIN_VERSION),
+            None => (self.new_key()?, new_node_version),
         };
         let request = JoinRequest {
             node_key: former.as_ref().map_or_else(|| key.public(), NodeIdentity::first_key),
@@ -267,6 +280,11 @@ impl JoiningNode<'_> {
                  generate a new key; if that does not help, create a token for another name";
             let removed = files::remove(self.disk, JOIN_KEY);
             return removed.map_or_else(failed, |()| Failure::new(Exit::TryAgain, text));
+        }
+        if matches!(error, JoinError::Refused(reason) if reason.starts_with(NEEDS_KEY)) {
+            // An unencrypted file would keep the directory from taking a key.
+            let removed = files::remove(self.disk, JOIN_KEY);
+            return removed.map_or_else(failed, |()| Failure::new(Exit::NotAllowed, error.to_string()));
         }
         let exit = match error {
             JoinError::Unreachable(_) => Exit::Unreachable,

@@ -58,6 +58,13 @@ impl Cluster {
                 self.bootstrap_op(op).await?;
             }
         }
+        if self.config.encryption_key_file.is_some() {
+            let op = DirectoryOp::SetSetting {
+                name: settings::ENCRYPTION_REQUIRED.name.to_owned(),
+                value: Some(settings::ON.to_owned()),
+            };
+            self.bootstrap_op(op).await?;
+        }
         for group in 0..=founding.mailbox_groups {
             let group = GroupId(group);
             if group != GroupId::DIRECTORY {

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use admin_types::settings::{ENCRYPTION_REQUIRED, ON, PLAIN_NODES, is_plain_node};
 use async_trait::async_trait;
 use bytes::Bytes;
 use core_types::{NodeId, SiteId, codec};
@@ -50,6 +51,10 @@ pub const RETURN_VERSION: u8 = 3;
 pub const JOINED_VERSION: u8 = 4;
 /// Version byte of a request by a new front-only node. Version 0.1 refuses it.
 pub const FRONT_JOIN_VERSION: u8 = 5;
+/// Version byte of a request by a new node that encrypts. It is sent only after the refusal [`NEEDS_KEY`].
+pub const ENCRYPTED_JOIN_VERSION: u8 = 6;
+/// The same for a front-only node.
+pub const ENCRYPTED_FRONT_JOIN_VERSION: u8 = 7;
 /// The size limit of a response, which lists every node of the cluster with its uplinks.
 pub const JOIN_RESPONSE_BYTES: u64 = 4 * 1024 * 1024;
 /// The size limit of a request.
@@ -57,6 +62,8 @@ pub const JOIN_MESSAGE_BYTES: u64 = 60 * 1024;
 
 /// The refusal of a rejoin by a node that was never removed.
 pub const IS_MEMBER: &str = "this machine is a member of the cluster already";
+/// The start of the refusal of a new node that has not said that it encrypts. Joining nodes look for these words.
+pub const NEEDS_KEY: &str = "the cluster requires encryption at rest";
 const IS_UNKNOWN: &str = "no removed node has this machine's key; a new node needs an empty data directory";
 const CANNOT_REJOIN: &str = "it was removed from another site, or the token's name is taken, or it was removed too \
      long ago for the cluster's feature level (see `everpost cluster upgrade`)";
@@ -86,6 +93,39 @@ impl JoinHandler {
             marked.map_err(Refused::because)?;
         }
         Ok(())
+    }
+
+    /// Refuses a new node without a key if the cluster requires encryption and has no exception for it.
+    async fn check_plain(&self, token_key: [u8; 32]) -> Result<(), Refused> {
+        if self.name_that_needs_key(token_key).await?.is_none() {
+            return Ok(());
+        }
+
+        // The exception may be newer than the local replica.
+        self.0.store.directory().confirm().await.map_err(Refused::because)?;
+        let Some(name) = self.name_that_needs_key(token_key).await? else {
+            return Ok(());
+        };
+
+        Err(Refused(format!(
+            "{NEEDS_KEY}, and this node has no key: copy a member's key file to this machine, and name it with \
+             `setup --encrypt FILE` or as `encryption_key_file` in the configuration. To let the node store mail \
+             unencrypted, add {name} to the cluster's setting `{}`. Then join again with the same token",
+            PLAIN_NODES.name
+        )))
+    }
+
+    /// The node name in an unspent token, if that node must encrypt. A spent token is a retry, or is refused later.
+    async fn name_that_needs_key(&self, token_key: [u8; 32]) -> Result<Option<String>, Refused> {
+        let read = self.0.store.directory().query(|reader| {
+            let is_required = reader.setting(ENCRYPTION_REQUIRED.name)?.as_deref() == Some(ON);
+            let plain_nodes = reader.setting(PLAIN_NODES.name)?;
+            let token = reader.join_token(&token_key)?.filter(|token| token.spent.is_none());
+
+            let name = token.map(|token| token.name);
+            Ok(name.filter(|name| is_required && !is_plain_node(plain_nodes.as_deref(), name)))
+        });
+        read.await.map_err(Refused::because)
     }
 
     /// Refuses a request whose kind does not match the history of its key (I26).
@@ -128,13 +168,22 @@ impl JoinHandler {
 impl JoinService for JoinHandler {
     async fn join(&self, token_key: [u8; 32], request: Bytes) -> Result<Bytes, Refused> {
         let cluster = &self.0;
-        let version =
-            codec::version_of(&request).filter(|version| [RETURN_VERSION, FRONT_JOIN_VERSION].contains(version));
+        let others = [
+            RETURN_VERSION,
+            FRONT_JOIN_VERSION,
+            ENCRYPTED_JOIN_VERSION,
+            ENCRYPTED_FRONT_JOIN_VERSION,
+        ];
+        let version = codec::version_of(&request).filter(|version| others.contains(version));
         let version = version.unwrap_or(JOIN_VERSION);
         let is_rejoin = version == RETURN_VERSION;
         let request: JoinRequest = codec::decode(version, &request, JOIN_MESSAGE_BYTES).map_err(Refused::because)?;
         self.check(token_key, request.node_key, is_rejoin).await?;
-        if version == FRONT_JOIN_VERSION {
+        // A node that rejoins is never refused for its key: it may hold the only copy of acknowledged mail.
+        if [JOIN_VERSION, FRONT_JOIN_VERSION].contains(&version) {
+            self.check_plain(token_key).await?;
+        }
+        if [FRONT_JOIN_VERSION, ENCRYPTED_FRONT_JOIN_VERSION].contains(&version) {
             self.mark_front_only(token_key, request.node_key).await?;
         }
         let directory = cluster.store.directory();
@@ -203,6 +252,9 @@ mod format_tests {
         fixtures::v1!().check::<JoinRequest>("join-request", JOIN_VERSION);
         fixtures::v1!().check::<JoinRequest>("rejoin-request", RETURN_VERSION);
         fixtures::v6!().check::<JoinRequest>("front-join-request", FRONT_JOIN_VERSION);
+        fixtures::v9!().check::<JoinRequest>("encrypted-join-request", ENCRYPTED_JOIN_VERSION);
+        fixtures::v9!().check::<JoinRequest>("encrypted-front-join-request", ENCRYPTED_FRONT_JOIN_VERSION);
+        fixtures::v9!().check_bytes("join", "needs-key", NEEDS_KEY.as_bytes());
         fixtures::v1!().check::<JoinResponse>("join-response", JOINED_VERSION);
     }
 }
