@@ -128,6 +128,9 @@ pub struct NodeStatus {
     /// Its configured failure domain.
     #[serde(default)]
     pub failure_domain: Option<String>,
+    /// Whether it encrypts its data directory. The key is absent until the node has said so.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub encrypted: Option<bool>,
     /// What it cannot do although it is running. The key is absent if nothing is known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub impairment: Option<Impairment>,

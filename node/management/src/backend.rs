@@ -584,6 +584,7 @@ impl Backend {
             duty: if leaving { "leaving" } else { "active" }.to_owned(),
             roles: profile.roles,
             failure_domain: profile.failure_domain,
+            encrypted: profile.encrypted,
             impairment: None,
             fill: None,
         }

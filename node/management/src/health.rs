@@ -4,6 +4,7 @@
 
 pub(crate) mod addresses;
 mod clocks;
+mod encryption;
 pub(crate) mod failure_domains;
 pub(crate) mod losses;
 mod nodes;
@@ -44,6 +45,7 @@ pub(crate) fn all(cluster: &Cluster, nodes: &[NodeStatus], groups: &[GroupStatus
 pub(crate) async fn complete(cluster: &Cluster, status: &mut Status, planned: &[GroupRow], sites: &[SiteRow]) {
     nodes::assess(cluster, status).await;
     one_server::assess(cluster, status).await;
+    encryption::assess(cluster, status).await;
     let filling = nodes::filling(&status.nodes, &Vec::from_iter(status.all_groups()), planned);
     status.checks.extend(filling);
     status.checks.extend(losses::all(cluster).await);

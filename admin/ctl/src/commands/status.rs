@@ -96,11 +96,28 @@ impl Report<'_> {
                 ("Certificate:", self.certificate()),
                 ("Backup:", self.backup()),
             ]);
+        let rows = rows.chain(self.encryption().map(|text| ("Encryption:", text)));
         let alerts = "off; to hear of problems, run `everpost setting set alerts.to ADDRESS`";
         let rows = rows.chain(self.status.alerts_off.then(|| ("Alerts:", alerts.to_owned())));
         let rows = rows.chain(self.few_groups().map(|advice| ("Advice:", advice)));
         lines.extend(rows.map(|(label, text)| format!("{label:<13}{text}")));
         lines
+    }
+
+    /// Which nodes encrypt at rest, if any does.
+    fn encryption(&self) -> Option<String> {
+        let nodes = &self.status.nodes;
+        let encrypted: Vec<&str> = nodes
+            .iter()
+            .filter(|node| node.encrypted == Some(true))
+            .map(|node| node.name.as_str())
+            .collect();
+
+        match encrypted.len() {
+            0 => None,
+            number if number == nodes.len() => Some("every node encrypts its data".to_owned()),
+            _ => Some(format!("only on {}", output::visible(&encrypted.join(", ")))),
+        }
     }
 
     /// With fewer groups than store nodes, some nodes of a large site lead none.

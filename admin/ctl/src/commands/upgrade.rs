@@ -35,17 +35,27 @@ impl Session {
         }
         let row = |node: &ListedNode<'_>| {
             let level = node.max_level.map_or_else(|| "-".to_owned(), |level| level.to_string());
+            let encrypted = match node.status.encrypted {
+                Some(true) => "yes",
+                Some(false) => "no",
+                None => "-",
+            };
             [
                 node_row(node.status),
                 vec![node.version.unwrap_or("-").to_owned(), level],
                 vec![
                     node.status.roles.join(","),
                     output::visible(node.status.failure_domain.as_deref().unwrap_or_default()),
+                    encrypted.to_owned(),
                 ],
             ]
             .concat()
         };
-        let headings = [&NODE_HEADINGS[..], &["VERSION", "MAX LEVEL", "ROLES", "FAILURE DOMAIN"]].concat();
+        let headings = [
+            &NODE_HEADINGS[..],
+            &["VERSION", "MAX LEVEL", "ROLES", "FAILURE DOMAIN", "ENCRYPTED"],
+        ]
+        .concat();
         output::table(&headings, &listed.iter().map(row).collect::<Vec<_>>(), "no nodes");
         if let Some(versions) = versions.filter(|versions| versions.level < versions.target_level) {
             output::note(&format!(

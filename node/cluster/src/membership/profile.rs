@@ -1,4 +1,4 @@
-//! A node's roles, failure domain and disk size, which it publishes as directory records.
+//! A node's roles, failure domain, disk size and encryption, which it publishes as directory records.
 
 use config::Role;
 use core_types::feature_level;
@@ -23,6 +23,9 @@ pub struct NodeProfile {
     /// The size of its data disk, from feature level 8.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub disk_bytes: Option<u64>,
+    /// Whether it encrypts its data directory. Older nodes do not say.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub encrypted: Option<bool>,
 }
 
 impl RecordType for NodeProfile {
@@ -86,6 +89,8 @@ pub(crate) async fn publish(cluster: &Cluster) -> Result<(), RecordError> {
         roles: roles.map(|(_, name)| (*name).to_owned()).collect(),
         failure_domain: config.failure_domain.clone(),
         disk_bytes: size_to_publish(record.value.disk_bytes, measured),
+        // A node starts only if its data directory matches this key, or the lack of one.
+        encrypted: Some(config.encryption_key_file.is_some()),
     };
     if record.value != profile || is_marked != config.is_front_only() {
         record.value = profile;
