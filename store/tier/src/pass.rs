@@ -68,6 +68,8 @@ pub(crate) struct Pass<'a> {
     blobs: &'a BlobStore,
     policies: &'a Policies,
     slice: Slice,
+    /// Without it, messages that are due for a tier stay in local files.
+    may_upload: bool,
     /// Batches that are not full yet.
     waiting: BTreeMap<Action, Vec<BlobId>>,
     /// What failed for a whole batch is not tried again in this pass.
@@ -90,6 +92,7 @@ impl<'a> Pass<'a> {
             blobs: tier.store.blobs(),
             policies,
             slice,
+            may_upload: false,
             waiting: BTreeMap::new(),
             blocked: BTreeSet::new(),
             report: StoragePass {
@@ -124,6 +127,7 @@ impl<'a> Pass<'a> {
     }
 
     async fn walk(&mut self) -> Result<(), BlobError> {
+        self.may_upload = self.tier.site.may_upload().await?;
         let lost = self.blobs.lost_in_tier();
         let mut next = Some(0);
         while let Some(first) = next {
@@ -171,7 +175,7 @@ impl<'a> Pass<'a> {
             count_cold(&mut self.report, &target, size);
             return match wish {
                 Some(&Wish { tier, is_plain }) if tier != Some(target.as_str()) => {
-                    let next_target = tier.map(str::to_owned);
+                    let next_target = tier.filter(|_| self.may_upload).map(str::to_owned);
                     Some(Action::Recall {
                         target,
                         is_plain,
@@ -182,7 +186,7 @@ impl<'a> Pass<'a> {
             };
         }
         let Wish { tier, is_plain } = *wish?;
-        if let Some(target) = tier.map(str::to_owned) {
+        if let Some(target) = tier.filter(|_| self.may_upload).map(str::to_owned) {
             return Some(Action::Evict { target });
         }
         let has_other_form = if is_plain { forms.compressed } else { forms.plain };

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use admin_types::settings::{ENCRYPTION_REQUIRED, ON};
 use async_trait::async_trait;
 use blobstore::{BlobError, BlobStore, Claim, ColdTier, Stub};
 use bytes::Bytes;
@@ -50,7 +51,22 @@ impl Site {
 
     /// Sets this site's objects apart from those of other sites and clusters.
     pub(crate) fn owner(&self) -> String {
-        format!("{:032x}/{}", self.cluster, self.site.0)
+        self.owner_at(self.site)
+    }
+
+    /// [`Self::owner`] of any site of this cluster.
+    pub(crate) fn owner_at(&self, site: SiteId) -> String {
+        format!("{:032x}/{}", self.cluster, site.0)
+    }
+
+    /// A node without a key uploads nothing if the cluster requires encryption.
+    pub(crate) async fn may_upload(&self) -> Result<bool, BlobError> {
+        if !self.archive.key_id().is_empty() {
+            return Ok(true);
+        }
+
+        let required = self.directory.query(|reader| reader.setting(ENCRYPTION_REQUIRED.name));
+        Ok(required.await.map_err(failed)?.as_deref() != Some(ON))
     }
 
     async fn others(&self) -> Result<Vec<NodeId>, BlobError> {
@@ -98,6 +114,12 @@ impl ColdTier for Site {
     }
 
     async fn put(&self, stub: &Stub, file: Bytes) -> Result<(), BlobError> {
+        if !self.may_upload().await? {
+            return Err(failed(
+                "the cluster requires encryption, so this node without a key uploads no messages",
+            ));
+        }
+
         self.archive.put(stub, file).await
     }
 
