@@ -128,8 +128,20 @@ pub struct StoragePass {
     /// Objects under a replaced key that it deleted.
     #[serde(default)]
     pub erased: u64,
+    /// The folders of other clusters and keys in the tiers. A pass lists them if it verifies all or erases a key.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub foreign_folders: Vec<ForeignFolder>,
     /// Messages that are left for the next pass.
     pub postponed: u64,
     /// The first error. After one, the counts may be too low.
     pub error: Option<String>,
+}
+
+/// A folder in a cold tier with messages that this cluster has not written under this node's key.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ForeignFolder {
+    /// Where it is.
+    pub path: String,
+    /// Whether its messages are encrypted.
+    pub encrypted: bool,
 }

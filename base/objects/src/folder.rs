@@ -142,6 +142,47 @@ pub(crate) fn list(root: &Path, prefix: &str) -> Result<Vec<Object>, Error> {
     Ok(objects)
 }
 
+pub(crate) fn sample_folders(root: &Path) -> Result<Vec<String>, Error> {
+    let mut names = Vec::new();
+    for (folder, is_folder) in entries(root)? {
+        if is_folder {
+            names.extend(any_object(root, folder)?);
+        }
+    }
+    Ok(names)
+}
+
+/// Deletions leave empty folders behind, so the search goes on until it finds a file.
+fn any_object(root: &Path, folder: String) -> Result<Option<String>, Error> {
+    let mut folders = vec![folder];
+    while let Some(folder) = folders.pop() {
+        for (part, is_folder) in entries(&root.join(&folder))? {
+            let name = format!("{folder}/{part}");
+            if !is_folder {
+                return Ok(Some(name));
+            }
+            folders.push(name);
+        }
+    }
+    Ok(None)
+}
+
+/// The names in a folder that [`list`] heeds, and whether each is a folder.
+fn entries(path: &Path) -> Result<Vec<(String, bool)>, Error> {
+    let read = || -> io::Result<Vec<(String, bool)>> {
+        let mut found = Vec::new();
+        for entry in unless_missing(fs::read_dir(path))?.into_iter().flatten() {
+            let entry = entry?;
+            let part = entry.file_name().to_string_lossy().into_owned();
+            if !part.starts_with('.') && part != "lost+found" {
+                found.push((part, entry.file_type()?.is_dir()));
+            }
+        }
+        Ok(found)
+    };
+    read().map_err(failed("list", path))
+}
+
 pub(crate) fn delete(path: &Path) -> Result<(), Error> {
     unless_missing(fs::remove_file(path))
         .map(drop)

@@ -277,6 +277,22 @@ impl Store {
         Ok(objects)
     }
 
+    /// The name of one object in each top-level folder that has any, sorted. It does not list all objects.
+    ///
+    /// # Errors
+    /// The listing failed, even in part.
+    pub async fn sample_folders(&self) -> Result<Vec<String>, Error> {
+        let mut names = match &self.backend {
+            Backend::Folder(root) => blocking(root, folder::sample_folders).await?,
+            Backend::S3(bucket) => {
+                let result = bucket.sample_folders().await;
+                result.map_err(|error| self.failed("list", "", &error))?
+            }
+        };
+        names.sort();
+        Ok(names)
+    }
+
     /// Deletes an object. A missing one is no error. A versioned bucket only hides it: see [`Store::erase_deleted`].
     ///
     /// # Errors
@@ -396,6 +412,10 @@ mod tests {
         );
         let mode = |name: &str| root.join(name).metadata().unwrap().permissions().mode() & 0o777;
         assert_eq!((mode(""), mode("a/10"), mode("ab")), (0o700, 0o700, 0o600));
+        store.put("emptied/1/x", Bytes::new()).await.unwrap();
+        store.delete("emptied/1/x").await.unwrap();
+        let samples = store.sample_folders().await.unwrap();
+        assert!(samples.len() == 1 && samples[0].starts_with("a/"), "{samples:?}");
         store.delete("ab").await.unwrap();
         store.delete("ab").await.unwrap();
         assert_eq!(store.get("ab").await.unwrap(), None);

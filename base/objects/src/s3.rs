@@ -278,6 +278,23 @@ impl Bucket {
         Ok(objects)
     }
 
+    pub(crate) async fn sample_folders(&self) -> Result<Vec<String>, String> {
+        let root = self.key("")?;
+        let top = self.client.list_with_delimiter(Some(&root)).await;
+
+        let mut names = Vec::new();
+        for folder in top.map_err(|error| cause(&error))?.common_prefixes {
+            // Some servers keep a folder after its last object is deleted.
+            let mut listing = self.client.list(Some(&folder));
+            if let Some(entry) = listing.try_next().await.map_err(|error| cause(&error))?
+                && let Some(name) = entry.location.to_string().strip_prefix(&self.prefix)
+            {
+                names.push(name.trim_start_matches('/').to_owned());
+            }
+        }
+        Ok(names)
+    }
+
     pub(crate) async fn delete(&self, name: &str) -> Result<(), String> {
         match self.client.delete(&self.key(name)?).await {
             Err(error) if !is_missing(&error) => Err(cause(&error)),

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use admin_types::storage::ForeignFolder;
 use async_trait::async_trait;
 use blobstore::{BlobError, ColdTier, Stub, run};
 use bytes::Bytes;
@@ -58,6 +59,24 @@ impl Archive {
             .into_iter()
             .filter_map(|object| Some((id(&object.name)?, object.name)))
             .collect())
+    }
+
+    /// The folders of a target that hold messages, by name. [`space`] makes those names.
+    pub(crate) async fn spaces(&self, location: &str) -> Result<BTreeMap<String, ForeignFolder>, BlobError> {
+        let target = self.target(location)?;
+        let store = target.store.clone();
+        let samples = target.bounded(async move { store.sample_folders().await }).await?;
+
+        let mut spaces = BTreeMap::new();
+        for name in samples.iter().filter(|name| name.contains(".eml.zst")) {
+            let space = name.split('/').next().unwrap_or_default();
+            let folder = ForeignFolder {
+                path: target.store.path(space),
+                encrypted: name.ends_with(".eml.zst.enc"),
+            };
+            spaces.insert(space.to_owned(), folder);
+        }
+        Ok(spaces)
     }
 
     /// Writes a target's marker, and checks that objects can be read and deleted.

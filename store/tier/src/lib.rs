@@ -183,10 +183,8 @@ impl Tier {
                     mut report,
                     has_postponed_verification,
                 } = Pass::new(&self, &policies, slice, number).run().await;
-                for key_id in old_keys {
-                    if let Err(error) = old_key::erase(&self, &policies, &key_id, &mut report).await {
-                        report.error = Some(error.to_string());
-                    }
+                if request == Some(true) || !old_keys.is_empty() {
+                    self.review_folders(&policies, &old_keys, &mut report).await;
                 }
                 let mut pause = began.elapsed().saturating_mul(PAUSE_FACTOR).clamp(PAUSE_MIN, PAUSE_MAX);
                 if let Some(error) = &report.error {
@@ -251,6 +249,24 @@ impl Tier {
                 }
             }
         })
+    }
+
+    /// Deletes the objects under replaced keys, and reports the folders of other keys and clusters that remain.
+    async fn review_folders(&self, policies: &Policies, old_keys: &BTreeSet<String>, report: &mut StoragePass) {
+        for key_id in old_keys {
+            if let Err(error) = old_key::erase(self, policies, key_id, report).await {
+                report.error = Some(error.to_string());
+            }
+        }
+
+        match old_key::foreign_folders(self, policies, report).await {
+            Ok(folders) => report.foreign_folders = folders,
+            // A verification needs no right to list the target.
+            Err(error) if old_keys.is_empty() => tracing::warn!(%error, "cannot list the folders of a cold tier"),
+            Err(error) => {
+                report.error.get_or_insert_with(|| error.to_string());
+            }
+        }
     }
 
     async fn save_lost(&self) {

@@ -1,10 +1,11 @@
-//! Deletes the objects that removed nodes left in the tier under a replaced encryption key.
+//! Deletes the objects that removed nodes left in the tier under a replaced encryption key, and lists the folders of
+//! other keys and clusters.
 //!
 //! An object goes only if no node of the site has a stub for it, and the site has the message under this node's key.
 
 use std::collections::BTreeSet;
 
-use admin_types::storage::StoragePass;
+use admin_types::storage::{ForeignFolder, StoragePass};
 use blobstore::{BlobError, Claim, Stub};
 
 use crate::archive::space;
@@ -23,10 +24,8 @@ pub(crate) async fn erase(
     if key_id == archive.key_id() {
         return Err(failed(IN_USE));
     }
-    let mut targets: BTreeSet<String> = policies.values().filter_map(|policy| policy.tier.clone()).collect();
-    targets.extend(report.cold_by_tier.keys().cloned());
     let mut result = Ok(());
-    for target in targets {
+    for target in targets(policies, report) {
         archive.check(&target).await?;
         let (folder, mut kept) = (space(&tier.site.owner(), &key_id, &target), 0);
         for shard in 0..=u8::MAX {
@@ -45,6 +44,41 @@ pub(crate) async fn erase(
         }
     }
     result
+}
+
+/// The folders with messages that no site of this cluster has written under this node's key.
+pub(crate) async fn foreign_folders(
+    tier: &Tier,
+    policies: &Policies,
+    report: &StoragePass,
+) -> Result<Vec<ForeignFolder>, BlobError> {
+    let archive = &tier.mover.archive;
+    let sites = tier
+        .store
+        .directory()
+        .query(|reader| reader.sites())
+        .await
+        .map_err(failed)?;
+
+    // Two targets may be spellings of one place, so all are listed before the cluster's own folders are left out.
+    let mut found: Vec<(String, ForeignFolder)> = Vec::new();
+    let mut own = BTreeSet::new();
+    for target in targets(policies, report) {
+        found.extend(archive.spaces(&target).await?);
+        for row in &sites {
+            own.insert(space(&tier.site.owner_at(row.site), &archive.key_id(), &target));
+        }
+    }
+
+    found.retain(|(name, _)| !own.contains(name));
+    Ok(found.into_iter().map(|(_, folder)| folder).collect())
+}
+
+/// The targets that a policy names, or that still hold messages of this node.
+fn targets(policies: &Policies, report: &StoragePass) -> BTreeSet<String> {
+    let mut targets: BTreeSet<String> = policies.values().filter_map(|policy| policy.tier.clone()).collect();
+    targets.extend(report.cold_by_tier.keys().cloned());
+    targets
 }
 
 /// Returns how many objects it deleted.

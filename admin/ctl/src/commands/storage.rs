@@ -137,6 +137,16 @@ fn print_pass(pass: &StoragePass) {
         "Last pass on this node: {} moved, {} recalled, {} converted, {} verified, {} postponed",
         pass.moved, pass.recalled, pass.converted, pass.verified, pass.postponed
     ));
+
+    if !pass.foreign_folders.is_empty() {
+        output::line(
+            "Folders of other clusters or keys, which stay until you delete them. Check that no node uses them:",
+        );
+    }
+    for folder in &pass.foreign_folders {
+        let form = if folder.encrypted { "encrypted" } else { "NOT encrypted" };
+        output::line(&format!("  {} ({form})", visible(&folder.path)));
+    }
 }
 
 const POLL: Duration = Duration::from_millis(250);
