@@ -118,12 +118,18 @@ pub(crate) fn run(command: cli::LocalKey, config: Option<&Path>, json: bool) -> 
     }
 }
 
-fn generate(path: &Path, json: bool) -> Result<(), Failure> {
+/// Writes a random key to a file that does not exist yet.
+pub(crate) fn write_new(path: &Path) -> Result<Key, Failure> {
     let key = Key::generate(&SystemEntropy);
     create(path, |file| {
         let written = file.write_all(key.to_text().as_bytes());
         written.map_err(|error| file_failure("write", path, &error))
     })?;
+    Ok(key)
+}
+
+fn generate(path: &Path, json: bool) -> Result<(), Failure> {
+    let key = write_new(path)?;
     if json {
         return output::json(&serde_json::json!({ "file": path.to_string_lossy(), "key_id": key.id() }));
     }

@@ -8,6 +8,7 @@ mod checks;
 mod console;
 mod file;
 mod filtering;
+mod key;
 mod one_server;
 mod service;
 mod terminal;
@@ -22,7 +23,6 @@ use admin_api::{self as api, Endpoint, Health, HealthCode, Status, endpoints};
 use admin_client::{Client, Exit, Failure, output};
 use cluster::files::IDENTITY;
 use cluster::membership::join::JOIN_MESSAGE_BYTES;
-use config::Config;
 use core_types::{Address, Domain};
 use ctl::cli::Setup;
 use serde::Serialize;
@@ -31,6 +31,7 @@ use tokio::time::Instant;
 
 use self::checks::Check;
 use self::file::ConfigFile;
+use self::key::KeyFile;
 use self::service::Service;
 use crate::{commands, first_login, quickstart};
 
@@ -53,6 +54,9 @@ struct Report {
     checks: Vec<Check>,
     config: PathBuf,
     data_dir: PathBuf,
+    /// The key for encryption at rest.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    key_file: Option<PathBuf>,
     node: Option<u64>,
     /// Of a node that this run started without systemd.
     pid: Option<u32>,
@@ -79,6 +83,8 @@ pub(crate) async fn run(options: &Setup, path: Option<PathBuf>, json: bool) -> R
     let mut file = ConfigFile::plan(path, &options.file, domain)?;
     file.add_uplinks(&options.uplink).await?;
     file.open_console(console::from_option(options.console_from.as_deref(), &file.config)?)?;
+    let plan_key = |option: &str| KeyFile::plan(&mut file, option, options.join.is_none());
+    let mut key = options.encrypt.as_deref().map(plan_key).transpose()?;
     let config = &file.config;
     let client = Client::of_node(&config.data_dir);
     let is_running = client.call(endpoints::STATUS).await.is_ok();
@@ -114,12 +120,19 @@ pub(crate) async fn run(options: &Setup, path: Option<PathBuf>, json: bool) -> R
         if asks_all && !is_one_server {
             is_one_server = one_server::ask(&mut terminal).await;
         }
+        if asks_all && key.is_none() {
+            key = KeyFile::ask(&mut terminal, &mut file).await?;
+        }
     }
     file.write()?;
     let config = &file.config;
+    report.key_file.clone_from(&config.encryption_key_file);
     if !is_running {
+        if let Some(key) = &key {
+            key.provide(&service)?;
+        }
         if !config.data_dir.join(IDENTITY).exists() {
-            goal.create_node(config, options).await?;
+            goal.create_node(&file, options).await?;
         }
         report.pid = service.start(&client).await?;
     }
@@ -142,19 +155,32 @@ pub(crate) async fn run(options: &Setup, path: Option<PathBuf>, json: bool) -> R
         }
         Goal::Join { .. } => {}
     }
+    conclude(&client, &status, report, domain, is_one_server, json).await
+}
+
+/// Creates the token for the next node, and prints the report.
+async fn conclude(
+    client: &Client,
+    status: &Status,
+    mut report: Report,
+    domain: Option<&Domain>,
+    is_one_server: bool,
+    json: bool,
+) -> Result<(), Failure> {
     let next = api::NewNode {
-        name: next_name(&status),
+        name: next_name(status),
         site: None,
     };
-    let token = retry(&client, || endpoints::ADD_NODE, &next).await?;
+    let token = retry(client, || endpoints::ADD_NODE, &next).await?;
     report.node = Some(status.node);
     let domain = domain.map(|domain| format!(" --domain {domain}")).unwrap_or_default();
-    report.join_command = Some(format!("everpost setup{domain} --join {}", token.token));
-    note_clock_skew(&status, &mut report);
+    let encrypt = if report.key_file.is_some() { " --encrypt" } else { "" };
+    report.join_command = Some(format!("everpost setup{domain}{encrypt} --join {}", token.token));
+    note_clock_skew(status, &mut report);
     if json {
         return output::json(&report);
     }
-    print(&report, &status);
+    print(&report, status);
     if is_one_server {
         output::line(PUBLISH_HINT);
     } else {
@@ -208,10 +234,18 @@ impl Goal {
         Administrator::new(domain, admin, options.read_password()?).map(Self::First)
     }
 
-    async fn create_node(&self, config: &Config, options: &Setup) -> Result<(), Failure> {
+    async fn create_node(&self, file: &ConfigFile, options: &Setup) -> Result<(), Failure> {
+        let config = &file.config;
         match self {
             Self::First(_) => commands::cluster_init(config, &options.name, &options.site, options.mailbox_groups),
-            Self::Join { token, .. } => commands::node_join(config, token).await.map(drop),
+            Self::Join { token, .. } => {
+                let joined = commands::node_join(config, token).await;
+                if joined.as_ref().is_err_and(commands::needs_key) {
+                    // The next run, with `--encrypt`, has to write another file.
+                    file.withdraw();
+                }
+                joined.map(drop)
+            }
         }
     }
 }
@@ -407,6 +441,9 @@ fn print(report: &Report, status: &Status) {
         ));
     }
     output::line("");
+    if let Some(path) = &report.key_file {
+        key::print(path);
+    }
     if report.config != Path::new(CONFIG) {
         let data_dir = report.data_dir.display();
         output::line(&format!(

@@ -95,6 +95,33 @@ impl ConfigFile {
         Ok(())
     }
 
+    /// Names a key file in a new file. An existing file must name it already.
+    pub(super) fn encrypt_with(&mut self, key_file: &Path) -> Result<(), Failure> {
+        if self.config.encryption_key_file.as_deref() == Some(key_file) {
+            return Ok(());
+        }
+        let Some(text) = &self.text else {
+            let text = format!(
+                "{} exists without this key file: leave out --encrypt, or delete the file if its node has never run. \
+                 To encrypt a node that has run, replace it with a new one",
+                self.path.display()
+            );
+            return Err(Failure::new(Exit::Exists, text));
+        };
+
+        let value = toml::Value::String(key_file.to_string_lossy().into_owned());
+        let draft = Draft::parse(&self.path, format!("{KEY_LINE}{value}\n{text}"))?;
+        (self.config, self.text) = (draft.config, Some(draft.text));
+        Ok(())
+    }
+
+    /// Removes the file if this run has written it.
+    pub(super) fn withdraw(&self) {
+        if self.is_new() {
+            let _ = fs::remove_file(&self.path);
+        }
+    }
+
     pub(super) fn is_new(&self) -> bool {
         self.text.is_some()
     }
@@ -139,6 +166,8 @@ pub(super) fn write(path: &Path, text: &str) -> std::io::Result<()> {
 /// Whether `setup` has written this text for these options. Without `--index-engine`, either engine agrees.
 fn agrees(text: &str, options: &SetupFile, domain: Option<&Domain>) -> Result<bool, Failure> {
     let wanted = without_console(&render(options, domain)?);
+    let lines = text.split_inclusive('\n');
+    let text: String = lines.filter(|line| !line.starts_with(KEY_LINE)).collect();
     let text = without_console(text.split("\n[[uplink]]").next().unwrap_or_default());
     Ok(text == wanted || (options.index_engine.is_none() && text == wanted.replace(REDB, "")))
 }
@@ -238,6 +267,7 @@ fn first_address() -> Option<IpAddr> {
         .min_by_key(IpAddr::is_ipv6)
 }
 
+const KEY_LINE: &str = "encryption_key_file = ";
 const REDB: &str = "index_engine = \"redb\"\n";
 const CLUSTER_PORT: u16 = 7433;
 const SERVICES: [(&str, u16); 9] = [

@@ -27,7 +27,7 @@ pub(super) async fn store(client: &Client) {
     }
 }
 
-fn parse(line: &str) -> Result<bool, String> {
+pub(super) fn parse(line: &str) -> Result<bool, String> {
     match line.to_ascii_lowercase().as_str() {
         "y" | "yes" => Ok(true),
         "" | "n" | "no" => Ok(false),

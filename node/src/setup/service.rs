@@ -97,6 +97,14 @@ impl Service {
         unit_property("ProtectSystem") == "strict" && !writable.split_whitespace().any(covers)
     }
 
+    /// Gives a private file of root to the node's user.
+    pub(super) fn hand_over(&self, path: &Path) -> Result<(), Failure> {
+        if self.has_user && fs::metadata(path).is_ok_and(|file| file.uid() == 0) {
+            run(Command::new("chown").arg(format!("{USER}:")).arg(path))?;
+        }
+        Ok(())
+    }
+
     /// Starts the node and waits until it answers. Returns the id of a background process.
     pub(super) async fn start(&self, client: &Client) -> Result<Option<u32>, Failure> {
         if self.has_user && fs::metadata(self.data_dir.join(IDENTITY)).is_ok_and(|file| file.uid() == 0) {

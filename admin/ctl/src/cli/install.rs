@@ -66,6 +66,10 @@ pub struct Setup {
     /// Stay with one server, so that the single copy of the mail raises no warning (default: asked at a terminal).
     #[arg(long, conflicts_with = "join")]
     pub one_server: bool,
+    /// Encrypt the data directory with the key in this file, or in data.key beside the configuration file. A new
+    /// cluster generates a missing key, and a joining node needs a copy (default: asked at a terminal, otherwise off).
+    #[arg(long, value_name = "FILE", num_args = 0..=1, default_missing_value = "")]
+    pub encrypt: Option<String>,
     /// The first node's name. The next ones count on from it: mx1 is followed by mx2.
     #[arg(long, default_value = "node-1")]
     pub name: String,
