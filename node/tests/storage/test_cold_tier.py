@@ -247,6 +247,8 @@ def test_s3_with_encryption():
         assert_readable(site, 1)
         names = [name for name in s3_names(server) if name.endswith(".enc")]
         assert len(names) == len(ALL) - 1, names
+        erased = site.json("storage", "apply", "--erase-key", "none")
+        assert "foreign_folders" not in erased, erased
         sealed, plain = site.dir / "object", site.dir / "object.zst"
         sealed.write_bytes(s3_get(server, f"/{names[0]}"))
         run_program(site.binary, "key", "decrypt", sealed, "--key-file", key, "--to", plain)

@@ -299,6 +299,12 @@ impl Plan {
                 "The setting {name} is not restored: set it again, unless this is a trial."
             ));
         }
+        // A backup never lifts the new cluster's rule of encryption, and the old cluster's nodes are gone.
+        let name = settings::ENCRYPTION_REQUIRED.name;
+        if cluster.settings.contains_key(name) {
+            self.state.settings.remove(name);
+        }
+        self.state.settings.remove(settings::PLAIN_NODES.name);
         // An upgraded cluster lacks these, and then they are off. One of them empties Trash and Junk.
         for setting in settings::ALL {
             let is_initial = setting
