@@ -254,3 +254,5 @@ pub const DNS_PLAN: u32 = 9;
 pub const GOALS: u32 = 9;
 /// The setting `encryption.required`. Older nodes would admit a node without a key, and would upload clear messages.
 pub const REQUIRED_ENCRYPTION: u32 = 9;
+/// A cold message's header is kept beside its stub. Older nodes would leave it behind when the message is purged.
+pub const COLD_HEADERS: u32 = 9;

@@ -496,8 +496,8 @@ pub const IMAP_AUTH_FAILURES_MAX: u32 = 5;
 pub const IMAP_ERRORS_BEFORE_LOGIN_MAX: u32 = 20;
 /// Octets of further commands that are read while one runs; the rest waits in the network. Cost: this much per session.
 pub const IMAP_READ_AHEAD_BYTES_MAX: usize = 4096;
-/// Messages of one FETCH whose bytes cannot be had, after which no more are tried. Reason: each may take as long as asking
-/// every other node does.
+/// Reads of one FETCH or search that fail after a second or more. It then reads only the messages on this node. Reason:
+/// each may take as long as asking every other node does.
 pub const IMAP_FETCH_FAILURES_MAX: u32 = 10;
 /// Mailboxes of which a node remembers what it announced, for `\Recent`. Cost: some 40 octets each.
 pub const IMAP_RECENT_MAILBOXES_MAX: usize = 100_000;
