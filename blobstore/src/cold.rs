@@ -318,12 +318,13 @@ impl BlobStore {
         if self.stub(id).await?.as_ref() != Some(stub) {
             return Err(BlobError::NotFound(id));
         }
-        let mut lost = self.cold().lost.lock();
-        if lost.len() < BLOB_MARKS_MAX {
-            lost.insert(id);
-        }
         let Stub { target, name, .. } = stub;
-        Err(BlobError::Tier(format!("{name} in {target} is missing or corrupt")))
+        let error = BlobError::Tier(format!("{name} in {target} is missing or corrupt"));
+        let mut lost = self.cold().lost.lock();
+        if lost.len() < BLOB_MARKS_MAX && lost.insert(id) {
+            tracing::warn!(blob = %id, %error, "cannot read a cold message");
+        }
+        Err(error)
     }
 
     async fn on_files<T: Send + 'static>(

@@ -38,6 +38,8 @@ pub struct Fetcher {
     /// Who left a question unanswered lately is asked last.
     silent: Arc<UnresponsiveVoters>,
     is_urgent: bool,
+    /// How long a peer may download a blob from its cold tier.
+    download_timeout: Duration,
     /// Held for each blob that comes over several lanes.
     striped: Arc<Semaphore>,
     parts: Arc<PartialBlobs>,
@@ -123,6 +125,7 @@ impl Fetcher {
             line: &NEAR,
             silent: Arc::default(),
             is_urgent: false,
+            download_timeout: DOWNLOAD_TIMEOUT,
             striped: Arc::new(Semaphore::new(BLOB_STRIPED_MAX)),
             parts: Arc::default(),
         }
@@ -164,6 +167,15 @@ impl Fetcher {
     pub async fn open_blob(&self, id: BlobId, nodes: &[NodeId]) -> Result<BlobReader, BlobError> {
         match self.store.open_blob(id).await {
             Ok(reader) => Ok(reader),
+            // A peer may still have the file, or reach the tier. More likely it fails too, so each is asked only once.
+            Err(error @ BlobError::Tier(_)) => {
+                tracing::debug!(blob = %id, %error, "cannot read a cold blob; asking the peers");
+                let impatient = Self {
+                    download_timeout: Duration::ZERO,
+                    ..self.clone()
+                };
+                impatient.open_remote(id, nodes).await
+            }
             Err(error) => {
                 if !matches!(error, BlobError::NotFound(_)) {
                     tracing::warn!(blob = %id, %error, "cannot read the local copy of a blob; reading from a peer instead");
@@ -282,7 +294,7 @@ impl Fetcher {
                 self.silent.answered(node);
             }
             match answer {
-                Ok(Response::Downloading) if began.elapsed() < DOWNLOAD_TIMEOUT => {}
+                Ok(Response::Downloading) if began.elapsed() < self.download_timeout => {}
                 Err(RequestError::Unknown(_)) if matches!(request, Request::Open { .. }) => {
                     request = Request::Describe { id }
                 }

@@ -207,3 +207,19 @@ async fn a_node_with_a_tier_fetches_the_files_in_batches_and_leaves_the_cold_blo
     let fetcher = crate::Fetcher::new(here, Arc::new(Peer(crate::BlobService::new(there))));
     assert_eq!(fetcher.fetch_small(&ids, NodeId(2)).await.unwrap(), ids[1..]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_node_whose_tier_fails_does_not_wait_for_the_download_of_a_peer() {
+    let raw = message(3000, 1);
+    let (here, tier, id, stub) = stubbed(&FaultyDisk::new(), &raw).await;
+    here.evict(id, &stub, false).await.unwrap();
+    tier.objects.lock().clear();
+    let (there, hung, _, _) = stubbed(&FaultyDisk::new(), &raw).await;
+    there.evict(id, &stub, false).await.unwrap();
+    *hung.delay.lock() = Duration::from_secs(120);
+
+    let fetcher = crate::Fetcher::new(here, Arc::new(Peer(crate::BlobService::new(there))));
+    let began = tokio::time::Instant::now();
+    assert!(fetcher.open_blob(id, &[NodeId(2)]).await.is_err());
+    assert!(began.elapsed() < Duration::from_secs(3));
+}

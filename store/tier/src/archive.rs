@@ -14,6 +14,7 @@ use objects::{RetryLimits, Store, Traffic};
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
+use crate::breaker::{Breaker, Probe};
 use crate::failed;
 
 /// Reads and writes cold blobs in any target. By itself it serves the stubs of a stopped node.
@@ -22,6 +23,7 @@ pub struct Archive {
     entropy: Arc<dyn Entropy>,
     pool: Arc<dyn BlockingPool>,
     targets: Mutex<BTreeMap<String, Target>>,
+    breakers: Mutex<BTreeMap<String, Arc<Breaker>>>,
 }
 
 impl Archive {
@@ -33,6 +35,7 @@ impl Archive {
             entropy,
             pool,
             targets: Mutex::default(),
+            breakers: Mutex::default(),
         }
     }
 
@@ -97,17 +100,27 @@ impl Archive {
     /// Fails without the marker. An unmounted folder looks empty, and must neither take messages nor have them count
     /// as lost or deleted.
     pub(crate) async fn check(&self, location: &str) -> Result<(), BlobError> {
-        if self.has_marker(location).await? {
-            return Ok(());
-        }
-        Err(failed(format!(
-            "{} is missing; mount the tier, or if it is new at this site, run `everpost storage set DOMAIN --tier` here",
-            self.target(location)?.store.path(MARKER)
-        )))
+        self.target(location)?.check().await?;
+        self.breaker(location)?.close();
+        Ok(())
     }
 
     pub(crate) async fn delete(&self, stub: &Stub) -> Result<(), BlobError> {
         self.target(&stub.target)?.delete(&stub.name).await
+    }
+
+    fn breaker(&self, location: &str) -> Result<Arc<Breaker>, BlobError> {
+        let target = self.target(location)?;
+        let mut breakers = self.breakers.lock();
+        let breaker = breakers.entry(location.to_owned()).or_insert_with(|| {
+            let name = target.store.to_string();
+            let probe: Probe = Box::new(move || {
+                let target = target.clone();
+                Box::pin(async move { target.check().await })
+            });
+            Breaker::new(name, probe)
+        });
+        Ok(Arc::clone(breaker))
     }
 
     fn target(&self, location: &str) -> Result<Target, BlobError> {
@@ -137,8 +150,9 @@ impl Archive {
 impl ColdTier for Archive {
     async fn get(&self, stub: &Stub) -> Result<Option<Bytes>, BlobError> {
         let target = self.target(&stub.target)?;
-        let Some(object) = target.get(&stub.name).await? else {
-            return self.check(&stub.target).await.map(|()| None);
+        let breaker = self.breaker(&stub.target)?;
+        let Some(object) = breaker.read(target.get(&stub.name)).await? else {
+            return Ok(None);
         };
         if !encryption::is_sealed(&object) {
             return Ok(Some(object));
@@ -182,6 +196,16 @@ struct Target {
 }
 
 impl Target {
+    async fn check(&self) -> Result<(), BlobError> {
+        if self.get(MARKER).await?.is_some() {
+            return Ok(());
+        }
+        Err(failed(format!(
+            "{} is missing; mount the tier, or if it is new at this site, run `everpost storage set DOMAIN --tier` here",
+            self.store.path(MARKER)
+        )))
+    }
+
     async fn get(&self, name: &str) -> Result<Option<Bytes>, BlobError> {
         let (store, name) = (self.store.clone(), name.to_owned());
         self.bounded(async move { store.get(&name).await }).await

@@ -4,6 +4,7 @@
 //! `mover` has the protocol that keeps one from deleting what another needs. Not here: stubs and reads (`blobstore`).
 
 mod archive;
+mod breaker;
 mod mover;
 mod old_key;
 mod pass;
