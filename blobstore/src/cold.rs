@@ -5,6 +5,7 @@
 //!
 //! Not here: which blobs move, the tier itself, and when its objects may be deleted (see the crate `tier`).
 
+mod header;
 mod lost;
 mod stubs;
 
@@ -18,6 +19,7 @@ use core_types::{BlobId, BoxFuture, LruCache};
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
+pub use self::header::ColdHeader;
 pub use self::stubs::{Claim, Forms, Stub};
 use crate::BlobStore;
 use crate::error::BlobError;
@@ -42,6 +44,11 @@ pub trait ColdTier: Send + Sync {
     /// Finds the object of a blob that another node of the site has moved to the tier, unless it may be being deleted.
     async fn locate(&self, _id: BlobId) -> Option<Stub> {
         None
+    }
+
+    /// Whether the cluster's feature level allows a header file beside a stub.
+    async fn may_keep_headers(&self) -> bool {
+        false
     }
 }
 
@@ -280,9 +287,11 @@ impl BlobStore {
             return Ok(false);
         };
         let stubs = vec![(id, stub.clone())];
-        let bytes = self.on_files(move |files| files.write_download(&stored)).await?;
+        let download = stored.clone();
+        let bytes = self.on_files(move |files| files.write_download(&download)).await?;
         self.health().added(0, bytes);
         self.on_files(move |files| files.write_stubs(stubs)).await?;
+        self.keep_header(&stored).await;
         if tier.locate(id).await.as_ref() == Some(&stub) {
             match self.on_files(move |files| files.remove_if_stubbed(id, &stub)).await {
                 // A pass has released the stub, and kept the file.
@@ -293,7 +302,7 @@ impl BlobStore {
         Ok(true)
     }
 
-    /// An object, with every frame verified. `None` if it is missing or corrupt.
+    /// An object, with every frame verified. `None` if it is missing or corrupt. A blob with a stub keeps its header.
     async fn download(&self, id: BlobId, stub: &Stub) -> Result<Option<Stored>, BlobError> {
         let Some(file) = self.cold().tier()?.get(stub).await? else {
             return Ok(None);
@@ -304,8 +313,9 @@ impl BlobStore {
                 .filter(|stored| stored.verify().is_ok())
         };
         let stored = run(self.pool(), verify).await?;
-        if stored.is_some() {
+        if let Some(stored) = &stored {
             self.cold().lost.lock().remove(&id);
+            self.keep_header(stored).await;
         }
         Ok(stored)
     }

@@ -44,9 +44,13 @@ impl BlobStore {
             }
             self.journal().forget_departed(id);
             let files = Arc::clone(self.files());
-            let removed = run(self.pool(), move || match files.remove(id)? {
-                0 => Ok(0),
-                bytes => files.sync_directory_of(id).map(|()| bytes),
+            let removed = run(self.pool(), move || {
+                // A cold blob frees no bytes, but the removal of its header must be durable too.
+                let is_cold = files.has_stub(id);
+                match files.remove(id)? {
+                    0 if !is_cold => Ok(0),
+                    bytes => files.sync_directory_of(id).map(|()| bytes),
+                }
             });
             let bytes = self.journal().note(removed.await?)?;
             self.health().removed(u64::from(bytes > 0), bytes);

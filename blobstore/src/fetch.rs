@@ -21,6 +21,7 @@ use transport::{CallError, Class, Protocol, RequestError, Rpc};
 use self::partial::PartialBlobs;
 use self::stripes::Stripes;
 use crate::BlobStore;
+use crate::cold::ColdHeader;
 use crate::error::BlobError;
 use crate::format::Outline;
 use crate::reader::BlobReader;
@@ -191,6 +192,24 @@ impl Fetcher {
     /// [`BlobError::Unavailable`] when no node that can be reached has it.
     pub fn open_remote<'a>(&'a self, id: BlobId, nodes: &'a [NodeId]) -> BoxFuture<'a, Result<BlobReader, BlobError>> {
         Box::pin(async move { Ok(BlobReader::remote(self.remote(id, nodes, Class::Blob).await?)) })
+    }
+
+    /// A cold blob's header, from the first of these nodes that keeps it. That node checks it against its checksum; it
+    /// cannot be verified against the blob's name.
+    pub fn cold_header<'a>(&'a self, id: BlobId, nodes: &'a [NodeId]) -> BoxFuture<'a, Option<ColdHeader>> {
+        Box::pin(async move {
+            let (request, silent) = (Request::ReadHeader { id }, self.silent.among(nodes));
+            for node in self.in_order(nodes) {
+                if silent.contains(&node) || !self.rpc.is_reachable(node) {
+                    continue;
+                }
+                let answer = ask(&self.rpc, node, Class::Blob, &request, BLOB_FETCH_TIMEOUT).await;
+                if let Ok(Response::Header { bytes, size }) = answer {
+                    return Some(ColdHeader { bytes, size });
+                }
+            }
+            None
+        })
     }
 
     /// Makes sure that a blob is whole and durable here, and gets it from the first of these nodes that has it. A blob that

@@ -43,7 +43,7 @@ mod wire;
 mod writer;
 
 pub use audit::Audit;
-pub use cold::{Claim, ColdTier, Forms, Stub};
+pub use cold::{Claim, ColdHeader, ColdTier, Forms, Stub};
 pub use collect::{CollectReport, IsReferenced, Scrub, ScrubReport, Walk};
 pub use error::BlobError;
 pub use fetch::Fetcher;

@@ -92,6 +92,7 @@ impl BlobService {
             Request::Open { id } => self.open(id).await,
             Request::ReadFrame { id, index } => self.read_frame(id, index).await,
             Request::ReadFiles { ids } => self.read_files(ids).await,
+            Request::ReadHeader { id } => Ok(self.read_header(id).await),
             Request::Has { ids } => self.has(ids).await,
             Request::Compare {
                 group,
@@ -246,6 +247,13 @@ impl BlobService {
             self.store.quarantine_if_corrupt(id).await?;
         }
         Ok(Response::Frame(frame?))
+    }
+
+    async fn read_header(&self, id: BlobId) -> Response {
+        match self.store.cold_header(id).await {
+            Some(crate::ColdHeader { bytes, size }) => Response::Header { bytes, size },
+            None => Response::Missing,
+        }
     }
 
     /// Sends the files as they are. The caller verifies them, and asks for a bad one again by frames.

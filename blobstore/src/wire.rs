@@ -55,6 +55,8 @@ pub(crate) enum Request {
         id: BlobId,
         outline: Outline,
     },
+    /// The header of a cold blob, if the node keeps it. A node below feature level 9 refuses it.
+    ReadHeader { id: BlobId },
 }
 
 /// The response to a request.
@@ -86,6 +88,8 @@ pub(crate) enum Response {
     Files(Vec<Option<Bytes>>),
     /// The blob is on its way from the cold tier. Ask again.
     Downloading,
+    /// The header of a cold blob, and the size of the whole blob.
+    Header { bytes: Bytes, size: u64 },
 }
 
 pub(crate) struct BlobProtocol;

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use core_types::{BlobId, DiskError, DiskErrorKind, File, OpenMode};
 use serde::{Deserialize, Serialize};
 
+use super::header;
 use crate::error::BlobError;
 use crate::files::{BLOB_DIR, Files, Stored, beside_path, compressed_path, directory, plain_path, read_tail};
 use crate::format::{self, Kind};
@@ -73,7 +74,12 @@ impl Files {
         if !self.cold.is_attached() {
             return Ok(());
         }
-        match self.read_stub(id) {
+        let stub = self.read_stub(id);
+        if !matches!(stub, Ok(None)) {
+            // First, so that no header outlasts its stub.
+            optional(self.disk.remove(&header::path(id)))?;
+        }
+        match stub {
             Ok(None) => {}
             Ok(Some(stub)) => {
                 self.disk.create_dir_all(RELEASED_DIR)?;

@@ -18,10 +18,15 @@ struct Memory {
     located: Mutex<Vec<Stub>>,
     delay: Mutex<Duration>,
     downloads: AtomicUsize,
+    keeps_headers: AtomicBool,
 }
 
 #[async_trait]
 impl ColdTier for Memory {
+    async fn may_keep_headers(&self) -> bool {
+        self.keeps_headers.load(Ordering::Relaxed)
+    }
+
     async fn locate(&self, _: BlobId) -> Option<Stub> {
         self.located.lock().pop()
     }
@@ -222,4 +227,56 @@ async fn a_node_whose_tier_fails_does_not_wait_for_the_download_of_a_peer() {
     let began = tokio::time::Instant::now();
     assert!(fetcher.open_blob(id, &[NodeId(2)]).await.is_err());
     assert!(began.elapsed() < Duration::from_secs(3));
+}
+
+const WITH_HEADER: &[u8] = b"Subject: old\r\n\r\nmail\r\n";
+
+fn kept_header() -> ColdHeader {
+    ColdHeader {
+        bytes: Bytes::from("Subject: old\r\n\r\n"),
+        size: WITH_HEADER.len() as u64,
+    }
+}
+
+#[tokio::test]
+async fn a_header_stays_on_the_node_for_as_long_as_the_stub() {
+    let disk = FaultyDisk::new();
+    let (store, tier, id, stub) = stubbed(&disk, WITH_HEADER).await;
+    tier.keeps_headers.store(true, Ordering::Relaxed);
+    store.evict(id, &stub, false).await.unwrap();
+    assert_eq!(store.cold_header(id).await, Some(kept_header()));
+
+    let peer = Peer(crate::BlobService::new(store.clone()));
+    let fetcher = crate::Fetcher::new(open(&FaultyDisk::new()).await, Arc::new(peer));
+    assert_eq!(fetcher.cold_header(id, &[NodeId(2)]).await, Some(kept_header()));
+
+    store.files().remove(id).unwrap();
+    assert!(suffixes(&disk).is_empty());
+}
+
+#[tokio::test]
+async fn verification_writes_a_header_that_is_missing_or_corrupt() {
+    let disk = FaultyDisk::new();
+    let (store, tier, id, stub) = stubbed(&disk, WITH_HEADER).await;
+    store.evict(id, &stub, false).await.unwrap();
+    tier.keeps_headers.store(true, Ordering::Relaxed);
+    for _ in 0..2 {
+        assert_eq!(store.cold_header(id).await, None);
+        store.verify_cold(id, &stub).await.unwrap();
+        assert_eq!(store.cold_header(id).await, Some(kept_header()));
+        disk.flip_bit(&header::path(id), 18, 1);
+    }
+}
+
+#[tokio::test]
+async fn a_new_replica_keeps_the_header() {
+    let (holder, tier, id, stub) = stubbed(&FaultyDisk::new(), WITH_HEADER).await;
+    holder.evict(id, &stub, false).await.unwrap();
+    tier.keeps_headers.store(true, Ordering::Relaxed);
+    *tier.located.lock() = vec![stub; 2];
+
+    let replica = open(&FaultyDisk::new()).await;
+    replica.set_tier(tier);
+    assert!(replica.adopt(id).await.unwrap());
+    assert_eq!(replica.cold_header(id).await, Some(kept_header()));
 }

@@ -8,7 +8,7 @@ use admin_types::settings::{ENCRYPTION_REQUIRED, ON};
 use async_trait::async_trait;
 use blobstore::{BlobError, BlobStore, Claim, ColdTier, Stub};
 use bytes::Bytes;
-use core_types::{BlobId, NodeId, SiteId};
+use core_types::{BlobId, NodeId, SiteId, feature_level};
 use directory::Directory;
 use futures_util::future::{join_all, try_join_all};
 use parking_lot::Mutex;
@@ -121,6 +121,11 @@ impl ColdTier for Site {
         }
 
         self.archive.put(stub, file).await
+    }
+
+    async fn may_keep_headers(&self) -> bool {
+        let level = self.directory.level().await;
+        level.is_ok_and(|level| level >= feature_level::COLD_HEADERS)
     }
 
     /// One node's stub is enough, so that a dead node can be replaced: the object is not deleted while that stub exists.
