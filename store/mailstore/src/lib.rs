@@ -88,7 +88,7 @@ pub use plan::{Decision, DeliveryPlan, Filing, HeaderEdit, PlanProgress, PlanReq
 pub use plan::{PlanExtras, Reply, TrackedId};
 pub use preferences::Preferences;
 pub use probe::is_probe_blob;
-pub use read_ahead::ReadAhead;
+pub use read_ahead::{ReadAhead, ReadFailures};
 pub use redeliver::ToQueue;
 pub use references::{is_referenced, references_of};
 pub use remote::{IndexPeers, RemoteService, TextDocument, TextIndex, TextOffer, TextQuery};

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use blobstore::{BlobError, BlobReader, Fetcher};
+use blobstore::{BlobError, BlobReader, ColdHeader, Fetcher};
 use bytes::Bytes;
 use core_types::{BlobId, BoxFuture, GroupId, NodeId};
 use mime::Structure;
@@ -24,6 +24,8 @@ pub struct MessageBytes(Source);
 enum Source {
     /// A small message, verified already.
     Memory(Bytes),
+    /// Only the header of a cold message.
+    Header(ColdHeader),
     Blob(Box<OpenBlob>),
     /// A blob, and the Delivered-To field that it lacks.
     WithField(Box<MessageBytes>, String),
@@ -58,8 +60,20 @@ impl MessageBytes {
     pub(crate) fn with_field(self, field: String) -> Self {
         Self(match self.0 {
             Source::Memory(bytes) => Source::Memory(delivered_to::insert(&bytes, &field).into()),
+            Source::Header(header) => Source::Header(ColdHeader {
+                bytes: delivered_to::insert(&header.bytes, &field).into(),
+                size: header.size.saturating_add(field.len() as u64),
+            }),
             source => Source::WithField(Box::new(Self(source)), field),
         })
+    }
+
+    /// Where the readable octets end, if only the header can be read.
+    pub(crate) fn header_end(&self) -> Option<u64> {
+        match &self.0 {
+            Source::Header(header) => Some(header.bytes.len() as u64),
+            _ => None,
+        }
     }
 
     /// Octets of the whole message.
@@ -67,6 +81,7 @@ impl MessageBytes {
     pub fn size(&self) -> u64 {
         match &self.0 {
             Source::Memory(bytes) => bytes.len() as u64,
+            Source::Header(header) => header.size,
             Source::Blob(blob) => blob.size,
             Source::WithField(blob, field) => blob.size() + field.len() as u64,
         }
@@ -84,6 +99,14 @@ impl MessageBytes {
                 Source::Memory(bytes) => {
                     let within = |offset: u64| usize::try_from(offset).unwrap_or(usize::MAX).min(bytes.len());
                     Ok(bytes.slice(within(range.start.min(range.end))..within(range.end)))
+                }
+                Source::Header(header) => {
+                    // An empty piece would pass for the end of the message.
+                    let body = header.bytes.len() as u64..header.size.min(range.end);
+                    if body.contains(&range.start) {
+                        return Err(StoreError::Internal("a read goes beyond a kept header".to_owned()));
+                    }
+                    Self::in_memory(header.bytes.clone()).read(range).await
                 }
                 Source::Blob(blob) => blob.read(range).await,
                 Source::WithField(blob, field) => {
@@ -250,6 +273,24 @@ impl AccountMail {
         self.complete(message, opened?).await
     }
 
+    /// A cold message whose header this node keeps. Only the header can be read, with the empty line that ends it.
+    pub fn kept_header<'a>(&'a self, message: &'a MessageRow) -> BoxFuture<'a, Option<MessageBytes>> {
+        Box::pin(async move {
+            let header = self.store().blobs().cold_header(message.blob).await?;
+            self.complete(message, MessageBytes(Source::Header(header))).await.ok()
+        })
+    }
+
+    /// The same from another node.
+    pub(crate) async fn header_of_peer(&self, message: &MessageRow) -> Option<MessageBytes> {
+        let nodes = match self.is_local() {
+            true => self.store().blob_nodes(),
+            false => self.store().holders(self.group()).await.ok()?,
+        };
+        let header = self.store().inner.fetcher.cold_header(message.blob, &nodes).await?;
+        self.complete(message, MessageBytes(Source::Header(header))).await.ok()
+    }
+
     /// A message's part tree and envelope: from the index, or made from its bytes where the index does not keep it or
     /// keeps an older version of it. One that an older scanner may have misread is made anew if the message is small
     /// and can be read.
@@ -340,6 +381,18 @@ mod tests {
         }
         let structure = mail.structure(&inbox.messages[0]).await.unwrap();
         String::from_utf8(structure.envelope().unwrap().subject.clone().unwrap()).unwrap()
+    }
+
+    #[tokio::test]
+    async fn a_kept_header_gets_its_field_and_never_passes_for_the_whole_message() {
+        let header = ColdHeader {
+            bytes: Bytes::from("A: b\n\n"),
+            size: 100,
+        };
+        let bytes = MessageBytes(Source::Header(header)).with_field("C: d\n".to_owned());
+        assert_eq!(bytes.size(), 105);
+        assert_eq!(bytes.read_all(0..11).await.unwrap(), b"C: d\nA: b\n\n");
+        assert!(bytes.read_all(0..12).await.is_err());
     }
 
     #[tokio::test]

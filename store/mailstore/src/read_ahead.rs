@@ -5,8 +5,10 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
+use std::time::Duration;
 
 use bytes::Bytes;
+use core_types::limits::IMAP_FETCH_FAILURES_MAX;
 use core_types::{BoxFuture, MessageGuid};
 use mime::Structure;
 use state::rows::MessageRow;
@@ -38,6 +40,30 @@ impl AccountMail {
     }
 }
 
+/// A failure that took this long has waited for a timeout.
+const SLOW_FAILURE: Duration = Duration::from_secs(1);
+
+/// The messages that one request could not read. The request goes on with the others.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct ReadFailures {
+    has_any: bool,
+    slow_count: u32,
+}
+
+impl ReadFailures {
+    /// Notes a message whose read failed after this time.
+    pub fn note(&mut self, waited: Duration) {
+        self.has_any = true;
+        self.slow_count = self.slow_count.saturating_add(u32::from(waited >= SLOW_FAILURE));
+    }
+
+    /// Whether a message could not be read.
+    #[must_use]
+    pub fn has_any(self) -> bool {
+        self.has_any
+    }
+}
+
 /// The blobs of a batch, as far as they could be read.
 type Blobs = Vec<Option<Bytes>>;
 
@@ -48,6 +74,8 @@ pub struct ReadAhead<'a> {
     structures: BTreeMap<usize, Option<Vec<u8>>>,
     blobs: BTreeMap<usize, Option<Bytes>>,
     next: VecDeque<(Range<usize>, BoxFuture<'static, Blobs>)>,
+    /// Other nodes and the cold tier are not asked for messages.
+    stays_local: bool,
 }
 
 impl<'a> ReadAhead<'a> {
@@ -60,7 +88,13 @@ impl<'a> ReadAhead<'a> {
             structures: BTreeMap::new(),
             blobs: BTreeMap::new(),
             next: VecDeque::new(),
+            stays_local: false,
         }
+    }
+
+    /// Once a request has waited for too many timeouts, a message that is not on this node fails at once.
+    pub fn heed(&mut self, failures: ReadFailures) {
+        self.stays_local = failures.slow_count >= IMAP_FETCH_FAILURES_MAX;
     }
 
     /// As [`AccountMail::structure`].
@@ -69,6 +103,9 @@ impl<'a> ReadAhead<'a> {
     /// The same.
     pub async fn structure(&mut self, index: usize) -> Result<Structure, StoreError> {
         let (row, rest) = self.split_at(index)?;
+        if self.stays_local && !self.mail.is_local() {
+            return Err(StoreError::BlobMissing(row.blob));
+        }
         if !self.structures.contains_key(&index) && !rest.is_empty() && self.mail.is_local() {
             let batch = std::iter::once(row).chain(rest).take(BATCH_MESSAGES_MAX);
             let blobs: Vec<_> = batch.map(|row| row.blob).collect();
@@ -90,17 +127,68 @@ impl<'a> ReadAhead<'a> {
     /// The same.
     pub fn open(&mut self, index: usize) -> BoxFuture<'_, Result<MessageBytes, StoreError>> {
         Box::pin(async move {
-            let (row, rest) = self.split_at(index)?;
-            if !self.mail.is_local() {
-                self.mail.prefetch(rest);
-            } else if !self.blobs.contains_key(&index) && row.size <= BATCH_BYTES_MAX {
-                self.read_blobs(index).await;
-            }
-            match self.blobs.remove(&index).flatten() {
-                Some(bytes) => self.mail.complete(row, MessageBytes::in_memory(bytes)).await,
-                None => self.mail.open(row).await,
+            let (row, _) = self.split_at(index)?;
+            match self.take_from_batch(index).await? {
+                Some(bytes) => Ok(bytes),
+                None => open_alone(self.mail, row, self.stays_local).await,
             }
         })
+    }
+
+    /// Opens a message for a caller that reads only its header. Of a cold message, no more can be read.
+    ///
+    /// # Errors
+    /// As [`AccountMail::open`].
+    pub fn open_header(
+        &mut self,
+        index: usize,
+        structure: &Structure,
+    ) -> BoxFuture<'_, Result<MessageBytes, StoreError>> {
+        let end = structure.root().map_or(u64::MAX, |root| root.body_start);
+        let is_complete = move |header: &MessageBytes| header.header_end() >= Some(end);
+        Box::pin(async move {
+            let (row, _) = self.split_at(index)?;
+            if let Some(bytes) = self.take_from_batch(index).await? {
+                return Ok(bytes);
+            }
+            if let Some(header) = self.mail.kept_header(row).await.filter(is_complete) {
+                return Ok(header);
+            }
+
+            match open_alone(self.mail, row, self.stays_local).await {
+                Err(error @ StoreError::BlobMissing(_)) if !self.stays_local => {
+                    self.mail.header_of_peer(row).await.filter(is_complete).ok_or(error)
+                }
+                opened => opened,
+            }
+        })
+    }
+
+    /// The whole message, given what [`Self::open_header`] returned.
+    ///
+    /// # Errors
+    /// As [`AccountMail::open`].
+    pub fn open_rest(&mut self, index: usize, opened: MessageBytes) -> BoxFuture<'_, Result<MessageBytes, StoreError>> {
+        Box::pin(async move {
+            if opened.header_end().is_none() {
+                return Ok(opened);
+            }
+            let (row, _) = self.split_at(index)?;
+            open_alone(self.mail, row, self.stays_local).await
+        })
+    }
+
+    async fn take_from_batch(&mut self, index: usize) -> Result<Option<MessageBytes>, StoreError> {
+        let (row, rest) = self.split_at(index)?;
+        if !self.mail.is_local() {
+            self.mail.prefetch(rest);
+        } else if !self.blobs.contains_key(&index) && row.size <= BATCH_BYTES_MAX {
+            self.read_blobs(index).await;
+        }
+        match self.blobs.remove(&index).flatten() {
+            Some(bytes) => self.mail.complete(row, MessageBytes::in_memory(bytes)).await.map(Some),
+            None => Ok(None),
+        }
     }
 
     async fn read_blobs(&mut self, index: usize) {
@@ -139,5 +227,15 @@ impl<'a> ReadAhead<'a> {
     fn split_at(&self, index: usize) -> Result<(&'a MessageRow, &'a [MessageRow]), StoreError> {
         let rows = self.rows.get(index..).and_then(<[_]>::split_first);
         rows.ok_or_else(|| StoreError::Internal("a message was read that was not announced".to_owned()))
+    }
+}
+
+async fn open_alone(mail: &AccountMail, row: &MessageRow, stays_local: bool) -> Result<MessageBytes, StoreError> {
+    if !stays_local {
+        return mail.open(row).await;
+    }
+    match mail.store().open_local(row.blob).await {
+        Some(blob) => mail.complete(row, blob).await,
+        None => Err(StoreError::BlobMissing(row.blob)),
     }
 }

@@ -165,7 +165,11 @@ impl AccountMail {
         let mut reader = ReadAhead::new(&self, &rows);
         let mut summaries = Vec::with_capacity(rows.len());
         for (row, at) in indices.into_iter().enumerate() {
-            summaries.push((at, summary_of(&reader.structure(row).await?).into()));
+            match reader.structure(row).await {
+                // It keeps its place in the result, as a message without header fields, and is not cached.
+                Err(StoreError::BlobMissing(_)) => {}
+                structure => summaries.push((at, summary_of(&structure?).into())),
+            }
         }
         // Lets the runtime look for IO before it takes the next batch.
         tokio::task::yield_now().await;
