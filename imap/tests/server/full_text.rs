@@ -131,7 +131,8 @@ async fn a_message_that_is_ruled_out_is_not_read() {
     assert_eq!(found(&mut client, "OR TEXT zeppelin FROM nobody").await, "");
     assert_eq!(found(&mut client, "NOT BODY zeppelin").await, "1");
     scanning.ok("SELECT INBOX").await;
-    scanning.fails("SEARCH TEXT zeppelin", "NO").await;
+    let answer = scanning.ok("SEARCH TEXT zeppelin").await;
+    assert!(answer.contains("* NO [UNAVAILABLE]"), "{answer}");
 }
 
 #[tokio::test(start_paused = true)]

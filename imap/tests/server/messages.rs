@@ -444,7 +444,42 @@ async fn bytes_that_cannot_be_had_are_not_shown_as_empty() {
             .await
             .contains("* 3 FETCH")
     );
-    client.fails("SEARCH 3 BODY x", "NO [UNAVAILABLE]").await;
+    let answer = client.ok("SEARCH 3 BODY x").await;
+    assert!(answer.contains("* NO [UNAVAILABLE]"), "{answer}");
+}
+
+#[tokio::test]
+async fn unreadable_messages_do_not_hide_the_others() {
+    let server = Server::new().await;
+    let mut client = with_messages(&server, 12).await;
+    server.store.store.blobs().flush().await.unwrap();
+    for path in server.store.disk.paths() {
+        if path.starts_with("blobs/") {
+            server.store.disk.remove_at_rest(&path);
+        }
+    }
+    client.append("INBOX", b"Subject: new\r\n\r\nbody 13\r\n").await;
+    client.ok("NOOP").await;
+
+    let answer = client.command("FETCH 1:* BODY.PEEK[]").await;
+    assert!(
+        answer.contains("* 13 FETCH (BODY[]") && answer.contains("TAG NO [UNAVAILABLE]"),
+        "{answer}"
+    );
+    assert_eq!(answer.matches(" FETCH (").count(), 1, "{answer}");
+
+    for (command, result) in [
+        ("SEARCH BODY body", "* SEARCH 13\n"),
+        ("SEARCH NOT BODY body", "* SEARCH\n"),
+        ("SORT (SUBJECT) UTF-8 BODY body", "* SORT 13\n"),
+        ("THREAD REFERENCES UTF-8 BODY body", "* THREAD (13)\n"),
+    ] {
+        let answer = client.ok(command).await;
+        assert!(
+            answer.contains(result) && answer.contains("* NO [UNAVAILABLE]"),
+            "{command}: {answer}"
+        );
+    }
 }
 
 #[tokio::test]

@@ -235,6 +235,60 @@ def test_by_last_access():
         settle(mail)
 
 
+def test_a_tier_that_is_down_fails_alone():
+    with running_site(nodes=2, front_nodes=1, users=1) as site:
+        user = Server(site).user()
+        site.tier = site.dir / "tier"
+        site.tier.mkdir()
+        old = [message(f"old{number}", subject=f"old{number}") for number in range(12)]
+        for each in old:
+            ok(user.imap().append("INBOX", None, OLD, each))
+        ok(user.imap().append("INBOX", None, None, FRESH))
+
+        def is_indexed(node):
+            status = site.json("search", "status", node=node)
+            return status["indexed"] > len(old) and not status["pending"]
+
+        def is_moved(node):
+            return [len(files(site, node, suffix)) for suffix in ("header", "zst")] == [len(old), 1]
+
+        # The indexer would otherwise download the messages, and a node remembers its latest downloads.
+        wait_for("the index", lambda: is_indexed(1) and is_indexed(2), 60, 0.5)
+        site.ask(1, "storage", "set", DOMAIN, "--tier", site.tier, "--after", "30d")
+        apply_until(site, (1, 2), "the move", is_moved)
+        site.tier.rename(site.dir / "unmounted")
+
+        headers = [each[: each.index(b"\r\n\r\n") + 4] for each in (*old, FRESH)]
+        for node in (1, 3):
+            client = user.on(node).imap()
+            ok(client.select())
+            listed = ok(client.fetch("1:*", "(BODY.PEEK[HEADER])"))
+            assert [it[1] for it in listed if isinstance(it, tuple)] == headers
+            ok(client.fetch("1:*", "(ENVELOPE BODYSTRUCTURE RFC822.SIZE BODY.PEEK[HEADER.FIELDS (X-Other)])"))
+            assert ok(client.search(None, "HEADER", "Message-ID", "old7@")) == [b"8"]
+            kind, text = client.fetch("1:*", "(BODY.PEEK[])")
+            assert kind == "NO" and b"UNAVAILABLE" in text[0], (kind, text)
+            assert [it[1] for it in client.response("FETCH")[1] if isinstance(it, tuple)] == [FRESH]
+
+        ids = user.call("Email/query")["ids"]
+        emails = user.call("Email/get", ids=ids, properties=["subject", "preview", "replyTo", "headers"])["list"]
+        assert len(emails) == len(headers) and all(email["headers"] for email in emails)
+        # A message that cannot be searched matches neither a condition nor its negation.
+        first = next(email["id"] for email in emails if email["subject"] == "old0")
+        for condition in ({"body": "dots"}, {"operator": "NOT", "conditions": [{"body": "dots"}]}):
+            assert first not in user.call("Email/query", filter=condition)["ids"]
+
+        with contextlib.closing(poplib.POP3(*site.address(2, "pop3"), timeout=60)) as pop:
+            pop.user(user.address)
+            pop.pass_(PASSWORD)
+            assert b"\r\n".join(pop.top(1, 0)[1]) + b"\r\n" == headers[0]
+            with pytest.raises(poplib.error_proto, match="SYS/TEMP"):
+                pop.retr(1)
+
+        (site.dir / "unmounted").rename(site.tier)
+        wait_for("the recovery", lambda: client.fetch("1:*", "(BODY.PEEK[])")[0] == "OK", 30, 0.5)
+
+
 def test_s3_with_encryption():
     with running_site(Cluster) as site, Seaweed(site.dir / "s3") as server:
         key = site.dir / "data.key"
