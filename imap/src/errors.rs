@@ -115,6 +115,15 @@ impl From<StoreError> for Failure {
     }
 }
 
+impl Failure {
+    /// Whether only the content of one message is missing, so that a command can go on with the others.
+    pub(crate) fn is_unreadable_message(&self) -> bool {
+        matches!(self, Self::Answer(answer) if answer.text == UNREADABLE)
+    }
+}
+
+const UNREADABLE: &str = "The message cannot be read now, try again later";
+
 /// The table of the mail store's errors.
 pub(crate) fn store_answer(error: &StoreError) -> Answer {
     match error {
@@ -128,7 +137,7 @@ pub(crate) fn store_answer(error: &StoreError) -> Answer {
         StoreError::Full => Answer::no(Code::Unavailable, "No space left on the server, try again later"),
         StoreError::BlobMissing(blob) => {
             tracing::error!(%blob, "message body unavailable");
-            Answer::no(Code::Unavailable, "The message cannot be read now, try again later")
+            Answer::no(Code::Unavailable, UNREADABLE)
         }
         StoreError::TooLarge(_) => Answer::no(Code::TooBig, "Message too large"),
         StoreError::Internal(reason) => {

@@ -1,8 +1,11 @@
 //! FETCH (RFC 3501 6.4.5).
 //!
 //! Flags, UIDs, sizes and dates come from the view. Envelopes, structures and header fields come from the cache, or else
-//! from column files, the index and the message. A body is written in pieces of a frame behind its announced length. If its
-//! bytes cannot be had the command fails; once a part of a literal was sent only the connection's end can say so.
+//! from column files, the index and the message. A body is written in pieces of a frame behind its announced length.
+//!
+//! A message that cannot be read gets no response, the others do, and the command ends with `NO [UNAVAILABLE]`
+//! (RFC 2180 4.1.2, RFC 5530 3). With NIL or OK, the client would take it for empty or expunged. Once a part of a
+//! literal was sent, only the connection's end can say so.
 //!
 //! `\Seen` is shown in the response that carries the body, and stored after the bodies are sent and before the tagged
 //! response. If it cannot be stored, the real flags follow. After CONDSTORE it is shown only once it is stored, since
@@ -16,14 +19,15 @@ mod structure;
 use std::ops::Range;
 
 use core_types::Flags;
-use core_types::limits::{IMAP_FETCH_FAILURES_MAX, IMAP_STEP_MESSAGES_MAX};
+use core_types::limits::IMAP_STEP_MESSAGES_MAX;
 use imap_proto::command::{FetchItem, FetchModifiers, StoreOp};
 use imap_proto::search::PartialRange;
 use imap_proto::{Code, SequenceSet};
 use mailstore::columns::Kind;
-use mailstore::{AccountMail, ReadAhead, ThreadId, Value};
+use mailstore::{AccountMail, ReadAhead, ReadFailures, ThreadId, Value};
 use state::command::FlagChange;
 use state::rows::MessageRow;
+use tokio::time::Instant;
 
 use self::request::{Needs, Request};
 use self::response::{Content, Response};
@@ -130,9 +134,6 @@ async fn fetch_ranges(
         while start < range.end {
             let end = range.end.min(start.saturating_add(PAGE));
             fetch_page(client, mail, mailbox, start..end, request, progress).await?;
-            if progress.failure_count >= IMAP_FETCH_FAILURES_MAX {
-                return Ok(());
-            }
             if request.names_bytes() {
                 mailbox.read_last = end.saturating_sub(1);
             }
@@ -155,7 +156,7 @@ struct Progress {
     skips_gone: bool,
     /// Messages whose bytes cannot be had; the others are sent all the same.
     failure: Option<Answer>,
-    failure_count: u32,
+    failures: ReadFailures,
 }
 
 /// A run of messages, with the cached values of each item.
@@ -207,6 +208,7 @@ impl<'a> Page<'a> {
             if self.cached(index, at).is_none() {
                 needs.structure |= item.needs.structure;
                 needs.bytes |= item.needs.bytes;
+                needs.body |= item.needs.body;
             }
         }
         needs
@@ -278,6 +280,8 @@ async fn fetch_page(
             system: message.flags.system | Flags::SEEN,
             ..message.flags.clone()
         });
+        reader.heed(progress.failures);
+        let began = Instant::now();
         let fetched = async {
             let mut content = Content {
                 thread: threads.get(at).copied().flatten(),
@@ -291,7 +295,10 @@ async fn fetch_page(
                 content.structure = Some(structure);
             }
             if needs.bytes {
-                content.bytes = Some(Box::pin(reader.open(row)).await?);
+                content.bytes = Some(match &content.structure {
+                    Some(structure) if !needs.body => reader.open_header(row, structure).await?,
+                    _ => reader.open(row).await?,
+                });
             }
             if request.reads_body {
                 mail.note_read(message.entry.blob, message.entry.internal_date);
@@ -304,12 +311,9 @@ async fn fetch_page(
             Ok(()) if marks.is_some() => progress.seen.push(message.sequence_number),
             Ok(()) => {}
             Err(Failure::Answer(_)) if message.gone => progress.skips_gone = true,
-            Err(Failure::Answer(answer)) if answer.code == Some(Code::Unavailable) => {
-                progress.failure_count += 1;
+            Err(Failure::Answer(answer)) if matches!(answer.code, Some(Code::Unavailable | Code::ServerBug)) => {
+                progress.failures.note(began.elapsed());
                 progress.failure = Some(answer);
-                if progress.failure_count >= IMAP_FETCH_FAILURES_MAX {
-                    return Ok(());
-                }
             }
             Err(failure) => return Err(failure),
         }

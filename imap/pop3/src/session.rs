@@ -218,8 +218,8 @@ impl Session {
             Action::VerifyProof(proof) => self.verify_proof(&proof).await,
             Action::VerifyToken(bearer) => Box::pin(self.verify_token(&bearer)).await,
             Action::OpenMaildrop => self.open_maildrop().await,
-            Action::Retrieve { index } => Step::verdict(self.open_message(index, true).await),
-            Action::Top { index, .. } => Step::verdict(self.open_message(index, false).await),
+            Action::Retrieve { index } => Step::verdict(self.open_message(index, None).await),
+            Action::Top { index, lines } => Step::verdict(self.open_message(index, Some(lines)).await),
             Action::SendMessage { encoder, .. } => self.send_message(encoder).await?,
             Action::Commit { deleted } => Step::verdict(self.commit(&deleted).await),
             Action::Close => Step::Close,
@@ -334,13 +334,13 @@ impl Session {
         tracing::info!(protocol = "pop3", %client, outcome, user, "login failed");
     }
 
-    async fn open_message(&mut self, index: usize, is_whole: bool) -> Result<Verdict, Refusal> {
+    async fn open_message(&mut self, index: usize, lines: Option<u64>) -> Result<Verdict, Refusal> {
         let (Some(maildrop), Some(guid)) = (&mut self.maildrop, self.machine.guid(index)) else {
             return Err(Refusal::Temporary);
         };
         // Two, because reading and verifying a message takes longer than a nearby client needs to ask for the next.
         let next = [1, 2].map(|step| self.machine.guid(index.saturating_add(step)));
-        self.message = Some(maildrop.open_message(guid, next, is_whole).await?);
+        self.message = Some(maildrop.open_message(guid, next, lines).await?);
         Ok(Verdict::Accepted)
     }
 

@@ -38,6 +38,8 @@ pub(super) struct Item<'a> {
 pub(super) struct Needs {
     pub(super) structure: bool,
     pub(super) bytes: bool,
+    /// Bytes beyond the message's header.
+    pub(super) body: bool,
 }
 
 impl<'a> Request<'a> {
@@ -114,10 +116,13 @@ impl<'a> Item<'a> {
                 asked,
                 FetchItem::Envelope | FetchItem::Body | FetchItem::BodyStructure | FetchItem::Preview
             );
+        let is_header =
+            section.part.is_empty() && matches!(section.text, SectionText::Header | SectionText::HeaderFields { .. });
+        let body = bytes && !is_header;
         Self {
             asked,
             section,
-            needs: Needs { structure, bytes },
+            needs: Needs { structure, bytes, body },
             column: None,
         }
     }

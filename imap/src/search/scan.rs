@@ -2,6 +2,7 @@
 
 use mailstore::{AccountMail, ReadAhead};
 use search::{Budget, Pause, Scope};
+use tokio::time::Instant;
 
 use super::columns::Columns;
 use super::facts::{Facts, Query};
@@ -64,7 +65,16 @@ pub(super) async fn search_page<'a>(
         work: 0,
     };
     for (row, (at, mut facts)) in open.into_iter().enumerate() {
-        let known = Box::pin(search.look_closer(at, row, &mut facts)).await?;
+        search.reader.heed(budget.unreadable());
+        let began = Instant::now();
+        let known = match Box::pin(search.look_closer(at, row, &mut facts)).await {
+            // It matches neither a key nor its negation, since a client may delete what it finds.
+            Err(failure) if failure.is_unreadable_message() => {
+                budget.note_unreadable(began.elapsed());
+                None
+            }
+            known => known?,
+        };
         if let Some(matches) = matches.get_mut(at) {
             *matches = known == Some(true);
         }
@@ -102,7 +112,7 @@ impl Search<'_> {
         if let Some(matches) = query.test(facts) {
             return Ok(Some(matches));
         }
-        let bytes = self.reader.open(row).await?;
+        let bytes = self.reader.open_header(row, &structure).await?;
         pause_after(self.client, &mut self.work, entry.size).await?;
         let mut matcher = facts.matcher(query, self.client);
         if let Some(root) = structure.root().filter(|_| matcher.begin(|scope| scope != Scope::Body)) {
@@ -117,6 +127,7 @@ impl Search<'_> {
         if let Some(matches) = query.test(facts) {
             return Ok(Some(matches));
         }
+        let bytes = self.reader.open_rest(row, bytes).await?;
         let attachments = query.lookup(&self.client.search).attachments(entry.blob, self.budget);
         search::find_in_body(&mut facts.matcher(query, self.client), &bytes, &structure, attachments).await?;
         facts.set_not_found(query, |_| true);

@@ -8,7 +8,7 @@ use std::time::Duration;
 use core_types::Uid;
 use imap_proto::command::SearchKey;
 use imap_proto::search::{self as wire, Bonus};
-use imap_proto::{SequenceSet, Status};
+use imap_proto::{Code, SequenceSet, Status};
 use mailstore::order::{SortCriterion, SortKey, ThreadAlgorithm, ThreadNode};
 use mailstore::{AccountMail, StoreError};
 use search::Budget;
@@ -167,8 +167,16 @@ impl<'a> Searcher<'a> {
     }
 }
 
-/// Tells the client if the text of some attachments was left out of its search.
+/// Tells the client if some messages, or the text of some attachments, were left out of its search.
 pub(super) async fn report_omission(client: &mut Client, budget: &Budget) -> Result<(), End> {
+    if budget.unreadable().has_any() {
+        // RFC 9051 7.1.2: an untagged NO is a warning, and the command can still succeed.
+        let text = "Some messages cannot be read now, so the result may be incomplete";
+        client
+            .say(|encoder| encoder.untagged(Status::No, Some(&Code::Unavailable), text))
+            .await?;
+    }
+
     let Some(reason) = budget.omission() else {
         return Ok(());
     };

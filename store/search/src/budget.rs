@@ -1,8 +1,10 @@
-//! Bounds the time that one command, or the indexing of one message, waits for the text of attachments.
+//! Bounds the time that one command, or the indexing of one message, waits for the text of attachments and for
+//! messages that cannot be read.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use mailstore::ReadFailures;
 use parking_lot::{Mutex, MutexGuard};
 
 /// The time that is left for extraction, and whether any text was omitted. Clones share both.
@@ -12,6 +14,7 @@ pub struct Budget(Arc<Mutex<State>>);
 struct State {
     left: Duration,
     omission: Option<String>,
+    unreadable: ReadFailures,
 }
 
 impl Budget {
@@ -32,6 +35,17 @@ impl Budget {
         self.state().omission.clone()
     }
 
+    /// The messages that were not searched, because they could not be read.
+    #[must_use]
+    pub fn unreadable(&self) -> ReadFailures {
+        self.state().unreadable
+    }
+
+    /// Notes a message whose read failed after this time.
+    pub fn note_unreadable(&self, waited: Duration) {
+        self.state().unreadable.note(waited);
+    }
+
     pub(crate) fn left(&self) -> Duration {
         self.state().left
     }
@@ -46,7 +60,11 @@ impl Budget {
     }
 
     fn new(left: Duration) -> Self {
-        Self(Arc::new(Mutex::new(State { left, omission: None })))
+        Self(Arc::new(Mutex::new(State {
+            left,
+            omission: None,
+            unreadable: ReadFailures::default(),
+        })))
     }
 
     fn state(&self) -> MutexGuard<'_, State> {

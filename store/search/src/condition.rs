@@ -4,6 +4,7 @@
 
 use mailstore::view::{Entry, MailboxView, Message};
 use mailstore::{AccountMail, ReadAhead, StoreError};
+use tokio::time::Instant;
 
 use crate::header::ENVELOPE_FIELDS;
 use crate::{
@@ -92,14 +93,15 @@ impl TextCondition {
         self.covers_body
     }
 
-    /// For each of some messages of a view, whether it matches. They are read fastest in the order of their UIDs.
+    /// For each of some messages of a view, whether it matches, or `None` if it cannot be read. They are read fastest
+    /// in the order of their UIDs.
     pub async fn matches(
         &self,
         mail: &AccountMail,
         view: &MailboxView,
         messages: &[Message<'_>],
         budget: &Budget,
-    ) -> Result<Vec<bool>, StoreError> {
+    ) -> Result<Vec<Option<bool>>, StoreError> {
         let mut all = Vec::with_capacity(messages.len());
         for page in messages.chunks(PAGE_MESSAGES) {
             all.extend(self.matches_page(mail, view, page, budget).await?);
@@ -114,11 +116,15 @@ impl TextCondition {
         view: &MailboxView,
         page: &[Message<'_>],
         budget: &Budget,
-    ) -> Result<Vec<bool>, StoreError> {
+    ) -> Result<Vec<Option<bool>>, StoreError> {
         let all = Vec::from_iter(page.iter().map(|message| message.entry));
         let indexed = self.lookup.page_of(mail, &all).await;
-        let mut matches = Vec::from_iter((0..page.len()).map(|at| indexed.missing_keys(at).next().is_none()));
-        let candidates = Vec::from_iter(page.iter().zip(&mut matches).filter(|(_, may_match)| **may_match));
+        let mut matches = Vec::from_iter((0..page.len()).map(|at| Some(indexed.missing_keys(at).next().is_none())));
+        let candidates = Vec::from_iter(
+            page.iter()
+                .zip(&mut matches)
+                .filter(|(_, may_match)| **may_match == Some(true)),
+        );
         let entries = || candidates.iter().map(|(message, _)| message.entry);
         let envelope = self.fields.iter().filter(|_| self.uses_envelope);
         let scan = Scan {
@@ -135,7 +141,7 @@ impl TextCondition {
         for (at, (message, matches)) in candidates.into_iter().enumerate() {
             let found = scan.recall(at);
             if let Some(known) = self.decide(&found) {
-                *matches = known;
+                *matches = Some(known);
             } else {
                 rows.push(message.row());
                 open.push((at, message.entry, found, matches));
@@ -143,7 +149,15 @@ impl TextCondition {
         }
         let mut reader = ReadAhead::new(mail, &rows);
         for (row, (at, entry, found, matches)) in open.into_iter().enumerate() {
-            *matches = Box::pin(scan.read(&mut reader, row, at, entry, found)).await?;
+            reader.heed(budget.unreadable());
+            let began = Instant::now();
+            *matches = match Box::pin(scan.read(&mut reader, row, at, entry, found)).await {
+                Err(StoreError::BlobMissing(_)) => {
+                    budget.note_unreadable(began.elapsed());
+                    None
+                }
+                known => Some(known?),
+            };
         }
         Ok(matches)
     }
@@ -221,7 +235,7 @@ impl Scan<'_> {
         if let Some(known) = condition.decide(&found) {
             return Ok(known);
         }
-        let (bytes, charset) = (reader.open(row).await?, structure.text_charset());
+        let (bytes, charset) = (reader.open_header(row, &structure).await?, structure.text_charset());
         let mut matcher = Matcher::new(&condition.keys, &mut found, &mut pause);
         if let Some(root) = structure.root().filter(|_| matcher.begin(|scope| scope != Scope::Body)) {
             let header = bytes.read_all(header_range(root)).await?;
@@ -239,6 +253,7 @@ impl Scan<'_> {
             condition.learn(&mut found, field, |_| Some(false));
         }
         if condition.decide(&found).is_none() {
+            let bytes = reader.open_rest(row, bytes).await?;
             let attachments = condition.lookup.attachments(entry.blob, self.budget);
             let mut matcher = Matcher::new(&condition.keys, &mut found, &mut pause);
             find_in_body(&mut matcher, &bytes, &structure, attachments).await?;

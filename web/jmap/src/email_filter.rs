@@ -68,24 +68,37 @@ pub(crate) fn apply<'a>(
     context: &'a Context,
     snapshot: &'a Snapshot,
     filter: &'a Filter<Condition>,
+    ids: Vec<EmailId>,
+) -> BoxFuture<'a, Result<Vec<EmailId>, Error>> {
+    apply_operand(context, snapshot, filter, ids, false)
+}
+
+/// An email that cannot be read matches neither a condition nor its negation, since a client may destroy what it finds.
+/// So it passes a condition that `is_negated`.
+fn apply_operand<'a>(
+    context: &'a Context,
+    snapshot: &'a Snapshot,
+    filter: &'a Filter<Condition>,
     mut ids: Vec<EmailId>,
+    is_negated: bool,
 ) -> BoxFuture<'a, Result<Vec<EmailId>, Error>> {
     Box::pin(async move {
         match filter {
             _ if ids.is_empty() => {}
             Filter::Condition(condition) => {
-                let mut answers = condition.test(context, snapshot, &ids).await?.into_iter();
+                let mut answers = condition.test(context, snapshot, &ids, is_negated).await?.into_iter();
                 ids.retain(|_| answers.next() == Some(true));
             }
             Filter::And(operands) => {
                 for operand in cheapest_first(operands) {
-                    ids = apply(context, snapshot, operand, ids).await?;
+                    ids = apply_operand(context, snapshot, operand, ids, is_negated).await?;
                 }
             }
             Filter::Or(operands) | Filter::Not(operands) => {
+                let is_negated = is_negated != matches!(filter, Filter::Not(_));
                 let mut rest = ids.clone();
                 for operand in cheapest_first(operands) {
-                    let matches = apply(context, snapshot, operand, rest.clone()).await?;
+                    let matches = apply_operand(context, snapshot, operand, rest.clone(), is_negated).await?;
                     rest = without(rest, &matches);
                 }
                 ids = if matches!(filter, Filter::Not(_)) {
@@ -120,7 +133,13 @@ pub(crate) fn conditions(filter: &Filter<Condition>) -> Vec<&Condition> {
 }
 
 impl Condition {
-    async fn test(&self, context: &Context, snapshot: &Snapshot, ids: &[EmailId]) -> Result<Vec<bool>, Error> {
+    async fn test(
+        &self,
+        context: &Context,
+        snapshot: &Snapshot,
+        ids: &[EmailId],
+        if_unreadable: bool,
+    ) -> Result<Vec<bool>, Error> {
         Ok(match self {
             Self::Property(Property::Any) => vec![true; ids.len()],
             Self::Property(property) => context.emails.compute(ids.len(), || {
@@ -136,7 +155,7 @@ impl Condition {
                     let matches = condition.matches(snapshot.mail(), view, &messages, budget).await?;
                     for (at, matches) in indexes.into_iter().zip(matches) {
                         if let Some(answer) = answers.get_mut(at) {
-                            *answer = matches;
+                            *answer = matches.unwrap_or(if_unreadable);
                         }
                     }
                 }

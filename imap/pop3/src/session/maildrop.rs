@@ -64,12 +64,12 @@ impl MaildropSource {
         }
     }
 
-    /// Opens a message, wherever in the account it is by now, and begins to read `next`.
+    /// Opens a message, wherever in the account it is by now, and begins to read `next`. `lines` are those of TOP.
     pub(super) async fn open_message(
         &mut self,
         guid: MessageGuid,
         next: [Option<MessageGuid>; 2],
-        is_whole: bool,
+        lines: Option<u64>,
     ) -> Result<OpenMessage, Refusal> {
         let ahead = self.ahead.remove(&guid);
         let opened = async {
@@ -80,12 +80,16 @@ impl MaildropSource {
                 Some(task) => task.await.ok().flatten(),
                 None => None,
             };
-            let bytes = match ahead {
+            let at_hand = match ahead {
+                None if lines == Some(0) => self.mail.kept_header(&row).await,
+                ahead => ahead,
+            };
+            let bytes = match at_hand {
                 Some(bytes) => bytes,
                 None => self.mail.open(&row).await?,
             };
             let first = bytes.read(0..PIECE_BYTES as u64).await?;
-            if is_whole {
+            if lines.is_none() {
                 self.mail.note_read(row.blob, row.internal_date);
             }
             let message = OpenMessage {

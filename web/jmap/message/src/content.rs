@@ -92,6 +92,11 @@ impl<'a> Content<'a> {
         })
     }
 
+    /// The end of the last octets that it wants.
+    pub(crate) fn end(&self) -> Option<u64> {
+        self.pending.iter().map(|(_, range, _)| range.end).max()
+    }
+
     pub(crate) fn position(&self) -> Option<u64> {
         self.pending.front().map(|(_, range, _)| range.start)
     }

@@ -73,6 +73,12 @@ impl<'a> Reader<'a> {
         self.content.position()
     }
 
+    /// Whether it wants octets beyond the message's header.
+    #[must_use]
+    pub fn needs_body(&self) -> bool {
+        self.content.end() > self.structure.root().map(|root| root.body_start)
+    }
+
     /// About the peak memory of reading the message. Ask before it is fed.
     #[must_use]
     pub fn memory_bytes(&self) -> usize {

@@ -111,7 +111,11 @@ pub(super) async fn objects(
             if let Some(message) = &unwrapped {
                 fed = feed(context, &mut reader, message).await?;
             } else if reader.position().is_some() {
-                match async { feed(context, &mut reader, &messages.open(index).await?.into()).await }.await {
+                let opening = match reader.needs_body() {
+                    true => messages.open(index),
+                    false => messages.open_header(index, &structure),
+                };
+                match async { feed(context, &mut reader, &opening.await?.into()).await }.await {
                     // One lost message must not break the list that it is in.
                     Err(StoreError::BlobMissing(_)) if !reader.needs_octets() => {}
                     result => fed = result?,
