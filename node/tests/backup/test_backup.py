@@ -86,6 +86,42 @@ def test_corruption_is_reported_and_repaired_and_prune_frees_files(site):
     backup(site, "verify", "--from", target)
 
 
+@pytest.mark.parametrize("lost", ["messages", "pages", "catalog"])
+def test_a_backup_copies_again_what_the_target_has_lost(site, lost):
+    target, mailbox = site.dir / f"lost-{lost}", f"Lost-{lost}"
+    fill(site, 1, mailbox, 3)
+    first = backup(site, "create", "--to", target)
+    assert not first["target_was_damaged"]
+    account = catalog(target, catalog(target, first["index"])["accounts"][site.user(1)])
+    pages = [account["records"], *(page for each in account["mailboxes"] for page in each["pages"])]
+    patterns = [f"catalog/*/{page}.json" for page in pages] if lost == "pages" else [f"{lost}/*/*"]
+    for file in [file for pattern in patterns for file in target.glob(pattern)]:
+        file.unlink()
+    # One mailbox has changed, and the others have not.
+    fill(site, 1, mailbox, 1)
+
+    second = backup(site, "create", "--to", target)
+    assert second["target_was_damaged"] or lost == "catalog"
+    assert backup(site, "verify", "--from", target, "--id", second["id"])["messages"] >= 4
+    assert not backup(site, "create", "--to", target)["target_was_damaged"]
+
+
+def test_a_backup_replaces_all_that_a_verification_found_corrupt(site):
+    target = site.dir / "rotten"
+    fill(site, 1, "Rotten", 150)
+    first = backup(site, "create", "--to", target)
+    account = catalog(target, catalog(target, first["index"])["accounts"][site.user(1)])
+    for file in [*target.glob("messages/*/*"), *target.glob(f"catalog/*/{account['records']}.json")]:
+        file.write_bytes(bytes(file.stat().st_size))
+    refused(site, 1, "is corrupt", "verify", "--from", target, "--id", first["id"])
+
+    # A backup of another account leaves the list to a later one.
+    backup(site, "create", "--to", target, "--account", site.user(2))
+    assert backup(site, "create", "--to", target)["new_messages"] >= 150
+    assert backup(site, "verify", "--from", target)["backups"] == 3
+    assert not (target / "corrupt.json").exists()
+
+
 def test_an_encrypted_backup_shows_nothing_and_needs_its_key(site):
     target, key, other = site.dir / "encrypted", site.dir / "key", site.dir / "other-key"
     key.write_text(os.urandom(32).hex() + "\n")
