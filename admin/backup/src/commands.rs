@@ -13,7 +13,7 @@ use core_types::{Address, Domain};
 
 use crate::access::Access;
 use crate::catalog::Snapshot;
-use crate::create::{self, Created, Options};
+use crate::create::{self, Created, DAMAGED, Options};
 use crate::prune::{self, Pruned, Retention};
 use crate::repository::{Repository, Rotation, now};
 use crate::schedule::{Settings, ago, event_of, report};
@@ -104,6 +104,7 @@ pub fn create(node: &Location, to: Target, args: CreateOptions, json: bool) -> P
             scope: scope.transpose().map_err(invalid)?,
             exclusions: settings.exclusions(),
             full: args.full,
+            trusts_target: false,
             shows_progress: !json,
             retry_since: None,
         };
@@ -172,6 +173,11 @@ fn print_created(created: &Created, json: bool) -> Result<(), Failure> {
     for address in &created.busy_accounts {
         output::note(&format!(
             "warning: {address} kept changing: a message that was moved just then may be missing until the next backup"
+        ));
+    }
+    if created.target_was_damaged {
+        output::note(&format!(
+            "warning: {DAMAGED}; check the earlier backups with `everpost backup verify`"
         ));
     }
     for note in &created.snapshot.notes {
@@ -253,7 +259,7 @@ pub fn verify(node: &Location, source: Target, id: Option<String>, json: bool) -
                 "no problems found; backups: {backups}, different messages: {messages}"
             ));
         }
-        let advice = "the verification failed; `everpost backup create --full` replaces what the cluster still has";
+        let advice = "the verification failed; the next backup replaces what the cluster still has";
         conclude(&verified.problems, advice, json)
     })
 }

@@ -2,9 +2,10 @@
 //!
 //! An account is listed first, as of one moment, and its bytes are copied afterwards: expunged messages stay readable
 //! for the retention time. A mailbox that has the stamp that it had in the previous backup is not listed again, and of a
-//! changed one only the changes are.
+//! changed one only the changes are. A [`Comparison`] first finds out what the target has lost of that backup.
 
 mod accounts;
+mod compare;
 mod earlier;
 mod files;
 mod legal_hold;
@@ -22,6 +23,7 @@ use admin_client::{Client, Exit, Failure, output};
 use serde::Serialize;
 use tokio::time::{Duration, Instant};
 
+use self::compare::Comparison;
 use self::earlier::Earlier;
 use crate::catalog::{Account, Exclusions, Index, Mailbox, Snapshot};
 use crate::repository::{Kind, Lock, Purpose, Repository, Writer, now};
@@ -35,6 +37,8 @@ pub(crate) struct Options {
     pub(crate) exclusions: Exclusions,
     /// Write everything again, which repairs the target.
     pub(crate) full: bool,
+    /// Leave out the [`Comparison`], whose cost grows with the target instead of with the changes.
+    pub(crate) trusts_target: bool,
     pub(crate) shows_progress: bool,
     /// If there is a backup since this time, an incomplete one is published only if it lacks less.
     pub(crate) retry_since: Option<u64>,
@@ -56,6 +60,8 @@ pub(crate) struct Created {
     pub(crate) new_bytes: u64,
     /// The accounts that never held still. Each of their messages is as it was when it was listed.
     pub(crate) busy_accounts: Vec<String>,
+    /// Whether files were missing or corrupt in the target. Those that the cluster still has were copied again.
+    pub(crate) target_was_damaged: bool,
 }
 
 /// Reads the state that is to be backed up, before the target is touched.
@@ -106,6 +112,13 @@ pub(crate) async fn create(
         let earlier = Earlier::read(repository, &snapshot).await?;
         let mut writer = Writer::new(repository, options.full);
         writer.expect_objects(earlier.message_count());
+        let comparison = if options.full {
+            Some(Comparison::without_listing(repository).await)
+        } else if options.trusts_target {
+            None
+        } else {
+            Some(Comparison::begin(repository, &mut writer, earlier.message_count()).await?)
+        };
         let backup = Backup {
             client,
             transfer: Transfer::new(client),
@@ -113,6 +126,7 @@ pub(crate) async fn create(
             writer,
             options,
             earlier,
+            comparison,
             outages: source.outages.clone().unwrap_or_default(),
             timeouts: BTreeMap::new(),
             snapshot,
@@ -134,6 +148,7 @@ struct Backup<'a> {
     writer: Writer,
     options: &'a Options,
     earlier: Earlier,
+    comparison: Option<Comparison>,
     outages: Outages,
     /// For each group, the accounts that timed out since one was read.
     timeouts: BTreeMap<u32, u32>,
@@ -167,6 +182,12 @@ impl Backup<'_> {
         let mut snapshot = self.snapshot;
         snapshot.system = self.writer.add_catalog(&system).await?;
         snapshot.index = self.writer.add_catalog(&self.index).await?;
+        // Also if nothing is published, because it may repair an earlier backup.
+        self.writer.flush().await?;
+        let target_was_damaged = match self.comparison {
+            Some(comparison) => comparison.finish(&self.writer).await?,
+            None => false,
+        };
         match self
             .options
             .retry_since
@@ -174,7 +195,6 @@ impl Backup<'_> {
         {
             Some(earlier) => snapshot.id.clone_from(&earlier.id),
             None => {
-                self.writer.flush().await?;
                 lock.check()?;
                 snapshot.id = self.repository.publish(&snapshot).await?;
             }
@@ -184,12 +204,18 @@ impl Backup<'_> {
             new_messages: self.writer.new_messages,
             new_bytes: self.writer.new_bytes,
             busy_accounts: self.busy_accounts,
+            target_was_damaged,
         })
     }
 
     async fn account(&mut self, state: &AccountState, old: Option<&Account>) -> Result<Account, Failure> {
         let address = state.address.as_str();
-        let old = old.filter(|_| !self.options.full);
+        let mut old = old.filter(|_| !self.options.full).cloned();
+        if let (Some(comparison), Some(old)) = (&mut self.comparison, &mut old) {
+            comparison.drop_lost(&mut self.writer, old).await;
+        }
+
+        let old = old.as_ref();
         let mut account = old.cloned().unwrap_or_default();
         for round in 1..=ROUNDS {
             let contents = self.contents(state).await?;
@@ -390,6 +416,9 @@ impl Backup<'_> {
     }
 }
 
+/// What [`Created::target_was_damaged`] means to the administrator.
+pub(crate) const DAMAGED: &str =
+    "files were missing or corrupt in the target, and those that the cluster still has were copied again";
 /// How often an account is listed before its last listing is accepted.
 const ROUNDS: u32 = 8;
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);

@@ -3,6 +3,7 @@
 //! A snapshot is written after all that it refers to, so an interrupted backup leaves only objects that the next one
 //! uses. Not here: what goes into a backup, and what is deleted.
 
+mod damage;
 mod key;
 mod lock;
 mod presence;
@@ -56,7 +57,13 @@ pub(crate) enum Kind {
     Message,
 }
 
-/// The one file that is never encrypted.
+/// What is wrong with an object.
+pub(crate) enum Defect {
+    Missing(Failure),
+    Corrupt(Failure),
+}
+
+/// The file that marks a target. It is never encrypted.
 #[derive(Serialize, Deserialize)]
 struct Header {
     format: u32,
@@ -364,8 +371,22 @@ impl Repository {
     }
 
     pub(crate) async fn read(&self, kind: Kind, hash: &str) -> Result<Bytes, Failure> {
+        let encoded = self.fetch(&self.name(kind, hash)).await?;
+        self.unpack(kind, hash, encoded).await
+    }
+
+    /// Reads an object, and returns what is wrong with it. It fails only if the target does.
+    pub(crate) async fn examine(&self, kind: Kind, hash: &str) -> Result<Option<Defect>, Failure> {
         let name = self.name(kind, hash);
-        let encoded = self.fetch(&name).await?;
+        let Some(encoded) = self.store.get(&name).await.map_err(from_store)? else {
+            return Ok(Some(Defect::Missing(self.missing(&name))));
+        };
+        Ok(self.unpack(kind, hash, encoded).await.err().map(Defect::Corrupt))
+    }
+
+    /// Decodes an object, and checks it against its hash.
+    async fn unpack(&self, kind: Kind, hash: &str, encoded: Bytes) -> Result<Bytes, Failure> {
+        let name = self.name(kind, hash);
         let (repository, hash) = (self.clone(), hash.to_owned());
         blocking(move || {
             let bytes = repository.decode(kind, &name, encoded)?;
@@ -379,7 +400,11 @@ impl Repository {
 
     async fn fetch(&self, name: &str) -> Result<Bytes, Failure> {
         let bytes = self.store.get(name).await.map_err(from_store)?;
-        bytes.ok_or_else(|| failed(format!("{} is missing", self.store.path(name))))
+        bytes.ok_or_else(|| self.missing(name))
+    }
+
+    fn missing(&self, name: &str) -> Failure {
+        failed(format!("{} is missing", self.store.path(name)))
     }
 
     fn encode(&self, kind: Kind, name: &str, bytes: Bytes) -> Result<Bytes, Failure> {

@@ -18,7 +18,7 @@ use tokio::time::Instant;
 pub use self::watch::Watch;
 use crate::access::Access;
 use crate::catalog::{Exclusions, Snapshot};
-use crate::create::{self, Created, Options};
+use crate::create::{self, Created, DAMAGED, Options};
 use crate::prune::{self, Retention};
 use crate::repository::{Repository, now};
 use crate::target::check_folder;
@@ -246,7 +246,8 @@ impl Schedule {
         let snapshot = &created.snapshot;
         report(&self.client, target, event_of(&created)).await?;
         let mut is_sound = job.is_sound;
-        if job.verifies {
+        // Only a verification shows that a repair has made all backups whole.
+        if job.verifies || (created.target_was_damaged && !is_sound) {
             let problem = verify::verify(&repository, None).await?.problems.into_iter().next();
             is_sound = problem.is_none();
             report(&self.client, target, BackupEvent::Verified(problem)).await?;
@@ -263,8 +264,9 @@ impl Schedule {
         if let BackupEvent::Failed(cause) = event_of(&created) {
             return Err(Failure::new(Exit::Failed, cause));
         }
+        let damage = created.target_was_damaged.then(|| format!("; {DAMAGED}"));
         Ok(format!(
-            "backup {} in {}: {} messages, {} new, {} busy accounts{}{}",
+            "backup {} in {}: {} messages, {} new, {} busy accounts{}{}{}",
             snapshot.id,
             repository.location(),
             snapshot.messages,
@@ -275,6 +277,7 @@ impl Schedule {
             } else {
                 "; it holds keys and is not encrypted"
             },
+            damage.unwrap_or_default(),
             warning.map(|text| format!("; {text}")).unwrap_or_default()
         ))
     }

@@ -4,13 +4,13 @@ use std::collections::BTreeSet;
 
 use admin_api::transfer::MessageInfo;
 use admin_client::transfer::BATCH_BYTES;
-use admin_client::{Exit, Failure};
+use admin_client::{Exit, Failure, output};
 use futures_util::future::join_all;
 use migrate::file_reader::blobs_of;
 use serde::Serialize;
 
 use crate::catalog::Snapshot;
-use crate::repository::{Kind, Repository, fingerprint};
+use crate::repository::{Defect, Kind, Repository, fingerprint};
 
 /// A visit of snapshots. What they share is read once. It goes on after a problem, up to a limit.
 pub struct Walk {
@@ -22,6 +22,10 @@ pub struct Walk {
     pub messages: u64,
     /// What is missing or corrupt, each with its file.
     pub problems: Vec<String>,
+    /// The files that a backup must not use again.
+    corrupt: BTreeSet<String>,
+    /// The failed reads that may mean that the target is gone.
+    failures: usize,
 }
 
 impl Walk {
@@ -34,6 +38,8 @@ impl Walk {
             seen: BTreeSet::new(),
             messages: 0,
             problems: Vec::new(),
+            corrupt: BTreeSet::new(),
+            failures: 0,
         }
     }
 
@@ -41,20 +47,22 @@ impl Walk {
     pub async fn snapshot(&mut self, snapshot: &Snapshot) {
         if self.is_new(Kind::Catalog, &snapshot.system) {
             let system = self.repository.system(snapshot).await;
-            self.note(system);
+            self.note_file(Kind::Catalog, &snapshot.system, system);
         }
         if !self.is_new(Kind::Catalog, &snapshot.index) {
             return;
         }
         let index = self.repository.index(snapshot).await;
-        let index = self.note(index).unwrap_or_default();
+        let index = self
+            .note_file(Kind::Catalog, &snapshot.index, index)
+            .unwrap_or_default();
         for hash in index.accounts.values() {
             self.account(hash).await;
         }
         for hash in &index.audit {
             if self.is_new(Kind::Audit, hash) && self.reads_messages {
                 let page = self.repository.audit(hash).await;
-                self.note(page);
+                self.note_file(Kind::Audit, hash, page);
             }
         }
         for blob in index.blobs {
@@ -72,21 +80,24 @@ impl Walk {
             return;
         }
         let account = self.repository.account(hash).await;
-        let Some(account) = self.note(account) else { return };
+        let Some(account) = self.note_file(Kind::Catalog, hash, account) else {
+            return;
+        };
         if self.is_new(Kind::Catalog, &account.records) {
             let records = self.repository.records(&account).await;
-            self.note(records);
+            self.note_file(Kind::Catalog, &account.records, records);
         }
         for hash in &account.groupware {
             if self.is_new(Kind::Groupware, hash) && self.reads_messages {
                 let page = self.repository.groupware(hash).await;
-                self.note(page);
+                self.note_file(Kind::Groupware, hash, page);
             }
         }
         for hash in &account.files {
             if self.is_new(Kind::FileList, hash) {
                 let page = self.repository.files(hash).await;
-                let blobs = self.note(page).iter().flatten().flat_map(blobs_of).collect();
+                let page = self.note_file(Kind::FileList, hash, page);
+                let blobs = page.iter().flatten().flat_map(blobs_of).collect();
                 self.visit_blobs(Kind::FileData, blobs).await;
             }
         }
@@ -94,7 +105,7 @@ impl Walk {
             for hash in &mailbox.pages {
                 if self.is_new(Kind::Catalog, hash) {
                     let page = self.repository.page(hash).await;
-                    let page = self.note(page).unwrap_or_default();
+                    let page = self.note_file(Kind::Catalog, hash, page).unwrap_or_default();
                     self.visit_blobs(Kind::Message, page).await;
                 }
             }
@@ -111,24 +122,42 @@ impl Walk {
         }
         let repository = self.repository.clone();
         for batch in batches(&messages, CONCURRENT_READS) {
-            if self.problems.len() >= PROBLEMS_MAX {
+            if self.failures >= PROBLEMS_MAX {
                 return;
             }
             let reads: Vec<_> = batch
                 .iter()
-                .map(|message| repository.read(kind, &message.blob))
+                .map(|message| repository.examine(kind, &message.blob))
                 .collect();
-            for result in join_all(reads).await {
-                self.note(result);
+            for (message, result) in batch.iter().zip(join_all(reads).await) {
+                let failure = match self.note(result).flatten() {
+                    None => continue,
+                    Some(Defect::Missing(failure)) => failure,
+                    Some(Defect::Corrupt(failure)) => {
+                        self.corrupt.insert(repository.name(kind, &message.blob));
+                        failure
+                    }
+                };
+                if self.problems.len() < PROBLEMS_MAX {
+                    self.problems.push(failure.message);
+                }
             }
         }
     }
 
     fn is_new(&mut self, kind: Kind, hash: &str) -> bool {
-        self.problems.len() < PROBLEMS_MAX && self.seen.insert(fingerprint(&self.repository.name(kind, hash)))
+        self.failures < PROBLEMS_MAX && self.seen.insert(fingerprint(&self.repository.name(kind, hash)))
+    }
+
+    fn note_file<T>(&mut self, kind: Kind, hash: &str, result: Result<T, Failure>) -> Option<T> {
+        if result.is_err() {
+            self.corrupt.insert(self.repository.name(kind, hash));
+        }
+        self.note(result)
     }
 
     pub(crate) fn note<T>(&mut self, result: Result<T, Failure>) -> Option<T> {
+        self.failures += usize::from(result.is_err());
         result.map_err(|failure| self.problems.push(failure.message)).ok()
     }
 }
@@ -144,7 +173,7 @@ pub(crate) struct Verified {
     pub(crate) clusters: BTreeSet<String>,
 }
 
-/// Reads all snapshots, or one, with all their messages.
+/// Reads all snapshots, or one, with all their messages. Corrupt files are recorded in the target, for the next backup.
 pub(crate) async fn verify(repository: &Repository, only: Option<&str>) -> Result<Verified, Failure> {
     let mut ids = repository.snapshot_ids().await?;
     ids.retain(|id| only.is_none_or(|only| id == only));
@@ -167,6 +196,15 @@ pub(crate) async fn verify(repository: &Repository, only: Option<&str>) -> Resul
         if ids.iter().any(|id| !remaining.contains(id)) {
             let text = format!("{} was pruned meanwhile: verify it again", repository.location());
             return Err(Failure::new(Exit::TryAgain, text));
+        }
+    }
+    if !walk.corrupt.is_empty() {
+        walk.corrupt.append(&mut repository.corrupt_files().await);
+        if let Err(failure) = repository.set_corrupt_files(&walk.corrupt).await {
+            output::note(&format!(
+                "warning: only `everpost backup create --full` replaces the corrupt files, because their list was \
+                 not saved: {failure}"
+            ));
         }
     }
     Ok(Verified {
@@ -194,5 +232,6 @@ pub(crate) fn batches(mut messages: &[MessageInfo], count: usize) -> Vec<&[Messa
 }
 
 const CONCURRENT_READS: usize = 16;
-/// A visit ends after this many problems, so that a target that is gone does not take days.
+/// A visit names about this many problems. It ends after as many failed reads, so that a target that is gone does not
+/// take days.
 const PROBLEMS_MAX: usize = 100;

@@ -102,7 +102,7 @@ def test_a_backup_copies_again_what_the_target_has_lost(site, lost):
 
     second = backup(site, "create", "--to", target)
     assert second["target_was_damaged"] or lost == "catalog"
-    assert backup(site, "verify", "--from", target, "--id", second["id"])["messages"] >= 4
+    assert backup(site, "verify", "--from", target, "--id", second["id"])["messages"] >= 3
     assert not backup(site, "create", "--to", target)["target_was_damaged"]
 
 

@@ -12,6 +12,8 @@ pub(super) struct Earlier {
     repository: Repository,
     /// Those of the same or a wider scope, oldest first.
     snapshots: Vec<Snapshot>,
+    /// The number of messages in the largest backup of any scope.
+    target_message_count: u64,
     /// What the new backup leaves out.
     excluded: Excluded,
     /// By hash. An unreadable one is empty.
@@ -23,19 +25,21 @@ pub(super) struct Earlier {
 impl Earlier {
     pub(super) async fn read(repository: &Repository, new: &Snapshot) -> Result<Self, Failure> {
         let (mut snapshots, _) = repository.snapshots().await?;
+        let target_message_count = snapshots.iter().map(|it| it.messages).max().unwrap_or(0);
         snapshots.retain(|old| old.cluster == new.cluster && (old.scope.is_none() || old.scope == new.scope));
         Ok(Self {
             repository: repository.clone(),
             snapshots,
+            target_message_count,
             excluded: new.excluded(),
             indexes: BTreeMap::new(),
             addresses: BTreeMap::new(),
         })
     }
 
-    /// The number of messages in the largest of them.
+    /// About how many messages the target has.
     pub(super) fn message_count(&self) -> u64 {
-        self.snapshots.iter().map(|it| it.messages).max().unwrap_or(0)
+        self.target_message_count
     }
 
     /// The backup with the newest state of a group, and the time of that state. One with further exclusions comes last.

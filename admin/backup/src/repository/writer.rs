@@ -18,6 +18,8 @@ pub(crate) struct Writer {
     lookups_left: u64,
     /// The folders that were listed. Each is listed when it is first needed.
     listed: BTreeSet<String>,
+    /// Whether the whole target was listed, so that it lacks whatever is not known.
+    has_listed_all: bool,
     known: BTreeSet<u128>,
     /// The objects that a lookup did not find, until they are added.
     absent: BTreeSet<u128>,
@@ -38,6 +40,7 @@ impl Writer {
             overwrites,
             lookups_left: 0,
             listed: BTreeSet::new(),
+            has_listed_all: false,
             known: BTreeSet::new(),
             absent: BTreeSet::new(),
             pending: BTreeMap::new(),
@@ -53,9 +56,53 @@ impl Writer {
         self.lookups_left = count / LISTED_PER_LOOKUP;
     }
 
-    /// Notes an object that a finished backup refers to.
+    /// Lists a target of about `count` objects, before anything is added. Empty and `corrupt` objects count as absent.
+    /// Returns those of `corrupt` that exist.
+    pub(crate) async fn list_all(
+        &mut self,
+        count: u64,
+        corrupt: &BTreeSet<String>,
+    ) -> Result<BTreeSet<String>, Failure> {
+        let mut folders = Vec::new();
+        for folder in Kind::ALL.map(Kind::folder) {
+            match count > LISTED_AT_ONCE_MAX {
+                true => folders.extend((0..=u8::MAX).map(|shard| format!("{folder}/{shard:02x}"))),
+                false => folders.push(folder.to_owned()),
+            }
+        }
+
+        let mut found = BTreeSet::new();
+        for folder in folders {
+            for object in self.repository.store.list(&folder).await.map_err(from_store)? {
+                if corrupt.contains(&object.name) {
+                    found.insert(object.name);
+                } else if object.size > 0 {
+                    self.known.insert(fingerprint(&object.name));
+                }
+            }
+        }
+        self.has_listed_all = true;
+        Ok(found)
+    }
+
+    /// Whether the object with this name was found or added. It asks the target nothing.
+    pub(crate) fn knows(&self, name: &str) -> bool {
+        self.known.contains(&fingerprint(name))
+    }
+
+    /// Notes an object that a finished backup refers to. A listing of the whole target knows better.
     pub(crate) fn assume_present(&mut self, kind: Kind, hash: &str) {
-        self.known.insert(fingerprint(&self.repository.name(kind, hash)));
+        if !self.has_listed_all {
+            self.known.insert(fingerprint(&self.repository.name(kind, hash)));
+        }
+    }
+
+    /// Notes a listed object that cannot be read, so that it is written again.
+    pub(crate) fn assume_absent(&mut self, kind: Kind, hash: &str) {
+        let name = self.repository.name(kind, hash);
+        if !self.pending.contains_key(&name) {
+            self.known.remove(&fingerprint(&name));
+        }
     }
 
     pub(crate) async fn has(&mut self, kind: Kind, hash: &str) -> Result<bool, Failure> {
@@ -70,7 +117,7 @@ impl Writer {
             !self.known.contains(&print) && !self.absent.contains(&print) && !self.listed.contains(folder_of(name))
         };
         let open: Vec<String> = names.iter().filter(is_open).cloned().collect();
-        if !self.overwrites && !open.is_empty() {
+        if !self.overwrites && !self.has_listed_all && !open.is_empty() {
             let result = self.look_up(&open).await;
             self.has_failed |= result.is_err();
             result.map_err(from_store)?;
@@ -189,5 +236,7 @@ fn folder_of(name: &str) -> &str {
 
 /// A backup may look up one object for every so many in the target.
 const LISTED_PER_LOOKUP: u64 = 10;
+/// A larger target is listed shard by shard, which takes more requests and less memory.
+const LISTED_AT_ONCE_MAX: u64 = 100_000;
 const BATCH_OBJECTS: usize = 512;
 const BATCH_BYTES: usize = 16 * 1024 * 1024;
