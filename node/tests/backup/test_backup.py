@@ -155,6 +155,27 @@ def test_a_bad_or_full_target_is_named_and_holds_no_half_backup(site):
     backup(site, "verify", "--from", target)
 
 
+def test_a_target_that_is_not_what_was_meant_is_refused_or_warned_of(site):
+    home = site.dir / "home"
+    home.mkdir()
+
+    def run(*arguments):
+        return subprocess.run(site.command_line(*arguments), capture_output=True, text=True, cwd=home, timeout=120)
+
+    remote = "backup@nas.test:/mail", "nas.test:mail", "smb://nas.test/mail", r"\\nas.test\mail"
+    for target, remedy in [*((each, "mount it") for each in remote), ("~/mail", "not expanded")]:
+        for command in "backup create --to", "setting set backup.target", "target set nas backup":
+            done = run(*command.split(), target)
+            assert done.returncode == 2 and remedy in done.stderr, done
+    assert run("backup", "create", "--to", "//nas.test/mail").returncode == 2
+    assert not list(home.iterdir())
+
+    for target in "mail", "mail-02:30", "./nas.test:mail":
+        done = run("backup", "create", "--to", target)
+        assert done.returncode == 0 and "the disk that holds the mail" in done.stderr, done
+    assert run("backup", "list", "--from", "nas.test:mail").returncode == 0
+
+
 def test_an_s3_backup_goes_on_after_a_kill_and_through_failures(site):
     fill(site, 1, "Bucket", 100)
     with MockBucket() as server:

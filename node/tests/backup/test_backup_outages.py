@@ -341,25 +341,28 @@ def test_a_target_is_tested_when_it_is_set(work):
         assert code == 0, error
         return error
 
+    def is_only_on_the_same_disk(error):
+        return error.count("warning") == 1 and "is on the disk that holds the mail" in error
+
     target = work / "parent" / "mail"
     set_target = ("setting", "set", "backup.target", target)
     with cluster(2, [1]) as site:
         site.everpost("setting", "set", "backup.interval", "never")
         assert f"node 1: cannot use {target}: it does not exist" in warning(*set_target)
-        assert warning("target", "set", "new", "backup", target) == "" and not target.exists()
+        assert is_only_on_the_same_disk(warning("target", "set", "new", "backup", target)) and not target.exists()
         assert "not empty" in warning("target", "set", "used", "backup", site.dir)
         create(site, 1, target)
         assert [path.stat().st_mode & 0o777 for path in (target.parent, target)] == [0o755, 0o700]
-        assert "warning" not in warning(*set_target)
+        assert is_only_on_the_same_disk(warning(*set_target))
         assert "no-key" in warning("setting", "set", "backup.key_file", work / "no-key")
-        assert warning("setting", "clear", "backup.key_file") == ""
+        assert is_only_on_the_same_disk(warning("setting", "clear", "backup.key_file"))
         if os.geteuid() == 0:
             run_as_nobody(site, 1)
             assert f"cannot enter {work};" in warning(*set_target)
             work.chmod(0o755)
             assert f"chown -R {NOBODY} {target}" in warning(*set_target)
             subprocess.run(["chown", "-R", str(NOBODY), target], check=True)
-            assert "warning" not in warning(*set_target)
+            assert is_only_on_the_same_disk(warning(*set_target))
 
 
 def run_as_nobody(site, node):

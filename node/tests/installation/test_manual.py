@@ -250,7 +250,9 @@ def test_scheduling_backups(admin):
         admin.file("/root/typed", number).write_text(admin.read(BACKUP, "[Service]"))
         admin.type(f"EDITOR='cp /root/typed' {admin.quoted(BACKUP, 'systemctl edit')}", on=number)
         admin.follow(BACKUP, "systemctl restart", on=number)
-    assert "warning" not in admin.follow(BACKUP, "backup.target")
+    # Each machine has one disk.
+    screen = admin.follow(BACKUP, "backup.target")
+    assert screen.count("warning") == screen.count("does not outlast this machine")
     admin.type("truncate -s 9 /srv/backup/mail/messages/*/*; everpost backup verify", code=1)
     admin.type(admin.quoted(BACKUP, "runuser -u everpost -- everpost") + "; everpost backup verify")
     oldest = admin.type(admin.quoted(BACKUP, "everpost backup list")).splitlines()[1].split()[0]
