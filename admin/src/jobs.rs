@@ -16,6 +16,7 @@ use core_types::{NodeId, feature_level};
 
 use self::validation::{check_size, require_level, usage};
 use crate::backend::operations::ApprovedJob;
+use crate::backup::destination::warn_of_medium;
 use crate::request::account::find_account;
 use crate::request::context::{Context, operations};
 use crate::request::json::{Answer, Body};
@@ -110,7 +111,11 @@ pub(crate) async fn test_target(
         return Ok(Json(None));
     }
     let (node, location) = backup_target(&context, &search).await?;
+    let address = location.address.clone();
     let problem = operations(&context)?.test_target(node, location, is_scheduled).await?;
+    if problem.is_none() {
+        warn_of_medium(&context, node, address).await;
+    }
     Ok(Json(problem.map(|problem| format!("node {node}: {problem}"))))
 }
 

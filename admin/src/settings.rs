@@ -231,6 +231,10 @@ fn validate(name: &str, value: Option<&str>) -> Result<(), AdminError> {
     else {
         return Err(AdminError::new(Kind::NoSuchObject, unknown(name)));
     };
+    if let Some(target) = value.filter(|_| name == api::backup::TARGET.name) {
+        crate::backup::destination::check_spelling(target)?;
+    }
+
     let must_be = |is_valid: bool| (!is_valid).then(|| format!("{name} must be {}", setting.value));
     let problem = match (value, setting.value) {
         (None, _) => setting.initial().map(|initial| {

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use admin_api::backup::{BackupEvent, KEY_FILE, TARGET, target_name};
+use admin_api::backup_destination::{OTHER_MACHINE, target_mistake};
 use admin_api::values::{clean_address, format_time, trim};
 use admin_api::{Setting, endpoints};
 use admin_client::output::{self, octets};
@@ -17,7 +18,7 @@ use crate::create::{self, Created, DAMAGED, Options};
 use crate::prune::{self, Pruned, Retention};
 use crate::repository::{Repository, Rotation, now};
 use crate::schedule::{Settings, ago, event_of, report};
-use crate::verify;
+use crate::{disks, verify};
 
 /// A target of backups. What is missing comes from the `backup.*` settings.
 pub struct Target {
@@ -59,6 +60,10 @@ pub struct PruneOptions {
 /// The target as the cluster remembers it, and the settings if it comes from them.
 async fn resolve(node: &Location, target: Option<String>, flag: &str) -> Result<(String, Settings), Failure> {
     if let Some(target) = target {
+        // Backups that are in a folder of such a name stay readable.
+        if flag == "--to" || !Path::new(&target).is_dir() {
+            check_spelling(&target, flag)?;
+        }
         objects::Store::check(&target).map_err(|error| Failure::new(Exit::Usage, error.0))?;
         let target = match (target.split_once("://"), std::path::absolute(&target)) {
             (Some((_, rest)), _) => format!("s3://{rest}"),
@@ -78,6 +83,33 @@ async fn resolve(node: &Location, target: Option<String>, flag: &str) -> Result<
         return Err(Failure::new(Exit::Usage, text));
     }
     Ok((target, settings))
+}
+
+/// Refuses a target that would become a local folder by mistake.
+fn check_spelling(target: &str, flag: &str) -> Result<(), Failure> {
+    // `//HOST/SHARE` is how SMB names a share, but a script may also have doubled the slash of a local path.
+    let host = target.strip_prefix("//").and_then(|rest| rest.split('/').next());
+    let is_share = host.is_some_and(|host| !Path::new("/").join(host).exists());
+    let Some(mistake) = target_mistake(target).or_else(|| is_share.then_some(OTHER_MACHINE)) else {
+        return Ok(());
+    };
+
+    let mut text = format!("invalid {flag}: {mistake}");
+    if !is_share && !target.contains("://") {
+        text += "; for a local folder of this name, put ./ in front";
+    }
+    Err(Failure::new(Exit::Usage, text))
+}
+
+/// Warns of a folder that is lost together with the mail.
+async fn warn_of_medium(node: &Location, target: &str) {
+    if let Location::Dir(data_dir) = node
+        && target.starts_with('/')
+        && let Ok(medium) = disks::medium(Path::new(target), data_dir).await
+        && let Some(warning) = medium.warning(target)
+    {
+        output::note(&format!("warning: {warning}"));
+    }
 }
 
 pub(crate) async fn open(node: &Location, source: Target) -> Result<(Repository, String), Failure> {
@@ -140,6 +172,7 @@ pub fn create(node: &Location, to: Target, args: CreateOptions, json: bool) -> P
             Err(_) => {}
         }
         let created = result?;
+        warn_of_medium(node, &target).await;
         if !access.has_key() {
             output::note(
                 "warning: the backup is not encrypted, and it holds all mail, password hashes and private keys; \

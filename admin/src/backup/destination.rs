@@ -1,7 +1,7 @@
 //! Requests that set up scheduled backups. A destination is tested on this node before anything is stored.
 
 use admin_api::backup::{KEY, KEY_FILE, NODE, S3_CREDENTIALS, TARGET, is_valid};
-use admin_api::backup_destination::{BackupDestination, BackupSecrets, S3Credentials};
+use admin_api::backup_destination::{BackupDestination, BackupSecrets, S3Credentials, target_mistake};
 use admin_api::jobs::Location;
 use admin_api::settings::Definition;
 use admin_api::values::trim;
@@ -9,10 +9,11 @@ use admin_api::{SettingChange, SettingChanges};
 use admin_error::{AdminError, Kind};
 use axum::Json;
 use axum::extract::State;
-use core_types::hex;
+use core_types::{NodeId, hex};
 
 use crate::request::context::{Context, operations};
 use crate::request::json::{Answer, Body};
+use crate::request::notes::add_warning;
 use crate::settings::batch;
 
 pub(crate) async fn disks(State(context): State<Context>) -> Answer<Vec<String>> {
@@ -36,6 +37,7 @@ pub(crate) async fn set(State(context): State<Context>, Body(request): Body<Back
         stored(&context, &KEY_FILE).await?,
     );
     let (operations, target) = (operations(&context)?, trim(&request.target).to_owned());
+    check_spelling(&target)?;
     let mut changes = vec![checked(&TARGET, target.clone())?];
     if let Some(credentials) = request.credentials {
         changes.push(checked(&S3_CREDENTIALS, credentials.to_text())?);
@@ -54,14 +56,35 @@ pub(crate) async fn set(State(context): State<Context>, Body(request): Body<Back
         changes.push(checked(&NODE, operations.node().0.to_string())?);
     }
     let location = Location {
-        address: target,
+        address: target.clone(),
         key_file,
         ..Location::default()
     };
     operations.prepare_destination(location, secrets).await?;
+    warn_of_medium(&context, operations.node(), target).await;
     // The target goes last, because it starts the schedule.
     changes.reverse();
     batch::set(State(context.clone()), Body(SettingChanges { changes })).await
+}
+
+/// Refuses a target that is written for another program, with the remedy.
+pub(crate) fn check_spelling(target: &str) -> Result<(), AdminError> {
+    match target_mistake(target) {
+        Some(mistake) => Err(AdminError::new(Kind::Usage, format!("invalid target: {mistake}"))),
+        None => Ok(()),
+    }
+}
+
+/// Adds a warning to the response if a node's folder is lost together with its mail.
+pub(crate) async fn warn_of_medium(context: &Context, node: NodeId, target: String) {
+    let Ok(operations) = operations(context) else { return };
+    // A tenant is told no path. The go-live check reports a node that does not answer.
+    if context.reach.is_cluster()
+        && target.starts_with('/')
+        && let Ok(medium) = operations.medium(node, target.clone()).await
+    {
+        add_warning(medium.warning(&target));
+    }
 }
 
 async fn stored(context: &Context, setting: &Definition) -> Result<Option<String>, AdminError> {

@@ -135,6 +135,10 @@ pub(super) async fn check_level(context: &Context, location: &Location) -> Resul
 
 pub(super) fn check_location(mut location: Location) -> Result<Location, AdminError> {
     location.address = trim(&location.address).to_owned();
+    if location.kind == LocationKind::Backup {
+        crate::backup::destination::check_spelling(&location.address)?;
+    }
+
     let is_path = |text: &String| text.starts_with('/') && !text.contains(char::is_control);
     let is_host =
         |text: &String| !text.is_empty() && text.chars().all(|c| c.is_ascii_alphanumeric() || ".-_:[]".contains(c));
