@@ -256,7 +256,7 @@ impl Schedule {
         if let Some(within) = settings.duration(&api::KEEP).filter(|_| is_sound) {
             let (mut own, _) = repository.snapshots().await?;
             own.retain(|other| other.cluster == snapshot.cluster && other.scope.is_none());
-            let expired = Retention { within, last: 1 }.expired(&own, confirmed);
+            let expired = Retention::scheduled(within).expired(&own, confirmed);
             if !expired.is_empty() && !prune::can_wait(&own, &expired) {
                 warning = prune::prune(&repository, &expired, false).await?.warning;
             }
