@@ -346,11 +346,7 @@ impl Store {
     }
 
     fn failed(&self, verb: &str, name: &str, cause: &str) -> Error {
-        Error(format!(
-            "cannot {verb} {}: {cause}{}",
-            self.path(name),
-            s3::advice(cause)
-        ))
+        Error(format!("cannot {verb} {}: {}", self.path(name), s3::explain(cause)))
     }
 }
 

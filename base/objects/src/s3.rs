@@ -2,6 +2,7 @@
 //!
 //! Only static credentials are used, so no request ever goes to an instance metadata service.
 
+mod errors;
 #[cfg(test)]
 mod tests;
 mod transport;
@@ -19,6 +20,7 @@ use object_store::path::Path;
 use object_store::{ClientOptions, ObjectStore, ObjectStoreExt, RetryConfig};
 use url::Url;
 
+pub(crate) use self::errors::explain;
 use self::transport::Transport;
 use crate::{Error, Object, RetryLimits};
 
@@ -139,15 +141,6 @@ impl Location {
 fn is_label(text: &str) -> bool {
     let is_allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
     (1..=63).contains(&text.len()) && text.chars().all(is_allowed) && text.trim_matches('-') == text
-}
-
-/// What to do about a server's refusal of path style. These are the codes of Alibaba OSS and Tencent COS.
-pub(crate) fn advice(cause: &str) -> &'static str {
-    let codes = ["SecondLevelDomainForbidden", "PathStyleDomainForbidden"];
-    match codes.iter().any(|code| cause.contains(code)) {
-        true => "; add the option addressing=virtual to the target",
-        false => "",
-    }
 }
 
 /// The value of an environment variable, unless it is blank.
