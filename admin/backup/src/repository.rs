@@ -15,6 +15,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
+use admin_api::backup::{S3_CREDENTIALS, target_name};
 use admin_api::system_state::{AccountRecords, StoredRecord, SystemState};
 use admin_api::transfer::MessageInfo;
 use admin_api::values::format_time;
@@ -275,6 +276,16 @@ impl Repository {
     fn new(target: &str, access: &Access, limits: RetryLimits) -> Result<Self, Failure> {
         let credentials = access.stored.credentials.as_ref();
         let access_key = credentials.map(|it| (it.key_id.as_str(), it.secret.as_str()));
+        if access_key.is_none() && target.starts_with("s3://") && std::env::var_os("AWS_ACCESS_KEY_ID").is_none() {
+            let text = format!(
+                "cannot open {}: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY in the environment; for the \
+                 schedule's bucket, `everpost setting set {} KEY_ID:SECRET` serves all nodes and commands",
+                target_name(target),
+                S3_CREDENTIALS.name
+            );
+            return Err(Failure::new(Exit::Configuration, text));
+        }
+
         let store = Store::open_as(
             target,
             access_key,

@@ -212,6 +212,31 @@ def test_an_s3_backup_goes_on_after_a_kill_and_through_failures(site):
         assert backup(site, "verify", "--from", target)["messages"] == stored()
 
 
+def test_commands_use_the_stored_access_key_and_explain_a_refusal(site):
+    environment = {name: value for name, value in os.environ.items() if not name.startswith("AWS_")}
+
+    def run(*arguments):
+        command = site.command_line("backup", *arguments)
+        return subprocess.run(command, capture_output=True, text=True, env=environment, timeout=120)
+
+    with MockBucket(page_size=1000) as server:
+        site.ask(1, "setting", "set", "backup.interval", "never")
+        site.ask(1, "setting", "set", "backup.target", f"s3://bucket/own?endpoint=http://127.0.0.1:{server.port}")
+        try:
+            done = run("list")
+            assert done.returncode == 78 and "backup.s3_credentials" in done.stderr, done
+            site.ask(1, "setting", "set", "backup.s3_credentials", "id:secret")
+            for command in "create", "list", "verify", f"restore --account {site.user(2)} --dry-run":
+                done = run(*command.split())
+                assert done.returncode == 0, done
+            server.fault = lambda method, key: 403
+            error = run("list").stderr
+            assert "the server answered Refused" in error and "<" not in error, error
+        finally:
+            for name in "target", "s3_credentials", "interval":
+                site.ask(1, "setting", "clear", f"backup.{name}", check=False)
+
+
 def test_a_message_that_is_being_moved_is_in_each_backup_once(site):
     target, stop, moves = site.dir / "moving", threading.Event(), []
     fill(site, 2, "A", 300)
