@@ -312,6 +312,23 @@ def test_a_message_that_the_node_cannot_read_makes_the_backup_incomplete(site):
     assert mailboxes(target, backup(site, "create", "--to", target), site.user(2))["Lost"] == entries
 
 
+def test_a_restore_repairs_a_message_whose_content_is_lost(site):
+    target = site.dir / "repair"
+    fill(site, 2, "Repaired", 2, 2_000_000)
+    entries = mailboxes(target, backup(site, "create", "--to", target), site.user(2))["Repaired"]
+    file = wait_for("the file", lambda: site.blob_files(1).get(f"{entries[0]['blob']}.eml.zst"), 60)
+    file.unlink()
+    restore = ("restore", "--from", target, "--account", site.user(2), "--mailbox", "Repaired")
+
+    assert backup(site, *restore, "--dry-run")["repaired"] == 1 and not file.exists()
+    report = backup(site, *restore, "--yes")
+    assert (report["messages"], report["repaired"], report["present"]) == (0, 1, 1), report
+    with site.imap(1, 2) as client:
+        assert ok(client.select("Repaired")) == [b"2"]
+        ok(client.uid("FETCH", str(entries[0]["uid"]), "(BODY.PEEK[])"))
+    assert backup(site, *restore, "--yes")["repaired"] == 0
+
+
 def test_measured(site, count=PARAMS.messages):
     """An unchanged cluster takes under 10 s, and no command more than 256 MiB."""
     target = site.dir / "measured"
