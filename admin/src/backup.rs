@@ -8,6 +8,7 @@ pub(crate) mod history;
 pub(crate) mod import;
 pub(crate) mod legal_hold;
 mod outages;
+pub(crate) mod repair;
 pub(crate) mod restore;
 pub(crate) mod system_state;
 pub(crate) mod transfer;

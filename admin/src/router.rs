@@ -115,6 +115,7 @@ fn backup_routes() -> Router<Context> {
         .serve(endpoints::ACCOUNT_CONTENTS, backup::transfer::contents)
         .serve(endpoints::LIST_MESSAGES, backup::transfer::list)
         .serve(endpoints::LIST_CHANGES, backup::transfer::changes)
+        .serve(endpoints::CHECK_CONTENTS, backup::repair::check)
         .serve(endpoints::BEGIN_LOAD, backup::transfer::begin)
         .serve(endpoints::FINISH_LOAD, backup::transfer::finish)
         .serve(endpoints::SUBSCRIBE, backup::transfer::subscribe)

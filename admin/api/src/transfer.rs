@@ -309,6 +309,15 @@ pub struct ReadMessages {
     pub blobs: Vec<(String, u64)>,
 }
 
+/// Which of the messages that were asked for have lost their bytes.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct LostContents {
+    /// The hashes of those that are missing or corrupt on the nodes and in the cold tier.
+    pub blobs: Vec<String>,
+    /// Why the others were not all examined, for example because the cold tier is down.
+    pub unchecked: Option<String>,
+}
+
 /// The first part of a request that loads messages. The bytes of each message follow as further parts.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct LoadBatch {

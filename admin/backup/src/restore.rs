@@ -15,6 +15,7 @@ mod missing;
 mod numbers;
 mod objects;
 mod plan;
+mod repair;
 
 use std::collections::BTreeSet;
 
@@ -76,6 +77,8 @@ struct Report {
     messages: u64,
     /// Messages that the accounts have already.
     present: u64,
+    /// Messages that the accounts have, and that get their lost bytes back.
+    repaired: u64,
     /// Events, tasks and contacts.
     objects: u64,
     files: u64,
@@ -109,6 +112,7 @@ pub fn run(node: &Location, source: Target, options: RestoreOptions, json: bool)
             accounts: plan.accounts.len(),
             messages: plan.accounts.iter().map(AccountPlan::messages).sum(),
             present: plan.accounts.iter().map(|account| account.present).sum(),
+            repaired: plan.accounts.iter().map(|it| it.losses.messages.len() as u64).sum(),
             queued: plan.state.queue.len(),
             delayed: plan.state.delayed.len(),
             legal_hold: plan
@@ -151,6 +155,11 @@ async fn restore(job: &Job, plan: &Plan, corrupt: &BTreeSet<String>, report: &mu
         job.client.pin(&account.address, &account.id);
     }
     (report.messages, report.objects, report.files) = (0, 0, 0);
+    report.repaired = 0;
+    for account in &plan.accounts {
+        report.repaired += repair::load(job, account, corrupt).await?;
+    }
+
     let mut loads = Vec::new();
     for account in &plan.accounts {
         let ids = &ids;
@@ -206,6 +215,9 @@ fn show_plan(plan: &Plan, report: &Report) {
         count(report.domains as u64, "domain"),
         count(report.queued as u64, "queued message"),
     ));
+    if report.repaired > 0 {
+        output::note(&format!("Messages with lost content to repair: {}", report.repaired));
+    }
     if report.objects > 0 {
         output::note(&format!("Events, tasks and contacts to restore: {}", report.objects));
     }
@@ -240,6 +252,9 @@ fn show_result(report: &Report, json: bool) -> Result<(), Failure> {
             count(messages, "message"),
             count(accounts, "account")
         );
+        if report.repaired > 0 {
+            text += &format!("; lost content of {}", count(report.repaired, "message"));
+        }
         if report.present > 0 {
             text += &format!("; {} there already, in any mailbox", report.present);
         }

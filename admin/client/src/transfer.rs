@@ -8,8 +8,8 @@ use admin_api::import::{FindMessages, FoundMessage, MailChange, ReadState, State
 use admin_api::system_state::{StoredRecord, SystemCursor};
 use admin_api::transfer::{
     AccountContents, Binary, ChangePage, FilePage, FinishLoad, GroupwarePage, ListChanges, ListMessages, LoadBatch,
-    LoadFiles, LoadGroupware, LoadMailbox, LoadMessage, LoadTarget, Loaded, MailboxNumbers, MessageInfo, MessagePage,
-    ReadMessages, Subscriptions,
+    LoadFiles, LoadGroupware, LoadMailbox, LoadMessage, LoadTarget, Loaded, LostContents, MailboxNumbers, MessageInfo,
+    MessagePage, ReadMessages, Subscriptions,
 };
 pub use admin_api::transfer::{BATCH_BYTES, BATCH_MESSAGES};
 use bytes::Bytes;
@@ -98,6 +98,23 @@ impl Transfer {
                 all.extend(parts.into_iter().map(|part| part.map(|part| body.slice_ref(part))));
             }
             Ok(all)
+        })
+    }
+
+    /// Which of a batch of messages have lost their bytes. [`Exit::NoSuchObject`] if the node is too old.
+    pub fn check<'a>(&'a self, address: &'a str, messages: &[MessageInfo]) -> Pending<'a, LostContents> {
+        let blobs = messages.iter().map(|it| (it.blob.clone(), it.size)).collect();
+        let endpoint = endpoints::CHECK_CONTENTS.at(address);
+        self.client.send_idempotent(endpoint, &ReadMessages { blobs })
+    }
+
+    /// Stores the bytes of a message again.
+    pub fn repair<'a>(&'a self, address: &'a str, bytes: &[u8]) -> Pending<'a, ()> {
+        let mut body = Vec::new();
+        Binary::push(&mut body, Some(bytes));
+        Box::pin(async move {
+            let endpoint = endpoints::REPAIR_CONTENTS.at(address);
+            self.client.send_bytes(endpoint, body).await.map(drop)
         })
     }
 

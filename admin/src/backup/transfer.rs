@@ -41,6 +41,7 @@ pub(crate) fn binary_routes() -> Router<Context> {
     Router::new()
         .route(&endpoints::READ_MESSAGES.path, post(read))
         .route(&endpoints::LOAD_MESSAGES.path, post(load))
+        .route(&endpoints::REPAIR_CONTENTS.path, post(super::repair::store))
 }
 
 pub(crate) async fn contents(State(context): State<Context>, Path(address): Path<String>) -> Answer<AccountContents> {
@@ -407,6 +408,6 @@ const SPECIAL_USES: [(SpecialUse, &str); 7] = [
 /// Messages of one page. Cost: about 400 bytes of JSON each, and nothing is applied to the group while they are read.
 const PAGE_MESSAGES: usize = 4000;
 /// Blobs that one request reads concurrently.
-const READS_TOGETHER: usize = 16;
+pub(super) const READS_TOGETHER: usize = 16;
 /// The largest message, with room for its metadata.
 pub(crate) const LOAD_BODY_BYTES_MAX: usize = BLOB_BYTES_MAX as usize + 1024 * 1024;

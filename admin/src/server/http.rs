@@ -116,7 +116,9 @@ pub fn forward<'a>(
 
 fn body_limit(authority: &Authority, endpoint: &Description) -> usize {
     let is_restore = endpoint.is(&endpoints::RESTORE) || endpoint.is(&endpoints::LOAD_LEGAL_HOLD);
-    let is_load = endpoint.is(&endpoints::LOAD_MESSAGES) || endpoint.is(&endpoints::LOAD_FILES);
+    let is_load = endpoint.is(&endpoints::LOAD_MESSAGES)
+        || endpoint.is(&endpoints::LOAD_FILES)
+        || endpoint.is(&endpoints::REPAIR_CONTENTS);
     let is_groupware = endpoint.is(&endpoints::LOAD_GROUPWARE)
         || endpoint.is(&endpoints::IMPORT_GROUPWARE)
         || endpoint.is(&endpoints::IMPORT_SIEVE);

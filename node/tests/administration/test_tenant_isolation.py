@@ -111,6 +111,7 @@ def reads(it):
     yield "find_messages", READER, it.ann, {"messages": ["00" * 16]}
     yield "import_state", READER, it.ann, {"prefix": ""}
     yield "read_messages", READER, it.ann, {"blobs": [[it.message["blob"], it.message["size"]]]}
+    yield "check_contents", OWNER, it.ann, {"blobs": [[it.message["blob"], it.message["size"]]]}
     yield "administrator", OWNER, it.colleague, None
     yield "job", OWNER, it.job, None
     yield "migration", OWNER, it.domain, None
@@ -220,6 +221,7 @@ def changes(it):
     yield "import_sieve", OWNER, it.ann, {}
     yield "begin_load", OWNER, it.ann, {"name": "Loaded"}
     yield "load_messages", OWNER, it.ann, load(it)
+    yield "repair_contents", OWNER, it.ann, b"\0\0\0\2\r\n"
     yield "finish_load", OWNER, it.ann, {"target": it.inbox}
     yield "subscribe", OWNER, it.ann, {"names": ["Loaded"]}
     yield "change_mail", OWNER, it.ann, {"unsubscribe": {"names": ["Loaded"]}}

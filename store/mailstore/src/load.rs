@@ -121,6 +121,34 @@ impl AccountMail {
         })
     }
 
+    /// Stores the bytes of an existing message again on the voters, after the nodes or the cold tier have lost them.
+    /// Bytes that no message refers to are collected as garbage.
+    pub fn repair_blob<'a>(&'a self, bytes: &'a [u8]) -> BoxFuture<'a, Result<(), StoreError>> {
+        Box::pin(async move {
+            let (store, group) = (self.store(), self.group());
+            self.check_load().await?;
+            store.check_room(bytes.len() as u64).await?;
+
+            let mut ingest = store.ingest_copy();
+            for piece in bytes.chunks(PIECE_BYTES) {
+                ingest.write(piece).await?;
+            }
+            let ingested = store.finish_ingest(ingest).await?;
+
+            let receipts = match store.is_local(group) {
+                true => store.store_blob(group, &ingested).await?,
+                false => store.forward_blob(group, &ingested, GROUP_TIMEOUT).await?,
+            };
+            let voters = receipts.nodes.len() + receipts.skipped.len();
+            if receipts.nodes.len() < Receipts::copies_least(voters) {
+                return Err(StoreError::Unavailable(
+                    "too few nodes have stored the message".to_owned(),
+                ));
+            }
+            Ok(())
+        })
+    }
+
     /// Ends a load that kept UIDs.
     pub async fn finish_load(&self, mailbox: MailboxGuid, numbers: Numbers) -> Result<(), StoreError> {
         self.propose(self.load_op(mailbox, Step::Finish(numbers)))

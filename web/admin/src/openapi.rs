@@ -94,7 +94,9 @@ fn operation(endpoint: &Description, generator: &mut SchemaGenerator) -> Value {
 }
 
 pub(crate) fn has_binary_request(endpoint: &Description) -> bool {
-    endpoint.is(&endpoints::LOAD_MESSAGES) || endpoint.is(&endpoints::LOAD_FILES)
+    endpoint.is(&endpoints::LOAD_MESSAGES)
+        || endpoint.is(&endpoints::LOAD_FILES)
+        || endpoint.is(&endpoints::REPAIR_CONTENTS)
 }
 
 fn content(schema: Schema, is_binary: bool) -> Value {

@@ -117,6 +117,12 @@ endpoints! {
     /// Load messages: a JSON `LoadBatch`, then their bytes, each after its 32-bit length (`backup restore`, `import`).
     LOAD_MESSAGES = Post "/v1/accounts/{address}/mail/load", str, transfer::Binary => Vec<transfer::Loaded>,
         policy: (OWNER, Address), audit: step("mail.load").hosted();
+    /// Read messages on the node, and name those whose bytes are lost (`backup restore`).
+    CHECK_CONTENTS = Post "/v1/accounts/{address}/mail/check", str, transfer::ReadMessages => transfer::LostContents,
+        policy: (OWNER, Address), audit: READ;
+    /// Store the lost bytes of messages again, each after its 32-bit length (`backup restore`).
+    REPAIR_CONTENTS = Post "/v1/accounts/{address}/mail/repair", str, transfer::Binary => (),
+        policy: (OWNER, Address), audit: step("mail.load").hosted();
     /// End the load of a mailbox (`backup restore`, `import`).
     FINISH_LOAD = Post "/v1/accounts/{address}/mail/finish", str, transfer::FinishLoad => (),
         policy: (OWNER, Address), audit: step("mail.load").hosted();

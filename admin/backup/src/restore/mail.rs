@@ -36,6 +36,7 @@ pub(super) async fn verify(check: &mut Check<'_>, plan: &Plan) -> Result<(), Fai
                 check.messages(&place, &read_page(job, mailbox, hash).await?).await?;
             }
         }
+        check.messages(&account.state.address, &account.losses.messages).await?;
     }
     for (held, mail) in &plan.held {
         job.repository.records(mail).await?;

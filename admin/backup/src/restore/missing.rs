@@ -9,6 +9,7 @@ use core_types::MailboxName;
 
 use super::Job;
 use super::plan::{AccountPlan, MailboxPlan};
+use super::repair::Losses;
 use crate::repository::{Account, fingerprint};
 
 /// Which mailboxes are restored, and where to.
@@ -90,7 +91,24 @@ pub(super) async fn plan(
             }
         }
     }
-    let mut missing = find(saved, list(job, &state.address, &live).await?);
+    let entries = list(job, &state.address, &live).await?;
+    let live_blobs: BTreeSet<u128> = entries.iter().map(|entry| entry.blob).collect();
+    let mut missing = find(saved, entries);
+
+    let mut losses = Losses::default();
+    for (index, source) in sources.iter().enumerate() {
+        if live_blobs.is_empty() || !selection.has(&source.info.name) {
+            continue;
+        }
+        let absent = missing.get(&index);
+        for hash in &source.pages {
+            let mut page = job.repository.page(hash).await?;
+            page.retain(|it| live_blobs.contains(&fingerprint(&it.blob)));
+            page.retain(|it| absent.is_none_or(|uids| !uids.contains(&it.uid)));
+            losses.check(job, &state.address, &page).await;
+        }
+    }
+
     let subscribed = mail.as_ref().map(|it| it.subscriptions.as_slice()).unwrap_or_default();
     let (mut mailboxes, mut subscriptions) = (Vec::new(), Vec::new());
     for (index, source) in sources.iter().enumerate() {
@@ -129,8 +147,9 @@ pub(super) async fn plan(
         mailboxes,
         subscriptions,
         present: 0,
+        losses,
     };
-    plan.present = selected.saturating_sub(plan.messages());
+    plan.present = selected.saturating_sub(plan.messages() + plan.losses.messages.len() as u64);
     Ok(plan)
 }
 

@@ -18,6 +18,7 @@ use super::grants::{drop_foreign_senders, drop_revoked, missing_groups};
 use super::identity::{Accounts, Match};
 use super::missing::{self, Selection};
 use super::numbers;
+use super::repair::Losses;
 use super::{Job, RestoreOptions};
 use crate::catalog::held_key;
 use crate::repository::{Account, Mailbox, Snapshot, now};
@@ -68,6 +69,8 @@ pub(super) struct AccountPlan {
     pub(super) files: Vec<String>,
     /// The number of selected messages that it has already.
     pub(super) present: u64,
+    /// The selected messages that it has without their bytes.
+    pub(super) losses: Losses,
     /// The digests of the grants that a new account gets back. `None` for all.
     pub(super) grants: Option<BTreeSet<String>>,
 }
@@ -178,9 +181,21 @@ impl Plan {
             let note = "Changed files get the backup's content. What they have now becomes an earlier version.";
             plan.notes.push(note.to_owned());
         }
+        plan.note_unchecked();
         plan.check_addresses(&cluster)?;
         plan.select_held(job).await?;
         Ok(plan)
+    }
+
+    fn note_unchecked(&mut self) {
+        for account in &self.accounts {
+            if let Some(cause) = &account.losses.unchecked {
+                self.notes.push(format!(
+                    "Not all messages of {} were checked for lost content: {cause}",
+                    account.state.address
+                ));
+            }
+        }
     }
 
     /// An account that exists has its deleted mail still. Removed accounts come back only with the whole system.
@@ -273,6 +288,7 @@ impl Plan {
                 files: mail.iter().flat_map(|mail| mail.files.clone()).collect(),
                 is_new: true,
                 present: 0,
+                losses: Losses::default(),
                 grants: None,
                 state,
                 mail,
