@@ -55,7 +55,8 @@ pub const KEEP: Definition = setting(
     "backup.keep",
     ValueType::Seconds { min: 10 },
     Unset::Number(30 * DAY),
-    "The age at which the schedule prunes a backup. The newest one always stays. An age under a day needs a unit.",
+    "The age at which the schedule prunes a backup. The three newest complete ones always stay. An age under a day \
+     needs a unit.",
 );
 
 /// How often they are verified.

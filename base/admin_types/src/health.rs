@@ -124,7 +124,7 @@ health_codes! {
     /// The last verification found a missing or corrupt file in the backup target. See
     /// [Verifying](../operations/backup-and-restore.md#verifying).
     BackupCorrupt = "BACKUP_CORRUPT", Warning,
-        "Check the target's storage. Then run `everpost backup create --full` and `everpost backup verify`.";
+        "Check the target's storage. The next backup replaces the files; then run `everpost backup verify`.";
 
     /// The last backup failed or is incomplete, or the schedule could not verify or prune its target.
     BackupFailed = "BACKUP_FAILED", Warning,
