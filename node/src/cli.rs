@@ -12,6 +12,7 @@ use std::process::ExitCode;
 
 use admin_client::{Exit, Failure, output};
 use backup::recover;
+use cluster::files::IDENTITY;
 use config::{Config, Finding};
 use ctl::{Cli, Local};
 use tokio::runtime::Builder;
@@ -19,6 +20,8 @@ use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, Layer};
 
+use crate::notify::notify;
+use crate::owner::{self, Owner};
 use crate::{allocator, commands, dialer, quickstart, trust};
 
 /// Runs the command line of this process.
@@ -94,24 +97,16 @@ async fn carry_out(mut cli: Cli) -> Result<(), Failure> {
         dialer::install_for_command(config.as_deref());
     }
     match local {
-        Local::Quickstart { dir, options, json } => quickstart::run(&dir, options, json).await,
-        Local::Run { config } => {
-            let path = config;
-            let mut config = commands::load_config(&path)?;
-            start_log(&config, &path)?;
-            crate::memory_limit::fit_caches(&mut config);
-            let skipped_roots = trust::install_for_node(&config.relay);
-            for finding in check::findings(&config).into_iter().chain(skipped_roots) {
-                tracing::warn!(file = %path.display(), key = finding.key, "configuration: {}", finding.message);
+        Local::Quickstart { dir, options, json } => {
+            if let Some(owner) = Owner::of_existing(&dir, "quickstart.json") {
+                return Err(owner.exec(&[owner::NET_BIND_SERVICE]));
             }
-            if let Some(Finding { key, message, .. }) = check::unusable_certificate(&config) {
-                return Err(Failure::new(
-                    Exit::Configuration,
-                    format!("{}: {key}: {message}", path.display()),
-                ));
-            }
-            commands::run(config, &path).await
+            quickstart::run(&dir, options, json).await
         }
+        Local::Run { config } => run_node(&config).await.inspect_err(|failure| {
+            // `systemctl status` shows it while the unit waits for its next attempt.
+            notify(&format!("STATUS={}", failure.message.replace('\n', " ")));
+        }),
         Local::ClusterRestored { dir, json } => restored::run(&dir, json).await,
         Local::Edge { command, dir, json } => edge::run(command, dir, json).await,
         Local::ConfigCheck { config, json } => check::run(&config, json),
@@ -164,14 +159,41 @@ async fn carry_out(mut cli: Cli) -> Result<(), Failure> {
             config,
         } => {
             let key = crate::keys::of_options(key_file, config.as_deref())?;
-            recover::mail(&from_blobs, &to, key.as_ref()).await
+            let owner = Owner::of_existing(&from_blobs, IDENTITY);
+            let recovered = recover::mail(&from_blobs, &to, key.as_ref()).await;
+            if let Some(owner) = owner {
+                owner.hand_over();
+            }
+            recovered
         }
     }
 }
 
-/// Loads the configuration of a command that has no log.
+/// `everpost run`.
+async fn run_node(path: &Path) -> Result<(), Failure> {
+    let mut config = commands::load_config(path)?;
+    owner::switch_for_node(&config)?;
+    start_log(&config, path)?;
+    crate::memory_limit::fit_caches(&mut config);
+
+    let skipped_roots = trust::install_for_node(&config.relay);
+    for finding in check::findings(&config).into_iter().chain(skipped_roots) {
+        tracing::warn!(file = %path.display(), key = finding.key, "configuration: {}", finding.message);
+    }
+    if let Some(Finding { key, message, .. }) = check::unusable_certificate(&config) {
+        let text = format!("{}: {key}: {message}", path.display());
+        return Err(Failure::new(Exit::Configuration, text));
+    }
+
+    let data_dir = config.data_dir.clone();
+    let ended = commands::run(config, path).await;
+    ended.map_err(|failure| owner::explain(failure, &data_dir))
+}
+
+/// Loads the configuration of a command that creates a node and has no log, as the owner of its data directory.
 fn load_and_warn(path: &Path) -> Result<Config, Failure> {
     let config = commands::load_config(path)?;
+    owner::switch(&config.data_dir, IDENTITY, &[])?;
     for Finding { key, message, .. } in check::findings(&config) {
         output::note(&format!("warning: {}: {key}: {message}", path.display()));
     }

@@ -17,6 +17,7 @@ mod keys;
 mod listen;
 mod memory_limit;
 mod notify;
+mod owner;
 pub mod quickstart;
 mod sendmail;
 mod setup;

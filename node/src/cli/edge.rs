@@ -20,6 +20,7 @@ use platform::{LockError, RealDisk, SystemEntropy};
 use serde::{Deserialize, Serialize};
 use tokio::signal::unix::{SignalKind, signal};
 
+use crate::owner::{self, Owner};
 use crate::system::SystemNetwork;
 use crate::{commands, notify, setup};
 
@@ -65,6 +66,7 @@ async fn set_up(dir: &Path, listen: Option<SocketAddr>, no_start: bool, json: bo
         let text = format!("--listen needs a port of its own for nodes, such as {DEFAULT_PORT}");
         return Err(Failure::new(Exit::Usage, text));
     }
+    let owner = Owner::of_existing(dir, FILE);
     let (opened, old) = (RealDisk::open(dir), read(dir)?);
     let is_running = matches!(opened, Err(LockError::InUse(_)));
     let stored = match old {
@@ -85,6 +87,9 @@ async fn set_up(dir: &Path, listen: Option<SocketAddr>, no_start: bool, json: bo
             stored
         }
     };
+    if let Some(owner) = owner {
+        owner.hand_over();
+    }
     let pid = match is_running || no_start {
         true => None,
         false => start(dir, stored.listen).await?,
@@ -162,6 +167,7 @@ pub(super) async fn serve(dir: &Path) -> Result<(), Failure> {
         let text = format!("{} holds no edge: run `everpost edge setup`", dir.display());
         return Err(Failure::new(Exit::Configuration, text));
     };
+    owner::switch(dir, FILE, &[owner::NET_BIND_SERVICE])?;
     let disk = RealDisk::open(dir).map_err(failed)?;
     tracing_subscriber::fmt()
         .with_writer(io::stderr)

@@ -9,7 +9,7 @@ use cluster::files::{FORMAT, IDENTITY};
 use ctl::cli::{Cli, Command, Install};
 use platform::{FORMAT_VERSION, LockError};
 
-use crate::{commands, setup};
+use crate::{commands, owner, setup};
 
 pub(super) async fn run(command: Install, config: Option<PathBuf>, json: bool) -> Result<(), Failure> {
     match (command, config) {
@@ -64,7 +64,18 @@ pub(super) fn explain_default_dir(failure: &mut Failure, dir: &Path) {
 
 /// Running nodes of earlier versions call this before they restart, and read the line `everpost VERSION ...`.
 fn preflight(path: &Path, json: bool) -> Result<(), Failure> {
-    let data_dir = commands::load_config(path)?.data_dir;
+    let config = commands::load_config(path)?;
+    // Root can use every file, so only the node's user can tell.
+    owner::switch_for_node(&config)?;
+
+    let data_dir = config.data_dir;
+    if let Some(unusable) = owner::unusable_file(&data_dir) {
+        let text = format!("data_dir: {}", unusable.message);
+        if unusable.is_needed {
+            return Err(Failure::new(Exit::Configuration, text));
+        }
+        output::note(&format!("warning: {text}"));
+    }
     if let Err(error) = fs::metadata(data_dir.join(IDENTITY)) {
         let text = format!("data_dir: {} holds no node: {IDENTITY}: {error}", data_dir.display());
         return Err(Failure::new(Exit::Configuration, text));

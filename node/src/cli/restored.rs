@@ -5,11 +5,13 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use admin_client::{Exit, Failure, SOCKET, output};
-use cluster::files::FORMAT;
+use cluster::files::{FORMAT, IDENTITY};
 use cluster::repair::rollback::RESTORED;
 use core_types::feature_level::ROLLBACK_RECOVERY;
 use tokio::net::UnixStream;
 use tokio::time::{sleep, timeout};
+
+use crate::owner::Owner;
 
 /// How long the command waits for a running site.
 const TIMEOUT: Duration = Duration::from_secs(120);
@@ -17,6 +19,9 @@ const TIMEOUT: Duration = Duration::from_secs(120);
 pub(super) async fn run(dir: &Path, json: bool) -> Result<(), Failure> {
     let mut running = Vec::new();
     for dir in data_dirs(dir) {
+        if let Some(owner) = Owner::of_existing(&dir, IDENTITY) {
+            return Err(owner.exec(&[]));
+        }
         mark(&dir)?;
         if UnixStream::connect(dir.join(SOCKET)).await.is_ok() {
             running.push(dir.join(RESTORED));

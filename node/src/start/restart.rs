@@ -20,14 +20,7 @@ pub(crate) struct Program {
 impl Program {
     /// Call it early: once an update has replaced the file, the system no longer tells its path.
     pub(crate) fn find(config: &Path) -> Arc<Self> {
-        let called = PathBuf::from(std::env::args_os().next().unwrap_or_default());
-        // A path is kept as it was given, since an update may change a symbolic link in it.
-        let is_path = called.components().count() > 1 && called.is_file();
-        let path = match std::env::current_exe() {
-            Ok(running) if !is_path => running,
-            _ => called,
-        };
-        let config = config.to_owned();
+        let (path, config) = (called_path(), config.to_owned());
         Arc::new(Self { path, config })
     }
 
@@ -36,6 +29,17 @@ impl Program {
         let arguments = std::env::args_os().skip(1);
         let error = std::process::Command::new(&self.path).args(arguments).exec();
         Failure::new(Exit::Failed, format!("cannot restart {}: {error}", self.path.display()))
+    }
+}
+
+/// The path of this program.
+pub(crate) fn called_path() -> PathBuf {
+    let called = PathBuf::from(std::env::args_os().next().unwrap_or_default());
+    // A path is kept as it was given, since an update may change a symbolic link in it.
+    let is_path = called.components().count() > 1 && called.is_file();
+    match std::env::current_exe() {
+        Ok(running) if !is_path => running,
+        _ => called,
     }
 }
 
