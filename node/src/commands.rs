@@ -427,7 +427,19 @@ fn start_failure(error: &StartError) -> Failure {
         StartError::IndexStuck(reason) => return re_exec(reason),
         _ => Exit::Configuration,
     };
-    Failure::new(exit, error.to_string())
+
+    let mut text = error.to_string();
+    if let StartError::Bind {
+        service,
+        address,
+        error,
+    } = error
+        && error.kind() == std::io::ErrorKind::AddrInUse
+        && let Some(holder) = crate::listen::holder::describe(service, *address)
+    {
+        text = format!("{text}; {holder}");
+    }
+    Failure::new(exit, text)
 }
 
 /// Ends a node that is no member any more. One that was replaced automatically starts again instead, and rejoins: its

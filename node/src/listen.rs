@@ -1,5 +1,6 @@
 //! Binding the sockets for clients and handing their connections to the servers.
 
+pub(crate) mod holder;
 mod traffic;
 
 use std::io;

@@ -235,9 +235,11 @@ fn start_transport(
         .listen
         .cluster
         .ok_or_else(|| StartError::Configuration("listen.cluster has no address".to_owned()))?;
-    let socket = network
-        .cluster_socket(address)
-        .map_err(|error| StartError::Cluster(format!("{address}: {error}")))?;
+    let socket = network.cluster_socket(address).map_err(|error| StartError::Bind {
+        service: "cluster port",
+        address,
+        error,
+    })?;
     let transport = transport::Config {
         identity: identity.clone(),
         socket: socket.with_tcp(uplinks::tcp_fallback(config, address, None)),
