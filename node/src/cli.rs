@@ -81,6 +81,9 @@ async fn carry_out(mut cli: Cli) -> Result<(), Failure> {
         // The variables are the whole configuration.
         cli.config.get_or_insert_with(|| "/dev/null".into());
     }
+    if cli.config.is_none() {
+        cli.config = install::config_to_check(&cli);
+    }
     if let Some(path) = cli.config_for_dir() {
         cli.dir = commands::load_config(path)?.data_dir;
     } else if let Some(dir) = install::installed_data_dir(&cli) {

@@ -129,8 +129,8 @@ pub struct Cli {
     /// Whether `dir` comes from neither the command line nor the environment.
     #[arg(skip)]
     pub is_dir_default: bool,
-    /// The node's configuration file. `run`, `config check`, `cluster init` and `node join` need it; other commands
-    /// take the data directory from it, unless `--dir` is given.
+    /// The node's configuration file. `run`, `cluster init` and `node join` need it. `config check` and `preflight`
+    /// default to /etc/everpost/everpost.toml. Other commands take the data directory from it, unless `--dir` is given.
     #[arg(long, global = true)]
     pub config: Option<PathBuf>,
     /// How to contact a node over HTTPS.

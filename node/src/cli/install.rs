@@ -6,7 +6,7 @@ use std::{fs, io};
 use admin_client::{Exit, Failure, output};
 use clap_complete::Shell;
 use cluster::files::{FORMAT, IDENTITY};
-use ctl::cli::{Cli, Command, Install};
+use ctl::cli::{Cli, Command, Config, Install};
 use platform::{FORMAT_VERSION, LockError};
 
 use crate::{commands, owner, setup};
@@ -40,6 +40,28 @@ pub(super) fn installed_data_dir(cli: &Cli) -> Option<PathBuf> {
         return None;
     }
     Some(commands::load_config(Path::new(setup::CONFIG)).ok()?.data_dir)
+}
+
+/// The file for `config check` and `preflight` without `--config`: that of the node which other commands would contact.
+pub(super) fn config_to_check(cli: &Cli) -> Option<PathBuf> {
+    if !matches!(
+        cli.command,
+        Command::Config(Config::Check) | Command::Install(Install::Preflight)
+    ) {
+        return None;
+    }
+
+    let installed = Path::new(setup::CONFIG);
+    if !cli.is_dir_default || cli.dir.exists() {
+        let is_installed = commands::load_config(installed).is_ok_and(|config| config.data_dir == cli.dir);
+        return is_installed.then(|| installed.to_owned());
+    }
+    if installed.try_exists().unwrap_or(true) {
+        return Some(installed.to_owned());
+    }
+
+    // As for `run`, the variables may be the whole configuration.
+    std::env::var_os("EVERPOST_DATA_DIR").map(|_| "/dev/null".into())
 }
 
 /// Adds why a command looked for its node in the default directory, and not for the installed node.

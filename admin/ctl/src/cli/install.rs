@@ -20,7 +20,7 @@ pub enum Install {
     /// It checks host name, ports, DNS and clock first, and prints the command that joins the next node. It writes the
     /// file given with `--config` (default: /etc/everpost/everpost.toml) unless that exists, and can be repeated.
     Setup(Box<Setup>),
-    /// Check that this binary can start the node given with `--config`: its configuration and the format of its data.
+    /// Check that this binary can start the node: its configuration, and the format and permissions of its data.
     Preflight,
     /// Write the manual pages, shell completions and a systemd unit.
     Generate {
