@@ -1,6 +1,7 @@
 //! The certificate for clients: the administrator's files, or one that the node makes for itself.
 
 use std::io::Read;
+use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -84,7 +85,7 @@ impl Contents {
     }
 }
 
-/// The certificates that the configuration names, or self-signed ones, made once and kept in the data directory.
+/// The certificates that the configuration names, or self-signed ones, which are kept in the data directory.
 pub(crate) fn server_tls(backend: &Backend) -> Result<Arc<ServerTls>, CertificateError> {
     let (config, disk) = (&backend.cluster.config, Arc::clone(&backend.cluster.disk));
     let tls = match &config.tls {
@@ -111,7 +112,52 @@ fn generated(config: &Config, disk: &dyn Disk) -> Result<ServerTls, CertificateE
             (chain, key)
         }
     };
-    ServerTls::from_pem(&chain, &key).map_err(|_| CertificateError::SelfSigned(config.data_dir.clone()))
+    let stored = ServerCertificate::from_pem(&chain, &key);
+    let stored = stored.map_err(|_| CertificateError::SelfSigned(config.data_dir.clone()))?;
+    let renamed = renamed(&stored, &key, &config.hostname, disk, CERTIFICATE);
+    Ok(ServerTls::new(renamed.unwrap_or(stored)))
+}
+
+/// Replaces a self-signed certificate in `file` that lacks the host name. The key stays, and so do its TLSA records.
+///
+/// `None` if the stored one stays, also after a failure: a former name must not keep the node from starting.
+fn renamed(
+    stored: &ServerCertificate,
+    key: &[u8],
+    hostname: &str,
+    disk: &dyn Disk,
+    file: &str,
+) -> Option<ServerCertificate> {
+    let info = stored.info();
+    let is_generated = info.is_self_signed && info.covers("localhost");
+    // `covers` knows only DNS names.
+    let is_address = hostname.parse::<IpAddr>().is_ok();
+    if !is_generated || is_address || info.covers(&hostname.to_ascii_lowercase()) {
+        return None;
+    }
+
+    let replace = || -> Result<ServerCertificate, CertificateError> {
+        let pair = KeyPair::from_pem(&String::from_utf8_lossy(key))?;
+        let (chain, _) = self_signed(hostname, &pair)?;
+        let made = ServerCertificate::from_pem(&chain, key);
+        let made = made.map_err(|error| CertificateError::File(file.into(), error.to_string()))?;
+        files::write(disk, file, &chain)?;
+        Ok(made)
+    };
+    match replace() {
+        Ok(made) => {
+            tracing::info!(
+                file,
+                hostname,
+                "replaced the self-signed certificate for the new host name"
+            );
+            Some(made)
+        }
+        Err(error) => {
+            tracing::warn!(file, %error, "the self-signed certificate keeps the former host name");
+            None
+        }
+    }
 }
 
 /// A client is waiting, so corrupt files are replaced, and a full disk is no obstacle.
@@ -122,7 +168,7 @@ async fn generated_rsa(
 ) -> Result<ServerCertificate, CertificateError> {
     if let (Some(chain), Some(key)) = (files::read(disk, RSA_CERTIFICATE)?, files::read(disk, RSA_KEY)?) {
         match ServerCertificate::from_pem(&chain, &key) {
-            Ok(stored) => return Ok(stored),
+            Ok(stored) => return Ok(renamed(&stored, &key, hostname, disk, RSA_CERTIFICATE).unwrap_or(stored)),
             Err(_) => tracing::warn!("replacing the corrupt self-signed RSA certificate"),
         }
     }
