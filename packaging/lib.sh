@@ -2,7 +2,7 @@
 # What `release` and `build-deb` share. They set `target`, `profile` and `binary` from their options.
 
 source=$(realpath "$(dirname "${BASH_SOURCE[0]}")/..")
-target=$(uname -m)-unknown-linux-gnu binary=''
+target=$(uname -m)-unknown-linux-gnu binary='' notices_file=''
 missing=()
 
 fail() {
@@ -27,7 +27,6 @@ select_target() {
         *) fail "cannot build for $target; use x86_64-unknown-linux-gnu or aarch64-unknown-linux-gnu" ;;
     esac
     cpu=${target%%-*} emulator=()
-    want cargo "Rust"
     want python3 "apt install python3"
     [ "$cpu" != "$(uname -m)" ] || return 0
     # The libraries of the cross compiler come before those that the machine may have for that architecture.
@@ -72,5 +71,18 @@ install_files() {
         cp -r --parents --no-preserve=mode compose/*/compose.yaml compose/node/example.env helm "$1/share/everpost/")
     install -d "$1/share/doc/everpost"
     cp -r --no-preserve=mode "$source"/{README.md,SECURITY.md,docs} "$1/share/doc/everpost/"
-    python3 "$source/packaging/third_party.py" notices "$target" >"$1/share/doc/everpost/copyright"
+    print_notices >"$1/share/doc/everpost/copyright"
+}
+
+# Only cargo finds the licence texts of the crates.
+print_notices() {
+    if [ -n "$notices_file" ]; then
+        cat "$notices_file"
+    elif command -v cargo >/dev/null; then
+        python3 "$source/packaging/third_party.py" notices "$target"
+    else
+        echo "${0##*/}: warning: without cargo, the package lacks the licence texts of its crates;" \
+            "to pass it on to others, add --notices with the release's notices file" >&2
+        python3 "$source/packaging/third_party.py" names "$target"
+    fi
 }

@@ -1,6 +1,7 @@
 """The third-party code in the binary: the crates that it is built from, and the entries of bundled.toml.
 
 `notices TARGET` prints Everpost's licences, and each component with its licence texts.
+`names TARGET` needs no cargo. It prints the same, but with only the names of all crates in Cargo.lock.
 `sbom TARGET` reads syft's CycloneDX document of Cargo.lock, and prints it with only these components.
 """
 
@@ -87,6 +88,13 @@ def crates(target: str) -> list[Component]:
     return sorted((crate(it, packages) for it in packages), key=lambda it: it.title)
 
 
+def locked() -> list[Component]:
+    """Also has the crates of the tests and of other systems."""
+    packages = [it for it in tomllib.loads(read(ROOT / "Cargo.lock"))["package"] if "source" in it]
+    address = "see https://crates.io/crates/{name}/{version}"
+    return [Component(it["name"], address.format_map(it), it["version"]) for it in packages]
+
+
 def bundled() -> list[Component]:
     components = []
     for entry in tomllib.loads(read(ROOT / "packaging/bundled.toml"))["component"]:
@@ -131,11 +139,11 @@ def sbom(document: dict[str, Any], components: list[Component]) -> dict[str, Any
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("output", choices=["notices", "sbom"])
+    parser.add_argument("output", choices=["notices", "names", "sbom"])
     parser.add_argument("target", help="a Rust target triple")
     args = parser.parse_args()
-    components = bundled() + crates(args.target)
-    text = notices(components) if args.output == "notices" else json.dumps(sbom(json.load(sys.stdin), components))
+    components = bundled() + (locked() if args.output == "names" else crates(args.target))
+    text = json.dumps(sbom(json.load(sys.stdin), components)) if args.output == "sbom" else notices(components)
     sys.stdout.buffer.write(text.encode())
 
 
