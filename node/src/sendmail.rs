@@ -8,7 +8,7 @@ pub(crate) mod socket;
 use std::ffi::OsString;
 use std::io::{self, BufRead, BufReader, Write};
 use std::os::unix::net::UnixStream;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -58,7 +58,15 @@ impl From<io::Error> for Failure {
 #[must_use]
 pub fn run_if_sendmail() -> Option<ExitCode> {
     let mut arguments = std::env::args_os();
-    let is_link = Path::new(&arguments.next()?).file_name()? == "sendmail";
+    let called = PathBuf::from(arguments.next()?);
+    let name = called.file_name()?;
+    if name == "newaliases" {
+        // Debian Policy 11.6: packages call it after they have edited /etc/aliases.
+        output::note("newaliases: Everpost does not read /etc/aliases; see `everpost alias --help`");
+        return Some(ExitCode::SUCCESS);
+    }
+
+    let is_link = name == "sendmail";
     if !is_link && arguments.next()? != "sendmail" {
         return None;
     }
