@@ -124,11 +124,13 @@ def test_the_console_and_the_webmail_answer_on_loopback_only(trial):
     assert link.netloc == "localhost:11443"
     path = link.geturl().removeprefix("https://localhost:11443")
     WebClient(link.port).use_link(path, "correct horse battery").expect(200, "example.test")
+    reset = re.search(r"`(docker compose exec mx1 .* reset .*)`", (ROOT / f"docs/start/{PAGE}.md").read_text())[1]
     webmail = WebClient(12444)
     webmail.log_in(ADMIN, trial.password, "/account").expect(200, ADMIN)
     assert "<script" in webmail.get("/").expect().html
     ports = trial.run("docker compose ps --quiet | xargs -n 1 docker port").splitlines()
     assert ports and all("-> 127.0.0.1:" in it for it in ports), ports
+    assert "https://" in trial.run(reset.replace("exec", "exec -T"))
 
 
 @pytest.mark.story
@@ -177,9 +179,9 @@ def test_a_real_node_sees_the_address_of_the_sender(engines, cleanup):
     node.follow("cp example.env")
     cleanup.callback(node.remove)
     node.run("sed -i /PEERS/d .env && ip address add 192.168.1.11 dev lo && ip address add 192.0.2.25 dev lo")
-    node.follow("compose run")
+    node.follow("compose run --rm everpost")
     printed = wait_for("the password", lambda: re.search(r"Password: +(\S+)", node.run("docker compose logs")), 60, 1)
-    assert "mx1" in node.follow("--user everpost")
+    assert "mx1" in node.follow("everpost everpost status")
     content = message("from-outside")
     send(25, "admin@example.org", content, source="192.0.2.25")
     (stored,) = wait_for_network("the message", lambda: read_all(993, "admin@example.org", printed[1]))
@@ -188,6 +190,12 @@ def test_a_real_node_sees_the_address_of_the_sender(engines, cleanup):
     assert "Uid:\t10001\t10001" in process and "CapPrm:\t0000000000000400" in process
     private = {it for it in node.run("ss -Hltn").split() if it.endswith((":7434", ":9080"))}
     assert private == {"127.0.0.1:7434", "127.0.0.1:9080"}
+
+    node.run(commands(PAGE, "compose.override.yaml").replace("/srv/backup", str(engines.dir / "backup")))
+    node.follow("key generate")
+    node.follow("job start backup")
+    snapshots = engines.dir / "backup/mail/snapshots"
+    wait_for("the backup", lambda: list(snapshots.glob("*")), 120, 1)
 
 
 def test_the_image_runs_under_podman(engines, cleanup):
