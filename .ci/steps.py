@@ -201,6 +201,7 @@ DEFAULT = {
         e2e("setup_three", 15),
         e2e("first_login", 15, needs=["namespace"]),
         e2e("unattended", 15),
+        e2e("shared_host", 15),
         e2e("webhooks", 10, needs=["ntfy"]),
         e2e("alerts", 20, "--numprocesses=8"),
         e2e("goals", 20, "--numprocesses=8", needs=["internet"]),

@@ -125,7 +125,11 @@ fn ports(config: &Config) -> Vec<Check> {
             _ => "choose an address of this machine with --listen".to_owned(),
         };
         reported.push(service);
-        let text = format!("cannot listen on {address} ({service}): {error}; {advice}");
+        let mut text = format!("cannot listen on {address} ({service}): {error}; {advice}");
+        let socket = if service == "cluster" { "cluster port" } else { service };
+        if let Some(holder) = crate::listen::holder::describe(socket, address) {
+            text = format!("{text}; {holder}");
+        }
         checks.push(Check::new("ports", Health::Error, text));
     }
     if checks.is_empty() {

@@ -31,7 +31,10 @@ impl ConfigFile {
     pub(super) fn plan(path: Option<PathBuf>, options: &SetupFile, domain: Option<&Domain>) -> Result<Self, Failure> {
         let path = absolute(path.as_deref(), CONFIG)?;
         if !path.exists() {
-            let text = render(options, domain)?;
+            let mut text = render(options, domain)?;
+            if has_packaged_sendmail(&path) {
+                text = text.replacen("[listen]\n", &format!("[listen]\n{SENDMAIL}"), 1);
+            }
             let config = Config::parse(&text, &path, commands::environment());
             let config = config.map_err(|error| Failure::new(Exit::Configuration, error.to_string()))?;
             return Ok(Self {
@@ -169,7 +172,18 @@ fn agrees(text: &str, options: &SetupFile, domain: Option<&Domain>) -> Result<bo
     let lines = text.split_inclusive('\n');
     let text: String = lines.filter(|line| !line.starts_with(KEY_LINE)).collect();
     let text = without_console(text.split("\n[[uplink]]").next().unwrap_or_default());
+    let text = text.replacen(SENDMAIL, "", 1);
     Ok(text == wanted || (options.index_engine.is_none() && text == wanted.replace(REDB, "")))
+}
+
+/// Whether the machine's `sendmail` is this program, and systemd creates the folder of its socket for this node.
+fn has_packaged_sendmail(config: &Path) -> bool {
+    let (Ok(sendmail), Ok(program)) = (fs::canonicalize("/usr/sbin/sendmail"), std::env::current_exe()) else {
+        return false;
+    };
+    let has_unit =
+        Path::new("/run/systemd/system").is_dir() && Path::new("/usr/lib/systemd/system/everpost.service").exists();
+    sendmail == program && has_unit && config == Path::new(CONFIG)
 }
 
 fn without_console(text: &str) -> String {
@@ -269,6 +283,7 @@ fn first_address() -> Option<IpAddr> {
 
 const KEY_LINE: &str = "encryption_key_file = ";
 const REDB: &str = "index_engine = \"redb\"\n";
+const SENDMAIL: &str = "sendmail = \"/run/everpost/sendmail\"\n";
 const CLUSTER_PORT: u16 = 7433;
 const SERVICES: [(&str, u16); 9] = [
     ("smtp", 25),
