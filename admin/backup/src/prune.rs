@@ -21,14 +21,6 @@ pub(crate) struct Retention {
 }
 
 impl Retention {
-    /// That of the schedule. After a pause longer than `within`, the age alone would leave only the newest backup.
-    pub(crate) const fn scheduled(within: Duration) -> Self {
-        Self {
-            within,
-            last: SCHEDULED_BACKUPS_MIN,
-        }
-    }
-
     /// The ids of the snapshots to remove, given oldest first. The newest stays. An incomplete one never counts
     /// against a complete one.
     pub(crate) fn expired(self, snapshots: &[Snapshot], now: u64) -> Vec<String> {
@@ -165,8 +157,6 @@ async fn erase_deleted(
     Ok(total)
 }
 
-/// The complete backups that the schedule keeps, however old they are.
-const SCHEDULED_BACKUPS_MIN: usize = 3;
 const CONCURRENT_DELETES: usize = 16;
 /// A target with at most so many messages is pruned after each backup.
 const SMALL_TARGET_MESSAGES: u64 = 50_000;
@@ -203,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn the_schedule_keeps_three_complete_backups_after_a_long_pause() {
+    fn the_last_complete_backups_stay_after_a_long_pause() {
         let snapshot = |time: u64| Snapshot {
             id: time.to_string(),
             time,
@@ -211,7 +201,10 @@ mod tests {
             ..Snapshot::default()
         };
         let all = [1, 2, 3, 4, 9000].map(snapshot);
-        let retention = Retention::scheduled(Duration::from_secs(1));
+        let retention = Retention {
+            within: Duration::from_secs(1),
+            last: 3,
+        };
         assert_eq!(retention.expired(&all, 9000), ["1"]);
     }
 

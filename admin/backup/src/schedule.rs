@@ -70,6 +70,16 @@ impl Settings {
             && !snapshot.excluded().is_subset(&scheduled.excluded())
     }
 
+    /// `None` if backups are kept for ever.
+    fn retention(&self) -> Option<Retention> {
+        let within = self.duration(&api::KEEP)?;
+        let last = self
+            .text(&api::KEEP_LAST)
+            .and_then(|text| text.parse().ok())
+            .unwrap_or(1);
+        Some(Retention { within, last })
+    }
+
     fn duration(&self, setting: &Definition) -> Option<Duration> {
         setting.duration(self.text(setting))
     }
@@ -253,10 +263,10 @@ impl Schedule {
             report(&self.client, target, BackupEvent::Verified(problem)).await?;
         }
         let mut warning = None;
-        if let Some(within) = settings.duration(&api::KEEP).filter(|_| is_sound) {
+        if let Some(retention) = settings.retention().filter(|_| is_sound) {
             let (mut own, _) = repository.snapshots().await?;
             own.retain(|other| other.cluster == snapshot.cluster && other.scope.is_none());
-            let expired = Retention::scheduled(within).expired(&own, confirmed);
+            let expired = retention.expired(&own, confirmed);
             if !expired.is_empty() && !prune::can_wait(&own, &expired) {
                 warning = prune::prune(&repository, &expired, false).await?.warning;
             }

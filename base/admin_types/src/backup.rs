@@ -55,8 +55,15 @@ pub const KEEP: Definition = setting(
     "backup.keep",
     ValueType::Seconds { min: 10 },
     Unset::Number(30 * DAY),
-    "The age at which the schedule prunes a backup. The three newest complete ones always stay. An age under a day \
-     needs a unit.",
+    "The age at which the schedule prunes a backup. The newest one always stays. An age under a day needs a unit.",
+);
+
+/// How many are kept at any age.
+pub const KEEP_LAST: Definition = setting(
+    "backup.keep_last",
+    ValueType::Count("backups"),
+    Unset::Initial(3),
+    "How many of the newest complete backups the schedule keeps, however old they are.",
 );
 
 /// How often they are verified.

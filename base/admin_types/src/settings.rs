@@ -39,6 +39,7 @@ pub const ALL: &[Definition] = &[
     crate::backup::EXCLUDE_OLDER_THAN,
     crate::backup::INTERVAL,
     crate::backup::KEEP,
+    crate::backup::KEEP_LAST,
     crate::backup::KEY,
     crate::backup::KEY_FILE,
     BACKUP_METERED,
