@@ -60,8 +60,9 @@ def resolver(site, stack):
     set_glue(*NODES)
     site.everpost("domain", "add", ZONE)
     site.everpost("setting", "set", "hostname", HOST)
+    # A recursive query from the nodes' own network would get the answer for the office.
     for node in NODES:
-        wait_for("the zone", lambda node=node: addresses(dig(node, HOST, "A")) == set(NODES), 60, 0.5)
+        wait_for("the zone", lambda node=node: addresses(dig(node, HOST, "A", "+norecurse")) == set(NODES), 60, 0.5)
     (here / "hints").write_text(f". NS ns.parent.\nns.parent. A {PARENT}\n")
     options = [f"interface: {RESOLVER}", f"access-control: {NET}.0/24 allow", 'root-hints: "hints"']
     options += ['module-config: "iterator"', "cache-max-ttl: 1", "cache-max-negative-ttl: 1"]

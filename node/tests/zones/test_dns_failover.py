@@ -284,7 +284,8 @@ def test_the_last_addresses_stay(story):
     story.site.line("b", works=False)
     try:
         lan, both = story.site.host(3), of("ab", (3,))
-        wait_for("both addresses of the survivor", lambda: addresses(dig(lan, HOST, "A")) == both, BOUND, 0.5)
+        wait_for("both public addresses", lambda: addresses(dig(lan, HOST, "A", "+norecurse")) == both, BOUND, 0.5)
+        assert addresses(dig(lan, HOST, "A")) == {lan}
     finally:
         story.site.line("b", works=True)
 
