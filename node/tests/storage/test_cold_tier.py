@@ -117,6 +117,12 @@ def test_an_unmounted_tier_loses_nothing(site):
 
 
 def test_a_corrupt_object_is_reported(site):
+    # A node that has read the message lately would repair it from its cache.
+    for node in NODES:
+        site.end(node, signal.SIGTERM)
+        site.start(node)
+        site.wait_serving(node)
+
     path = objects(site)[0]
     good = path.read_bytes()
     path.write_bytes(good[:40] + bytes([good[40] ^ 1]) + good[41:])
