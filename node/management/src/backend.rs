@@ -145,7 +145,8 @@ impl admin::Node for Backend {
         checks.extend(crate::waits::checks(cluster, &mut queue).await);
         checks.extend(health::queue::all(&queue, &routes, &cluster.config.hostname));
         let accounts = health::site_accounts(&planned, &groups, &remote_groups);
-        checks.extend(health::queue::stuck(&queue, accounts, now, self.goals.since_accepted()));
+        let since_accepted = self.goals.since_accepted(now);
+        checks.extend(health::queue::stuck(&queue, accounts, now, since_accepted));
         let refusal = self.queue_counters.refused_report();
         let refusal = refusal.map(|reply| format!("a smart host has refused a bounce or an automatic reply: {reply}."));
         checks.extend(refusal.map(|message| admin_api::HealthCode::ReportsRefused.check(message)));

@@ -15,6 +15,7 @@ use std::time::Duration;
 
 use admin_api::status::{Goal, GoalState, Goals};
 use admin_api::{Check, HealthCode, Status};
+use core_types::UnixMillis;
 use core_types::limits::BLOB_COPIES;
 use parking_lot::Mutex;
 use queue::Routes;
@@ -34,6 +35,8 @@ use crate::health::losses::TierLosses;
 pub struct Monitor {
     findings: Mutex<Findings>,
     outbound: Mutex<Outbound>,
+    /// When another server last accepted mail from this site, by the clock that dates the queue's entries.
+    accepted: Mutex<Option<UnixMillis>>,
     /// This node's checks for other nodes, and when they were made.
     latest: Mutex<Option<(Instant, Vec<Check>)>>,
     tier_losses: TierLosses,
@@ -80,8 +83,9 @@ impl Monitor {
     }
 
     /// How long ago another server last accepted mail from this site.
-    pub(crate) fn since_accepted(&self) -> Option<Duration> {
-        self.outbound.lock().accepted().map(|at| at.elapsed())
+    pub(crate) fn since_accepted(&self, now: UnixMillis) -> Option<Duration> {
+        let accepted = (*self.accepted.lock())?;
+        Some(Duration::from_millis(now.0.saturating_sub(accepted.0)))
     }
 
     /// Adds the goals and their checks to a status that has all other checks.
@@ -116,7 +120,8 @@ impl Monitor {
         let has_passed = |goal| is_recent(self.findings.lock().passed(goal));
 
         let arrived = traffic.arrivals.all().values().filter_map(|it| it.last_success()).max();
-        let has_sent = self.since_accepted().is_some_and(|time| time <= SEND_EVIDENCE_AGE_MAX);
+        let since_accepted = self.since_accepted(backend.cluster.clock.now());
+        let has_sent = since_accepted.is_some_and(|time| time <= SEND_EVIDENCE_AGE_MAX);
         let backup = status.backup.as_ref();
         let is_verified = backup.is_some_and(|backup| backup.last.is_some() && backup.verified.is_some());
         let has_copies = status

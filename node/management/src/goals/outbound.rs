@@ -16,7 +16,6 @@ use crate::health::addresses::some_of;
 
 #[derive(Default)]
 pub(super) struct Outbound {
-    accepted: Option<Instant>,
     /// By domain, the failures since mail was last accepted.
     failures: BTreeMap<String, Failure>,
     refusals: BTreeMap<RefusalKey, Refusal>,
@@ -47,10 +46,6 @@ struct Refusal {
 }
 
 impl Outbound {
-    pub(super) const fn accepted(&self) -> Option<Instant> {
-        self.accepted
-    }
-
     /// A new route makes the old one's failures meaningless.
     pub(super) fn follow_routes(&mut self, routes: &Routes) {
         if self.routes.as_ref() != Some(routes) {
@@ -71,7 +66,6 @@ impl Outbound {
     }
 
     fn accept(&mut self, departure: &Departure) {
-        self.accepted = Some(Instant::now());
         self.failures.clear();
 
         let provider = provider(departure);

@@ -9,7 +9,7 @@ use admin_api::{Check, HealthCode, NodeStatus, Status};
 use core_types::{BlobId, GroupId, NodeId, feature_level};
 use futures_util::future::join_all;
 use mailstore::StoreError;
-use queue::{Departure, Routes};
+use queue::{Answer, Departure, Routes};
 use serde::{Deserialize, Serialize};
 use tokio::time::{sleep, timeout};
 use transport::{Class, Handler, Protocol, Refused, Rpc as _, ServiceId};
@@ -168,6 +168,10 @@ fn latest_of_each(mut departures: Vec<Departure>) -> Vec<Departure> {
 }
 
 async fn apply(backend: &Backend, departures: &[Departure]) {
+    if departures.iter().any(|it| it.answer == Answer::Accepted) {
+        *backend.goals.accepted.lock() = Some(backend.cluster.clock.now());
+    }
+
     let routes = Routes::read(backend.cluster.store.directory()).await;
     let mut outbound = backend.goals.outbound.lock();
     if let Ok(routes) = routes {
