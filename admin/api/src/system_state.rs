@@ -138,6 +138,9 @@ pub struct AccountState {
     pub forward_to: Vec<String>,
     /// Whether it keeps a copy of forwarded mail.
     pub keep_copy: bool,
+    /// Its last login, to within a day, in milliseconds since 1970.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub last_login: Option<u64>,
     /// Its records in the directory: access, shares, policies.
     pub records: Vec<StoredRecord>,
 }

@@ -12,7 +12,7 @@ use admin_error::{AdminError, Kind};
 use axum::Json;
 use axum::extract::{DefaultBodyLimit, Path, State};
 use core_types::limits::RECORD_INLINE_BYTES_MAX;
-use core_types::{AccountId, Address, GroupId, MailboxGuid, SiteId, feature_level, hex};
+use core_types::{AccountId, Address, GroupId, MailboxGuid, SiteId, UnixMillis, feature_level, hex};
 use directory::RecordType;
 use identity::administrators::Administrator;
 use identity::factors::Factors;
@@ -148,6 +148,9 @@ async fn add_account(context: &Context, state: &AccountState, inbox: Option<&str
     if let Some(hash) = &state.password_hash {
         let credential = Credential::Password(hash.clone());
         change(context, DirectoryOp::SetCredential { account, credential }).await?;
+    }
+    if let Some(time) = state.last_login {
+        store.directory().known_logins().restore(account, UnixMillis(time));
     }
     if !state.forward_to.is_empty() {
         let forwarding = Some(Forwarding {

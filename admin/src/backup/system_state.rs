@@ -53,7 +53,10 @@ pub(crate) async fn directory(State(context): State<Context>, Body(cursor): Body
         let next = last.map(|row| row.account.to_string());
         rows.retain(|row| row.active);
         for row in &rows {
-            state.accounts.push(account(reader, row)?);
+            let last_login = store.directory().known_logins().last_login(row.account);
+            state
+                .accounts
+                .push(account(reader, row, last_login.map(|time| time.0))?);
         }
         Ok((state, holds, next, rows))
     });
@@ -184,7 +187,7 @@ fn without_accounts(reader: &Reader<'_>) -> Result<SystemState, ReadError> {
     Ok(state)
 }
 
-fn account(reader: &Reader<'_>, row: &DirectoryAccountRow) -> Result<AccountState, ReadError> {
+fn account(reader: &Reader<'_>, row: &DirectoryAccountRow, last_login: Option<u64>) -> Result<AccountState, ReadError> {
     let forwarding = reader.forwarding(row.account)?;
     Ok(AccountState {
         id: row.account.to_string(),
@@ -198,6 +201,7 @@ fn account(reader: &Reader<'_>, row: &DirectoryAccountRow) -> Result<AccountStat
         group: row.group.0,
         keep_copy: forwarding.as_ref().is_some_and(|it| it.keep_copy),
         forward_to: forwarding.map(|it| texts(&it.targets)).unwrap_or_default(),
+        last_login,
         records: records(reader, &Scope::Account(row.account))?,
     })
 }

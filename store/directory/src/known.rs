@@ -109,6 +109,12 @@ impl KnownLogins {
         self.record(account, NO_NETWORK);
     }
 
+    /// Notes a last login from a backup, which does not have its network.
+    pub fn restore(&self, account: AccountId, time: UnixMillis) {
+        let network = NO_NETWORK;
+        self.merge(&[KnownLogin { account, network, time }]);
+    }
+
     pub(crate) fn contains(&self, account: AccountId, network: ClientNetwork) -> bool {
         self.time_of(account, network)
             .is_some_and(|time| is_fresh(time, self.clock.now()))
@@ -235,6 +241,17 @@ mod tests {
         );
         clock.advance(KEEP_MILLIS);
         assert_eq!(known.last_login(ANN), None);
+    }
+
+    #[test]
+    fn a_restored_login_keeps_its_time_and_makes_no_network_known() {
+        let (known, clock) = table(1);
+        let time = clock.now();
+        clock.advance(REFRESH_MILLIS);
+        known.restore(ANN, time);
+
+        assert_eq!(known.last_login(ANN), Some(time));
+        assert!(!known.contains(ANN, network(1)));
     }
 
     #[test]
