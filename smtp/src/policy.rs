@@ -68,6 +68,7 @@ const DIRECTORY: Reply = Reply::new(
     Enhanced(4, 3, 0),
     "The directory cannot answer now, try again later",
 );
+const RESTORING: Reply = Reply::new(451, Enhanced(4, 3, 2), "The server is being restored, try again later");
 const MAILBOX_FULL: Reply = Reply::new(452, Enhanced(4, 2, 2), "Mailbox full");
 const NEVER_FITS: Reply = Reply::new(552, Enhanced(5, 2, 2), "Message is larger than the mailbox may be");
 const NOT_YOURS: Reply = Reply::new(553, Enhanced(5, 7, 1), "That is not an address of yours");
@@ -163,6 +164,9 @@ pub(crate) async fn check_sender(
     if context.role != Role::Submission {
         return Verdict::Accepted;
     }
+    if let Err(reply) = check_restore(context).await {
+        return Verdict::Refused(reply);
+    }
     let Some(login) = login else {
         return match is_trusted(context, peer).await {
             Ok(true) => Verdict::Accepted,
@@ -182,6 +186,32 @@ pub(crate) async fn check_sender(
 
 /// Who gets mail for this recipient, and whether it fits. `accepted` are the recipients that the transaction has.
 pub(crate) async fn check_recipient(
+    context: &Context,
+    author: Author<'_>,
+    recipient: &smtp_proto::Recipient,
+    size: u64,
+    accepted: &[Resolved],
+) -> Result<Resolved, Reply> {
+    check_restore(context).await?;
+
+    let resolved = resolve_recipient(context, author, recipient, size, accepted).await;
+    // The replica of a node that has just joined may learn of the restore only while it confirms the refusal.
+    if resolved.as_ref().is_err_and(Reply::is_permanent) {
+        check_restore(context).await?;
+    }
+    resolved
+}
+
+/// While a restore is unfinished, the directory may still lack an address or a trusted network.
+async fn check_restore(context: &Context) -> Result<(), Reply> {
+    match context.store.directory().recovery().await {
+        Ok(recovery) if recovery.is_unfinished => Err(RESTORING),
+        Ok(_) => Ok(()),
+        Err(error) => Err(lookup_refusal(&error)),
+    }
+}
+
+async fn resolve_recipient(
     context: &Context,
     author: Author<'_>,
     recipient: &smtp_proto::Recipient,

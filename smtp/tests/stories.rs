@@ -25,6 +25,8 @@ mod plan;
 mod rate;
 #[path = "stories/recipients.rs"]
 mod recipients;
+#[path = "stories/restore.rs"]
+mod restore;
 #[path = "stories/scram.rs"]
 mod scram;
 #[path = "stories/split.rs"]

@@ -1,9 +1,44 @@
 //! Storage policies: durability, compression and the cold tier.
 
 use std::collections::BTreeMap;
+use std::fmt;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+
+/// What the `AWS_*` variables of a node say: an access key, and the server of buckets that name none.
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct S3Access {
+    /// The access key ID.
+    pub key_id: String,
+    /// The secret access key.
+    pub secret: String,
+    /// The server's URL.
+    pub endpoint: Option<String>,
+    /// Its region.
+    pub region: Option<String>,
+}
+
+impl fmt::Debug for S3Access {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("S3Access").finish_non_exhaustive()
+    }
+}
+
+/// A bucket with these options, unless it has its own. A folder stays as it is.
+#[must_use]
+pub fn with_s3_server(target: &str, endpoint: Option<&str>, region: Option<&str>) -> String {
+    let mut text = target.to_owned();
+    for (name, value) in [("endpoint=", endpoint), ("region=", region)] {
+        let is_named = target.split(['?', '&']).any(|option| option.starts_with(name));
+        if let Some(value) = value.filter(|_| target.starts_with("s3://") && !is_named) {
+            let separator = if text.contains('?') { '&' } else { '?' };
+            text = format!("{text}{separator}{name}{value}");
+        }
+    }
+    text
+}
 
 /// How a domain's messages are stored. This is also the value of its `storage` record.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -144,4 +179,24 @@ pub struct ForeignFolder {
     pub path: String,
     /// Whether its messages are encrypted.
     pub encrypted: bool,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_bucket_gets_only_the_options_that_it_lacks() {
+        let complete = |target: &str| with_s3_server(target, Some("https://s3.example.net"), Some("eu-1"));
+
+        assert_eq!(
+            complete("s3://a/b"),
+            "s3://a/b?endpoint=https://s3.example.net&region=eu-1"
+        );
+        assert_eq!(
+            complete("s3://a?endpoint=http://own"),
+            "s3://a?endpoint=http://own&region=eu-1"
+        );
+        assert_eq!(complete("/srv/mail"), "/srv/mail");
+    }
 }

@@ -73,6 +73,7 @@ fn check_typed_a_to_l(records: &mut Records) {
     records.typed::<directory::record_types::Profile>();
     records.typed::<directory::record_types::RemovedGroupRecord>();
     records.typed::<directory::record_types::Resource>();
+    records.typed::<directory::record_types::Recovery>();
     records.typed::<directory::record_types::RolledBack>();
     records.typed::<directory::record_types::FirstDomain>();
     records.typed::<directory::record_types::Footer>();

@@ -36,6 +36,7 @@ mod profile;
 mod publishers;
 mod recipients;
 mod records;
+pub mod recovery;
 pub mod referrals;
 mod resource;
 pub mod rollbacks;
@@ -115,6 +116,7 @@ pub mod record_types {
     pub use crate::imported::Imported;
     pub use crate::login_policy::LoginPolicyRecord;
     pub use crate::profile::{Listing, Profile};
+    pub use crate::recovery::Recovery;
     pub use crate::rollbacks::RolledBack;
     pub use crate::scram::Stored;
     pub use crate::sending::ForwardingAuthor;

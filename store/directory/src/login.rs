@@ -254,6 +254,7 @@ impl Directory {
         protocol: LoginProtocol,
     ) -> BoxFuture<'a, Result<Login, LoginError>> {
         Box::pin(async move {
+            self.pass_restore().await?;
             let name = bearer.name.trim();
             let named = self.login_address(name).await?;
             self.pass_ban(named.as_ref(), None, peer).await?;
@@ -283,6 +284,7 @@ impl Directory {
     }
 
     pub(crate) async fn admit(&self, name: &str, secret: Secret<'_>, peer: IpAddr) -> Result<Accepted, LoginError> {
+        self.pass_restore().await?;
         let address = self.login_address(name.trim()).await?;
         self.pass_ban(address.as_ref(), Some(secret), peer).await?;
         let result = match secret {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use admin_types::storage::ForeignFolder;
+use admin_types::storage::{ForeignFolder, S3Access, with_s3_server};
 use async_trait::async_trait;
 use blobstore::{BlobError, ColdTier, Stub, run};
 use bytes::Bytes;
@@ -24,6 +24,8 @@ pub struct Archive {
     pool: Arc<dyn BlockingPool>,
     targets: Mutex<BTreeMap<String, Target>>,
     breakers: Mutex<BTreeMap<String, Arc<Breaker>>>,
+    /// From a recovery file. The environment wins over it.
+    access: Mutex<Option<S3Access>>,
 }
 
 impl Archive {
@@ -36,6 +38,17 @@ impl Archive {
             pool,
             targets: Mutex::default(),
             breakers: Mutex::default(),
+            access: Mutex::default(),
+        }
+    }
+
+    /// Opens buckets with this from now on, unless the environment has an access key.
+    pub(crate) fn set_access(&self, access: Option<S3Access>) {
+        let access = access.filter(|_| std::env::var_os("AWS_ACCESS_KEY_ID").is_none());
+        let old = std::mem::replace(&mut *self.access.lock(), access.clone());
+        if old != access {
+            self.targets.lock().clear();
+            self.breakers.lock().clear();
         }
     }
 
@@ -128,8 +141,14 @@ impl Archive {
         if let Some(target) = targets.get(location) {
             return Ok(target.clone());
         }
+        let access = self.access.lock().clone();
+        let address = match &access {
+            Some(it) => with_s3_server(location, it.endpoint.as_deref(), it.region.as_deref()),
+            None => location.to_owned(),
+        };
+        let access_key = access.as_ref().map(|it| (it.key_id.as_str(), it.secret.as_str()));
         let open = |traffic| {
-            Store::open(location, RETRY_LIMITS, traffic, Arc::clone(&self.entropy)).map_err(|error| {
+            Store::open_as(&address, access_key, RETRY_LIMITS, traffic, Arc::clone(&self.entropy)).map_err(|error| {
                 match error.0.contains("AWS_") {
                     true => failed(format!("{error} (the node's environment counts, not a command's)")),
                     false => failed(error),

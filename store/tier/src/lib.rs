@@ -149,6 +149,12 @@ impl Tier {
             if let Err(error) = self.store.blobs().load_lost_in_tier().await {
                 tracing::warn!(%error, "cannot read the list of lost objects; run `everpost storage apply --verify`");
             }
+            // Clients read cold mail before the first poll.
+            let deadline = Instant::now() + POLL;
+            while !self.load_access().await && Instant::now() < deadline {
+                tokio::time::sleep(START_POLL).await;
+            }
+
             let (mut applied, mut due) = (Policies::new(), Instant::now());
             let mut verified_until = self.store.clock().now();
             loop {
@@ -161,6 +167,7 @@ impl Tier {
                 let Ok(policies) = policy::read_all(self.store.directory()).await else {
                     continue;
                 };
+                self.load_access().await;
                 let has_used_tier = !policies.is_empty() || self.store.blobs().has_used_tier().await.unwrap_or(false);
                 let is_due = policies != applied || (has_used_tier && Instant::now() >= due);
                 let (number, request, old_keys) = {
@@ -270,6 +277,15 @@ impl Tier {
         }
     }
 
+    /// Takes the access key that a recovery has stored. Returns whether the directory could be read.
+    async fn load_access(&self) -> bool {
+        let Ok(recovery) = self.store.directory().recovery().await else {
+            return false;
+        };
+        self.mover.archive.set_access(recovery.tier_access);
+        true
+    }
+
     async fn save_lost(&self) {
         let level = self.store.groups().level().await;
         if level.is_ok_and(|level| level >= feature_level::NODE_HEALTH)
@@ -286,6 +302,7 @@ fn failed(error: impl std::fmt::Display) -> BlobError {
 
 /// Between two looks at the policies, and at the released stubs.
 const POLL: Duration = Duration::from_secs(3);
+const START_POLL: Duration = Duration::from_millis(50);
 /// Reads are batched for this long. A node that stops forgets its last batch.
 const READS_INTERVAL: Duration = Duration::from_secs(10);
 /// A pass is followed by a pause of this many times its length.

@@ -56,6 +56,8 @@ pub(super) const KINDS: &[Kind] = &[
         "Under its id, a node's roles, failure domain, disk size and whether it encrypts"),
     kind("parent-servers", Cluster, Plain, Copied, Never, NoRight, Unchanged, Unrelated, Stays, Unexported,
         "The targets of the nodes' probes"),
+    kind("recovery", Cluster, Secret, Copied, Never, NoRight, Unchanged, Unrelated, Stays, Unexported,
+        "Whether mail waits for a [restore](../operations/restore.md#after-a-disaster), and a cold tier's access key"),
     kind("replaced-node", Cluster, Plain, Copied, Never, NoRight, Unchanged, Unrelated, Stays, Unexported,
         "Under its id, a node that was [replaced automatically](../operations/nodes.md#an-empty-volume)"),
     kind("restore", Cluster, Plain, Copied, Never, NoRight, Unchanged, Unrelated, Stays, Unexported,
