@@ -7,6 +7,7 @@ mod validation;
 
 use admin_api::backup::TARGET;
 use admin_api::jobs::{BackupSearch, Job, JobKind, Jobs, Location, LocationKind, NewJob, StoredBackup};
+use admin_api::recovery_file::RecoveryFile;
 use admin_api::tenants::contains;
 use admin_api::values::{clean_address, trim};
 use admin_error::{AdminError, Kind};
@@ -71,8 +72,34 @@ pub(crate) async fn start(State(context): State<Context>, Body(mut request): Bod
         location,
         caller: context.caller.clone(),
         tenant: context.reach.tenant().map(String::from),
+        recovery: None,
     };
     operations(&context)?.start(node, job).await.map(Json)
+}
+
+pub(crate) async fn start_recovery(State(context): State<Context>, Body(file): Body<RecoveryFile>) -> Answer<Job> {
+    check_size(&file)?;
+    file.check()
+        .map_err(|cause| usage(format!("cannot use the recovery file: {cause}")))?;
+
+    let location = Location {
+        address: file.target.clone(),
+        ..Location::default()
+    };
+    let request = NewJob {
+        kind: JobKind::Restore,
+        location: Some(location.clone()),
+        ..NewJob::default()
+    };
+    let job = ApprovedJob {
+        request,
+        location,
+        caller: context.caller.clone(),
+        tenant: None,
+        recovery: Some(file),
+    };
+    let operations = operations(&context)?;
+    operations.start(operations.node(), job).await.map(Json)
 }
 
 pub(crate) async fn backups(

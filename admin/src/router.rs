@@ -291,6 +291,8 @@ fn job_routes() -> Router<Context> {
         .serve(endpoints::BACKUP_DISKS, backup::destination::disks)
         .serve(endpoints::SET_BACKUP_DESTINATION, backup::destination::set)
         .serve(endpoints::BACKUP_SECRETS, backup::destination::secrets)
+        .serve(endpoints::RECOVERY_FILE, backup::destination::recovery_file)
+        .serve(endpoints::START_RECOVERY, jobs::start_recovery)
         .serve(endpoints::SEARCH_BACKUPS, jobs::backups)
         .serve(endpoints::COLLECTORS, jobs::collector::list)
         .serve(endpoints::SET_COLLECTOR, jobs::collector::set)

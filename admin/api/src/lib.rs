@@ -28,6 +28,7 @@ pub mod migration;
 pub mod objects;
 pub mod policy;
 pub mod rebalance;
+pub mod recovery_file;
 mod relocations;
 pub mod rights;
 pub mod routing;

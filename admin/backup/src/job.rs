@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use admin_api::backup::target_name;
 use admin_api::jobs::{JobKind, Location, LocationKind, NewJob, StoredBackup, parse_kind};
+use admin_api::recovery_file::RecoveryFile;
 use admin_api::settings::TENANT_MAX_BACKUPS;
 use admin_client::{Client, Consent, Exit, Failure, MboxDialect, output, run_job};
 use core_types::BoxFuture;
@@ -14,7 +15,7 @@ use migrate::{ExportOptions, Format, ImportOptions, ImportServer, MailSource};
 use crate::access::Access;
 use crate::commands::{self, CreateOptions, Target};
 use crate::repository::Repository;
-use crate::restore::{self, RestoreOptions};
+use crate::restore::{self, RestoreOptions, recovery};
 use crate::schedule::Settings;
 
 /// The work of one job.
@@ -27,6 +28,8 @@ pub struct Task {
     pub location: Location,
     /// A tenant asked for it: the output names no path or host, and a restore brings back only mail.
     pub is_for_tenant: bool,
+    /// With it, a restore is that of a new cluster from this file.
+    pub recovery: Option<RecoveryFile>,
 }
 
 impl Task {
@@ -119,6 +122,15 @@ impl Task {
     }
 
     async fn restore(&self) -> Result<(), Failure> {
+        if let Some(file) = &self.recovery {
+            let options = recovery::Options::default();
+            let outcome = recovery::run(&self.client, file, &options).await?;
+            return match outcome.is_complete {
+                true => Ok(()),
+                false => Err(Failure::new(Exit::Failed, "some messages were not restored")),
+            };
+        }
+
         let (request, (account, domain)) = (&self.request, self.account_or_domain());
         let options = RestoreOptions {
             id: None,

@@ -8,6 +8,7 @@ pub mod disks;
 pub mod job;
 mod prune;
 pub mod recover;
+pub mod recovery_file;
 pub mod repository;
 pub mod restore;
 pub mod schedule;

@@ -15,7 +15,9 @@ mod missing;
 mod numbers;
 mod objects;
 mod plan;
+pub mod recovery;
 mod repair;
+mod space;
 
 use std::collections::BTreeSet;
 
@@ -27,6 +29,7 @@ use futures_util::{StreamExt, stream};
 use serde::Serialize;
 
 use self::plan::{AccountPlan, Plan};
+use self::space::{Pacer, Size};
 use crate::commands::{self, Target};
 use crate::repository::Repository;
 
@@ -58,12 +61,52 @@ pub struct RestoreOptions {
     pub consent: Consent,
 }
 
+impl RestoreOptions {
+    /// The whole system, without a question.
+    fn whole() -> Self {
+        Self {
+            domain: None,
+            account: None,
+            mailbox: None,
+            into: None,
+            folder: None,
+            overwrite: false,
+            at: None,
+            id: None,
+            skip_corrupt: false,
+            same_person: false,
+            only_mail: false,
+            consent: Consent {
+                dry_run: false,
+                yes: true,
+            },
+        }
+    }
+}
+
 /// The two ends of a restore.
 struct Job {
     repository: Repository,
     client: Client,
     transfer: Transfer,
     files: files::Scope,
+    pacer: Pacer,
+    /// Whether it comes from a recovery file, which has its own rules for the new cluster and the target of backups.
+    is_recovery: bool,
+}
+
+impl Job {
+    fn new(repository: Repository, client: &Client, options: &RestoreOptions) -> Result<Self, Failure> {
+        let client = client.for_job();
+        Ok(Self {
+            repository,
+            transfer: Transfer::new(&client),
+            files: files::Scope::of(options)?,
+            client,
+            pacer: Pacer::default(),
+            is_recovery: false,
+        })
+    }
 }
 
 /// What a restore does, or would do.
@@ -96,61 +139,97 @@ struct Report {
 pub fn run(node: &Location, source: Target, options: RestoreOptions, json: bool) -> Pending<'_, ()> {
     Box::pin(async move {
         let (repository, _) = commands::open(node, source).await?;
-        let client = node.client().await?.for_job();
-        let job = Job {
-            repository,
-            transfer: Transfer::new(&client),
-            files: files::Scope::of(&options)?,
-            client,
-        };
-        let (mut plan, mut problems) = (Plan::new(&job, &options).await?, Vec::new());
-        let objects = objects::verify(&job, &mut plan, options.skip_corrupt, &mut problems).await?;
-        let mut report = Report {
-            backup: plan.snapshot.id.clone(),
-            dry_run: options.consent.dry_run,
-            domains: plan.state.domains.len(),
-            accounts: plan.accounts.len(),
-            messages: plan.accounts.iter().map(AccountPlan::messages).sum(),
-            present: plan.accounts.iter().map(|account| account.present).sum(),
-            repaired: plan.accounts.iter().map(|it| it.losses.messages.len() as u64).sum(),
-            queued: plan.state.queue.len(),
-            delayed: plan.state.delayed.len(),
-            legal_hold: plan
-                .held
-                .iter()
-                .flat_map(|(_, mail)| &mail.mailboxes)
-                .map(|it| it.count)
-                .sum(),
-            notes: plan.notes.clone(),
-            objects,
-            files: files::count(&job, &plan).await?,
-            problems,
-        };
-        show_plan(&plan, &report);
-        output::confirm(report.dry_run || options.consent.yes, "restore", "nothing was restored")?;
-        output::note("Checking the backup's files; nothing is changed until that ends.");
-        let mut check = mail::Check {
-            job: &job,
-            skips_corrupt: options.skip_corrupt,
-            problems: &mut report.problems,
-            corrupt: BTreeSet::new(),
-        };
-        mail::verify(&mut check, &plan).await?;
-        files::verify(&mut check, &plan).await?;
-        let corrupt = check.corrupt;
-        if !report.dry_run {
-            let restored = restore(&job, &plan, &corrupt, &mut report).await;
-            restored.map_err(|failure| {
-                let text = format!("{failure}; the restore is unfinished: run the same command again to go on");
-                Failure::new(failure.exit, text)
-            })?;
+        let job = Job::new(repository, &node.client().await?, &options)?;
+        let (plan, mut report) = make_plan(&job, &options).await?;
+        if plan.is_whole && !plan.accounts.is_empty() {
+            let size = Size::measure(&job.repository, &plan.snapshot).await?;
+            let free_bytes = space::free_bytes(&job.client).await?;
+            output::note(&size.describe(free_bytes));
+            if !size.fits(free_bytes) {
+                output::note("warning: this node's disk may be too small for the backup");
+            }
         }
-        show_result(&report, json)
+
+        output::confirm(report.dry_run || options.consent.yes, "restore", "nothing was restored")?;
+        carry_out(&job, &options, &plan, &mut report).await?;
+
+        if json {
+            output::json(&report)?;
+        } else {
+            print_result(&report);
+        }
+        match report.problems.is_empty() {
+            true => Ok(()),
+            false => Err(Failure::new(Exit::Failed, "")),
+        }
+    })
+}
+
+/// The id of the backup in the cluster's record of a whole restore, unless that restore has ended.
+#[must_use]
+pub fn unfinished_backup(record: &[u8]) -> Option<String> {
+    let progress: directory::Progress = serde_json::from_slice(record).ok()?;
+    (!progress.is_finished).then_some(progress.backup)
+}
+
+/// Makes the plan, and shows it.
+async fn make_plan(job: &Job, options: &RestoreOptions) -> Result<(Plan, Report), Failure> {
+    let (mut plan, mut problems) = (Plan::new(job, options).await?, Vec::new());
+    let objects = objects::verify(job, &mut plan, options.skip_corrupt, &mut problems).await?;
+    let report = Report {
+        backup: plan.snapshot.id.clone(),
+        dry_run: options.consent.dry_run,
+        domains: plan.state.domains.len(),
+        accounts: plan.accounts.len(),
+        messages: plan.accounts.iter().map(AccountPlan::messages).sum(),
+        present: plan.accounts.iter().map(|account| account.present).sum(),
+        repaired: plan.accounts.iter().map(|it| it.losses.messages.len() as u64).sum(),
+        queued: plan.state.queue.len(),
+        delayed: plan.state.delayed.len(),
+        legal_hold: plan
+            .held
+            .iter()
+            .flat_map(|(_, mail)| &mail.mailboxes)
+            .map(|it| it.count)
+            .sum(),
+        notes: plan.notes.clone(),
+        objects,
+        files: files::count(job, &plan).await?,
+        problems,
+    };
+
+    show_plan(&plan, &report);
+    Ok((plan, report))
+}
+
+/// Reads all that the plan needs, and then writes it unless this is a dry run.
+async fn carry_out(job: &Job, options: &RestoreOptions, plan: &Plan, report: &mut Report) -> Result<(), Failure> {
+    output::note("Checking the backup's files; nothing is changed until that ends.");
+    let mut check = mail::Check {
+        job,
+        skips_corrupt: options.skip_corrupt,
+        problems: &mut report.problems,
+        corrupt: BTreeSet::new(),
+    };
+    mail::verify(&mut check, plan).await?;
+    files::verify(&mut check, plan).await?;
+    let corrupt = check.corrupt;
+    if report.dry_run {
+        return Ok(());
+    }
+
+    let restored = restore(job, plan, &corrupt, report).await;
+    restored.map_err(|failure| {
+        let text = format!("{failure}; the restore is unfinished: run the same command again to go on");
+        Failure::new(failure.exit, text)
     })
 }
 
 async fn restore(job: &Job, plan: &Plan, corrupt: &BTreeSet<String>, report: &mut Report) -> Result<(), Failure> {
     let ids = directory::begin(job, plan).await?;
+    if plan.is_whole && !space::cold_cutoffs(&plan.state).is_empty() {
+        job.pacer.start(&job.client).await?;
+    }
     for account in ids.values() {
         job.client.pin(&account.address, &account.id);
     }
@@ -238,40 +317,32 @@ fn show_plan(plan: &Plan, report: &Report) {
     }
 }
 
-fn show_result(report: &Report, json: bool) -> Result<(), Failure> {
-    if json {
-        output::json(report)?;
-    } else {
-        for problem in &report.problems {
-            output::note(&format!("not restored: {}", visible(problem)));
-        }
-        let verb = if report.dry_run { "would restore" } else { "restored" };
-        let (messages, accounts) = (report.messages, report.accounts as u64);
-        let mut text = format!(
-            "{verb} {} into {}",
-            count(messages, "message"),
-            count(accounts, "account")
-        );
-        if report.repaired > 0 {
-            text += &format!("; lost content of {}", count(report.repaired, "message"));
-        }
-        if report.present > 0 {
-            text += &format!("; {} there already, in any mailbox", report.present);
-        }
-        if report.objects > 0 {
-            text += &format!("; events, tasks and contacts: {}", report.objects);
-        }
-        if report.files > 0 {
-            text += &format!("; files: {}", report.files);
-        }
-        output::line(&text);
-        if report.queued > 0 && !report.dry_run {
-            output::line("The queue is on hold: see `everpost queue list`, then `everpost queue release`.");
-        }
+fn print_result(report: &Report) {
+    for problem in &report.problems {
+        output::note(&format!("not restored: {}", visible(problem)));
     }
-    match report.problems.is_empty() {
-        true => Ok(()),
-        false => Err(Failure::new(Exit::Failed, "")),
+    let verb = if report.dry_run { "would restore" } else { "restored" };
+    let (messages, accounts) = (report.messages, report.accounts as u64);
+    let mut text = format!(
+        "{verb} {} into {}",
+        count(messages, "message"),
+        count(accounts, "account")
+    );
+    if report.repaired > 0 {
+        text += &format!("; lost content of {}", count(report.repaired, "message"));
+    }
+    if report.present > 0 {
+        text += &format!("; {} there already, in any mailbox", report.present);
+    }
+    if report.objects > 0 {
+        text += &format!("; events, tasks and contacts: {}", report.objects);
+    }
+    if report.files > 0 {
+        text += &format!("; files: {}", report.files);
+    }
+    output::line(&text);
+    if report.queued > 0 && !report.dry_run {
+        output::line("The queue is on hold: see `everpost queue list`, then `everpost queue release`.");
     }
 }
 

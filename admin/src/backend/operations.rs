@@ -4,6 +4,7 @@ use admin_api::Caller;
 use admin_api::backup::BackupReport;
 use admin_api::backup_destination::{BackupSecrets, Medium};
 use admin_api::jobs::{Job, Jobs, Location, NewJob, StoredBackup};
+use admin_api::recovery_file::RecoveryFile;
 use admin_api::statistics::{History, NodeResources};
 use admin_error::AdminError;
 use async_trait::async_trait;
@@ -55,6 +56,9 @@ pub trait Operations: Send + Sync {
     /// Tests a new target of the schedule on this node, and creates its folder.
     async fn prepare_destination(&self, location: Location, secrets: BackupSecrets) -> Result<(), AdminError>;
 
+    /// The recovery file, with what this node's environment and key file add to the settings.
+    async fn recovery_file(&self) -> Result<RecoveryFile, AdminError>;
+
     /// The results of this node's backups that wait for the directory's quorum, each with its time.
     fn unsaved_reports(&self) -> &Mutex<Vec<(u64, BackupReport)>>;
 
@@ -73,4 +77,7 @@ pub struct ApprovedJob {
     pub caller: Caller,
     /// That person's tenant.
     pub tenant: Option<String>,
+    /// What a restore of a new cluster takes its target and secrets from. Such a job runs on the node that is asked.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub recovery: Option<RecoveryFile>,
 }

@@ -3,6 +3,7 @@
 use admin_api::backup::{KEY, KEY_FILE, NODE, S3_CREDENTIALS, TARGET, is_valid};
 use admin_api::backup_destination::{BackupDestination, BackupSecrets, S3Credentials, target_mistake};
 use admin_api::jobs::Location;
+use admin_api::recovery_file::RecoveryFile;
 use admin_api::settings::Definition;
 use admin_api::values::trim;
 use admin_api::{SettingChange, SettingChanges};
@@ -26,6 +27,10 @@ pub(crate) async fn secrets(State(context): State<Context>) -> Answer<BackupSecr
         key: stored(&context, &KEY).await?,
         credentials: credentials.as_deref().and_then(S3Credentials::parse),
     }))
+}
+
+pub(crate) async fn recovery_file(State(context): State<Context>) -> Answer<RecoveryFile> {
+    operations(&context)?.recovery_file().await.map(Json)
 }
 
 pub(crate) async fn set(State(context): State<Context>, Body(request): Body<BackupDestination>) -> Answer<()> {

@@ -130,6 +130,12 @@ health_codes! {
     BackupFailed = "BACKUP_FAILED", Warning,
         "Fix the cause. A scheduled backup is retried within 30 minutes, or now by `everpost job start backup`.";
 
+    /// A restore of the whole system is running, or was interrupted. After `setup --restore`, this is an error, and all
+    /// mail and logins are deferred. See [Restoring a backup](../operations/restore.md#after-a-disaster).
+    RestoreUnfinished = "RESTORE_UNFINISHED", Warning,
+        "Wait for the restore. If it has stopped, run `everpost setup --restore FILE` or `everpost backup restore` \
+         again as before, or upload the recovery file again at /setup/restore in the console.";
+
     /// The target of the scheduled backups no longer has the last one, for example because its disk is not mounted.
     BackupMissing = "BACKUP_MISSING", Warning,
         "Mount the target's disk. If the backups are gone, run `everpost job start backup`.";

@@ -10,6 +10,7 @@ pub(crate) mod losses;
 mod nodes;
 mod one_server;
 pub(crate) mod queue;
+mod restore;
 mod sick_nodes;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -46,6 +47,7 @@ pub(crate) async fn complete(cluster: &Cluster, status: &mut Status, planned: &[
     nodes::assess(cluster, status).await;
     one_server::assess(cluster, status).await;
     encryption::assess(cluster, status).await;
+    status.checks.extend(restore::check(cluster).await);
     let filling = nodes::filling(&status.nodes, &Vec::from_iter(status.all_groups()), planned);
     status.checks.extend(filling);
     status.checks.extend(losses::all(cluster).await);

@@ -12,6 +12,7 @@ use admin_api::backup::BackupReport;
 use admin_api::backup_destination::{BackupSecrets, Medium};
 use admin_api::jobs::{Job, Jobs, Location, StoredBackup};
 use admin_api::local::Service;
+use admin_api::recovery_file::RecoveryFile;
 use admin_api::statistics::{History, NodeResources, Resources};
 use admin_client::Client;
 use async_trait::async_trait;
@@ -274,6 +275,17 @@ impl admin::Operations for Operations {
             Ok(result) => result.map_err(|failure| AdminError::new(Kind::Usage, failure.message)),
             Err(_) => Err(AdminError::new(Kind::TryAgain, "the target did not answer in time")),
         }
+    }
+
+    async fn recovery_file(&self) -> Result<RecoveryFile, AdminError> {
+        let backend = self.backend()?;
+        let recovery = backend.cluster.store.directory().recovery().await?;
+        let client = self
+            .client()
+            .map_err(|Refused(reason)| AdminError::new(Kind::TryAgain, reason))?;
+
+        let file = backup::recovery_file::collect(client, recovery.tier_access).await;
+        file.map_err(|failure| AdminError::new(Kind::Usage, failure.message))
     }
 
     fn unsaved_reports(&self) -> &Mutex<Vec<(u64, BackupReport)>> {

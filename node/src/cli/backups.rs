@@ -36,6 +36,7 @@ pub(super) async fn run(node: &Location, command: Backup, json: bool) -> Result<
             new_key_file,
             consent,
         } => commands::rotate_key(node, source_of(source), &new_key_file, consent.into(), json).await,
+        Backup::RecoveryFile { file } => backup::recovery_file::write(node, &file, json).await,
         Backup::Restore(args) => {
             let options = RestoreOptions {
                 domain: args.domain,

@@ -38,6 +38,12 @@ endpoints! {
     /// Read the key and the S3 credentials that the cluster stores for the schedule (`backup create`).
     BACKUP_SECRETS = Post "/v1/backups/secrets", (), () => backup_destination::BackupSecrets,
         policy: (OWNER, Cluster), audit: step("backup.secrets");
+    /// Read the recovery file: the schedule's target with its secrets (`backup recovery-file`).
+    RECOVERY_FILE = Post "/v1/backups/recovery-file", (), () => recovery_file::RecoveryFile,
+        policy: (OWNER, Cluster), audit: step("backup.recovery_file");
+    /// Start the job that restores a new cluster from a recovery file. Mail is deferred until the restore has ended.
+    START_RECOVERY = Post "/v1/backups/recover", (), recovery_file::RecoveryFile => jobs::Job,
+        policy: (OWNER, Cluster), audit: step("backup.recover");
     /// List the newest backups in a target (`target backups`).
     SEARCH_BACKUPS = Post "/v1/backups/search", (), jobs::BackupSearch => Vec<jobs::StoredBackup>,
         policy: (OWNER, Handler), audit: READ;

@@ -322,7 +322,7 @@ fn restore_of(record: &StoredRecord) -> Restore {
     record_kinds::find(&record.kind).map_or(Restore::AsStored, |kind| kind.restore)
 }
 
-fn record(kind: &str, name: &str, value: Vec<u8>) -> StoredRecord {
+pub(super) fn record(kind: &str, name: &str, value: Vec<u8>) -> StoredRecord {
     StoredRecord {
         kind: kind.to_owned(),
         name: name.to_owned(),

@@ -166,6 +166,8 @@ pub(super) async fn load(job: &Job, target: Target<'_>, corrupt: &BTreeSet<Strin
                 let reads = Vec::from_iter(part.iter().map(|it| job.repository.read(Kind::FileData, &it.blob)));
                 contents.extend(try_join_all(reads).await?);
             }
+            let bytes: usize = contents.iter().map(bytes::Bytes::len).sum();
+            job.pacer.admit(&job.client, bytes as u64).await?;
             sent_blobs += contents.len();
             let complete = owners.get(sent_blobs).copied().unwrap_or(records.len());
             request.records = records.get(sent_records..complete).unwrap_or_default().to_vec();

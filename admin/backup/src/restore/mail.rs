@@ -117,6 +117,9 @@ pub(super) async fn load(job: &Job, account: &AccountPlan, corrupt: &BTreeSet<St
             let mut page = read_page(job, mailbox, hash).await?;
             page.retain(|message| !corrupt.contains(&message.blob));
             for batch in batches(&page, BATCH_MESSAGES) {
+                let bytes: u64 = batch.iter().map(|it| it.size).sum();
+                job.pacer.admit(&job.client, bytes).await?;
+
                 let mut messages = Vec::with_capacity(batch.len());
                 for part in batch.chunks(CONCURRENT_READS) {
                     let reads: Vec<_> = part.iter().map(|it| job.repository.message(&it.blob)).collect();

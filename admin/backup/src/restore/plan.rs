@@ -249,11 +249,11 @@ impl Plan {
                 visible(&other.backup)
             );
             return Err(Failure::new(Exit::Exists, text));
-        } else {
+        } else if !job.is_recovery {
             self.check_empty(job, cluster).await?;
         }
         if self.snapshot.scope.is_none() {
-            self.select_settings(cluster);
+            self.select_settings(cluster, job.is_recovery);
         }
         for record in self.state.records.iter().filter(|record| record.kind == MIGRATION) {
             self.notes.push(format!(
@@ -298,11 +298,10 @@ impl Plan {
         Ok(())
     }
 
-    fn select_settings(&mut self, cluster: &SystemState) {
+    fn select_settings(&mut self, cluster: &SystemState, is_recovery: bool) {
         // A trial restore would write to and prune the real backups. The new cluster may have no such node.
         for name in [backup::TARGET.name, backup::NODE.name] {
-            if let Some(value) = self.state.settings.remove(name) {
-                let value = backup::target_name(&value);
+            if let Some(value) = self.state.settings.remove(name).filter(|_| !is_recovery) {
                 let text =
                     format!("The setting {name} is not restored: set it again for scheduled backups. It was {value}");
                 self.notes.push(text);
@@ -534,7 +533,7 @@ fn namesake_advice(address: &str) -> String {
     )
 }
 
-async fn is_empty(job: &Job, account: &AccountState) -> Result<bool, Failure> {
+pub(super) async fn is_empty(job: &Job, account: &AccountState) -> Result<bool, Failure> {
     let contents = job.transfer.contents(&account.address).await?;
     Ok(!contents.has_groupware && !contents.has_files && contents.mailboxes.iter().all(|it| it.messages == 0))
 }

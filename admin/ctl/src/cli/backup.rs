@@ -28,6 +28,12 @@ pub enum Backup {
     Prune(BackupPrune),
     /// Restore the whole system into a new cluster, or a part into a running one.
     Restore(Restore),
+    /// Write the file from which `setup --restore` rebuilds this cluster: the schedule's target, its credentials and
+    /// the key.
+    RecoveryFile {
+        /// The new file, which only you can read.
+        file: PathBuf,
+    },
     /// Encrypt all backups in a target with a new key, and delete the files under the old one. Can be resumed.
     RotateKey {
         /// Where they are, and their present key.

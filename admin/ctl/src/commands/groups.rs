@@ -169,6 +169,15 @@ impl Session {
         if location.iter().any(|setting| setting.name == request.name) {
             self.test_backup_target(None).await;
         }
+        let secrets = [
+            api::backup::TARGET,
+            api::backup::KEY_FILE,
+            api::backup::KEY,
+            api::backup::S3_CREDENTIALS,
+        ];
+        if !self.json && request.value.is_some() && secrets.iter().any(|setting| setting.name == request.name) {
+            output::note("When backups are set up, keep a new recovery file: `everpost backup recovery-file FILE`.");
+        }
         Ok(())
     }
 

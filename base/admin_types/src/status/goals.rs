@@ -69,12 +69,19 @@ impl Goal {
     /// The codes which mean that the goal is not met.
     const fn failures(self) -> &'static [HealthCode] {
         match self {
-            Self::Receive => &[MailNotAccepted, InboundImpossible, InternetDown, SiteImpaired],
+            Self::Receive => &[
+                MailNotAccepted,
+                InboundImpossible,
+                InternetDown,
+                RestoreUnfinished,
+                SiteImpaired,
+            ],
             Self::Read => &[
                 MailNotReadable,
                 BlobsMissing,
                 LdapUnreachable,
                 MessagesLost,
+                RestoreUnfinished,
                 TierMessagesLost,
             ],
             Self::Send => &[

@@ -81,6 +81,7 @@ impl JobList {
             location,
             caller,
             tenant,
+            recovery,
         } = approved;
         let id = format!(
             "{}-{:08x}",
@@ -114,6 +115,7 @@ impl JobList {
                 request,
                 location,
                 is_for_tenant,
+                recovery,
             }
             .run(print)
         };
