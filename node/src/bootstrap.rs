@@ -8,6 +8,7 @@
 
 mod admission;
 mod channel;
+mod restore;
 mod volume;
 
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -133,7 +134,9 @@ impl Bootstrap {
         let mut tasks = JoinSet::new();
         let config = self.config;
         tasks.spawn(replaced::finish_return(Arc::clone(&cluster)));
-        if let Some(administrator) = self.administrator {
+        if let Some(path) = config.bootstrap.restore_file.clone() {
+            tasks.spawn(restore::run(Arc::clone(&cluster), path));
+        } else if let Some(administrator) = self.administrator {
             let client = Client::of_node(&config.data_dir);
             tasks.spawn(async move {
                 if let Err(failure) = administrator.create_in_new_cluster(&client).await {

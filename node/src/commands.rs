@@ -22,7 +22,7 @@ use crate::system::SystemNetwork;
 use admin_client::{Exit, Failure};
 use cluster::StartError;
 use cluster::environment::Network;
-use cluster::files::{self, FOUNDING, Founding, IDENTITY, PLACES, RETURNED, SEAL_KEYS, SEED, Seed};
+use cluster::files::{self, FOUNDING, Founding, IDENTITY, PLACES, RESTORING, RETURNED, SEAL_KEYS, SEED, Seed};
 use cluster::membership::join::{
     ENCRYPTED_FRONT_JOIN_VERSION, ENCRYPTED_JOIN_VERSION, FRONT_JOIN_VERSION, IS_MEMBER, JOIN_MESSAGE_BYTES,
     JOIN_RESPONSE_BYTES, JOIN_VERSION, JOINED_VERSION, JoinRequest, JoinResponse, NEEDS_KEY, RETURN_VERSION,
@@ -54,8 +54,15 @@ pub fn cluster_init(config: &Config, name: &str, site_name: &str, mailbox_groups
              cluster with `everpost node join`";
         return Err(Failure::new(Exit::Configuration, text));
     }
+    check_restore_file(config)?;
     let disk = open(config)?;
     check_empty(&*disk, config)?;
+    if config.bootstrap.restore_file.is_some() {
+        files::write(&*disk, RESTORING, b"\n").map_err(failed)?;
+    } else if disk.open(RESTORING, OpenMode::Read).is_ok() {
+        // An earlier attempt has failed.
+        files::remove(&*disk, RESTORING).map_err(failed)?;
+    }
     let newborn = JoiningNode {
         disk: &*disk,
         clock: Arc::new(SystemClock),
@@ -63,6 +70,19 @@ pub fn cluster_init(config: &Config, name: &str, site_name: &str, mailbox_groups
         address: address_of(config)?,
     };
     newborn.bootstrap_cluster(name, site_name, mailbox_groups)
+}
+
+/// A cluster cannot take a key once it is founded.
+fn check_restore_file(config: &Config) -> Result<(), Failure> {
+    let Some(path) = &config.bootstrap.restore_file else {
+        return Ok(());
+    };
+    if backup::recovery_file::read(path)?.encrypted_at_rest && config.encryption_key_file.is_none() {
+        let text = "bootstrap.restore_file: the lost cluster required encryption at rest: set `encryption_key_file` to \
+             a file from `everpost key generate`";
+        return Err(Failure::new(Exit::Configuration, text));
+    }
+    Ok(())
 }
 
 /// What a machine is that has joined.

@@ -10,6 +10,7 @@ mod file;
 mod filtering;
 mod key;
 mod one_server;
+mod restore;
 mod service;
 mod terminal;
 pub(crate) mod uplinks;
@@ -68,9 +69,16 @@ struct Report {
     /// SHA-256 of the console's certificate, if that is self-signed.
     fingerprint: Option<String>,
     join_command: Option<String>,
+    /// The result of `--restore`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    restore: Option<serde_json::Value>,
 }
 
 pub(crate) async fn run(options: &Setup, path: Option<PathBuf>, json: bool) -> Result<(), Failure> {
+    if let Some(source) = &options.restore {
+        return restore::run(options, source, path, json).await;
+    }
+
     let domain = options
         .domain
         .as_deref()

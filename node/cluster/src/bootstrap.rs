@@ -9,7 +9,7 @@ use core_types::{GroupId, Incarnation};
 use state::{DirectoryOp, FEATURE_LEVEL, MachineKind, Outcome, Refusal};
 use tokio::task::JoinSet;
 
-use crate::files::{self, FOUNDING, Founding};
+use crate::files::{self, FOUNDING, Founding, RESTORING};
 use crate::{Cluster, StartError, upgrade};
 
 /// How long a new group may take to elect its only voter.
@@ -88,6 +88,13 @@ impl Cluster {
                 learners: Vec::new(),
             })
             .await?;
+        }
+        let is_marked = files::read(self.disk.as_ref(), RESTORING).map_err(failed)?.is_some();
+        if is_marked || self.config.bootstrap.restore_file.is_some() {
+            self.store.directory().await_restore().await.map_err(failed)?;
+        }
+        if is_marked {
+            files::remove(self.disk.as_ref(), RESTORING).map_err(failed)?;
         }
         files::remove(self.disk.as_ref(), FOUNDING).map_err(failed)?;
         tracing::info!("cluster created");

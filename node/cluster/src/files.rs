@@ -77,6 +77,8 @@ pub const SEAL_KEYS: &str = "seal.keys";
 pub const EDGES: &str = "edges";
 /// [`Founding`]
 pub const FOUNDING: &str = "founding";
+/// A marker beside [`FOUNDING`]: the new cluster defers mail until a restore has ended.
+pub const RESTORING: &str = "restoring";
 /// An empty marker. It exists from the rejoin of a removed node until its directory replica has caught up. Meanwhile,
 /// the record of the removal in that replica is ignored.
 pub const RETURNED: &str = "returned";

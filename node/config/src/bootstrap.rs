@@ -28,6 +28,9 @@ pub struct Bootstrap {
     pub admin: Option<String>,
     /// The file with that account's password. Without it, one is generated.
     pub admin_password_file: Option<PathBuf>,
+    /// A recovery file. A new cluster defers mail, and restores the newest backup instead of adding `domain`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub restore_file: Option<PathBuf>,
 }
 
 impl Default for Bootstrap {
@@ -40,6 +43,7 @@ impl Default for Bootstrap {
             domain: None,
             admin: None,
             admin_password_file: None,
+            restore_file: None,
         }
     }
 }

@@ -32,12 +32,22 @@ pub enum Install {
 /// `everpost setup`
 #[derive(Debug, Args)]
 pub struct Setup {
-    /// The mail domain of a new cluster. With `--join`, it only completes a short host name and is checked in DNS.
-    #[arg(long, required_unless_present = "join")]
+    /// The mail domain of a new cluster. With `--join` or `--restore`, it only completes a short host name and is
+    /// checked in DNS.
+    #[arg(long, required_unless_present_any = ["join", "restore"])]
     pub domain: Option<String>,
     /// Join a cluster, with the token that `setup` or `node add` printed; `-` reads it from standard input.
     #[arg(long, value_name = "TOKEN", conflicts_with_all = ["admin", "password_file", "name", "site", "mailbox_groups"])]
     pub join: Option<String>,
+    /// Rebuild a lost cluster from the file that `backup recovery-file` wrote, with its newest backup. Mail is
+    /// deferred until the restore has ended. After an interruption, run the same command again.
+    #[arg(long, value_name = "FILE", conflicts_with_all = [
+        "join", "admin", "password_file", "alerts_to", "alerts_webhook", "dns_lists", "clamav", "rspamd", "one_server",
+    ])]
+    pub restore: Option<PathBuf>,
+    /// The options of `--restore`.
+    #[command(flatten)]
+    pub recovery: SetupRecovery,
     /// The administrator's account, which also receives mail for postmaster (default: admin@DOMAIN).
     #[arg(long, value_name = "ADDRESS")]
     pub admin: Option<String>,
@@ -89,6 +99,26 @@ pub struct Setup {
     /// Run the checks and show the configuration without changing anything.
     #[arg(long)]
     pub dry_run: bool,
+}
+
+/// The options of `everpost setup --restore`.
+#[derive(Debug, Args)]
+pub struct SetupRecovery {
+    /// Restore the last backup up to this time: `2d`, `2031-05-17` or `2031-05-17 08:30` (UTC).
+    #[arg(long, value_name = "TIME", requires = "restore")]
+    pub at: Option<String>,
+    /// Restore the backup with this id.
+    #[arg(long, requires = "restore", conflicts_with = "at")]
+    pub id: Option<String>,
+    /// Leave out messages that are missing or corrupt in the backup, instead of restoring nothing.
+    #[arg(long, requires = "restore")]
+    pub skip_corrupt: bool,
+    /// Restore although the disk is smaller than the uncompressed mail.
+    #[arg(long, requires = "restore")]
+    pub skip_disk_check: bool,
+    /// Only rehearse the restore: the new cluster makes no backups to the target.
+    #[arg(long, requires = "restore")]
+    pub trial: bool,
 }
 
 /// The options of `everpost setup` that go into the configuration file.
