@@ -47,6 +47,7 @@ async fn overview(cx: Cx) -> Reply {
             ));
         }
         page = page
+            .with(crate::setup::recovery::card(&cx, &settings))
             .with(destination::key_card(&cx, &settings))
             .with(recent(&cx).await?);
         if !may(&cx, &endpoints::TARGETS) {

@@ -2,6 +2,7 @@
 
 pub(crate) mod go_live;
 mod provider;
+pub(crate) mod recovery;
 mod remedies;
 
 use std::net::Ipv4Addr;
@@ -21,6 +22,7 @@ use crate::{accounts, colleague, domains, may};
 pub(crate) fn routes() -> Router {
     go_live::routes()
         .merge(provider::routes())
+        .merge(recovery::routes())
         .merge(remedies::routes())
         .route("/setup", get_post(domain_step, add_domain))
         .route("/setup/dns", get(dns_step))
@@ -55,7 +57,11 @@ pub(crate) fn offer(cx: &Cx, domains: &[Domain], checked: Option<&GoLive>) -> Ht
     let hide = Button::new(cx, "/setup/hide", cx.t("setup.hide")).when(may(cx, &endpoints::SET_SETTING));
     Card::new(cx.t("setup.welcome"))
         .intro(cx.t("setup.intro"))
-        .action(ui::inline(row![hide, ui::primary_link(url, cx.t(label))]))
+        .action(ui::inline(row![
+            hide,
+            recovery::link(cx),
+            ui::primary_link(url, cx.t(label))
+        ]))
         .when(is_open && may(cx, &endpoints::ADD_DOMAIN))
         .into()
 }

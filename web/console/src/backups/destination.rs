@@ -114,10 +114,14 @@ async fn save(cx: Cx) -> Reply {
     };
     cx.send(endpoints::SET_BACKUP_DESTINATION, &destination).await?;
     let settings = cx.call(endpoints::SETTINGS).await?;
-    match cx.next().filter(|_| destination.encrypt) {
+    match cx
+        .next()
+        .filter(|_| destination.encrypt || destination.credentials.is_some())
+    {
         // The key must not be passed over: without it, the backups are lost with the server.
         Some(next) => super::page(&cx)
             .with(ui::notice(ui::Tone::Good, cx.t("backup_setup.saved")))
+            .with(crate::setup::recovery::card(&cx, &settings))
             .with(key_card(&cx, &settings))
             .with(ui::primary_link(next, cx.t("common.next")))
             .reply(),
