@@ -76,7 +76,7 @@ OUTAGES = [
     (
         "All nodes and their disks are lost",
         "{all-nodes-lost} for 1,000 messages",
-        "[Restore a backup](restore.md#the-whole-system) into new nodes. Later mail is lost.",
+        "[Restore a backup](restore.md#after-a-disaster) into new nodes. Later mail is lost.",
     ),
 ]
 # The same for lines.json.

@@ -35,6 +35,8 @@ BACKUP, RESTORE, CUT_OVER = "operations/backup-and-restore", "operations/restore
 ANN = "ann@example.org"
 # They need the compiler or the release files. test_packages.py runs `cargo install`, test_release_files.py the last.
 NOT_RUN = ("cargo build", "cargo install", "sha256sum")
+# test_drill.py runs these.
+NOT_RUN += ("read -rsp 'Access key", "everpost setup --restore")
 CONFIG, KEY = "/etc/everpost/everpost.toml", "/etc/everpost/backup.key"
 QUICKSTART_FILES = "everpost-data/node-3/blobs/*/*/*.eml.zst"
 CONFIRM = [("Type restore to continue", "restore")]
