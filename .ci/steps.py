@@ -186,6 +186,8 @@ DEFAULT = {
         e2e("backup", 15),
         *split(e2e("backup_outages", 20), survivor="survivor or two or mirror"),
         e2e("backup_restore", 15, needs=["s3"]),
+        e2e("drill", 15, needs=["s3"]),
+        e2e("recovery", 10),
         *split(e2e("undelete", 15), sites="moves_in or another_site"),
         e2e("archiving", 15, "-m 'not cluster'"),
         e2e("archiving", 15, "-m cluster", variant="cluster"),
