@@ -308,6 +308,30 @@ impl Store {
         }
     }
 
+    /// Deletes several objects, with few requests if the service can do that.
+    ///
+    /// # Errors
+    /// One could not be deleted.
+    pub async fn delete_many(&self, names: &[String]) -> Result<(), Error> {
+        for name in names {
+            self.check_name(name)?;
+        }
+        if let Backend::S3(bucket) = &self.backend
+            && names.len() > S3_REQUESTS
+        {
+            match bucket.delete_in_bulk(names).await {
+                Ok(()) => return Ok(()),
+                Err(cause) => tracing::debug!(cause, "cannot delete in bulk; deleting one by one"),
+            }
+        }
+
+        let mut deletes = Vec::new();
+        for name in names {
+            deletes.push(self.delete(name));
+        }
+        stream::iter(deletes).buffer_unordered(S3_REQUESTS).try_collect().await
+    }
+
     /// Erases the versions of deleted objects whose names start with `prefix` and pass `is_unused`. It does nothing
     /// unless the target has `versions=erase`, and an earlier put or delete has shown the bucket to be versioned.
     ///
@@ -375,7 +399,7 @@ async fn blocking<T: Send + 'static>(
     result.map_err(|error| folder::failed("access", path)(io::Error::other(error)))?
 }
 
-/// Concurrent requests of one `put_many`, `sizes` or `erase_deleted`.
+/// Concurrent requests of one `put_many`, `sizes`, `delete_many` or `erase_deleted`.
 const S3_REQUESTS: usize = 16;
 
 #[cfg(test)]
@@ -412,6 +436,9 @@ mod tests {
         store.delete("emptied/1/x").await.unwrap();
         let samples = store.sample_folders().await.unwrap();
         assert!(samples.len() == 1 && samples[0].starts_with("a/"), "{samples:?}");
+        let names: Vec<String> = (11..60).map(|n| format!("a/{n}/x")).collect();
+        store.delete_many(&names).await.unwrap();
+        assert_eq!(store.list("a").await.unwrap().len(), 1);
         store.delete("ab").await.unwrap();
         store.delete("ab").await.unwrap();
         assert_eq!(store.get("ab").await.unwrap(), None);

@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use core_types::Entropy;
-use futures_util::TryStreamExt;
+use futures_util::{TryStreamExt, stream};
 use object_store::aws::{AmazonS3, AmazonS3Builder, AwsCredential};
 use object_store::client::HttpConnector;
 use object_store::path::Path;
@@ -157,6 +157,8 @@ impl fmt::Display for Location {
 /// A client for one prefix. Its errors are causes, without the object's name.
 pub(crate) struct Bucket {
     client: AmazonS3,
+    /// Deletes with `DeleteObjects`, which not every service has.
+    bulk_client: AmazonS3,
     transport: Transport,
     /// The endpoint with the bucket's name.
     url: String,
@@ -216,16 +218,17 @@ impl Bucket {
             observed: Arc::default(),
         };
         // The transport signs and retries.
-        let client = builder
+        let builder = builder
             .with_http_connector(transport.clone())
             .with_skip_signature(true)
             .with_retry(RetryConfig {
                 max_retries: 0,
                 ..RetryConfig::default()
-            })
-            .build();
+            });
+        let bulk_client = builder.clone().with_disable_bulk_delete(false).build();
         Ok(Self {
-            client: client.map_err(|error| failed(&cause(&error)))?,
+            client: builder.build().map_err(|error| failed(&cause(&error)))?,
+            bulk_client: bulk_client.map_err(|error| failed(&cause(&error)))?,
             transport,
             url: match is_virtual {
                 true => base.to_owned(),
@@ -293,6 +296,18 @@ impl Bucket {
             Err(error) if !is_missing(&error) => Err(cause(&error)),
             _ => Ok(()),
         }
+    }
+
+    /// Deletes up to 1,000 objects with each request.
+    pub(crate) async fn delete_in_bulk(&self, names: &[String]) -> Result<(), String> {
+        let mut keys: Vec<object_store::Result<Path>> = Vec::new();
+        for name in names {
+            keys.push(Ok(self.key(name)?));
+        }
+
+        let mut deleted = self.bulk_client.delete_stream(Box::pin(stream::iter(keys)));
+        while deleted.try_next().await.map_err(|error| cause(&error))?.is_some() {}
+        Ok(())
     }
 
     fn key(&self, name: &str) -> Result<Path, String> {
