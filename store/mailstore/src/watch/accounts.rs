@@ -40,6 +40,7 @@ pub(super) struct Registry(Mutex<BTreeMap<AccountId, Vec<Arc<Pending>>>>);
 #[derive(Default)]
 struct Pending {
     changed: Mutex<Changed>,
+    accounts: Mutex<BTreeSet<AccountId>>,
     wake: Notify,
 }
 
@@ -93,6 +94,11 @@ impl AccountsWatch {
         std::mem::take(&mut *self.pending.changed.lock())
     }
 
+    /// The accounts in which something changed since the last call. It is independent of [`Self::take`].
+    pub fn take_accounts(&mut self) -> BTreeSet<AccountId> {
+        std::mem::take(&mut *self.pending.accounts.lock())
+    }
+
     /// Makes the next look find a change of this mailbox, or of everything.
     pub fn note_change(&mut self, mailbox: Option<MailboxGuid>) {
         self.pending.note(mailbox);
@@ -110,14 +116,18 @@ impl Registry {
         let registry = self.0.lock();
         for (account, mailbox) in changes {
             for pending in registry.get(&account).into_iter().flatten() {
+                pending.accounts.lock().insert(account);
                 pending.note(mailbox);
             }
         }
     }
 
     pub(super) fn publish_all(&self) {
-        for pending in self.0.lock().values().flatten() {
-            pending.note(None);
+        for (account, watches) in self.0.lock().iter() {
+            for pending in watches {
+                pending.accounts.lock().insert(*account);
+                pending.note(None);
+            }
         }
     }
 }
@@ -154,6 +164,8 @@ mod tests {
         watchers.publish_changes(&[(watched, Some(guid(1))), (watched, Some(guid(1))), (other, None)]);
         assert_eq!(watch.take(), Changed::Mailboxes([guid(1)].into()));
         assert_eq!(watch.take(), Changed::default());
+        assert_eq!(watch.take_accounts(), BTreeSet::from([watched]));
+        assert!(watch.take_accounts().is_empty());
         for number in 0..=u8::MAX {
             watchers.publish_changes(&[(watched, Some(guid(number)))]);
         }
