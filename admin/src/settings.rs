@@ -128,6 +128,8 @@ async fn accepted(context: &Context, name: &str, value: Option<String>) -> Resul
             check_level(context, feature_level::DNS_PLAN).await?;
         } else if name == settings::ENCRYPTION_REQUIRED.name {
             check_level(context, feature_level::REQUIRED_ENCRYPTION).await?;
+        } else if name == api::backup::FOLLOW.name {
+            check_level(context, feature_level::BACKUP_FOLLOWING).await?;
         } else if name == api::backup::TARGET.name {
             check_target_level(context, text).await?;
         } else if [api::backup::KEY.name, api::backup::S3_CREDENTIALS.name].contains(&name) {

@@ -7,6 +7,7 @@ mod backups;
 mod collectors;
 mod filter;
 mod floating;
+mod following;
 mod hold;
 mod jmap;
 mod ldap;
@@ -148,6 +149,7 @@ impl Node {
             hold::bind_list_socket(&backend, &mut node.listeners).await?;
             node.tasks.spawn(management::send_quota_warnings(Arc::clone(&cluster)));
             backups::start(&cluster, &mut node.tasks);
+            following::start(&cluster, &api, &mut node.tasks);
             node.tasks
                 .spawn(floating::inform_edges(Arc::clone(&cluster), Arc::clone(&backend.edges)));
             for address in cluster.config.floating_addresses() {

@@ -42,6 +42,9 @@ pub struct Snapshot {
     /// The mailbox groups that did not answer, each with the time of the state that the backup has instead, or 0.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub stale_groups: BTreeMap<u32, u64>,
+    /// Whether it is a point: it was made by following the changes, and is thinned out soon.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub point: bool,
 }
 
 impl Snapshot {

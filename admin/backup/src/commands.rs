@@ -1,4 +1,4 @@
-//! Creates, lists, verifies and prunes backups, and rotates their key, for `everpost backup` and for jobs.
+//! Creates, lists, verifies, restores and prunes backups, and rotates their key, for `everpost backup` and for jobs.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -16,11 +16,13 @@ use crate::access::Access;
 use crate::catalog::Snapshot;
 use crate::create::{self, Created, DAMAGED, Options};
 use crate::prune::{self, Pruned, Retention};
-use crate::repository::{Repository, Rotation, now};
+use crate::repository::{Lock, Purpose, Repository, Rotation, now};
+use crate::restore::RestoreOptions;
 use crate::schedule::{Settings, ago, event_of, report};
 use crate::{disks, verify};
 
 /// A target of backups. What is missing comes from the `backup.*` settings.
+#[derive(Clone)]
 pub struct Target {
     /// A folder, or `s3://BUCKET/PREFIX`.
     pub address: Option<String>,
@@ -136,7 +138,6 @@ pub fn create(node: &Location, to: Target, args: CreateOptions, json: bool) -> P
             scope: scope.transpose().map_err(invalid)?,
             exclusions: settings.exclusions(),
             full: args.full,
-            trusts_target: false,
             shows_progress: !json,
             retry_since: None,
         };
@@ -245,6 +246,7 @@ pub fn list(node: &Location, source: Target, json: bool) -> Pending<'_, ()> {
                 match (&snapshot.scope, snapshot.exclusions.describe()) {
                     (Some(scope), _) => scope.clone(),
                     (None, Some(_)) => "partial".to_owned(),
+                    (None, None) if snapshot.point => "everything (point)".to_owned(),
                     (None, None) => "everything".to_owned(),
                 },
                 snapshot.accounts.to_string(),
@@ -297,6 +299,26 @@ pub fn verify(node: &Location, source: Target, id: Option<String>, json: bool) -
     })
 }
 
+/// Restores from a target. If that has points, a lock keeps the schedule from pruning the files of the chosen one.
+pub fn restore(node: &Location, source: Target, options: RestoreOptions, json: bool) -> Pending<'_, ()> {
+    Box::pin(async move {
+        let (repository, _) = open(node, source.clone()).await?;
+        let (snapshots, _) = repository.snapshots().await?;
+        let has_points = snapshots.iter().any(|snapshot| snapshot.point);
+        let lock = match has_points {
+            // The target may be read-only.
+            true => Lock::acquire(&repository, Purpose::Create).await.ok(),
+            false => None,
+        };
+
+        let result = crate::restore::run(node, source, options, json).await;
+        if let Some(lock) = lock {
+            lock.release().await;
+        }
+        result
+    })
+}
+
 /// Removes backups, and the files that no other backup needs.
 pub fn prune(node: &Location, source: Target, args: PruneOptions, json: bool) -> Pending<'_, ()> {
     Box::pin(async move {
@@ -329,7 +351,7 @@ pub fn prune(node: &Location, source: Target, args: PruneOptions, json: bool) ->
                 return Err(Failure::new(Exit::Failed, "nothing was removed"));
             }
         }
-        print_pruned(&prune::prune(&repository, &ids, false).await?, json)
+        print_pruned(&prune::prune_briefly(&repository, &ids).await?, json)
     })
 }
 

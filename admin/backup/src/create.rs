@@ -11,6 +11,7 @@ mod files;
 mod legal_hold;
 mod listing;
 mod one_time_links;
+mod point;
 mod system;
 
 use std::collections::BTreeMap;
@@ -25,6 +26,7 @@ use tokio::time::{Duration, Instant};
 
 use self::compare::Comparison;
 use self::earlier::Earlier;
+pub(crate) use self::point::{Base, Difference, Suspects};
 use crate::catalog::{Account, Exclusions, Index, Mailbox, Snapshot};
 use crate::repository::{Kind, Lock, Purpose, Repository, Writer, now};
 use crate::verify::batches;
@@ -37,8 +39,6 @@ pub(crate) struct Options {
     pub(crate) exclusions: Exclusions,
     /// Write everything again, which repairs the target.
     pub(crate) full: bool,
-    /// Leave out the [`Comparison`], whose cost grows with the target instead of with the changes.
-    pub(crate) trusts_target: bool,
     pub(crate) shows_progress: bool,
     /// If there is a backup since this time, an incomplete one is published only if it lacks less.
     pub(crate) retry_since: Option<u64>,
@@ -113,27 +113,13 @@ pub(crate) async fn create(
         let mut writer = Writer::new(repository, options.full);
         writer.expect_objects(earlier.message_count());
         let comparison = if options.full {
-            Some(Comparison::without_listing(repository).await)
-        } else if options.trusts_target {
-            None
+            Comparison::without_listing(repository).await
         } else {
-            Some(Comparison::begin(repository, &mut writer, earlier.message_count()).await?)
+            Comparison::begin(repository, &mut writer, earlier.message_count()).await?
         };
-        let backup = Backup {
-            client,
-            transfer: Transfer::new(client),
-            repository,
-            writer,
-            options,
-            earlier,
-            comparison,
-            outages: source.outages.clone().unwrap_or_default(),
-            timeouts: BTreeMap::new(),
-            snapshot,
-            index: Index::default(),
-            busy_accounts: Vec::new(),
-            last_progress: Instant::now(),
-        };
+        let mut backup = Backup::new(client, repository, writer, options, earlier, snapshot);
+        backup.comparison = Some(comparison);
+        backup.outages = source.outages.clone().unwrap_or_default();
         backup.run(source, &lock).await
     };
     let result = result.await;
@@ -148,6 +134,7 @@ struct Backup<'a> {
     writer: Writer,
     options: &'a Options,
     earlier: Earlier,
+    /// A point has none, and trusts the target.
     comparison: Option<Comparison>,
     outages: Outages,
     /// For each group, the accounts that timed out since one was read.
@@ -158,7 +145,32 @@ struct Backup<'a> {
     last_progress: Instant,
 }
 
-impl Backup<'_> {
+impl<'a> Backup<'a> {
+    fn new(
+        client: &'a Client,
+        repository: &'a Repository,
+        writer: Writer,
+        options: &'a Options,
+        earlier: Earlier,
+        snapshot: Snapshot,
+    ) -> Self {
+        Self {
+            client,
+            transfer: Transfer::new(client),
+            repository,
+            writer,
+            options,
+            earlier,
+            comparison: None,
+            outages: Outages::default(),
+            timeouts: BTreeMap::new(),
+            snapshot,
+            index: Index::default(),
+            busy_accounts: Vec::new(),
+            last_progress: Instant::now(),
+        }
+    }
+
     async fn run(mut self, Source { mut system, outages }: Source, lock: &Lock) -> Result<Created, Failure> {
         let exclusions = &self.options.exclusions;
         self.earlier.complete(&mut system, &self.outages).await;
@@ -226,9 +238,16 @@ impl Backup<'_> {
                 self.busy_accounts.push(address.to_owned());
             }
         }
+        // For all mailboxes first, so that a message that was moved is known at its new place.
+        for mailbox in &account.mailboxes {
+            for hash in pages_in(old, mailbox) {
+                if !mailbox.pages.contains(hash) {
+                    self.note_replaced(hash).await;
+                }
+            }
+        }
         for mailbox in &mut account.mailboxes {
-            let old = old.and_then(|old| old.mailboxes.iter().find(|old| old.info.guid == mailbox.info.guid));
-            let complete = old.map(|old| old.pages.as_slice()).unwrap_or_default();
+            let complete = pages_in(old, mailbox);
             self.copy_mailbox(address, mailbox, complete).await?;
         }
         // The other requests went by the address too.
@@ -260,6 +279,9 @@ impl Backup<'_> {
         let lacks_pages = (contents.has_groupware && account.groupware.is_empty())
             || (contents.has_files && account.files.is_empty());
         if account.records.is_empty() || lacks_pages || account.records_stamp != contents.records_stamp {
+            if self.snapshot.point {
+                self.note_files(&account.files).await;
+            }
             account.records_stamp.clear();
             account.files.clear();
             let has_all_files = !contents.has_files || self.copy_files(address, &mut account.files).await?;
@@ -342,14 +364,18 @@ impl Backup<'_> {
         }
     }
 
+    /// Notes that the target has the messages of a finished backup's page. Those of an unreadable page stay unknown.
+    async fn note_replaced(&mut self, hash: &str) {
+        for message in self.repository.page(hash).await.unwrap_or_default() {
+            self.writer.assume_present(Kind::Message, &message.blob);
+        }
+        if let Some(pages) = &self.repository.pages {
+            pages.forget(hash);
+        }
+    }
+
     /// Copies the messages that the target lacks, except for the pages that a finished backup has.
     async fn copy_mailbox(&mut self, address: &str, mailbox: &mut Mailbox, complete: &[String]) -> Result<(), Failure> {
-        for replaced in complete.iter().filter(|hash| !mailbox.pages.contains(hash)) {
-            // The messages of a page that cannot be read are looked up instead.
-            for message in self.repository.page(replaced).await.unwrap_or_default() {
-                self.writer.assume_present(Kind::Message, &message.blob);
-            }
-        }
         let mut unreadable = Vec::new();
         for hash in &mut mailbox.pages {
             if complete.contains(hash) {
@@ -414,6 +440,12 @@ impl Backup<'_> {
         }
         Ok(lost)
     }
+}
+
+/// The pages that a mailbox has in an earlier backup's account.
+fn pages_in<'a>(old: Option<&'a Account>, mailbox: &Mailbox) -> &'a [String] {
+    let found = old.and_then(|old| old.mailboxes.iter().find(|old| old.info.guid == mailbox.info.guid));
+    found.map(|old| old.pages.as_slice()).unwrap_or_default()
 }
 
 /// What [`Created::target_was_damaged`] means to the administrator.

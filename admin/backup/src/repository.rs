@@ -3,6 +3,7 @@
 //! A snapshot is written after all that it refers to, so an interrupted backup leaves only objects that the next one
 //! uses. Not here: what goes into a backup, and what is deleted.
 
+mod cache;
 mod damage;
 mod key;
 mod lock;
@@ -28,6 +29,7 @@ use platform::SystemEntropy;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+pub(crate) use self::cache::PageCache;
 use self::key::Key;
 pub(crate) use self::lock::{Lock, Purpose};
 pub(crate) use self::presence::Presence;
@@ -41,6 +43,8 @@ pub use crate::catalog::{Account, Index, Mailbox, Snapshot};
 pub struct Repository {
     pub(crate) store: Store,
     key: Option<Key>,
+    /// Only for following the changes. Whoever checks a target must read the target.
+    pub(crate) pages: Option<PageCache>,
 }
 
 /// The kinds of objects that are named by their hash.
@@ -87,6 +91,11 @@ impl Repository {
             }
             Ok(repository)
         })
+    }
+
+    /// Opens a target without a request. Taking a [`Lock`] checks its header.
+    pub(crate) fn open_unchecked(target: &str, access: &Access) -> Result<Self, Failure> {
+        Self::new(target, access, RetryLimits::default())
     }
 
     /// Opens a target, or starts one that is empty or missing.
@@ -173,14 +182,37 @@ impl Repository {
 
     /// The snapshots that can be read, oldest first, and what is wrong with the others.
     pub(crate) async fn snapshots(&self) -> Result<(Vec<Snapshot>, Vec<String>), Failure> {
+        self.read_snapshots(self.snapshot_ids().await?).await
+    }
+
+    /// The same for these ids. A snapshot that was removed meanwhile is no problem.
+    pub(crate) async fn read_snapshots(&self, ids: Vec<String>) -> Result<(Vec<Snapshot>, Vec<String>), Failure> {
         let (mut snapshots, mut problems) = (Vec::new(), Vec::new());
-        for id in self.snapshot_ids().await? {
+        for id in ids {
             match self.snapshot(&id).await {
                 Ok(snapshot) => snapshots.push(snapshot),
-                Err(failure) => problems.push(failure.message),
+                Err(failure) => problems.push((id, failure.message)),
             }
         }
-        Ok((snapshots, problems))
+
+        if !problems.is_empty() {
+            let remaining = self.snapshot_ids().await?;
+            problems.retain(|(id, _)| remaining.contains(id));
+        }
+        Ok((snapshots, problems.into_iter().map(|(_, problem)| problem).collect()))
+    }
+
+    /// Whether the file of a snapshot exists.
+    pub(crate) async fn has_snapshot(&self, id: &str) -> Result<bool, Failure> {
+        let names = [self.snapshot_name(id)];
+        let sizes = self.store.sizes(&names).await.map_err(from_store)?;
+        Ok(sizes.iter().all(Option::is_some))
+    }
+
+    /// Deletes the files of snapshots, and nothing that they refer to.
+    pub(crate) async fn delete_snapshots(&self, ids: &[String]) -> Result<(), Failure> {
+        let names: Vec<String> = ids.iter().map(|id| self.snapshot_name(id)).collect();
+        self.store.delete_many(&names).await.map_err(from_store)
     }
 
     /// The newest snapshot that is accepted and began no later than the second `at`. A corrupt one on the way is an
@@ -299,6 +331,7 @@ impl Repository {
                 Some(path) => Some(Key::read(path)?),
                 None => access.stored.key.as_deref().map(Key::from_digits),
             },
+            pages: None,
         })
     }
 
@@ -382,8 +415,16 @@ impl Repository {
     }
 
     pub(crate) async fn read(&self, kind: Kind, hash: &str) -> Result<Bytes, Failure> {
+        if let Some(bytes) = self.pages.as_ref().and_then(|pages| pages.find(hash)) {
+            return Ok(bytes);
+        }
+
         let encoded = self.fetch(&self.name(kind, hash)).await?;
-        self.unpack(kind, hash, encoded).await
+        let bytes = self.unpack(kind, hash, encoded).await?;
+        if let Some(pages) = &self.pages {
+            pages.offer(kind, hash, &bytes);
+        }
+        Ok(bytes)
     }
 
     /// Reads an object, and returns what is wrong with it. It fails only if the target does.
@@ -468,6 +509,18 @@ impl Kind {
         Self::Message,
     ];
 
+    /// The folders to list in a target of about `count` objects.
+    pub(crate) fn folders(count: u64) -> Vec<String> {
+        let mut folders = Vec::new();
+        for folder in Self::ALL.map(Self::folder) {
+            match count > LISTED_AT_ONCE_MAX {
+                true => folders.extend((0..=u8::MAX).map(|shard| format!("{folder}/{shard:02x}"))),
+                false => folders.push(folder.to_owned()),
+            }
+        }
+        folders
+    }
+
     const fn is_blob(self) -> bool {
         matches!(self, Self::FileData | Self::Message)
     }
@@ -532,6 +585,8 @@ const TEST_RETRY_LIMITS: RetryLimits = RetryLimits {
     throttled: Duration::from_secs(10),
     failed: Duration::from_secs(2),
 };
+/// A larger target is listed shard by shard, which takes more requests and less memory.
+const LISTED_AT_ONCE_MAX: u64 = 100_000;
 /// The version of the layout and of the catalog.
 const FORMAT: u32 = 1;
 

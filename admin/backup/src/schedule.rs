@@ -2,6 +2,7 @@
 //!
 //! Nodes that disagree about who that is only do the work twice: backups may run at the same time.
 
+mod follow;
 mod watch;
 
 use std::collections::BTreeMap;
@@ -15,6 +16,7 @@ use admin_client::{Client, Exit, Failure};
 use core_types::BoxFuture;
 use tokio::time::Instant;
 
+pub use self::follow::{Changes, Follower, View};
 pub use self::watch::Watch;
 use crate::access::Access;
 use crate::catalog::{Exclusions, Snapshot};
@@ -73,11 +75,13 @@ impl Settings {
     /// `None` if backups are kept for ever.
     fn retention(&self) -> Option<Retention> {
         let within = self.duration(&api::KEEP)?;
-        let last = self
-            .text(&api::KEEP_LAST)
-            .and_then(|text| text.parse().ok())
-            .unwrap_or(1);
+        let last = self.keep_last();
         Some(Retention { within, last })
+    }
+
+    fn keep_last(&self) -> usize {
+        let count = self.text(&api::KEEP_LAST).and_then(|text| text.parse().ok());
+        count.unwrap_or(1)
     }
 
     fn duration(&self, setting: &Definition) -> Option<Duration> {
@@ -262,15 +266,10 @@ impl Schedule {
             is_sound = problem.is_none();
             report(&self.client, target, BackupEvent::Verified(problem)).await?;
         }
-        let mut warning = None;
-        if let Some(retention) = settings.retention().filter(|_| is_sound) {
-            let (mut own, _) = repository.snapshots().await?;
-            own.retain(|other| other.cluster == snapshot.cluster && other.scope.is_none());
-            let expired = retention.expired(&own, confirmed);
-            if !expired.is_empty() && !prune::can_wait(&own, &expired) {
-                warning = prune::prune(&repository, &expired, false).await?.warning;
-            }
-        }
+        let warning = match is_sound {
+            true => prune_after(snapshot, &repository, settings, confirmed).await?,
+            false => None,
+        };
         if let BackupEvent::Failed(cause) = event_of(&created) {
             return Err(Failure::new(Exit::Failed, cause));
         }
@@ -290,6 +289,31 @@ impl Schedule {
             damage.unwrap_or_default(),
             warning.map(|text| format!("; {text}")).unwrap_or_default()
         ))
+    }
+}
+
+/// Prunes the cluster's backups of the whole system, if that is due after the backup `new`. Returns a warning.
+async fn prune_after(
+    new: &Snapshot,
+    repository: &Repository,
+    settings: &Settings,
+    confirmed: u64,
+) -> Result<Option<String>, Failure> {
+    let (mut own, _) = repository.snapshots().await?;
+    own.retain(|other| other.cluster == new.cluster && other.scope.is_none());
+    let expired = settings.retention().map(|retention| retention.expired(&own, confirmed));
+    let mut expired = expired.unwrap_or_default();
+    let can_wait = expired.is_empty() || prune::can_wait(&own, &expired);
+    if can_wait && !prune::has_leftovers(&own, new) {
+        return Ok(None);
+    }
+
+    expired.extend(prune::thinned(&own, settings.keep_last(), confirmed));
+    match prune::prune_briefly(repository, &expired).await {
+        Ok(pruned) => Ok(pruned.warning),
+        // A restore may run for hours. The backup itself has succeeded.
+        Err(failure) if failure.exit == Exit::TryAgain => Ok(Some(format!("nothing was pruned, because {failure}"))),
+        Err(failure) => Err(failure),
     }
 }
 

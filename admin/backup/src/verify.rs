@@ -183,13 +183,21 @@ pub(crate) async fn verify(repository: &Repository, only: Option<&str>) -> Resul
         return Err(Failure::new(Exit::NoSuchObject, text));
     }
     let (mut walk, mut clusters) = (Walk::new(repository, true), BTreeSet::new());
-    for id in ids.iter().rev() {
-        let snapshot = repository.snapshot(id).await;
-        if let Some(snapshot) = walk.note(snapshot) {
-            walk.snapshot(&snapshot).await;
-            clusters.insert(snapshot.cluster);
+    // All at the start, because points are thinned out while a verification runs.
+    let (mut snapshots, mut unreadable) = repository.read_snapshots(ids.clone()).await?;
+    let backups = snapshots.len() + unreadable.len();
+    // The newest backup is visited first, and the points last.
+    snapshots.sort_by_key(|snapshot| !snapshot.point);
+    while let Some(snapshot) = snapshots.pop() {
+        let problem_count = walk.problems.len();
+        walk.snapshot(&snapshot).await;
+        if snapshot.point && walk.problems.len() == problem_count {
+            // Its removal explains no problem.
+            ids.retain(|id| *id != snapshot.id);
         }
+        clusters.insert(snapshot.cluster);
     }
+    walk.problems.append(&mut unreadable);
     if !walk.problems.is_empty() {
         // No lock is taken, so that a read-only target can be verified.
         let remaining = repository.snapshot_ids().await?;
@@ -208,7 +216,7 @@ pub(crate) async fn verify(repository: &Repository, only: Option<&str>) -> Resul
         }
     }
     Ok(Verified {
-        backups: ids.len(),
+        backups,
         messages: walk.messages,
         problems: walk.problems,
         clusters,

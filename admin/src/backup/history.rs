@@ -4,8 +4,8 @@
 
 use std::mem::discriminant;
 
-use admin_api::Check;
-use admin_api::backup::{self, BackupEvent, BackupReport, BackupStatus, target_name};
+use admin_api::backup::{self, BackupEvent, BackupReport, BackupStatus, Following, target_name};
+use admin_api::{Check, settings};
 use admin_error::{AdminError, Kind};
 use axum::Json;
 use axum::extract::State;
@@ -37,6 +37,7 @@ impl History {
             // A time from a clock that was ahead must not outrank every later result.
             for status in &mut self.targets {
                 (status.last, status.verified) = (status.last.min(Some(now)), status.verified.min(Some(now)));
+                status.following_reported = status.following_reported.min(Some(now));
             }
             self.add(*time, report, scheduled);
         }
@@ -62,8 +63,21 @@ impl History {
                 status.verified = Some(time);
                 status.corruption = problem.as_deref().map(shorten);
             }
-            BackupEvent::Failed(_) | BackupEvent::Verified(_) => {}
+            BackupEvent::Followed(following) if status.following_reported <= Some(time) => {
+                status.following_reported = Some(time);
+                status.following = Some(Following {
+                    waiting_since: following.waiting_since,
+                    obstacle: following.obstacle.as_deref().map(shorten),
+                });
+            }
+            BackupEvent::Failed(_) | BackupEvent::Verified(_) | BackupEvent::Followed(_) => {}
             BackupEvent::Missing(began) => status.missing = *began,
+        }
+        if matches!(report.event, BackupEvent::Followed(_)) {
+            // Only one target is followed at a time.
+            for other in targets.iter_mut() {
+                (other.following, other.following_reported) = (None, None);
+            }
         }
         status.target = target;
         targets.insert(0, status);
@@ -140,6 +154,17 @@ async fn targets(node: &dyn Node, directory: &Directory, now: u64) -> Result<Vec
     let scheduled = setting(directory, backup::TARGET.name).await?;
     let mut history = directory.load::<History>(&Scope::Cluster, NAME).await?.value;
     history.add_all(&unsaved.unwrap_or_default(), scheduled.as_deref(), now);
+
+    let interval = setting(directory, backup::INTERVAL.name).await?;
+    let follows = setting(directory, backup::FOLLOW.name).await?.as_deref() == Some(settings::ON)
+        && backup::INTERVAL.duration(interval.as_deref()).is_some();
+    let followed = scheduled.as_deref().filter(|_| follows).map(target_name);
+    for status in &mut history.targets {
+        if followed != Some(status.target.as_str()) {
+            (status.following, status.following_reported) = (None, None);
+        }
+        status.behind_seconds = status.lag().map(|it| it.behind_seconds(now));
+    }
     Ok(history.targets)
 }
 
@@ -223,6 +248,24 @@ mod tests {
         assert_eq!(add(11, BackupEvent::Created(10)), (Some(20), false));
         assert_eq!(add(12, BackupEvent::Failed(String::new())), (Some(20), false));
         assert_eq!(add(22, BackupEvent::Failed(String::new())), (Some(20), true));
+    }
+
+    #[test]
+    fn a_survivor_s_late_report_does_not_set_the_copy_back() {
+        let mut history = History::default();
+        let mut waiting_after = |time, waiting_since| {
+            let event = BackupEvent::Followed(Following {
+                waiting_since,
+                obstacle: None,
+            });
+            let target = "/t".to_owned();
+            history.add(time, &BackupReport { target, event }, Some("/t"));
+            history.targets[0].following.as_ref().unwrap().waiting_since
+        };
+
+        assert_eq!(waiting_after(11, Some(10)), Some(10));
+        assert_eq!(waiting_after(30, None), None);
+        assert_eq!(waiting_after(21, Some(20)), None);
     }
 
     #[test]

@@ -7,6 +7,7 @@ mod tests;
 mod unchanged;
 
 use admin_api::audit_rule::{AuditClass, AuditRule, Owner};
+use admin_api::backup::FOLLOWER;
 use admin_api::hold::HeldContent;
 use admin_api::local::Response;
 use admin_api::stolen::{ExposureState, Exposures};
@@ -40,7 +41,7 @@ pub(crate) async fn refused(call: &Call, error: &AdminError) {
 
 /// Carries out an authorized request.
 pub(crate) async fn run(call: &Call) -> Response {
-    let Some(mut act) = Act::new(call).filter(|act| !act.is_dry_run()) else {
+    let Some(mut act) = Act::new(call).filter(|act| !act.is_dry_run() && !act.is_following()) else {
         let response = call.run().await;
         if is_denial(&call.context, &response) {
             refused(call, &AdminError::new(Kind::NotAllowed, error_of(&response))).await;
@@ -108,6 +109,12 @@ impl<'a> Act<'a> {
 
     fn is_dry_run(&self) -> bool {
         self.request.get("dry_run") == Some(&Value::Bool(true))
+    }
+
+    /// Whether the node is copying changes to the backup target. An entry would be a further change, after every one.
+    fn is_following(&self) -> bool {
+        let caller = &self.call.context.caller;
+        caller.source == Source::System && caller.name.strip_prefix("system:") == Some(FOLLOWER)
     }
 
     async fn carry_out(&mut self) -> Result<Response, AdminError> {

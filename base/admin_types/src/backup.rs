@@ -12,6 +12,8 @@ use crate::values::format_time;
 use crate::{Check, HealthCode};
 
 const DAY: u64 = 24 * 3600;
+/// The lag that is reported. It outlasts a failed pass and its retry.
+const BEHIND_SECONDS: u64 = 180;
 const PATTERNS: ValueType = ValueType::Text("patterns separated by commas, in which `*` matches any text");
 
 const fn setting(name: &'static str, value: ValueType, default: Unset, help: &'static str) -> Definition {
@@ -33,6 +35,20 @@ pub const TARGET: Definition = setting(
     Unset::Means("none, and no backups are scheduled"),
     "The folder or bucket of scheduled backups.",
 );
+
+/// Whether their target gets the changes between them.
+pub const FOLLOW: Definition = Definition {
+    guide: "operations/backup-and-restore.md#following-the-changes",
+    ..setting(
+        "backup.follow",
+        ValueType::Switch,
+        Unset::InitiallyOn,
+        "Whether changes are copied to the target of scheduled backups within a minute.",
+    )
+};
+
+/// The name under which a node calls its own admin API while it follows the changes.
+pub const FOLLOWER: &str = "backup-follow";
 
 /// How often they are made.
 pub const INTERVAL: Definition = setting(
@@ -187,6 +203,34 @@ pub struct BackupStatus {
     /// When the backup began that the target no longer has. It counts only while it equals `last`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub missing: Option<u64>,
+    /// The state of the copy that follows the changes. The key is absent without one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub following: Option<Following>,
+    /// When that state was reported.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub following_reported: Option<u64>,
+    /// The age in seconds of the oldest change that this copy lacks, or 0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub behind_seconds: Option<u64>,
+}
+
+/// The state of a copy that follows the changes.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct Following {
+    /// The time of the oldest change that the target lacks. `null` if it has all.
+    pub waiting_since: Option<u64>,
+    /// Why the last attempt to copy the changes failed, if it did.
+    pub obstacle: Option<String>,
+}
+
+impl Following {
+    /// How far the copy is behind at this time.
+    #[must_use]
+    pub fn behind_seconds(&self, now: u64) -> u64 {
+        self.waiting_since
+            .map_or(0, |since| now.saturating_sub(since).div_ceil(1000).max(1))
+    }
 }
 
 /// For `endpoints::RECORD_BACKUP`
@@ -212,6 +256,8 @@ pub enum BackupEvent {
     Verified(Option<String>),
     /// The target lacks the backup that began at this time. With `null`, it has its last backup again.
     Missing(Option<u64>),
+    /// The copy that follows the changes has this state.
+    Followed(Following),
 }
 
 impl BackupStatus {
@@ -226,7 +272,21 @@ impl BackupStatus {
             (Some(time), None) => format!("verified {}", format_time(time)),
             (Some(time), Some(_)) => format!("found corrupt {}", format_time(time)),
         };
-        format!("{} in {}; {verification}", format_time(last), status.target)
+        let following = match status.behind_seconds {
+            None => String::new(),
+            Some(0) => "; following, up to date".to_owned(),
+            Some(seconds @ 1..120) => format!("; following, {seconds} s behind"),
+            Some(seconds) => format!("; following, {} min behind", seconds / 60),
+        };
+        format!("{} in {}; {verification}{following}", format_time(last), status.target)
+    }
+
+    /// The state of following, given that the last complete backup has all earlier changes.
+    #[must_use]
+    pub fn lag(&self) -> Option<Following> {
+        let mut following = self.following.clone()?;
+        following.waiting_since = following.waiting_since.map(|since| since.max(self.last.unwrap_or(0)));
+        Some(following)
     }
 
     /// Whether the target no longer has its last complete backup.
@@ -253,6 +313,15 @@ impl BackupStatus {
         }
         if let Some(failure) = self.failure.as_ref().filter(|_| interval.is_some()) {
             checks.push(HealthCode::BackupFailed.check(format!("The last backup to {target} failed: {failure}.")));
+        }
+        if let Some(following) = self.lag()
+            && let Some(since) = following.waiting_since
+            && following.behind_seconds(now) > BEHIND_SECONDS
+        {
+            let cause = following.obstacle.as_ref().map(|cause| format!(": {cause}"));
+            let (since, cause) = (format_time(since), cause.unwrap_or_default());
+            let text = format!("The copy in {target} lacks the changes since {since}{cause}.");
+            checks.push(HealthCode::BackupBehind.check(text));
         }
         if is_overdue(self.last.unwrap_or(0), interval) {
             checks.push(HealthCode::BackupOverdue.check(match self.last {
@@ -292,6 +361,28 @@ mod tests {
         assert_eq!(codes(Some(1), 7001), ["BACKUP_OVERDUE"]);
         assert_eq!(codes(Some(9), 9001), ["BACKUP_UNVERIFIED"]);
         assert!(codes(None, 99_000).is_empty());
+    }
+
+    #[test]
+    fn a_copy_is_behind_only_while_a_change_waits() {
+        let status = |waiting_since| BackupStatus {
+            last: Some(1000),
+            following: Some(Following {
+                waiting_since,
+                obstacle: Some("no route".to_owned()),
+            }),
+            ..BackupStatus::default()
+        };
+        assert!(status(None).checks(None, None, 9_000_000).is_empty());
+        assert!(status(Some(2000)).checks(None, None, 182_000).is_empty());
+
+        let checks = status(Some(2000)).checks(None, None, 182_001);
+        assert!(checks[0].is(HealthCode::BackupBehind));
+        assert!(checks[0].message.ends_with(": no route."));
+
+        let mut backed_up = status(Some(2000));
+        backed_up.last = Some(100_000);
+        assert!(backed_up.checks(None, None, 182_001).is_empty());
     }
 
     #[test]

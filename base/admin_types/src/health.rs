@@ -121,6 +121,11 @@ health_codes! {
     AlertsFailing = "ALERTS_FAILING", Warning,
         "Correct the destination or its `alerts.` setting, and run `everpost alert test`.";
 
+    /// The backup that [follows the changes](../operations/backup-and-restore.md#following-the-changes) lacks a change
+    /// that is more than three minutes old.
+    BackupBehind = "BACKUP_BEHIND", Warning,
+        "Fix the cause, and the copy catches up by itself. If none is named, check the node that makes the backups.";
+
     /// The last verification found a missing or corrupt file in the backup target. See
     /// [Verifying](../operations/backup-and-restore.md#verifying).
     BackupCorrupt = "BACKUP_CORRUPT", Warning,

@@ -37,6 +37,7 @@ pub const ALL: &[Definition] = &[
     crate::backup::EXCLUDE_ACCOUNTS,
     crate::backup::EXCLUDE_FOLDERS,
     crate::backup::EXCLUDE_OLDER_THAN,
+    crate::backup::FOLLOW,
     crate::backup::INTERVAL,
     crate::backup::KEEP,
     crate::backup::KEEP_LAST,

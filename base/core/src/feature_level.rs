@@ -256,3 +256,5 @@ pub const GOALS: u32 = 9;
 pub const REQUIRED_ENCRYPTION: u32 = 9;
 /// A cold message's header is kept beside its stub. Older nodes would leave it behind when the message is purged.
 pub const COLD_HEADERS: u32 = 9;
+/// The setting `backup.follow`. Older nodes would not follow, and could not read its reports.
+pub const BACKUP_FOLLOWING: u32 = 9;

@@ -90,17 +90,30 @@ async fn overview(cx: Cx) -> Reply {
 }
 
 async fn recent(cx: &Cx) -> Result<Card, Error> {
-    let headings = ["targets.target", "backups.last", "backups.verified", "common.state"];
+    let headings = [
+        "targets.target",
+        "backups.last",
+        "backups.behind",
+        "backups.verified",
+        "common.state",
+    ];
     let mut table = Table::new(cx, &headings.map(|key| cx.t(key))).empty(cx.t("backups.none"));
     let time = |time: Option<u64>| time.map_or_else(|| ui::muted(cx.t("common.never")), ui::time);
     for status in cx.call(endpoints::BACKUPS).await? {
-        let state = match status.failure.or(status.corruption) {
+        let behind = match status.behind_seconds {
+            None => cx.t("common.off"),
+            Some(0) => cx.t("backups.up_to_date"),
+            Some(seconds) => cx.duration(seconds),
+        };
+        let obstacle = status.following.and_then(|following| following.obstacle);
+        let state = match status.failure.or(status.corruption).or(obstacle) {
             Some(problem) => ui::lines(row![ui::badge(Tone::Bad, cx.t("job_state.failed")), problem]),
             None => ui::badge(Tone::Good, cx.t("job_state.done")),
         };
         table.push(row![
             ui::code(status.target),
             time(status.last),
+            behind,
             time(status.verified),
             state
         ]);

@@ -10,11 +10,20 @@ use admin_client::system_state::read_directory;
 use admin_client::{Exit, Failure};
 
 use super::Backup;
+use crate::catalog::Account;
+
+/// What a backup got of an account.
+pub(super) struct Added {
+    /// What it holds, if anything.
+    pub(super) account: Option<Account>,
+    /// Whether reading it failed, although its group answers.
+    pub(super) has_failed: bool,
+}
 
 impl Backup<'_> {
     /// Adds an account as it is now, or else as it was in an earlier backup.
-    pub(super) async fn add_account(&mut self, state: &AccountState) -> Result<(), Failure> {
-        let address = &state.address;
+    pub(super) async fn add_account(&mut self, state: &AccountState) -> Result<Added, Failure> {
+        let (address, mut has_failed) = (&state.address, false);
         let before = self.earlier.address_of(state.group, &state.id).await;
         let found = self.earlier.account(state.group, before.as_ref().unwrap_or(address));
         let mut account = found.await.filter(|old| old.id == state.id);
@@ -29,7 +38,10 @@ impl Backup<'_> {
                     account = Some(new);
                 }
                 Err(failure) if failure.exit == Exit::NoSuchObject && self.is_removed(&state.id).await? => {
-                    return Ok(());
+                    return Ok(Added {
+                        account: None,
+                        has_failed,
+                    });
                 }
                 Err(failure) => {
                     let kept = if account.is_some() {
@@ -39,18 +51,25 @@ impl Backup<'_> {
                     };
                     self.tolerate(&format!("{address} {kept}"), &failure).await?;
                     self.give_up_after_timeouts(state, &failure);
+                    has_failed = true;
                 }
             }
         }
-        let Some(account) = account else { return Ok(()) };
+        if let Some(account) = &account {
+            self.count_account(account);
+            let hash = self.writer.add_catalog(account).await?;
+            self.index.accounts.insert(address.clone(), hash);
+        }
+        Ok(Added { account, has_failed })
+    }
+
+    /// Adds an account to the totals of the snapshot.
+    pub(super) fn count_account(&mut self, account: &Account) {
         self.snapshot.accounts += 1;
         for mailbox in &account.mailboxes {
             self.snapshot.messages += mailbox.count;
             self.snapshot.bytes += mailbox.bytes;
         }
-        let hash = self.writer.add_catalog(&account).await?;
-        self.index.accounts.insert(address.clone(), hash);
-        Ok(())
     }
 
     /// Notes a failure as a problem, and looks for new outages. Only a failed target or node ends the backup.

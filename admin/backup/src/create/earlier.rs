@@ -20,6 +20,8 @@ pub(super) struct Earlier {
     indexes: BTreeMap<String, Index>,
     /// The accounts' addresses by their ids, for each hash of a system state.
     addresses: BTreeMap<String, BTreeMap<String, String>>,
+    /// The accounts that need not be read from the target, by hash.
+    accounts: BTreeMap<String, Account>,
 }
 
 impl Earlier {
@@ -34,7 +36,26 @@ impl Earlier {
             excluded: new.excluded(),
             indexes: BTreeMap::new(),
             addresses: BTreeMap::new(),
+            accounts: BTreeMap::new(),
         })
+    }
+
+    /// One backup that is in memory.
+    pub(super) fn of(repository: &Repository, snapshot: &Snapshot, system: &SystemState, index: &Index) -> Self {
+        Self {
+            repository: repository.clone(),
+            snapshots: vec![snapshot.clone()],
+            target_message_count: snapshot.messages,
+            excluded: snapshot.excluded(),
+            indexes: [(snapshot.index.clone(), index.clone())].into(),
+            addresses: [(snapshot.system.clone(), addresses_in(system))].into(),
+            accounts: BTreeMap::new(),
+        }
+    }
+
+    /// Spares the read of an account.
+    pub(super) fn supply(&mut self, hash: &str, account: &Account) {
+        self.accounts.insert(hash.to_owned(), account.clone());
     }
 
     /// About how many messages the target has.
@@ -56,9 +77,7 @@ impl Earlier {
         let snapshot = self.best(group)?.0.clone();
         if !self.addresses.contains_key(&snapshot.system) {
             let system = self.repository.system(&snapshot).await.unwrap_or_default();
-            let held = system.held.into_iter().map(|it| (it.id, it.address));
-            let all = held.chain(system.accounts.into_iter().map(|it| (it.id, it.address)));
-            self.addresses.insert(snapshot.system.clone(), all.collect());
+            self.addresses.insert(snapshot.system.clone(), addresses_in(&system));
         }
         self.addresses.get(&snapshot.system)?.get(id).cloned()
     }
@@ -71,7 +90,10 @@ impl Earlier {
             self.indexes.insert(snapshot.index.clone(), index);
         }
         let hash = self.indexes.get(&snapshot.index)?.accounts.get(key)?;
-        self.repository.account(hash).await.ok()
+        match self.accounts.remove(hash) {
+            Some(account) => Some(account),
+            None => self.repository.account(hash).await.ok(),
+        }
     }
 
     /// Fills in the quotas and the delayed mail of the accounts in unreadable groups.
@@ -81,16 +103,7 @@ impl Earlier {
                 continue;
             };
             let old = self.repository.system(snapshot).await.unwrap_or_default();
-            let by_id: BTreeMap<_, _> = old.accounts.iter().map(|it| (&it.id, it)).collect();
-            for account in system.accounts.iter_mut().filter(|it| it.group == outage.group) {
-                let Some(before) = by_id.get(&account.id) else { continue };
-                account.quota_bytes = before.quota_bytes;
-                for message in old.delayed.iter().filter(|it| it.address == before.address) {
-                    let mut message = message.clone();
-                    message.address.clone_from(&account.address);
-                    system.delayed.push(message);
-                }
-            }
+            complete_group(system, &old, outage.group);
         }
     }
 
@@ -98,6 +111,7 @@ impl Earlier {
     pub(super) fn no_worse_than(&self, new: &Snapshot, time: u64) -> Option<&Snapshot> {
         self.snapshots.iter().rfind(|old| {
             (time..=new.time).contains(&old.time)
+                && !old.point
                 && old.excluded() == self.excluded
                 && (1..=new.problems.len()).contains(&old.problems.len())
                 && old
@@ -106,6 +120,27 @@ impl Earlier {
                     .all(|group| new.stale_groups.contains_key(group))
         })
     }
+}
+
+/// Fills in the quotas and the delayed mail of one group's accounts from an earlier state.
+pub(super) fn complete_group(system: &mut SystemState, old: &SystemState, group: u32) {
+    let by_id: BTreeMap<_, _> = old.accounts.iter().map(|it| (&it.id, it)).collect();
+    for account in system.accounts.iter_mut().filter(|it| it.group == group) {
+        let Some(before) = by_id.get(&account.id) else { continue };
+        account.quota_bytes = before.quota_bytes;
+        for message in old.delayed.iter().filter(|it| it.address == before.address) {
+            let mut message = message.clone();
+            message.address.clone_from(&account.address);
+            system.delayed.push(message);
+        }
+    }
+}
+
+/// The accounts' addresses by their ids.
+fn addresses_in(system: &SystemState) -> BTreeMap<String, String> {
+    let held = system.held.iter().map(|it| (it.id.clone(), it.address.clone()));
+    let accounts = system.accounts.iter().map(|it| (it.id.clone(), it.address.clone()));
+    held.chain(accounts).collect()
 }
 
 #[cfg(test)]

@@ -28,7 +28,17 @@ impl Backup<'_> {
         }
     }
 
-    /// The same for one page.
+    /// Notes that the target has the blobs of these pages.
+    pub(super) async fn note_files(&mut self, pages: &[String]) {
+        for hash in pages {
+            let page = self.repository.files(hash).await.unwrap_or_default();
+            for info in page.iter().flat_map(blobs_of) {
+                self.writer.assume_present(Kind::FileData, &info.blob);
+            }
+        }
+    }
+
+    /// Adds one page of files, as [`Self::copy_files`] does.
     pub(super) async fn copy_file_page(
         &mut self,
         address: &str,

@@ -9,12 +9,13 @@ use admin_client::system_state::read_held;
 use migrate::file_reader::Origin;
 
 use super::Backup;
+use super::accounts::Added;
 use crate::catalog::{Account, Mailbox, held_key};
 
 impl Backup<'_> {
     /// Adds what the hold keeps now, or else what it kept in an earlier backup.
-    pub(super) async fn add_held(&mut self, held: &HeldAccount) -> Result<(), Failure> {
-        let key = held_key(held);
+    pub(super) async fn add_held(&mut self, held: &HeldAccount) -> Result<Added, Failure> {
+        let (key, mut has_failed) = (held_key(held), false);
         let mut before = held.clone();
         if let Some(address) = self.earlier.address_of(held.group, &held.id).await {
             before.address = address;
@@ -32,15 +33,15 @@ impl Backup<'_> {
                         held.address
                     );
                     self.tolerate(&effect, &failure).await?;
+                    has_failed = true;
                 }
             }
         }
-        if let Some(account) = account {
-            self.index
-                .accounts
-                .insert(key, self.writer.add_catalog(&account).await?);
+        if let Some(account) = &account {
+            let hash = self.writer.add_catalog(account).await?;
+            self.index.accounts.insert(key, hash);
         }
-        Ok(())
+        Ok(Added { account, has_failed })
     }
 
     async fn copy_held(&mut self, held: &HeldAccount) -> Result<Account, Failure> {

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::os::unix::fs::{MetadataExt, lchown};
 
 use admin_client::Failure;
+use objects::Store;
 
 use super::{Repository, blocking, failed, from_store, to_json};
 
@@ -25,21 +26,24 @@ impl Repository {
             return self.store.delete(LIST).await.map_err(from_store);
         }
         self.store.put(LIST, to_json(names)?).await.map_err(from_store)?;
-
-        // Root may verify the schedule's folder, and the node must be able to read the list.
-        let Some(folder) = self.store.folder().filter(|_| rustix::process::geteuid().is_root()) else {
-            return Ok(());
-        };
-        let folder = folder.to_owned();
-        blocking(move || {
-            let path = folder.join(LIST);
-            let changed = folder
-                .metadata()
-                .and_then(|owner| lchown(&path, Some(owner.uid()), Some(owner.gid())));
-            changed.map_err(|error| failed(format!("cannot give {} to the folder's owner: {error}", path.display())))
-        })
-        .await
+        give_to_owner(&self.store, LIST).await
     }
+}
+
+/// Gives a file that root has written to the owner of its folder. Root may use the schedule's folder, and the node must
+/// be able to read the file.
+pub(super) async fn give_to_owner(store: &Store, name: &str) -> Result<(), Failure> {
+    let Some(folder) = store.folder().filter(|_| rustix::process::geteuid().is_root()) else {
+        return Ok(());
+    };
+    let (path, folder) = (folder.join(name), folder.to_owned());
+    blocking(move || {
+        let changed = folder
+            .metadata()
+            .and_then(|owner| lchown(&path, Some(owner.uid()), Some(owner.gid())));
+        changed.map_err(|error| failed(format!("cannot give {} to the folder's owner: {error}", path.display())))
+    })
+    .await
 }
 
 const LIST: &str = "corrupt.json";

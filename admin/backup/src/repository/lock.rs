@@ -2,19 +2,24 @@
 //!
 //! Each side writes a file in `locks/` and then lists that folder, so at least one sees the other. A lock expires when
 //! its process is gone or has stopped renewing it, and its holder stops well before that.
+//!
+//! Following keeps its lock between passes, to save requests. Such a lock yields: a prune waits for it, and its holder
+//! gives it up on seeing the prune's.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use admin_api::values::format_time;
-use admin_client::{Exit, Failure};
+use admin_client::{Exit, Failure, output};
 use objects::Store;
 use rustix::io::Errno;
 use rustix::process::{Pid, test_kill_process};
 use serde::{Deserialize, Serialize};
 use tokio::task::JoinSet;
+use tokio::time::Instant;
 
+use super::damage::give_to_owner;
 use super::{Repository, failed, from_store, key, now, to_json};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -40,16 +45,29 @@ pub(super) struct Holder {
     /// Identifies the running kernel and the namespace in which `pid` is valid.
     pub(super) system: Option<String>,
     pub(super) pid: u32,
+    /// Whether it is released when a prune waits.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) yields: bool,
 }
 
 impl Lock {
     pub(crate) async fn acquire(repository: &Repository, purpose: Purpose) -> Result<Self, Failure> {
+        Self::take(repository, purpose, false).await
+    }
+
+    /// The lock of a backup whose holder asks [`Self::is_wanted`] every minute, or releases it.
+    pub(crate) async fn acquire_yielding(repository: &Repository) -> Result<Self, Failure> {
+        Self::take(repository, Purpose::Create, true).await
+    }
+
+    async fn take(repository: &Repository, purpose: Purpose, yields: bool) -> Result<Self, Failure> {
         let id = key::random::<8>().ok_or_else(|| failed("cannot get random numbers".to_owned()))?;
         let holder = Holder {
             purpose,
             time: now(),
             system: this_system(),
             pid: std::process::id(),
+            yields,
         };
         let mut lock = Self {
             store: repository.store.clone(),
@@ -57,11 +75,8 @@ impl Lock {
             renewed: Arc::new(AtomicU64::new(holder.time)),
             renewal: JoinSet::new(),
         };
-        lock.store
-            .put(&lock.name, to_json(&holder)?)
-            .await
-            .map_err(from_store)?;
-        let checked = match lock.check_others(purpose).await {
+        write(&lock.store, &lock.name, &holder).await?;
+        let checked = match lock.wait_for_others(purpose).await {
             // The key may have been replaced since the target was opened.
             Ok(()) => repository.check_header().await,
             Err(failure) => Err(failure),
@@ -91,9 +106,41 @@ impl Lock {
         let _ = self.store.delete(&self.name).await;
     }
 
-    async fn check_others(&self, purpose: Purpose) -> Result<(), Failure> {
+    /// Whether a prune waits for this lock. Fails if the target no longer has the lock.
+    pub(crate) async fn is_wanted(&self) -> Result<bool, Failure> {
+        let (is_present, others) = self.list().await?;
+        if !is_present {
+            return Err(failed(format!("the lock {} is gone", self.store.path(&self.name))));
+        }
+        Ok(others.iter().any(|(_, other)| other.purpose == Purpose::Prune))
+    }
+
+    /// Fails if another lock excludes this one, unless that yields in time.
+    async fn wait_for_others(&self, purpose: Purpose) -> Result<(), Failure> {
+        let (began, mut has_waited) = (Instant::now(), false);
+        loop {
+            let (_, mut others) = self.list().await?;
+            others.retain(|(_, other)| purpose == Purpose::Prune || other.purpose == Purpose::Prune);
+            let Some((path, other)) = others.into_iter().min_by_key(|(_, other)| other.yields) else {
+                return Ok(());
+            };
+            if !other.yields || began.elapsed() >= YIELD_TIMEOUT {
+                return Err(other.refusal(&path));
+            }
+
+            if !std::mem::replace(&mut has_waited, true) {
+                output::note("Waiting until the backup that follows the changes pauses.");
+            }
+            tokio::time::sleep(YIELD_POLL).await;
+        }
+    }
+
+    /// Whether the target has this lock, and the other locks with their paths. Expired ones are deleted.
+    async fn list(&self) -> Result<(bool, Vec<(String, Holder)>), Failure> {
+        let (mut is_present, mut others) = (false, Vec::new());
         for object in self.store.list("locks").await.map_err(from_store)? {
             if object.name == self.name {
+                is_present = true;
                 continue;
             }
             let Some(bytes) = self.store.get(&object.name).await.map_err(from_store)? else {
@@ -107,22 +154,25 @@ impl Lock {
             })?;
             if other.has_expired() {
                 self.store.delete(&object.name).await.map_err(from_store)?;
-            } else if purpose == Purpose::Prune || other.purpose == Purpose::Prune {
-                let what = if other.purpose == Purpose::Prune {
-                    "key rotation or a prune"
-                } else {
-                    "backup"
-                };
-                let until = format_time(other.time.saturating_add(EXPIRY_MILLIS));
-                let text = format!("a {what} is running and holds {path}: try again when it ends, or after {until}");
-                return Err(Failure::new(Exit::TryAgain, text));
+            } else {
+                others.push((path, other));
             }
         }
-        Ok(())
+        Ok((is_present, others))
     }
 }
 
 impl Holder {
+    fn refusal(&self, path: &str) -> Failure {
+        let what = match self.purpose {
+            Purpose::Prune => "key rotation or a prune",
+            Purpose::Create => "restore or a backup",
+        };
+        let until = format_time(self.time.saturating_add(EXPIRY_MILLIS));
+        let text = format!("a {what} is running and holds {path}: try again when it ends, or after {until}");
+        Failure::new(Exit::TryAgain, text)
+    }
+
     fn has_expired(&self) -> bool {
         let pid = i32::try_from(self.pid).ok().and_then(Pid::from_raw);
         let is_local = self.system.is_some() && self.system == this_system();
@@ -131,12 +181,18 @@ impl Holder {
     }
 }
 
+async fn write(store: &Store, name: &str, holder: &Holder) -> Result<(), Failure> {
+    store.put(name, to_json(holder)?).await.map_err(from_store)?;
+    // A share may refuse this. The lock holds nevertheless.
+    let _ = give_to_owner(store, name).await;
+    Ok(())
+}
+
 async fn renew(store: Store, name: String, mut holder: Holder, renewed: Arc<AtomicU64>) {
     loop {
-        tokio::time::sleep(RENEWAL).await;
+        tokio::time::sleep(if holder.yields { YIELDING_RENEWAL } else { RENEWAL }).await;
         holder.time = now();
-        let Ok(bytes) = to_json(&holder) else { return };
-        let is_written = store.put(&name, bytes).await.is_ok();
+        let is_written = write(&store, &name, &holder).await.is_ok();
         if !is_current(renewed.load(Ordering::Relaxed)) {
             return;
         }
@@ -158,4 +214,9 @@ pub(super) fn this_system() -> Option<String> {
 }
 
 const RENEWAL: Duration = Duration::from_secs(60);
+/// Such a lock is held all day, so its renewals count as requests of following.
+const YIELDING_RENEWAL: Duration = Duration::from_secs(4 * 60);
+/// Outlasts the time for which following keeps a lock that it does not use.
+const YIELD_TIMEOUT: Duration = Duration::from_secs(4 * 60);
+const YIELD_POLL: Duration = Duration::from_secs(3);
 const EXPIRY_MILLIS: u64 = 30 * 60 * 1000;

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use super::lock::{Holder, this_system};
 use super::*;
-use crate::prune::prune;
+use crate::prune::{prune, prune_briefly};
 use crate::verify::verify;
 
 const KEY: &str = "0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef";
@@ -149,6 +149,7 @@ async fn a_prune_keeps_what_is_shared_and_waits_for_a_running_backup() {
             time,
             system,
             pid: 1 << 30,
+            yields: false,
         };
         let name = format!("locks/{time}.json");
         repository.store.put(&name, to_json(&holder).unwrap()).await.unwrap();
@@ -168,6 +169,30 @@ async fn a_prune_keeps_what_is_shared_and_waits_for_a_running_backup() {
         .unwrap();
     assert!(prune(&repository, &[], false).await.is_err());
     assert!(repository.message(&hash_of(b"shared")).await.is_ok());
+}
+
+#[tokio::test]
+async fn a_prune_waits_for_following_and_keeps_what_that_publishes_meanwhile() {
+    let dir = tempfile::tempdir().unwrap();
+    let repository = create(dir.path(), None).await.unwrap();
+    let old = [add(&repository, 1000, &["gone", "returns"]).await];
+    add(&repository, 2000, &["kept"]).await;
+    let following = Lock::acquire_yielding(&repository).await.unwrap();
+    assert!(!following.is_wanted().await.unwrap());
+
+    let last_pass = async {
+        while !following.is_wanted().await.unwrap() {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+        add(&repository, 3000, &["kept", "returns"]).await;
+        following.release().await;
+    };
+    let (pruned, ()) = tokio::join!(prune_briefly(&repository, &old), last_pass);
+
+    assert_eq!(pruned.unwrap().removed, old);
+    assert!(repository.message(&hash_of(b"gone")).await.is_err());
+    let verified = verify(&repository, None).await.unwrap();
+    assert_eq!((verified.messages, verified.problems), (2, Vec::<String>::new()));
 }
 
 /// The fixtures were written by `everpost backup create --account`, and never change.

@@ -12,8 +12,8 @@ use super::{Kind, Repository, blocking, fingerprint, from_store, hash_of, to_jso
 /// The holder must have a [`super::Lock`], or a prune could delete what was skipped.
 pub(crate) struct Writer {
     repository: Repository,
-    /// Whether existing objects are written again.
-    overwrites: bool,
+    /// Whether the target is asked for an object that is not known. If not, an existing one is written again.
+    asks_target: bool,
     /// How many more objects may be looked up one by one. After that, listing their folders is cheaper.
     lookups_left: u64,
     /// The folders that were listed. Each is listed when it is first needed.
@@ -37,7 +37,7 @@ impl Writer {
     pub(crate) fn new(repository: &Repository, overwrites: bool) -> Self {
         Self {
             repository: repository.clone(),
-            overwrites,
+            asks_target: !overwrites,
             lookups_left: 0,
             listed: BTreeSet::new(),
             has_listed_all: false,
@@ -56,6 +56,11 @@ impl Writer {
         self.lookups_left = count / LISTED_PER_LOOKUP;
     }
 
+    /// Writes whatever is not known, without asking the target. That saves a request for each new object.
+    pub(crate) fn skip_lookups(&mut self) {
+        self.asks_target = false;
+    }
+
     /// Lists a target of about `count` objects, before anything is added. Empty and `corrupt` objects count as absent.
     /// Returns those of `corrupt` that exist.
     pub(crate) async fn list_all(
@@ -63,16 +68,8 @@ impl Writer {
         count: u64,
         corrupt: &BTreeSet<String>,
     ) -> Result<BTreeSet<String>, Failure> {
-        let mut folders = Vec::new();
-        for folder in Kind::ALL.map(Kind::folder) {
-            match count > LISTED_AT_ONCE_MAX {
-                true => folders.extend((0..=u8::MAX).map(|shard| format!("{folder}/{shard:02x}"))),
-                false => folders.push(folder.to_owned()),
-            }
-        }
-
         let mut found = BTreeSet::new();
-        for folder in folders {
+        for folder in Kind::folders(count) {
             for object in self.repository.store.list(&folder).await.map_err(from_store)? {
                 if corrupt.contains(&object.name) {
                     found.insert(object.name);
@@ -117,7 +114,7 @@ impl Writer {
             !self.known.contains(&print) && !self.absent.contains(&print) && !self.listed.contains(folder_of(name))
         };
         let open: Vec<String> = names.iter().filter(is_open).cloned().collect();
-        if !self.overwrites && !self.has_listed_all && !open.is_empty() {
+        if self.asks_target && !self.has_listed_all && !open.is_empty() {
             let result = self.look_up(&open).await;
             self.has_failed |= result.is_err();
             result.map_err(from_store)?;
@@ -214,6 +211,9 @@ impl Writer {
     }
 
     pub(super) async fn add(&mut self, kind: Kind, hash: &str, bytes: Bytes) -> Result<(), Failure> {
+        if let Some(pages) = &self.repository.pages {
+            pages.offer(kind, hash, &bytes);
+        }
         if self.has(kind, hash).await? {
             return Ok(());
         }
@@ -236,7 +236,5 @@ fn folder_of(name: &str) -> &str {
 
 /// A backup may look up one object for every so many in the target.
 const LISTED_PER_LOOKUP: u64 = 10;
-/// A larger target is listed shard by shard, which takes more requests and less memory.
-const LISTED_AT_ONCE_MAX: u64 = 100_000;
 const BATCH_OBJECTS: usize = 512;
 const BATCH_BYTES: usize = 16 * 1024 * 1024;

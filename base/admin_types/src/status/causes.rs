@@ -192,8 +192,11 @@ const SAME_SUBJECT: &[(HealthCode, &[HealthCode])] = &[
     (NodeNotServing, &[VoterTakesNoBlobs]),
     (NodeSlow, &[VoterTakesNoBlobs]),
     (MessagesLost, &[BlobsMissing, BlobsUnderReplicated]),
-    (BackupMissing, &[BackupFailed, BackupOverdue, BackupUnverified]),
-    (BackupFailed, &[BackupOverdue, BackupUnverified]),
+    (
+        BackupMissing,
+        &[BackupBehind, BackupFailed, BackupOverdue, BackupUnverified],
+    ),
+    (BackupFailed, &[BackupBehind, BackupOverdue, BackupUnverified]),
     (SendNoGoodUplink, &[MailStuck, MailWaits]),
     (RouteUnusable, &[MailStuck, MailWaits]),
 ];

@@ -109,7 +109,7 @@ impl Goal {
                 TierMessagesLost,
                 VoterTakesNoBlobs,
             ],
-            Self::Restore => &[BackupCorrupt, BackupFailed, BackupMissing, BackupOverdue],
+            Self::Restore => &[BackupBehind, BackupCorrupt, BackupFailed, BackupMissing, BackupOverdue],
         }
     }
 }

@@ -88,6 +88,16 @@ const NODE: &[Metric] = &[
         },
     },
     Metric {
+        name: "everpost_backup_behind_seconds",
+        kind: Gauge,
+        labels: &[],
+        help: "Age of the oldest change that the following backup lacks, or 0. Absent without such a backup",
+        read: |node, out| {
+            let behind = node.status.backup.as_ref().and_then(|backup| backup.behind_seconds);
+            behind.map_or(Ok(()), |seconds| out.integer(&[], seconds))
+        },
+    },
+    Metric {
         name: "everpost_node_reachable",
         kind: Gauge,
         labels: &["node"],
