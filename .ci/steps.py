@@ -196,6 +196,7 @@ DEFAULT = {
         e2e("reputation", 15, needs=["namespace"]),
         e2e("spam_sharing", 15, needs=["namespace"]),
         e2e("s3_buckets", 15, needs=["s3"]),
+        *split(e2e("following", 20, needs=["s3"]), outage="alert or prune"),
         e2e("s3_addressing", 10, needs=["s3", "namespace"]),
         e2e("cluster_keys", 20, needs=["browser"]),
         *split(e2e("service_keys", 20, needs=["s3", "namespace"]), acme="acme or cold_tier"),

@@ -70,6 +70,8 @@ def delete_new_message(site, node, user, ident):
 
 def schedule(site, target, interval):
     target.mkdir()
+    # Points would pass for scheduled backups.
+    site.everpost("setting", "set", "backup.follow", "off")
     site.everpost("setting", "set", "backup.interval", interval)
     site.everpost("setting", "set", "backup.target", target)
 
