@@ -20,6 +20,7 @@ import sys
 import threading
 import time
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from comparison.processes import (
@@ -140,6 +141,70 @@ def measure_backup(store: Store, _: int) -> Figures:
     return {"Backup of 1,000 new messages, s": cost["s"], "Backup of 1,000 new messages, CPU s": cost["cpu"]}
 
 
+def delivery_rate(store: Store, seconds: int) -> float:
+    """The messages a second that four connections deliver."""
+    mail, series, end = Mail(), f"rate{time.time_ns()}", time.monotonic() + seconds
+
+    def deliver(connection: int) -> int:
+        count = 0
+        while time.monotonic() < end:
+            store.deliver(mail, f"{series}-{connection}", range(count, count + 50))
+            count += 50
+        return count
+
+    with measured(store) as cost, ThreadPoolExecutor(4) as pool:
+        total = sum(pool.map(deliver, range(4)))
+    return total / cost["s"]
+
+
+def measure_follow(store: Store, _: int) -> Figures:
+    """Passes with 1,000 new messages each, and the delivery rate. It adds much mail, so it runs last."""
+    target, mail = store.directory / "backup", Mail()
+
+    def change(name: str, value: object) -> None:
+        run(*store.command("setting", "set", f"backup.{name}", value))
+
+    def catch_up() -> None:
+        time.sleep(3)
+        wait_for("the copy", lambda: store.ask("status")["backup"].get("behind_seconds") == 0, HOURS, 1)
+
+    def files() -> dict[Path, int]:
+        return {path: path.stat().st_size for path in target.rglob("*.*")}
+
+    def one_pass() -> Figures:
+        """No pass can take the lock while that of a prune exists, so one pass gets all the messages."""
+        before, lock = files(), target / "locks" / "benchmark.json"
+        lock.write_text(json.dumps({"purpose": "prune", "time": time.time_ns() // 10**6, "system": None, "pid": 0}))
+        store.deliver(mail, f"new{time.time_ns()}", range(1000))
+        wait_until_idle(store.pids, 5)
+        known = set((target / "snapshots").iterdir())
+        with measured(store) as cost:
+            lock.unlink()
+            wait_for("a point", lambda: set((target / "snapshots").iterdir()) != known, HOURS, 0.1)
+        newest = store.ask("backup", "list")[-1]
+        ended = (target / "snapshots" / f"{newest['id']}.json").stat().st_mtime
+        new = [size for path, size in files().items() if path not in before]
+        return {"s": ended - newest["time"] / 1000, "CPU s": cost["cpu"], "files": len(new), "MB": sum(new) / 1e6}
+
+    run(*store.command("backup", "create", "--to", target), timeout=HOURS)
+    for name, value in ("verify_interval", "never"), ("interval", "3650d"), ("follow", "on"), ("target", target):
+        change(name, value)
+    catch_up()
+    passes = [one_pass() for _ in range(3)]
+    figures = {f"A pass with 1,000 new messages, {it}": statistics.median(p[it] for p in passes) for it in passes[0]}
+
+    rates: dict[str, list[float]] = {"on": [], "off": []}
+    for switch in "on", "off", "off", "on":
+        change("follow", switch)
+        if switch == "on":
+            catch_up()
+        wait_until_idle(store.pids, 5)
+        rates[switch].append(delivery_rate(store, 135))
+    run(*store.command("setting", "clear", "backup.target"))
+    with_it, without = statistics.mean(rates["on"]), statistics.mean(rates["off"])
+    return figures | {"Deliveries a second": without, "Share of that rate with following": with_it / without}
+
+
 def measure_check(store: Store, _: int) -> Figures:
     figures = with_progress(store, "`check`", "check")
     return figures | with_progress(store, "`cluster restart`", "cluster", "restart", "--yes")
@@ -254,6 +319,7 @@ STEPS: dict[str, Callable[[Store, int], Figures]] = {
     "restore": measure_restore,
     "fill": measure_fill,
     "idle": measure_idle,
+    "follow": measure_follow,
 }
 # These run only in the smaller store.
 SMALL_ONLY = {"restore", "fill"}
