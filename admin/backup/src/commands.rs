@@ -16,13 +16,11 @@ use crate::access::Access;
 use crate::catalog::Snapshot;
 use crate::create::{self, Created, DAMAGED, Options};
 use crate::prune::{self, Pruned, Retention};
-use crate::repository::{Lock, Purpose, Repository, Rotation, now};
-use crate::restore::RestoreOptions;
+use crate::repository::{Repository, Rotation, now};
 use crate::schedule::{Settings, ago, event_of, report};
 use crate::{disks, verify};
 
 /// A target of backups. What is missing comes from the `backup.*` settings.
-#[derive(Clone)]
 pub struct Target {
     /// A folder, or `s3://BUCKET/PREFIX`.
     pub address: Option<String>,
@@ -296,26 +294,6 @@ pub fn verify(node: &Location, source: Target, id: Option<String>, json: bool) -
         }
         let advice = "the verification failed; the next backup replaces what the cluster still has";
         conclude(&verified.problems, advice, json)
-    })
-}
-
-/// Restores from a target. If that has points, a lock keeps the schedule from pruning the files of the chosen one.
-pub fn restore(node: &Location, source: Target, options: RestoreOptions, json: bool) -> Pending<'_, ()> {
-    Box::pin(async move {
-        let (repository, _) = open(node, source.clone()).await?;
-        let (snapshots, _) = repository.snapshots().await?;
-        let has_points = snapshots.iter().any(|snapshot| snapshot.point);
-        let lock = match has_points {
-            // The target may be read-only.
-            true => Lock::acquire(&repository, Purpose::Create).await.ok(),
-            false => None,
-        };
-
-        let result = crate::restore::run(node, source, options, json).await;
-        if let Some(lock) = lock {
-            lock.release().await;
-        }
-        result
     })
 }
 

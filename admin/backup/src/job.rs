@@ -15,7 +15,7 @@ use migrate::{ExportOptions, Format, ImportOptions, ImportServer, MailSource};
 use crate::access::Access;
 use crate::commands::{self, CreateOptions, Target};
 use crate::repository::Repository;
-use crate::restore::{RestoreOptions, recovery};
+use crate::restore::{self, RestoreOptions, recovery};
 use crate::schedule::Settings;
 
 /// The work of one job.
@@ -146,7 +146,7 @@ impl Task {
             only_mail: self.is_for_tenant,
             consent: self.consent(),
         };
-        commands::restore(&self.node(), self.target(), options, false).await
+        restore::run(&self.node(), self.target(), options, false).await
     }
 
     async fn import(&self) -> Result<(), Failure> {

@@ -31,7 +31,7 @@ use serde::Serialize;
 use self::plan::{AccountPlan, Plan};
 use self::space::{Pacer, Size};
 use crate::commands::{self, Target};
-use crate::repository::Repository;
+use crate::repository::{Lock, Purpose, Repository};
 
 /// What to restore, and from which backup.
 pub struct RestoreOptions {
@@ -202,8 +202,28 @@ async fn make_plan(job: &Job, options: &RestoreOptions) -> Result<(Plan, Report)
     Ok((plan, report))
 }
 
-/// Reads all that the plan needs, and then writes it unless this is a dry run.
+/// Carries out the plan. A point is soon thinned out, so a lock keeps the schedule from pruning its files meanwhile.
 async fn carry_out(job: &Job, options: &RestoreOptions, plan: &Plan, report: &mut Report) -> Result<(), Failure> {
+    let lock = match plan.snapshot.point && !report.dry_run {
+        // The target may be read-only.
+        true => Lock::acquire(&job.repository, Purpose::Create).await.ok(),
+        false => None,
+    };
+
+    let result = verify_and_restore(job, options, plan, report).await;
+    if let Some(lock) = lock {
+        lock.release().await;
+    }
+    result
+}
+
+/// Reads all that the plan needs, and then writes it unless this is a dry run.
+async fn verify_and_restore(
+    job: &Job,
+    options: &RestoreOptions,
+    plan: &Plan,
+    report: &mut Report,
+) -> Result<(), Failure> {
     output::note("Checking the backup's files; nothing is changed until that ends.");
     let mut check = mail::Check {
         job,

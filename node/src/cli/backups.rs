@@ -2,7 +2,7 @@
 
 use admin_client::{Failure, Location};
 use backup::commands::{self, CreateOptions, PruneOptions, Target};
-use backup::restore::RestoreOptions;
+use backup::restore::{self, RestoreOptions};
 use ctl::cli::{Backup, BackupSource};
 
 pub(super) async fn run(node: &Location, command: Backup, json: bool) -> Result<(), Failure> {
@@ -52,7 +52,7 @@ pub(super) async fn run(node: &Location, command: Backup, json: bool) -> Result<
                 only_mail: false,
                 consent: args.consent.into(),
             };
-            commands::restore(node, target(args.from, args.key_file), options, json).await
+            restore::run(node, target(args.from, args.key_file), options, json).await
         }
     }
 }
