@@ -43,7 +43,7 @@ def test_an_edge_and_dns_updates_cure_carrier_nat(internet):
     browser.examine("provider-preview")
     assert internet.dns.lookup(DOMAIN, "MX") == ["10 mx.other.example."]
     browser.submit("/setup/provider")
-    browser.step_is("dns", "Failed", "clients in the office cannot reach")
+    browser.step_is("dns", "Failed", "computers in the office cannot reach")
     office.node.everpost("setting set dns.office off")
     office.check()
     browser.step_is("dns", "Passed")
