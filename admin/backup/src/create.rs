@@ -26,7 +26,7 @@ use tokio::time::{Duration, Instant};
 
 use self::compare::Comparison;
 use self::earlier::Earlier;
-pub(crate) use self::point::{Base, Difference, Suspects};
+pub(crate) use self::point::{Base, Difference, Suspects, Unread};
 use crate::catalog::{Account, Exclusions, Index, Mailbox, Snapshot};
 use crate::repository::{Kind, Lock, Purpose, Repository, Writer, now};
 use crate::verify::batches;

@@ -225,6 +225,9 @@ pub struct Following {
 }
 
 impl Following {
+    /// The obstacle while the target works, but some accounts cannot be compared with it.
+    pub const GROUP_OUTAGE: &str = "a mailbox group does not answer";
+
     /// How far the copy is behind at this time.
     #[must_use]
     pub fn behind_seconds(&self, now: u64) -> u64 {

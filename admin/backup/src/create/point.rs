@@ -66,9 +66,11 @@ pub(crate) struct Difference {
 struct Fresh {
     accounts: BTreeMap<String, Saved>,
     held: BTreeMap<String, Saved>,
-    /// The accounts that could not be read, each with the problem.
-    failed: BTreeMap<String, String>,
+    failed: Unread,
 }
+
+/// The ids of the accounts that could not be read, each with the problem, or `None` if its group does not answer.
+pub(crate) type Unread = BTreeMap<String, Option<String>>;
 
 impl Suspects {
     fn contains(&self, id: &str) -> bool {
@@ -178,15 +180,14 @@ impl Base {
         })
     }
 
-    /// Publishes a point, which becomes the base. Returns the ids of the accounts that could not be read, each with the
-    /// problem. The point has those as they were.
+    /// Publishes a point, which becomes the base. It has the unread accounts as they were.
     pub(crate) async fn advance(
         &mut self,
         client: &Client,
         (repository, lock): (&Repository, &Lock),
         mut difference: Difference,
         copies_audit_log: bool,
-    ) -> Result<BTreeMap<String, String>, Failure> {
+    ) -> Result<Unread, Failure> {
         let options = Options {
             exclusions: difference.snapshot.exclusions.clone(),
             ..Options::default()
@@ -343,6 +344,11 @@ impl Backup<'_> {
             self.build_on(old);
         }
 
+        // The outage may have begun since the comparison.
+        if self.outages.is_unreadable(state.group) {
+            fresh.failed.insert(state.id.clone(), None);
+        }
+
         let problem_count = self.snapshot.problems.len();
         let added = self.add_account(state).await?;
         let saved = self.saved(&state.id, state.address.clone(), added, problem_count, fresh);
@@ -391,7 +397,7 @@ impl Backup<'_> {
         let problems = self.snapshot.problems.get(problem_count..).unwrap_or_default().to_vec();
         if added.has_failed {
             let problem = problems.last().cloned().unwrap_or_default();
-            fresh.failed.insert(id.to_owned(), problem);
+            fresh.failed.insert(id.to_owned(), Some(problem));
         }
 
         let hash = self.index.accounts.get(&key)?.clone();

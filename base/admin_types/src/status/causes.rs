@@ -2,6 +2,7 @@
 
 use super::Status;
 use crate::HealthCode::{self, *};
+use crate::backup::Following;
 use crate::{Check, Health};
 
 impl Check {
@@ -110,7 +111,12 @@ impl Status {
         } else if check.is(SiteImpaired) {
             outages.find(|cause| cause.node().is_some_and(|node| is_about(check, node)))
         } else if check.is_any(OF_LOST_SITE) {
-            outages.find(|cause| cause.subject.as_ref().is_some_and(|it| it.starts_with("site/")))
+            outages.find(|cause| is_of_site(cause))
+        } else if check.is(BackupBehind) && check.message.contains(Following::GROUP_OUTAGE) {
+            // With any other obstacle, the lag is a problem of its own.
+            let leaderless = self.checks.iter().find(|cause| cause.is(GroupNoLeader));
+            let site = outages.clone().find(|cause| is_of_site(cause));
+            site.or(leaderless).or_else(|| outages.next())
         } else if check.is_any(OF_LOST_VOTER) {
             // The directory holds no mail, and explains only what follows from its own lack of a leader.
             let groups = || self.all_groups().filter(|group| group.group != 0 || !group.is_served());
@@ -135,6 +141,10 @@ pub(super) fn link_by_subject(checks: &mut [Check]) {
             }
         }
     }
+}
+
+fn is_of_site(check: &Check) -> bool {
+    check.subject.as_ref().is_some_and(|it| it.starts_with("site/"))
 }
 
 /// An early warning of low space has broken nothing yet.

@@ -109,6 +109,30 @@ fn a_dead_site_is_one_problem_as_severe_as_its_consequences() {
 }
 
 #[test]
+fn a_dead_site_explains_only_the_lag_of_a_backup_that_waits_for_its_groups() {
+    use crate::backup::{BackupStatus, Following};
+
+    for (obstacle, cause) in [
+        (Following::GROUP_OUTAGE, Some("NODE_UNREACHABLE:site/away")),
+        ("no route", None),
+    ] {
+        let backup = BackupStatus {
+            following: Some(Following {
+                waiting_since: Some(1000),
+                obstacle: Some(obstacle.to_owned()),
+            }),
+            ..BackupStatus::default()
+        };
+        let mut status = cluster(&[4, 5], &[]);
+        status.checks.extend(backup.checks(None, None, 9_000_000));
+        status.diagnose();
+
+        let behind = status.checks.iter().find(|check| check.is(BackupBehind)).unwrap();
+        assert_eq!(behind.cause.as_deref(), cause);
+    }
+}
+
+#[test]
 fn a_chain_of_causes_is_followed_across_nodes() {
     let own = cluster(&[], &[(ReplicaRepairing, None), (LogDamaged, None)]);
     let peer = cluster(&[], &[(NodeNotServing, Some(2))]);

@@ -11,7 +11,7 @@ use tokio::time::{Instant, timeout};
 
 use crate::access::Access;
 use crate::catalog::Snapshot;
-use crate::create::{Base, Difference, Suspects};
+use crate::create::{Base, Difference, Suspects, Unread};
 use crate::prune::thinned;
 use crate::repository::{Lock, PageCache, Repository};
 use crate::schedule::Settings;
@@ -35,7 +35,7 @@ pub(super) struct Copier {
 pub(super) struct Passed {
     /// The ids of the accounts that the next pass must look at.
     pub(super) remaining: BTreeSet<String>,
-    /// Why one of them could not be read. A group that does not answer has health codes of its own.
+    /// Why one of them could not be read. `None` if only their groups do not answer.
     pub(super) problem: Option<String>,
 }
 
@@ -126,7 +126,7 @@ impl Copier {
             let Some(failed) = self.publish(base, difference, confirmed).await? else {
                 return Ok(None);
             };
-            passed.problem = failed.values().next().cloned();
+            passed.problem = failed.values().find_map(Clone::clone);
             passed.remaining.extend(failed.into_keys());
         }
 
@@ -140,7 +140,7 @@ impl Copier {
         base: &mut Base,
         difference: Difference,
         confirmed: u64,
-    ) -> Result<Option<BTreeMap<String, String>>, Failure> {
+    ) -> Result<Option<Unread>, Failure> {
         if !self.lock(&base.snapshot.id).await? {
             return Ok(None);
         }

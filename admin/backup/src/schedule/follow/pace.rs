@@ -46,7 +46,7 @@ impl Pace {
 
     pub(super) fn note(&mut self, mut changes: Changes, now: u64, instant: Instant) {
         if !changes.accounts.is_empty() {
-            self.state.waiting_since = self.state.waiting_since.or(Some(self.noted));
+            self.fall_behind(self.noted);
         }
         self.has_work |= changes.has_others || !changes.accounts.is_empty();
         self.suspects.ids.append(&mut changes.accounts);
@@ -93,13 +93,23 @@ impl Pace {
             Err(failure) => Some(failure.message.clone()),
         };
 
-        if obstacle.is_none() {
-            (self.state, self.failures) = (Following::default(), 0);
+        // An outage is no failure of the pass, and must not slow the copying of the other groups.
+        self.failures = match obstacle {
+            Some(_) => self.failures.saturating_add(1),
+            None => 0,
+        };
+        if obstacle.is_none() && self.suspects.ids.is_empty() {
+            self.state = Following::default();
             return;
         }
-        self.failures = self.failures.saturating_add(1);
-        self.state.waiting_since = self.state.waiting_since.or(Some(began));
-        self.state.obstacle = obstacle;
+
+        self.fall_behind(began);
+        self.state.obstacle = obstacle.or_else(|| Some(Following::GROUP_OUTAGE.to_owned()));
+    }
+
+    /// Notes that the target may lack the changes since this time, unless it lacks older ones.
+    pub(super) fn fall_behind(&mut self, since: u64) {
+        self.state.waiting_since = self.state.waiting_since.or(Some(since));
     }
 }
 
@@ -187,6 +197,26 @@ mod tests {
         assert!(passes.len() < 90, "{passes:?}");
         assert!((3700..=3745).contains(passes.last().unwrap()), "{passes:?}");
         assert!(lag > 3500, "{lag}");
+    }
+
+    #[test]
+    fn the_copy_is_behind_until_the_group_of_a_suspect_answers() {
+        let start = Instant::now();
+        let mut pace = Pace::new(Following::default(), 7, start);
+        for began in [9, 50_000] {
+            let passed = Passed {
+                remaining: BTreeSet::from(["ann".to_owned()]),
+                problem: None,
+            };
+            pace.finish(&Ok(passed), began, start, Duration::ZERO);
+
+            assert_eq!(pace.state.waiting_since, Some(7));
+            assert_eq!(pace.state.obstacle.as_deref(), Some(Following::GROUP_OUTAGE));
+            assert!(pace.is_due(start + SURVIVOR_GAP, true));
+        }
+
+        pace.finish(&Ok(Passed::default()), 95_000, start, Duration::ZERO);
+        assert_eq!(pace.state, Following::default());
     }
 
     #[test]
