@@ -9,6 +9,7 @@ mod pace;
 mod tests;
 
 use std::collections::BTreeSet;
+use std::pin::pin;
 use std::time::Duration;
 
 use admin_api::backup::{self as api, BackupEvent, Following, target_name};
@@ -127,8 +128,16 @@ impl Follower {
                 return Ok(());
             };
             let (began, began_at) = (now(), Instant::now());
-            let suspects = pace.suspects.clone();
-            let result = copier.pass(&suspects, confirmed).await;
+            let (suspects, target) = (pace.suspects.clone(), copier.target.clone());
+            let mut pass = pin!(copier.pass(&suspects, confirmed));
+            let result = match timeout(LONG_PASS, pass.as_mut()).await {
+                Ok(result) => result,
+                Err(_) => {
+                    pace.fall_behind(began);
+                    self.state.send_replace(Some((target, pace.state.clone())));
+                    pass.await
+                }
+            };
 
             pace.finish(&result, began, began_at, began_at.elapsed());
             result.map(drop)
@@ -221,6 +230,8 @@ async fn record(client: &Client, target: &str, following: Following) -> Result<(
     }
 }
 
+/// No change is noted during a pass, so one that takes longer than this counts as a lag.
+const LONG_PASS: Duration = Duration::from_secs(10);
 const STATUS_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a node relies on its role while only the directory changes.
 const DUTY_LIFETIME: Duration = Duration::from_secs(30);

@@ -2,8 +2,10 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use admin_api::Caller;
+use admin_api::backup::Following;
 use admin_api::local::{Notes, Request, Response, Service};
 use admin_api::system_state::{
     AccountRecords, AccountState, Outages, RecordValue, StoredRecord, SystemPage, SystemState,
@@ -16,8 +18,11 @@ use core_types::BoxFuture;
 use parking_lot::Mutex;
 use serde::Serialize;
 use tempfile::TempDir;
+use tokio::time::{Instant, timeout};
 
-use super::copier::Copier;
+use super::copier::{Copier, Passed};
+use super::pace::Pace;
+use super::{Follower, LONG_PASS};
 use crate::access::Access;
 use crate::create::{self, Options, Suspects};
 use crate::prune::prune;
@@ -30,6 +35,7 @@ use crate::verify::verify;
 struct Node {
     inboxes: Mutex<Vec<Vec<MessageInfo>>>,
     records: Mutex<Vec<StoredRecord>>,
+    is_hung: Mutex<bool>,
     /// The number of responses, and their size.
     served: Mutex<(usize, usize)>,
 }
@@ -135,6 +141,10 @@ impl Node {
 
 impl Service for Node {
     fn handle(&self, _: Caller, request: Request) -> BoxFuture<'_, Response> {
+        if *self.is_hung.lock() {
+            return Box::pin(std::future::pending());
+        }
+
         let body = self.answer(&request);
         let mut served = self.served.lock();
         *served = (served.0 + 1, served.1 + body.len());
@@ -188,7 +198,7 @@ impl Site {
             ids: accounts.iter().map(ToString::to_string).collect(),
         };
         // Snapshots are ordered by their millisecond.
-        tokio::time::sleep(std::time::Duration::from_millis(2)).await;
+        tokio::time::sleep(Duration::from_millis(2)).await;
         let passed = self.copier.pass(&suspects, now()).await;
         passed.is_ok_and(|passed| passed.remaining.is_empty())
     }
@@ -294,4 +304,24 @@ async fn a_pass_does_not_build_on_a_point_that_was_pruned() {
     site.pass(&[1]).await;
     let verified = verify(&site.repository, None).await.unwrap();
     assert_eq!((verified.messages, verified.problems), (12, Vec::<String>::new()));
+}
+
+#[tokio::test]
+async fn a_pass_that_hangs_shows_as_a_lag() {
+    let site = Site::new(1).await;
+    tokio::time::pause();
+    *site.node.is_hung.lock() = true;
+    let mut pace = Pace::new(Following::default(), 0, Instant::now());
+    pace.finish(&Ok(Passed::default()), 0, Instant::now(), Duration::ZERO);
+    let (mut follower, _reporter) = Follower::with_reporter(site.client.clone());
+    follower.active = Some((site.copier, pace));
+    let (state, before) = (follower.state.subscribe(), now());
+
+    let mut pass = follower.pass(before);
+    assert!(timeout(LONG_PASS / 2, &mut pass).await.is_err());
+    assert!(state.borrow().is_none());
+
+    assert!(timeout(LONG_PASS, &mut pass).await.is_err());
+    let (_, following) = state.borrow().clone().unwrap();
+    assert!(following.waiting_since >= Some(before));
 }
