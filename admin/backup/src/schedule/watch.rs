@@ -143,8 +143,10 @@ impl Watch {
     /// Whether a later snapshot is a complete backup. Its report may be on its way, or a wrong clock has dated it.
     async fn has_replacement(&self, target: &str, began: u64) -> Option<bool> {
         let access = Access::of_schedule(&self.client, &self.settings).await.ok()?;
-        let is_complete = |snapshot: &Snapshot| snapshot.scope.is_none() && snapshot.problems.is_empty();
-        let newest = async { Repository::open(target, &access).await?.find(None, is_complete).await };
+        // A point is none: it trusts that the target still has the earlier files.
+        let is_complete = |it: &Snapshot| !it.point && it.scope.is_none() && it.problems.is_empty();
+        let ends_search = |it: &Snapshot| it.time < began || is_complete(it);
+        let newest = async { Repository::open(target, &access).await?.find(None, ends_search).await };
 
         let newest: Result<Snapshot, Failure> = timeout(BUCKET_TIMEOUT, newest).await.ok()?;
         match newest {
@@ -170,3 +172,31 @@ const FOLDER_TIMEOUT: Duration = Duration::from_secs(25);
 const BUCKET_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a node relies on its role without asking for the status.
 const ROLE_LIFETIME: Duration = Duration::from_secs(300);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_later_backup_replaces_a_missing_one_and_a_point_does_not() {
+        let dir = tempfile::tempdir().unwrap();
+        let target = dir.path().join("target").to_str().unwrap().to_owned();
+        let repository = Repository::open_or_create(&target, &Access::default()).await.unwrap();
+        let watch = Watch::new(dir.path());
+
+        for (time, point, is_replaced) in [
+            (1000, false, false),
+            (3000, true, false),
+            (4000, false, true),
+            (5000, true, true),
+        ] {
+            let snapshot = Snapshot {
+                time,
+                point,
+                ..Snapshot::default()
+            };
+            repository.publish(&snapshot).await.unwrap();
+            assert_eq!(watch.has_replacement(&target, 2000).await, Some(is_replaced), "{time}");
+        }
+    }
+}
