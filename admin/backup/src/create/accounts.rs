@@ -126,9 +126,13 @@ impl Backup<'_> {
                 } else {
                     format!("as of {time}")
                 };
+                let queue = match snapshot.point {
+                    true => "as in the previous backup",
+                    false => "left out",
+                };
                 snapshot.problems.insert(
                     0,
-                    format!("{cause}: the mail of {accounts} is {state}, and the queue there is left out"),
+                    format!("{cause}: the mail of {accounts} is {state}, and the queue there is {queue}"),
                 );
             }
         }

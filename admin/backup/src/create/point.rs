@@ -225,6 +225,7 @@ impl Base {
         for outage in &outages.groups {
             if outage.mirror_time.is_none() {
                 complete_group(&mut system, &self.system, outage.group);
+                complete_queue(&mut system, &self.system, outage.group);
             }
         }
         system.delayed.retain(|it| !exclusions.has_account(&it.address));
@@ -406,6 +407,16 @@ impl Backup<'_> {
             ..Saved::new(key, hash, added.account?)
         })
     }
+}
+
+/// Fills in one group's queue entries from an earlier state. Some may have been listed before the group failed.
+fn complete_queue(system: &mut SystemState, old: &SystemState, group: u32) {
+    let listed: BTreeSet<String> = system.queue.iter().map(|it| it.id.clone()).collect();
+    let missing = old
+        .queue
+        .iter()
+        .filter(|it| it.group == group && !listed.contains(&it.id));
+    system.queue.extend(missing.cloned());
 }
 
 /// A state without the records that no restore writes, such as leases. Their changes alone cause no point.

@@ -8,7 +8,8 @@ use admin_api::Caller;
 use admin_api::backup::Following;
 use admin_api::local::{Notes, Request, Response, Service};
 use admin_api::system_state::{
-    AccountRecords, AccountState, Outages, RecordValue, StoredRecord, SystemPage, SystemState,
+    AccountRecords, AccountState, GroupOutage, Outages, QueuedMessage, RecordValue, StoredRecord, SystemPage,
+    SystemState,
 };
 use admin_api::transfer::{
     AccountContents, Binary, ChangePage, ListChanges, ListMessages, MailboxInfo, MessageInfo, MessagePage, ReadMessages,
@@ -35,6 +36,8 @@ use crate::verify::verify;
 struct Node {
     inboxes: Mutex<Vec<Vec<MessageInfo>>>,
     records: Mutex<Vec<StoredRecord>>,
+    queue: Mutex<Vec<QueuedMessage>>,
+    outages: Mutex<Outages>,
     is_hung: Mutex<bool>,
     /// The number of responses, and their size.
     served: Mutex<(usize, usize)>,
@@ -89,11 +92,18 @@ impl Node {
 
     fn answer(&self, request: &Request) -> Vec<u8> {
         let Some(path) = request.path.strip_prefix("/v1/accounts/") else {
-            let state = (request.path == "/v1/system/directory").then(|| self.directory());
+            let state = match request.path.as_str() {
+                "/v1/system/directory" => self.directory(),
+                "/v1/system/queue" => SystemState {
+                    queue: self.queue.lock().clone(),
+                    ..SystemState::default()
+                },
+                _ => SystemState::default(),
+            };
             return json(&SystemPage {
-                state: state.unwrap_or_default(),
+                state,
                 next: None,
-                outages: Some(Outages::default()),
+                outages: Some(self.outages.lock().clone()),
             });
         };
         let (id, resource) = path.split_once('/').unwrap();
@@ -324,4 +334,35 @@ async fn a_pass_that_hangs_shows_as_a_lag() {
     assert!(timeout(LONG_PASS, &mut pass).await.is_err());
     let (_, following) = state.borrow().clone().unwrap();
     assert!(following.waiting_since >= Some(before));
+}
+
+#[tokio::test]
+async fn points_keep_the_queue_of_a_group_until_it_answers_again() {
+    let mut site = Site::new(1).await;
+    let queued = |id: &str, group: u32| QueuedMessage {
+        id: id.to_owned(),
+        blob: blake3::hash(&text(1)).to_hex().to_string(),
+        group,
+        ..QueuedMessage::default()
+    };
+    *site.node.queue.lock() = vec![queued("sent", 1), queued("listed", 2), queued("unlisted", 2)];
+    site.back_up().await;
+    let target = site.copier.target.clone();
+    site.copier = Copier::new(site.client.clone(), Settings::default(), target, "c".to_owned());
+
+    *site.node.queue.lock() = vec![queued("listed", 2)];
+    let outage = GroupOutage {
+        group: 2,
+        ..GroupOutage::default()
+    };
+    for (size, is_away) in [(1000, true), (1001, true), (1002, false)] {
+        site.node.outages.lock().groups = Vec::from_iter(is_away.then(|| outage.clone()));
+        site.node.deliver(0, size);
+        site.pass(&[0]).await;
+
+        let point = site.repository.find(None, |_| true).await.unwrap();
+        let mut expected = vec![queued("listed", 2)];
+        expected.extend(is_away.then(|| queued("unlisted", 2)));
+        assert_eq!(site.repository.system(&point).await.unwrap().queue, expected);
+    }
 }
