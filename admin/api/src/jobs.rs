@@ -316,4 +316,7 @@ pub struct StoredBackup {
     pub exclusions: Option<String>,
     /// Whether it holds all that it was to hold.
     pub complete: bool,
+    /// Whether it is a point: it was made by following the changes, and is thinned out soon.
+    #[serde(default)]
+    pub point: bool,
 }

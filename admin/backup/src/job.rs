@@ -10,6 +10,7 @@ use admin_api::recovery_file::RecoveryFile;
 use admin_api::settings::TENANT_MAX_BACKUPS;
 use admin_client::{Client, Consent, Exit, Failure, MboxDialect, output, run_job};
 use core_types::BoxFuture;
+use futures_util::future::join_all;
 use migrate::{ExportOptions, Format, ImportOptions, ImportServer, MailSource};
 
 use crate::access::Access;
@@ -220,27 +221,85 @@ pub fn list(client: Client, location: Location) -> BoxFuture<'static, Result<Vec
             Err(failure) if failure.exit == Exit::NoSuchObject => return Ok(Vec::new()),
             opened => opened?,
         };
-        let mut backups = Vec::new();
-        for id in repository.snapshot_ids().await?.into_iter().rev().take(LISTED_MAX) {
-            backups.push(match repository.snapshot(&id).await {
-                Ok(snapshot) => StoredBackup {
-                    id,
-                    time: Some(snapshot.time),
-                    scope: snapshot.scope,
-                    messages: Some(snapshot.messages),
-                    bytes: Some(snapshot.bytes),
-                    exclusions: snapshot.exclusions.describe(),
-                    complete: snapshot.problems.is_empty(),
-                },
-                Err(_) => StoredBackup {
-                    id,
-                    ..StoredBackup::default()
-                },
-            });
-        }
-        Ok(backups)
+        list_newest(&repository).await
     })
 }
 
-/// Each listed backup costs one read of the target.
+/// Only its contents tell a point from a backup, so the points beyond the limit are read too. Thinning bounds them.
+async fn list_newest(repository: &Repository) -> Result<Vec<StoredBackup>, Failure> {
+    let mut ids = repository.snapshot_ids().await?;
+    ids.reverse();
+
+    let (mut listed, mut backup_count, mut point_count) = (Vec::new(), 0_usize, 0_usize);
+    for batch in ids.chunks(CONCURRENT_READS) {
+        let mut reads = Vec::new();
+        for id in batch {
+            reads.push(describe(repository, id));
+        }
+        for backup in join_all(reads).await {
+            let count = if backup.point {
+                &mut point_count
+            } else {
+                &mut backup_count
+            };
+            if *count < LISTED_MAX {
+                *count += 1;
+                listed.push(backup);
+            }
+        }
+        if backup_count == LISTED_MAX {
+            break;
+        }
+    }
+    Ok(listed)
+}
+
+async fn describe(repository: &Repository, id: &str) -> StoredBackup {
+    match repository.snapshot(id).await {
+        Ok(snapshot) => StoredBackup {
+            id: id.to_owned(),
+            time: Some(snapshot.time),
+            scope: snapshot.scope,
+            messages: Some(snapshot.messages),
+            bytes: Some(snapshot.bytes),
+            exclusions: snapshot.exclusions.describe(),
+            complete: snapshot.problems.is_empty(),
+            point: snapshot.point,
+        },
+        Err(_) => StoredBackup {
+            id: id.to_owned(),
+            ..StoredBackup::default()
+        },
+    }
+}
+
+/// So many backups are listed, and as many points. Each costs one read of the target.
 const LISTED_MAX: usize = 200;
+const CONCURRENT_READS: usize = 16;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::catalog::Snapshot;
+
+    #[tokio::test]
+    async fn points_do_not_displace_a_backup_from_the_list() {
+        let dir = tempfile::tempdir().unwrap();
+        let target = dir.path().to_str().unwrap();
+        let repository = Repository::open_or_create(target, &Access::default()).await.unwrap();
+        let newest = LISTED_MAX as u64 + 5;
+        for time in 1..=newest {
+            let snapshot = Snapshot {
+                time: time * 1000,
+                point: time > 1,
+                ..Snapshot::default()
+            };
+            repository.publish(&snapshot).await.unwrap();
+        }
+
+        let listed = list_newest(&repository).await.unwrap();
+        assert_eq!(listed.len(), LISTED_MAX + 1);
+        assert_eq!((listed[0].time, listed[0].point), (Some(newest * 1000), true));
+        assert_eq!((listed[LISTED_MAX].time, listed[LISTED_MAX].point), (Some(1000), false));
+    }
+}

@@ -152,9 +152,13 @@ async fn contents(cx: Cx) -> Reply {
             let url = ui::url("/backups/restore", &[("target", target), ("at", &at), ("scope", scope)]);
             ui::link_button(url, cx.t("backups.restore"))
         });
+        let whole = match backup.point {
+            true => cx.t("backups.point"),
+            false => cx.t("backups.everything"),
+        };
         table.push(row![
             backup.time.map_or_else(|| ui::code(&backup.id), ui::time),
-            backup.scope.unwrap_or_else(|| cx.t("backups.everything")),
+            backup.scope.unwrap_or(whole),
             backup.messages.map(Html::from),
             backup.bytes.map(|bytes| cx.format_size(bytes)).unwrap_or_default(),
             ui::lines(row![state, backup.exclusions.map(ui::muted)]),

@@ -185,10 +185,15 @@ impl Session {
                     return output::json(&backups);
                 }
                 let row = |backup: api::StoredBackup| {
+                    let whole = if backup.point {
+                        "everything (point)"
+                    } else {
+                        "everything"
+                    };
                     vec![
                         backup.id,
                         backup.time.map_or_else(|| "unreadable".to_owned(), format_time),
-                        backup.scope.unwrap_or_else(|| "everything".to_owned()),
+                        backup.scope.unwrap_or_else(|| whole.to_owned()),
                         backup.bytes.map(octets).unwrap_or_default(),
                         if backup.complete { "yes" } else { "no" }.to_owned(),
                         backup.exclusions.unwrap_or_default(),
