@@ -73,26 +73,88 @@ async fn search(repository: &Repository, wanted: Wanted<'_>, cluster: &SystemSta
         (Some(scope), Some(part)) => same_name(scope, part) || same_name(scope, domain_of(part)),
         (Some(_), None) => !has_whole,
     });
+
+    let Some(point) = point_to_skip(repository, &all, wanted, cluster).await? else {
+        return pick(repository, &all, wanted, cluster).await;
+    };
+    all.retain(|it| !it.point || is_foreign(it));
+    let skipped = format!(
+        "The point {point} is newer, but may be from after the loss. To restore or repair later mail and files, \
+         restore again with --id or --at."
+    );
+    let choice = pick(repository, &all, wanted, cluster).await?;
+    Ok(choice.map(|(id, note)| match note {
+        Some(note) => (id, Some(format!("{note} {skipped}"))),
+        None => (id, Some(skipped)),
+    }))
+}
+
+/// The id of the cluster's newest point, if a backup is to be used instead of its points.
+///
+/// While a part exists, the points follow whatever damages it. The last point that has a removed part is from before
+/// its removal, and the last point of a lost cluster from before that loss.
+async fn point_to_skip(
+    repository: &Repository,
+    all: &[Snapshot],
+    wanted: Wanted<'_>,
+    cluster: &SystemState,
+) -> Result<Option<String>, Failure> {
+    let Some(part) = wanted.part.filter(|_| wanted.at.is_none()) else {
+        return Ok(None);
+    };
+    let exists = cluster.accounts.iter().any(|it| is_in_part(&it.address, part));
+    let own = Vec::from_iter(all.iter().filter(|it| it.cluster == cluster.cluster));
+    let Some(point) = own.first().copied().filter(|it| it.point && exists) else {
+        return Ok(None);
+    };
+    // The newest point says whether the mailbox still exists.
+    let Some(present) = Candidate::read(repository, point, wanted).await? else {
+        return Ok(None);
+    };
+
+    for snapshot in own {
+        if !snapshot.point
+            && let Some(backup) = Candidate::read(repository, snapshot, wanted).await?
+        {
+            let is_same = backup.account_ids.iter().any(|id| present.account_ids.contains(id));
+            return Ok(is_same.then(|| point.id.clone()));
+        }
+    }
+    Ok(None)
+}
+
+fn is_in_part(address: &str, part: &str) -> bool {
+    same_name(address, part) || same_name(domain_of(address), part)
+}
+
+/// Chooses among these snapshots, given newest first.
+async fn pick(
+    repository: &Repository,
+    all: &[Snapshot],
+    wanted: Wanted<'_>,
+    cluster: &SystemState,
+) -> Result<Option<Choice>, Failure> {
+    let is_foreign = |it: &Snapshot| it.cluster != cluster.cluster;
     let Some(newest) = all.first() else { return Ok(None) };
     // The console names a backup by its second.
     if wanted.at.is_some_and(|at| at / 1000 == newest.time / 1000) {
         return Ok(Some((newest.id.clone(), None)));
     }
-    let candidates = newest_of_each_cluster(repository, &all, wanted).await?;
+    let candidates = newest_of_each_cluster(repository, all, wanted).await?;
     let is_displaced = |one: &Candidate<'_>| {
         let is_own = wanted.part.is_none() && !is_foreign(one.snapshot);
         let mut others = candidates.iter().filter(|other| other.snapshot.id != one.snapshot.id);
         others.any(|other| match is_own {
             true => one.messages == 0 || one.domains.iter().any(|name| other.domains.contains(name)),
             false if wanted.part.is_none() && !is_foreign(other.snapshot) => false,
-            false => other.messages > 0 && (one.messages == 0 || other.succeeds(one, &all)),
+            false => other.messages > 0 && (one.messages == 0 || other.succeeds(one, all)),
         })
     };
     let remaining: Vec<_> = candidates.iter().filter(|it| !is_displaced(it)).collect();
     match remaining.as_slice() {
         // The plan says what it lacks.
         [] => Ok(Some((newest.id.clone(), None))),
-        [only] => weigh_exclusions(repository, only, &all, wanted).await.map(Some),
+        [only] => weigh_exclusions(repository, only, all, wanted).await.map(Some),
         several => Err(ambiguous("the target has backups of several clusters", several)),
     }
 }
@@ -193,7 +255,7 @@ impl<'a> Candidate<'a> {
                     .is_none_or(|top| is_below(top) && !snapshot.exclusions.has_mailbox(info))
             };
             for (address, hash) in &repository.index(snapshot).await?.accounts {
-                if same_name(address, part) || same_name(domain_of(address), part) {
+                if is_in_part(address, part) {
                     let Account { id, mailboxes, .. } = repository.account(hash).await?;
                     account_ids.push(id);
                     for mailbox in mailboxes.iter().filter(|it| is_wanted(&it.info)) {

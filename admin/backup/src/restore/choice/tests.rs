@@ -1,6 +1,6 @@
 //! Which of several backups a restore takes.
 
-use admin_api::system_state::{DomainState, RecordValue, StoredRecord};
+use admin_api::system_state::{AccountState, DomainState, RecordValue, StoredRecord};
 
 use super::*;
 use crate::catalog::{Index, Mailbox};
@@ -65,6 +65,17 @@ impl Target {
         self.repository.publish(&snapshot).await.unwrap()
     }
 
+    /// Replaces a backup by a point with the same contents.
+    async fn make_point(&self, id: String) -> String {
+        let snapshot = Snapshot {
+            id: String::new(),
+            point: true,
+            ..self.repository.snapshot(&id).await.unwrap()
+        };
+        self.repository.delete_snapshots(&[id]).await.unwrap();
+        self.repository.publish(&snapshot).await.unwrap()
+    }
+
     /// The hours of the backups that the cluster `new` takes for everything and for the account. `None` if it asks.
     async fn chosen(&self, at_hour: Option<u64>) -> [Option<u64>; 2] {
         let cluster = SystemState {
@@ -122,4 +133,44 @@ async fn a_backup_with_exclusions_does_not_hide_a_full_one() {
     target.add(100, "lost", 100, "", "").await;
     target.add(200, "lost", 5, ANN, "").await;
     assert_eq!(target.chosen(None).await, [None, Some(100)]);
+}
+
+#[tokio::test]
+async fn a_part_that_still_exists_comes_from_a_backup_and_not_from_a_point() {
+    let target = Target::new().await;
+    let mut cluster = SystemState {
+        cluster: "own".to_owned(),
+        ..SystemState::default()
+    };
+    cluster.accounts.push(AccountState {
+        address: ANN.to_owned(),
+        ..AccountState::default()
+    });
+    let chosen = async |part: &'static str, at_hour: Option<u64>, cluster: &SystemState| {
+        let wanted = Wanted {
+            part: Some(part),
+            at: at_hour.map(|hour| hour * HOUR),
+            ..Wanted::default()
+        };
+        let (snapshot, note) = choose(&target.repository, wanted, cluster).await.unwrap();
+        (snapshot.time / HOUR, note)
+    };
+
+    let point = target.make_point(target.add(5, "own", 3, "", "").await).await;
+    assert_eq!(chosen(ANN, None, &cluster).await, (5, None));
+
+    target.add(1, "own", 100, "", "").await;
+    for part in [ANN, "a.test"] {
+        let (hour, note) = chosen(part, None, &cluster).await;
+        assert_eq!(hour, 1);
+        assert!(note.unwrap().contains(&point));
+    }
+    assert_eq!(chosen(ANN, Some(6), &cluster).await, (5, None));
+
+    // The last point of a lost cluster or of a removed account is the best there is.
+    cluster.cluster = "new".to_owned();
+    assert_eq!(chosen(ANN, None, &cluster).await, (5, None));
+    cluster.cluster = "own".to_owned();
+    cluster.accounts.clear();
+    assert_eq!(chosen(ANN, None, &cluster).await, (5, None));
 }
