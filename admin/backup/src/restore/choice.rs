@@ -277,10 +277,15 @@ impl<'a> Candidate<'a> {
     /// Whether its cluster was restored from the other's, which has made no backup since.
     fn succeeds(&self, other: &Self, all: &[Snapshot]) -> bool {
         let (own, other) = (self.snapshot, other.snapshot);
-        all.iter()
-            .any(|it| it.cluster == other.cluster && self.origins.contains(&it.id))
+        let is_origin = |it: &Snapshot| self.origins.iter().any(|id| time_of(id) == time_of(&it.id));
+        all.iter().any(|it| it.cluster == other.cluster && is_origin(it))
             && all.iter().all(|it| it.cluster != own.cluster || it.time > other.time)
     }
+}
+
+/// The part of a backup's id that a key rotation keeps.
+fn time_of(id: &str) -> &str {
+    id.split_once('-').map_or(id, |(time, _)| time)
 }
 
 fn ambiguous(cause: &str, candidates: &[&Candidate<'_>]) -> Failure {

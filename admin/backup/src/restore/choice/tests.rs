@@ -174,3 +174,12 @@ async fn a_part_that_still_exists_comes_from_a_backup_and_not_from_a_point() {
     cluster.accounts.clear();
     assert_eq!(chosen(ANN, None, &cluster).await, (5, None));
 }
+
+#[tokio::test]
+async fn a_restored_cluster_succeeds_its_origin_after_a_key_rotation() {
+    let target = Target::new().await;
+    let origin = target.add(1, "first", 100, "", "").await;
+    let under_old_key = format!("{}-0123456789ab", origin.split_once('-').unwrap().0);
+    target.add(2, "second", 90, "", &under_old_key).await;
+    assert_eq!(target.chosen(None).await, [Some(2), Some(2)]);
+}
