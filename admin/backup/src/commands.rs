@@ -391,6 +391,11 @@ pub fn rotate_key<'a>(
                 output::note("If a cluster uses this target, name the new key in `backup.key_file` or `target set`.")
             }
         }
+        output::note(
+            "warning: a recovery file from before the rotation no longer opens this target. Keep a new recovery file: \
+             `everpost backup recovery-file FILE`.",
+        );
+
         if json {
             return output::json(&rotated);
         }

@@ -85,6 +85,13 @@ def test_the_file_is_private_and_the_console_offers_the_same(site, saved):
     assert json.loads(web.submit("/backups/recovery-file").expect().html) == content
 
 
+def test_a_key_rotation_asks_for_a_new_file(site, file, work):
+    run_program(site.binary, "key", "generate", work / "new.key")
+    keys = ("--key-file", site.dir / "backup.key", "--new-key-file", work / "new.key")
+    rotate = ("backup", "rotate-key", "--from", work / "backups", *keys, "--yes")
+    site.expect_exit(0, *rotate, error="Keep a new recovery file", timeout=170)
+
+
 def test_a_cluster_in_use_takes_no_file(site, file):
     web = console(site, "otto")
     upload(web.get("/setup/restore"), web, file.read_bytes())
