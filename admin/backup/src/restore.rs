@@ -15,6 +15,7 @@ mod missing;
 mod numbers;
 mod objects;
 mod plan;
+mod point;
 pub mod recovery;
 mod repair;
 mod space;
@@ -31,7 +32,7 @@ use serde::Serialize;
 use self::plan::{AccountPlan, Plan};
 use self::space::{Pacer, Size};
 use crate::commands::{self, Target};
-use crate::repository::{Lock, Purpose, Repository};
+use crate::repository::Repository;
 
 /// What to restore, and from which backup.
 pub struct RestoreOptions {
@@ -202,11 +203,10 @@ async fn make_plan(job: &Job, options: &RestoreOptions) -> Result<(Plan, Report)
     Ok((plan, report))
 }
 
-/// Carries out the plan. A point is soon thinned out, so a lock keeps the schedule from pruning its files meanwhile.
+/// Carries out the plan. A recovery writes nothing to the target, not even a lock.
 async fn carry_out(job: &Job, options: &RestoreOptions, plan: &Plan, report: &mut Report) -> Result<(), Failure> {
-    let lock = match plan.snapshot.point && !report.dry_run {
-        // The target may be read-only.
-        true => Lock::acquire(&job.repository, Purpose::Create).await.ok(),
+    let lock = match plan.snapshot.point && !report.dry_run && !job.is_recovery {
+        true => point::lock(&job.repository, &plan.snapshot.id).await?,
         false => None,
     };
 
