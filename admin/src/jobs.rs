@@ -7,7 +7,7 @@ mod validation;
 
 use admin_api::backup::TARGET;
 use admin_api::jobs::{BackupSearch, Job, JobKind, Jobs, Location, LocationKind, NewJob, StoredBackup};
-use admin_api::recovery_file::RecoveryFile;
+use admin_api::recovery_file::NewRecovery;
 use admin_api::tenants::contains;
 use admin_api::values::{clean_address, trim};
 use admin_error::{AdminError, Kind};
@@ -77,8 +77,9 @@ pub(crate) async fn start(State(context): State<Context>, Body(mut request): Bod
     operations(&context)?.start(node, job).await.map(Json)
 }
 
-pub(crate) async fn start_recovery(State(context): State<Context>, Body(file): Body<RecoveryFile>) -> Answer<Job> {
-    check_size(&file)?;
+pub(crate) async fn start_recovery(State(context): State<Context>, Body(recovery): Body<NewRecovery>) -> Answer<Job> {
+    check_size(&recovery)?;
+    let file = &recovery.file;
     file.check()
         .map_err(|cause| usage(format!("cannot use the recovery file: {cause}")))?;
 
@@ -96,7 +97,7 @@ pub(crate) async fn start_recovery(State(context): State<Context>, Body(file): B
         location,
         caller: context.caller.clone(),
         tenant: None,
-        recovery: Some(file),
+        recovery: Some(recovery),
     };
     let operations = operations(&context)?;
     operations.start(operations.node(), job).await.map(Json)

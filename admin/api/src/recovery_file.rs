@@ -13,7 +13,23 @@ use crate::backup_destination::S3Credentials;
 use crate::storage::S3Access;
 use crate::values::decode_text;
 
-/// For [`crate::endpoints::RECOVERY_FILE`] and [`crate::endpoints::START_RECOVERY`]. The file is this as JSON.
+/// For [`crate::endpoints::START_RECOVERY`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct NewRecovery {
+    /// The contents of the recovery file.
+    pub file: RecoveryFile,
+    /// The id of the backup to restore, instead of the newest.
+    #[serde(default)]
+    pub id: Option<String>,
+    /// Leave out the messages that are missing or corrupt in the backup.
+    #[serde(default)]
+    pub skip_corrupt: bool,
+    /// Only rehearse the restore: the new cluster makes no backups to the target.
+    #[serde(default)]
+    pub trial: bool,
+}
+
+/// For [`crate::endpoints::RECOVERY_FILE`]. The file is this as JSON.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RecoveryFile {
     /// The version of this format, which is 1.

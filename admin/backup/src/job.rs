@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use admin_api::backup::target_name;
 use admin_api::jobs::{JobKind, Location, LocationKind, NewJob, StoredBackup, parse_kind};
-use admin_api::recovery_file::RecoveryFile;
+use admin_api::recovery_file::NewRecovery;
 use admin_api::settings::TENANT_MAX_BACKUPS;
 use admin_client::{Client, Consent, Exit, Failure, MboxDialect, output, run_job};
 use core_types::BoxFuture;
@@ -29,8 +29,8 @@ pub struct Task {
     pub location: Location,
     /// A tenant asked for it: the output names no path or host, and a restore brings back only mail.
     pub is_for_tenant: bool,
-    /// With it, a restore is that of a new cluster from this file.
-    pub recovery: Option<RecoveryFile>,
+    /// With it, a restore is that of a new cluster from a recovery file.
+    pub recovery: Option<NewRecovery>,
 }
 
 impl Task {
@@ -123,13 +123,8 @@ impl Task {
     }
 
     async fn restore(&self) -> Result<(), Failure> {
-        if let Some(file) = &self.recovery {
-            let options = recovery::Options::default();
-            let outcome = recovery::run(&self.client, file, &options).await?;
-            return match outcome.is_complete {
-                true => Ok(()),
-                false => Err(Failure::new(Exit::Failed, "some messages were not restored")),
-            };
+        if let Some(request) = &self.recovery {
+            return self.recover(request).await;
         }
 
         let (request, (account, domain)) = (&self.request, self.account_or_domain());
@@ -148,6 +143,29 @@ impl Task {
             consent: self.consent(),
         };
         restore::run(&self.node(), self.target(), options, false).await
+    }
+
+    async fn recover(&self, request: &NewRecovery) -> Result<(), Failure> {
+        let options = recovery::Options {
+            id: request.id.clone(),
+            skip_corrupt: request.skip_corrupt,
+            is_trial: request.trial,
+            ..recovery::Options::default()
+        };
+
+        match recovery::run(&self.client, &request.file, &options).await {
+            Ok(outcome) if outcome.is_complete => Ok(()),
+            Ok(_) => Err(Failure::new(Exit::Failed, "some messages were not restored")),
+            // The advice names options of the command.
+            Err(failure) if failure.message.contains("--id") || failure.message.contains("--skip-corrupt") => {
+                let text = format!(
+                    "{failure}. In the console, choose at /setup/restore; in a container, set `bootstrap.restore_id` \
+                     or `bootstrap.restore_skip_corrupt`"
+                );
+                Err(Failure::new(failure.exit, text))
+            }
+            Err(failure) => Err(failure),
+        }
     }
 
     async fn import(&self) -> Result<(), Failure> {

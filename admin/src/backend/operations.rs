@@ -4,7 +4,7 @@ use admin_api::Caller;
 use admin_api::backup::BackupReport;
 use admin_api::backup_destination::{BackupSecrets, Medium};
 use admin_api::jobs::{Job, Jobs, Location, NewJob, StoredBackup};
-use admin_api::recovery_file::RecoveryFile;
+use admin_api::recovery_file::{NewRecovery, RecoveryFile};
 use admin_api::statistics::{History, NodeResources};
 use admin_error::AdminError;
 use async_trait::async_trait;
@@ -77,7 +77,7 @@ pub struct ApprovedJob {
     pub caller: Caller,
     /// That person's tenant.
     pub tenant: Option<String>,
-    /// What a restore of a new cluster takes its target and secrets from. Such a job runs on the node that is asked.
+    /// The target, secrets and choices of the restore of a new cluster. Such a job runs on the node that is asked.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub recovery: Option<RecoveryFile>,
+    pub recovery: Option<NewRecovery>,
 }

@@ -31,6 +31,15 @@ pub struct Bootstrap {
     /// A recovery file. A new cluster defers mail, and restores the newest backup instead of adding `domain`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub restore_file: Option<PathBuf>,
+    /// The id of the backup to restore, instead of the newest.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub restore_id: Option<String>,
+    /// Whether the restore leaves out the messages that are missing or corrupt in the backup.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub restore_skip_corrupt: bool,
+    /// Whether the restore is a rehearsal, after which the cluster makes no backups to the target.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub restore_trial: bool,
 }
 
 impl Default for Bootstrap {
@@ -44,6 +53,9 @@ impl Default for Bootstrap {
             admin: None,
             admin_password_file: None,
             restore_file: None,
+            restore_id: None,
+            restore_skip_corrupt: false,
+            restore_trial: false,
         }
     }
 }

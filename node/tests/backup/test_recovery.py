@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import shutil
 import signal
 from urllib.parse import urlsplit
@@ -135,9 +136,9 @@ def test_mail_is_deferred_across_a_failure_and_a_restart(file, work):
         assert "restored already" in new.set_up("setup", "--restore", file).stderr
 
 
-def upload(page, web, content):
+def upload(page, web, content, **choices):
     (fields,) = [fields for action, fields in page.expect().forms if action == "/setup/restore"]
-    return web.upload("/setup/restore", fields, "file", content)
+    return web.upload("/setup/restore", {**fields, **choices}, "file", content)
 
 
 def test_the_first_page_of_the_console_restores_despite_mail_to_postmaster(file, work):
@@ -158,6 +159,57 @@ def test_the_first_page_of_the_console_restores_despite_mail_to_postmaster(file,
         assert new.can_log_in(1, ADMIN) and settings(new)["backup.target"] == str(work / "backups")
         with new.login(1, f"before-restore.{ADMIN}", report["password"]) as client:
             assert ok(client.select("INBOX")) == [b"1"]
+
+
+def lose_a_message(work):
+    """Deletes one from the target. Returns the id of the backup."""
+    min(listing(work / "backups" / "messages")).unlink()
+    (snapshot,) = (work / "backups" / "snapshots").iterdir()
+    return re.match(r".*Z-[0-9a-f]{12}", snapshot.name)[0]
+
+
+def assert_rehearsed(site, work, before):
+    assert len(site.messages(1, 1)) == len(MAIL) - 1
+    assert "backup.target" not in settings(site) and listing(work / "backups") == before
+
+
+def test_the_console_rehearses_with_a_chosen_and_damaged_backup(file, work):
+    backup = lose_a_message(work)
+    before = listing(work / "backups")
+    with running_site(NewMachine) as new:
+        report = json.loads(new.set_up("--json", "setup", "--domain", DOMAIN).stdout)
+        web, link = new.web_client("admin"), urlsplit(report["admin_link"])
+        web.use_link(f"{link.path}?{link.query}", ADMIN_PASSWORD).expect()
+
+        for choices, text in [({"id": "unknown"}, "has no backup"), ({"id": backup}, "choose at /setup/restore")]:
+            upload(web.get("/setup/restore"), web, file.read_bytes(), **choices)
+            finish(web, "Failed", text)
+
+        upload(web.get("/setup/restore"), web, file.read_bytes(), id=backup, skip_corrupt="on", trial="on")
+        finish(web, "Failed", "this is a trial")
+        assert_rehearsed(new, work, before)
+
+
+def test_a_container_rehearses_with_a_chosen_and_damaged_backup(file, work):
+    backup = lose_a_message(work)
+    before = listing(work / "backups")
+    with running_site(Cluster) as new:
+        node = new.configure()
+        new.variables = {"EVERPOST_BOOTSTRAP__RESTORE_FILE": file, "EVERPOST_BOOTSTRAP__RESTORE_ID": "unknown"}
+        init = ("cluster", "init", "--name", "mx1", "--config", new.config(node))
+        run_program(new.binary, *init, env=os.environ | new.environment())
+        new.start(node)
+        wait_for("the failure", lambda: "has no backup" in new.log(node), 120)
+
+        new.end(node, signal.SIGKILL)
+        new.variables |= {
+            "EVERPOST_BOOTSTRAP__RESTORE_ID": backup,
+            "EVERPOST_BOOTSTRAP__RESTORE_SKIP_CORRUPT": "true",
+            "EVERPOST_BOOTSTRAP__RESTORE_TRIAL": "true",
+        }
+        new.start(node)
+        wait_for("the end of the restore", lambda: "bootstrap.restore_file has ended" in new.log(node), 240)
+        assert_rehearsed(new, work, before)
 
 
 def test_a_container_restores_from_its_variables_and_goes_on_after_a_restart(file, work):

@@ -42,7 +42,7 @@ endpoints! {
     RECOVERY_FILE = Post "/v1/backups/recovery-file", (), () => recovery_file::RecoveryFile,
         policy: (OWNER, Cluster), audit: step("backup.recovery_file");
     /// Start the job that restores a new cluster from a recovery file. Mail is deferred until the restore has ended.
-    START_RECOVERY = Post "/v1/backups/recover", (), recovery_file::RecoveryFile => jobs::Job,
+    START_RECOVERY = Post "/v1/backups/recover", (), recovery_file::NewRecovery => jobs::Job,
         policy: (OWNER, Cluster), audit: step("backup.recover");
     /// List the newest backups in a target (`target backups`).
     SEARCH_BACKUPS = Post "/v1/backups/search", (), jobs::BackupSearch => Vec<jobs::StoredBackup>,

@@ -1,7 +1,7 @@
 //! The recovery file: its download, and the restore of a new cluster from it.
 
 use admin_api::backup::TARGET;
-use admin_api::recovery_file::RecoveryFile;
+use admin_api::recovery_file::{NewRecovery, RecoveryFile};
 use admin_api::{Setting, endpoints};
 use axum::Router;
 use ui::{Button, Card, Cx, Error, Field, Form, Html, Page, Reply};
@@ -40,6 +40,9 @@ async fn download(cx: Cx) -> Reply {
 async fn show(cx: Cx) -> Reply {
     let form = Form::new(&cx, RESTORE_PATH, cx.t("recovery_file.restore"))
         .field(Field::file("file", cx.t("recovery_file.title")).required())
+        .field(Field::text("id", cx.t("recovery_file.backup_id")).hint(cx.t("recovery_file.backup_id_hint")))
+        .field(Field::checkbox("skip_corrupt", cx.t("backups.skip_corrupt"), false))
+        .field(Field::checkbox("trial", cx.t("recovery_file.trial"), false))
         .enabled(may(&cx, &endpoints::START_RECOVERY));
     Page::new(&cx, cx.t("recovery_file.restore"))
         .intro(cx.t("recovery_file.restore_intro"))
@@ -51,7 +54,13 @@ async fn restore(cx: Cx) -> Reply {
     let file = RecoveryFile::parse(cx.file("file").unwrap_or_default());
     let file = file.map_err(|cause| Error::field("file", cx.tf("recovery_file.invalid", &[("cause", &cause)])))?;
 
-    let job = cx.send(endpoints::START_RECOVERY, &file).await?;
+    let request = NewRecovery {
+        file,
+        id: cx.optional("id"),
+        skip_corrupt: cx.checked("skip_corrupt"),
+        trial: cx.checked("trial"),
+    };
+    let job = cx.send(endpoints::START_RECOVERY, &request).await?;
     ui::redirect(&ui::url("/jobs/show", &[("id", &job.id)]))
 }
 
