@@ -107,7 +107,8 @@ def freeze_a_node(site):
 def relay_refuses_the_login(site):
     certificate, key = site.authority.issue("relay.test")
     replies = {"AUTH": "535 5.7.8 Authentication credentials invalid"}
-    relay = site.serve(TcpServer(FarServer, FAR_HOST, tls=server_context(certificate, key), replies=replies, accepted=0))
+    context = server_context(certificate, key)
+    relay = site.serve(TcpServer(FarServer, FAR_HOST, tls=context, replies=replies, accepted=0))
     password = site.dir / "password"
     password.write_text("outdated\n")
 
