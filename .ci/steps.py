@@ -427,6 +427,7 @@ SOAK = {
         e2e("properties", 30, "--param=seconds=600 --param=seed=$SEED", variant="large"),
         e2e("races", 20, variant="large"),
         e2e("ordinary_traffic", 70, "--param=minutes=60", variant="large"),
+        e2e("following", 75, "--param=outage_minutes=60 -k alert", needs=["s3"], variant="large"),
         e2e("ownership", 20, variant="large"),
         e2e("files_nextcloudcmd", 40, variant="large", needs=NEXTCLOUD),
         e2e("files_rclone", 30, variant="large", needs=["rclone"], load=QUIET, build="release", prefix="with_rclone"),

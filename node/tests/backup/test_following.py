@@ -11,6 +11,7 @@ import time
 
 import pytest
 from harness.mocks import HttpHandler, TcpServer, relay
+from harness.parameters import Parameters
 from harness.seaweed import BUCKET, CREDENTIALS, HOST, Seaweed
 from harness.waiting import wait_for
 from testsite import message, ok
@@ -20,6 +21,7 @@ from backup.web_requests import contact
 
 pytestmark = pytest.mark.environment(**CREDENTIALS, NO_PROXY=HOST)
 
+PARAMS = Parameters(outage_minutes=0)
 LAG_SECONDS, SURVIVOR_LAG_SECONDS = 60, 15
 # The lock on the bucket is kept for two minutes after the last point.
 LOCK_SECONDS = 120
@@ -129,6 +131,7 @@ def test_without_the_bucket_mail_works_an_alert_goes_out_and_the_copy_catches_up
     with followed(work) as (site, line), TcpServer(_Webhook, texts=[]) as webhook:
         site.everpost("setting", "set", "alerts.webhook", f"http://127.0.0.1:{webhook.port}/")
         line.is_away = True
+        end = time.monotonic() + PARAMS.outage_minutes * 60
         for number in range(5):
             site.deliver(1, [1], message(f"away-{number}"))
         assert len(site.messages(1, 1)) == 5
@@ -138,8 +141,15 @@ def test_without_the_bucket_mail_works_an_alert_goes_out_and_the_copy_catches_up
         assert state(site)["behind_seconds"] > 180 and state(site)["following"]["obstacle"]
         assert site.log(1).count("cannot follow the changes") == 1
 
+        count = 5
+        while time.monotonic() < end:
+            site.deliver(1, [1], message(f"away-{count}"))
+            count += 1
+            time.sleep(20)
+        assert len(site.messages(1, 1)) == count
+
         line.is_away = False
-        wait_for_copy(site, line, 5, 2 * LAG_SECONDS)
+        wait_for_copy(site, line, count, 2 * LAG_SECONDS)
         wait_for("the all-clear", lambda: "RESOLVED BACKUP_BEHIND" in "".join(webhook.texts), 240, 1)
         assert site.json("backup", "verify", "--from", line.direct)["problems"] == []
 
