@@ -90,6 +90,11 @@ pub(crate) async fn is_trusted(context: &Context, peer: IpAddr) -> Result<bool, 
     is_trusted.map_err(|error| lookup_refusal(&error))
 }
 
+/// Whether a client without a login gets as far as [`check_sender`], which defers it while the directory cannot tell.
+pub(crate) async fn may_be_trusted(context: &Context, peer: IpAddr) -> bool {
+    check_restore(context).await.is_err() || is_trusted(context, peer).await != Ok(false)
+}
+
 /// What a failed login is answered (RFC 4954 6).
 pub(crate) fn login_refusal(error: &directory::LoginError) -> Reply {
     use directory::LoginError;

@@ -181,8 +181,7 @@ impl Session {
 
     async fn run(&mut self) -> Result<(), SessionError> {
         let first = self.wait_for_early_talker().await;
-        // MAIL asks again, and reports it if the directory cannot answer.
-        if self.context.role == Role::Submission && policy::is_trusted(&self.context, self.peer).await != Ok(false) {
+        if self.context.role == Role::Submission && policy::may_be_trusted(&self.context, self.peer).await {
             self.machine.trust();
         }
         if self.context.role == Role::Relay {
