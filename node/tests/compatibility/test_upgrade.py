@@ -72,6 +72,8 @@ NEW_DEFAULTS = (
     "files.office_login",
     "backup.metered",
 )
+# A new cluster has values for these, and no release has them.
+LEVEL_9_DEFAULTS = ("backup.follow", "backup.keep_last", "dns.dmarc_policy", "dns.office")
 PARAMS = Parameters(
     released=Path,  # the binary of an earlier release
     sites=False,  # two sites with a mirror
@@ -422,6 +424,11 @@ def test_new_policies_start_off(upgrade):
     assert not {name: values[name] for name in NEW_DEFAULTS if values.get(name) is not None}
     code, _, error = cluster.everpost("temporary-alias", "add", cluster.user(1), check=False)
     assert code != 0 and "cluster upgrade" not in error, (code, error)
+
+
+def test_the_policies_of_level_9_start_off(upgrade):
+    values = {row["name"]: row["value"] for row in upgrade.cluster.json("setting", "list")}
+    assert {name: values[name] for name in LEVEL_9_DEFAULTS} == dict.fromkeys(LEVEL_9_DEFAULTS)
 
 
 @has_files
