@@ -107,6 +107,8 @@ class Customer:
         root("add_list", address=self.list, owner=self.ann, members=[self.bob])
         root("add_share", self.ann, users=[self.bob], rights="lr")
         root("add_user_group", name=self.at("crew"), members=[self.bob])
+        root("add_user_group", name=self.at("old-crew"), members=[self.bob])
+        root("remove_user_group", self.at("old-crew"))
         root("share_item", self.ann, kind="calendar", name="default", users=[self.bob])
         root("change_sieve_script", scope={"account": self.ann}, name=self.tag, source="# confidential\nkeep;")
         root("set_vacation", self.bob, text=f"{self.tag} is away")

@@ -40,7 +40,7 @@ CLUSTER_OWNERS = """upgrade record_backup set_target remove_target set_domain_si
     set_oidc_provider test_oidc_provider remove_oidc_provider add_scanner test_scanner remove_scanner set_route
     test_route remove_route ldap_sources set_ldap_source test_ldap_source preview_ldap_sync sync_ldap_source
     remove_ldap_source link_ldap_account link_ldap_group add_groups plan_rebalance rebalance_account rotate_id_token_key
-    stop_waiting check_go_live send_go_live_message check_values"""
+    stop_waiting check_go_live send_go_live_message check_values find_configured_rights note_configured_rights"""
 CLUSTER = {
     **dict.fromkeys(CLUSTER_VIEWS.split(), ANY),
     **CLUSTER_DUTIES,
@@ -89,6 +89,8 @@ def reads(it):
         yield name, ANY, it.ann, None
     yield "search_rights", ANY, None, {"owner": it.ann}
     yield "user_group", ANY, it.at("crew"), None
+    yield "user_group_rights", ANY, it.at("crew"), None
+    yield "plan_user_group_restore", ANY, it.at("old-crew"), {}
     yield "user_groups", ANY, None, {"member": it.bob}
     yield "shares", ANY, None, {"owner": it.ann}
     yield "shares", ANY, None, {"user": it.bob}
@@ -202,6 +204,7 @@ def changes(it):
     yield "add_user_group", USERS, None, {"name": it.at("board"), "members": [it.ann]}
     yield "change_user_group", USERS, it.at("crew"), {"remove": [it.bob], "send_as": {"grant": [it.ann]}}
     yield "remove_user_group", USERS, it.at("crew"), None
+    yield "restore_user_group", OWNER, it.at("old-crew"), {}
     yield "add_share", READER, it.ann, {"users": ["anyone"], "rights": "lr"}
     yield "remove_share", USERS | READER, it.ann, {"users": [it.bob]}
     yield "change_sieve_script", READER, None, {"scope": {"domain": it.domain}, "name": "new", "source": "keep;"}
