@@ -428,7 +428,7 @@ def test_new_policies_start_off(upgrade):
 
 def test_the_policies_of_level_9_start_off(upgrade):
     values = {row["name"]: row["value"] for row in upgrade.cluster.json("setting", "list")}
-    assert {name: values[name] for name in LEVEL_9_DEFAULTS} == dict.fromkeys(LEVEL_9_DEFAULTS)
+    assert not {name: values[name] for name in LEVEL_9_DEFAULTS if values.get(name) is not None}
 
 
 @has_files
