@@ -3,7 +3,7 @@
 # shellcheck disable=SC2046
 
 # The budget of the release.
-RELEASE_BYTES_MAX=92000000
+RELEASE_BYTES_MAX=98000000
 export WEED=${WEED:-$PWD/target/s3/bin/weed}
 export NTFY=${NTFY:-$PWD/target/ntfy/bin/ntfy}
 
@@ -18,8 +18,13 @@ need_build() {
     use_build "$1"
 }
 
+# The incremental cache turns off some of rustc's inlining, so it would give another binary than the one that is shipped.
+cargo_optimised() {
+    CARGO_INCREMENTAL=0 cargo build --locked --quiet "$@"
+}
+
 compile_release() {
-    cargo build --release --locked --quiet && cp target/release/everpost "$1"
+    cargo_optimised --release && cp target/release/everpost "$1"
 }
 
 release_size() {
@@ -30,7 +35,7 @@ release_size() {
 }
 
 compile_generator() {
-    cargo build --release --workspace --locked --quiet --bin everpost-bench && cp target/release/everpost-bench "$1"
+    cargo_optimised --release --workspace --bin everpost-bench && cp target/release/everpost-bench "$1"
 }
 
 # Programs look for the load generator beside the binary.
@@ -43,7 +48,7 @@ compile_fuzzer() {
 }
 
 compile_campaign() {
-    cargo build --profile campaign --locked --quiet -p simtests --features simulation --bin sim &&
+    cargo_optimised --profile campaign -p simtests --features simulation --bin sim &&
         cp target/campaign/sim "$1"
 }
 
