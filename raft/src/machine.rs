@@ -120,6 +120,7 @@ impl Machine {
             row,
             fork: None,
         };
+        machine.note_changed();
         machine.notify_applied();
         Ok(machine)
     }
@@ -181,6 +182,10 @@ impl Machine {
             return Ok(());
         }
         self.builder(true).build().await.map(drop)
+    }
+
+    fn note_changed(&self) {
+        self.replica.set_changed(self.row.applied.map(|id| id.index));
     }
 
     fn notify_applied(&self) {
@@ -249,6 +254,9 @@ impl Machine {
             }
             self.replica.close(&format!("index: {error}"));
             return Err(io::Error::other(error));
+        }
+        if waiting.iter().any(|done| !done.effects.is_empty()) {
+            self.note_changed();
         }
         // Before the index is told: who sees the index finds every effect up to it.
         for done in waiting.iter_mut().filter(|done| !done.effects.is_empty()) {
@@ -425,6 +433,7 @@ impl Machine {
         *self.replica.growth() = LogGrowth::default();
         self.replica.rows.checkpoint(&*pool).await;
         keep_snapshot(&self.replica, file).await.map_err(io::Error::other)?;
+        self.note_changed();
         // Before the index is told: who sees the index finds that there is more to look at.
         self.replica.publish_replaced();
         self.notify_applied();

@@ -145,6 +145,8 @@ pub(crate) struct Replica {
     pub(crate) machine: watch::Sender<()>,
     /// The index behind the last applied entry: 0 when nothing is applied.
     applied: watch::Sender<u64>,
+    /// No entry after this one has had effects. It is set before they are published.
+    changed: Mutex<Option<u64>>,
     closed: watch::Sender<Option<String>>,
     fault: OnceLock<String>,
     /// It takes part in no election before it has applied this entry.
@@ -193,6 +195,7 @@ impl Replica {
             busy: tokio::sync::Mutex::default(),
             machine: watch::Sender::new(()),
             applied: watch::Sender::new(0),
+            changed: Mutex::default(),
             closed: watch::Sender::new(None),
             fault: OnceLock::new(),
             behind: Mutex::new(behind),
@@ -309,6 +312,14 @@ impl Replica {
 
     pub(crate) fn watch_effects(&self) -> broadcast::Receiver<Arc<[Effect]>> {
         self.ties.effects.subscribe()
+    }
+
+    pub(crate) fn set_changed(&self, index: Option<u64>) {
+        *self.changed.lock() = index;
+    }
+
+    pub(crate) fn changed(&self) -> Option<u64> {
+        *self.changed.lock()
     }
 
     pub(crate) fn set_applied(&self, next_index: u64) {

@@ -54,13 +54,6 @@ async fn a_clean_stop_leaves_whole_manifests_that_the_next_start_goes_on_with() 
         let config = alone();
         if life == 0 {
             found(&disk);
-        } else {
-            // A replica that is elected before its manifest's writer starts is listed anew: see `defects.md`.
-            disk.set_hook(Some(Arc::new(|call: &platform::CallEvent<'_>| {
-                if call.class == CallClass::Sync && call.path.starts_with("log/") {
-                    std::thread::sleep(Duration::from_millis(300));
-                }
-            })));
         }
         let node = Node::start_on(config, environment).await.unwrap();
         let replicas = node.groups().list();

@@ -11,6 +11,13 @@ impl Group {
         self.inner.replica.applied()
     }
 
+    /// An entry after which none has had effects, such as the last command before an election. Read after
+    /// [`Group::effects`], it bounds what the subscriber has missed.
+    #[must_use]
+    pub fn changed_index(&self) -> Option<u64> {
+        self.inner.replica.changed()
+    }
+
     /// The log index of the current membership.
     #[must_use]
     pub fn membership_index(&self) -> u64 {

@@ -74,6 +74,27 @@ async fn sled_keeps_the_index_over_a_restart() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_election_after_a_restart_is_no_change() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut cluster = Cluster::start(1, 1).await;
+    cluster.stop(1).await;
+    cluster.machines.get_mut(&1).unwrap().index = Some(directory.path().join("index"));
+    cluster.boot(1).await;
+    let written = cluster.set(1, "a", "1").await.unwrap().index;
+    assert_eq!(cluster.group(1).changed_index(), Some(written));
+
+    cluster.running[&1].checkpoint().await.unwrap();
+    cluster.stop(1).await;
+    cluster.boot(1).await;
+    cluster.settle().await;
+    assert!(cluster.group(1).applied_index() > Some(written));
+    assert_eq!(cluster.group(1).changed_index(), Some(written));
+
+    let written = cluster.set(1, "a", "2").await.unwrap().index;
+    assert_eq!(cluster.group(1).changed_index(), Some(written));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_damaged_index_is_set_aside_and_made_again() {
     let directory = tempfile::tempdir().unwrap();
     let index = directory.path().join("index");

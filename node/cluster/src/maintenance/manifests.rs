@@ -3,8 +3,8 @@
 //! Invariant: a *mark*, the line `applied N`, follows every change up to log index N. No mark is written after a *gap*:
 //! a run of changes that the manifest missed.
 //!
-//! A gap opens if the last mark is below the applied index at the start, if the writer lags behind the effects, or if a
-//! snapshot is installed. A *resync* closes it by writing out the whole state, while changes continue. Compaction is a
+//! A gap opens if the last mark is below the last change before the start, if the writer lags behind the effects, or if
+//! a snapshot is installed. A *resync* closes it by writing out the whole state, while changes continue. Compaction is a
 //! resync into a new file. The old files are removed only after the new one is durable.
 //!
 //! Not here: the format of the lines (`state::manifest`) and of the files (`blobstore`).
@@ -78,8 +78,8 @@ struct Writer {
     incarnation: Incarnation,
     kind: MachineKind,
     effects: Receiver<Arc<[Effect]>>,
-    /// The applied index at the time of the subscription, until it has been compared with the file's last mark.
-    applied_before: Option<u64>,
+    /// The index of the last change before the subscription, until it has been compared with the file's last mark.
+    changed_before: Option<u64>,
     /// The index of the last mark.
     marked: Option<u64>,
     /// The file lacks changes. This is also set throughout a resync.
@@ -104,8 +104,8 @@ pub(crate) fn write(
             incarnation,
             kind,
             effects,
-            // This is read after the subscription, so every later entry arrives as an effect.
-            applied_before: applied_by(&cluster)(group),
+            // This is read after the subscription, so every later change arrives as an effect.
+            changed_before: cluster.groups.group(group).and_then(|replica| replica.changed_index()),
             marked: None,
             has_gap: false,
             has_missed: false,
@@ -178,7 +178,7 @@ pub(crate) async fn finish(cluster: &Cluster, replicas: &[Group]) {
     };
     for writer in writers.into_values() {
         let mut writer = writer.lock().await;
-        if writer.applied_before.is_some() {
+        if writer.changed_before.is_some() {
             writer.read_mark(&context).await;
         }
         writer.mark(&context);
@@ -189,14 +189,14 @@ pub(crate) async fn finish(cluster: &Cluster, replicas: &[Group]) {
 }
 
 impl Writer {
-    /// Reads the file's last mark, and opens a gap if the replica had applied more before the subscription.
+    /// Reads the file's last mark, and opens a gap if the replica had changed after it and before the subscription.
     async fn read_mark(&mut self, context: &Context<'_>) {
         let marked = last_mark(context.manifest, self.group, self.incarnation).await;
         self.marked = marked.unwrap_or_else(|error| {
             tracing::warn!(group = %self.group, %error, "cannot read the manifest; rebuilding it");
             None
         });
-        self.has_gap = self.marked < self.applied_before.take();
+        self.has_gap = self.marked < self.changed_before.take();
     }
 
     async fn run(&mut self, context: &Context<'_>, worker: &Worker, manifests: &Manifests) {

@@ -36,7 +36,7 @@ impl Written {
             incarnation: Incarnation(1),
             kind: MachineKind::Mailbox,
             effects: groups.effects(group).unwrap(),
-            applied_before: None,
+            changed_before: None,
             marked: None,
             has_gap: false,
             has_missed: false,
