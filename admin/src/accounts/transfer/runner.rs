@@ -144,6 +144,9 @@ impl Run {
                     self.write(&note).await?;
                     self.wait(if is_blocked { PAUSE_MAX } else { pause }).await;
                     pause = PAUSE_MAX.min(pause * 2);
+
+                    // This fails if the transfer was stopped meanwhile, which no heartbeat may have noticed yet.
+                    self.write(&|_| {}).await?;
                 }
             }
         }
@@ -215,7 +218,7 @@ impl Run {
         }))
     }
 
-    /// Ends early when a repeated request has cleared the error.
+    /// Ends early when a repeated request has cleared the error, or the transfer was stopped.
     async fn wait(&self, pause: Duration) {
         let (directory, end) = (self.context.store.directory(), Instant::now() + pause);
         while Instant::now() < end {
