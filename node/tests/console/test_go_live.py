@@ -81,7 +81,8 @@ def test_an_office_goes_live_in_twelve_pages(office):
     browser = office.browser
     office.log_in()
     assert browser.texts("#overview > .columns > .card .badge")[:2] == ["Not tested", "Not tested"]
-    assert "Mail works" not in browser.texts(".verdict")[0]
+    assert browser.texts(".verdict h2")[0] not in ("Mail works", "Mail works, but needs attention")
+    assert "Mail with the Internet is not tested yet" in browser.texts(".verdict")[0]
     assert not re.search("FEW_COPIES|everpost |alerts.to", browser.script("return document.body.innerText"))
     browser.examine("overview-new")
 

@@ -143,7 +143,7 @@ class Administrator:
     def new_cluster(self, alerts=""):
         """Returns the administrator's password."""
         self.everywhere(f"systemctl stop everpost; rm -rf /var/lib/everpost {CONFIG}")
-        answers = [("alerts go?", alerts), ("DNS lists?", ""), ("ClamAV?", ""), ("Rspamd?", "")]
+        answers = [("alerts go?", alerts), ("DNS lists of", ""), ("ClamAV?", ""), ("Rspamd?", "")]
         answers += [("only server?", "no"), ("stored mail?", "")]
         first = screen = self.follow(PRODUCTION, "--name mx1", answers=answers)
         for number in 2, 3:
