@@ -3,7 +3,6 @@
 import contextlib
 import os
 import random
-import signal
 import socket
 import tempfile
 from concurrent.futures import ThreadPoolExecutor
@@ -14,6 +13,7 @@ import timing
 from harness.jmapclient import equal, message
 from harness.waiting import wait_for
 from harness.webclient import WebClient
+from replication.support import injected
 
 from jmap.conformance.support import EMPTY, limit
 
@@ -79,30 +79,29 @@ def test_a_site_fails_during_a_call(server):
 
 @pytest.mark.own_site(users=1, nodes=1, sites=2)
 def test_a_repeated_import_stores_nothing_twice(server):
-    home, pid = server.user(node=2), server.site.node(2)["pid"]
-    away, count = home.on(1), limit(home, "maxObjectsInSet")
+    home = server.user(node=2)
+    away = home.on(1)
     email = {"blobId": away.upload(b"Subject: again\r\n\r\n"), "mailboxIds": {home.mailbox("inbox"): True}}
 
     def total():
         return home.call("Email/query", calculateTotal=True, limit=1)["total"]
 
-    # Only a pause during a write leaves its outcome unknown.
-    for _ in range(20):
-        before = total()
-        with ThreadPoolExecutor() as pool:
-            call = pool.submit(away.call, "Email/import", emails={f"e{number}": email for number in range(count)})
-            wait_for("the first emails", lambda before=before: total() > before + 1)
-            os.kill(pid, signal.SIGSTOP)
-        os.kill(pid, signal.SIGCONT)
-        result = call.result()
-        wait_for("the home site", lambda: away.download(email["blobId"]).status == 200)
-        confirmed = before + len(result["created"])
-        was_stored = total() > confirmed
-        away.call("Email/import", emails={"again": email})
-        equal(total(), confirmed + 1)
-        if was_stored:
-            return
-    raise AssertionError("no pause hit a write")
+    away.call("Email/import", emails={"confirmed": email})
+    equal(total(), 1)
+
+    # Only the log hangs, so the home node still answers reads and takes the blob. It commits once the sync returns.
+    log = Path(server.site.node(2)["dir"]).glob("log/*.seg")
+    with injected(server.site, 2, "fsync,fdatasync", "delay_enter=600s", log):
+        result = away.call("Email/import", emails={"first": email, "second": email})
+    equal(result["created"], None)
+    equal(result["notCreated"]["first"]["type"], "serverPartialFail")
+    equal(result["notCreated"]["second"]["type"], "serverUnavailable")
+    wait_for("the unconfirmed email", lambda: total() == 2)
+    wait_for("the home site", lambda: away.download(email["blobId"]).status == 200)
+
+    result = away.call("Email/import", emails={"again": email})
+    equal(result["notCreated"], None)
+    equal(total(), 2)
 
 
 def test_a_disk_error_is_reported(server):
