@@ -7,7 +7,7 @@ use crate::umlaut::{Spelling, UMLAUT};
 
 /// Takes the folded text of a message.
 pub(crate) struct JointFilter {
-    /// The length is a power of two.
+    /// A bit for each hash.
     bits: Vec<u8>,
     /// The end of the last piece.
     tail: Vec<u8>,
@@ -44,21 +44,20 @@ impl JointFilter {
         self.tail.drain(..self.tail.len().saturating_sub(TAIL_BYTES));
     }
 
-    /// The filter, halved for as long as few of its bits are set.
-    pub(crate) fn finish(mut self) -> Vec<u8> {
-        let words = self.bits.as_chunks().0.iter();
-        let set_count: u32 = words.map(|word| u64::from_le_bytes(*word).count_ones()).sum();
-        let length = (set_count as usize / SET_BITS_PER_BYTE_MAX).next_power_of_two();
+    /// The filter, at a size in proportion to its joints.
+    pub(crate) fn finish(self) -> Vec<u8> {
+        let words = self.bits.as_chunks().0.iter().map(|word| u64::from_le_bytes(*word));
+        let set_count: u32 = words.clone().map(u64::count_ones).sum();
+        let length = (set_count as usize / HASHES_PER_BYTE).clamp(1, FILTER_BYTES_MAX);
 
-        while self.bits.len() > length {
-            let half = self.bits.len() / 2;
-            let (lower, upper) = self.bits.split_at_mut(half);
-            for (bits, other) in lower.iter_mut().zip(upper) {
-                *bits |= *other;
+        let mut filter = vec![0; length];
+        for (first, mut word) in (0..=u16::MAX).step_by(64).zip(words) {
+            while word != 0 {
+                set(&mut filter, first + word.trailing_zeros() as u16);
+                word &= word - 1;
             }
-            self.bits.truncate(half);
         }
-        self.bits
+        filter
     }
 }
 
@@ -126,26 +125,32 @@ fn hash_pair(joint: [u8; 4]) -> [u16; 2] {
     [(hash >> 48) as u16, (hash >> 32) as u16]
 }
 
-/// Sets the bits of a joint in a filter of full size.
+/// Sets the bits of a joint.
 #[inline]
 fn insert(filter: &mut [u8], joint: [u8; 4]) {
-    for probe in hash_pair(joint) {
-        let (at, bit) = position(probe, FILTER_BYTES_MAX);
-        if let Some(bits) = filter.get_mut(at) {
-            *bits |= bit;
-        }
+    for hash in hash_pair(joint) {
+        set(filter, hash);
+    }
+}
+
+#[inline]
+fn set(filter: &mut [u8], hash: u16) {
+    let (at, bit) = position(hash, filter.len());
+    if let Some(bits) = filter.get_mut(at) {
+        *bits |= bit;
     }
 }
 
 /// The octet and the bit of a hash.
 fn position(hash: u16, filter_bytes: usize) -> (usize, u8) {
-    (usize::from(hash / 8) & filter_bytes.saturating_sub(1), 1 << (hash % 8))
+    let bit = usize::from(hash) * filter_bytes / FILTER_BYTES_MAX;
+    (bit / 8, 1 << (bit % 8))
 }
 
 /// A bit for each hash. The filter of a very long text fills up, and rules nothing out.
 const FILTER_BYTES_MAX: usize = 8 * 1024;
-/// A joint that the text lacks then passes in 5 to 15 of 100 cases.
-const SET_BITS_PER_BYTE_MAX: usize = 4;
+/// A joint that the text lacks then passes in a tenth of the cases.
+const HASHES_PER_BYTE: usize = 3;
 /// Four letters with their umlauts.
 const TAIL_BYTES: usize = 8;
 /// Joints of a long phrase that are looked up.
@@ -154,6 +159,28 @@ const LOOKED_UP_MAX: usize = 16;
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_filter_of_any_size_has_its_joints_and_passes_a_tenth_of_the_others() {
+        let phrase = |number: u32| {
+            let random = crc32c::crc32c(&number.to_le_bytes()).to_le_bytes();
+            let [a, b, c, d] = random.map(|octet| b'A' + octet % 26);
+            [a, b, b' ', c, d, b'.', b'.']
+        };
+        for count in [100, 270, 520, 1100, 2200, 4000] {
+            let mut filter = JointFilter::new();
+            for number in 0..count {
+                filter.add(&phrase(number));
+            }
+            let filter = filter.finish();
+            assert!(filter.len() <= 2 * count as usize / HASHES_PER_BYTE, "{count}");
+
+            let passes = |number: &u32| Joints::of(&phrase(*number)).may_be_in(&filter);
+            assert!((0..count).all(|number| passes(&number)), "{count}");
+            let wrong = (count..count + 2000).filter(passes).count();
+            assert!(wrong < 260, "{wrong} of 2000 with {count} joints");
+        }
+    }
 
     #[test]
     fn a_filter_has_exactly_the_joints_of_both_spellings() {

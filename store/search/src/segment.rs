@@ -258,7 +258,7 @@ impl Text {
 
 /// Raise it with any change of [`Content`], the terms, the probes, the folding, the description of wrapped files, or
 /// the text that `mime` decodes from a message.
-const FORMAT: u32 = 8;
+const FORMAT: u32 = 9;
 /// Raise it with any change of the files.
 const LAYOUT: u32 = 4;
 const MANIFEST: &str = "manifest";
