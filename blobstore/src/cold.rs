@@ -46,6 +46,11 @@ pub trait ColdTier: Send + Sync {
         None
     }
 
+    /// Why background work has to wait with reading an object, if it has to.
+    async fn reason_to_wait(&self, _stub: &Stub) -> Option<&'static str> {
+        None
+    }
+
     /// Whether the cluster's feature level allows a header file beside a stub.
     async fn may_keep_headers(&self) -> bool {
         false
@@ -135,6 +140,19 @@ impl BlobStore {
                 }
                 result => result,
             }
+        })
+    }
+
+    /// Why a read that no client has asked for has to wait, if it has to: the blob is cold, and only a metered uplink
+    /// leads to its tier.
+    pub fn reason_to_wait(&self, id: BlobId) -> BoxFuture<'_, Option<&'static str>> {
+        Box::pin(async move {
+            // The read itself reports a stub that is unreadable.
+            let Ok(Some(stub)) = self.stub(id).await else {
+                return None;
+            };
+            let tier = self.cold().tier.get()?;
+            tier.reason_to_wait(&stub).await
         })
     }
 

@@ -8,6 +8,7 @@ import timing
 from harness import mail
 from harness.bucket import Bucket, Proxy
 from harness.node import create_cluster
+from harness.stopwatch import let_finish
 from harness.waiting import wait_for_network
 
 RELEASED_BACKUP = Path(__file__).parents[2] / "fixtures/0.12/backup.tar.xz"
@@ -51,6 +52,21 @@ class Office:
         wait_for_network("the backup", lambda: f"in s3://mail/{prefix}:" in self.node.log(), 90)
         assert self.bucket.clients == {client}
         wait_for_network("the end of the warning", lambda: not self.node.checks("BACKUP_FAILED"))
+
+    def store_cold_message(self):
+        node = self.node
+        message = mail.compose()
+        with mail.inbox(node, node.address, greeting_seconds=timing.limit(3)) as client:
+            client.append("INBOX", None, '"17-May-2019 08:30:00 +0000"', message.as_bytes())
+        # An indexer that came later would leave the message in the cache of downloads.
+        wait_for_network("the index", self.has_indexed_all, pause=1)
+        node.everpost(f"storage set example.org --tier {TARGET.format('cold')} --after 30d")
+        wait_for_network("a cold message", lambda: node.json("storage apply")["cold"], pause=2)
+        return message
+
+    def has_indexed_all(self):
+        status = self.node.json("search status")
+        return status["indexed"] and status["state"] == "ready"
 
     def traffic(self, name):
         (uplink,) = [one for one in self.node.json("uplink list")[0]["uplinks"] if one["name"] == name]
@@ -115,14 +131,11 @@ def test_backup_command_takes_the_second_line_and_not_the_hotspot(internet, reso
 def test_cold_tier_serves_clients_over_a_hotspot_and_nothing_else(internet):
     office = Office(internet).start()
     node = office.node
-    message = mail.compose()
-    with mail.inbox(node, node.address, greeting_seconds=timing.limit(3)) as client:
-        client.append("INBOX", None, '"17-May-2019 08:30:00 +0000"', message.as_bytes())
-    node.everpost(f"storage set example.org --tier {TARGET.format('cold')} --after 30d")
-    wait_for_network("a cold message", lambda: node.json("storage apply")["cold"], pause=2)
+    message = office.store_cold_message()
 
     office.leave_only_the_hotspot()
     assert "metered" in node.run("everpost storage apply --verify", check=False).stderr
+    assert "metered" in node.run("everpost storage apply --erase-key 0123456789abcdef --yes", check=False).stderr
     node.everpost("storage set example.org --tier off")
     assert "metered" in node.run("everpost storage apply", check=False).stderr
     assert not office.bucket.clients
@@ -133,6 +146,35 @@ def test_cold_tier_serves_clients_over_a_hotspot_and_nothing_else(internet):
     office.dsl.restore()
     node.wait_for_uplinks(fibre="down", dsl="works", mobile="idle")
     wait_for_network("the recall", lambda: not node.json("storage apply")["cold"], pause=2)
+
+
+def test_search_index_reads_no_cold_mail_over_a_hotspot(internet):
+    office = Office(internet).start()
+    office.store_cold_message()
+    office.leave_only_the_hotspot()
+    office.node.everpost("search rebuild")
+    let_finish(5)
+    assert not office.bucket.clients
+
+    office.dsl.restore()
+    wait_for_network("the download", lambda: office.bucket.clients, 90)
+    assert office.bucket.clients == {office.dsl.address}
+
+
+def test_deletions_in_the_cold_tier_wait_on_a_hotspot(internet):
+    office = Office(internet).start()
+    node = office.node
+    office.store_cold_message()
+    office.bucket.fault = lambda method, _key: 403 if method == "DELETE" else None
+    node.everpost("storage set example.org --tier off")
+    wait_for_network("the recall", lambda: not node.json("storage apply")["cold"], pause=2)
+
+    office.leave_only_the_hotspot()
+    # A request that was under way when its line failed may first run into its timeout.
+    wait_for_network("the reason", lambda: "metered" in str(node.checks("STORAGE_POLICY_FAILING")), 180, pause=1)
+    office.bucket.fault = lambda _method, _key: None
+    office.dsl.restore()
+    wait_for_network("the deletion", lambda: list(office.bucket.objects) == ["cold/everpost-tier"], 90)
 
 
 def test_traffic_of_a_line_is_what_its_cable_carries(internet, record_property):

@@ -135,6 +135,23 @@ impl<'a> ReadAhead<'a> {
         })
     }
 
+    /// The same for work that no client waits for, which leaves a metered uplink alone.
+    ///
+    /// # Errors
+    /// Also [`StoreError::Unavailable`] while a cold message has to wait for another uplink.
+    pub fn open_in_background(&mut self, index: usize) -> BoxFuture<'_, Result<MessageBytes, StoreError>> {
+        Box::pin(async move {
+            let (row, _) = self.split_at(index)?;
+            if let Some(bytes) = self.take_from_batch(index).await? {
+                return Ok(bytes);
+            }
+            if let Some(reason) = self.mail.store().blobs().reason_to_wait(row.blob).await {
+                return Err(StoreError::Unavailable(reason.to_owned()));
+            }
+            open_alone(self.mail, row, self.stays_local).await
+        })
+    }
+
     /// Opens a message for a caller that reads only its header. Of a cold message, no more can be read.
     ///
     /// # Errors

@@ -424,7 +424,8 @@ impl Indexer {
         at: usize,
         row: &MessageRow,
     ) -> Result<(Content, bool), StoreError> {
-        let (structure, bytes) = (reader.structure(at).await?, reader.open(at).await?);
+        // The bytes come first, since a structure that the index lacks is made from them, over any uplink.
+        let (bytes, structure) = (reader.open_in_background(at).await?, reader.structure(at).await?);
         let (key, budget) = (key_of(row.blob), Budget::for_indexing());
         let attachments = Attachments::new(&self.search, row.blob, &budget);
         let wrapped = self.search.read_wrapped(&self.index, &bytes, &structure).await?;

@@ -296,6 +296,14 @@ impl Tier {
     }
 }
 
+/// Fails while background work in a target has to wait for an unmetered uplink.
+async fn check_uplink(target: &str) -> Result<(), BlobError> {
+    match objects::reason_to_wait(target).await {
+        Some(reason) => Err(failed(reason)),
+        None => Ok(()),
+    }
+}
+
 fn failed(error: impl std::fmt::Display) -> BlobError {
     BlobError::Tier(error.to_string())
 }

@@ -20,7 +20,7 @@ use core_types::BlobId;
 use futures_util::{StreamExt, stream};
 use tokio::sync::Mutex;
 
-use crate::Archive;
+use crate::{Archive, check_uplink};
 
 /// Objects, by blob and name.
 pub(crate) type Objects = Vec<(BlobId, String)>;
@@ -106,6 +106,7 @@ impl Mover {
                 }
             }
             if !deletions.is_empty() {
+                check_uplink(target).await?;
                 self.archive.check(target).await?;
             }
             concurrently(deletions).await.into_iter().collect::<Result<(), _>>()?;

@@ -11,7 +11,7 @@ use blobstore::{BlobError, Claim, Stub};
 use crate::archive::space;
 use crate::mover::{BATCH, Objects, Peers, concurrently};
 use crate::policy::Policies;
-use crate::{Tier, failed};
+use crate::{Tier, check_uplink, failed};
 
 /// Fails if an object has to stay. The key `none` stands for unencrypted objects.
 pub(crate) async fn erase(
@@ -26,6 +26,7 @@ pub(crate) async fn erase(
     }
     let mut result = Ok(());
     for target in targets(policies, report) {
+        check_uplink(&target).await?;
         archive.check(&target).await?;
         let (folder, mut kept) = (space(&tier.site.owner(), &key_id, &target), 0);
         for shard in 0..=u8::MAX {
@@ -64,6 +65,7 @@ pub(crate) async fn foreign_folders(
     let mut found: Vec<(String, ForeignFolder)> = Vec::new();
     let mut own = BTreeSet::new();
     for target in targets(policies, report) {
+        check_uplink(&target).await?;
         found.extend(archive.spaces(&target).await?);
         for row in &sites {
             own.insert(space(&tier.site.owner_at(row.site), &archive.key_id(), &target));

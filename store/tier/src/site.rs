@@ -123,6 +123,10 @@ impl ColdTier for Site {
         self.archive.put(stub, file).await
     }
 
+    async fn reason_to_wait(&self, stub: &Stub) -> Option<&'static str> {
+        objects::reason_to_wait(&stub.target).await
+    }
+
     async fn may_keep_headers(&self) -> bool {
         let level = self.directory.level().await;
         level.is_ok_and(|level| level >= feature_level::COLD_HEADERS)

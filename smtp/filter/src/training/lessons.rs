@@ -255,6 +255,10 @@ impl Classifier {
             if known.is_some_and(|is_spam| lesson.is_inferred || is_spam == (class == Class::Spam)) {
                 continue;
             }
+            // An inferred lesson is not worth a download over a metered uplink.
+            if lesson.is_inferred && self.0.store.blobs().reason_to_wait(lesson.message.blob).await.is_some() {
+                continue;
+            }
             let read = async {
                 mail.open(&lesson.message)
                     .await?
