@@ -161,6 +161,18 @@ def test_search_index_reads_no_cold_mail_over_a_hotspot(internet):
     assert office.bucket.clients == {office.dsl.address}
 
 
+def test_filing_downloads_no_cold_mail(internet):
+    office = Office(internet).start()
+    office.store_cold_message()
+    requests = []
+    office.bucket.fault = lambda method, key: requests.append((method, key))
+    with mail.inbox(office.node, office.node.address, greeting_seconds=timing.limit(3)) as client:
+        assert client.create("Projects")[0] == "OK"
+        assert client.uid("MOVE", "1:*", "Projects")[0] == "OK"
+    let_finish(5)
+    assert [key for method, key in requests if method == "GET" and key not in ("", "cold/everpost-tier")] == []
+
+
 def test_deletions_in_the_cold_tier_wait_on_a_hotspot(internet):
     office = Office(internet).start()
     node = office.node

@@ -281,7 +281,27 @@ impl AccountMail {
         })
     }
 
-    /// The same from another node.
+    /// The start of a message, for a caller that reads only header fields. A cold message is not downloaded if this
+    /// node keeps its header.
+    ///
+    /// # Errors
+    /// As [`Self::open`].
+    pub fn read_header<'a>(
+        &'a self,
+        message: &'a MessageRow,
+        bytes_max: u64,
+    ) -> BoxFuture<'a, Result<Vec<u8>, StoreError>> {
+        Box::pin(async move {
+            let bytes = match self.kept_header(message).await {
+                Some(header) => header,
+                None => self.open(message).await?,
+            };
+            let end = bytes.header_end().unwrap_or(u64::MAX).min(bytes_max);
+            bytes.read_all(0..end).await
+        })
+    }
+
+    /// Like [`Self::kept_header`], from another node.
     pub(crate) async fn header_of_peer(&self, message: &MessageRow) -> Option<MessageBytes> {
         let nodes = match self.is_local() {
             true => self.store().blob_nodes(),

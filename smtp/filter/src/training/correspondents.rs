@@ -26,8 +26,7 @@ impl Classifier {
                 if found.len() >= ADDRESSES_MAX || Instant::now() >= deadline {
                     break;
                 }
-                let read = async { mail.open(message).await?.read_all(0..lessons::HEADER_BYTES_MAX).await };
-                match read.await {
+                match mail.read_header(message, lessons::HEADER_BYTES_MAX).await {
                     Err(StoreError::BlobMissing(_)) => {}
                     header => found.extend(recipients(&header?)),
                 }

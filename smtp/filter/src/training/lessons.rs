@@ -196,7 +196,7 @@ impl Classifier {
 
         let uids = uids.get(..KEPT_MAX).unwrap_or(uids);
         for lesson in arrivals(mail, *to, uids, Class::Ham).await? {
-            let header = mail.open(&lesson.message).await?.read_all(0..HEADER_BYTES_MAX).await?;
+            let header = mail.read_header(&lesson.message, HEADER_BYTES_MAX).await?;
             if let Some(sender) = sender_of(&header).filter(|_| !is_tagged(&header)) {
                 self.note_opinion(mail.account(), &sender, Opinion::Kept);
             }
