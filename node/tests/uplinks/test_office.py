@@ -17,6 +17,10 @@ def dns_step(node):
     return node.json("go-live example.org")["steps"][0]
 
 
+def has_floating_address(node):
+    return "192.168.1.10/" in node.run("ip address").stdout
+
+
 @pytest.mark.parametrize("layout", [two_lines, dynamic_address])
 def test_any_node_and_one_line_take_inbound_mail(internet, layout, record_property):
     office = layout(internet, gateways=3)
@@ -54,7 +58,9 @@ def test_office_clients_need_no_internet(internet):
     wait_for_network("go-live", lambda: dns_step(node)["cause"] == "dns_correct", pause=2)
     # The inside entry hides the public record from the node's resolver, once its cache has expired.
     with node.stopped():
-        pass
+        # The killed server's lease must not pass for the new one's.
+        wait_for_network("the end of the lease", lambda: not has_floating_address(node), 3)
+    wait_for_network("the floating address", lambda: has_floating_address(node), 6)
     wait_for_network("the check", lambda: node.json("domain check example.org").get("ok"), pause=2)
 
     office.first.fail("silent")
