@@ -5,6 +5,7 @@ stage of a transaction. What comes back to a sender is read as RFC 3464 wants it
 """
 
 import contextlib
+import quopri
 import re
 import shutil
 import subprocess
@@ -169,7 +170,15 @@ def every_byte(site, postfix):
     for text in (large, long_line):
         site.submit(13, ["anna@postfix.test"], text)
     check_arrived(postfix, "anna", "large", large)
-    check_arrived(postfix, "anna", "long-line", long_line)
+
+    # The long line is converted (RFC 5321 4.5.3.1.6), and decodes to the same bytes.
+    text = arrived(postfix, "anna", "long-line")
+    assert max(map(len, text.split(b"\r\n"))) <= 998
+    header, body = text.split(b"\r\n\r\n", 1)
+    sent_header, sent_body = long_line.split(b"\r\n\r\n", 1)
+    fields = sent_header.replace(b"Encoding: 8bit", b"Encoding: quoted-printable").split(b"\r\n")
+    assert set(fields) <= set(header.split(b"\r\n")), header
+    assert quopri.decodestring(body) == sent_body
 
 
 def other_scripts(site, postfix):
