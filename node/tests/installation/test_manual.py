@@ -344,7 +344,7 @@ def test_migrating_a_domain(admin):
     wait_for("the old server's queue", old.is_idle, 60)
     verify = admin.quoted(CUT_OVER, "migration verify").replace("DOMAIN", "example.org")
     assert re.search(f"{ANN} +here +3 +3 ", admin.type(f"everpost {verify}"))
-    assert "is finished" in admin.follow(CUT_OVER, "migration finish")
+    assert "is finished" in admin.follow(CUT_OVER, "migration finish", answers=[("Type yes to continue", "yes")])
     assert len(admin.mail()) == 3
     admin.type("everpost tenant add acme")
     admin.follow(CUT_OVER, "target set")
