@@ -243,6 +243,17 @@ def test_backing_up(admin):
     [(uid, text)] = admin.mail()
     assert admin.file(f"/tmp/inbox/{uid}.eml").read_bytes() == text
 
+    key_id, secret = CREDENTIALS.values()
+    screen = admin.follow(BACKUP, "backup.s3_credentials", answers=[("KEY_ID:SECRET: ", f"{key_id}:{secret}")])
+    assert f"{key_id}:{secret}" not in screen
+
+
+def test_giving_files_back_to_the_nodes_user(admin):
+    admin.type("systemctl stop everpost; chown -R root /var/lib/everpost/*", on=3)
+    admin.follow(INSTALL, "chown -R", on=3)
+    assert not admin.type("find /var/lib/everpost/ ! -user everpost", on=3)
+    admin.type("systemctl start everpost", on=3)
+
 
 def test_scheduling_backups(admin):
     for number in 1, 2, 3:
@@ -255,6 +266,7 @@ def test_scheduling_backups(admin):
     # Each machine has one disk.
     screen = admin.follow(BACKUP, "backup.target")
     assert screen.count("warning") == screen.count("does not outlast this machine")
+    admin.follow(BACKUP, "backup.follow on")
     admin.type("truncate -s 9 /srv/backup/mail/messages/*/*; everpost backup verify", code=1)
     admin.type(admin.quoted(BACKUP, "runuser -u everpost -- everpost") + "; everpost backup verify")
     oldest = admin.type(admin.quoted(BACKUP, "everpost backup list")).splitlines()[1].split()[0]
