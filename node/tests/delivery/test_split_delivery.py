@@ -176,7 +176,8 @@ def test_an_alias_domain_signs_its_mail_with_the_footer(world):
 def test_dns_keeps_the_old_senders(world):
     world.site.everpost("domain", "add", "moving.test")
     values = [it["value"] for it in world.site.json("domain", "dns", "moving.test")["records"]]
-    assert any(it.endswith("a:old.test mx include:b.test -all") for it in values), values
+    (spf,) = (it.split() for it in values if it.startswith("v=spf1 "))
+    assert {"a:old.test", "mx", "include:b.test"} <= set(spf) and spf[-1] == "-all", spf
     assert "v=DMARC1; p=none" in values, values
     checked = world.site.everpost("--json", "domain", "check", "moving.test", check=False)[1]
     assert "include:b.test" in checked and "p=quarantine" not in checked, checked
