@@ -425,7 +425,9 @@ impl Indexer {
         row: &MessageRow,
     ) -> Result<(Content, bool), StoreError> {
         // The bytes come first, since a structure that the index lacks is made from them, over any uplink.
-        let (bytes, structure) = (reader.open_in_background(at).await?, reader.structure(at).await?);
+        let bytes = reader.open_in_background(at).await?;
+        let structure = reader.structure(at).await?;
+
         let (key, budget) = (key_of(row.blob), Budget::for_indexing());
         let attachments = Attachments::new(&self.search, row.blob, &budget);
         let wrapped = self.search.read_wrapped(&self.index, &bytes, &structure).await?;
