@@ -227,7 +227,13 @@ impl Session<'_> {
             if self.is_anonymous() {
                 is_renewed = self.renew_token().await?;
             }
-            let response = match self.exchange_with_retries(query, &url).await {
+            let (result, was_repeated) = self.exchange_with_retries(query, &url).await;
+            if was_repeated {
+                // A nonce or a token may have expired meanwhile, by its age or by its uses.
+                is_renewed = false;
+            }
+
+            let response = match result {
                 Ok(response) => response,
                 Err(https::Error::TooLarge(bytes)) => {
                     let reason = format!("{}: the response is larger than {} MiB", url.path(), bytes >> 20);
@@ -254,9 +260,15 @@ impl Session<'_> {
         Ok(Err(reason.into()))
     }
 
-    /// Repeats a request while it fails temporarily. An import only reads, so any request can be repeated.
-    async fn exchange_with_retries(&self, query: Query<'_>, url: &Url) -> Result<Response<Bytes>, https::Error> {
+    /// Repeats a request while it fails temporarily. An import only reads, so any request can be repeated. Returns the
+    /// last result, and whether there was an earlier one.
+    async fn exchange_with_retries(
+        &self,
+        query: Query<'_>,
+        url: &Url,
+    ) -> (Result<Response<Bytes>, https::Error>, bool) {
         let mut retry = Retry::following(self.has_given_up.take());
+        let mut was_repeated = false;
         loop {
             let result = self.exchange(query, url).await;
             let failure = match &result {
@@ -264,7 +276,9 @@ impl Session<'_> {
                 Ok(response) => Temporary::of_response(response),
                 Err(error) => Temporary::of_error(error),
             };
-            let Some(failure) = failure else { return result };
+            let Some(failure) = failure else {
+                return (result, was_repeated);
+            };
 
             let reason = match &result {
                 Ok(response) => self.explain(query, url, response),
@@ -272,8 +286,9 @@ impl Session<'_> {
             };
             if !wait(&mut retry, Some(failure), self.user, &reason).await {
                 self.has_given_up.set(failure.cause == Cause::Unavailable);
-                return result;
+                return (result, was_repeated);
             }
+            was_repeated = true;
         }
     }
 
@@ -325,8 +340,8 @@ impl Session<'_> {
         Ok(true)
     }
 
-    /// Prepares the next attempt after a 401. Tokens and nonces expire, so each is renewed once for a request. Returns
-    /// whether the credentials are fresh now.
+    /// Prepares the next attempt after a 401. Tokens and nonces expire, so a refusal is final only if they were
+    /// fresh. Returns whether the credentials are fresh now.
     async fn meet_challenge(&self, response: &Response<Bytes>, is_renewed: bool) -> Result<bool, Failure> {
         if !is_renewed && self.renew_token().await? {
             return Ok(true);
