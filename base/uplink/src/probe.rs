@@ -83,17 +83,24 @@ impl Uplinks {
         self.targets_of_kind(TargetKind::SmartHost).contains(&server)
     }
 
-    /// Describes the silence, if no server answers over a line and that counts.
-    pub(crate) async fn silence_over(&self, line: &Uplink) -> Option<String> {
+    /// The first server that answers over a line. `None` if none does, but their silence proves nothing.
+    ///
+    /// # Errors
+    /// Describes a silence that counts.
+    pub(crate) async fn answer_over(&self, line: &Uplink) -> Result<Option<SocketAddr>, String> {
         let prober = Prober::new(self, line, &|_| None);
         let (targets, silence_counts) = prober.targets();
         // A mobile connection that has been idle needs time to wake up.
         for _ in 0..2 {
-            if let Ok(Some(_)) = timeout(ROUND_TIMEOUT, prober.first_answer(&targets)).await {
-                return None;
+            if let Ok(Some((_, server))) = timeout(ROUND_TIMEOUT, prober.first_answer(&targets)).await {
+                return Ok(Some(server));
             }
         }
-        silence_counts.then(|| no_answer_from(&targets))
+
+        if silence_counts {
+            return Err(no_answer_from(&targets));
+        }
+        Ok(None)
     }
 }
 
@@ -175,7 +182,7 @@ impl<'a> Prober<'a> {
             tokio::select! {
                 biased;
                 _ = changes.changed() => {}
-                problem = test => due = Instant::now() + if problem.is_some() { SPARE_RETRY } else { SPARE_INTERVAL },
+                result = test => due = Instant::now() + if result.is_err() { SPARE_RETRY } else { SPARE_INTERVAL },
             }
         }
     }

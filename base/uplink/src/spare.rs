@@ -28,10 +28,14 @@ impl Uplink {
 }
 
 impl Uplinks {
-    /// Probes a line and its resolvers now, even if it is a spare. Returns what is wrong.
-    pub async fn examine(&self, line: &Uplink) -> Option<String> {
-        let (silence, dns) = join(self.silence_over(line), self.dns_problem(line)).await;
-        let problem = silence.or(dns);
+    /// Probes a line and its resolvers now, even if it is a spare. Returns the server that has answered the probe, or
+    /// `None` if the line has no server whose silence would count.
+    ///
+    /// # Errors
+    /// Describes what is wrong with the line.
+    pub async fn examine(&self, line: &Uplink) -> Result<Option<SocketAddr>, String> {
+        let (answer, dns) = join(self.answer_over(line), self.dns_problem(line)).await;
+        let problem = answer.clone().err().or(dns);
 
         if self.is_spare(line) {
             let before = std::mem::replace(&mut line.facts.lock().spare_problem, problem.clone());
@@ -39,7 +43,7 @@ impl Uplinks {
                 tracing::warn!(uplink = line.spec.name, problem, "a spare uplink has failed its test");
             }
         }
-        problem
+        problem.map_or(answer, Err)
     }
 
     pub(crate) fn is_spare(&self, line: &Uplink) -> bool {

@@ -150,7 +150,11 @@ async fn test_own(egress: &Egress, domain: &Domain) -> Vec<Finding> {
         .all()
         .iter()
         .filter(|line| line.spec.source.is_some());
-    join_all(Vec::from_iter(lines.map(|line| test_line(egress, line, domain)))).await
+    let mut findings = join_all(Vec::from_iter(lines.map(|line| test_line(egress, line, domain)))).await;
+
+    // A line that carries no outgoing mail and has nothing to probe is neither good nor bad.
+    findings.retain(|finding| finding.reached.is_some() || !finding.troubles.is_empty());
+    findings
 }
 
 async fn test_line(egress: &Egress, line: &Arc<Uplink>, domain: &Domain) -> Finding {
@@ -178,14 +182,17 @@ async fn test_line(egress: &Egress, line: &Arc<Uplink>, domain: &Domain) -> Find
         let route = route_of(egress, line).await?;
         Some(send_over(egress, line, &finding.hostname, domain, &route).await)
     };
-    let (problem, sent) = tokio::join!(egress.cluster.uplinks.examine(line), sending);
+    let (probed, sent) = tokio::join!(egress.cluster.uplinks.examine(line), sending);
     match sent {
         Some(Ok(server)) => finding.reached = Some(server),
         Some(Err(trouble)) => finding.troubles.push(trouble),
-        None if problem.is_none() => finding.reached = Some("the Internet".to_owned()),
-        None => {}
+        None => {
+            if let Ok(Some(server)) = probed {
+                finding.reached = Some(server.to_string());
+            }
+        }
     }
-    finding.troubles.extend(problem);
+    finding.troubles.extend(probed.err());
 
     let warnings = Quality::of(line).warnings.into_iter();
     let warnings = warnings.filter(|(code, _)| code != HealthCode::UplinkDown.entry().code);
