@@ -83,6 +83,16 @@ class Story:
         self.site.kill(self.killed)
         self.moves(6)
 
+    def restarts_at_once(self):
+        log = self.site.dir / f"node-{self.holder}.log"
+        self.site.kill(self.holder)
+        start = len(log.read_text())
+        self.site.restart(self.holder)
+
+        wait_for("a new lease", lambda: "floating address acquired" in log.read_text()[start:], 20, 0.1)
+        assert "cannot acquire the floating address" not in log.read_text()[start:]
+        assert self.site.holders() == [self.holder]
+
     def may_not(self):
         self.site.without_rights = True
         self.site.restart(self.killed)
@@ -102,6 +112,7 @@ def main():
             run.case("its wire is pulled", story.wire_is_pulled)
             run.case("the next one stops in order", story.stops)
             run.case("the next one is killed, and one is left", story.is_killed)
+            run.case("it restarts before its lease has expired", story.restarts_at_once)
             run.case("a node that may not hold it says so", story.may_not)
     run.finish()
 

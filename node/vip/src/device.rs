@@ -155,14 +155,21 @@ impl Drop for Device {
     }
 }
 
+/// Whether any device of this machine has the address.
+pub(super) fn is_assigned(address: Ipv4Addr) -> bool {
+    has_address(&pnet_datalink::interfaces(), address)
+}
+
+fn has_address(interfaces: &[NetworkInterface], address: Ipv4Addr) -> bool {
+    let mut addresses = interfaces.iter().flat_map(|interface| &interface.ips);
+    addresses.any(|own| own.ip() == address)
+}
+
 /// The device for the address. The machine has to have the address if this process lent it, and else not: one that somebody else gave it is
 /// never touched, and one that ran out may be another node's by now.
 fn find(address: Ipv4Addr, is_lent: bool) -> io::Result<(NetworkInterface, Mac)> {
     let all = pnet_datalink::interfaces();
-    match (
-        all.iter().flat_map(|one| &one.ips).any(|own| own.ip() == address),
-        is_lent,
-    ) {
+    match (has_address(&all, address), is_lent) {
         (true, false) => return Err(io::Error::other("this machine already has it")),
         (false, true) => return Err(io::Error::other("its lease expired, or it was removed from the device")),
         _ => {}

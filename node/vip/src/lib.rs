@@ -19,9 +19,9 @@ use listener::Shutdown;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::task::block_in_place;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
-use self::claim::{Act, Claim, TICK};
+use self::claim::{Act, Claim, LIFETIME, TICK};
 use self::device::Device;
 
 /// How well a node can serve clients, the best first. The numbers are sent to other nodes.
@@ -68,6 +68,8 @@ pub fn run(
     shutdown: Shutdown,
 ) -> BoxFuture<'static, ()> {
     Box::pin(async move {
+        wait_for_leftover_lease(address, &shutdown).await;
+
         while !shutdown.is_stopped() {
             if let Err(error) = take_part(address, &health, &trouble, &shutdown).await {
                 trouble.set(address, Some(&error.to_string()));
@@ -75,6 +77,15 @@ pub fn run(
             }
         }
     })
+}
+
+/// After a crash, the machine keeps the address until its lease expires. An address that outlasts any lease is an
+/// administrator's or another process's, and [`Device::open`] refuses it.
+async fn wait_for_leftover_lease(address: Ipv4Addr, shutdown: &Shutdown) {
+    let deadline = Instant::now() + LEFTOVER_MAX;
+    while Instant::now() < deadline && !shutdown.is_stopped() && block_in_place(|| device::is_assigned(address)) {
+        sleep(TICK).await;
+    }
 }
 
 async fn take_part(
@@ -109,6 +120,8 @@ async fn take_part(
     Ok(())
 }
 
+/// How long a lease can outlast its process. The kernel rounds up the time at which it removes expired addresses.
+const LEFTOVER_MAX: Duration = Duration::from_secs(LIFETIME as u64 + 2);
 /// Between two attempts; long enough for another node to take the address.
 const AGAIN: Duration = Duration::from_secs(3);
 /// For how long a node that stops keeps the address at most, so that its sessions can end in order.
