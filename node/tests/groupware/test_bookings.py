@@ -1,5 +1,7 @@
 """A room's bookings follow the meetings, and a leaver's meetings pass on. Another domain stands for outsiders."""
 
+import time
+
 import pytest
 from harness.davclient import event
 from harness.jmapclient import equal
@@ -120,6 +122,26 @@ def test_a_meeting_that_is_migrated_into_a_teams_calendar_books_its_room(server,
         is_busy(ann, room, start)
     server.admin("account", "remove", team, "--yes")
     is_busy(ann, room)
+
+
+@pytest.mark.parametrize("way", ["imported", "organizer_removed"])
+def test_a_room_is_freed_with_the_account_whose_calendar_has_the_meeting(server, ann, bob, room, way):
+    cat = Person(server)
+    server.admin("share", "add", cat, ann, "--calendar", "default", "--access", "write")
+    text = meeting("h", ann, [room])
+    if way == "imported":
+        ann.webmail(f"collections/import?kind=calendar&id={cat}/default", text).expect(200)
+    else:
+        ann.put(f"{ann.calendars}{cat}~default/h.ics", text).expect(201)
+    cat.sees_answers("h", room, "ACCEPTED")
+    # The answer has asked for another check, which would free the room if it were still waiting.
+    time.sleep(2)
+    if way == "organizer_removed":
+        server.admin("account", "remove", ann, "--yes")
+    is_busy(bob, room, START)
+
+    server.admin("account", "remove", cat, "--yes")
+    is_busy(bob, room)
 
 
 def test_a_successor_moves_and_cancels_in_the_leavers_name(server, ann, bob, zoe, room):

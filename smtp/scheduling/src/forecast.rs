@@ -83,7 +83,7 @@ impl Scheduling {
         })
     }
 
-    async fn rooms_at(&self, user: &Account, addresses: Addresses) -> Result<Vec<(String, Account)>, Error> {
+    pub(crate) async fn rooms_at(&self, user: &Account, addresses: Addresses) -> Result<Vec<(String, Account)>, Error> {
         let mut rooms = Vec::new();
         for (address, account) in self.colleagues(user, addresses).await? {
             if self.store().directory().resource(account.id).await?.kind.is_some() {

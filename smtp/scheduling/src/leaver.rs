@@ -22,7 +22,7 @@ use crate::series::{Series, is_cancelled, reply_sequence, sequence, set_sequence
 use crate::{Error, Scheduling, agreement, organizer, personal, until_unchanged};
 
 /// The topic of a notice whose words are `UID:HOLDER:ORGANIZER`: the hash of a UID, the id of the account that is being
-/// removed, and the hash of the organizer's address. That is empty if the account had only announced a check.
+/// removed, and the hash of the organizer's address. That is empty if the copy only needs a check.
 pub(crate) const REMOVED: &str = "removed";
 
 /// From the name of a leaver's calendar to that of the successor's.
@@ -167,18 +167,26 @@ impl Scheduling {
     /// cancellations and checks count too, since they are removed with it.
     async fn left_behind(&self, account: &Account) -> Result<Vec<(MeetingCheck, String)>, Error> {
         let (mail, mut meetings, mut found) = (self.store().account(account), Vec::new(), Vec::new());
-        let mut note = |meeting: &Series| {
-            let invited = meeting
-                .items
-                .values()
-                .flat_map(|it| organizer::invited(it, &Addresses::new()));
-            meetings.push((
-                meeting.uid(),
-                meeting.organizer().unwrap_or_default(),
-                invited.collect(),
-            ));
+        let mut unproven = Vec::new();
+        let mut note = |meeting: &Series, is_original: bool| {
+            let items = meeting.items.values();
+            let invited = Addresses::from_iter(items.flat_map(|it| organizer::invited(it, &Addresses::new())));
+            if is_original {
+                meetings.push((meeting.uid(), meeting.organizer().unwrap_or_default(), invited));
+            } else if !was_received(meeting) {
+                unproven.push((hash(meeting.uid().as_bytes()), invited));
+            }
         };
-        self.visit_originals(account, &mut note).await?;
+        self.visit_meetings(account, &mut note).await?;
+
+        // A meeting also holds its rooms if it was imported, or if its organizer's address is gone (see `original`).
+        // But it may be a mere copy, so nothing is canceled outright: each room checks where its booking came from.
+        for (uid, invited) in unproven {
+            for (_, room) in self.rooms_at(account, invited).await? {
+                found.push((MeetingCheck { uid, attendee: room.id }, String::new()));
+            }
+        }
+
         for record in list_records(&mail, ITIP, "").await? {
             // A staged job has the same content.
             let job = Job::load(&mail, &record.value).await?;
@@ -200,15 +208,18 @@ impl Scheduling {
         Ok(found)
     }
 
-    /// Visits the meetings that an account organizes or hosts, unless they have ended.
-    async fn visit_originals(&self, account: &Account, visit: &mut (dyn FnMut(&Series) + Send)) -> Result<(), Error> {
+    /// Visits an account's meetings that have not ended, each with whether the account organizes or hosts it.
+    async fn visit_meetings(
+        &self,
+        account: &Account,
+        visit: &mut (dyn FnMut(&Series, bool) + Send),
+    ) -> Result<(), Error> {
         for (calendar, entries) in self.groupware.unchecked(account).await?.meetings().await? {
             for batch in groupware::batches(&entries) {
                 for object in calendar.read(batch).await? {
-                    if let Ok(meeting) = self.parse(object.bytes).await
-                        && self.is_original(account, &meeting).await?
-                    {
-                        visit(&meeting);
+                    if let Ok(meeting) = self.parse(object.bytes).await {
+                        let is_original = self.is_original(account, &meeting).await?;
+                        visit(&meeting, is_original);
                     }
                 }
             }
@@ -222,14 +233,14 @@ impl Scheduling {
         holders.push(organizer.clone());
         for holder in holders {
             let mut meetings = BTreeMap::new();
-            let mut note = |meeting: &Series| {
+            let mut note = |meeting: &Series, is_original: bool| {
                 let address = meeting.organizer().unwrap_or_default();
                 let has_guests = meeting.addresses("ATTENDEE").iter().any(|it| *it != address);
-                if has_guests && agreement::is_live(meeting) && meeting.goes_on_after(now) {
+                if is_original && has_guests && agreement::is_live(meeting) && meeting.goes_on_after(now) {
                     meetings.insert(hash(meeting.uid().as_bytes()), address);
                 }
             };
-            Box::pin(self.visit_originals(&holder, &mut note)).await?;
+            Box::pin(self.visit_meetings(&holder, &mut note)).await?;
             let people = self.people(meetings.values().cloned().collect()).await?;
             let own = people.addresses_of(organizer);
             meetings.retain(|_, address| own.contains(address));
@@ -445,16 +456,9 @@ impl Scheduling {
 
     /// The words of a notice that checks the rooms of a meeting.
     async fn checks_of_attendees(&self, holder: &Account, meeting: &Series) -> Result<Vec<String>, Error> {
-        let mut words = Vec::new();
-        for attendee in self
-            .colleagues(holder, meeting.addresses("ATTENDEE"))
-            .await?
-            .into_values()
-        {
-            let is_room = self.store().directory().resource(attendee.id).await?.kind.is_some();
-            words.extend(is_room.then(|| check_word(&meeting.uid(), attendee.id)));
-        }
-        Ok(words)
+        let rooms = self.rooms_at(holder, meeting.addresses("ATTENDEE")).await?;
+        let uid = meeting.uid();
+        Ok(rooms.iter().map(|(_, room)| check_word(&uid, room.id)).collect())
     }
 }
 
