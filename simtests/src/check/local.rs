@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures_util::future::try_join_all;
 use oracle::history::Token;
 use oracle::message::compose_dense;
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::{Instant, sleep_until};
 
 use super::is_last;
 use crate::client::imap::Imap;
@@ -32,8 +32,10 @@ const MORE_ONE_IN: u64 = 20;
 /// # Errors
 /// When a message is not taken, or not shown.
 pub async fn stays_local(world: &World, weather: &Weather) -> Answer<()> {
-    // What the last look has sent to other sites is still being tidied up.
-    sleep(WINDOW).await;
+    // What the last look has sent to other sites is still being tidied up, and the senders' history is written.
+    let users = (1..=world.users).map(|user| file_first_message(world, user));
+    during(weather, try_join_all(users)).await?;
+
     let idle = during(weather, async { Ok(()) }).await?;
     let users = (1..=world.users).map(|user| at_home(world, user));
     let busy = during(weather, try_join_all(users)).await?;
@@ -73,6 +75,25 @@ async fn during<T>(weather: &Weather, work: impl Future<Output = Answer<T>>) -> 
         octets: after.octets - before.octets,
         bulk: after.bulk - before.bulk,
     })
+}
+
+/// Has a user file one message away from INBOX, which makes its sender's domain known.
+///
+/// The first such message of a domain adds an entry to the spam filter's history. That is in the directory, which
+/// every site has. Later ones must write nothing, at whichever node they are filed, so they are counted.
+async fn file_first_message(world: &World, user: u32) -> Answer<()> {
+    let node = world.home(user)[0];
+    let message = compose_dense(Token(1), SIZES[0]);
+    deliver(world, (node, false), user, &message).await?;
+
+    let host = world.hosts[node].address();
+    let mut imap = Imap::login(host, &address(user), PASSWORD, &world.book, "a reader at home").await?;
+    if !is_last(&mut imap, &message).await? {
+        return Err(Failure::Unknown(format!("{host} does not show what it just took")));
+    }
+    imap.command("COPY * Work").await?;
+    imap.logout().await;
+    Ok(())
 }
 
 /// Each node of a user's site takes mail for him, and the next one shows and copies it.
