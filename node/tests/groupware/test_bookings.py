@@ -144,6 +144,63 @@ def test_a_room_is_freed_with_the_account_whose_calendar_has_the_meeting(server,
     is_busy(bob, room)
 
 
+def team_with(server, text, tmp_path):
+    """A new shared account, into whose calendar an administrator has imported a meeting."""
+    server.admin("account", "add", team := f"team{next(server.numbers)}@{DOMAIN}", "--shared")
+    (tmp_path / "team.ics").write_text(text)
+    server.admin("import", "groupware", team, "--path", tmp_path / "team.ics")
+    return team
+
+
+def stays_busy(person, room, *starts):
+    # Nothing shows that a check has run and changed nothing.
+    time.sleep(3)
+    is_busy(person, room, *starts)
+
+
+def test_a_room_stays_booked_after_the_transfer_of_an_imported_meeting(server, ann, bob, room, tmp_path):
+    team = team_with(server, meeting("t", ann, [room]), tmp_path)
+    is_busy(ann, room, START)
+    server.admin("account", "hand-over", team, bob, "--transfer")
+    server.admin("account", "remove", team, "--yes")
+    stays_busy(ann, room, START)
+
+    # A change asks for a check, as the daily review does.
+    calendars = [it for it in bob.members(bob.calendars) if it not in (bob.inbox, bob.outbox)]
+    ((path, text),) = (found for it in calendars for found in bob.objects(it).items())
+    bob.put(path, unfold(text).replace(START, LATER)).expect(204)
+    is_busy(ann, room, LATER)
+
+    server.admin("account", "remove", bob, "--yes")
+    is_busy(ann, room)
+
+
+def test_a_room_stays_booked_until_the_last_imported_copy_is_gone(server, ann, bob, room):
+    cat = Person(server)
+    # The booking follows the higher SEQUENCE, whose copy is deleted first.
+    for host, sequence in (bob, 0), (cat, 1):
+        server.admin("share", "add", host, ann, "--calendar", "default", "--access", "write")
+        text = meeting("h", ann, [room], f"SEQUENCE:{sequence}")
+        ann.webmail(f"collections/import?kind=calendar&id={host}/default", text).expect(200)
+        host.sees_answers("h", room, "ACCEPTED")
+    stays_busy(ann, room, START)
+    cat.remove("h")
+    stays_busy(ann, room, START)
+
+    bob.remove("h")
+    is_busy(ann, room)
+
+
+def test_an_imported_copy_does_not_keep_the_room_of_a_canceled_meeting(server, ann, room, tmp_path):
+    ann.save(meeting("m", ann, [room]))
+    ann.sees_answers("m", room, "ACCEPTED")
+    team_with(server, ann.read("m"), tmp_path)
+    stays_busy(ann, room, START)
+    ann.remove("m")
+    is_busy(ann, room)
+    stays_busy(ann, room)
+
+
 def test_a_successor_moves_and_cancels_in_the_leavers_name(server, ann, bob, zoe, room):
     cat = Person(server)
     server.admin("account", "hand-over", ann, cat, "--access", "write")

@@ -300,7 +300,8 @@ impl Scheduling {
         Ok(())
     }
 
-    /// Looks for the meeting in the calendars of its organizer and of its hosts. `known` is a version of it.
+    /// Looks for the meeting in the calendars of its organizer and of its hosts, and notes where it is for later
+    /// searches. `known` is a version of it.
     async fn search(
         &self,
         room: &Account,
@@ -309,8 +310,15 @@ impl Scheduling {
         hint: Option<&Account>,
     ) -> Result<Search, Error> {
         let (uid, mut search, mut holders) = (known.uid(), Search::default(), BTreeMap::new());
-        if let Some(organizer) = self.colleague(room, &known.organizer().unwrap_or_default()).await? {
-            let mut accounts = self.noted_hosts(&organizer, &uid).await?;
+        let organizer = self.colleague(room, &known.organizer().unwrap_or_default()).await?;
+        if let Some(organizer) = &organizer {
+            let mut accounts = Vec::new();
+            for host in self.noted_hosts(organizer, &uid).await? {
+                // An imported copy misses the organizer's cancellation, and must not undo it.
+                if agreement::is_live(known) || self.hosts_for(&host, &uid).await?.is_some() {
+                    accounts.push(host);
+                }
+            }
             if let Some(hint) = hint
                 && (hint.id == organizer.id
                     || self
@@ -321,7 +329,7 @@ impl Scheduling {
                 search.is_from_calendar = true;
             }
             accounts.extend(hint.cloned());
-            holders.extend(accounts.into_iter().chain([organizer]).map(|it| (it.id, it)));
+            holders.extend(accounts.into_iter().chain([organizer.clone()]).map(|it| (it.id, it)));
         }
         if let Some(marked) = marked {
             search.is_from_calendar = true;
@@ -334,13 +342,25 @@ impl Scheduling {
                 holders.insert(account.id, account);
             }
         }
+
+        // Of equal revisions the first counts: the organizer's, or else the one that the booking already follows.
+        let organizer_id = organizer.as_ref().map(|it| it.id);
         search.holders = holders.into_values().collect();
+        search
+            .holders
+            .sort_by_key(|it| (Some(it.id) != organizer_id, Some(it.id) != marked));
+
         for holder in search.holders.iter().filter(|_| !search.is_incomplete) {
             if let Some(found) = self.original(holder, hash(uid.as_bytes()), marked).await?
                 && self.has_same_organizer(&found.series, known).await?
-                && search.meeting.as_ref().is_none_or(|it| revision(it) < revision(&found))
             {
-                search.meeting = Some(found);
+                // An import leaves no pointer, and the booking names only one of the accounts that have the meeting.
+                if let Some(organizer) = organizer.as_ref().filter(|it| it.id != holder.id) {
+                    self.point_to_host(holder, organizer, &uid).await?;
+                }
+                if search.meeting.as_ref().is_none_or(|it| revision(it) < revision(&found)) {
+                    search.meeting = Some(found);
+                }
             }
         }
         Ok(search)

@@ -161,6 +161,12 @@ impl Scheduling {
         organizer: &Account,
         uid: &str,
     ) -> Result<RecordChange, Error> {
+        self.point_to_host(host, organizer, uid).await?;
+        Ok(put(ORGANIZER, &digest(uid), organizer.address.to_string()))
+    }
+
+    /// Writes only the organizer's record. Without the host's, it lets nobody send in the organizer's name.
+    pub(crate) async fn point_to_host(&self, host: &Account, organizer: &Account, uid: &str) -> Result<(), Error> {
         let (mail, pointer) = (
             self.store().account(organizer),
             put(HOST, &pointer_name(uid, host), host.address.to_string()),
@@ -168,7 +174,7 @@ impl Scheduling {
         if mail.record(&pointer.key).await?.is_none() {
             mail.change_records(vec![pointer]).await?;
         }
-        Ok(put(ORGANIZER, &digest(uid), organizer.address.to_string()))
+        Ok(())
     }
 
     /// The accounts that an organizer's records name as the hosts of a meeting, or of any if the UID is empty.
@@ -197,6 +203,8 @@ impl Scheduling {
                 let proof = put(ORGANIZER, &proof.name, organizer.address.to_string());
                 self.store().account(heir).change_records(vec![proof]).await?;
             }
+            Box::pin(self.pass_bookings(leaver, heir)).await?;
+
             // The calendars were copied record by record, which asks for no checks.
             Ok(self.groupware.unchecked(heir).await?.check_all_meetings(false).await?)
         })
