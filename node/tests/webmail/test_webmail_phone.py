@@ -33,7 +33,9 @@ const before = places(), look = () => { if (places() !== before) shifts.add(plac
 window.shifts = new Set();
 look();
 if (PerformanceObserver.supportedEntryTypes.includes('layout-shift')) {
-    const note = ({sources}) => sources.forEach(({node}) => shifts.add(node?.outerHTML?.slice(0, 99) ?? 'text'));
+    // The notice about the connection is at the bottom, so its own top moves when its text gets shorter.
+    const note = ({sources}) => sources.filter(({node}) => !node?.matches?.('.connection-copy'))
+        .forEach(({node}) => shifts.add(node?.outerHTML?.slice(0, 99) ?? 'text'));
     new PerformanceObserver(list => list.getEntries().forEach(note)).observe({type: 'layout-shift'});
 }"""
 OUTSIDE = """return [...document.querySelectorAll('#reading, #list, dialog, .composer, .compose-form, .view > *')]
@@ -117,6 +119,7 @@ def test_a_day_on_a_phone(page, user, bob, language, theme):
         with page.offline():
             page.write("Или во вторник.")
             page.status("offline")
+            page.shows(".composer .connection-copy")
             page.capture(f"day-{language}-offline")
         page.status("saved")
         equal(page.script("return [...shifts]"), [])
