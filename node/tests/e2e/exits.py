@@ -19,6 +19,14 @@ UPLINKS = {"nameless": "127.0.5.1", "dead": "192.0.2.200", "fibre": "127.0.5.3",
 PUBLIC = {name: f"192.0.2.{number}" for number, name in enumerate(UPLINKS, 1)}
 
 
+def tested_exits(said):
+    """The rows of `uplink test` but that of the link between the sites, which has one once the other site answers."""
+    rows = json.JSONDecoder().raw_decode(said)[0]
+    link = [(one["reached"], one["troubles"], one["inbound"]) for one in rows if one["uplink"] == "sites"]
+    assert link in ([], [("other sites", [], None)]), said
+    return [one for one in rows if one["uplink"] != "sites"]
+
+
 class Story:
     def __init__(self, site, stack):
         self.site, self.count = site, 0
@@ -58,7 +66,7 @@ class Story:
         self.site.restart(2)
         wait_for("the other site to know", lambda: ["pool-1.isp.test" in text for text in self.told(1, "PTR_MISMATCH")] == [True], 60, 0.3)
         code, said, _ = self.site.ask(1, "--json", "uplink", "test", "other.test", check=False)
-        found = {one["uplink"]: (bool(one["reached"]), len(one["troubles"])) for one in json.JSONDecoder().raw_decode(said)[0]}
+        found = {one["uplink"]: (bool(one["reached"]), len(one["troubles"])) for one in tested_exits(said)}
         assert code == 1 and found == {"nameless": (True, 1), "dead": (False, 1), "fibre": (True, 0), "dsl": (True, 0)}, said
 
     def mail_gets_in(self):
@@ -73,7 +81,7 @@ class Story:
             found["dsl"]["open"] = True
             for node in (1, 2):
                 said = self.site.ask(node, "--json", "uplink", "test", "other.test", check=False)[1]
-                assert {one["uplink"]: one["inbound"] for one in json.JSONDecoder().raw_decode(said)[0]} == found, said
+                assert {one["uplink"]: one["inbound"] for one in tested_exits(said)} == found, said
 
     def by_the_first_good_one(self):
         self.submit(2)
