@@ -192,7 +192,7 @@ def test_a_real_node_sees_the_address_of_the_sender(engines, cleanup):
     assert private == {"127.0.0.1:7434", "127.0.0.1:9080"}
 
     node.run(commands(PAGE, "compose.override.yaml").replace("/srv/backup", str(engines.dir / "backup")))
-    node.follow("key generate")
+    node.follow("key generate /keys/backup.key")
     node.follow("job start backup")
     snapshots = engines.dir / "backup/mail/snapshots"
     wait_for("the backup", lambda: list(snapshots.glob("*")), 120, 1)
