@@ -6,6 +6,7 @@ Most steps wait for timers, so they run side by side until their CPU use adds up
 import enum
 import hashlib
 import math
+from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -16,6 +17,7 @@ from results import Result
 COSTS_HEADER = "step\tseconds\tcpu_seconds"
 # No further step starts while more threads than this wait for each core. Costs are averages, and can be outdated.
 RUNNABLE_PER_CORE_MAX = 2.5
+RECENT_PASSES = 3
 
 
 class Load(enum.Enum):
@@ -68,8 +70,15 @@ def save_costs(path: Path, costs: Mapping[str, Cost]) -> None:
 
 
 def measured_costs(results: Sequence[Result]) -> dict[str, Cost]:
-    """From the last pass of each step. A failure may have ended early."""
-    return {result.step: Cost(result.seconds, result.cpu_seconds) for result in results if result.passed}
+    """From the fastest of each step's recent passes. A failure may have ended early.
+
+    Crowded cores stretch a step. By that time it would seem to need less of them, and crowd the next run too.
+    """
+    passes: defaultdict[str, list[Cost]] = defaultdict(list)
+    for result in results:
+        if result.passed:
+            passes[result.step].append(Cost(result.seconds, result.cpu_seconds))
+    return {step: min(costs[-RECENT_PASSES:]) for step, costs in passes.items()}
 
 
 def order(steps: Sequence[Step], costs: Mapping[str, Cost], last: Mapping[str, Result], day: int) -> list[Step]:

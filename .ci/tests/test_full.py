@@ -17,7 +17,7 @@ sys.path.insert(0, str(CI))
 from results import Result, latest, load  # noqa: E402
 from rows import GATE_MUTANTS, MUTANTS, ROOT, SCENARIOS  # noqa: E402
 from runner import UNSHARE  # noqa: E402
-from schedule import Cost, Load, Machine, Step, load_costs, order  # noqa: E402
+from schedule import Cost, Load, Machine, Step, load_costs, measured_costs, order  # noqa: E402
 from steps import RELEASES, STEPS  # noqa: E402
 
 TESTS = ROOT / "node/tests"
@@ -123,6 +123,13 @@ class Scheduling(unittest.TestCase):
         while next_step := machine.next_step([it for it in pending if it not in running], running):
             running.append(next_step)
         return "".join(it.name for it in running)
+
+    def test_a_pass_on_crowded_cores_does_not_make_a_step_seem_light(self):
+        def cost(*seconds):
+            return measured_costs([Result("a", "ok", "commit", it, 60, 0) for it in seconds])["a"]
+
+        self.assertEqual(cost(100, 900), Cost(100, 60))
+        self.assertEqual(cost(100, 900, 800, 850), Cost(800, 60))
 
     def test_steps_start_until_their_cpu_use_fills_the_cores(self):
         steps = [step(name) for name in "abcdefghijklmn"]
