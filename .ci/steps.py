@@ -380,7 +380,7 @@ DEFAULT = {
         # 0.1 has no redb.
         on_sled(upgrade("upgrade", 20, FIRST_RELEASE, LIGHT_LOAD)),
         *(upgrade("upgrade", 20, commit, LIGHT_LOAD) for commit in RELEASES[1:]),
-        upgrade("upgrade", 30, LAST_RELEASE, sites=True),
+        upgrade("upgrade", 30, LAST_RELEASE, LIGHT_LOAD, sites=True),
         # Only 0.1 creates clusters without the spam filter.
         on_sled(upgrade("spam_upgrade", 5, FIRST_RELEASE)),
     ],
@@ -444,6 +444,9 @@ SOAK = {
         e2e("survivor", 15, "--seconds 60", variant="large", load=QUIET),
         *(replace(upgrade("upgrade", 20, commit), name=f"e2e-upgrade-{commit}-large") for commit in RELEASES[1:]),
         on_sled(replace(upgrade("upgrade", 20, FIRST_RELEASE), name=f"e2e-upgrade-{FIRST_RELEASE}-large")),
+        replace(
+            upgrade("upgrade", 30, LAST_RELEASE, sites=True), name=f"e2e-upgrade-sites-{LAST_RELEASE}-large", load=QUIET
+        ),
         e2e("grow", 15, variant="large"),
         e2e("many_domains", 90, "--messages 50000 --domains 5000", variant="large", load=QUIET),
         e2e("office", 15, variant="large", needs=["namespace"], load=QUIET),
