@@ -67,6 +67,10 @@ class Table(unittest.TestCase):
         modules = {it for it, text in SOURCES.items() if ".test_" in it or ("." not in it and "__main__" in text)}
         self.assertEqual(modules, modules_in(" ".join([gate, *(step.command for step in STEPS)])))
 
+    def test_a_name_selects_one_module(self):
+        names = [path.name for path in TESTS.glob("*/test_*.py")]
+        self.assertCountEqual(names, set(names))
+
     def test_no_module_imports_a_test_module(self):
         self.assertEqual({(it, name) for it in SOURCES for name in imports_of(it) if ".test_" in name}, set())
 
