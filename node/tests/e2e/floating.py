@@ -4,7 +4,9 @@ The bounds are those of docs/sites.md. `timing.limit` widens them on a busy mach
 """
 
 import imaplib
+import re
 import time
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from machines import NET, Machines, ip, own_network
@@ -87,7 +89,14 @@ class Story:
         log = self.site.dir / f"node-{self.holder}.log"
         self.site.kill(self.holder)
         start = len(log.read_text())
-        self.site.restart(self.holder)
+        # A node without its peers starts more slowly than a lease expires, so the lease is kept until it serves.
+        renew = ["ip", "address", "replace", f"{ADDRESS}/32", "dev", "eth0", "valid_lft", "3", "preferred_lft", "3"]
+        with ThreadPoolExecutor() as pool:
+            restarted = pool.submit(self.site.restart, self.holder)
+            while not restarted.done():
+                run_program(*self.site.inside(self.holder), *renew)
+                time.sleep(0.3)
+            restarted.result()
 
         wait_for("a new lease", lambda: "floating address acquired" in log.read_text()[start:], 20, 0.1)
         assert "cannot acquire the floating address" not in log.read_text()[start:]
@@ -97,7 +106,9 @@ class Story:
         self.site.without_rights = True
         self.site.restart(self.killed)
         wait_for("a check", lambda: "not permitted" in self.told(self.killed), 20, 0.2)
-        wait_for("the same holder", lambda: self.site.holders() == [self.holder] and not self.told(self.holder), 20, 0.2)
+        wait_for("the same holder", lambda: self.site.holders() == [self.holder], 20, 0.2)
+        # The holder passes on the other node's check, and has none of its own.
+        wait_for("that check alone", lambda: re.findall(r"(\w+ \w+) cannot hold", self.told(self.holder)) == [f"node {self.killed}"], 20, 0.2)
 
 
 def main():
