@@ -300,10 +300,6 @@ impl BlobStore {
         let Some(stub) = tier.locate(id).await else {
             return Ok(false);
         };
-        if tier.reason_to_wait(&stub).await.is_some() {
-            return self.adopt_unread(id, stub).await;
-        }
-
         let _memory = self.cold().reserve(stub.size).await?;
         let Ok(Some(stored)) = self.download(id, &stub).await else {
             return Ok(false);
@@ -322,25 +318,6 @@ impl BlobStore {
             }
         }
         Ok(true)
-    }
-
-    /// [`Self::adopt`] while the object must not be downloaded. The node that moved it there has read it back, and the
-    /// tier's background check reads it again later.
-    ///
-    /// If the object is not found again with the stub on disk, the stub is released and the blob is still missing.
-    async fn adopt_unread(&self, id: BlobId, stub: Stub) -> Result<bool, BlobError> {
-        if self.stub(id).await?.is_some() {
-            return Ok(!self.is_lost_in_tier(id));
-        }
-
-        let written = stub.clone();
-        self.on_files(move |files| files.write_stub_alone(id, &written)).await?;
-        if self.cold().tier()?.locate(id).await.as_ref() == Some(&stub) {
-            return Ok(true);
-        }
-
-        self.on_files(move |files| files.release_if_stubbed(id, &stub)).await?;
-        Ok(false)
     }
 
     /// An object, with every frame verified. `None` if it is missing or corrupt. A blob with a stub keeps its header.

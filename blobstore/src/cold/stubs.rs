@@ -146,32 +146,6 @@ impl Files {
         Ok(written)
     }
 
-    /// Gives a missing blob a durable stub and no file, unless it has a stub by now.
-    pub(super) fn write_stub_alone(&self, id: BlobId, stub: &Stub) -> Result<(), BlobError> {
-        self.disk.create_dir_all(RELEASED_DIR)?;
-        self.disk.create_dir_all(&directory(id))?;
-
-        let temp = self.create_temp()?;
-        temp.file.write_at(0, stub.encode().as_bytes())?;
-        temp.file.sync_data()?;
-        {
-            let _naming = self.naming.lock();
-            if !self.has_stub(id) {
-                temp.name(&stub_path(id))?;
-            }
-        }
-        Ok(self.disk.sync_dir(&directory(id))?)
-    }
-
-    /// Releases a blob's stub, if it is still this one.
-    pub(super) fn release_if_stubbed(&self, id: BlobId, stub: &Stub) -> Result<(), BlobError> {
-        let _naming = self.naming.lock();
-        if self.read_stub(id)?.as_ref() == Some(stub) {
-            self.release_stub(id)?;
-        }
-        Ok(())
-    }
-
     /// Removes a blob's file if it still has this stub. Returns the bytes freed.
     pub(super) fn remove_if_stubbed(&self, id: BlobId, stub: &Stub) -> Result<u64, BlobError> {
         let _naming = self.naming.lock();

@@ -19,17 +19,12 @@ struct Memory {
     delay: Mutex<Duration>,
     downloads: AtomicUsize,
     keeps_headers: AtomicBool,
-    is_metered: AtomicBool,
 }
 
 #[async_trait]
 impl ColdTier for Memory {
     async fn may_keep_headers(&self) -> bool {
         self.keeps_headers.load(Ordering::Relaxed)
-    }
-
-    async fn reason_to_wait(&self, _: &Stub) -> Option<&'static str> {
-        self.is_metered.load(Ordering::Relaxed).then_some("metered")
     }
 
     async fn locate(&self, _: BlobId) -> Option<Stub> {
@@ -162,42 +157,6 @@ async fn a_new_replica_keeps_the_file_of_an_object_that_is_released_meanwhile() 
         }
         assert_eq!(get(&replica, id).await.unwrap(), raw);
     }
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_new_replica_downloads_no_object_over_a_metered_uplink() {
-    let raw = message(3000, 1);
-    let (holder, tier, id, stub) = stubbed(&FaultyDisk::new(), &raw).await;
-    holder.evict(id, &stub, false).await.unwrap();
-    tier.is_metered.store(true, Ordering::Relaxed);
-    *tier.delay.lock() = Duration::from_millis(1);
-
-    let disk = FaultyDisk::new();
-    let replica = open(&disk).await;
-    replica.set_tier(Arc::<Memory>::clone(&tier));
-    let fetcher = crate::Fetcher::new(replica.clone(), Arc::new(Peer(crate::BlobService::new(holder))));
-    *tier.located.lock() = vec![stub; 2];
-    fetcher.fetch(id, &[NodeId(2)]).await.unwrap();
-
-    assert_eq!(tier.downloads.load(Ordering::Relaxed), 0);
-    assert_eq!(suffixes(&disk), ["cold"]);
-    assert_eq!(get(&replica, id).await.unwrap(), raw);
-}
-
-#[tokio::test]
-async fn an_unread_object_that_is_released_meanwhile_does_not_count_as_a_copy() {
-    let (holder, tier, id, stub) = stubbed(&FaultyDisk::new(), &message(3000, 1)).await;
-    holder.evict(id, &stub, false).await.unwrap();
-    tier.is_metered.store(true, Ordering::Relaxed);
-
-    let replica = open(&FaultyDisk::new()).await;
-    replica.set_tier(Arc::<Memory>::clone(&tier));
-    *tier.located.lock() = vec![stub.clone()];
-
-    assert!(!replica.adopt(id).await.unwrap());
-    assert!(!replica.has(id).await.unwrap());
-    // The others may have left the object's deletion to this node.
-    assert_eq!(replica.released_stubs(id).await.unwrap(), [stub]);
 }
 
 /// Node 2, as node 1 reaches it.
