@@ -312,10 +312,11 @@ impl Scheduling {
         let (uid, mut search, mut holders) = (known.uid(), Search::default(), BTreeMap::new());
         let organizer = self.colleague(room, &known.organizer().unwrap_or_default()).await?;
         if let Some(organizer) = &organizer {
+            // An imported copy must not undo the organizer's cancellation, or the deletion of the organizer's calendar.
+            let follows_imports = agreement::is_live(known) && marked != Some(organizer.id);
             let mut accounts = Vec::new();
             for host in self.noted_hosts(organizer, &uid).await? {
-                // An imported copy misses the organizer's cancellation, and must not undo it.
-                if agreement::is_live(known) || self.hosts_for(&host, &uid).await?.is_some() {
+                if follows_imports || self.hosts_for(&host, &uid).await?.is_some() {
                     accounts.push(host);
                 }
             }
