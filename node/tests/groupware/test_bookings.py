@@ -201,6 +201,19 @@ def test_an_imported_copy_does_not_keep_the_room_of_a_canceled_meeting(server, a
     stays_busy(ann, room)
 
 
+def test_an_imported_copy_does_not_keep_the_room_of_a_deleted_calendar(server, ann, room, tmp_path):
+    ann.request("MKCALENDAR", ann.calendars + "old/").expect(201)
+    text = meeting("m", ann, [("PARTSTAT=ACCEPTED", room)])
+    ann.import_file(text, "old")
+    is_busy(ann, room, START)
+    team_with(server, text, tmp_path)
+    stays_busy(ann, room, START)
+
+    ann.delete(ann.calendars + "old/").expect(204)
+    is_busy(ann, room)
+    stays_busy(ann, room)
+
+
 def test_a_successor_moves_and_cancels_in_the_leavers_name(server, ann, bob, zoe, room):
     cat = Person(server)
     server.admin("account", "hand-over", ann, cat, "--access", "write")
